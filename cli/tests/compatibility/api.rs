@@ -1,0 +1,38 @@
+//! The public Rust API of release dd11ea2. The compiler checks this module.
+//!
+//! The patterns are exhaustive wherever a caller's could be, so a new field or variant fails here
+//! as it would in the caller. Add a new `#[non_exhaustive]` type instead; never edit these lists.
+
+#![allow(
+    unused_imports,
+    unused_variables,
+    reason = "naming an item is the check"
+)]
+
+macro_rules! fields {
+    ($name:ident: $($field:ident)* $(; $rest:tt)?) => {
+        let _ = |$name { $($field,)* $($rest)? }: &$name| ();
+    };
+}
+
+macro_rules! variants {
+    ($name:ident: $($variant:ident $(($all:tt))? $({ $($field:ident),* })?),* $(; $rest:tt)?) => {
+        let _ = |value: &$name| match value {
+            $($name::$variant $(($all))? $({ $($field),* })? => (),)*
+            $($rest => (),)?
+        };
+    };
+}
+
+macro_rules! methods {
+    ($name:ident: $($method:ident)*) => {
+        $(let _ = $name::$method;)*
+    };
+}
+
+mod apply;
+mod consumer;
+mod decode;
+mod producer;
+mod schemas;
+mod wire;
