@@ -30,11 +30,11 @@ use tokio::time::Instant;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::args::{self, Demo, Part};
+use crate::command::run::Interrupts;
+use crate::command::{setup, teardown, wait};
 use crate::config::{self, Config};
-use crate::output::line;
-use crate::process::Interrupts;
-use crate::session::{self, OrStop};
-use crate::{setup, teardown, wait};
+use crate::report::output::line;
+use crate::servers::session::{self, OrStop};
 
 use board::Board;
 use crowd::{Crowd, SHOPPERS};

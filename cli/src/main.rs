@@ -6,26 +6,11 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod args;
-mod check;
+mod command;
 mod config;
-mod copied;
-mod dag;
 mod demo;
-mod early;
-mod explain;
-mod finding;
-mod listener;
-mod log;
-mod output;
-mod process;
-mod progress;
-mod refusal;
-mod session;
-mod setup;
-mod status;
-mod teardown;
-mod time;
-mod wait;
+mod report;
+mod servers;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -33,6 +18,15 @@ use std::time::Duration;
 use clap::Parser;
 use walbraid_schemas::{Stop, StopKind};
 
+use crate::command::check;
+use crate::command::dag;
+use crate::command::explain;
+use crate::command::run;
+use crate::command::setup;
+use crate::command::status;
+use crate::command::teardown;
+use crate::command::wait;
+use crate::report::log;
 use args::{Arguments, Command};
 
 /// How long the end waits for calls that nobody waits for any more.
@@ -84,8 +78,8 @@ async fn run(command: Command, config: config::Config) -> Result<ExitCode, Stop>
         // Its errors are in its report already.
         Command::Check(report) => return check::run(&config, report.json).await,
         Command::Setup(options) => setup::run(&config, &options).await,
-        Command::Produce => process::produce(config).await,
-        Command::Consume => process::consume(config).await,
+        Command::Produce => run::produce(config).await,
+        Command::Consume => run::consume(config).await,
         Command::Status(report) => status::run(&config, report.json).await,
         Command::Explain(report) => explain::run(&config, report.json).await,
         Command::Dag(options) => dag::run(&config, &options).await,

@@ -16,7 +16,7 @@ use walbraid_apply::window::GroupLimits;
 pub use walbraid_schemas::registry::Registry;
 use walbraid_wire::ConnectOptions;
 
-pub use crate::flusher::Ack;
+pub use crate::lane::flusher::Ack;
 
 /// What a touched key costs in the conflict hash, about; the hash may hold as many as would take a
 /// budget of their own.

@@ -5,54 +5,19 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-mod batch;
-mod burst;
-pub mod catalogue;
-pub mod client;
+mod compat;
 pub mod config;
-mod counted;
-mod encoding;
-pub mod explain;
-pub mod fence;
-pub mod fetch;
-mod flight;
-pub mod flusher;
-pub mod group;
-pub mod holder;
-mod known;
+mod control;
+mod error;
+mod intake;
 mod lane;
-mod locating;
-mod locks;
-mod loss;
-mod mending;
+mod log;
 pub mod metrics;
-mod old_values;
-mod order;
-pub mod origin;
-mod patience;
 pub mod pipeline;
-pub mod policy;
-mod pool;
-mod pruning;
-pub mod reason;
-mod sending;
-mod statement_cache;
-
-pub mod recording;
-pub mod recovery;
-pub mod registry;
-mod resolve;
-pub mod schema;
-pub mod seek;
-mod session;
-mod side_session;
-pub mod state;
-pub mod status;
-mod store;
-pub mod stream;
-mod tenure;
-mod topic;
+mod prepared;
+mod subscriber;
 mod worker;
 
+pub use compat::*;
 pub use config::Config;
 pub use pipeline::{run, run_with};

@@ -18,7 +18,7 @@ use walbraid_apply::engine::Extent;
 
 use self::dependence::DependenceFamilies;
 pub use self::dependence::DependenceMetrics;
-use crate::policy::Cause;
+use crate::error::Cause;
 
 /// Labels of a lane.
 #[derive(Clone, Debug, EncodeLabelSet, Eq, Hash, PartialEq)]

@@ -20,14 +20,15 @@ use tokio_util::sync::CancellationToken;
 use walbraid_schemas::notice::{Stop, StopKind};
 
 use crate::config::Config;
-use crate::fetch::Reader;
-use crate::group::{Group, Membership};
-use crate::lane::{Lane, clients};
+use crate::control::schema;
+use crate::control::stream::{self, Stream};
+use crate::error::{Failure, Retry, in_time};
+use crate::lane::supervisor::{Lane, clients};
+use crate::log::fetch::Reader;
+use crate::log::group::{Group, Membership};
+use crate::log::topic;
 use crate::metrics::Metrics;
-use crate::policy::{Failure, Retry, in_time};
-use crate::side_session;
-use crate::stream::{self, Stream};
-use crate::{schema, topic};
+use crate::subscriber::side_session;
 
 /// How long a member without a lane waits before it says that it is the stand-by.
 const STANDBY_MS: u64 = 3_000;

@@ -13,43 +13,22 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-mod before;
-mod carry;
-pub mod check;
+mod admin;
 mod claim;
-mod claimed;
+mod compat;
 pub mod config;
+mod error;
 pub mod finding;
-mod heard;
-mod heartbeat;
-pub mod kafka;
-pub mod lane;
-mod latency;
+mod log;
 mod metrics;
-mod notice;
 mod pipeline;
-mod policy;
-mod progress;
-pub mod publication;
-mod publish;
-pub mod publisher;
-mod question;
-mod record;
-mod registry;
 mod retry;
-mod rolled_back;
-mod second_look;
-mod session;
-mod setup;
-pub mod slot;
-mod spool;
-pub mod standing;
-mod status;
-mod tail;
-pub mod topic;
-mod two_phase;
+mod source;
+mod stream;
+mod writer;
 
+pub use admin::setup::{drop_subjects, first_heartbeat, log_start, reach_registry};
+pub use compat::*;
 pub use config::Config;
 pub use finding::{Concern, Finding, Standing};
 pub use pipeline::run;
-pub use setup::{drop_subjects, first_heartbeat, log_start, reach_registry};

@@ -3,6 +3,8 @@
 //! Owns the metrics and their names (`walbraid_producer_…`). They are set where the pipeline acts,
 //! never read by it.
 
+pub(crate) mod latency;
+
 use std::sync::atomic::AtomicU64;
 
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
@@ -13,7 +15,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use walbraid_schemas::Lsn;
 
-use crate::latency::Took;
+use crate::metrics::latency::Took;
 
 /// What the producer is doing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, EncodeLabelValue)]

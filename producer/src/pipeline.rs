@@ -25,30 +25,30 @@ use walbraid_decode::{Assembler, Decoder, Encoder, Protocol};
 use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::{Lsn, Stop};
 
-use crate::before::{self, Before};
-use crate::carry::{Carrier, CarrierStart, Course, Ended, Names};
-use crate::claim::Claimant;
-use crate::claimed::{ClaimedLane, LaneStart, Life, Terms};
+use crate::claim::ownership::Claimant;
+use crate::claim::recheck;
+use crate::claim::session::{self, Log, Session};
+use crate::claim::slot_position;
 use crate::config::Config;
-use crate::kafka;
-use crate::lane::LaneReader;
+use crate::error::{self, Failure};
+use crate::log::last_claim::{self, Before};
+use crate::log::notice;
+use crate::log::properties;
+use crate::log::publish::Writer;
+use crate::log::reader::LaneReader;
+use crate::log::record;
+use crate::log::registry::SchemaRegistry;
+use crate::log::tail;
+use crate::log::topic::{self, Topic};
 use crate::metrics::{Metrics, State};
-use crate::notice;
-use crate::policy::{self, Failure};
-use crate::publication;
-use crate::publish::Writer;
-use crate::publisher;
-use crate::record;
-use crate::registry::SchemaRegistry;
 use crate::retry::{self, Backoff};
-use crate::second_look;
-use crate::session::{self, Log, Session};
-use crate::slot;
-use crate::spool::{self, Spools};
-use crate::standing;
-use crate::tail;
-use crate::topic::{self, Topic};
-use crate::two_phase::{self, Decoding, Settled};
+use crate::source::facts;
+use crate::source::publication;
+use crate::source::slot;
+use crate::source::two_phase::{self, Decoding, Settled};
+use crate::stream::run::{Carrier, CarrierStart, Course, Ended, Names};
+use crate::stream::spool::{self, Spools};
+use crate::writer::lane_writer::{ClaimedLane, LaneStart, Life, Terms};
 
 /// Makes the producer's metrics known to `registry`, and returns what carries the slot's
 /// transactions into the lane until the shutdown, or until a person must act.
@@ -192,7 +192,7 @@ impl Producer {
         then: Option<&Topic>,
         ended: Result<T, Failure>,
     ) -> Result<T, Failure> {
-        second_look::take(&self.config, &self.shutdown, then, ended).await
+        recheck::take(&self.config, &self.shutdown, then, ended).await
     }
 
     async fn preflight(&self) -> Result<Preflight, Failure> {
@@ -207,7 +207,7 @@ impl Producer {
         let registry = Arc::new(SchemaRegistry::new(&self.config.registry, &kafka.topic)?);
         let envelope_schema_id = registry.envelope().await?;
         let reader = Arc::new(LaneReader::new(kafka)?);
-        let before = before::read(&reader, &self.config).await?;
+        let before = last_claim::read(&reader, &self.config).await?;
         let topic = topic.unwrap_or_default();
         Ok(Preflight {
             topic,
@@ -291,7 +291,7 @@ impl Producer {
         let application = self.config.publisher.connect.application_name();
         if session.facts.awaits(application) && !std::mem::replace(&mut self.told_of_commits, true)
         {
-            let [message, detail, hint] = publisher::AWAITED;
+            let [message, detail, hint] = facts::AWAITED;
             tracing::warn!("{message}. {detail} {hint}");
         }
     }
@@ -342,7 +342,7 @@ impl Producer {
         // Without a claim to compare with, only the log tells whether the slot is the stream's.
         if before.claim.is_none() {
             let place = (slot.as_str(), session.confirmed);
-            let meets = standing::meets(&preflight.reader, before, place, &session.timelines);
+            let meets = slot_position::meets(&preflight.reader, before, place, &session.timelines);
             self.until_shutdown(meets).await?;
         }
         let terms = self.terms(preflight, session);
@@ -415,9 +415,9 @@ impl Producer {
 
     fn writer(&self, topic: &Topic) -> Result<Writer, Failure> {
         let Config { kafka, limits, .. } = &self.config;
-        let config = kafka::producer(kafka, limits, topic.record_bytes_max(limits))?;
+        let config = properties::producer(kafka, limits, topic.record_bytes_max(limits))?;
         Writer::new(&config, &kafka.topic, kafka.lane)
-            .map_err(|error| policy::kafka_call(&error, &kafka.topic))
+            .map_err(|error| error::kafka_call(&error, &kafka.topic))
     }
 
     fn terms(&self, preflight: &Preflight, session: &Session) -> Terms {
@@ -509,7 +509,8 @@ impl Producer {
         let Ok(reader) = LaneReader::new(&self.config.kafka) else {
             return;
         };
-        let before = tokio::time::timeout(notice::TIME, before::read(&reader, &self.config)).await;
+        let before =
+            tokio::time::timeout(notice::TIME, last_claim::read(&reader, &self.config)).await;
         reader.close().await;
         if let (Ok(Ok(before)), Ok(writer)) = (before, self.writer(&Topic::default())) {
             notice::write(

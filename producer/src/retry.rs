@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
+use crate::error::Failure;
 use crate::metrics::Metrics;
-use crate::policy::Failure;
 
 const FIRST_PAUSE_MS: u64 = 100;
 

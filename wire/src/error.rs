@@ -4,10 +4,15 @@
 //! a person; a server's error is judged by its SQLSTATE; a protocol error is a bug on one side.
 //! No text here ever holds a password or a row.
 
+pub(crate) mod remedy;
+pub(crate) mod server_error;
+pub(crate) mod server_version;
+pub(crate) mod sqlstate;
+
 use std::io;
 
-use crate::server_error::ServerError;
-use crate::sqlstate::SqlState;
+use crate::error::server_error::ServerError;
+use crate::error::sqlstate::SqlState;
 
 /// An error of this crate.
 #[derive(Debug, thiserror::Error)]

@@ -11,46 +11,27 @@
 //! Why not tokio-postgres alone: it has no CopyBoth, sends a Sync after every statement (an error
 //! in a pipeline then leaves a hole), and its framed stream cannot be had.
 
-mod authentication;
-mod cancel;
-mod certificate;
-mod certificate_check;
-mod connect;
-mod connect_options;
-mod connection;
-mod conninfo;
-mod environment;
 mod error;
-mod given;
-mod message;
-mod passfile;
-mod receiver;
-mod remedy;
+mod net;
+mod options;
+mod protocol;
 pub mod replication;
-mod sender;
-mod server_error;
-mod server_version;
-mod service;
-mod session_target;
-mod socket;
+mod session;
 mod sql;
-mod sqlstate;
-mod startup;
-mod tls;
-mod tls_options;
-mod transport;
 
-pub use cancel::CancelToken;
-pub use connect_options::ConnectOptions;
-pub use connection::{Connection, TextRow};
-pub use environment::Environment;
 pub use error::Error;
-pub use message::{BackendMessage, Command, CommandTag, DataRow, Field, TransactionStatus};
-pub use receiver::Receiver;
-pub use remedy::no_pooler;
-pub use sender::{Bind, Format, Sender};
-pub use server_error::{ServerError, Severity};
-pub use server_version::ServerVersion;
+pub use error::remedy::no_pooler;
+pub use error::server_error::{ServerError, Severity};
+pub use error::server_version::ServerVersion;
+pub use error::sqlstate::SqlState;
+pub use options::connect_options::ConnectOptions;
+pub use options::environment::Environment;
+pub use protocol::message::{
+    BackendMessage, Command, CommandTag, DataRow, Field, TransactionStatus,
+};
+pub use protocol::receiver::Receiver;
+pub use protocol::sender::{Bind, Format, Sender};
+pub use session::cancel::CancelToken;
+pub use session::connection::{Connection, TextRow};
+pub use session::startup::{Replication, Startup};
 pub use sql::{Sql, sql};
-pub use sqlstate::SqlState;
-pub use startup::{Replication, Startup};

@@ -19,13 +19,13 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::JoinHandle;
 use tokio_postgres::{AsyncMessage, Client, Config, NoTls};
 
-use crate::cancel::CancelToken;
-use crate::connect_options::ConnectOptions;
-use crate::connection::Connection;
 use crate::error::Error;
-use crate::server_version::ServerVersion;
-use crate::startup::Startup;
-use crate::transport::{ReadHalf, WriteHalf};
+use crate::error::server_version::ServerVersion;
+use crate::net::transport::{ReadHalf, WriteHalf};
+use crate::options::connect_options::ConnectOptions;
+use crate::session::cancel::CancelToken;
+use crate::session::connection::Connection;
+use crate::session::startup::Startup;
 
 /// A client, and the task that drives its connection.
 pub struct Sql {

@@ -111,8 +111,8 @@ fn wanted(kind: Kind) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::key::{self, Presence};
     use super::*;
+    use crate::config::key::{self, Presence};
 
     #[test]
     fn every_default_is_right() {

@@ -15,7 +15,7 @@ use walbraid_schemas::{Stop, StopKind};
 
 use super::load::Load;
 use crate::config::Config;
-use crate::session::{self, OrStop, Session};
+use crate::servers::session::{self, OrStop, Session};
 
 const METRIC: &str = "walbraid_producer_transactions_total";
 const FETCH_TIMEOUT_MS: u64 = 500;

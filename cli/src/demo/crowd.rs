@@ -16,7 +16,7 @@ use super::load::{Before, Load, Shopper};
 use super::probe::{self, Beat};
 use crate::args::Demo;
 use crate::config::Config;
-use crate::session::{self, OrStop};
+use crate::servers::session::{self, OrStop};
 
 /// How many shop at once.
 pub(super) const SHOPPERS: i32 = 8;

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use walbraid_schemas::Stop;
 
 use super::process::Process;
-use crate::output::line;
+use crate::report::output::line;
 
 const OUTAGE_MS: u64 = 1_000;
 

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use tokio_postgres::{Client, Error, Statement};
 
 use super::shop::{CUSTOMERS, PRODUCTS, TILLS};
-use crate::session::Session;
+use crate::servers::session::Session;
 
 /// Purchases remembered so that some can be given back.
 const RECENT_MAX: usize = 1_000;

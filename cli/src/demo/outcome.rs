@@ -9,7 +9,7 @@ use super::board::grouped;
 use super::compare::Comparison;
 use super::crowd::Found;
 use super::probe::{self, Beat};
-use crate::output::line;
+use crate::report::output::line;
 
 /// For how long after the kill a beat that is committed may be late because of it.
 const RECOVERY_S: u64 = 5;

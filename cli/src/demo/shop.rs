@@ -12,8 +12,8 @@ use walbraid_schemas::{Stop, StopKind};
 
 use super::crowd::SHOPPERS;
 use crate::config::Config;
-use crate::output::line;
-use crate::session::{self, OrStop, Session};
+use crate::report::output::line;
+use crate::servers::session::{self, OrStop, Session};
 
 /// The schema that holds everything of the demo, on both sides.
 pub(super) const SCHEMA: &str = "walbraid_demo";

@@ -13,7 +13,7 @@
 //!
 //! **What the engine promises.** At any time the committed units are a prefix of the log. An offset
 //! to commit never passes the first record of anything that is not durable. A failure is a stop
-//! only if it is a fact ([`crate::rule`]), and everything before it is committed by then.
+//! only if it is a fact ([`crate::schedule::retry_rule`]), and everything before it is committed by then.
 //!
 //! **Memory.** What is read and not yet committed is bounded by `buffer_bytes_max`, above which
 //! fetching pauses. A transaction larger than `transaction_memory_bytes` becomes an open unit while
@@ -21,48 +21,53 @@
 //! are not kept, so should it have to run again, it is read from the log again. What cannot be
 //! bounded is a single row: its fragments are put together before it can be applied.
 
-mod crew;
+mod blocked_head;
+mod counters;
+mod entry;
+mod extent;
 mod failed;
 mod forming;
 mod held;
 mod large;
 mod outcome;
-mod patience;
 mod pending;
+mod pool_size;
 mod recorder;
 mod status;
 mod stored;
-mod tally;
 mod wide;
 
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::notice::{Stop, StopKind};
 
-pub use self::large::{Extent, Large};
+pub use self::counters::{KeyTally, Named, SerialTally, TableTally, Tally};
+pub use self::extent::Extent;
+pub use self::large::Large;
 pub use self::recorder::{
     AttemptEnd, RecordedAttempt, RecordedEdge, RecordedUnit, Recording, TRANSACTIONS_MAX,
 };
 pub use self::status::{Status, Waiting};
-pub use self::tally::{KeyTally, Named, SerialTally, TableTally, Tally};
 
-use self::crew::Crew;
+use self::blocked_head::Patience;
+use self::entry::Entry;
 use self::failed::Retry;
 use self::held::{Held, HeldBack};
 use self::outcome::{Counts, Finished};
-use self::patience::Patience;
-use self::pending::{Entry, Pending};
+use self::pending::Pending;
+use self::pool_size::Crew;
 use self::stored::Doubt;
-use crate::action::{Action, TakeOver};
-use crate::buffer::{Buffer, Buffered};
-use crate::coordinator::OnMissing;
-use crate::event::{CommitTag, Event, Record};
-use crate::frontier::Frontier;
-use crate::pace::{Pace, Workers};
-use crate::rule::{BackOff, Cause};
-use crate::scheduler::{InFlightLimits, WorkerId};
-use crate::unit::UnitId;
-use crate::window::{GroupLimits, Window};
+use crate::protocol::action::{Action, TakeOver};
+use crate::protocol::event::{CommitTag, Event};
+use crate::schedule::commit_order::OnMissing;
+use crate::schedule::pace::{Pace, Workers};
+use crate::schedule::retry_rule::{BackOff, Cause};
+use crate::schedule::scheduler::{InFlightLimits, WorkerId};
+use crate::transaction::buffer::{Buffer, Buffered};
+use crate::transaction::frontier::Frontier;
+use crate::transaction::record::Record;
+use crate::transaction::unit::UnitId;
+use crate::transaction::window::{GroupLimits, Window};
 
 /// How long an idle worker keeps its session and replication origin, in ms: long enough to outlast
 /// a lull, short enough to free scarce origins for other streams.

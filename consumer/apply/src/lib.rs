@@ -16,37 +16,18 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-pub mod action;
-pub mod batch;
-pub mod binding;
-pub mod buffer;
-mod chars;
-mod condition;
-pub mod conflict;
-pub mod coordinator;
-pub mod dag;
+mod change;
+mod compat;
+mod dependency;
 pub mod engine;
-pub mod event;
-pub mod failure;
-pub mod footprint;
-pub mod frontier;
-pub mod generated;
-pub mod keys;
-pub mod locator;
-pub mod lookup;
+mod keyplan;
 pub mod mapping;
-pub mod missing;
-pub mod number;
-pub mod pace;
-pub mod prepared;
-pub mod quote;
-pub mod relation;
-pub mod resolver;
-pub mod rule;
-pub mod scheduler;
-pub mod state;
-pub mod statement;
-pub mod truncate;
-pub mod unit;
-pub mod uproot;
-pub mod window;
+mod old_values;
+mod protocol;
+mod schedule;
+mod sql;
+mod table;
+mod text;
+mod transaction;
+
+pub use compat::*;

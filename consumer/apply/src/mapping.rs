@@ -14,12 +14,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_schemas::table::{Carrier, Table};
 
-use crate::batch::{Allowed, Batch};
-use crate::footprint::Plan;
-use crate::lookup::{Lookup, Nulls};
-use crate::quote;
-use crate::relation::{IdentityColumn, Relation, RelationKind};
-use crate::statement::{Cache, Operation};
+use crate::change::batch::{Allowed, Batch};
+use crate::keyplan::plan::Plan;
+use crate::sql::statement::{Cache, Operation};
+use crate::table::lookup::{Lookup, Nulls};
+use crate::table::relation::{IdentityColumn, Relation, RelationKind};
+use crate::text::quote;
 
 /// What a change's table is on the subscriber.
 pub type Target = Result<Arc<Mapped>, Arc<MappingError>>;

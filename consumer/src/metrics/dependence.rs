@@ -163,8 +163,8 @@ mod tests {
     use prometheus_client::encoding::text::encode;
 
     use super::*;
+    use crate::error::Cause;
     use crate::metrics::Metrics;
-    use crate::policy::Cause;
 
     #[test]
     fn alerts_and_dashboard_ask_for_what_is_exposed() {

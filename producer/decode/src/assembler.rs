@@ -11,7 +11,7 @@
 //!
 //! What arrives before it is known to hold is the caller's to keep: the blocks of streamed
 //! transactions ([`streamed`]), and a transaction that was prepared before the slot decoded at
-//! PREPARE ([`two_phase`]). When such a one is complete it is [`Sealed`](crate::Sealed), and what
+//! PREPARE ([`two_phase`]). When such a one is complete it is [`Sealed`](crate::assembler::event::Sealed), and what
 //! was kept is given back ([`sealed`]) and becomes the very events that a plain one would have.
 //!
 //! A publisher may itself be a subscriber of walbraid, and publish all its tables. What such a one
@@ -22,8 +22,11 @@
 //! before the first change that uses it and behind the begin. A commit says the same LSN and time
 //! as its begin.
 
+pub(crate) mod event;
+pub(crate) mod kept;
 mod sealed;
 mod streamed;
+pub(crate) mod streams;
 mod two_phase;
 
 use std::collections::HashMap;
@@ -31,13 +34,13 @@ use std::sync::Arc;
 
 use walbraid_schemas::{LinkKind, Lsn, Origin};
 
+use crate::assembler::event::{Begin, Change, ChangeKind, Commit, Event, Events, LogicalMessage};
+use crate::assembler::streams::Streams;
 use crate::decoder::Decoder;
+use crate::decoder::relation::Relation;
+use crate::decoder::relations::Relations;
 use crate::error::Undecodable;
-use crate::event::{Begin, Change, ChangeKind, Commit, Event, Events, LogicalMessage};
-use crate::message::Message;
-use crate::relation::Relation;
-use crate::relations::Relations;
-use crate::streams::Streams;
+use crate::pgoutput::message::Message;
 
 /// Where the assembler is in the stream.
 #[derive(Debug)]

@@ -18,15 +18,19 @@
 //! changed before it was rolled back, is described again before the next row. So the newest
 //! description holds, wherever it came.
 
+pub(crate) mod relation;
+pub(crate) mod relations;
+pub(crate) mod type_names;
+
 use std::sync::Arc;
 
 use walbraid_schemas::Lsn;
 
+use crate::decoder::relation::{Relation, table};
+use crate::decoder::relations::{Relations, Shapes};
+use crate::decoder::type_names::TypeNames;
 use crate::error::Undecodable;
-use crate::message::{Framing, Message, RelationBody};
-use crate::relation::{Relation, table};
-use crate::relations::{Relations, Shapes};
-use crate::type_names::TypeNames;
+use crate::pgoutput::message::{Framing, Message, RelationBody};
 
 /// The options of START_REPLICATION that change what comes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Events to the parts of the log.
 //!
 //! Owns: what a link and a change of the log are made of. How a row becomes bytes is
-//! [`crate::rows`]'s, where a part ends is [`crate::run`]'s.
+//! [`crate::encoder::rows`]'s, where a part ends is [`crate::encoder::run`]'s.
 //!
 //! One encoder serves one replication stream, as a decoder does: the numbers of shapes are the
 //! decoder's. Every shape that an [`Event::Relation`] announces is registered
@@ -17,19 +17,22 @@
 //! of the log would take that transaction for an older one, and the server, which sends nothing
 //! whose commit record starts below the confirmed position, would never send it again.
 
+pub(crate) mod rows;
+pub(crate) mod run;
+
 use bytes::Bytes;
 use walbraid_schemas::envelope::LargeChange;
 use walbraid_schemas::{
     Change as LogChange, LinkKind, Lsn, OldKind, OldTuple as LogOldTuple, TableRef,
 };
 
+use crate::assembler::event::{Begin, Change, ChangeKind, Event, LogicalMessage, Settled};
+use crate::decoder::relation::Relation;
+use crate::encoder::rows::{Form, Rows};
+pub use crate::encoder::run::LinkPart;
+use crate::encoder::run::{CHANGE_BYTES, Head, INDEX_BYTES, Run, Tables, first};
 use crate::error::Undecodable;
-use crate::event::{Begin, Change, ChangeKind, Event, LogicalMessage, Settled};
-use crate::relation::Relation;
-use crate::rows::{Form, Rows};
-pub use crate::run::LinkPart;
-use crate::run::{CHANGE_BYTES, Head, INDEX_BYTES, Run, Tables, first};
-use crate::tuple::{OldTuple, Tuple};
+use crate::pgoutput::tuple::{OldTuple, Tuple};
 
 /// The smallest `record_bytes_max`: below it, names alone could fill a record.
 pub const RECORD_BYTES_MIN: usize = 16 * 1024;

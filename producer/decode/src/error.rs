@@ -6,7 +6,7 @@
 use walbraid_schemas::envelope::EncodeError;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
-use crate::message::{Malformed, kind_name};
+use crate::pgoutput::message::{Malformed, kind_name};
 
 /// A refusal of the decoder, the assembler or the encoder.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

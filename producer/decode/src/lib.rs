@@ -19,31 +19,21 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod assembler;
-mod cursor;
+mod compat;
 pub mod decoder;
 pub mod encoder;
 pub mod error;
-pub mod event;
-pub mod kept;
-pub mod message;
-mod parse;
-pub mod relation;
-mod relations;
-mod rows;
-mod run;
-mod streams;
-pub mod tuple;
-mod type_names;
-mod write;
+mod pgoutput;
 
 pub use assembler::Assembler;
+pub use assembler::event::{
+    Begin, Change, ChangeKind, Commit, Event, Events, Keep, LogicalMessage, Sealed, Settled,
+};
+pub use assembler::kept::Kept;
+pub use compat::*;
+pub use decoder::relation::Relation;
 pub use decoder::{Decoder, Protocol, Streaming};
 pub use encoder::{Encoder, LinkPart};
 pub use error::Undecodable;
-pub use event::{
-    Begin, Change, ChangeKind, Commit, Event, Events, Keep, LogicalMessage, Sealed, Settled,
-};
-pub use kept::Kept;
-pub use message::Message;
-pub use relation::Relation;
-pub use tuple::{Datum, OldTuple, Tuple};
+pub use pgoutput::message::Message;
+pub use pgoutput::tuple::{Datum, OldTuple, Tuple};

@@ -7,7 +7,7 @@
 use walbraid_schemas::Lsn;
 
 use crate::error::Error;
-use crate::server_version::ServerVersion;
+use crate::error::server_version::ServerVersion;
 
 /// How transactions arrive that are still open.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

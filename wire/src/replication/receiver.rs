@@ -19,11 +19,11 @@ use tokio::time::{Duration, Instant};
 use walbraid_schemas::Lsn;
 
 use crate::error::Error;
-use crate::message::BackendMessage;
-use crate::receiver::Receiver;
-use crate::server_error::{ServerError, Severity};
-use crate::socket::set_low_water;
-use crate::sqlstate::SqlState;
+use crate::error::server_error::{ServerError, Severity};
+use crate::error::sqlstate::SqlState;
+use crate::net::socket::set_low_water;
+use crate::protocol::message::BackendMessage;
+use crate::protocol::receiver::Receiver;
 
 /// How long a reader that is behind lets messages gather.
 const PAUSE: Duration = Duration::from_millis(1);

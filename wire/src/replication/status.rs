@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use walbraid_schemas::Lsn;
 
 use crate::error::Error;
-use crate::sender::Sender;
+use crate::protocol::sender::Sender;
 
 /// 2000-01-01 in Unix time, the zero of PostgreSQL's clock.
 const POSTGRES_EPOCH: Duration = Duration::from_secs(946_684_800);

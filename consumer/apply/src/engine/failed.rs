@@ -16,7 +16,7 @@
 //!    again first, once.
 //! 6. It is a stop.
 //!
-//! That tables have changed may also be told ([`crate::event::Event::TablesChanged`]) before
+//! That tables have changed may also be told ([`crate::protocol::event::Event::TablesChanged`]) before
 //! anything goes wrong, and perhaps nothing would: values would be cut to what a column was. So
 //! what waits is read from the log again, once what was sent before is through; and so is what was
 //! sent, should it have to be sent again.
@@ -28,13 +28,13 @@ use walbraid_schemas::notice::StopKind;
 
 use super::Engine;
 use super::outcome::Fallen;
-use crate::action::{Action, Report, TakeOver};
-use crate::binding::BuildError;
-use crate::failure::{Failure, locate};
+use crate::change::binding::BuildError;
+use crate::change::failure::{Failure, locate};
 use crate::mapping::MappingError;
-use crate::rule::{self, Cause, Verdict};
-use crate::scheduler::WorkerId;
-use crate::unit::{Ending, Transaction, Unit, UnitId};
+use crate::protocol::action::{Action, Report, TakeOver};
+use crate::schedule::retry_rule::{self, Cause, Verdict};
+use crate::schedule::scheduler::WorkerId;
+use crate::transaction::unit::{Ending, Transaction, Unit, UnitId};
 
 /// A unit that is repeated, known by its oldest transaction.
 #[derive(Clone, Debug)]
@@ -310,10 +310,10 @@ impl Engine {
 
 fn verdict(failure: &Failure) -> Verdict {
     match failure {
-        Failure::Server { error, .. } => rule::verdict(&error.sqlstate),
+        Failure::Server { error, .. } => retry_rule::verdict(&error.sqlstate),
         Failure::Batch {
             error: Some(error), ..
-        } => rule::verdict(&error.sqlstate),
+        } => retry_rule::verdict(&error.sqlstate),
         Failure::Missing { .. } | Failure::Batch { error: None, .. } => {
             Verdict::Definite(StopKind::Conflict)
         }

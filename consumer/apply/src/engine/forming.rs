@@ -6,14 +6,15 @@
 
 use std::sync::Arc;
 
-use super::pending::{Entry, Pending, Touches};
-use super::wide::Wide;
-use crate::action::Action;
-use crate::conflict::{Analysis, Dependence, Edge, LANE};
-use crate::footprint::{self, Scope};
-use crate::prepared;
-use crate::unit::{Unit, UnitId};
-use crate::window::{GroupLimits, Window};
+use super::entry::Entry;
+use super::pending::Pending;
+use super::wide::{Touches, Wide};
+use crate::dependency::analyzer::{Analysis, Dependence, Edge, LANE};
+use crate::dependency::footprint::{self, Scope};
+use crate::protocol::action::Action;
+use crate::transaction::prepared;
+use crate::transaction::unit::{Unit, UnitId};
+use crate::transaction::window::{GroupLimits, Window};
 
 /// Numbers left free behind each unit, for what it is split into.
 const ID_STRIDE: u64 = 1 << 20;

@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 
 use walbraid_schemas::notice::Stop;
 
-use crate::buffer;
-use crate::event::Record;
+use crate::transaction::buffer;
+use crate::transaction::record::Record;
 
 /// What was read and is to be taken in later.
 #[derive(Debug)]

@@ -5,40 +5,13 @@
 //! read, the log's end tells at least how much of it was sent: it has no more records than there
 //! are from its first one on.
 
-use std::collections::VecDeque;
-
 use walbraid_schemas::envelope::LinkKind;
 
-use super::pending::{Entry, Pending};
-use crate::unit::{Piece, Unit};
-use crate::window::Window;
-
-/// A part of a transaction.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Extent {
-    /// Records of the log.
-    pub records: u64,
-    /// Changes.
-    pub changes: u64,
-    /// Bytes, as the log holds them, about.
-    pub bytes: u64,
-}
-
-impl Extent {
-    fn of(piece: &Piece) -> Self {
-        Self {
-            records: 1,
-            changes: piece.changes().len() as u64,
-            bytes: piece.size_bytes() as u64,
-        }
-    }
-
-    fn add(&mut self, other: Self) {
-        self.records += other.records;
-        self.changes += other.changes;
-        self.bytes += other.bytes;
-    }
-}
+use super::entry::Entry;
+use super::extent::Extent;
+use super::pending::Pending;
+use crate::transaction::unit::Unit;
+use crate::transaction::window::Window;
 
 /// A large transaction on its way.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,52 +41,6 @@ impl Large {
         let records = end_offset.checked_sub(self.first_offset?)?;
         let records = u64::try_from(records).ok()?.max(self.sent.records);
         (self.sent.records * 100).checked_div(records)
-    }
-}
-
-/// What of an open unit was given to its worker.
-#[derive(Debug, Default)]
-pub(super) struct Sent {
-    sent: Extent,
-    /// Pieces that the worker holds, oldest first.
-    waiting: VecDeque<Extent>,
-}
-
-impl Sent {
-    /// The beginning of the unit is sent.
-    pub(super) fn begin(&mut self, unit: &Unit) {
-        *self = Self::default();
-        let pieces = unit.transactions.iter().flat_map(|one| &one.pieces);
-        pieces.for_each(|piece| self.sent.add(Extent::of(piece)));
-    }
-
-    /// A further piece is given to the worker.
-    pub(super) fn follow(&mut self, piece: &Piece) {
-        self.waiting.push_back(Extent::of(piece));
-    }
-
-    /// The worker holds the oldest of them no longer.
-    pub(super) fn consumed(&mut self) {
-        if let Some(piece) = self.waiting.pop_front() {
-            self.sent.add(piece);
-        }
-    }
-
-    /// What the worker still holds.
-    pub(super) fn waiting(&self) -> Extent {
-        let mut extent = Extent::default();
-        self.waiting.iter().for_each(|piece| extent.add(*piece));
-        extent
-    }
-}
-
-impl Entry {
-    /// How many changes it has, as far as they have arrived.
-    pub(super) fn change_count(&self) -> usize {
-        if !self.unit.is_open() {
-            return self.unit.change_count();
-        }
-        (self.sent.sent.changes + self.sent.waiting().changes) as usize
     }
 }
 

@@ -6,12 +6,13 @@
 
 use std::sync::Arc;
 
-use super::pending::{Entry, Pending};
-use crate::action::Action;
-use crate::coordinator::{self, Progress};
-use crate::scheduler::WorkerId;
-use crate::state::{State, Step};
-use crate::unit::{Ending, Unit, UnitId};
+use super::entry::Entry;
+use super::pending::Pending;
+use crate::protocol::action::Action;
+use crate::schedule::commit_order::{self, Progress};
+use crate::schedule::scheduler::WorkerId;
+use crate::transaction::state::{State, Step};
+use crate::transaction::unit::{Ending, Unit, UnitId};
 
 /// A unit that failed, and is now waiting to run again.
 #[derive(Debug)]
@@ -140,7 +141,7 @@ impl Pending {
             };
             if !attempt.commit_sent {
                 let turn = entry.state == State::CommitWait
-                    && coordinator::may_commit(attempt.worker, before);
+                    && commit_order::may_commit(attempt.worker, before);
                 let (true, Some(worker)) = (turn, self.scheduler.worker(attempt.worker)) else {
                     break;
                 };
@@ -275,10 +276,10 @@ mod tests {
     use walbraid_schemas::{Incarnation, Lsn};
 
     use super::*;
-    use crate::conflict::Dependence;
-    use crate::engine::pending::Touches;
+    use crate::dependency::analyzer::Dependence;
+    use crate::engine::wide::Touches;
     use crate::engine::{Config, Engine};
-    use crate::event::Event;
+    use crate::protocol::event::Event;
 
     #[test]
     fn a_step_that_does_not_fit_its_unit_stops_the_lane() {

@@ -10,137 +10,19 @@ use std::sync::Arc;
 use walbraid_schemas::lsn::Lsn;
 
 use super::Config;
-use super::large::Sent;
+use super::counters::Tally;
+use super::entry::{Attempt, Entry};
 use super::recorder::Recorder;
-use super::tally::Tally;
-use super::wide::Wide;
-use crate::action::Action;
-use crate::conflict::{ConflictHash, Dependence};
-use crate::coordinator::{self, Commit, OnMissing};
-use crate::dag::Dag;
-use crate::footprint::{Footprint, Scope, Touch};
+use crate::dependency::analyzer::ConflictHash;
+use crate::dependency::dag::Dag;
+use crate::dependency::footprint::Footprint;
 use crate::mapping::MappingError;
-use crate::resolver::Resolver;
-use crate::scheduler::{Bound, Scheduler, WorkerId};
-use crate::state::{State, Step};
-use crate::unit::{Ending, Extension, Transaction, Unit, UnitId};
-
-/// An attempt to apply a unit.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Attempt {
-    pub(super) worker: WorkerId,
-    /// When it was sent, everything unfinished before it was on the same worker with its COMMIT on
-    /// the way, or there was nothing: what it finds is a fact once it is the head.
-    pub(super) in_order: bool,
-    pub(super) commit_sent: bool,
-}
-
-/// What a unit touches, kept in case the graph has to be made anew.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Touches {
-    pub(super) scope: Scope,
-    pub(super) keys: Vec<Touch>,
-}
-
-impl Touches {
-    /// Of a unit that runs alone: its keys say nothing more.
-    pub(super) fn everything() -> Self {
-        Self {
-            scope: Scope::Barrier,
-            keys: Vec::new(),
-        }
-    }
-}
-
-#[derive(Debug)]
-pub(super) struct Entry {
-    pub(super) unit: Arc<Unit>,
-    pub(super) state: State,
-    /// A step that did not fit the state: see [`Pending::misstep`].
-    misstep: Option<Step>,
-    pub(super) dependence: Dependence,
-    /// Runs only in order: nothing is known of it, or an attempt went wrong.
-    pub(super) is_serial: bool,
-    /// Its rows are not looked at.
-    pub(super) is_large: bool,
-    /// It empties tables: whoever reads them on the subscriber waits until it has committed, so it
-    /// does not begin before its turn.
-    truncates: bool,
-    pub(super) touches: Touches,
-    /// Of an open unit: what it touches beside that, as far as it has arrived.
-    pub(super) wide: Option<Wide>,
-    pub(super) attempt: Option<Attempt>,
-    /// Pieces were sent that are not kept: the unit cannot be sent again as it is.
-    pub(super) extended: bool,
-    /// The ending that came with an extension.
-    pub(super) ending: Option<Ending>,
-    pub(super) size_bytes: usize,
-    /// What of it was given to the worker, if it grows there.
-    pub(super) sent: Sent,
-}
-
-impl Entry {
-    /// A unit that was analysed, of transactions that came from the window.
-    pub(super) fn new(unit: Arc<Unit>, touches: Touches, dependence: Dependence) -> Self {
-        let state = match unit.is_open() {
-            true => State::Receiving,
-            false => State::Buffered,
-        };
-        let mut entry = Self {
-            size_bytes: unit.size_bytes(),
-            is_large: false,
-            truncates: unit.transactions.iter().any(Transaction::is_barrier),
-            unit,
-            state,
-            misstep: None,
-            dependence,
-            is_serial: false,
-            touches,
-            wide: None,
-            attempt: None,
-            extended: false,
-            ending: None,
-            sent: Sent::default(),
-        };
-        entry.enter(Step::Joined);
-        if dependence == Dependence::Unknown {
-            entry.enter(Step::NothingKnown);
-            entry.enter(Step::MadeSerial);
-        } else {
-            entry.enter(Step::Analyzed);
-        }
-        entry
-    }
-
-    pub(super) fn is_open(&self) -> bool {
-        self.unit.is_open() && self.ending.is_none()
-    }
-
-    /// Goes on to the state after `step`. Returns false if there is none.
-    pub(super) fn enter(&mut self, step: Step) -> bool {
-        self.is_serial |= step == Step::MadeSerial;
-        match self.state.after(step) {
-            Some(state) => {
-                self.state = state;
-                true
-            }
-            None => {
-                self.misstep = Some(step);
-                false
-            }
-        }
-    }
-
-    /// It was taken from its worker, which had pieces that nobody else has.
-    pub(super) fn lacks_pieces(&self) -> bool {
-        self.extended && self.attempt.is_none()
-    }
-
-    /// Must find nothing unfinished before it but on its own connection.
-    fn is_alone(&self) -> bool {
-        self.is_serial || self.truncates || self.dependence == Dependence::Barrier
-    }
-}
+use crate::old_values::resolver::Resolver;
+use crate::protocol::action::Action;
+use crate::schedule::commit_order::{self, Commit, OnMissing};
+use crate::schedule::scheduler::{Bound, Scheduler, WorkerId};
+use crate::transaction::state::{State, Step};
+use crate::transaction::unit::{Extension, Unit, UnitId};
 
 /// Where everything before a unit is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -374,7 +256,7 @@ impl Pending {
             return false;
         };
         let in_order = before.is_in_order_for(worker);
-        let commit = coordinator::mode(in_order, on_missing);
+        let commit = commit_order::mode(in_order, on_missing);
         let commit_sent = commit == Commit::InBurst;
         let (Some(pool), Some(entry)) = (self.scheduler.worker(worker), self.units.get_mut(place))
         else {

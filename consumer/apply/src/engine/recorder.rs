@@ -13,14 +13,14 @@ use std::sync::Arc;
 use walbraid_schemas::lsn::Lsn;
 
 use super::Engine;
-use crate::action::Action;
-use crate::conflict::{Dependence, Edge};
-use crate::event::{CommitTag, Event};
-use crate::failure::Failure;
-use crate::footprint;
-use crate::rule::Cause;
-use crate::scheduler::WorkerId;
-use crate::unit::{Transaction, Unit, UnitId};
+use crate::change::failure::Failure;
+use crate::dependency::analyzer::{Dependence, Edge};
+use crate::dependency::footprint;
+use crate::protocol::action::Action;
+use crate::protocol::event::{CommitTag, Event};
+use crate::schedule::retry_rule::Cause;
+use crate::schedule::scheduler::WorkerId;
+use crate::transaction::unit::{Transaction, Unit, UnitId};
 
 /// How many transactions may be asked for.
 pub const TRANSACTIONS_MAX: usize = 1_000;

@@ -4,9 +4,9 @@ use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::notice::Notice;
 
 use super::{Engine, Large, Phase, Tally};
-use crate::resolver::Cost;
-use crate::rule::Cause;
-use crate::state::State;
+use crate::old_values::reads::Cost;
+use crate::schedule::retry_rule::Cause;
+use crate::transaction::state::State;
 
 /// A lane, as it is now.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -23,11 +23,11 @@ use walbraid_schemas::notice::{Stop, StopKind};
 
 use super::held::Held;
 use super::{Engine, Phase};
-use crate::action::{Action, Report, TakeOver};
-use crate::buffer::Buffered;
-use crate::event::Stored;
-use crate::failure::locate;
-use crate::unit::Unit;
+use crate::change::failure::locate;
+use crate::protocol::action::{Action, Report, TakeOver};
+use crate::protocol::event::Stored;
+use crate::transaction::buffer::Buffered;
+use crate::transaction::unit::Unit;
 
 /// A COMMIT PREPARED whose transaction the store did not know.
 #[derive(Debug)]

@@ -7,10 +7,26 @@
 
 use std::collections::HashSet;
 
-use super::pending::Touches;
-use crate::footprint::{self, Footprint, Scope};
-use crate::prepared;
-use crate::unit::{Piece, Unit};
+use crate::dependency::footprint::{self, Footprint, Scope, Touch};
+use crate::transaction::prepared;
+use crate::transaction::unit::{Piece, Unit};
+
+/// What a unit touches, kept in case the graph has to be made anew.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Touches {
+    pub(super) scope: Scope,
+    pub(super) keys: Vec<Touch>,
+}
+
+impl Touches {
+    /// Of a unit that runs alone: its keys say nothing more.
+    pub(super) fn everything() -> Self {
+        Self {
+            scope: Scope::Barrier,
+            keys: Vec::new(),
+        }
+    }
+}
 
 /// The tables of an open unit, as far as it has arrived.
 #[derive(Debug, Default)]

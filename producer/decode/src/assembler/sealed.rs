@@ -5,10 +5,10 @@ use std::sync::Arc;
 use walbraid_schemas::{LinkKind, Lsn};
 
 use super::{Assembler, change_of, streamed};
+use crate::assembler::event::{Event, Events, Sealed};
+use crate::assembler::kept::Kept;
 use crate::error::Undecodable;
-use crate::event::{Event, Events, Sealed};
-use crate::kept::Kept;
-use crate::message::Message;
+use crate::pgoutput::message::Message;
 
 impl Assembler {
     /// Takes back the next of what was kept of a transaction that is complete.

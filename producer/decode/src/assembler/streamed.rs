@@ -1,19 +1,19 @@
 //! Streamed transactions: blocks that come before it is known whether they hold.
 //!
 //! Owns the messages around blocks, and what is kept of those in them. Which of it a rollback takes
-//! back is [`crate::streams`]'.
+//! back is [`crate::assembler::streams`]'.
 
 use std::collections::HashSet;
 
 use walbraid_schemas::{LinkKind, Lsn};
 
 use super::{Assembler, State, two_phase};
+use crate::assembler::event::{Begin, Commit, Event, Events, Keep, Sealed};
+use crate::assembler::kept::Kept;
+use crate::assembler::streams::Stream;
+use crate::decoder::relations::Relations;
 use crate::error::Undecodable;
-use crate::event::{Begin, Commit, Event, Events, Keep, Sealed};
-use crate::kept::Kept;
-use crate::message::{Framing, Message};
-use crate::relations::Relations;
-use crate::streams::Stream;
+use crate::pgoutput::message::{Framing, Message};
 
 /// Messages in a block carry the xid of their subtransaction.
 const IN_STREAM: Framing = Framing {

@@ -24,10 +24,10 @@ use std::collections::HashSet;
 use walbraid_schemas::{LinkKind, Lsn};
 
 use super::{Assembler, State, matches_begin};
+use crate::assembler::event::{Begin, Commit, Event, Events, Sealed, Settled};
+use crate::decoder::relations::Relations;
 use crate::error::Undecodable;
-use crate::event::{Begin, Commit, Event, Events, Sealed, Settled};
-use crate::message::{Framing, Message, Prepare};
-use crate::relations::Relations;
+use crate::pgoutput::message::{Framing, Message, Prepare};
 
 /// A transaction that was prepared before the slot decoded at PREPARE.
 #[derive(Debug)]

@@ -1,0 +1,162 @@
+//! `walbraid produce` and `walbraid consume`: the pipelines, until told to stop.
+//!
+//! Owns what both need around them: the registry of metrics and its listener, and SIGTERM and
+//! SIGINT, which ask the pipeline to finish what is in flight and end with exit code 0. A second
+//! signal ends the process at once; what was in flight is then done again at the next start.
+
+pub(crate) mod early;
+pub(crate) mod listener;
+
+use std::future::Future;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use prometheus_client::registry::Registry;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio_util::sync::CancellationToken;
+use walbraid_schemas::{Stop, StopKind};
+
+use crate::command::run::listener::Listener;
+use crate::config::Config;
+
+/// The producer's configuration, with the name by which the publisher knows it.
+pub(crate) fn as_producer(config: &Config) -> walbraid_producer::Config {
+    let mut producer = config.producer.clone();
+    let connect = producer.publisher.connect;
+    producer.publisher.connect = connect.with_default_application_name("walbraid produce");
+    producer
+}
+
+/// Runs the producer.
+pub(crate) async fn produce(mut config: Config) -> Result<(), Stop> {
+    config.producer = as_producer(&config);
+    let early = config.clone();
+    let mut registry = Registry::default();
+    let shutdown = CancellationToken::new();
+    let pipeline = walbraid_producer::run(config.producer, &mut registry, shutdown.clone());
+    let pipeline = async {
+        early::of_publisher(&early).await;
+        pipeline.await
+    };
+    run("producer", config.listen, registry, shutdown, pipeline).await
+}
+
+/// Runs the consumer.
+pub(crate) async fn consume(mut config: Config) -> Result<(), Stop> {
+    let connect = &mut config.consumer.subscriber.connect;
+    *connect = connect
+        .clone()
+        .with_default_application_name("walbraid consume");
+    let early = config.clone();
+    let mut registry = Registry::default();
+    let shutdown = CancellationToken::new();
+    let metrics = walbraid_consumer::metrics::Metrics::new(&config.stream, &mut registry);
+    let pipeline = walbraid_consumer::run_with(config.consumer, metrics, shutdown.clone());
+    let pipeline = async {
+        early::of_subscriber(&early).await;
+        pipeline.await
+    };
+    run("consumer", config.listen, registry, shutdown, pipeline).await
+}
+
+async fn run(
+    role: &str,
+    listen: Option<SocketAddr>,
+    registry: Registry,
+    shutdown: CancellationToken,
+    pipeline: impl Future<Output = Result<(), Stop>>,
+) -> Result<(), Stop> {
+    let listener = match listen {
+        Some(address) => Some(Listener::bind(address, Arc::new(registry)).await?),
+        None => None,
+    };
+    let listening = CancellationToken::new();
+    let serving = listener.map(|listener| tokio::spawn(listener.serve(listening.clone())));
+    let signals = tokio::spawn(signals(shutdown)?);
+    tracing::info!(
+        version = env!("CARGO_PKG_VERSION"),
+        "walbraid {role} starts"
+    );
+    let ended = pipeline.await;
+    signals.abort();
+    let _ = signals.await;
+    listening.cancel();
+    if let Some(Err(error)) = match serving {
+        Some(serving) => Some(serving.await),
+        None => None,
+    } {
+        tracing::error!(%error, "metrics listener failed");
+    }
+    if ended.is_ok() {
+        tracing::info!("walbraid {role} ended");
+    }
+    ended
+}
+
+fn listen(kind: SignalKind) -> Result<Signal, Stop> {
+    signal(kind).map_err(|error| {
+        let message = format!("cannot listen for signals: {error}");
+        Stop::new(StopKind::Internal, message)
+    })
+}
+
+/// Whatever ends a command that somebody watches: the terminal's interrupt, a time limit, a window
+/// that is closed. Once these are listened for they end nothing by themselves any more, for as long
+/// as the process lives: whoever listens must go on until the command has ended.
+pub(crate) struct Interrupts {
+    interrupt: Signal,
+    terminate: Signal,
+    hang_up: Signal,
+}
+
+impl Interrupts {
+    pub(crate) fn listen() -> Result<Interrupts, Stop> {
+        Ok(Interrupts {
+            interrupt: listen(SignalKind::interrupt())?,
+            terminate: listen(SignalKind::terminate())?,
+            hang_up: listen(SignalKind::hangup())?,
+        })
+    }
+
+    /// Waits for the next one. Loses nothing when dropped.
+    pub(crate) async fn next(&mut self) {
+        tokio::select! {
+            _ = self.interrupt.recv() => {}
+            _ = self.terminate.recv() => {}
+            _ = self.hang_up.recv() => {}
+        }
+    }
+
+    /// Works on until the next one, which cuts the work off.
+    pub(crate) async fn end<T>(
+        &mut self,
+        work: impl Future<Output = Result<T, Stop>>,
+    ) -> Result<T, Stop> {
+        tokio::select! {
+            done = work => done,
+            () = self.next() => Err(Stop::new(StopKind::Internal, "interrupted")),
+        }
+    }
+}
+
+/// Waits for the first signal and asks for the end; a second one does not wait.
+fn signals(shutdown: CancellationToken) -> Result<impl Future<Output = ()>, Stop> {
+    let mut terminate = listen(SignalKind::terminate())?;
+    let mut interrupt = listen(SignalKind::interrupt())?;
+    Ok(async move {
+        let mut asked = false;
+        loop {
+            tokio::select! {
+                _ = terminate.recv() => {}
+                _ = interrupt.recv() => {}
+            }
+            if asked {
+                tracing::warn!("second signal: ends at once");
+                std::process::exit(i32::from(StopKind::Internal.exit_code()));
+            }
+            tracing::info!("asked to stop; finishes what is in flight");
+            shutdown.cancel();
+            asked = true;
+        }
+    })
+}

@@ -1,0 +1,108 @@
+//! What is said when a process starts, before the first row: published tables that cannot be
+//! applied right.
+//!
+//! Each process says what it can see: the producer what the publisher refuses or logs otherwise
+//! than it says, the consumer what is slow on the subscriber, where it can ask the publisher too.
+//! What cannot be asked in a moment is left to `walbraid check`; nothing here keeps a process from
+//! starting.
+
+use std::future::Future;
+use std::time::Duration;
+
+use walbraid_producer::publication;
+use walbraid_schemas::{Stop, StopKind};
+
+use crate::config::Config;
+use crate::servers::lookup;
+use crate::servers::session::{self, OrStop, Session};
+
+/// Tables that are named in a line.
+const NAMED_MAX: usize = 20;
+
+/// How long a start waits for a server that may be out of this process's reach.
+const CONNECT_PATIENCE_MS: u64 = 2_000;
+/// How long it waits for all answers.
+const PATIENCE_MS: u64 = 5_000;
+
+/// Warns of published tables whose changes the publisher may refuse.
+pub(crate) async fn of_publisher(config: &Config) {
+    in_a_moment(async {
+        let publisher = reached(session::publisher(config, "walbraid produce")).await?;
+        let names = &config.producer.publisher.publications;
+        let tables = publication::unidentified(&publisher, names).await;
+        let tables = tables.or_stop("publisher")?;
+        if !tables.is_empty() {
+            tracing::warn!(
+                "published tables have no replica identity, so that the publisher itself refuses \
+                 UPDATE and DELETE on them: {}",
+                some(&tables)
+            );
+        }
+        let tables = publication::identified_by_hidden(&publisher, names).await;
+        let tables = tables.or_stop("publisher")?;
+        if !tables.is_empty() {
+            tracing::warn!(
+                "published tables have columns in their replica identity that are not published, \
+                 so that the publisher may refuse UPDATE and DELETE on them: {}",
+                some(&tables)
+            );
+        }
+        let tables = publication::identified_otherwise(&publisher, names).await;
+        let tables = tables.or_stop("publisher")?;
+        if !tables.is_empty() {
+            tracing::warn!(
+                "partitions have another replica identity than their root, so that an UPDATE or \
+                 DELETE may stop the stream: {}",
+                some(&tables)
+            );
+        }
+        Ok(())
+    })
+    .await;
+}
+
+/// Warns of tables of the subscriber that are read as a whole for each row.
+pub(crate) async fn of_subscriber(config: &Config) {
+    in_a_moment(async {
+        let subscriber = reached(session::subscriber(config, "walbraid consume")).await?;
+        let publisher = reached(session::publisher(config, "walbraid consume")).await?;
+        let slow = lookup::slow(config, &publisher, &subscriber).await?;
+        let names: Vec<String> = slow.into_iter().map(|slow| slow.name).collect();
+        if !names.is_empty() {
+            tracing::warn!(
+                "no index of the subscriber serves to find rows of published tables, so that each \
+                 UPDATE and DELETE reads the whole table: {}",
+                some(&names)
+            );
+        }
+        Ok(())
+    })
+    .await;
+}
+
+/// The first names, and how many more there are.
+fn some(names: &[String]) -> String {
+    let shown = names.iter().take(NAMED_MAX).map(String::as_str);
+    let shown = shown.collect::<Vec<_>>().join(", ");
+    match names.len().saturating_sub(NAMED_MAX) {
+        0 => shown,
+        more => format!("{shown} and {more} more (walbraid check names them)"),
+    }
+}
+
+async fn reached(connecting: impl Future<Output = Result<Session, Stop>>) -> Result<Session, Stop> {
+    let patience = Duration::from_millis(CONNECT_PATIENCE_MS);
+    let late = |_| Stop::new(StopKind::ServerUnreachable, "a server does not answer");
+    tokio::time::timeout(patience, connecting)
+        .await
+        .map_err(late)?
+}
+
+async fn in_a_moment(look: impl Future<Output = Result<(), Stop>>) {
+    match tokio::time::timeout(Duration::from_millis(PATIENCE_MS), look).await {
+        Ok(Ok(())) => {}
+        // The pipeline itself will say so, as far as it needs it.
+        Ok(Err(stop)) => tracing::debug!("published tables were not looked at: {stop}"),
+        Err(_) => tracing::debug!("published tables were not looked at: no answer"),
+    }
+}

@@ -1,0 +1,96 @@
+//! What setup looks at before it makes anything.
+//!
+//! Owns the refusals that can be known beforehand: of the subscriber, the registry, the slot's name
+//! and the topic. Makes nothing. What changes between the look and the making is found again there.
+
+use walbraid_consumer::policy::Failure;
+use walbraid_consumer::schema;
+use walbraid_consumer::stream::{self, Stream};
+use walbraid_producer::{lane, slot, topic};
+use walbraid_schemas::{Incarnation, Stop, StopKind};
+
+use super::{Setup, copy, unannounced};
+use crate::servers::session::OrStop;
+use crate::servers::{same_database, subscriber};
+
+impl Setup<'_> {
+    /// Fails if something of the stream could not be made.
+    pub(super) async fn look_before(&self, stream: &Stream) -> Result<(), Stop> {
+        subscriber::refuse_before_setup(self.subscriber).await?;
+        same_database::refuse(self.publisher, self.subscriber).await?;
+        let known = self.known(stream).await?;
+        self.refuse_slot(&stream.slot, known.as_ref()).await?;
+        let incarnation = match known {
+            // What of it is gone is for the look at the whole of it to say.
+            Some((_, true)) => return Ok(()),
+            Some((found, false)) => found.incarnation,
+            None => stream.incarnation,
+        };
+        walbraid_producer::reach_registry(&self.config.producer).await?;
+        self.refuse_foreign_topic(incarnation).await
+    }
+
+    /// The stream of that name on the subscriber, and whether it is ready.
+    async fn known(&self, stream: &Stream) -> Result<Option<(Stream, bool)>, Stop> {
+        let version = schema::version(self.subscriber).await;
+        let version = version.map_err(Failure::into_stop)?;
+        match version {
+            None => return Ok(None),
+            Some(..=schema::VERSION) => {}
+            Some(_) => schema::require(self.subscriber)
+                .await
+                .map_err(Failure::into_stop)?,
+        }
+        let found = stream::find_any(self.subscriber, &stream.name).await;
+        let found = found.map_err(Failure::into_stop)?;
+        let other = found
+            .as_ref()
+            .and_then(|(found, _)| found.other_than(stream));
+        other.map_or(Ok(found), Err)
+    }
+
+    /// Refuses a slot that was there before the stream was announced: it is not ours. And what a
+    /// slot began with is copied while it is made, or never: not now, and not the rest of a copy
+    /// that was cut off.
+    async fn refuse_slot(&self, name: &str, known: Option<&(Stream, bool)>) -> Result<(), Stop> {
+        let slot = slot::inspect(self.publisher, name).await;
+        let Some(slot) = slot.or_stop("publisher")? else {
+            return Ok(());
+        };
+        let Some((stream, is_ready)) = known else {
+            return Err(unannounced(name));
+        };
+        let is_half = !is_ready && slot.confirmed_flush_lsn == Some(stream.start_lsn);
+        match is_half || self.copy.is_some() {
+            true => Err(copy::too_late(name, is_half)),
+            false => Ok(()),
+        }
+    }
+
+    /// A topic that is there must serve as a log, and hold no other.
+    async fn refuse_foreign_topic(&self, incarnation: Incarnation) -> Result<(), Stop> {
+        let (kafka, limits) = (&self.config.producer.kafka, &self.config.producer.limits);
+        let Some(found) = topic::inspect(kafka).await? else {
+            return Ok(());
+        };
+        if let Some(stop) = topic::unfit_for_new(Some(&found), kafka, limits) {
+            return Err(stop);
+        }
+        match lane::inspect(kafka).await?.newest {
+            Some(newest) if newest.envelope.incarnation != incarnation => {
+                Err(foreign_log(&kafka.topic, newest.envelope.incarnation))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The topic is another stream's.
+pub(super) fn foreign_log(topic: &str, incarnation: Incarnation) -> Stop {
+    let message = format!("topic \"{topic}\" holds the log of another stream");
+    Stop::new(StopKind::TopicMismatch, message)
+        .detail(format!(
+            "Its newest record is of incarnation {incarnation}."
+        ))
+        .hint("Name another topic, or remove this one if nobody reads it.")
+}

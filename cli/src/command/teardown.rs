@@ -1,0 +1,215 @@
+//! `walbraid teardown`: removes what setup made of a stream, and nothing else.
+//!
+//! The stream's row on the subscriber says what that is: its slot, its topic (only if setup made
+//! it), its subjects in the registry (only if the log in the topic is its own: setup may have been
+//! refused there), its lanes and origins; with the last stream the schema too.
+//! The row goes last, so that a teardown that was cut off is finished by the next one. A stream
+//! that is still produced or consumed is refused before anything is touched.
+//!
+//! A publisher with another system identifier is refused, as `publisher.url` may lead to the wrong
+//! one. Where the stream's own is gone, or was upgraded, a person says so, and nothing is asked of
+//! the publisher: a slot of that name may be another's.
+
+use walbraid_consumer::holder::{self, Holder};
+use walbraid_consumer::policy::Failure;
+use walbraid_consumer::schema;
+use walbraid_consumer::stream::{self, Stream};
+use walbraid_producer::config::Kafka;
+use walbraid_producer::{lane, slot, topic};
+use walbraid_schemas::{Stop, StopKind};
+
+use crate::config::Config;
+use crate::report::output::line;
+use crate::servers::copied;
+use crate::servers::session::{self, OrStop, Session};
+
+/// Removes the stream and says what was removed.
+pub(crate) async fn run(config: &Config, without_slot: bool) -> Result<(), Stop> {
+    let removed = remove(config, without_slot).await?;
+    removed
+        .iter()
+        .for_each(|what| line(format_args!("removed {what}")));
+    if removed.is_empty() {
+        line(format_args!(
+            "nothing of stream \"{}\" is there",
+            config.stream
+        ));
+    }
+    Ok(())
+}
+
+/// Removes the stream, or all but its slot if `without_slot`. Returns what was removed, in order.
+pub(crate) async fn remove(config: &Config, without_slot: bool) -> Result<Vec<String>, Stop> {
+    let subscriber = session::writing_subscriber(config, "walbraid teardown").await?;
+    let mut removed = Vec::new();
+    let installed = schema::version(&subscriber)
+        .await
+        .map_err(Failure::into_stop)?
+        .is_some();
+    if !installed {
+        return Ok(removed);
+    }
+    let found = stream::find_any(&subscriber, &config.stream)
+        .await
+        .map_err(Failure::into_stop)?;
+    if let Some((stream, ready)) = found {
+        let publisher = if without_slot {
+            refuse_consumed(&subscriber, &stream).await?;
+            warn_of_slot(&stream);
+            None
+        } else {
+            Some(remove_slot(config, &subscriber, &stream, &mut removed).await?)
+        };
+        remove_rest(
+            config,
+            publisher.as_ref(),
+            &subscriber,
+            (&stream, ready),
+            &mut removed,
+        )
+        .await?;
+    }
+    if schema::remove(&subscriber)
+        .await
+        .map_err(Failure::into_stop)?
+    {
+        removed.push("schema \"walbraid\" on the subscriber".to_owned());
+    }
+    Ok(removed)
+}
+
+/// Drops the slot. Returns the session that did.
+async fn remove_slot(
+    config: &Config,
+    subscriber: &Session,
+    stream: &Stream,
+    removed: &mut Vec<String>,
+) -> Result<Session, Stop> {
+    let publisher = session::primary(config, "walbraid teardown").await?;
+    refuse_other_publisher(config, stream).await?;
+    if let Some(holder) = slot::holder(&publisher, &stream.slot)
+        .await
+        .or_stop("publisher")?
+    {
+        return Err(slot::in_use(&stream.slot, Some(&holder)));
+    }
+    refuse_consumed(subscriber, stream).await?;
+    if slot::drop(&publisher, &stream.slot)
+        .await
+        .or_stop("publisher")?
+    {
+        removed.push(format!("slot \"{}\"", stream.slot));
+    }
+    Ok(publisher)
+}
+
+async fn remove_rest(
+    config: &Config,
+    publisher: Option<&Session>,
+    subscriber: &Session,
+    (stream, ready): (&Stream, bool),
+    removed: &mut Vec<String>,
+) -> Result<(), Stop> {
+    let mut producer = config.producer.clone();
+    producer.kafka.topic.clone_from(&stream.topic);
+    let made = stream::made_topic(subscriber, &stream.name)
+        .await
+        .map_err(Failure::into_stop)?;
+    let whose = whose_log(&producer.kafka, stream).await?;
+    if subjects_are_ours(whose, made, ready) {
+        let tables = match publisher {
+            Some(publisher) => copied::published(config, publisher).await?,
+            None => Vec::new(),
+        };
+        let subjects = walbraid_producer::drop_subjects(&producer, &tables).await?;
+        let named = subjects
+            .into_iter()
+            .map(|name| format!("subject \"{name}\""));
+        removed.extend(named);
+    }
+    if made && whose != Log::Foreign && topic::drop(&producer.kafka).await? {
+        removed.push(format!("topic \"{}\"", stream.topic));
+    }
+    if stream::remove(subscriber, &stream.name)
+        .await
+        .map_err(Failure::into_stop)?
+    {
+        removed.push(format!("stream \"{}\" with its origins", stream.name));
+    }
+    Ok(())
+}
+
+/// Whose log the topic holds, by its newest record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Log {
+    /// This stream's.
+    Own,
+    /// Another stream's, whatever was agreed about the topic before.
+    Foreign,
+    /// Nobody's: it is empty or gone.
+    Nobodys,
+}
+
+async fn whose_log(kafka: &Kafka, stream: &Stream) -> Result<Log, Stop> {
+    if topic::find(kafka).await?.is_none() {
+        return Ok(Log::Nobodys);
+    }
+    Ok(match lane::inspect(kafka).await?.newest {
+        None => Log::Nobodys,
+        Some(newest) if newest.envelope.incarnation == stream.incarnation => Log::Own,
+        Some(_) => Log::Foreign,
+    })
+}
+
+/// Whether setup, or the producer, made the subjects under the topic's name. Where nothing is in
+/// the topic, they are those of a stream that setup made the topic for, or finished.
+fn subjects_are_ours(whose: Log, made_topic: bool, ready: bool) -> bool {
+    match whose {
+        Log::Own => true,
+        Log::Foreign => false,
+        Log::Nobodys => made_topic || ready,
+    }
+}
+
+/// A slot holds WAL for as long as it stands.
+fn warn_of_slot(stream: &Stream) {
+    tracing::warn!(
+        "slot \"{}\" is left alone: drop it with pg_drop_replication_slot wherever it still stands",
+        stream.slot
+    );
+}
+
+/// A slot of that name on another server is not the one setup made.
+async fn refuse_other_publisher(config: &Config, stream: &Stream) -> Result<(), Stop> {
+    let identity = session::identify(config).await?;
+    if identity.system_identifier == stream.publisher_system_identifier {
+        return Ok(());
+    }
+    let message = format!("stream \"{}\" is of another publisher", stream.name);
+    Err(Stop::new(StopKind::SlotForeign, message)
+        .detail(format!(
+            "Its publisher has the system identifier {}, publisher.url leads to {}.",
+            stream.publisher_system_identifier, identity.system_identifier
+        ))
+        .hint(
+            "Set publisher.url to the publisher that setup was run on. Where that one is gone, or \
+             was upgraded to another major version, run \"walbraid teardown --without-slot\".",
+        ))
+}
+
+async fn refuse_consumed(subscriber: &Session, stream: &Stream) -> Result<(), Stop> {
+    let holders = holder::holders(subscriber, &stream.name).await;
+    let holders = holders.map_err(Failure::into_stop)?;
+    let Some(Holder { lane, pid, .. }) = holders.first() else {
+        return Ok(());
+    };
+    let message = format!(
+        "lane {lane} of stream \"{}\" is being consumed",
+        stream.name
+    );
+    Err(Stop::new(StopKind::LaneOwnedElsewhere, message)
+        .detail(format!(
+            "Process {pid} of the subscriber holds the lane's lock."
+        ))
+        .hint("Stop the consumers of the stream first."))
+}

@@ -1,0 +1,153 @@
+//! Published tables that do not hold the same rows on both sides when a stream begins.
+//!
+//! A stream carries what is committed from its start on. Rows that were there before must have been
+//! brought over (`setup --copy`), or updates of them find nothing. Only numbers of rows are
+//! compared, and only up to a bound, because this is a reminder and no verification.
+//!
+//! A table that cannot be counted is said to be so: with row-level security it would seem empty.
+//!
+//! Before a copy, tables with a row filter are named. After it one thing is looked at: a table that
+//! was rewritten looks empty to a snapshot from before (PostgreSQL's documentation, "Caveats" of
+//! MVCC), and no stream carries a rewriting.
+
+use tokio_postgres::Client;
+use walbraid_producer::publication;
+use walbraid_schemas::Stop;
+use walbraid_schemas::names::OWN_SCHEMA;
+
+use crate::config::Config;
+use crate::servers::session::{self, OrStop, Session};
+
+const ROWS_MAX: i64 = 100_000;
+
+/// Warns of each such table.
+pub(crate) async fn warn(
+    config: &Config,
+    publisher: &Session,
+    subscriber: &Session,
+) -> Result<(), Stop> {
+    // A policy that hides rows is an error then.
+    const SEE_ALL: &str = "SET row_security = off";
+    publisher
+        .batch_execute(SEE_ALL)
+        .await
+        .or_stop("publisher")?;
+    subscriber
+        .batch_execute(SEE_ALL)
+        .await
+        .or_stop("subscriber")?;
+    let (mut differ, mut uncounted) = (false, Vec::new());
+    for table in published(config, publisher).await? {
+        let name = qualified(&table);
+        match (rows(publisher, &name).await, rows(subscriber, &name).await) {
+            (Ok(left), Ok(right)) if left > 0 && left != right => {
+                differ = true;
+                tracing::warn!(
+                    "table {name} has {left} rows on the publisher and {right} on the subscriber; \
+                     nothing is copied, a stream begins where its slot was made"
+                );
+            }
+            (Ok(_), Ok(_)) => {}
+            // Without rows nothing can be missing.
+            (Ok(0), Err(_)) => {}
+            (Err(error), _) => uncounted.push((name, session::stop("publisher", &error.into()))),
+            (_, Err(error)) => uncounted.push((name, session::stop("subscriber", &error.into()))),
+        }
+    }
+    if differ {
+        tracing::warn!(
+            "to have rows copied, run \"walbraid teardown\", and \"walbraid setup\" with --copy"
+        );
+    }
+    if let Some((name, stop)) = uncounted.first() {
+        let (tables, reason) = (uncounted.len(), &stop.message);
+        tracing::warn!(
+            tables,
+            "rows of table {name} could not be counted ({reason}): see that both sides hold the \
+             same, nothing is copied"
+        );
+    }
+    Ok(())
+}
+
+/// Warns of tables of which a copy may bring more rows than the stream will ever change.
+pub(crate) async fn warn_of_filtered(config: &Config, publisher: &Session) -> Result<(), Stop> {
+    let names = &config.producer.publisher.publications;
+    let filtered = publication::in_part(publisher, names).await;
+    let filtered = filtered.or_stop("publisher")?;
+    if !filtered.is_empty() {
+        tracing::warn!(
+            "published tables have row filters: copy no other rows of them, as no change of those \
+             will come: {}",
+            filtered.join(", ")
+        );
+    }
+    Ok(())
+}
+
+/// The files that hold the published tables' rows. A table that is rewritten gets another.
+pub(crate) struct Files(Vec<Option<u32>>);
+
+impl Files {
+    /// Those of now.
+    pub(crate) async fn read(
+        tables: &[(String, String)],
+        publisher: &Session,
+    ) -> Result<Files, Stop> {
+        let sql = "SELECT pg_catalog.pg_relation_filenode(pg_catalog.to_regclass(name))
+                   FROM unnest($1::text[]) WITH ORDINALITY AS t (name, at) ORDER BY at";
+        let names: Vec<String> = tables.iter().map(qualified).collect();
+        let rows = publisher.query(sql, &[&names]).await.or_stop("publisher")?;
+        Ok(Files(rows.iter().map(|row| row.get(0)).collect()))
+    }
+}
+
+/// Warns of each table that was rewritten since `before` and that nothing was copied of.
+pub(crate) async fn warn_of_rewritten(
+    tables: &[(String, String)],
+    before: &Files,
+    publisher: &Session,
+    subscriber: &Session,
+) -> Result<(), Stop> {
+    let now = Files::read(tables, publisher).await?;
+    let files = before.0.iter().zip(&now.0);
+    for (table, _) in tables.iter().zip(files).filter(|(_, (a, b))| a != b) {
+        let name = qualified(table);
+        let counted = (rows(publisher, &name).await, rows(subscriber, &name).await);
+        if let (Ok(1..), Ok(0)) = counted {
+            tracing::warn!(
+                "table {name} was rewritten, as ALTER TABLE and TRUNCATE do, and the copy has no \
+                 row of it: unless it was truncated, copy its rows by hand"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// The tables of the configured publications, without walbraid's own.
+pub(crate) async fn published(
+    config: &Config,
+    publisher: &Session,
+) -> Result<Vec<(String, String)>, Stop> {
+    let sql = "SELECT DISTINCT schemaname::text, tablename::text
+               FROM pg_catalog.pg_publication_tables
+               WHERE pubname = ANY ($1) AND schemaname <> $2 ORDER BY 1, 2";
+    let names = &config.producer.publisher.publications;
+    let rows = publisher.query(sql, &[names, &OWN_SCHEMA]).await;
+    let rows = rows.or_stop("publisher")?;
+    Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
+}
+
+/// The number of rows, at most one more than the bound.
+async fn rows(client: &Client, name: &str) -> Result<i64, tokio_postgres::Error> {
+    let sql = format!(
+        "SELECT count(*) FROM (SELECT FROM {name} LIMIT {}) AS t",
+        ROWS_MAX + 1
+    );
+    Ok(client.query_one(&sql, &[]).await?.get(0))
+}
+
+fn qualified((schema, table): &(String, String)) -> String {
+    let quoted = |name: &str| format!("\"{}\"", name.replace('"', "\"\""));
+    format!("{}.{}", quoted(schema), quoted(table))
+}

@@ -1,0 +1,191 @@
+//! Sequences of the subscriber that lag behind the rows that were applied.
+//!
+//! Sequences are not replicated: rows come with their numbers. That harms nobody until the
+//! subscriber takes writes of its own; then its first INSERT would meet a number that is there. So
+//! they are named, each with a statement that moves it, as long as they lag.
+//!
+//! Only columns of numbers are looked at: what else a default makes of a sequence is the user's. Of
+//! a partition the root is looked at too, under whose name rows are inserted as a rule: the
+//! sequence is the root's, and a partition that was a table before may not know it.
+
+use tokio_postgres::error::SqlState;
+use walbraid_schemas::Stop;
+
+use crate::config::Config;
+use crate::report::finding::Finding;
+use crate::servers::copied;
+use crate::servers::session::{OrStop, Session};
+
+/// How long the largest number of a column is looked for: an index gives it at once.
+const LOOK: &str = "SET statement_timeout = '1s'";
+
+/// Columns that take their numbers from a sequence: their own, or one that a default names. Where a
+/// root and its partitions share one, the root.
+const NUMBERED: &str = "
+SELECT DISTINCT ON (3, u.root, 2)
+       pg_catalog.format('%I.%I', o.nspname, t.relname), pg_catalog.quote_ident(a.attname),
+       pg_catalog.format('%I.%I', m.nspname, q.relname), s.seqincrement > 0,
+       CASE WHEN pg_catalog.has_sequence_privilege(q.oid, 'SELECT, USAGE')
+            THEN coalesce(pg_catalog.pg_sequence_last_value(q.oid)::numeric + s.seqincrement,
+                          s.seqstart)::text END
+FROM ROWS FROM (pg_catalog.unnest($1::text[]), pg_catalog.unnest($2::text[])) AS w (schema, name)
+JOIN pg_catalog.pg_namespace n ON n.nspname = w.schema
+JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = w.name
+CROSS JOIN LATERAL (SELECT coalesce(pg_catalog.pg_partition_root(c.oid), c.oid)) AS u (root)
+JOIN pg_catalog.pg_class t ON t.oid IN (c.oid, u.root)
+JOIN pg_catalog.pg_namespace o ON o.oid = t.relnamespace
+JOIN pg_catalog.pg_attribute a ON a.attrelid = t.oid AND a.attnum > 0 AND NOT a.attisdropped
+ AND a.atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype, 'numeric'::regtype)
+JOIN (SELECT refobjid, refobjsubid, objid FROM pg_catalog.pg_depend
+      WHERE classid = 'pg_class'::regclass AND refclassid = 'pg_class'::regclass
+        AND deptype IN ('a', 'i') AND refobjsubid > 0
+      UNION
+      SELECT f.adrelid, f.adnum, d.refobjid FROM pg_catalog.pg_attrdef f
+      JOIN pg_catalog.pg_depend d ON d.classid = 'pg_attrdef'::regclass AND d.objid = f.oid
+       AND d.refclassid = 'pg_class'::regclass) AS uses (relation, number, sequence)
+  ON uses.relation = t.oid AND uses.number = a.attnum
+JOIN pg_catalog.pg_sequence s ON s.seqrelid = uses.sequence
+JOIN pg_catalog.pg_class q ON q.oid = s.seqrelid
+JOIN pg_catalog.pg_namespace m ON m.oid = q.relnamespace
+ORDER BY 3, u.root, 2, t.oid = u.root DESC, 1";
+
+/// A column and its sequence; names are quoted where they must be.
+struct Numbered {
+    table: String,
+    column: String,
+    sequence: String,
+    ascending: bool,
+    /// The number that the sequence gives next, where the role may know.
+    next: Option<String>,
+}
+
+/// One finding for all of them; none where no sequence lags.
+pub(crate) async fn look(
+    config: &Config,
+    publisher: &Session,
+    subscriber: &Session,
+) -> Result<Option<Finding>, Stop> {
+    let tables = copied::published(config, publisher).await?;
+    let (schemas, names): (Vec<String>, Vec<String>) = tables.into_iter().unzip();
+    let rows = subscriber.query(NUMBERED, &[&schemas, &names]).await;
+    let rows = rows.or_stop("subscriber")?;
+    subscriber.batch_execute(LOOK).await.or_stop("subscriber")?;
+    let mut lagging = Vec::new();
+    for row in rows {
+        let numbered = Numbered {
+            table: row.get(0),
+            column: row.get(1),
+            sequence: row.get(2),
+            ascending: row.get(3),
+            next: row.get(4),
+        };
+        if numbered.lags(subscriber).await? {
+            lagging.push(numbered);
+        }
+    }
+    let back = subscriber.batch_execute("SET statement_timeout = 0").await;
+    back.or_stop("subscriber")?;
+    lagging.sort_by(|one, other| {
+        one.table
+            .cmp(&other.table)
+            .then(one.column.cmp(&other.column))
+    });
+    Ok(finding(&lagging))
+}
+
+impl Numbered {
+    /// Whether the next number is one that a row has, or has passed. What cannot be known is taken
+    /// for a lag: to move a sequence that is far enough changes nothing.
+    async fn lags(&self, subscriber: &Session) -> Result<bool, Stop> {
+        let Self { table, column, .. } = self;
+        let (last, reaches) = match self.ascending {
+            true => ("max", ">="),
+            false => ("min", "<="),
+        };
+        let lags = match &self.next {
+            Some(next) => format!("{last}({column}) {reaches} {next}"),
+            None => format!("{last}({column}) IS NOT NULL"),
+        };
+        let sql = format!("SELECT coalesce({lags}, false) FROM {table}");
+        match subscriber.query_one(&sql, &[]).await {
+            Ok(row) => Ok(row.get(0)),
+            Err(error) if error.code() == Some(&SqlState::QUERY_CANCELED) => Ok(true),
+            // That the table may not be read is told of the table.
+            Err(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => Ok(false),
+            Err(error) => Err(error).or_stop("subscriber"),
+        }
+    }
+
+    /// Moves the sequence to the last number of the table, and never back: several tables may have
+    /// one sequence.
+    fn remedy(&self) -> String {
+        let Self {
+            table,
+            column,
+            sequence,
+            ..
+        } = self;
+        let (last, farther) = match self.ascending {
+            true => ("max", "greatest"),
+            false => ("min", "least"),
+        };
+        let literal = sequence.replace('\'', "''");
+        format!(
+            "SELECT setval('{literal}', {farther}({last}({column}), \
+             (SELECT last_value FROM {sequence}))::bigint) FROM {table};"
+        )
+    }
+}
+
+fn finding(lagging: &[Numbered]) -> Option<Finding> {
+    if lagging.is_empty() {
+        return None;
+    }
+    let names = lagging
+        .iter()
+        .map(|one| format!("{} of {}.{}", one.sequence, one.table, one.column));
+    let remedies: Vec<String> = lagging.iter().map(Numbered::remedy).collect();
+    Some(Finding::warning(
+        "subscriber: sequences",
+        format!(
+            "sequences are not replicated and lag behind the rows: {}",
+            names.collect::<Vec<_>>().join(", ")
+        ),
+        format!(
+            "Before the subscriber takes writes of its own, run there: {}",
+            remedies.join(" ")
+        ),
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_statement_moves_a_sequence_forward_only() {
+        let numbered = |sequence: &str, ascending| Numbered {
+            table: "shop.t".to_owned(),
+            column: "id".to_owned(),
+            sequence: sequence.to_owned(),
+            ascending,
+            next: None,
+        };
+        let check = |sequence: &str, ascending, expected: &str| {
+            assert_eq!(numbered(sequence, ascending).remedy(), expected);
+        };
+        check(
+            "shop.s",
+            true,
+            "SELECT setval('shop.s', greatest(max(id), (SELECT last_value FROM shop.s))::bigint) \
+             FROM shop.t;",
+        );
+        check(
+            "shop.\"it's\"",
+            false,
+            "SELECT setval('shop.\"it''s\"', least(min(id), \
+             (SELECT last_value FROM shop.\"it's\"))::bigint) FROM shop.t;",
+        );
+        assert_eq!(finding(&[]), None);
+    }
+}

@@ -1,0 +1,8 @@
+//! Turns row changes into statements and batches, and describes their failures.
+
+pub(crate) mod batch;
+pub(crate) mod binding;
+pub(crate) mod failure;
+pub(crate) mod missing;
+pub(crate) mod referenced_key;
+pub(crate) mod truncate;

@@ -1,0 +1,236 @@
+//! Changes that wait for others like them, so that they can share a statement.
+//!
+//! Between two changes of one table the order stays: another kind of change ends what was gathered
+//! of it. Changes of different tables may trade places where they cannot meet ([`Reach`]). Nobody
+//! sees the difference, since all of it becomes visible with one COMMIT.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use walbraid_schemas::envelope::Change;
+
+use super::{
+    COPY_ROWS_MIN, Form, JOIN_ROWS_MAX, JOIN_ROWS_MIN, ROW_BYTES_MAX, Rows, Sharing, form_of,
+};
+use crate::change::binding::{BuildError, Builder};
+use crate::change::failure::Place;
+use crate::mapping::{Mapped, Target};
+use crate::sql::statement::{Mask, Statement};
+
+/// Bytes of rows in one statement.
+const RUN_BYTES_MAX: usize = 256 * 1024;
+
+/// Bytes of rows that wait in all.
+const WAITING_BYTES_MAX: usize = 1024 * 1024;
+
+/// Tables whose changes wait; each change looks for its own among them.
+const RUNS_MAX: usize = 32;
+
+/// Changes of one table that may share a statement, in their order.
+#[derive(Debug)]
+pub struct Run {
+    mapped: Arc<Mapped>,
+    form: Form,
+    single: Arc<Statement>,
+    absent: Mask,
+    key: Vec<usize>,
+    rows: Rows,
+    places: Vec<Place>,
+}
+
+impl Run {
+    /// Their table.
+    pub fn mapped(&self) -> &Arc<Mapped> {
+        &self.mapped
+    }
+
+    /// What the statement for all of them is.
+    pub fn form(&self) -> Form {
+        self.form
+    }
+
+    /// The rows, their parameters in text form.
+    pub fn rows(&self) -> &Rows {
+        &self.rows
+    }
+
+    /// Where each of them stands in the unit.
+    pub fn places(&self) -> &[Place] {
+        &self.places
+    }
+
+    /// The statement for all of them; none if they are too few for it to be cheaper.
+    pub fn statement(&self) -> Option<Arc<Statement>> {
+        let least = match self.form {
+            Form::Copy => COPY_ROWS_MIN,
+            Form::Update | Form::Delete => JOIN_ROWS_MIN,
+        };
+        let is_worth_it = self.rows.len() >= least;
+        is_worth_it.then(|| self.mapped.batch_statement(self.form, &self.absent))
+    }
+
+    /// The statement that one of them has alone.
+    pub fn single(&self) -> &Arc<Statement> {
+        &self.single
+    }
+
+    fn is_of(&self, mapped: &Mapped) -> bool {
+        self.mapped.id() == mapped.id()
+    }
+
+    /// True if the order matters between these changes and one of that table, of which there is
+    /// another mapping for each shape that the publisher's table has had.
+    fn meets(&self, mapped: &Mapped) -> bool {
+        let is_one_table = self.mapped.relation().oid == mapped.relation().oid;
+        is_one_table || self.mapped.reach().meets(mapped.reach())
+    }
+
+    fn new(form: Form, mapped: &Arc<Mapped>, single: &Arc<Statement>, absent: &Mask) -> Self {
+        Self {
+            mapped: Arc::clone(mapped),
+            form,
+            single: Arc::clone(single),
+            absent: absent.clone(),
+            key: mapped.batch_key(form, absent),
+            rows: Rows::default(),
+            places: Vec::new(),
+        }
+    }
+
+    /// Takes the row that was built last, if it fits in.
+    fn take(&mut self, form: Form, single: &Statement, builder: &Builder, place: Place) -> bool {
+        let is_alike = self.form == form && self.single.id() == single.id();
+        let is_full = self.rows.size_bytes() >= RUN_BYTES_MAX;
+        let is_taken = is_alike
+            && !is_full
+            && match form {
+                Form::Copy => {
+                    self.rows.push(builder.parameters());
+                    true
+                }
+                Form::Update | Form::Delete => {
+                    self.rows.len() < JOIN_ROWS_MAX
+                        && self.rows.add(builder.parameters(), &self.key)
+                }
+            };
+        if is_taken {
+            self.places.push(place);
+        }
+        is_taken
+    }
+}
+
+/// Whether a row is not even to be written as text to find out that it does not fit.
+fn is_large(change: &Change) -> bool {
+    let row = match change {
+        Change::Insert { new, .. } | Change::Update { new, .. } => new,
+        Change::Delete { old, .. } => &old.row,
+        Change::Truncate { .. } | Change::Message { .. } => return false,
+    };
+    row.len() > 2 * ROW_BYTES_MAX
+}
+
+/// Changes of one target transaction on their way to their statements.
+#[derive(Debug, Default)]
+pub struct Gathering {
+    /// The table first that was first to wait.
+    waiting: Vec<Run>,
+    ready: VecDeque<Run>,
+}
+
+impl Gathering {
+    /// Forgets everything.
+    pub fn clear(&mut self) {
+        *self = Self::default();
+    }
+
+    /// Lets a change wait for others of its table. Returns false if it has to be written alone.
+    /// Either way what is ready has to be written first ([`Self::next_ready`]).
+    ///
+    /// Fails where no statement can be made of the change; then all that waited is ready.
+    pub fn take(
+        &mut self,
+        change: &Change,
+        targets: &[Target],
+        sharing: Sharing,
+        builder: &mut Builder,
+        place: Place,
+    ) -> Result<bool, BuildError> {
+        let form = form_of(change, targets, sharing).filter(|_| !is_large(change));
+        let Some((form, mapped)) = form else {
+            self.make_way(change, targets);
+            return Ok(false);
+        };
+        let single = match builder.build_text(change, targets) {
+            Ok(single) => single,
+            Err(error) => {
+                self.end();
+                return Err(error);
+            }
+        };
+        let fits = builder.parameters().size_bytes() <= ROW_BYTES_MAX;
+        let is_whole = form != Form::Copy || builder.absent().is_empty();
+        let Some(single) = single.filter(|_| fits && is_whole) else {
+            self.make_way(change, targets);
+            return Ok(false);
+        };
+        let bytes: usize = self.waiting.iter().map(|run| run.rows.size_bytes()).sum();
+        let is_full = bytes >= WAITING_BYTES_MAX || self.waiting.len() >= RUNS_MAX;
+        self.release(|run| !run.is_of(mapped) && (is_full || run.meets(mapped)));
+        if self.add(form, mapped, &single, builder, place) {
+            return Ok(true);
+        }
+        // What waits of the table is of another kind, or full, or has the same key.
+        self.release(|run| run.is_of(mapped));
+        Ok(self.add(form, mapped, &single, builder, place))
+    }
+
+    /// Nothing waits any longer.
+    pub fn end(&mut self) {
+        self.release(|_| true);
+    }
+
+    /// The next statement to be written.
+    pub fn next_ready(&mut self) -> Option<Run> {
+        self.ready.pop_front()
+    }
+
+    /// What has to stand before a change that does not wait is ready.
+    fn make_way(&mut self, change: &Change, targets: &[Target]) {
+        let table = match change {
+            Change::Insert { table, .. }
+            | Change::Update { table, .. }
+            | Change::Delete { table, .. } => targets.get(*table as usize),
+            Change::Truncate { .. } => None,
+            Change::Message { .. } => return,
+        };
+        match table {
+            Some(Ok(mapped)) => self.release(|run| run.meets(mapped)),
+            _ => self.end(),
+        }
+    }
+
+    fn release(&mut self, which: impl Fn(&Run) -> bool) {
+        self.ready
+            .extend(self.waiting.extract_if(.., |run| which(run)));
+    }
+
+    fn add(
+        &mut self,
+        form: Form,
+        mapped: &Arc<Mapped>,
+        single: &Arc<Statement>,
+        builder: &Builder,
+        place: Place,
+    ) -> bool {
+        if let Some(own) = self.waiting.iter_mut().find(|run| run.is_of(mapped)) {
+            return own.take(form, single, builder, place);
+        }
+        let mut run = Run::new(form, mapped, single, builder.absent());
+        let is_taken = run.take(form, single, builder, place);
+        if is_taken {
+            self.waiting.push(run);
+        }
+        is_taken
+    }
+}

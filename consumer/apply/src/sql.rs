@@ -1,0 +1,8 @@
+//! Generates the SQL statements that apply changes to one table.
+
+pub(crate) mod batch_text;
+pub(crate) mod condition;
+pub(crate) mod generated;
+pub(crate) mod locator;
+pub(crate) mod parameters;
+pub(crate) mod statement;

@@ -1,0 +1,105 @@
+//! The SQL of batches.
+//!
+//! Names are qualified and quoted as in [`crate::sql::statement`]. Of a join each parameter is an array
+//! of the column's type, named by its oid, so that an element is read as a parameter of that type
+//! would be. Their order is that of the parameters of one row.
+//!
+//! The arrays are read through a LIMIT that leaves out nothing. The server cannot know what it
+//! comes to, and expects one row: so it looks each up by the index, however few rows the table had
+//! when the statement was planned. Without it a table of five rows is read whole, and is so until
+//! the next ANALYZE, whatever it has grown to.
+
+use crate::mapping::Mapped;
+use crate::sql::condition::equal_looked_up;
+use crate::sql::statement::{Expect, Mask, Operation, Statement, Text, touch};
+use crate::text::quote;
+
+/// COPY of all published columns.
+pub(crate) fn copy(mapped: &Mapped) -> Statement {
+    let relation = mapped.relation();
+    let names: Vec<String> = mapped
+        .columns()
+        .iter()
+        .map(|target| quote::identifier(&relation.columns[target.column].name))
+        .collect();
+    let (target, names) = (relation.sql(), names.join(", "));
+    let sql = format!("COPY {target} ({names}) FROM STDIN");
+    Statement::new(Text::new(sql), Expect::Anything)
+}
+
+/// UPDATE of rows that are found by their key in the new row.
+pub(crate) fn update(mapped: &Mapped, absent: &Mask) -> Statement {
+    let relation = mapped.relation();
+    let operation = Operation::UpdateByNew;
+    let mut arrays = Arrays::default();
+    let mut assignments = Vec::new();
+    let mut values = vec![String::new(); mapped.columns().len()];
+    for (place, target) in mapped.columns().iter().enumerate() {
+        if absent.contains(place) || !operation.takes(target) {
+            continue;
+        }
+        let column = &relation.columns[target.column];
+        let value = arrays.add(column.array_oid);
+        if operation.assigns(target) {
+            assignments.push(format!("{} = {value}", quote::identifier(&column.name)));
+        }
+        values[place] = value;
+    }
+    if assignments.is_empty() {
+        assignments.extend(touch(mapped));
+    }
+    let condition = condition(mapped, |place| values[place].clone());
+    let (target, set) = (relation.target_sql(), assignments.join(", "));
+    arrays.statement(Expect::UpdatedRow, |from| {
+        format!("UPDATE {target} AS t SET {set} FROM {from} WHERE {condition}")
+    })
+}
+
+/// DELETE of rows that are found by their old key.
+pub(crate) fn delete(mapped: &Mapped) -> Statement {
+    let relation = mapped.relation();
+    let mut arrays = Arrays::default();
+    let mut values = vec![String::new(); mapped.columns().len()];
+    for found in mapped.lookup().columns() {
+        values[found.source] = arrays.add(relation.columns[found.column].array_oid);
+    }
+    let condition = condition(mapped, |place| values[place].clone());
+    let target = relation.target_sql();
+    arrays.statement(Expect::DeletedRow, |from| {
+        format!("DELETE FROM {target} AS t USING {from} WHERE {condition}")
+    })
+}
+
+fn condition(mapped: &Mapped, value: impl Fn(usize) -> String) -> String {
+    let columns = mapped.lookup().columns().iter();
+    let terms = columns.map(|found| equal_looked_up(mapped, found, "t", &value(found.source)));
+    terms.collect::<Vec<_>>().join(" AND ")
+}
+
+/// The arrays that a join reads its rows from.
+#[derive(Default)]
+struct Arrays {
+    types: Vec<u32>,
+}
+
+impl Arrays {
+    /// One more; how its values are named. A column that has no array type has no join.
+    fn add(&mut self, array_oid: Option<u32>) -> String {
+        self.types.push(array_oid.unwrap_or_default());
+        format!("v.c{}", self.types.len())
+    }
+
+    fn statement(self, expect: Expect, sql: impl FnOnce(&str) -> String) -> Statement {
+        let numbers = 1..=self.types.len();
+        let arrays = numbers
+            .clone()
+            .map(|number| format!("pg_catalog.unnest(${number})"));
+        let names = numbers.map(|number| format!("c{number}"));
+        let (arrays, names): (Vec<_>, Vec<_>) = (arrays.collect(), names.collect());
+        let (arrays, names) = (arrays.join(", "), names.join(", "));
+        let limit = "LIMIT pg_catalog.cardinality($1)";
+        let rows = format!("SELECT * FROM ROWS FROM ({arrays}) AS v {limit}");
+        let sql = sql(&format!("({rows}) AS v ({names})"));
+        Statement::new(Text::of_types(sql, self.types), expect)
+    }
+}

@@ -1,0 +1,5 @@
+//! Subscriber tables: columns, keys, and how a row is looked up.
+
+pub(crate) mod keys;
+pub(crate) mod lookup;
+pub(crate) mod relation;

@@ -1,0 +1,5 @@
+//! Quoting and comparison of SQL text and numbers.
+
+pub(crate) mod chars;
+pub(crate) mod number;
+pub(crate) mod quote;

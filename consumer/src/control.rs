@@ -1,0 +1,9 @@
+//! The `walbraid` schema on the subscriber: streams, lane status and diagnostics.
+
+pub(crate) mod explain;
+pub(crate) mod reason;
+pub(crate) mod recording;
+pub(crate) mod schema;
+pub(crate) mod state;
+pub(crate) mod status;
+pub(crate) mod stream;

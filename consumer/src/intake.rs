@@ -1,0 +1,4 @@
+//! Maps fetched records to the subscriber's tables.
+
+pub(crate) mod mapper;
+pub(crate) mod relation_cache;

@@ -1,0 +1,203 @@
+//! How a tenure begins: the lane is taken, sessions are opened, what runs is started.
+//!
+//! Sessions are opened before any worker starts, so that a tenure either stands or leaves nothing
+//! behind but the epoch it raised. One is enough: those that the subscriber has no origins for
+//! join later.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use tokio::sync::{mpsc, watch};
+use tokio_util::sync::CancellationToken;
+use walbraid_apply::engine::Engine;
+use walbraid_apply::event::Event;
+use walbraid_apply::scheduler::WorkerId;
+use walbraid_schemas::chain::Position;
+use walbraid_schemas::lsn::Lsn;
+use walbraid_wire::Sql;
+
+use super::Tenure;
+use super::log_end::LogEnd;
+use super::shutdown::LAST_MS;
+use crate::control::explain::{Explained, Explainer};
+use crate::control::recording;
+use crate::control::state::{LaneRow, LaneState};
+use crate::control::stream;
+use crate::error::{Failure, Retry};
+use crate::intake::mapper::RecordMapper;
+use crate::lane::flusher::{Applied, Flusher};
+use crate::lane::supervisor::Lane;
+use crate::log::fetch::Reader;
+use crate::prepared::store::watch::StoreWatch;
+use crate::subscriber::fence::{self, LaneKey, Taken};
+use crate::worker::loss::Loss;
+use crate::worker::pool::Pool;
+
+/// Takes the lane over.
+pub(super) async fn take(
+    lane: &Lane,
+    sql: &Sql,
+    stop: &CancellationToken,
+) -> Result<Taken, Failure> {
+    let origins = stream::origins(lane.database_oid, &lane.stream, lane.number);
+    let key = LaneKey {
+        stream: &lane.stream.name,
+        lane: lane.number,
+        start_lsn: lane.stream.start_lsn,
+    };
+    let limit = lane.config.subscriber.answer_limit();
+    let taken = fence::take(sql, &origins, &key, lane.owner, lane.epoch, limit, stop).await?;
+    let workers = lane.config.apply.workers.initial();
+    origins.drop_beyond(sql, workers, limit).await?;
+    let (epoch, position) = (taken.ownership.epoch, taken.applied_lsn);
+    tracing::info!(stream = key.stream, lane = key.lane, epoch, %position, "lane taken");
+    Ok(taken)
+}
+
+/// Leaves word in the lane's row why it was not taken, or could not be applied. What else the row
+/// says stays: by that the next one who takes the lane sees what was lost.
+pub(super) async fn tell_row(lane: &Lane, failure: &Failure, sql: Sql) {
+    let told = async {
+        if let Failure::Definite(stop) = failure {
+            let state = LaneState::Stopped(stop.clone());
+            state.write(&sql, lane.owner, &lane.member).await?;
+        }
+        Ok::<_, Failure>(sql.close().await?)
+    };
+    // The stop itself is told by whoever ends the process.
+    let _ = tokio::time::timeout(Duration::from_millis(LAST_MS), told).await;
+}
+
+fn new_row(lane: &Lane, taken: &Taken) -> LaneRow {
+    LaneRow {
+        state: LaneState::Running,
+        since: SystemTime::now(),
+        applied_lsn: taken.applied_lsn,
+        applied_commit_time_us: None,
+        quiet_until_lsn: None,
+        transactions_applied: taken.transactions_applied,
+        member: lane.member.clone(),
+        large: None,
+    }
+}
+
+fn position(lane: &Lane, taken: &Taken) -> Position {
+    Position {
+        incarnation: lane.stream.incarnation,
+        end_lsn: taken.applied_lsn,
+        claim_offset: taken.claim_offset,
+        options_hash: taken.options_hash,
+    }
+}
+
+impl Tenure {
+    /// Starts the workers and the flusher. On failure the side session is given back.
+    pub(super) async fn start(
+        lane: &mut Lane,
+        sql: Sql,
+        taken: &Taken,
+    ) -> Result<Self, (Failure, Box<Sql>)> {
+        let (tell, events) = mpsc::unbounded_channel();
+        let loss = Loss::default();
+        let opened = open(lane, taken, (tell.clone(), loss.clone())).await;
+        let (pool, reader) = match opened {
+            Ok(opened) => opened,
+            Err(failure) => return Err((failure, Box::new(sql))),
+        };
+        let first = Applied {
+            origin: pool.origin(WorkerId(0)).unwrap_or_else(|| "".into()),
+            lsn: taken.applied_lsn,
+        };
+        let (applied, applied_seen) = watch::channel(first);
+        let (acknowledged, acknowledged_seen) = watch::channel(None);
+        let age_warning = Duration::from_millis(lane.config.apply.prepared_age_warning_ms);
+        let (row, row_seen) = watch::channel(new_row(lane, taken));
+        let (explained, explained_seen) = watch::channel(Explained::default());
+        let (recorder, desk) = recording::requests::open();
+        let flusher = Flusher {
+            desk,
+            store: StoreWatch::new(acknowledged_seen, age_warning, lane.metrics.clone()),
+            explainer: Explainer::new(explained_seen, lane.since),
+            sql,
+            ownership: taken.ownership,
+            ack: lane.config.apply.ack,
+            interval: Duration::from_millis(lane.config.apply.flush_interval_ms),
+            answer_limit: lane.config.subscriber.answer_limit(),
+            flushed: taken.applied_lsn,
+            applied: applied_seen,
+            row: row_seen,
+            events: tell,
+            loss: loss.clone(),
+            swept: Lsn::INVALID,
+            swept_at: Instant::now(),
+        };
+        let position = position(lane, taken);
+        let mut engine = match lane.engine.take() {
+            Some(mut engine) => {
+                engine.resume(position);
+                engine
+            }
+            None => Engine::new(lane.config.engine(), position),
+        };
+        if pool.len() < lane.config.apply.workers.initial() {
+            engine.begin_with(lane.now_ms(), pool.len());
+        }
+        lane.transactions_before
+            .get_or_insert(taken.transactions_applied);
+        lane.metrics.running.set(1);
+        let unknown_old_values = engine.status().old_values.unknown;
+        Ok(Self {
+            unknown_old_values,
+            began: Instant::now(),
+            engine,
+            position,
+            pool,
+            events,
+            loss,
+            applied,
+            acknowledged,
+            row,
+            explained,
+            explained_at: Instant::now(),
+            recorder,
+            flusher: tokio::spawn(flusher.run()),
+            reader: Arc::new(reader),
+            reading: None,
+            lane_id: taken.ownership.lane_id,
+            question: None,
+            actions: Vec::new(),
+            paused: false,
+            wake_at_ms: None,
+            seeks: 0,
+            seek_back: false,
+            last_worker: WorkerId(0),
+            offset: None,
+            offset_committed_at: Instant::now(),
+            committing: None,
+            status_at: Instant::now(),
+            large_at: None,
+            log_end: LogEnd::new(),
+            kafka: Retry::new("reading from Kafka"),
+            resolving: lane
+                .mapper
+                .as_ref()
+                .map(RecordMapper::trouble)
+                .unwrap_or_default(),
+            retries: lane.retries,
+            forget_relations: false,
+            end: None,
+        })
+    }
+}
+
+/// Opens the reader, and the sessions of the workers that are there from the start.
+async fn open(
+    lane: &Lane,
+    taken: &Taken,
+    report: (mpsc::UnboundedSender<Event>, Loss),
+) -> Result<(Pool, Reader), Failure> {
+    let reader = Reader::open(&lane.clients, &lane.config.kafka.topic, lane.partition())?;
+    let workers = lane.config.apply.workers.initial();
+    let pool = Pool::open(lane, taken.ownership, workers, report).await?;
+    Ok((pool, reader))
+}

@@ -1,0 +1,8 @@
+//! Reads the topic: group membership, fetching, seeking and table schemas.
+
+pub(crate) mod client;
+pub(crate) mod fetch;
+pub(crate) mod group;
+pub(crate) mod seek;
+pub(crate) mod table_cache;
+pub(crate) mod topic;

@@ -1,0 +1,343 @@
+//! An apply session: a connection that is pinned, fenced, and holds its worker's origin.
+//!
+//! Order of the steps, each of which must hold before the next: settings that change what a
+//! statement does are pinned and read back; the session takes its share of the lane's lock and
+//! finds that the lane is still ours; it takes its origin; it prepares the statements that frame a
+//! unit.
+//!
+//! Why these settings: `session_replication_role = replica` because what the publisher's triggers
+//! and foreign keys did is in the log already; `synchronous_commit = off` because durability is
+//! asked for from the side (`flusher`); text settings so that a value means what it meant on the
+//! publisher, whatever the role's own settings are (the time zone is the database's: values carry
+//! theirs, and a default, a trigger or a CHECK may mean the local day); generic plans (but
+//! `pruning`), no sequential scan where an index serves, no JIT, because every statement is a
+//! lookup of one row; `row_security = off` so that a policy is an error and never a row that
+//! silently is not found.
+
+use std::time::Duration;
+
+use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_wire::{
+    CancelToken, ConnectOptions, Connection, Error, Receiver, Sender, ServerVersion, SqlState,
+    Startup, TransactionStatus, no_pooler,
+};
+
+use crate::error::Failure;
+use crate::subscriber::fence::{Ownership, owned_sql, share_sql};
+use crate::subscriber::origin::create_sql;
+
+/// Text settings of every session that handles values. The order of day and month stays that of the
+/// database: dates of the log begin with their year, and are read alike in any.
+pub(crate) const TEXT_SETTINGS: &[(&str, &str)] = &[
+    ("DateStyle", "ISO"),
+    ("IntervalStyle", "postgres"),
+    ("extra_float_digits", "3"),
+    ("bytea_output", "hex"),
+    ("lc_monetary", "C"),
+    ("xmloption", "content"),
+    ("array_nulls", "on"),
+];
+
+/// How a statement behaves in an apply session.
+const APPLY_SETTINGS: &[(&str, &str)] = &[
+    ("session_replication_role", "replica"),
+    ("synchronous_commit", "off"),
+    ("search_path", "pg_catalog"),
+    ("row_security", "off"),
+    ("default_transaction_isolation", "read committed"),
+    ("default_transaction_read_only", "off"),
+    ("default_transaction_deferrable", "off"),
+    ("idle_in_transaction_session_timeout", "0"),
+    ("idle_session_timeout", "0"),
+    ("plan_cache_mode", "force_generic_plan"),
+    ("enable_seqscan", "off"),
+    ("jit", "off"),
+];
+
+/// Name of the prepared BEGIN.
+pub(crate) const BEGIN: &str = "begin";
+/// Name of the prepared statement that has what follows in its transaction planned for its own
+/// values.
+pub(crate) const PRUNE: &str = "prune";
+/// Name of the prepared COMMIT.
+pub(crate) const COMMIT: &str = "commit";
+/// Name of the prepared statement that says where the target transaction ends: its parameters are
+/// end LSN, commit time, claim offset and options hash.
+pub(crate) const PROGRESS: &str = "progress";
+
+/// Oids of pg_lsn, timestamptz and int8.
+const PG_LSN: u32 = 3220;
+const TIMESTAMPTZ: u32 = 1184;
+const INT8: u32 = 20;
+
+/// How often an origin that is in use is tried again before that is an error.
+const ORIGIN_TRIES: u32 = 20;
+
+/// Pause between two tries.
+const ORIGIN_PAUSE_MS: u64 = 20;
+
+/// Microseconds between 1970 and PostgreSQL's 2000.
+const EPOCH_SHIFT_US: i64 = 946_684_800 * 1_000_000;
+
+/// What an apply session needs to be.
+#[derive(Clone, Debug)]
+pub(crate) struct SessionConfig {
+    /// Where the subscriber is.
+    pub(crate) options: ConnectOptions,
+    /// The name shown in `pg_stat_activity`.
+    pub(crate) application_name: String,
+    /// Limit of a statement; 0 for none.
+    pub(crate) statement_timeout_ms: u64,
+    /// Limit of a wait for a lock; 0 for none.
+    pub(crate) lock_timeout_ms: u64,
+}
+
+/// A session that may write to the lane.
+pub(crate) struct Session {
+    pub(crate) receiver: Receiver,
+    pub(crate) sender: Sender,
+    /// Cancels what runs on it.
+    pub(crate) cancel: CancelToken,
+    /// The server process that serves it.
+    pub(crate) process_id: i32,
+    /// The role whose rights it has.
+    pub(crate) role: String,
+    pub(crate) version: ServerVersion,
+    /// In which the database holds its texts.
+    pub(crate) encoding: String,
+    /// Limit of a statement; 0 for none.
+    pub(crate) statement_timeout_ms: u64,
+    /// Limit of a wait for a lock; 0 for none.
+    pub(crate) lock_timeout_ms: u64,
+}
+
+impl Session {
+    /// Connects and goes through all steps.
+    pub(crate) async fn open(
+        config: &SessionConfig,
+        ownership: &Ownership,
+        origin: &str,
+    ) -> Result<Self, Failure> {
+        let name = [("application_name", config.application_name.as_str())];
+        let startup = Startup {
+            parameters: &name,
+            ..Startup::default()
+        };
+        let mut connection = Connection::connect(&config.options, &startup).await?;
+        let role = pin(&mut connection, config).await?;
+        connection.simple_query(&share_sql(ownership)).await?;
+        if connection
+            .simple_query(&owned_sql(ownership))
+            .await?
+            .is_empty()
+        {
+            // Whoever took the lane ends this session too; the error of closing says nothing.
+            let _ = connection.close().await;
+            return Err(Failure::Fenced);
+        }
+        connection.simple_query(&create_sql(origin)).await?;
+        let origin = origin.replace('\'', "''");
+        let take_origin =
+            format!("SELECT pg_catalog.pg_replication_origin_session_setup('{origin}')");
+        take(&mut connection, &take_origin).await?;
+        let version = connection.server_version();
+        let encoding = connection.parameter("server_encoding");
+        let encoding = encoding.unwrap_or_default().to_owned();
+        let (cancel, process_id) = (connection.cancel_token(), connection.backend_pid());
+        let (receiver, sender) = connection.into_split();
+        let mut session = Self {
+            receiver,
+            sender,
+            cancel,
+            process_id,
+            role,
+            version,
+            encoding,
+            statement_timeout_ms: config.statement_timeout_ms,
+            lock_timeout_ms: config.lock_timeout_ms,
+        };
+        session.prepare_frame(ownership).await?;
+        Ok(session)
+    }
+
+    async fn prepare_frame(&mut self, ownership: &Ownership) -> Result<(), Failure> {
+        let sender = &mut self.sender;
+        sender.parse(
+            BEGIN,
+            "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE",
+            &[],
+        );
+        sender.parse(PRUNE, "SET LOCAL plan_cache_mode = force_custom_plan", &[]);
+        sender.parse(COMMIT, "COMMIT", &[]);
+        let progress = format!(
+            "INSERT INTO walbraid.progress (lane_id, end_lsn, claim_offset, options_hash) \
+             SELECT {}, $1, $3, $4 \
+             FROM pg_catalog.pg_replication_origin_xact_setup($1, $2)",
+            ownership.lane_id
+        );
+        sender.parse(PROGRESS, &progress, &[PG_LSN, TIMESTAMPTZ, INT8, INT8]);
+        self.sync().await.map(|_| ())
+    }
+
+    /// Sends Sync, with whatever is before it, and reads up to its ReadyForQuery.
+    pub(crate) async fn sync(&mut self) -> Result<TransactionStatus, Failure> {
+        self.sender.sync();
+        self.until_answered().await
+    }
+
+    /// Runs statements by the simple protocol.
+    pub(crate) async fn query(&mut self, sql: &str) -> Result<TransactionStatus, Failure> {
+        self.sender.query(sql);
+        self.until_answered().await
+    }
+
+    async fn until_answered(&mut self) -> Result<TransactionStatus, Failure> {
+        self.sender.send_reading(&mut self.receiver).await?;
+        self.until_ready().await
+    }
+
+    /// Lets go of its origin and drops it. All that was committed with it is flushed.
+    pub(crate) async fn drop_origin(&mut self, origin: &str) -> Result<(), Failure> {
+        let origin = origin.replace('\'', "''");
+        let drop = format!(
+            "SELECT pg_catalog.pg_replication_origin_session_reset(); \
+             SELECT pg_catalog.pg_replication_origin_drop('{origin}')"
+        );
+        self.query(&drop).await.map(|_| ())
+    }
+
+    /// Reads up to ReadyForQuery; an ErrorResponse on the way is the answer.
+    async fn until_ready(&mut self) -> Result<TransactionStatus, Failure> {
+        use walbraid_wire::BackendMessage as Message;
+        let mut failed = None;
+        loop {
+            match self.receiver.next().await {
+                Ok(Message::ReadyForQuery(status)) => match failed {
+                    None => return Ok(status),
+                    Some(error) => return Err(Error::Server(error).into()),
+                },
+                Ok(Message::ErrorResponse(error)) => failed = Some(error),
+                Ok(_) => {}
+                Err(error) => {
+                    return Err(failed.map_or(error, Error::Server).into());
+                }
+            }
+        }
+    }
+}
+
+/// A commit time in the binary form of a timestamptz.
+pub(crate) fn commit_time(commit_time_us: i64) -> [u8; 8] {
+    // Zero lets the server take its own clock, for links that have no time.
+    let time = if commit_time_us == 0 {
+        0
+    } else {
+        commit_time_us - EPOCH_SHIFT_US
+    };
+    time.to_be_bytes()
+}
+
+/// Takes the origin; a session that was just ended holds it for a moment longer than its lock.
+async fn take(connection: &mut Connection, sql: &str) -> Result<(), Failure> {
+    for _ in 0..ORIGIN_TRIES {
+        match connection.simple_query(sql).await {
+            Ok(_) => return Ok(()),
+            Err(error) if error.sqlstate() == Some(SqlState::OBJECT_IN_USE) => {
+                tokio::time::sleep(Duration::from_millis(ORIGIN_PAUSE_MS)).await;
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    connection.simple_query(sql).await?;
+    Ok(())
+}
+
+const SEEN: &str = "SELECT current_setting('session_replication_role'), \
+    current_setting('synchronous_commit'), current_setting('transaction_read_only'), \
+    current_user, pg_catalog.pg_backend_pid()";
+
+/// Pins the settings, sees that they hold, and gives the session's role.
+async fn pin(connection: &mut Connection, config: &SessionConfig) -> Result<String, Failure> {
+    let mut sql = String::new();
+    for (name, value) in TEXT_SETTINGS.iter().chain(APPLY_SETTINGS) {
+        sql.push_str(&format!("SET {name} = '{value}';"));
+    }
+    if connection.server_version().major >= 17 {
+        sql.push_str("SET transaction_timeout = 0;");
+    }
+    sql.push_str(&format!(
+        "SET statement_timeout = {};",
+        config.statement_timeout_ms
+    ));
+    sql.push_str(&format!("SET lock_timeout = {};", config.lock_timeout_ms));
+    connection.simple_query(&sql).await?;
+    // A query of its own: several statements in one are one transaction, which would still be what
+    // it was when it began, read-only by default.
+    let rows = connection.simple_query(SEEN).await?;
+    let seen: Vec<&str> = rows
+        .iter()
+        .flat_map(|row| (0..5).filter_map(|index| row.value(index)))
+        .collect();
+    judge(&seen, &connection.backend_pid().to_string())
+}
+
+/// The session's role, if it is as it has to be; `pid` is whom the connection takes for its server.
+fn judge(seen: &[&str], pid: &str) -> Result<String, Failure> {
+    match seen {
+        // Who waits for whose lock is asked by that number, and what a session is left with (its
+        // origin, for one) would go to another client.
+        [.., served_by] if *served_by != pid => {
+            let message = "the subscriber is reached through a pooler";
+            let stop = Stop::new(StopKind::SubscriberError, message)
+                .detail(format!(
+                    "The connection was told of process {pid}, and process {served_by} serves it."
+                ))
+                .hint(no_pooler("subscriber"));
+            Err(Failure::Definite(stop))
+        }
+        ["replica", "off", "off", role, _] => Ok((*role).to_owned()),
+        [_, _, "on", ..] => {
+            let message = "the subscriber is read-only".to_owned();
+            let kind = StopKind::SubscriberReadOnly;
+            Err(Failure::transient(
+                crate::error::Cause::ReadOnly,
+                kind,
+                message,
+            ))
+        }
+        _ => {
+            let stop = Stop::new(
+                StopKind::SubscriberError,
+                "settings of the apply session do not hold on the subscriber",
+            )
+            .detail(format!(
+                "session_replication_role and synchronous_commit read {}.",
+                seen.get(..2).unwrap_or(seen).join(" and ")
+            ))
+            .hint(no_pooler("subscriber"));
+            Err(Failure::Definite(stop))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pooler_in_front_of_the_subscriber_is_named() {
+        let check = |seen: &[&str], expected: Result<&str, &str>| {
+            let judged = judge(seen, "7").map_err(|failure| failure.into_stop().message);
+            assert_eq!(judged.as_deref().map_err(String::as_str), expected);
+        };
+        let pooled = "the subscriber is reached through a pooler";
+        let lost = "settings of the apply session do not hold on the subscriber";
+        check(&["replica", "off", "off", "role", "7"], Ok("role"));
+        check(&["replica", "off", "off", "role", "8"], Err(pooled));
+        check(
+            &["replica", "off", "on", "role", "7"],
+            Err("the subscriber is read-only"),
+        );
+        check(&["origin", "off", "off", "role", "7"], Err(lost));
+    }
+}

@@ -1,0 +1,359 @@
+//! What is to be said about the producer's side before it runs.
+//!
+//! Owns the order of the checks and the sentences about settings that work but may hurt. Changes
+//! nothing: it connects, asks, and reports. A server that cannot be reached is one finding, and the
+//! checks of the other servers go on.
+
+use walbraid_schemas::Stop;
+use walbraid_wire::{Error, Sql};
+
+use crate::claim::session;
+use crate::config::Config;
+use crate::error;
+use crate::finding::Finding;
+use crate::log::reader::LaneReader;
+use crate::log::registry::SchemaRegistry;
+use crate::log::topic;
+use crate::source::facts::{self, Facts};
+use crate::source::publication;
+use crate::source::slot;
+use crate::source::two_phase;
+use crate::stream::spool;
+
+/// Looks at the publisher, Kafka and the registry.
+pub async fn check(config: &Config) -> Vec<Finding> {
+    let mut findings = publisher_findings(config).await;
+    findings.extend(kafka_findings(config).await);
+    if config.publisher.may_come_early() {
+        let spools = spool::probe(&config.limits.spool_directory).await;
+        findings.push(Finding::of("producer: spool directory", spools.err()));
+    }
+    let registry = registry(config).await;
+    findings.push(Finding::of("registry: connection", registry));
+    findings
+}
+
+async fn publisher_findings(config: &Config) -> Vec<Finding> {
+    let sql = match session::sql(&config.publisher).await {
+        Ok(sql) => sql,
+        Err(error) => {
+            return vec![Finding::bad(
+                "publisher: connection",
+                error::stop(&error, "publisher"),
+            )];
+        }
+    };
+    let mut findings = vec![Finding::good("publisher: connection")];
+    match facts::facts(&sql).await {
+        Ok(facts) => {
+            findings.push(Finding::of("publisher: server", facts::unfit(&facts)));
+            let too_old = facts::too_old(&facts, &config.publisher);
+            findings.extend(too_old.map(|stop| Finding::bad("publisher: options", stop)));
+            findings.push(replication_finding(config).await);
+            findings.extend(settings(&facts, config));
+            findings.extend(publication_findings(&sql, &facts, config).await);
+            findings.extend(slot_findings(&sql, &facts, config).await);
+        }
+        Err(error) => {
+            let stop = error::stop(&error, "publisher");
+            findings.push(Finding::bad("publisher: server", stop));
+        }
+    }
+    if let Err(error) = sql.close().await {
+        tracing::debug!("session of the publisher ended: {error}");
+    }
+    findings
+}
+
+/// A replication connection is let in by rules of its own.
+async fn replication_finding(config: &Config) -> Finding {
+    const SUBJECT: &str = "publisher: replication connection";
+    let connected = session::connect(&config.publisher, None).await;
+    let identified = match connected {
+        Ok(mut connection) => {
+            let identified = connection.identify_system().await.map(|_| ());
+            if let Err(error) = connection.close().await {
+                tracing::debug!("replication connection ended: {error}");
+            }
+            identified
+        }
+        Err(error) => Err(error),
+    };
+    match identified {
+        Ok(()) => Finding::good(SUBJECT),
+        Err(error) => Finding::bad(SUBJECT, error::stop(&error, "publisher")),
+    }
+}
+
+/// The first minor versions that tell all transactions of a publication that changes while they are
+/// open (PostgreSQL's commit 4909b38af0, released in May 2025).
+const TOLD_OF_PUBLICATIONS: [i32; 4] = [140_018, 150_013, 160_009, 170_005];
+
+/// Whether a table that is added to a publication may be left out until the walsender is another.
+fn forgets_added(version_number: i32) -> bool {
+    let is_of = |fixed: &&i32| **fixed / 10_000 == version_number / 10_000;
+    let fixed = TOLD_OF_PUBLICATIONS.iter().find(is_of);
+    fixed.is_some_and(|fixed| version_number < *fixed)
+}
+
+fn settings(facts: &Facts, config: &Config) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if forgets_added(facts.version_number) {
+        findings.push(Finding::doubtful(
+            "publisher: minor version",
+            "publisher may leave out rows of a table that is added to a publication",
+            "It does where the table was written to by a transaction that was open meanwhile.",
+            Some(
+                "Update to 14.18, 15.13, 16.9, 17.5 or newer, or start the producer anew after \
+                 each change of a publication."
+                    .to_owned(),
+            ),
+        ));
+    }
+    let timeout_ms = facts.wal_sender_timeout_ms;
+    if timeout_ms > 0 && timeout_ms < 2 * config.intervals.status_interval_ms {
+        findings.push(Finding::doubtful(
+            "publisher: wal_sender_timeout",
+            format!("publisher has wal_sender_timeout = {timeout_ms} ms"),
+            "The publisher may end the connection between two status updates.",
+            Some("Raise it, or lower \"producer.status_interval_ms\".".to_owned()),
+        ));
+    }
+    if facts.awaits(config.publisher.connect.application_name()) {
+        let [message, detail, hint] = facts::AWAITED;
+        findings.push(Finding::doubtful(
+            "publisher: synchronous_standby_names",
+            message.to_owned(),
+            detail,
+            Some(hint.to_owned()),
+        ));
+    }
+    if facts.encoding == "SQL_ASCII" {
+        findings.push(Finding::doubtful(
+            "publisher: server_encoding",
+            "publisher's database has the encoding SQL_ASCII",
+            "The first value that is not UTF-8 stops the stream.",
+            None,
+        ));
+    }
+    if facts.slot_wal_keep_mb >= 0 {
+        findings.push(Finding::doubtful(
+            "publisher: max_slot_wal_keep_size",
+            format!(
+                "publisher has max_slot_wal_keep_size = {} MB",
+                facts.slot_wal_keep_mb
+            ),
+            "A producer that falls further behind loses its slot.",
+            Some("Set it to what the publisher's disk can bear.".to_owned()),
+        ));
+    }
+    if facts.idle_slot_timeout > 0 {
+        findings.push(Finding::doubtful(
+            "publisher: idle_replication_slot_timeout",
+            format!(
+                "publisher has idle_replication_slot_timeout = {} s",
+                facts.idle_slot_timeout
+            ),
+            "A producer that is away for longer loses its slot.",
+            Some("Set it to 0, or to more than the producer is ever away.".to_owned()),
+        ));
+    }
+    findings
+}
+
+async fn publication_findings(sql: &Sql, facts: &Facts, config: &Config) -> Vec<Finding> {
+    const SUBJECT: &str = "publisher: publication";
+    let names = &config.publisher.publications;
+    let stop = match publication::existing(sql, facts, names).await {
+        Ok(found) => publication::unpublished(names, &found),
+        Err(error) => Some(error::stop(&error, "publisher")),
+    };
+    let stop = match stop {
+        Some(stop) => Some(stop),
+        None => match publication::contradictory(sql, names).await {
+            Ok(stop) => stop,
+            // So it would be with each question that follows.
+            Err(error) => return vec![Finding::bad(SUBJECT, error::stop(&error, "publisher"))],
+        },
+    };
+    let mut findings = vec![Finding::of(SUBJECT, stop)];
+    let partitioned = match facts.major() {
+        14 => publication::partitioned(sql, names).await,
+        _ => Ok(Vec::new()),
+    };
+    let doubts = [
+        (&PARTITIONED, partitioned),
+        (&FOLDED, publication::folded(sql, names).await),
+        (&FILTERED, publication::filtered(sql, names).await),
+        (&UNIDENTIFIED, publication::unidentified(sql, names).await),
+        (
+            &IDENTIFIED_BY_HIDDEN,
+            publication::identified_by_hidden(sql, names).await,
+        ),
+        (
+            &IDENTIFIED_OTHERWISE,
+            publication::identified_otherwise(sql, names).await,
+        ),
+    ];
+    findings.extend(
+        doubts
+            .into_iter()
+            .filter_map(|(doubt, tables)| doubt.of(tables)),
+    );
+    findings
+}
+
+/// What is to be said of some published tables.
+struct Doubt {
+    subject: &'static str,
+    /// What the tables' names stand behind.
+    message: &'static str,
+    detail: &'static str,
+    hint: &'static str,
+}
+
+/// Partitions that a walsender of 14 may say nothing of.
+const PARTITIONED: Doubt = Doubt {
+    subject: "publisher: partitions",
+    message: "published tables are partitioned",
+    detail: "A walsender of PostgreSQL 14 that has sent rows of a table sends none any more once \
+             the table is attached as a partition, until the producer is started anew.",
+    hint: "Stop the producer before ATTACH PARTITION and start it behind, or use PostgreSQL 15 or \
+           newer.",
+};
+
+/// Partitions that cannot be truncated alone.
+const FOLDED: Doubt = Doubt {
+    subject: "publisher: TRUNCATE of partitions",
+    message: "partitioned tables are published under their own name",
+    detail: "PostgreSQL does not send a TRUNCATE of one of their partitions: its rows stay on the \
+             subscriber.",
+    hint: "DELETE the rows, or set publish_via_partition_root to false.",
+};
+
+/// Row filters that a value stored apart may pass by.
+const FILTERED: Doubt = Doubt {
+    subject: "publisher: row filters",
+    message: "tables with a row filter may hold large values",
+    detail: "An UPDATE that brings a row into the filter, and leaves a large value as it was, does \
+             not carry that value: the stream stops there by name.",
+    hint: "ALTER TABLE … REPLICA IDENTITY FULL, or publish it without a filter.",
+};
+
+const UNIDENTIFIED: Doubt = Doubt {
+    subject: "publisher: replica identity",
+    message: "published tables have no replica identity",
+    detail: "The publisher itself refuses UPDATE and DELETE on them while they are published.",
+    hint: "Give them a primary key, or ALTER TABLE … REPLICA IDENTITY.",
+};
+
+const IDENTIFIED_BY_HIDDEN: Doubt = Doubt {
+    subject: "publisher: replica identity",
+    message: "published tables have columns in their replica identity that are not published",
+    detail: "The publisher itself refuses UPDATE and DELETE on them while they are published. Up \
+             to PostgreSQL 17 it does not where such a column is generated, and rows that differ \
+             in nothing else are not told apart.",
+    hint: "Publish these columns (generated ones from 18 on, if they are stored: \
+           publish_generated_columns = stored), or ALTER TABLE … REPLICA IDENTITY USING INDEX on \
+           others.",
+};
+
+const IDENTIFIED_OTHERWISE: Doubt = Doubt {
+    subject: "publisher: replica identity",
+    message: "partitions have another replica identity than their root",
+    detail: "Their rows are published as the root's, with what their own identity logs: an UPDATE \
+             or DELETE is found only by a key that both sides have, and may stop the stream.",
+    hint: "ALTER TABLE … REPLICA IDENTITY on the root does not reach partitions that are there: \
+           repeat it on each.",
+};
+
+impl Doubt {
+    fn of(&self, tables: Result<Vec<String>, Error>) -> Option<Finding> {
+        match tables {
+            Ok(tables) if tables.is_empty() => None,
+            Ok(tables) => Some(Finding::doubtful(
+                self.subject,
+                format!("{}: {}", self.message, tables.join(", ")),
+                self.detail,
+                Some(self.hint.to_owned()),
+            )),
+            Err(error) => Some(Finding::bad(self.subject, error::stop(&error, "publisher"))),
+        }
+    }
+}
+
+async fn slot_findings(sql: &Sql, facts: &Facts, config: &Config) -> Vec<Finding> {
+    const SUBJECT: &str = "publisher: slot";
+    let name = &config.publisher.slot;
+    match slot::inspect(sql, name).await {
+        Ok(Some(slot)) => {
+            let asked = &config.publisher;
+            // Where it is asked for, the options are refused already.
+            let is_at_prepare = slot.two_phase == Some(true) && !asked.two_phase;
+            let stop = slot::unfit(Some(&slot), name, &facts.database)
+                .or_else(|| facts::blind_to_origins(facts, asked, is_at_prepare));
+            let mut findings = vec![Finding::of(SUBJECT, stop)];
+            let is_to_be_switched = asked.two_phase && slot.two_phase == Some(false);
+            if is_to_be_switched && two_phase::is_forgotten(&slot, facts.major()) {
+                let (message, detail, hint) = two_phase::not_switched(name);
+                let subject = "publisher: two-phase transactions";
+                findings.push(Finding::doubtful(subject, message, detail, Some(hint)));
+            }
+            findings
+        }
+        Ok(None) => vec![Finding::of(SUBJECT, slot::no_room(facts))],
+        Err(error) => vec![Finding::bad(SUBJECT, error::stop(&error, "publisher"))],
+    }
+}
+
+async fn kafka_findings(config: &Config) -> Vec<Finding> {
+    let (kafka, limits) = (&config.kafka, &config.limits);
+    let found = match topic::inspect(kafka).await {
+        Ok(found) => found,
+        Err(stop) => return vec![Finding::bad("kafka: connection", stop)],
+    };
+    let mut findings = vec![Finding::good("kafka: connection")];
+    findings.extend(topic::findings(found.as_ref(), kafka, limits));
+    if found.is_some() {
+        findings.push(lane_finding(config).await);
+    }
+    findings
+}
+
+/// Reading is a right of its own, which the producer needs to find its place in the log.
+async fn lane_finding(config: &Config) -> Finding {
+    let stop = match LaneReader::new(&config.kafka) {
+        Ok(reader) => {
+            let end = reader.end().await;
+            reader.close().await;
+            end.err().map(error::once)
+        }
+        Err(failure) => Some(error::once(failure)),
+    };
+    Finding::of("kafka: reading the lane", stop)
+}
+
+/// Why the registry cannot be used, if it cannot.
+pub async fn registry(config: &Config) -> Option<Stop> {
+    match SchemaRegistry::new(&config.registry, &config.kafka.topic) {
+        Ok(registry) => registry.reach().await.err().map(error::once),
+        Err(stop) => Some(stop),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_version_that_forgets_tables_is_older_than_its_majors_fix() {
+        let check = |version_number, expected| {
+            assert_eq!(forgets_added(version_number), expected, "{version_number}");
+        };
+        check(140_017, true);
+        check(140_018, false);
+        check(170_004, true);
+        check(170_010, false);
+        check(180_000, false);
+    }
+}

@@ -1,0 +1,102 @@
+//! What the set-up of a stream does on the producer's side of the log.
+//!
+//! Owns the first record of a new incarnation. It is written when the slot has just been made: no
+//! link ends up to the slot's consistent point, and what follows it is the log.
+
+use walbraid_schemas::envelope::NO_CLAIM;
+use walbraid_schemas::{Envelope, Incarnation, Lsn, Stop, StopKind};
+
+use crate::config::Config;
+use crate::error::{self, Failure};
+use crate::log::properties;
+use crate::log::publish::Writer;
+use crate::log::reader::{Found, LaneReader};
+use crate::log::record;
+use crate::log::registry::SchemaRegistry;
+use crate::log::topic;
+use crate::source::slot::BEGIN_ANEW;
+use crate::writer::lane_writer::{Life, Terms};
+
+/// Records among which the first of a lane is looked for; what others wrote may stand before it.
+const FIRST_RECORDS: i64 = 100;
+
+/// Writes the first record of a new incarnation, and registers its schema.
+pub async fn first_heartbeat(
+    config: &Config,
+    incarnation: Incarnation,
+    timeline: u32,
+    consistent_point: Lsn,
+) -> Result<(), Stop> {
+    let life = Life {
+        incarnation,
+        timeline,
+        options_hash: 0,
+    };
+    write(config, life, consistent_point)
+        .await
+        .map_err(error::once)
+}
+
+/// Where the log of an incarnation starts, as its first record says. A producer may have carried
+/// more of it since, and moved the slot.
+pub async fn log_start(config: &Config, incarnation: Incarnation) -> Result<Lsn, Stop> {
+    let reader = LaneReader::new(&config.kafka).map_err(error::once)?;
+    let first = first_record(&reader, incarnation).await;
+    reader.close().await;
+    match first.map_err(error::once)? {
+        Some(first) if first.claim_offset == NO_CLAIM => Ok(first.end_lsn),
+        _ => {
+            let message = format!("topic \"{}\" has lost its first record", config.kafka.topic);
+            Err(Stop::new(StopKind::LogTruncated, message)
+                .detail("Only that says where the stream started.")
+                .hint(BEGIN_ANEW))
+        }
+    }
+}
+
+async fn first_record(
+    reader: &LaneReader,
+    incarnation: Incarnation,
+) -> Result<Option<Envelope>, Failure> {
+    let offsets = reader.offsets().await?;
+    let few = offsets.start..offsets.end.min(offsets.start + FIRST_RECORDS);
+    let keep = move |first: &mut Option<Envelope>, found: Found| {
+        if found.envelope.incarnation == incarnation {
+            first.get_or_insert(found.envelope);
+        }
+    };
+    reader.fold(few, None, keep).await
+}
+
+/// Fails if the registry does not answer as one.
+pub async fn reach_registry(config: &Config) -> Result<(), Stop> {
+    let registry = SchemaRegistry::new(&config.registry, &config.kafka.topic)?;
+    registry.reach().await.map_err(error::once)
+}
+
+/// Removes the topic's subjects from the registry and returns their names. Those of `tables`, each
+/// with its schema in front, are found whatever the registry lists.
+pub async fn drop_subjects(
+    config: &Config,
+    tables: &[(String, String)],
+) -> Result<Vec<String>, Stop> {
+    let registry = SchemaRegistry::new(&config.registry, &config.kafka.topic)?;
+    registry.remove_subjects(tables).await.map_err(error::once)
+}
+
+async fn write(config: &Config, life: Life, consistent_point: Lsn) -> Result<(), Failure> {
+    let Config { kafka, limits, .. } = config;
+    let topic = topic::look(kafka).await?;
+    if let Some(stop) = topic::unfit(topic.as_ref(), kafka, limits) {
+        return Err(stop.into());
+    }
+    let registry = SchemaRegistry::new(&config.registry, &kafka.topic)?;
+    let terms = Terms::new(config, life, registry.envelope().await?);
+    let record_bytes_max = topic.unwrap_or_default().record_bytes_max(limits);
+    let client = properties::producer(kafka, limits, record_bytes_max)?;
+    let mut writer = Writer::new(&client, &kafka.topic, kafka.lane)
+        .map_err(|error| error::kafka_call(&error, &kafka.topic))?;
+    let written = record::write_first(&terms, &mut writer, consistent_point).await;
+    writer.close().await;
+    written
+}

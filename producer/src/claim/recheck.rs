@@ -1,0 +1,68 @@
+//! What is looked at again before a stop calls a person.
+//!
+//! Owns the stops that may not be what they seem: a topic that a broker did not know, a record that
+//! a topic refused whose limit was lowered, a publication that is there and was not. What passes
+//! becomes transient, what does not is told in better words. All other ends stay as they are.
+
+use tokio_util::sync::CancellationToken;
+use walbraid_schemas::StopKind;
+
+use crate::config::Config;
+use crate::error::Failure;
+use crate::log::topic::{self, Topic};
+use crate::metrics::Cause;
+use crate::retry;
+use crate::source::publication;
+
+/// Returns how a claim, or what precedes one, has ended, after a second look at its stop. `then` is
+/// the topic as it was when the claim began.
+pub(crate) async fn take<T>(
+    config: &Config,
+    shutdown: &CancellationToken,
+    then: Option<&Topic>,
+    ended: Result<T, Failure>,
+) -> Result<T, Failure> {
+    let Err(Failure::Definite(stop)) = ended else {
+        return ended;
+    };
+    let passes = match (stop.kind, then) {
+        (StopKind::TopicMissing, _) => {
+            retry::pause(shutdown, topic::ASK_AGAIN).await?;
+            is_there(config).await
+        }
+        (StopKind::RecordTooLarge, Some(then)) => takes_less(config, then).await,
+        (StopKind::Publication, Some(_))
+            if publication::misses_one(&config.publisher.publications, &stop) =>
+        {
+            let explained = publication::explain_missed(&config.publisher, stop).await;
+            return Err(explained.into());
+        }
+        _ => false,
+    };
+    Err(match passes {
+        true => Failure::Transient {
+            cause: Cause::Kafka,
+            stop,
+        },
+        false => Failure::Definite(stop),
+    })
+}
+
+/// Whether the topic is there after all: a broker that has just started may not know its topics
+/// yet.
+async fn is_there(config: &Config) -> bool {
+    !matches!(
+        topic::look(&config.kafka).await,
+        Ok(None) | Err(Failure::Definite(_))
+    )
+}
+
+/// Whether the topic takes smaller records than when it was looked at: then the next claim writes
+/// such.
+async fn takes_less(config: &Config, then: &Topic) -> bool {
+    let limits = &config.limits;
+    match topic::look(&config.kafka).await {
+        Ok(Some(now)) => now.record_bytes_max(limits) < then.record_bytes_max(limits),
+        _ => false,
+    }
+}

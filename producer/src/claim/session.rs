@@ -1,0 +1,571 @@
+//! The replication connection: the slot held, the publisher known.
+//!
+//! Owns the way from nothing to a walsender that reads our slot from its confirmed LSN, and the
+//! waiting for a slot that is still held. Does not decode what comes.
+//!
+//! A slot that is in use may be held by a walsender of ours whose client is gone: the server ends
+//! it after `wal_sender_timeout`. So the slot is waited for that long. A holder that replied in the
+//! meantime is alive, though, and then the wait is over at once: another producer runs. (The server
+//! shows the time of the last reply to roles that may see other sessions; others wait it out.)
+//!
+//! A server without a time-out would keep such a walsender for ever, so ours have one in any case.
+//! Where all walsenders are in use and a leftover of ours is one of them, it is waited for alike.
+//!
+//! Large transactions come in blocks before their commit, if that is left to us, but not where the
+//! slot is far behind: those blocks were committed long ago, and to keep and read them again takes
+//! as long as to carry them. So a claim with a backlog asks for whole transactions, up to the end
+//! that the WAL had when it began, and the next one for blocks, however much WAL there is by then:
+//! at each claim the server reads again from where the oldest open transaction began, and a
+//! producer that went on so might never catch up.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use tokio_util::sync::CancellationToken;
+use walbraid_decode::Streaming;
+use walbraid_schemas::{Claim, Lsn, Stop, StopKind};
+use walbraid_wire::replication::{
+    self, OriginFilter, ReplicationOptions, ReplicationReceiver, StatusSender, SystemIdentity,
+};
+use walbraid_wire::{Connection, Error, Replication, Sql, SqlState, Startup};
+
+use crate::claim::ownership::Options;
+use crate::config::{Config, Publisher};
+use crate::error::{self, Failure};
+use crate::log::last_claim;
+use crate::log::reader::LaneReader;
+use crate::log::tail::Timelines;
+use crate::metrics::{Cause, Metrics};
+use crate::retry::{self, Backoff};
+use crate::source::facts::{self, Facts, LOCK_LIMIT, PINNED_SETTINGS};
+use crate::source::feedback::Status;
+use crate::source::publication;
+use crate::source::slot::{self, Slot};
+use crate::source::two_phase::{self, Decoding};
+
+const SLOT_POLL_MAX_MS: u64 = 1_000;
+/// From how much WAL on a slot counts as far behind: it takes seconds to decode, more than one more
+/// claim costs.
+const BACKLOG_BYTES: u64 = 256 << 20;
+/// Up to how much WAL a slot has as good as caught up.
+const LAG_BYTES: u64 = 16 << 20;
+/// How long, and how often, a walsender of ours is awaited that was told to end.
+const OWN_END_MS: u64 = 5_000;
+const OWN_END_POLL_MS: u64 = 20;
+
+/// A walsender that reads our slot.
+pub(crate) struct Session {
+    pub receiver: ReplicationReceiver,
+    /// The walsender's process.
+    pub pid: i32,
+    pub status: Status,
+    pub options: Options,
+    pub facts: Facts,
+    pub system_identifier: String,
+    pub timelines: Timelines,
+    /// Where the slot stands.
+    pub confirmed: Lsn,
+    /// How large transactions come.
+    pub streaming: Streaming,
+    /// They come whole until the slot has reached the end that the WAL has now.
+    pub is_behind: bool,
+    /// How prepared ones come.
+    pub decoding: Decoding,
+    /// From where on the slot decodes at PREPARE.
+    pub two_phase_lsn: Lsn,
+}
+
+/// What is known of the log when the slot is taken.
+#[derive(Clone, Copy)]
+pub(crate) struct Log<'a> {
+    /// Reads it.
+    pub reader: &'a LaneReader,
+    /// Where its newest claim lies.
+    pub claim_offset: i64,
+    /// Its newest claim.
+    pub claim: Option<&'a Claim>,
+    /// How far it reaches, if the claim before this one ended with all of it confirmed.
+    pub settled: Option<Lsn>,
+}
+
+/// Connects a walsender session with the pinned settings.
+pub(crate) async fn connect(
+    publisher: &Publisher,
+    receive_buffer_bytes: Option<usize>,
+) -> Result<Connection, Error> {
+    let startup = Startup {
+        replication: Replication::Database,
+        parameters: PINNED_SETTINGS,
+        receive_buffer_bytes,
+    };
+    let mut connection = Connection::connect(&publisher.connect, &startup).await?;
+    // Decoding a transaction is one of the walsender's own, as long as its reader takes.
+    if connection.server_version().major >= 17 {
+        connection
+            .simple_query("SET transaction_timeout = 0")
+            .await?;
+    }
+    Ok(connection)
+}
+
+/// Who the publisher is, and where its timelines branched off.
+pub(crate) async fn timelines(
+    connection: &mut Connection,
+) -> Result<(SystemIdentity, Timelines), Error> {
+    let identity = connection.identify_system().await?;
+    let history = connection.timeline_history(identity.timeline).await?;
+    let left = history.iter().map(|step| (step.timeline, step.switch_lsn));
+    let timelines = Timelines {
+        current: identity.timeline,
+        wal_end: identity.wal_lsn,
+        left: left.collect::<BTreeMap<_, _>>(),
+    };
+    Ok((identity, timelines))
+}
+
+/// Connects an ordinary session, which waits for no lock for long.
+pub(crate) async fn sql(publisher: &Publisher) -> Result<Sql, Error> {
+    let pinned = PINNED_SETTINGS.iter().copied();
+    let pinned = pinned.filter(|(name, _)| *name != LOCK_LIMIT.0);
+    let settings: Vec<_> = pinned.chain([LOCK_LIMIT]).collect();
+    walbraid_wire::sql(&publisher.connect, &settings).await
+}
+
+/// Takes the slot.
+pub(crate) async fn open(
+    config: &Config,
+    metrics: &Metrics,
+    shutdown: &CancellationToken,
+    log: Log<'_>,
+) -> Result<Session, Failure> {
+    let sql = sql(&config.publisher)
+        .await
+        .map_err(|error| error::publisher(&error))?;
+    let opening = Opening {
+        config,
+        metrics,
+        shutdown,
+        log,
+        sql: &sql,
+    };
+    let session = opening.run().await;
+    if let Err(error) = sql.close().await {
+        tracing::debug!("session of the publisher ended: {error}");
+    }
+    session
+}
+
+struct Opening<'a> {
+    config: &'a Config,
+    metrics: &'a Metrics,
+    shutdown: &'a CancellationToken,
+    log: Log<'a>,
+    sql: &'a Sql,
+}
+
+impl Opening<'_> {
+    async fn run(&self) -> Result<Session, Failure> {
+        let facts = self.fit().await?;
+        if self.log.settled.is_some() {
+            self.own_end().await?;
+        }
+        let publisher = &self.config.publisher;
+        let slot = self.slot_fit(&facts).await?;
+        let may_switch = publisher.two_phase && !two_phase::is_forgotten(&slot, facts.major());
+        let decoding = Decoding::of(&slot, may_switch, self.log.settled);
+        if decoding == Decoding::Switching {
+            self.expect_no_other_claim().await?;
+        }
+        let is_at_prepare = decoding.is_at_prepare();
+        if let Some(stop) = facts::blind_to_origins(&facts, publisher, is_at_prepare) {
+            return Err(stop.into());
+        }
+        let asked = Asked {
+            options: Options::new(publisher, facts.protocol(), is_at_prepare),
+            streaming: facts.streaming(publisher),
+            confirmed: slot.confirmed_flush_lsn,
+            may_come_whole: publisher.streaming.is_none() && self.log.settled.is_none(),
+        };
+        let (started, identity, mut timelines) = self.start(&facts, &asked, decoding).await?;
+        let (receiver, sender, pid) = started;
+        let is_awaited = facts.awaits(publisher.connect.application_name());
+        let interval_ms = self.config.intervals.status_interval_ms;
+        let status = Status::spawn(sender, &publisher.connect, interval_ms, is_awaited);
+        let (slot, confirmed, wal_end) = match self.held(pid).await {
+            Ok(held) => held,
+            Err(failure) => {
+                status.close().await;
+                return Err(let_go(receiver, failure).await);
+            }
+        };
+        status.teller().confirm(confirmed);
+        let (streaming, is_behind) = asked.streaming_at(timelines.wal_end);
+        // Whoever had the slot before may have written more since the walsender was asked.
+        timelines.wal_end = timelines.wal_end.max(wal_end);
+        let system_identifier = identity.system_identifier;
+        let options = asked.options;
+        Ok(Session {
+            receiver,
+            pid,
+            status,
+            options,
+            facts,
+            system_identifier,
+            timelines,
+            confirmed,
+            streaming,
+            is_behind,
+            decoding,
+            two_phase_lsn: decoding.since(&slot, self.log.claim, confirmed),
+        })
+    }
+
+    /// Waits, for a while, for the walsender that the claim before this one has told to end.
+    async fn own_end(&self) -> Result<(), Failure> {
+        let until = Instant::now() + Duration::from_millis(OWN_END_MS);
+        let name = &self.config.publisher.slot;
+        while Instant::now() < until {
+            let slot = slot::inspect(self.sql, name).await;
+            let slot = slot.map_err(|error| error::publisher(&error))?;
+            if slot.is_none_or(|slot| slot.active_pid.is_none()) {
+                break;
+            }
+            retry::pause(self.shutdown, Duration::from_millis(OWN_END_POLL_MS)).await?;
+        }
+        Ok(())
+    }
+
+    /// Fails if another producer claimed the lane since it was read: the log may reach further now
+    /// than the slot is confirmed, and a slot is switched for good.
+    async fn expect_no_other_claim(&self) -> Result<(), Failure> {
+        let now = last_claim::read(self.log.reader, self.config).await?;
+        if now.claim_offset == self.log.claim_offset {
+            return Ok(());
+        }
+        let message = "another producer claimed the lane before the slot was switched";
+        Err(Failure::Transient {
+            cause: Cause::Claim,
+            stop: Stop::new(StopKind::SlotInUse, message),
+        })
+    }
+
+    /// Looks whether publisher and publications can serve at all. In what it returns, the time-out
+    /// is that of our walsender.
+    async fn fit(&self) -> Result<Facts, Failure> {
+        let failed = |error: Error| error::publisher(&error);
+        let mut facts = facts::facts(self.sql).await.map_err(failed)?;
+        // What a stand-by says of slots is not to be believed.
+        if facts.in_recovery {
+            return Err(Failure::Transient {
+                cause: Cause::Publisher,
+                stop: facts::stand_by(),
+            });
+        }
+        let asked = &self.config.publisher;
+        let unfit = facts::unfit(&facts).or_else(|| facts::too_old(&facts, asked));
+        if let Some(stop) = unfit {
+            return Err(stop.into());
+        }
+        let names = &self.config.publisher.publications;
+        let found = publication::existing(self.sql, &facts, names)
+            .await
+            .map_err(failed)?;
+        if let Some(stop) = publication::unpublished(names, &found) {
+            return Err(stop.into());
+        }
+        if facts.wal_sender_timeout_ms == 0 {
+            facts.wal_sender_timeout_ms = self.config.intervals.receive_timeout_ms;
+        }
+        Ok(facts)
+    }
+
+    async fn slot_fit(&self, facts: &Facts) -> Result<Slot, Failure> {
+        let name = &self.config.publisher.slot;
+        let slot = slot::inspect(self.sql, name)
+            .await
+            .map_err(|error| error::publisher(&error))?;
+        match (slot::unfit(slot.as_ref(), name, &facts.database), slot) {
+            (None, Some(slot)) => Ok(slot),
+            (Some(stop), _) => Err(stop.into()),
+            (None, None) => Err(slot::missing(name).into()),
+        }
+    }
+
+    /// Starts the replication, waiting while a walsender holds the slot that may be a leftover. Not
+    /// where the slot is to be switched: its holder may write into the log meanwhile, and whether
+    /// it can be switched is to be asked again.
+    async fn start(
+        &self,
+        facts: &Facts,
+        asked: &Asked,
+        decoding: Decoding,
+    ) -> Result<(Started, SystemIdentity, Timelines), Failure> {
+        let mut wait = SlotWait::new(facts.wal_sender_timeout_ms);
+        loop {
+            match self.try_start(facts, asked).await {
+                Ok(started) => {
+                    if wait.began {
+                        tracing::info!("slot \"{}\" is free", self.config.publisher.slot);
+                    }
+                    return Ok(started);
+                }
+                Err(error)
+                    if decoding == Decoding::Switching
+                        && error.sqlstate() == Some(SqlState::OBJECT_IN_USE) =>
+                {
+                    return Err(self.slot_taken());
+                }
+                Err(error) if self.is_for_the_holder(&error).await? => {
+                    self.wait_for_slot(&mut wait).await?;
+                }
+                Err(error) => return Err(self.not_started(error, facts).await),
+            }
+        }
+    }
+
+    /// Whether the slot's holder has what is missing: the slot, or the last of the walsenders.
+    async fn is_for_the_holder(&self, error: &Error) -> Result<bool, Failure> {
+        match error.sqlstate() {
+            Some(SqlState::OBJECT_IN_USE) => Ok(true),
+            Some(SqlState::TOO_MANY_CONNECTIONS) => {
+                let holder = slot::holder(self.sql, &self.config.publisher.slot).await;
+                let holder = holder.map_err(|error| error::publisher(&error))?;
+                Ok(holder.is_some())
+            }
+            _ => Ok(false),
+        }
+    }
+
+    async fn try_start(
+        &self,
+        facts: &Facts,
+        told: &Asked,
+    ) -> Result<(Started, SystemIdentity, Timelines), Error> {
+        let publisher = &self.config.publisher;
+        let receive_buffer_bytes = Some(self.config.limits.receive_buffer_bytes);
+        let mut connection = connect(publisher, receive_buffer_bytes).await?;
+        let set = format!("SET wal_sender_timeout = {}", facts.wal_sender_timeout_ms);
+        connection.simple_query(&set).await?;
+        let (identity, timelines) = timelines(&mut connection).await?;
+        if told.spills_early(facts, timelines.wal_end) {
+            connection
+                .simple_query("SET logical_decoding_work_mem = '1MB'")
+                .await?;
+        }
+        let Asked { options, .. } = told;
+        let mut asked = ReplicationOptions::new(
+            connection.server_version(),
+            &publisher.slot,
+            &publisher.publications,
+        );
+        asked.protocol_version = options.protocol;
+        asked.two_phase = options.two_phase;
+        asked.streaming = match told.streaming_at(timelines.wal_end).0 {
+            Streaming::Off => replication::Streaming::Off,
+            Streaming::On => replication::Streaming::On,
+            Streaming::Parallel => replication::Streaming::Parallel,
+        };
+        if publisher.local_origin_only && facts.major() >= 16 {
+            asked.origin = OriginFilter::None;
+        }
+        let pid = connection.backend_pid();
+        let (receiver, sender) = connection.start_replication(&asked).await?;
+        Ok(((receiver, sender, pid), identity, timelines))
+    }
+
+    async fn wait_for_slot(&self, wait: &mut SlotWait) -> Result<(), Failure> {
+        let name = &self.config.publisher.slot;
+        self.metrics.retry(Cause::Slot);
+        let holder = slot::holder(self.sql, name)
+            .await
+            .map_err(|error| error::publisher(&error))?;
+        if !wait.goes_on(holder.as_ref()) {
+            return Err(slot::in_use(name, holder.as_ref()).into());
+        }
+        if !std::mem::replace(&mut wait.began, true) {
+            tracing::warn!("slot \"{name}\" is in use; waiting until its walsender is gone");
+        }
+        retry::pause(self.shutdown, wait.backoff.pause(rand::random())).await
+    }
+
+    /// Another session has the slot: the claim ends, and the next one begins anew.
+    fn slot_taken(&self) -> Failure {
+        Failure::Transient {
+            cause: Cause::Slot,
+            stop: slot::in_use(&self.config.publisher.slot, None),
+        }
+    }
+
+    /// Why the replication could not be started, in the best words that can be had.
+    async fn not_started(&self, error: Error, facts: &Facts) -> Failure {
+        if let Err(failure) = self.slot_fit(facts).await {
+            return failure;
+        }
+        let full = error.sqlstate() == Some(SqlState::TOO_MANY_CONNECTIONS);
+        match facts::facts(self.sql).await {
+            Ok(Facts {
+                walsenders: (used, allowed),
+                ..
+            }) if full && used >= allowed => {
+                let stop = Stop::new(
+                    StopKind::NoFreeSlotOrWalsender,
+                    format!("publisher has no free walsender of {allowed}"),
+                );
+                error::with_words(stop, &error)
+                    .hint(slot::FREE_A_WALSENDER)
+                    .into()
+            }
+            _ => error::publisher(&error),
+        }
+    }
+
+    /// The slot and where it stands, and how far the WAL is written, read while we hold it.
+    async fn held(&self, pid: i32) -> Result<(Slot, Lsn, Lsn), Failure> {
+        let name = &self.config.publisher.slot;
+        let asked = async {
+            let slot = slot::inspect(self.sql, name).await?;
+            Ok::<_, Error>((slot, facts::wal_end(self.sql).await?))
+        };
+        let (slot, wal_end) = asked.await.map_err(|error| error::publisher(&error))?;
+        let held = slot.filter(|slot| slot.active_pid == Some(pid));
+        match held.and_then(|slot| Some((slot.confirmed_flush_lsn?, slot))) {
+            Some((confirmed, slot)) => Ok((slot, confirmed, wal_end)),
+            None => Err(self.slot_taken()),
+        }
+    }
+}
+
+/// How long a walsender that does not hold the slot may take to say why.
+const LAST_WORDS_TIME: Duration = Duration::from_secs(1);
+
+/// Why a walsender that was started does not hold the slot any more. It may have failed at the
+/// first change that it read, and says so behind what it has sent; if not, `failure` stands.
+async fn let_go(receiver: ReplicationReceiver, failure: Failure) -> Failure {
+    match receiver.end(LAST_WORDS_TIME).await {
+        Some(error) if error.server_error().is_some() => error::publisher(&error),
+        _ => failure,
+    }
+}
+
+/// What is asked of pgoutput.
+struct Asked {
+    options: Options,
+    streaming: Streaming,
+    /// Where the slot stands.
+    confirmed: Option<Lsn>,
+    /// Large transactions may come whole while it is far behind.
+    may_come_whole: bool,
+}
+
+impl Asked {
+    /// How large transactions are asked for while the WAL ends at `wal_end`, and whether they come
+    /// whole because the slot is far behind.
+    fn streaming_at(&self, wal_end: Lsn) -> (Streaming, bool) {
+        let may_come_whole = self.streaming != Streaming::Off && self.may_come_whole;
+        match may_come_whole && self.is_behind(wal_end, BACKLOG_BYTES) {
+            true => (Streaming::Off, true),
+            false => (self.streaming, false),
+        }
+    }
+
+    /// Whether the walsender is to have little memory for the transactions that are open.
+    ///
+    /// One that has none left writes the largest of them to its disk and sends nothing meanwhile.
+    /// With the 64 MB that PostgreSQL comes with that takes 0.5 s, with 1 MB a hundredth of it, and
+    /// every small transaction feels it that commits beside a large one (`bin/bench beside`). A
+    /// backlog is decoded faster with more memory, though. Up to 16 the server looks at all
+    /// subtransactions each time (`ReorderBufferLargestTXN` in reorderbuffer.c), so that it has to
+    /// be seldom there. What somebody has set stays.
+    fn spills_early(&self, facts: &Facts, wal_end: Lsn) -> bool {
+        facts.decoding_memory_is_default
+            && facts.major() >= 17
+            && self.streaming == Streaming::Off
+            && !self.is_behind(wal_end, LAG_BYTES)
+    }
+
+    fn is_behind(&self, wal_end: Lsn, bytes: u64) -> bool {
+        let is_behind = |confirmed: Lsn| wal_end.0.saturating_sub(confirmed.0) > bytes;
+        self.confirmed.is_some_and(is_behind)
+    }
+}
+
+type Started = (ReplicationReceiver, StatusSender, i32);
+
+/// The waiting for a slot that is held.
+struct SlotWait {
+    until: Instant,
+    last_reply: Option<(i32, String)>,
+    replies: u32,
+    backoff: Backoff,
+    began: bool,
+}
+
+/// How many new replies prove that the slot's holder is alive: fewer may have been under way when
+/// it died.
+const REPLIES_OF_THE_LIVING: u32 = 3;
+
+impl SlotWait {
+    fn new(sender_timeout_ms: u64) -> SlotWait {
+        let limit_ms = sender_timeout_ms + sender_timeout_ms / 10 + 1_000;
+        SlotWait {
+            until: Instant::now() + Duration::from_millis(limit_ms),
+            last_reply: None,
+            replies: 0,
+            backoff: Backoff::new(SLOT_POLL_MAX_MS),
+            began: false,
+        }
+    }
+
+    /// Whether to go on waiting: time is left, and the holder has not shown itself to be alive.
+    fn goes_on(&mut self, holder: Option<&slot::Holder>) -> bool {
+        let reply = holder.and_then(|holder| Some((holder.pid, holder.reply_time.clone()?)));
+        match (&self.last_reply, &reply) {
+            (Some((pid, then)), Some((same, now))) if pid == same => {
+                self.replies += u32::from(then != now);
+            }
+            _ => self.replies = 0,
+        }
+        self.last_reply = reply;
+        self.replies < REPLIES_OF_THE_LIVING && Instant::now() < self.until
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn holder(pid: i32, reply_time: Option<&str>) -> slot::Holder {
+        slot::Holder {
+            pid,
+            application: None,
+            address: None,
+            reply_time: reply_time.map(str::to_owned),
+        }
+    }
+
+    #[test]
+    fn a_holder_that_goes_on_replying_is_alive() {
+        let mut wait = SlotWait::new(60_000);
+        for time in ["12:00:00", "12:00:00", "12:00:01", "12:00:02"] {
+            assert!(wait.goes_on(Some(&holder(7, Some(time)))), "{time}");
+        }
+        assert!(!wait.goes_on(Some(&holder(7, Some("12:00:03")))));
+    }
+
+    #[test]
+    fn a_holder_that_shows_nothing_is_waited_out() {
+        let mut wait = SlotWait::new(60_000);
+        assert!(wait.goes_on(Some(&holder(7, None))));
+        assert!(wait.goes_on(None));
+        for (pid, time) in [
+            (8, "12:00:00"),
+            (9, "12:00:05"),
+            (10, "12:00:06"),
+            (11, "12:00:07"),
+        ] {
+            assert!(wait.goes_on(Some(&holder(pid, Some(time)))), "{pid}");
+        }
+        wait.until = Instant::now();
+        assert!(!wait.goes_on(Some(&holder(7, None))));
+    }
+}

@@ -1,0 +1,51 @@
+//! The released public paths of items in private folders. This crate never imports them.
+
+/// Re-exports from `admin::check`.
+pub mod check {
+    pub use crate::admin::check::{check, registry};
+}
+
+/// Re-exports from `log::properties`.
+pub mod kafka {
+    pub use crate::log::properties::{Refusal, refusals};
+}
+
+/// Re-exports from `log::reader`.
+pub mod lane {
+    pub use crate::log::reader::{Found, LaneEnd, inspect, inspect_within};
+}
+
+/// Re-exports from `source::publication`.
+pub mod publication {
+    pub use crate::source::publication::{
+        Publication, contradictory, existing, filtered, folded, identified_by_hidden,
+        identified_otherwise, in_part, partitioned, unidentified, unpublished,
+    };
+}
+
+/// Re-exports from `source::facts`.
+pub mod publisher {
+    pub use crate::source::facts::{
+        Facts, LOCK_LIMIT, PINNED_SETTINGS, facts, refuse_stand_by, stand_by, too_old, unfit,
+    };
+}
+
+/// Re-exports from `source::slot`.
+pub mod slot {
+    pub use crate::source::slot::{
+        BEGIN_ANEW, Exported, FREE_A_WALSENDER, Holder, Slot, blockers, create,
+        create_with_snapshot, drop, holder, in_use, inspect, no_room, unfit,
+    };
+}
+
+/// Re-exports from `claim::slot_position`.
+pub mod standing {
+    pub use crate::claim::slot_position::look;
+}
+
+/// Re-exports from `log::topic`.
+pub mod topic {
+    pub use crate::log::topic::{
+        Topic, create, drop, find, findings, inspect, unfit, unfit_for_new,
+    };
+}

@@ -1,0 +1,458 @@
+//! What becomes of a failure: tried again, told to a person, or the end that was asked for.
+//!
+//! Owns the one place where errors of the publisher, of Kafka, of the registry and of decoding are
+//! sorted, and their text as a stop. Does not wait and does not log: the pipeline does both, once.
+//!
+//! Sorted by what the caller does:
+//!
+//! - **transient**: lost connections, servers that start or stop, resources short for a while, a
+//!   lane claimed by another while the slot may still be ours. Tried again for ever, with back-off.
+//! - **definite**: a person must act. It becomes a [`Stop`] with an exit code of its own.
+//! - **shutdown**: asked for.
+
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use walbraid_decode::Undecodable;
+use walbraid_schemas::{Login, Stop, StopKind};
+use walbraid_wire::{Error, Severity, SqlState};
+
+use crate::metrics::Cause;
+use crate::source::publication;
+use crate::source::slot;
+
+/// What ended a claim or an attempt at one.
+#[derive(Debug)]
+pub(crate) enum Failure {
+    /// It will pass: try again.
+    Transient {
+        /// For the metric.
+        cause: Cause,
+        /// What happened, for the one warning, and for those who try only once.
+        stop: Stop,
+    },
+    /// A person must act.
+    Definite(Stop),
+    /// Asked for.
+    Shutdown,
+}
+
+impl From<Stop> for Failure {
+    fn from(stop: Stop) -> Failure {
+        Failure::Definite(stop)
+    }
+}
+
+impl From<Undecodable> for Failure {
+    fn from(error: Undecodable) -> Failure {
+        Failure::Definite(Stop::from(error))
+    }
+}
+
+/// An error of the publisher, in the producer that runs.
+pub(crate) fn publisher(error: &Error) -> Failure {
+    let stop = stop(error, "publisher");
+    match error.is_transient() {
+        true => Failure::Transient {
+            cause: Cause::Publisher,
+            stop,
+        },
+        false => Failure::Definite(stop),
+    }
+}
+
+/// An error of a PostgreSQL server as a stop, for those who try once.
+pub(crate) fn stop(error: &Error, server: &str) -> Stop {
+    let (kind, message) = match error {
+        Error::Configuration { message, .. } => (StopKind::Usage, message.clone()),
+        Error::Unsupported { .. } => (StopKind::Usage, format!("{server}: {error}")),
+        Error::Unreachable { .. } | Error::Closed { .. } | Error::Tls { .. } => (
+            StopKind::ServerUnreachable,
+            format!("{server} cannot be reached: {error}"),
+        ),
+        Error::Authentication { .. } => (StopKind::Authentication, format!("{server}: {error}")),
+        Error::Server(_) if is_row_too_long(error) => (
+            StopKind::Undecodable,
+            format!(
+                "{server} cannot send a row whose text passes 1 GB: {}",
+                words(error)
+            ),
+        ),
+        Error::Server(_) => (server_kind(error), format!("{server}: {}", words(error))),
+        Error::Protocol(_) => (StopKind::Internal, format!("{server}: {error}")),
+        _ => (StopKind::Internal, format!("{server}: {error}")),
+    };
+    let mut stop = Stop::new(kind, message);
+    stop.detail = error.detail().map(str::to_owned);
+    let hint = error.hint().map(str::to_owned);
+    stop.hint = hint.or_else(|| match kind {
+        StopKind::NoFreeSlotOrWalsender => Some(slot::FREE_A_WALSENDER.to_owned()),
+        StopKind::Publication if error.sqlstate() == Some(SqlState::FEATURE_NOT_SUPPORTED) => {
+            Some(publication::contradiction_passed())
+        }
+        _ if is_row_too_long(error) => Some(format!(
+            "The row stands in the WAL for good. Publish its table without the large column (a \
+             column list, or a table of its own). {}",
+            slot::BEGIN_ANEW
+        )),
+        _ => error.remedy(server),
+    });
+    stop
+}
+
+/// No row asks for so much memory at once. A length that was read from a damaged value does.
+const ROW_MEMORY_BYTES_MAX: u64 = 4 << 30;
+
+/// What a walsender ends with where a row does not fit into the largest piece of memory that the
+/// server has.
+fn is_row_too_long(error: &Error) -> bool {
+    match error.sqlstate() {
+        Some(SqlState::PROGRAM_LIMIT_EXCEEDED) => true,
+        // The server does not translate errors of its own.
+        Some(state) if state.class() == "XX" => words(error)
+            .strip_prefix("invalid memory alloc request size ")
+            .and_then(|size| size.parse::<u64>().ok())
+            .is_some_and(|size| size < ROW_MEMORY_BYTES_MAX),
+        _ => false,
+    }
+}
+
+fn server_kind(error: &Error) -> StopKind {
+    let Some(state) = error.sqlstate() else {
+        return StopKind::Internal;
+    };
+    match state {
+        SqlState::INSUFFICIENT_PRIVILEGE => StopKind::MissingRight,
+        SqlState::CONFIGURATION_LIMIT_EXCEEDED => StopKind::NoFreeSlotOrWalsender,
+        // The setting's name stands in the message in every language.
+        SqlState::TOO_MANY_CONNECTIONS if words(error).contains("max_wal_senders") => {
+            StopKind::NoFreeSlotOrWalsender
+        }
+        SqlState::OBJECT_IN_USE => StopKind::SlotInUse,
+        SqlState::LOCK_NOT_AVAILABLE => StopKind::OpenTransactions,
+        // A database does not come by itself: its name is wrong, or a person must make it.
+        SqlState::INVALID_CATALOG_NAME | SqlState::DATABASE_DROPPED => StopKind::Usage,
+        SqlState::DISK_FULL => StopKind::DiskFull,
+        SqlState::UNDEFINED_FILE => StopKind::SlotInvalidated,
+        // What pgoutput says of a publication that was dropped under it: an error up to 17, from 18
+        // on a warning behind which its tables are left out.
+        SqlState::UNDEFINED_OBJECT => StopKind::Publication,
+        // Publications that contradict each other (`publication::contradictory`).
+        SqlState::FEATURE_NOT_SUPPORTED => StopKind::Publication,
+        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE
+            if error
+                .server_error()
+                .is_some_and(|e| e.severity == Severity::Warning) =>
+        {
+            StopKind::Publication
+        }
+        // A value that cannot be told in UTF-8.
+        _ if matches!(state.class(), "22") => StopKind::Undecodable,
+        _ if matches!(state.class(), "28") => StopKind::Authentication,
+        _ if state.is_transient() => StopKind::ServerUnreachable,
+        _ => StopKind::Internal,
+    }
+}
+
+/// The server's own primary message, without what surrounds it.
+fn words(error: &Error) -> String {
+    error
+        .server_error()
+        .map_or_else(|| error.to_string(), |e| e.message.clone())
+}
+
+/// Adds the server's own words to a stop of ours.
+pub(crate) fn with_words(stop: Stop, error: &Error) -> Stop {
+    let detail = format!("The server says: {}", words(error));
+    let hint = error.hint().map(str::to_owned);
+    let mut stop = stop.detail(detail);
+    stop.hint = stop.hint.or(hint);
+    stop
+}
+
+/// An error of Kafka in `doing` something with `topic`, in the producer that runs.
+pub(crate) fn kafka(code: RDKafkaErrorCode, reason: &str, topic: &str) -> Failure {
+    if let Some(stop) = login(code).and_then(|login| login.refused(reason)) {
+        return Failure::Definite(stop);
+    }
+    let (kind, transient) = kafka_kind(code);
+    let message = match kind {
+        StopKind::TopicMissing => format!("topic \"{topic}\" does not exist"),
+        StopKind::KafkaAuthorization => format!("Kafka refuses topic \"{topic}\": {reason}"),
+        StopKind::RecordTooLarge => format!("a record is too large for topic \"{topic}\""),
+        _ if code == RDKafkaErrorCode::Fatal => format!("the Kafka client failed: {reason}"),
+        StopKind::KafkaUnreachable if is_out_of_reach(code) => {
+            format!("Kafka cannot be reached: {reason}")
+        }
+        _ => format!("Kafka failed for topic \"{topic}\": {reason}"),
+    };
+    let mut stop = Stop::new(kind, message);
+    stop.hint = kafka_hint(kind, code).map(str::to_owned);
+    match transient {
+        true => Failure::Transient {
+            cause: Cause::Kafka,
+            stop,
+        },
+        false => Failure::Definite(stop),
+    }
+}
+
+/// What failed of a login, if one did; whether it was refused its words say.
+fn login(code: RDKafkaErrorCode) -> Option<Login> {
+    use RDKafkaErrorCode as Code;
+    match code {
+        Code::SSL => Some(Login::Tls),
+        Code::Authentication | Code::SaslAuthenticationFailed => Some(Login::User),
+        _ => None,
+    }
+}
+
+/// An error of a Kafka client call.
+pub(crate) fn kafka_call(error: &KafkaError, topic: &str) -> Failure {
+    match error.rdkafka_error_code() {
+        Some(code) => kafka(code, &code.to_string(), topic),
+        None => Failure::Definite(Stop::new(StopKind::Usage, format!("Kafka client: {error}"))),
+    }
+}
+
+/// What is done to a topic as a whole.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Deed {
+    /// `setup` makes it.
+    Make,
+    /// `teardown` removes it.
+    Remove,
+}
+
+/// A topic that Kafka did not make, or not remove.
+pub(crate) fn topic_refused(code: RDKafkaErrorCode, deed: Deed, topic: &str) -> Stop {
+    let (done, right) = match deed {
+        Deed::Make => ("made", "CREATE"),
+        Deed::Remove => ("removed", "DELETE"),
+    };
+    let mut stop = once(kafka(code, "", topic));
+    stop.message = format!("topic \"{topic}\" could not be {done}: {code}");
+    if stop.kind == StopKind::KafkaAuthorization {
+        stop.hint = Some(format!("Allow the Kafka user {right} on the topic."));
+    }
+    stop
+}
+
+fn kafka_hint(kind: StopKind, code: RDKafkaErrorCode) -> Option<&'static str> {
+    use RDKafkaErrorCode as Code;
+    match (kind, code) {
+        (StopKind::TopicMissing, _) => Some("Run \"walbraid setup\" to make it."),
+        (_, Code::InvalidReplicationFactor) => {
+            Some("Set \"kafka.replication_factor\" to no more than there are brokers.")
+        }
+        (_, Code::PolicyViolation) => Some(
+            "The brokers have a rule for topics. Change \"kafka.replication_factor\" or \
+             \"kafka.retention_ms\", or have the topic made by whoever keeps the rule.",
+        ),
+        (_, Code::TopicDeletionDisabled) => {
+            Some("The brokers have delete.topic.enable = false: remove it where that is allowed.")
+        }
+        (StopKind::KafkaAuthorization, _) => {
+            Some("Allow the Kafka user DESCRIBE, READ and WRITE on the topic.")
+        }
+        (StopKind::RecordTooLarge, _) => {
+            Some("Lower \"producer.record_bytes_max\", or raise the topic's max.message.bytes.")
+        }
+        (_, Code::InvalidTimestamp) => Some(
+            "Compare the clocks of producer and brokers, and raise the topic's \
+             message.timestamp.before.max.ms and message.timestamp.after.max.ms.",
+        ),
+        _ if is_out_of_reach(code) => Some(
+            "Check the addresses in \"kafka.bootstrap.servers\", that a broker runs there, and \
+             \"kafka.security.protocol\".",
+        ),
+        _ => None,
+    }
+}
+
+/// Whether no broker answered, rather than one that did not do what it was asked for.
+fn is_out_of_reach(code: RDKafkaErrorCode) -> bool {
+    use RDKafkaErrorCode as Code;
+    matches!(
+        code,
+        Code::BrokerTransportFailure
+            | Code::AllBrokersDown
+            | Code::Resolve
+            | Code::OperationTimedOut
+            | Code::SSL
+            | Code::Authentication
+    )
+}
+
+/// The kind of a Kafka error, and whether it passes by itself.
+fn kafka_kind(code: RDKafkaErrorCode) -> (StopKind, bool) {
+    use RDKafkaErrorCode as Code;
+    match code {
+        // A client that asks for a partition of a topic that is gone hears of the partition.
+        Code::UnknownTopic | Code::UnknownTopicOrPartition | Code::UnknownPartition => {
+            (StopKind::TopicMissing, false)
+        }
+        Code::TopicAuthorizationFailed | Code::ClusterAuthorizationFailed => {
+            (StopKind::KafkaAuthorization, false)
+        }
+        Code::MessageSizeTooLarge => (StopKind::RecordTooLarge, false),
+        Code::InvalidArgument
+        | Code::InvalidConfig
+        | Code::InvalidTopic
+        | Code::InvalidPartitions
+        | Code::InvalidReplicationFactor
+        | Code::PolicyViolation
+        | Code::TopicDeletionDisabled
+        | Code::NotImplemented => (StopKind::Usage, false),
+        _ => (StopKind::KafkaUnreachable, true),
+    }
+}
+
+/// A failure as a stop, for those who try once.
+pub(crate) fn once(failure: Failure) -> Stop {
+    match failure {
+        Failure::Transient { stop, .. } | Failure::Definite(stop) => stop,
+        Failure::Shutdown => Stop::new(StopKind::Internal, "interrupted"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    use walbraid_wire::ServerError;
+
+    #[test]
+    fn a_walsender_that_is_not_free_is_no_server_out_of_reach() {
+        let check = |message: &str, kind| {
+            let state = SqlState::TOO_MANY_CONNECTIONS;
+            let error = ServerError::with_message(state, message.to_owned());
+            let stop = stop(&Error::Server(error.into()), "publisher");
+            let is_full = kind == StopKind::NoFreeSlotOrWalsender;
+            assert_eq!((stop.kind, stop.hint.is_some()), (kind, is_full));
+        };
+        let full =
+            "number of requested standby connections exceeds \"max_wal_senders\" (currently 1)";
+        check(full, StopKind::NoFreeSlotOrWalsender);
+        check(
+            "sorry, too many clients already",
+            StopKind::ServerUnreachable,
+        );
+    }
+
+    #[test]
+    fn publications_that_contradict_each_other_have_a_remedy_of_their_own() {
+        let message = "cannot use different column lists for table \"public.t\" in different \
+                       publications";
+        let state = SqlState::FEATURE_NOT_SUPPORTED;
+        let error = ServerError::with_message(state, message.to_owned());
+        let stop = stop(&Error::Server(error.into()), "publisher");
+        assert_eq!(stop.kind, StopKind::Publication);
+        assert!(stop.hint.unwrap().contains("the same column list"));
+    }
+
+    #[test]
+    fn a_row_that_the_walsender_cannot_send_is_named() {
+        let check = |state: SqlState, message: &str, kind| {
+            let error = ServerError::with_message(state, message.to_owned());
+            let stop = stop(&Error::Server(error.into()), "publisher");
+            assert_eq!(stop.kind, kind, "{stop}");
+            let hint = stop.hint.unwrap_or_default();
+            assert_eq!(hint.contains("column list"), kind == StopKind::Undecodable);
+        };
+        let limit = SqlState::PROGRAM_LIMIT_EXCEEDED;
+        check(limit, "out of memory", StopKind::Undecodable);
+        let internal = SqlState::INTERNAL_ERROR;
+        let size = "invalid memory alloc request size 1073741824";
+        check(internal, size, StopKind::Undecodable);
+        let damaged = "invalid memory alloc request size 18446744073709551613";
+        check(internal, damaged, StopKind::Internal);
+        check(internal, "cache lookup failed", StopKind::Internal);
+    }
+
+    #[test]
+    fn a_broker_out_of_reach_names_the_key_of_its_address() {
+        use RDKafkaErrorCode as Code;
+        let check = |code, named: bool| {
+            let stop = once(kafka(code, "", "t"));
+            let hint = stop.hint.as_deref().unwrap_or_default();
+            assert_eq!(hint.contains("bootstrap.servers"), named, "{stop}");
+            assert_eq!(stop.message.contains("cannot be reached"), named, "{stop}");
+        };
+        check(Code::BrokerTransportFailure, true);
+        check(Code::AllBrokersDown, true);
+        check(Code::OperationTimedOut, true);
+        check(Code::NotEnoughReplicas, false);
+        check(Code::InvalidTimestamp, false);
+        check(Code::UnknownTopic, false);
+    }
+
+    #[test]
+    fn what_kafka_refuses_is_told_with_what_helps() {
+        use RDKafkaErrorCode as Code;
+        let check = |code, deed, kind, named: &str| {
+            let stop = topic_refused(code, deed, "t");
+            assert_eq!(stop.kind, kind, "{stop}");
+            assert!(stop.message.starts_with("topic \"t\" could not be "));
+            assert!(stop.hint.unwrap().contains(named), "{code:?}");
+        };
+        let (right, usage) = (StopKind::KafkaAuthorization, StopKind::Usage);
+        let copies = "kafka.replication_factor";
+        check(Code::InvalidReplicationFactor, Deed::Make, usage, copies);
+        check(Code::PolicyViolation, Deed::Make, usage, copies);
+        check(Code::TopicAuthorizationFailed, Deed::Make, right, "CREATE");
+        check(
+            Code::ClusterAuthorizationFailed,
+            Deed::Make,
+            right,
+            "CREATE",
+        );
+        check(
+            Code::TopicAuthorizationFailed,
+            Deed::Remove,
+            right,
+            "DELETE",
+        );
+        let stop = once(kafka(Code::SSL, "certificate verify failed", "t"));
+        assert!(stop.message.contains("TLS"), "{stop}");
+        assert!(stop.hint.unwrap().contains("kafka.ssl.ca.location"));
+    }
+
+    /// With SASL each connection that is lost at its beginning has this code.
+    #[test]
+    fn a_login_that_was_cut_off_is_tried_again() {
+        use RDKafkaErrorCode as Code;
+        let check = |failure: Failure, definite: bool| {
+            assert_eq!(
+                matches!(failure, Failure::Definite(_)),
+                definite,
+                "{failure:?}"
+            );
+        };
+        let cut_off = "SASL PLAIN mechanism handshake failed: Local: Broker transport failure";
+        check(kafka(Code::Authentication, cut_off, "t"), false);
+        let bare = KafkaError::MessageConsumption(Code::Authentication);
+        check(kafka_call(&bare, "t"), false);
+        let refused = "SASL authentication error: Authentication failed";
+        check(kafka(Code::Authentication, refused, "t"), true);
+    }
+
+    #[test]
+    fn kafka_errors_are_sorted_by_what_the_caller_does() {
+        use RDKafkaErrorCode as Code;
+        let check = |code, kind, transient| assert_eq!(kafka_kind(code), (kind, transient));
+        check(
+            Code::BrokerTransportFailure,
+            StopKind::KafkaUnreachable,
+            true,
+        );
+        check(Code::NotEnoughReplicas, StopKind::KafkaUnreachable, true);
+        check(Code::Fatal, StopKind::KafkaUnreachable, true);
+        check(Code::MessageSizeTooLarge, StopKind::RecordTooLarge, false);
+        check(Code::UnknownTopic, StopKind::TopicMissing, false);
+        check(Code::UnknownPartition, StopKind::TopicMissing, false);
+        check(
+            Code::TopicAuthorizationFailed,
+            StopKind::KafkaAuthorization,
+            false,
+        );
+    }
+}

@@ -1,0 +1,13 @@
+//! Reads and writes the topic, and registers schemas.
+
+pub(crate) mod client_errors;
+pub(crate) mod last_claim;
+pub(crate) mod notice;
+pub(crate) mod properties;
+pub(crate) mod publish;
+pub(crate) mod reader;
+pub(crate) mod record;
+pub(crate) mod registry;
+pub(crate) mod request;
+pub(crate) mod tail;
+pub(crate) mod topic;

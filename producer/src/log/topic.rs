@@ -1,0 +1,373 @@
+//! The topic: made, looked at, removed.
+//!
+//! Owns what a topic must be to serve as a log (deleted by retention, never compacted; a partition
+//! for each lane) and what it allows to a record. Does not write or read records.
+//!
+//! Kafka cannot take partitions away, so those that somebody added to the topic of a stream that is
+//! set up are left alone. A new stream is refused there.
+//!
+//! A topic is never made by accident: clients of ours do not ask brokers to make one.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, ResourceSpecifier, TopicReplication};
+use rdkafka::client::DefaultClientContext;
+use rdkafka::consumer::Consumer;
+use rdkafka::error::RDKafkaErrorCode;
+use walbraid_decode::encoder::RECORD_BYTES_MIN;
+use walbraid_schemas::{Stop, StopKind};
+
+use crate::config::{Kafka, Limits};
+use crate::error::{self, Deed, Failure};
+use crate::finding::Finding;
+use crate::log::client_errors::{self, Client};
+use crate::log::properties::{self, FRAMING_BYTES, RECORD_BYTES_DEFAULT};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const SEEN_PAUSE: Duration = Duration::from_millis(50);
+/// How long to wait before a broker that did not know the topic is asked again.
+pub(crate) const ASK_AGAIN: Duration = Duration::from_secs(1);
+
+/// A topic as it stands.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Topic {
+    /// Its partitions.
+    pub partitions: i32,
+    /// Copies of each partition, the fewest.
+    pub replication_factor: i32,
+    /// Brokers of the cluster.
+    pub brokers: usize,
+    /// `cleanup.policy`, if it may be seen.
+    pub cleanup_policy: Option<String>,
+    /// `retention.ms`, if it may be seen.
+    pub retention_ms: Option<i64>,
+    /// `retention.bytes`, if it may be seen.
+    pub retention_bytes: Option<i64>,
+    /// `max.message.bytes`, if it may be seen.
+    pub max_message_bytes: Option<usize>,
+    /// `min.insync.replicas`, if it may be seen.
+    pub min_insync_replicas: Option<i32>,
+}
+
+/// Looks at the topic of a stream that is set up; none if it is said twice that it does not exist:
+/// a broker that has just started may not know its topics yet.
+pub async fn find(kafka: &Kafka) -> Result<Option<Topic>, Stop> {
+    twice(async || inspect(kafka).await).await
+}
+
+async fn twice<T>(ask: impl AsyncFn() -> Result<Option<T>, Stop>) -> Result<Option<T>, Stop> {
+    match ask().await? {
+        Some(found) => Ok(Some(found)),
+        None => {
+            tokio::time::sleep(ASK_AGAIN).await;
+            ask().await
+        }
+    }
+}
+
+/// Looks at a topic that may not have been made yet; none if it does not exist.
+pub async fn inspect(kafka: &Kafka) -> Result<Option<Topic>, Stop> {
+    look(kafka).await.map_err(error::once)
+}
+
+/// As [`inspect`], telling transient failures apart.
+pub(crate) async fn look(kafka: &Kafka) -> Result<Option<Topic>, Failure> {
+    let admin = Arc::new(Admin::new(kafka)?);
+    let Some(mut topic) = metadata(&admin, kafka).await? else {
+        return Ok(None);
+    };
+    let options = AdminOptions::new().request_timeout(Some(REQUEST_TIMEOUT));
+    let resource = [ResourceSpecifier::Topic(&kafka.topic)];
+    match admin.client.describe_configs(&resource, &options).await {
+        Ok(results) => {
+            for config in results.into_iter().flatten() {
+                topic.read_config(|name| config.get(name)?.value.clone());
+            }
+        }
+        // A user that may not describe the topic's settings can still write to it.
+        Err(error) => tracing::debug!("settings of topic {} unknown: {error}", kafka.topic),
+    }
+    admin.close().await;
+    Ok(Some(topic))
+}
+
+impl Topic {
+    fn read_config(&mut self, get: impl Fn(&str) -> Option<String>) {
+        fn number<T: std::str::FromStr>(text: Option<String>) -> Option<T> {
+            text.and_then(|text| text.parse().ok())
+        }
+        self.cleanup_policy = get("cleanup.policy");
+        self.retention_ms = number(get("retention.ms"));
+        self.retention_bytes = number(get("retention.bytes"));
+        self.max_message_bytes = number(get("max.message.bytes"));
+        self.min_insync_replicas = number(get("min.insync.replicas"));
+    }
+
+    /// The longest payload of a record: what the user says, else what the topic takes.
+    pub(crate) fn record_bytes_max(&self, limits: &Limits) -> usize {
+        let allowed = self
+            .max_message_bytes
+            .map_or(usize::MAX, |b| b.saturating_sub(FRAMING_BYTES));
+        limits
+            .record_bytes_max
+            .unwrap_or(RECORD_BYTES_DEFAULT.min(allowed))
+    }
+}
+
+fn other_partitions(topic: &Topic, kafka: &Kafka) -> Stop {
+    let message = format!(
+        "topic \"{}\" has {} partitions, {} are configured",
+        kafka.topic, topic.partitions, kafka.partitions
+    );
+    Stop::new(StopKind::TopicMismatch, message).hint("Name another topic.")
+}
+
+/// What makes the topic useless as the log of a stream that is not set up yet.
+pub fn unfit_for_new(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Option<Stop> {
+    match topic {
+        Some(topic) if topic.partitions > kafka.partitions => Some(other_partitions(topic, kafka)),
+        _ => unfit(topic, kafka, limits),
+    }
+}
+
+/// What makes the topic useless as a log.
+pub fn unfit(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Option<Stop> {
+    let name = &kafka.topic;
+    let Some(topic) = topic else {
+        return Some(
+            Stop::new(
+                StopKind::TopicMissing,
+                format!("topic \"{name}\" does not exist"),
+            )
+            .hint("Run \"walbraid setup\" to make it."),
+        );
+    };
+    if topic.partitions < kafka.partitions {
+        return Some(other_partitions(topic, kafka));
+    }
+    if let Some(policy) = topic
+        .cleanup_policy
+        .as_deref()
+        .filter(|policy| *policy != "delete")
+    {
+        let message = format!("topic \"{name}\" has cleanup.policy \"{policy}\"");
+        return Some(
+            Stop::new(StopKind::TopicMismatch, message)
+                .detail("Compaction removes records that the log needs.")
+                .hint("Set cleanup.policy of the topic to \"delete\"."),
+        );
+    }
+    let record_bytes_max = topic.record_bytes_max(limits);
+    if record_bytes_max < RECORD_BYTES_MIN {
+        let message = format!("records of {record_bytes_max} bytes are too small to be of use");
+        return Some(
+            Stop::new(StopKind::RecordTooLarge, message)
+                .detail(format!("At least {RECORD_BYTES_MIN} bytes are needed."))
+                .hint("Raise \"producer.record_bytes_max\", or the topic's max.message.bytes."),
+        );
+    }
+    let needed = record_bytes_max + FRAMING_BYTES;
+    let allowed = topic
+        .max_message_bytes
+        .filter(|allowed| *allowed < needed)?;
+    let message = format!("records of {needed} bytes are too large for topic \"{name}\"");
+    Some(
+        Stop::new(StopKind::RecordTooLarge, message)
+            .detail(format!("Its max.message.bytes is {allowed}."))
+            .hint("Lower \"producer.record_bytes_max\", or raise the topic's max.message.bytes."),
+    )
+}
+
+/// Makes the topic. Returns false if it was there already: whether it can serve is for [`unfit`] to
+/// say.
+pub async fn create(kafka: &Kafka) -> Result<bool, Stop> {
+    let admin = Arc::new(Admin::new(kafka).map_err(error::once)?);
+    if metadata(&admin, kafka)
+        .await
+        .map_err(error::once)?
+        .is_some()
+    {
+        return Ok(false);
+    }
+    let retention_ms = kafka.retention_ms.to_string();
+    let topic = NewTopic::new(
+        &kafka.topic,
+        kafka.partitions,
+        TopicReplication::Fixed(kafka.replication_factor),
+    )
+    .set("cleanup.policy", "delete")
+    .set("retention.ms", &retention_ms)
+    .set("retention.bytes", "-1");
+    let options = AdminOptions::new().operation_timeout(Some(REQUEST_TIMEOUT));
+    let results = admin.client.create_topics([&topic], &options).await;
+    let created = results.map_err(|error| error::once(error::kafka_call(&error, &kafka.topic)))?;
+    let made = match created.into_iter().next() {
+        Some(Err((_, RDKafkaErrorCode::TopicAlreadyExists))) => Ok(false),
+        Some(Err((name, code))) => Err(error::topic_refused(code, Deed::Make, &name)),
+        Some(Ok(_)) | None => listed(&admin, kafka, true)
+            .await
+            .map_err(error::once)
+            .map(|()| true),
+    };
+    admin.close().await;
+    made
+}
+
+/// Waits until the broker that is asked for the topic knows that it was made, or removed: for
+/// moments after it was it may not. What it still does not know then is for the next who asks.
+async fn listed(admin: &Arc<Admin>, kafka: &Kafka, made: bool) -> Result<(), Failure> {
+    let end = Instant::now() + REQUEST_TIMEOUT;
+    while metadata(admin, kafka).await?.is_some() != made && Instant::now() < end {
+        tokio::time::sleep(SEEN_PAUSE).await;
+    }
+    Ok(())
+}
+
+/// Removes the topic with all it holds. True if there was one.
+pub async fn drop(kafka: &Kafka) -> Result<bool, Stop> {
+    let admin = Arc::new(Admin::new(kafka).map_err(error::once)?);
+    let options = AdminOptions::new().operation_timeout(Some(REQUEST_TIMEOUT));
+    let results = admin.client.delete_topics(&[&kafka.topic], &options).await;
+    let deleted = results.map_err(|error| error::once(error::kafka_call(&error, &kafka.topic)))?;
+    let removed = match deleted.into_iter().next() {
+        Some(Err((_, RDKafkaErrorCode::UnknownTopicOrPartition))) | None => Ok(false),
+        Some(Err((name, code))) => Err(error::topic_refused(code, Deed::Remove, &name)),
+        Some(Ok(_)) => {
+            let gone = listed(&admin, kafka, false).await;
+            gone.map_err(error::once).map(|()| true)
+        }
+    };
+    admin.close().await;
+    removed
+}
+
+/// What is to be said about the topic before a producer runs.
+pub fn findings(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Vec<Finding> {
+    let mut findings = vec![Finding::of("kafka: topic", unfit(topic, kafka, limits))];
+    let Some(topic) = topic else {
+        return findings;
+    };
+    let name = &kafka.topic;
+    if topic.partitions > kafka.partitions {
+        findings.push(Finding::doubtful(
+            "kafka: partitions",
+            format!("topic \"{name}\" has {} partitions", topic.partitions),
+            format!(
+                "A stream that is set up uses the first {}; a new one is refused there.",
+                kafka.partitions
+            ),
+            None,
+        ));
+    }
+    if topic.replication_factor < 2 {
+        findings.push(Finding::doubtful(
+            "kafka: replication factor",
+            format!("topic \"{name}\" has one copy"),
+            "Records that Kafka acknowledged are lost with the disk of one broker.",
+            Some("Use three brokers and a replication factor of 3.".to_owned()),
+        ));
+    }
+    if topic.min_insync_replicas == Some(1) {
+        findings.push(Finding::doubtful(
+            "kafka: min.insync.replicas",
+            format!("topic \"{name}\" has min.insync.replicas = 1"),
+            "A record counts as acknowledged when a single broker has it.",
+            Some("Set min.insync.replicas to 2 with three copies.".to_owned()),
+        ));
+    }
+    if let Some(wanted) = topic.min_insync_replicas
+        && wanted > topic.replication_factor
+    {
+        let copies = topic.replication_factor;
+        findings.push(Finding::doubtful(
+            "kafka: min.insync.replicas",
+            format!("topic \"{name}\" has min.insync.replicas = {wanted}, and {copies} copies"),
+            "Newer brokers are content with the copies that there are; older ones take no record.",
+            Some("Give the topic more copies, or lower min.insync.replicas.".to_owned()),
+        ));
+    }
+    let limited = topic.retention_ms.is_some_and(|ms| ms >= 0)
+        || topic.retention_bytes.is_some_and(|bytes| bytes >= 0);
+    if limited {
+        findings.push(Finding::doubtful(
+            "kafka: retention",
+            format!("topic \"{name}\" removes records by age or size"),
+            "A consumer that is away for longer finds a gap and stops.",
+            Some("Set retention.ms and retention.bytes to -1, or watch the lag.".to_owned()),
+        ));
+    }
+    findings
+}
+
+async fn metadata(admin: &Arc<Admin>, kafka: &Kafka) -> Result<Option<Topic>, Failure> {
+    let asked = Arc::clone(admin);
+    let name = kafka.topic.clone();
+    let answer = tokio::task::spawn_blocking(move || {
+        client_errors::ask(&asked.asked, &name, |client| {
+            let metadata = client.fetch_metadata(Some(&name), REQUEST_TIMEOUT)?;
+            let found = metadata.topics().iter().find(|topic| topic.name() == name);
+            let brokers = metadata.brokers().len();
+            Ok(found.map(|topic| {
+                let copies = topic.partitions().iter().map(|p| p.replicas().len()).min();
+                let stands = Topic {
+                    partitions: topic.partitions().len() as i32,
+                    replication_factor: copies.unwrap_or(0) as i32,
+                    brokers,
+                    ..Topic::default()
+                };
+                (topic.error().map(RDKafkaErrorCode::from), stands)
+            }))
+        })
+    })
+    .await
+    .map_err(|error| Stop::new(StopKind::Internal, format!("metadata of Kafka: {error}")))?;
+    match answer? {
+        None | Some((Some(RDKafkaErrorCode::UnknownTopicOrPartition), _)) => Ok(None),
+        Some((Some(code), _)) => Err(error::kafka(code, &code.to_string(), &kafka.topic)),
+        Some((None, topic)) => Ok(Some(topic)),
+    }
+}
+
+/// A client that changes topics, and one that is asked about them.
+struct Admin {
+    client: AdminClient<DefaultClientContext>,
+    asked: Client,
+}
+
+impl Admin {
+    fn new(kafka: &Kafka) -> Result<Admin, Failure> {
+        let client = properties::admin(kafka)?
+            .create()
+            .map_err(|error| error::kafka_call(&error, &kafka.topic))?;
+        let asked = client_errors::client(kafka)?;
+        Ok(Admin { client, asked })
+    }
+
+    /// Ends the clients' threads elsewhere than on the runtime's own.
+    async fn close(self: Arc<Self>) {
+        let ended = tokio::task::spawn_blocking(move || std::mem::drop(self)).await;
+        if let Err(error) = ended {
+            tracing::error!("Kafka client could not be closed: {error}");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_topic_is_gone_when_it_is_said_twice() {
+        for (known_from, expected) in [(0, Some(0)), (1, Some(1)), (2, None)] {
+            let asked = AtomicUsize::new(0);
+            let answer = twice(async || {
+                let times = asked.fetch_add(1, Ordering::Relaxed);
+                Ok((times >= known_from).then_some(times))
+            });
+            assert_eq!(answer.await, Ok(expected), "{known_from}");
+        }
+    }
+}

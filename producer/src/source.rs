@@ -1,0 +1,8 @@
+//! The publisher: server facts, publications, the slot and replication feedback.
+
+pub(crate) mod facts;
+pub(crate) mod feedback;
+pub(crate) mod publication;
+pub(crate) mod rolled_back;
+pub(crate) mod slot;
+pub(crate) mod two_phase;

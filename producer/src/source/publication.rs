@@ -1,0 +1,328 @@
+//! The publications: what they hold, and what about them stops or hurts a stream.
+//!
+//! Owns the questions asked of the publisher's catalogue about the publications of a stream, and
+//! the words for what a walsender misses in them: it reads the catalogue as it was at the WAL that
+//! it decodes, so that what is mended now may still be wrong there.
+
+use tokio_postgres::Client;
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_wire::Error;
+
+use crate::claim::session;
+use crate::config;
+use crate::error::Failure;
+use crate::source::facts::{self, Facts};
+use crate::source::slot::BEGIN_ANEW;
+
+/// A publication as it stands on the publisher.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Publication {
+    /// Its name.
+    pub name: String,
+    /// Whether it holds tables by rule (all tables, or all of a schema), so that none now is fine.
+    pub by_rule: bool,
+    /// The tables that were added to it by name.
+    pub tables: i64,
+}
+
+/// A producer asks it at each start: it waits for no lock of a table, as `pg_publication_tables`
+/// would.
+const PUBLICATIONS: &str = "\
+select p.pubname::pg_catalog.text,
+       p.puballtables or %s,
+       (select pg_catalog.count(*) from pg_catalog.pg_publication_rel r where r.prpubid = p.oid)
+  from pg_catalog.pg_publication p
+ where p.pubname = any ($1)";
+
+const SCHEMA_RULE: &str = "\
+exists (select 1 from pg_catalog.pg_publication_namespace n where n.pnpubid = p.oid)";
+
+/// Those of `names` that exist.
+pub async fn existing(
+    client: &Client,
+    facts: &Facts,
+    names: &[String],
+) -> Result<Vec<Publication>, Error> {
+    let rule = match facts.major() {
+        15.. => SCHEMA_RULE,
+        _ => "false",
+    };
+    let rows = client
+        .query(&PUBLICATIONS.replace("%s", rule), &[&names])
+        .await?;
+    let publication = |row: tokio_postgres::Row| {
+        Ok(Publication {
+            name: row.try_get(0)?,
+            by_rule: row.try_get(1)?,
+            tables: row.try_get(2)?,
+        })
+    };
+    rows.into_iter().map(publication).collect()
+}
+
+/// The first of `names` that is missing, or a stop if all of them together publish nothing.
+pub fn unpublished(names: &[String], found: &[Publication]) -> Option<Stop> {
+    if let Some(name) = names
+        .iter()
+        .find(|name| found.iter().all(|p| p.name != **name))
+    {
+        return Some(
+            Stop::new(
+                StopKind::Publication,
+                format!("publication \"{name}\" does not exist"),
+            )
+            .hint("Create it on the publisher with CREATE PUBLICATION."),
+        );
+    }
+    if found.iter().any(|p| p.tables > 0 || p.by_rule) {
+        return None;
+    }
+    let empty = found.first()?;
+    let message = format!("publication \"{}\" has no tables", empty.name);
+    Some(
+        Stop::new(StopKind::Publication, message)
+            .hint("Add tables on the publisher with ALTER PUBLICATION … ADD TABLE."),
+    )
+}
+
+/// Whether a stop is about one of the publications: its message has the name in the quotation marks
+/// of the server's language.
+pub(crate) fn misses_one(names: &[String], stop: &Stop) -> bool {
+    let is_mark = |c: char| !c.is_alphanumeric() && !" ._".contains(c);
+    let is_quoted = |name: &String| {
+        let mut found = stop.message.match_indices(name.as_str());
+        found.any(|(at, _)| {
+            let before = stop.message[..at].chars().next_back();
+            let behind = stop.message[at + name.len()..].chars().next();
+            before.is_some_and(is_mark) && behind.is_some_and(is_mark)
+        })
+    };
+    names.iter().any(is_quoted)
+}
+
+/// Whether a claim ended with such a stop.
+pub(crate) fn is_missed(names: &[String], failure: &Failure) -> bool {
+    let missed = |stop: &Stop| stop.kind == StopKind::Publication && misses_one(names, stop);
+    matches!(failure, Failure::Definite(stop) if missed(stop))
+}
+
+/// Explains a publication that the walsender misses, though it may be there: pgoutput reads the
+/// catalogue as it was at the WAL that it decodes.
+pub(crate) async fn explain_missed(publisher: &config::Publisher, stop: Stop) -> Stop {
+    let names = &publisher.publications;
+    let found = async {
+        let sql = session::sql(publisher).await?;
+        let facts = facts::facts(&sql).await?;
+        existing(&sql, &facts, names).await
+    };
+    match found.await {
+        Ok(found) if unpublished(names, &found).is_none() => stop
+            .detail("It exists now, and did not at the WAL that is read next.")
+            .hint(format!(
+                "If it was added to \"publisher.publication\", run with the former ones until \
+                 \"walbraid wait\" returns, then with all. If it was dropped and created again: \
+                 {BEGIN_ANEW}"
+            )),
+        // The server's own hint is to create it.
+        Ok(_) => stop.hint(format!(
+            "If it was renamed, put its new name in \"publisher.publication\". Creating it again \
+             does not help: WAL from before is read without it. {BEGIN_ANEW}"
+        )),
+        Err(_) => stop,
+    }
+}
+
+/// The list is read through the row as JSON: 14 has none.
+const LISTS: &str = "\
+select pg_catalog.quote_ident(schemaname) || '.' || pg_catalog.quote_ident(tablename)
+  from pg_catalog.pg_publication_tables t
+ where pubname = any ($1)
+ group by schemaname, tablename
+having pg_catalog.count(distinct pg_catalog.to_jsonb(t) ->> 'attnames') > 1
+ order by 1
+ limit 1";
+
+/// A stop if two publications show other columns of one table. The walsender refuses it at the
+/// first row, and goes on refusing it when the publications are mended: it reads them as they were.
+pub async fn contradictory(client: &Client, names: &[String]) -> Result<Option<Stop>, Error> {
+    let Some(row) = client.query_opt(LISTS, &[&names]).await? else {
+        return Ok(None);
+    };
+    let table: String = row.try_get(0)?;
+    let message = format!("publications show other columns of table {table}");
+    Ok(Some(
+        Stop::new(StopKind::Publication, message).hint(ONE_LIST),
+    ))
+}
+
+const ONE_LIST: &str = "Give the table the same column list in each publication of the stream.";
+
+/// What helps where the walsender has come by publications that contradict each other.
+pub(crate) fn contradiction_passed() -> String {
+    format!(
+        "{ONE_LIST} The WAL from before is still read with the former lists: if one of the \
+         publications holds all tables of the stream, run with that one until \"walbraid wait\" \
+         returns, then with all. If none does: {BEGIN_ANEW}"
+    )
+}
+
+/// The published tables whose rows are updated or deleted, and all that is below them, each with
+/// the columns of its identity. Of a partitioned table the partitions are asked, for they log. The
+/// published columns are read through the row as JSON: 14 has no list of them.
+const IDENTITIES: &str = "\
+with published (oid, name, columns) as (
+    select distinct c.oid,
+           pg_catalog.quote_ident(n.nspname) || '.' || pg_catalog.quote_ident(c.relname),
+           pg_catalog.to_jsonb(t) -> 'attnames'
+      from pg_catalog.pg_publication p
+      join pg_catalog.pg_publication_tables t on t.pubname = p.pubname
+      join pg_catalog.pg_namespace n on n.nspname = t.schemaname
+      join pg_catalog.pg_class c on c.relnamespace = n.oid and c.relname = t.tablename
+     where p.pubname = any ($1) and (p.pubupdate or p.pubdelete)
+), logged (top, oid) as (
+    select p.oid, p.oid from published p
+    union
+    select p.oid, f.relid from published p, pg_catalog.pg_partition_tree(p.oid) f where f.isleaf
+), identity (top, oid, kind, is_full, key) as (
+    select l.top, l.oid, c.relkind, c.relreplident = 'f',
+           array(select a.attname::pg_catalog.text
+                   from pg_catalog.pg_index i
+                   join pg_catalog.pg_attribute a on a.attrelid = i.indrelid
+                    and a.attnum = any (i.indkey[0:i.indnkeyatts - 1])
+                  where i.indrelid = l.oid
+                    and case c.relreplident when 'd' then i.indisprimary and i.indimmediate
+                                            when 'i' then i.indisreplident else false end
+                  order by 1)
+      from logged l join pg_catalog.pg_class c on c.oid = l.oid
+)
+select distinct p.name from published p where exists (%s) order by 1";
+
+const UNIDENTIFIED: &str = "\
+select 1 from identity i
+ where i.top = p.oid and i.kind <> 'p' and not i.is_full and i.key = '{}'";
+
+/// Published tables whose updates and deletes the publisher refuses, for want of an identity.
+pub async fn unidentified(client: &Client, names: &[String]) -> Result<Vec<String>, Error> {
+    named(client, &IDENTITIES.replace("%s", UNIDENTIFIED), names).await
+}
+
+const HIDDEN: &str = "\
+select 1 from identity i
+  join pg_catalog.pg_attribute a on a.attrelid = i.oid and a.attnum > 0 and not a.attisdropped
+ where i.top = p.oid and i.kind <> 'p'
+   and (a.attname::pg_catalog.text = any (i.key)
+        or i.is_full and (a.attgenerated = ''
+            or pg_catalog.current_setting('server_version_num')::pg_catalog.int4 >= 180000))
+   and case when p.columns is null then a.attgenerated <> ''
+            else not p.columns ? a.attname::pg_catalog.text end
+union all
+select 1 from identity i
+  join pg_catalog.pg_publication_rel r on r.prrelid = p.oid
+  join pg_catalog.pg_publication l on l.oid = r.prpubid
+ where i.top = p.oid and i.is_full and l.pubname = any ($1)
+   and pg_catalog.to_jsonb(r) ->> 'prattrs' is not null";
+
+/// Published tables with an identity of which columns are not published: generated ones, or others
+/// than those listed (under REPLICA IDENTITY FULL any list will do). The publisher refuses their
+/// updates and deletes, but for generated columns up to 17: those do not count under REPLICA
+/// IDENTITY FULL, and as a part of a key are not sent.
+pub async fn identified_by_hidden(client: &Client, names: &[String]) -> Result<Vec<String>, Error> {
+    named(client, &IDENTITIES.replace("%s", HIDDEN), names).await
+}
+
+const OTHERWISE: &str = "\
+select 1 from identity root join identity i on i.top = root.oid and i.oid <> root.oid
+ where root.oid = p.oid and not i.is_full and i.key <> '{}'
+   and (root.is_full or root.key <> i.key)";
+
+/// Partitioned tables that are published as one, and have partitions whose rows are logged under
+/// another identity than the table's: a new identity of the table does not reach those there are.
+pub async fn identified_otherwise(client: &Client, names: &[String]) -> Result<Vec<String>, Error> {
+    named(client, &IDENTITIES.replace("%s", OTHERWISE), names).await
+}
+
+/// The tables that a query about publications names.
+async fn named(client: &Client, sql: &str, names: &[String]) -> Result<Vec<String>, Error> {
+    let rows = client.query(sql, &[&names]).await?;
+    Ok(rows
+        .into_iter()
+        .map(|row| row.try_get(0))
+        .collect::<Result<_, _>>()?)
+}
+
+/// The filter is read through the row as JSON: 14 has none.
+const ROW_FILTERED: &str = "\
+select distinct pg_catalog.quote_ident(n.nspname) || '.' || pg_catalog.quote_ident(c.relname)
+  from pg_catalog.pg_publication p
+  join pg_catalog.pg_publication_rel r on r.prpubid = p.oid
+  join pg_catalog.pg_class c on c.oid = r.prrelid
+  join pg_catalog.pg_namespace n on n.oid = c.relnamespace
+ where p.pubname = any ($1) and pg_catalog.to_jsonb(r) ->> 'prqual' is not null %s
+ order by 1";
+
+/// Tables published with a row filter.
+pub async fn in_part(client: &Client, names: &[String]) -> Result<Vec<String>, Error> {
+    named(client, &ROW_FILTERED.replace("%s", ""), names).await
+}
+
+const MAY_BE_LARGE: &str = "\
+   and p.pubupdate and c.relreplident <> 'f'
+   and exists (
+       select 1 from pg_catalog.pg_attribute a
+        where a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped
+          and a.attlen = -1 and a.attstorage <> 'p')";
+
+/// Tables published with a row filter, of which an update may bring a row into the filter without
+/// all of its values: those that are stored apart and did not change are not in the WAL.
+pub async fn filtered(client: &Client, names: &[String]) -> Result<Vec<String>, Error> {
+    named(client, &ROW_FILTERED.replace("%s", MAY_BE_LARGE), names).await
+}
+
+const PARTITIONED: &str = "\
+select distinct pg_catalog.quote_ident(n.nspname) || '.' || pg_catalog.quote_ident(c.relname)
+  from pg_catalog.pg_publication_tables t
+  join pg_catalog.pg_namespace n on n.nspname = t.schemaname
+  join pg_catalog.pg_class c on c.relnamespace = n.oid and c.relname = t.tablename
+ where t.pubname = any ($1) and (c.relispartition or c.relkind = 'p')
+ order by 1";
+
+/// Published tables that are partitions or have some.
+pub async fn partitioned(client: &Client, names: &[String]) -> Result<Vec<String>, Error> {
+    named(client, PARTITIONED, names).await
+}
+
+const FOLDED: &str = "\
+select distinct pg_catalog.quote_ident(n.nspname) || '.' || pg_catalog.quote_ident(c.relname)
+  from pg_catalog.pg_publication p
+  join pg_catalog.pg_publication_tables t on t.pubname = p.pubname
+  join pg_catalog.pg_namespace n on n.nspname = t.schemaname
+  join pg_catalog.pg_class c on c.relnamespace = n.oid and c.relname = t.tablename
+ where p.pubname = any ($1) and p.pubviaroot and p.pubtruncate and c.relkind = 'p'
+ order by 1";
+
+/// Partitioned tables published under their own name: a TRUNCATE of one partition is not in what
+/// the publisher sends.
+pub async fn folded(client: &Client, names: &[String]) -> Result<Vec<String>, Error> {
+    named(client, FOLDED, names).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_publication_that_is_missed_is_told_from_other_words() {
+        let names = ["shop".to_owned(), "column".to_owned()];
+        let check = |message: &str, expected| {
+            let stop = Stop::new(StopKind::Publication, message);
+            assert_eq!(misses_one(&names, &stop), expected, "{message}");
+        };
+        check("publication \"shop\" does not exist", true);
+        check("la publication «\u{a0}shop\u{a0}» n'existe pas", true);
+        check("publication \"shop_2\" does not exist", false);
+        check(
+            "cannot use different column lists for table \"shop.column\"",
+            false,
+        );
+    }
+}

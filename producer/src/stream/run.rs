@@ -1,0 +1,401 @@
+//! The loop: from what the walsender sends to what the lane holds.
+//!
+//! Owns the turn order of messages, delivery reports, heartbeats and time-outs under one claim, and
+//! what is left out on the way. Does not own how a claim begins or what follows its end
+//! (`pipeline`), nor what is confirmed (`claimed`).
+//!
+//! Who may wait for whom:
+//!
+//! 1. A message waits for room in the lane, for the registry when it shows a shape for the first
+//!    time, for the disk of the spools, for what the publisher says of the subtransactions of one
+//!    that came in blocks (at its commit), and for nothing else. Reports are taken during the first
+//!    two.
+//! 2. A heartbeat waits for nothing: it is written only while nothing is open and nothing pending.
+//! 3. The status task waits for none of these (`status`).
+//!
+//! While there is no room the walsender is not read; its own back-pressure stops the decoding.
+
+mod kept;
+mod names;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use tokio_util::sync::CancellationToken;
+use walbraid_decode::{Assembler, Begin, Encoder, Event, LinkPart, Relation};
+use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_wire::Error;
+use walbraid_wire::replication::{ReplicationMessage, ReplicationReceiver, XLogData};
+
+use crate::config::Publisher;
+use crate::error::{self, Failure};
+use crate::log::registry::SchemaRegistry;
+use crate::metrics::{Cause, Metrics};
+use crate::retry;
+use crate::source::feedback::{Status, Teller};
+use crate::source::publication;
+use crate::stream::spool::Spools;
+use crate::writer::lane_writer::ClaimedLane;
+pub(crate) use names::Names;
+
+/// Messages taken in one go before reports and the clock are looked at again.
+const MESSAGES_PER_TURN: usize = 256;
+
+/// What the loop is told.
+#[derive(Debug, Clone)]
+pub(crate) struct Course {
+    /// Where the slot stood when it was taken: what ends at or below it is in the log.
+    pub confirmed: Lsn,
+    /// End the claim once everything in the log up to here is confirmed.
+    pub until: Option<Lsn>,
+    /// Leave out what the publisher received from elsewhere (where the server cannot).
+    pub local_origin_only: bool,
+    /// Silence after which the connection counts as lost.
+    pub silence: Duration,
+    /// Longest pause between two requests to the registry.
+    pub retry_backoff_max_ms: u64,
+    /// How long a shutdown waits for what is pending.
+    pub shutdown_timeout: Duration,
+}
+
+/// How a claim ended well.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Ended {
+    /// A shutdown was asked for.
+    Shutdown,
+    /// What the claim was to carry is in the log, of which everything is confirmed.
+    Settled(Lsn),
+}
+
+/// What the loop begins with.
+pub(crate) struct CarrierStart<'a> {
+    pub course: Course,
+    pub publisher: &'a Publisher,
+    /// The publisher's process that sends.
+    pub walsender: i32,
+    pub assembler: Assembler,
+    pub encoder: Encoder,
+    pub spools: Spools,
+    pub registry: Arc<SchemaRegistry>,
+    pub names: &'a mut Names,
+    pub lane: ClaimedLane,
+    pub teller: Teller,
+    pub metrics: Metrics,
+    pub shutdown: CancellationToken,
+}
+
+/// Carries the transactions of one claim.
+pub(crate) struct Carrier<'a> {
+    course: Course,
+    publisher: &'a Publisher,
+    walsender: i32,
+    assembler: Assembler,
+    encoder: Encoder,
+    spools: Spools,
+    registry: Arc<SchemaRegistry>,
+    lane: ClaimedLane,
+    teller: Teller,
+    metrics: Metrics,
+    shutdown: CancellationToken,
+    /// The open transaction is left out.
+    left_out: bool,
+    parts: Vec<LinkPart>,
+    names: &'a mut Names,
+    received: Lsn,
+    heard: Instant,
+}
+
+impl<'a> Carrier<'a> {
+    pub(crate) fn new(start: CarrierStart<'a>) -> Carrier<'a> {
+        let CarrierStart {
+            course,
+            publisher,
+            walsender,
+            assembler,
+            encoder,
+            spools,
+            registry,
+            names,
+            lane,
+            teller,
+            metrics,
+            shutdown,
+        } = start;
+        Carrier {
+            received: course.confirmed,
+            course,
+            publisher,
+            walsender,
+            assembler,
+            spools,
+            encoder,
+            registry,
+            lane,
+            teller,
+            metrics,
+            shutdown,
+            left_out: false,
+            parts: Vec::new(),
+            names,
+            heard: Instant::now(),
+        }
+    }
+
+    /// Carries until something ends the claim; a shutdown ends it well.
+    pub(crate) async fn carry(
+        mut self,
+        receiver: &mut ReplicationReceiver,
+        status: &mut Status,
+    ) -> Result<Ended, Failure> {
+        let ended = self.turns(receiver, status).await;
+        let ended = match ended {
+            Ok(()) => self.wind_down().await.map(|()| self.settled()),
+            Err(Failure::Shutdown) => self.wind_down().await.map(|()| Ended::Shutdown),
+            Err(failure) => {
+                // The slot is to stand behind all that was written with the publications as it was.
+                match publication::is_missed(&self.publisher.publications, &failure) {
+                    true => self.wind_down().await.and(Err(failure)),
+                    false => Err(failure),
+                }
+            }
+        };
+        self.lane.close().await;
+        ended
+    }
+
+    fn settled(&self) -> Ended {
+        match self.lane.is_settled() {
+            true => Ended::Settled(self.lane.confirmed()),
+            // Kafka took too long; the next claim tries again.
+            false => Ended::Settled(Lsn::INVALID),
+        }
+    }
+
+    async fn turns(
+        &mut self,
+        receiver: &mut ReplicationReceiver,
+        status: &mut Status,
+    ) -> Result<(), Failure> {
+        loop {
+            let idle = self.assembler.is_idle() && self.lane.is_settled();
+            self.teller.tell(self.received);
+            let now = Instant::now();
+            if self.is_done() {
+                return Ok(());
+            }
+            if idle && now >= self.lane.heartbeat_due() {
+                self.lane.heartbeat().await?;
+                continue;
+            }
+            let reading = self.lane.has_room();
+            if !reading {
+                self.heard = now;
+            }
+            let wake_at = self.wake_at(idle, reading);
+            tokio::select! {
+                biased;
+                () = self.shutdown.cancelled() => return Err(Failure::Shutdown),
+                report = self.lane.next_report(), if !self.lane.is_settled() => {
+                    self.lane.report(report).await?;
+                }
+                message = receiver.next(), if reading => {
+                    let message = message.map_err(|error| error::publisher(&error))?;
+                    self.messages(message, receiver).await?;
+                }
+                error = status.failed() => return Err(error::publisher(&error)),
+                () = tokio::time::sleep_until(wake_at.into()) => self.check_silence(reading)?,
+            }
+        }
+    }
+
+    fn is_done(&self) -> bool {
+        let done = |until| self.assembler.is_idle() && self.lane.confirmed() >= until;
+        self.course.until.is_some_and(done)
+    }
+
+    fn wake_at(&self, idle: bool, reading: bool) -> Instant {
+        const FAR: Duration = Duration::from_secs(3_600);
+        let heartbeat = idle.then(|| self.lane.heartbeat_due());
+        let silence = reading.then(|| self.heard + self.course.silence);
+        [heartbeat, silence]
+            .into_iter()
+            .flatten()
+            .min()
+            .unwrap_or_else(|| Instant::now() + FAR)
+    }
+
+    fn check_silence(&self, reading: bool) -> Result<(), Failure> {
+        let limit = self.course.silence;
+        if !reading || self.heard.elapsed() < limit {
+            return Ok(());
+        }
+        // No words come from a walsender that waits for a lock.
+        let message = format!(
+            "publisher was silent for {} s (is a system catalogue locked there, perhaps by a \
+             transaction in pg_prepared_xacts?)",
+            limit.as_secs()
+        );
+        let stop = Stop::new(StopKind::ServerUnreachable, message);
+        Err(Failure::Transient {
+            cause: Cause::Publisher,
+            stop,
+        })
+    }
+
+    /// Takes a message, and those that were read with it. None is read that is not taken.
+    async fn messages(
+        &mut self,
+        first: ReplicationMessage,
+        receiver: &mut ReplicationReceiver,
+    ) -> Result<(), Failure> {
+        self.heard = Instant::now();
+        self.message(first).await?;
+        for _ in 1..MESSAGES_PER_TURN {
+            if !self.lane.has_room() {
+                break;
+            }
+            let next = receiver
+                .try_next()
+                .map_err(|error| error::publisher(&error))?;
+            match next {
+                Some(message) => self.message(message).await?,
+                None => break,
+            }
+        }
+        // A part that waited for room, or a shape for the registry, is no silence of the publisher.
+        self.heard = Instant::now();
+        self.metrics.set_received(self.received);
+        self.spools.tell(&self.metrics);
+        Ok(())
+    }
+
+    async fn message(&mut self, message: ReplicationMessage) -> Result<(), Failure> {
+        match message {
+            ReplicationMessage::XLogData(data) => self.data(data).await,
+            ReplicationMessage::Keepalive(keepalive) => {
+                self.received = self.received.max(keepalive.wal_end);
+                if self.assembler.is_idle() {
+                    self.lane.quiet(keepalive.wal_end);
+                }
+                if keepalive.reply_requested {
+                    self.teller.answer();
+                }
+                Ok(())
+            }
+            ReplicationMessage::End => Err(error::publisher(&Error::Closed { source: None })),
+        }
+    }
+
+    async fn data(&mut self, message: XLogData) -> Result<(), Failure> {
+        self.received = self.received.max(message.start);
+        self.hold(&message.data);
+        for event in self.assembler.push(message.start, &message.data)? {
+            self.step(event).await?;
+        }
+        self.release();
+        Ok(())
+    }
+
+    /// Lets large rows of the next events share the memory of what they lie in.
+    fn hold(&mut self, message: &Bytes) {
+        let held_bytes = self.encoder.hold(message);
+        self.lane.leave_room_for(held_bytes);
+    }
+
+    /// All events of the message are written.
+    fn release(&mut self) {
+        self.encoder.release();
+        self.lane.leave_room_for(0);
+    }
+
+    async fn event(&mut self, event: Event<'_>) -> Result<(), Failure> {
+        match event {
+            Event::Relation(relation) => return self.register(&relation).await,
+            Event::Begin(ref begin) => self.left_out = self.leaves_out(begin),
+            // Its LSN is where its record ends.
+            Event::Message(ref message) if message.lsn <= self.course.confirmed => return Ok(()),
+            Event::Settled(ref settled) => {
+                self.received = self.received.max(settled.end_lsn);
+                if settled.end_lsn <= self.course.confirmed {
+                    return Ok(());
+                }
+            }
+            Event::Commit(commit) | Event::Empty(commit) => {
+                self.received = self.received.max(commit.end_lsn);
+                let left_out = std::mem::take(&mut self.left_out);
+                if left_out || matches!(event, Event::Empty(_)) {
+                    self.lane.quiet(commit.end_lsn);
+                    return Ok(());
+                }
+            }
+            _ => {}
+        }
+        if self.left_out {
+            return Ok(());
+        }
+        self.encoder.push(event, &mut self.parts)?;
+        for part in self.parts.drain(..) {
+            self.lane.part(part).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether a transaction is not carried: it is in the log already, or of foreign origin.
+    fn leaves_out(&self, begin: &Begin) -> bool {
+        begin.commit_lsn < self.course.confirmed
+            || self.course.local_origin_only && begin.origin.is_some()
+    }
+
+    /// Registers a shape, for as long as it takes, taking reports meanwhile.
+    async fn register(&mut self, relation: &Relation) -> Result<(), Failure> {
+        if self.names.is_taken_over(relation) {
+            tracing::warn!(
+                "table {} is another one than before: it was dropped and made anew, or renamed, on \
+                 the publisher; the subscriber's table keeps the rows of both",
+                relation.qualified_name()
+            );
+        }
+        let (registry, metrics) = (Arc::clone(&self.registry), self.metrics.clone());
+        let shutdown = self.shutdown.clone();
+        let registered = retry::until_done(
+            &shutdown,
+            &metrics,
+            self.course.retry_backoff_max_ms,
+            || registry.table(&relation.table),
+        );
+        let table = self.taking_reports(registered).await?;
+        self.encoder.register(relation, table);
+        self.metrics.schemas.inc();
+        Ok(())
+    }
+
+    /// Waits for an answer, for as long as it takes, taking reports meanwhile.
+    async fn taking_reports<T>(
+        &mut self,
+        answer: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        tokio::pin!(answer);
+        loop {
+            tokio::select! {
+                answer = &mut answer => return answer,
+                report = self.lane.next_report(), if !self.lane.is_settled() => {
+                    self.lane.report(report).await?;
+                }
+            }
+        }
+    }
+
+    /// Waits, for a while, until what was written is acknowledged, so that it is confirmed too.
+    async fn wind_down(&mut self) -> Result<(), Failure> {
+        let limit = self.course.shutdown_timeout;
+        match tokio::time::timeout(limit, self.lane.wind_down()).await {
+            Ok(ended) => ended?,
+            Err(_) => {
+                tracing::info!("ended with records that Kafka did not acknowledge in time");
+            }
+        }
+        self.teller.tell(self.received);
+        Ok(())
+    }
+}

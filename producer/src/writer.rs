@@ -1,0 +1,5 @@
+//! Writes records under a claim and tracks what Kafka has acknowledged.
+
+pub(crate) mod heartbeat;
+pub(crate) mod lane_writer;
+pub(crate) mod progress;

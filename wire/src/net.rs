@@ -1,0 +1,7 @@
+//! Sockets, TLS and certificates.
+
+pub(crate) mod certificate;
+pub(crate) mod certificate_check;
+pub(crate) mod socket;
+pub(crate) mod tls;
+pub(crate) mod transport;

@@ -1,0 +1,7 @@
+//! Connects, authenticates and cancels.
+
+pub(crate) mod authentication;
+pub(crate) mod cancel;
+pub(crate) mod connect;
+pub(crate) mod connection;
+pub(crate) mod startup;
