@@ -11,8 +11,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            {{ $labels.instance }} does not answer: it has ended or cannot be reached, and perhaps nobody
-            stands by for it. The last lines of its log say why; start it again.
+            {{ $labels.instance }} is down or unreachable, and may have no standby. Check the end of
+            its log and restart it.
 
       # A side that is away tells nothing: the other one names the stream.
       - alert: WalbraidNotPublishing
@@ -23,8 +23,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            No producer carries stream {{ $labels.stream }}: the subscriber gets nothing new, and the
-            publisher keeps the WAL. `walbraid status` says why and what helps.
+            No producer is replicating stream {{ $labels.stream }}, so WAL accumulates on the
+            publisher. Run `walbraid status` for the cause and remedy.
       - alert: WalbraidNotApplying
         expr: >-
           count by (stream) (walbraid_producer_state or walbraid_consumer_running)
@@ -33,8 +33,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            No consumer applies stream {{ $labels.stream }}: the log keeps what comes, the subscriber falls
-            behind. `walbraid status` says why and what helps.
+            No consumer is applying stream {{ $labels.stream }}, so the subscriber is falling
+            behind. Run `walbraid status` for the cause and remedy.
 
       - alert: WalbraidKafkaStalled
         expr: max by (stream) (walbraid_producer_state{state="Stalled"}) == 1
@@ -42,16 +42,16 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            Kafka acknowledges nothing of stream {{ $labels.stream }}, and the publisher keeps the WAL. Look
-            at the brokers and at the topic's copies in sync; the producer's log has the error.
+            Kafka is not acknowledging records of stream {{ $labels.stream }}, so WAL accumulates on
+            the publisher. Check the brokers, the topic's in-sync replicas and the producer's log.
       - alert: WalbraidKafkaSlow
         expr: max by (stream) (walbraid_producer_lag_bytes) > 32 * 1024 * 1024
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $value | humanize1024 }}B of WAL of stream {{ $labels.stream }} are read and not in Kafka:
-            it takes less than comes. Look at the brokers' load and at the way to them.
+            Kafka cannot keep up with stream {{ $labels.stream }}: {{ $value | humanize1024 }}B of
+            WAL is unacknowledged. Check the brokers' load and the network.
       # From postgres_exporter. It grows whoever reads the slot, and while nobody does.
       - alert: PublisherKeepsWal
         expr: pg_replication_slots_pg_wal_lsn_diff > 10 * 1024 * 1024 * 1024
@@ -59,8 +59,9 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            Slot {{ $labels.slot_name }} keeps {{ $value | humanize1024 }}B of WAL on the publisher's disk.
-            Start or mend its reader, end the oldest open transaction, or make room.
+            Slot {{ $labels.slot_name }} retains {{ $value | humanize1024 }}B of WAL on the
+            publisher. Start or fix the slot's reader, end the oldest open transaction, or add disk
+            space.
 
       - alert: WalbraidBehind
         expr: max by (stream) (walbraid_consumer_lag_milliseconds) / 1000 > 60
@@ -69,7 +70,8 @@ groups:
         annotations:
           summary: >-
             The subscriber of stream {{ $labels.stream }} is {{ $value | humanizeDuration }} behind.
-            `walbraid status` says what it is at, `walbraid explain` why transactions waited.
+            Run `walbraid status` for its progress and `walbraid explain` to see why transactions
+            wait.
       - alert: WalbraidBehindBytes
         expr: >-
           max by (stream) (walbraid_producer_published_lsn)
@@ -78,8 +80,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $value | humanize1024 }}B of WAL of stream {{ $labels.stream }} wait in the log for the
-            subscriber. `walbraid status` says what it is at, `walbraid explain` why transactions waited.
+            Stream {{ $labels.stream }} has a backlog of {{ $value | humanize1024 }}B of WAL in the
+            topic. Run `walbraid status` for its progress and `walbraid explain` to see why
+            transactions wait.
       - alert: WalbraidSlow
         expr: >-
           histogram_quantile(0.99,
@@ -88,8 +91,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            One of 100 transactions of stream {{ $labels.stream }} takes {{ $value | humanizeDuration }} or
-            more from commit to commit. The dashboard shows where the time goes.
+            The 99th percentile of commit-to-commit latency of stream {{ $labels.stream }} is
+            {{ $value | humanizeDuration }}. The dashboard shows the latency by stage.
 
       - alert: WalbraidProducerRetries
         expr: sum by (stream, cause) (increase(walbraid_producer_retries_total[5m])) > 0
@@ -97,8 +100,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            The producer of stream {{ $labels.stream }} has met the same trouble for a quarter of an hour
-            ({{ $labels.cause }}). It goes on by itself once that is over; its log has the error.
+            The producer of stream {{ $labels.stream }} has been retrying for 15 minutes
+            ({{ $labels.cause }}). Its log has the error. It resumes when the cause is fixed.
       # The causes left out are those of workers that make way for each other.
       - alert: WalbraidConsumerRetries
         expr: >-
@@ -108,8 +111,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            The consumer of stream {{ $labels.stream }} has met the same trouble for a quarter of an hour
-            ({{ $labels.cause }}). It goes on by itself once that is over; `walbraid status` has the error.
+            The consumer of stream {{ $labels.stream }} has been retrying for 15 minutes
+            ({{ $labels.cause }}). `walbraid status` shows the error. It resumes when the cause is
+            fixed.
 
       - alert: WalbraidLargeTransactionStands
         expr: >-
@@ -119,17 +123,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            A large transaction of stream {{ $labels.stream }} stands still after {{ $value }} changes. It
-            waits for the log or for a lock on the subscriber: `walbraid status`, then `pg_locks`.
+            A large transaction of stream {{ $labels.stream }} is stalled after {{ $value }}
+            changes, waiting for records or for a lock on the subscriber. Check `walbraid status`,
+            then `pg_locks`.
       - alert: WalbraidPreparedForLong
         expr: max by (stream) (walbraid_consumer_prepared_oldest_seconds) > 3600
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: >-
-            A transaction of stream {{ $labels.stream }} was prepared {{ $value | humanizeDuration }} ago.
-            On the publisher it keeps its locks and holds back vacuum: `walbraid status` names it, end it
-            there.
+            A transaction of stream {{ $labels.stream }} was prepared
+            {{ $value | humanizeDuration }} ago. It holds locks and blocks vacuum on the publisher.
+            Find its gid with `walbraid status`, and commit or roll it back on the publisher.
 
       # A consumer that has just taken over may count before it is first looked at.
       - alert: WalbraidMissingRows
@@ -139,5 +144,6 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            Rows to {{ $labels.operation }} were not found on the subscriber of stream {{ $labels.stream }}:
-            both sides differ. The consumer's log names their tables; find who else writes there, and compare.
+            Rows to {{ $labels.operation }} were not found on the subscriber of stream
+            {{ $labels.stream }}. The consumer's log lists the tables. Compare them with the
+            publisher's, and check for other writers.
