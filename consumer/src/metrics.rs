@@ -204,12 +204,12 @@ impl Metrics {
         registry.register("units", "Target transactions committed", self.units.clone());
         registry.register(
             "unit_transactions",
-            "Publisher transactions in one target transaction",
+            "Publisher transactions per target transaction",
             self.group_size.clone(),
         );
         registry.register(
             "latency_seconds",
-            "From a transaction's commit on the publisher to its commit on the subscriber",
+            "Time from commit on the publisher to commit on the subscriber",
             self.latency.clone(),
         );
         registry.register("rows", "Rows written, by operation", self.rows.clone());
@@ -220,28 +220,28 @@ impl Metrics {
         );
         registry.register(
             "batched_rows",
-            "Of the rows written, those that shared a statement with others",
+            "Rows written by multi-row statements",
             self.batched_rows.clone(),
         );
         registry.register("retries", "Retries, by cause", self.retries.clone());
         registry.register(
             "lag_milliseconds",
-            "Age of the newest transaction applied while more is waiting",
+            "Age of the last applied transaction while there is a backlog",
             self.lag_ms.clone(),
         );
         registry.register(
             "lag_bytes",
-            "Publisher WAL read from the log and not yet applied",
+            "Publisher WAL read from the topic and not yet applied",
             self.lag_bytes.clone(),
         );
         registry.register(
             "applied_lsn",
-            "End LSN of the newest transaction applied",
+            "End LSN of the last applied transaction",
             self.applied_lsn.clone(),
         );
         registry.register(
             "flushed_lsn",
-            "End LSN of the newest transaction flushed by the subscriber",
+            "End LSN of the last transaction flushed by the subscriber",
             self.flushed_lsn.clone(),
         );
         registry.register(
@@ -251,12 +251,12 @@ impl Metrics {
         );
         registry.register(
             "large_transaction_changes",
-            "Changes sent of a transaction that is applied while it arrives",
+            "Changes sent so far for an incrementally applied transaction",
             self.large_changes.clone(),
         );
         registry.register(
             "large_transaction_bytes",
-            "Bytes sent of a transaction that is applied while it arrives",
+            "Bytes sent so far for an incrementally applied transaction",
             self.large_bytes.clone(),
         );
         registry.register(
@@ -266,25 +266,21 @@ impl Metrics {
         );
         registry.register(
             "running",
-            "1 while this process applies the lane, 0 while it stands by",
+            "1 while this process applies the lane, 0 while it is a standby",
             self.running.clone(),
         );
-        registry.register(
-            "workers",
-            "Connections that apply the lane",
-            self.workers.clone(),
-        );
+        registry.register("workers", "Apply workers of the lane", self.workers.clone());
     }
 
     fn register_old_values(&self, registry: &mut Registry) {
         registry.register(
             "old_values_reads",
-            "Reads of old values that are not in the log",
+            "Queries for old values that the publisher did not send",
             self.old_values_reads.clone(),
         );
         registry.register(
             "old_values_failed_reads",
-            "Reads of old values that failed",
+            "Failed queries for old values",
             self.old_values_failed.clone(),
         );
         registry.register(
@@ -294,12 +290,12 @@ impl Metrics {
         );
         registry.register(
             "old_values_microseconds",
-            "Time that the subscriber took to answer reads of old values",
+            "Time spent in queries for old values",
             self.old_values_time.clone(),
         );
         registry.register(
             "old_values_unknown",
-            "Changes whose old values were not known, so that others waited for them",
+            "Changes that made others wait because their old values were unknown",
             self.old_values_unknown.clone(),
         );
     }
@@ -312,12 +308,12 @@ impl Metrics {
         );
         registry.register(
             "prepared_bytes",
-            "Bytes of their records in the store",
+            "Stored bytes of pending prepared transactions",
             self.prepared_bytes.clone(),
         );
         registry.register(
             "prepared_oldest_seconds",
-            "Age of the oldest of them",
+            "Age of the oldest pending prepared transaction",
             self.prepared_oldest.clone(),
         );
     }

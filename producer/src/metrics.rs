@@ -118,22 +118,22 @@ impl Metrics {
         let counters = [
             (
                 "transactions",
-                "Links written to the log",
+                "Transactions and other chain links written to the topic",
                 &metrics.transactions,
             ),
-            ("rows", "Row changes written to the log", &metrics.rows),
+            ("rows", "Row changes written to the topic", &metrics.rows),
             (
                 "bytes",
-                "Bytes of records written to the log",
+                "Bytes of records written to the topic",
                 &metrics.bytes,
             ),
-            ("records", "Records written to the log", &metrics.records),
+            ("records", "Records written to the topic", &metrics.records),
             (
                 "heartbeats",
-                "Heartbeats written to the log",
+                "Heartbeats written to the topic",
                 &metrics.heartbeats,
             ),
-            ("claims", "Claims written to the log", &metrics.claims),
+            ("claims", "Claims written to the topic", &metrics.claims),
             ("schemas", "Table schemas registered", &metrics.schemas),
         ];
         for (name, help, counter) in counters {
@@ -152,17 +152,17 @@ impl Metrics {
             ),
             (
                 "streams_open",
-                "Transactions received in part and not complete",
+                "Streamed transactions in progress",
                 &metrics.streams_open,
             ),
             (
                 "spool_memory_bytes",
-                "Memory of transactions that are not complete",
+                "Memory used by streamed transactions in progress",
                 &metrics.spool_memory_bytes,
             ),
             (
                 "spool_disk_bytes",
-                "Disk of transactions that are not complete",
+                "Disk space used by streamed transactions in progress",
                 &metrics.spool_disk_bytes,
             ),
             (
@@ -170,11 +170,7 @@ impl Metrics {
                 "WAL received from the publisher",
                 &metrics.received_lsn,
             ),
-            (
-                "published_lsn",
-                "WAL handed to Kafka",
-                &metrics.published_lsn,
-            ),
+            ("published_lsn", "WAL sent to Kafka", &metrics.published_lsn),
             (
                 "confirmed_lsn",
                 "WAL confirmed to the publisher",
@@ -189,15 +185,15 @@ impl Metrics {
         for (name, help, gauge) in gauges {
             registry.register(name, help, gauge.clone());
         }
-        let help = "From a transaction's commit on the publisher to its acknowledgement by Kafka";
+        let help = "Time from commit on the publisher to acknowledgement by Kafka";
         registry.register("latency_seconds", help, metrics.latency.0.clone());
-        let help = "Of that, from the moment it was handed to Kafka";
+        let help = "Time from sending a transaction to its acknowledgement by Kafka";
         let acknowledgement = metrics.acknowledgement.0.clone();
         registry.register("acknowledgement_seconds", help, acknowledgement);
         let retries = metrics.retries.clone();
-        registry.register("retries", "Tries after transient failures", retries);
+        registry.register("retries", "Retries after temporary failures", retries);
         let state = metrics.state.clone();
-        registry.register("state", "1 for what the producer is doing", state);
+        registry.register("state", "1 for the producer's current state", state);
         metrics.set_state(State::Connecting);
         metrics
     }

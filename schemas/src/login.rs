@@ -27,8 +27,8 @@ impl Login {
         let (message, hint) = match self {
             Login::Tls => (
                 format!("could not establish TLS with Kafka: {words}"),
-                "Name who signed the brokers' certificates in \"kafka.ssl.ca.location\", and where \
-                 they ask for one of yours, name it in \"kafka.ssl.certificate.location\".",
+                "Set \"kafka.ssl.ca.location\" to the brokers' CA certificate. If they require \
+                 a client certificate, also set \"kafka.ssl.certificate.location\".",
             ),
             Login::User => (
                 format!("Kafka refuses the user: {words}"),

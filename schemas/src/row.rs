@@ -63,7 +63,7 @@ pub enum ReadError {
         carrier: Carrier,
     },
     /// Bytes are left behind the last column.
-    #[error("{0} bytes are left behind the last column")]
+    #[error("{0} bytes remain after the last column")]
     TrailingBytes(usize),
 }
 

@@ -50,7 +50,7 @@ pub const SCHEMA: Trouble = retried("reading a schema from the registry");
 pub const LANE: Trouble = retried("applying the lane");
 
 /// Consumer: the session that reads the subscriber's tables is lost.
-pub const CATALOGUE: Trouble = retried("reading the subscriber's catalogue");
+pub const CATALOGUE: Trouble = retried("reading the subscriber's catalog");
 
 /// Consumer: the oldest transaction does not go through.
 pub const TARGET: Trouble = Trouble {

@@ -566,8 +566,10 @@ impl Engine {
     /// Something that cannot be: the process ends, and starts again from what is durable.
     fn invariant(&mut self, what: String, actions: &mut Vec<Action>) {
         let message = format!("stream \"{}\": {what}", self.config.stream);
-        let stop = Stop::new(StopKind::Internal, message)
-            .detail("This is an error of walbraid. A restart goes on from what is durable.");
+        let stop = Stop::new(StopKind::Internal, message).detail(
+            "This is a bug in walbraid. After a restart, replication resumes from the \
+                 last durable commit.",
+        );
         self.stop(stop, actions);
     }
 }

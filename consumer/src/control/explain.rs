@@ -280,8 +280,11 @@ impl Explainer {
             Err(Failure::Transient(busy)) if busy.cause == Cause::Lock => Ok(()),
             Err(Failure::Definite(stop)) => {
                 self.refused = true;
-                let stop = stop.hint("Run walbraid setup, or grant what the documentation lists.");
-                tracing::warn!("what explain shows cannot be written: {stop}");
+                let stop = stop.hint(
+                    "Run walbraid setup, or grant the privileges in \
+                     docs/privileges.md.",
+                );
+                tracing::warn!("could not save statistics for walbraid explain: {stop}");
                 Ok(())
             }
             Err(other) => Err(other),

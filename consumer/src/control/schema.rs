@@ -127,10 +127,10 @@ pub(crate) async fn finish<T>(client: &Client, outcome: Result<T, Failure>) -> R
 
 fn unknown_version(found: i32) -> Stop {
     let message =
-        format!("schema \"walbraid\" of the subscriber is of version {found}, not {VERSION}");
+        format!("schema \"walbraid\" on the subscriber has version {found}, not {VERSION}");
     Stop::new(StopKind::NotSetUp, message).hint(match found < VERSION {
         true => "Run walbraid setup, which upgrades it.",
-        false => "Use the walbraid that made it, or a newer one.",
+        false => "Use the walbraid version that created the schema, or a newer one.",
     })
 }
 
@@ -201,7 +201,7 @@ mod tests {
         check(VERSION - 1, "Run walbraid setup, which upgrades it.");
         check(
             VERSION + 1,
-            "Use the walbraid that made it, or a newer one.",
+            "Use the walbraid version that created the schema, or a newer one.",
         );
     }
 

@@ -20,9 +20,9 @@ use crate::error::Failure;
 use crate::subscriber::origin::LaneOrigins;
 
 /// What helps where a stream is configured otherwise than it was set up.
-const PUT_BACK: &str = "Put it back as it was. To begin anew instead, run \"walbraid teardown\" \
-                        with the former configuration, bring the subscriber's tables up to date, \
-                        and run \"walbraid setup\".";
+const PUT_BACK: &str = "Restore the previous setting. To recreate the stream instead, run \
+     \"walbraid teardown\" with the previous configuration, empty the replicated tables on the \
+     subscriber, then run \"walbraid setup --copy\".";
 
 /// A stream as the subscriber knows it.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -75,11 +75,11 @@ async fn expect_own_slot(client: &Client, stream: &Stream) -> Result<(), Failure
     let (slot, other): (_, &str) = (&stream.slot, row.try_get(0)?);
     let stop = Stop::new(
         StopKind::Usage,
-        format!("slot \"{slot}\" is that of stream \"{other}\""),
+        format!("slot \"{slot}\" belongs to stream \"{other}\""),
     );
     Err(Failure::Definite(stop.hint(format!(
-        "Name another in \"publisher.slot\". If there is to be no stream \"{other}\", run \
-         \"walbraid teardown\" with its name first."
+        "Choose a different \"publisher.slot\". If stream \"{other}\" is no longer needed, run \
+         \"walbraid teardown\" for it first."
     ))))
 }
 
@@ -113,7 +113,10 @@ async fn announce_in_transaction(client: &Client, stream: &Stream) -> Result<Ann
         },
         None => Err(Failure::definite(
             StopKind::Internal,
-            format!("stream \"{}\" appeared and vanished", stream.name),
+            format!(
+                "stream \"{}\" was created and removed concurrently",
+                stream.name
+            ),
         )),
     }
 }
@@ -144,7 +147,7 @@ async fn create_in_transaction(
         return Err(Failure::definite(
             StopKind::Incarnation,
             format!(
-                "stream \"{}\" was set up or removed by someone else meanwhile",
+                "stream \"{}\" was set up or removed concurrently",
                 stream.name
             ),
         ));
@@ -193,8 +196,12 @@ impl Stream {
     pub fn other_than(&self, configured: &Stream) -> Option<Stop> {
         let difference = |what: &str, of: fn(&Stream) -> &str| {
             let (found, wanted) = (of(self), of(configured));
-            (found != wanted)
-                .then(|| format!("{what} \"{found}\", the configuration says \"{wanted}\""))
+            (found != wanted).then(|| {
+                format!(
+                    "{what} \"{found}\", but the configuration specifies \
+                     \"{wanted}\""
+                )
+            })
         };
         let differences: Vec<String> = [
             difference("topic", |stream| &stream.topic),
@@ -321,14 +328,14 @@ mod tests {
             assert_eq!(found, message);
             assert_eq!(stop.and_then(|stop| stop.detail).as_deref(), detail);
         };
-        let topic = "stream \"shop\" reads topic \"a\", the configuration says \"b\"";
+        let topic = "stream \"shop\" reads topic \"a\", but the configuration specifies \"b\"";
         check("a", "s", None, None);
         check("b", "s", Some(topic), None);
         check(
             "b",
             "t",
             Some(topic),
-            Some("It also reads slot \"s\", the configuration says \"t\"."),
+            Some("It also reads slot \"s\", but the configuration specifies \"t\"."),
         );
     }
 }

@@ -411,7 +411,7 @@ impl RecordMapper {
         table: &Table,
         stop: &CancellationToken,
     ) -> Result<Option<Read>, Failure> {
-        let mut retry = Retry::seen("reading the subscriber's catalogue", self.trouble.clone());
+        let mut retry = Retry::seen("reading the subscriber's catalog", self.trouble.clone());
         loop {
             let read = tokio::select! {
                 read = in_time(self.answer_limit, self.read(table)) => read,
@@ -510,13 +510,17 @@ impl RecordMapper {
                 self.session = Some(session);
                 let changed = self.known.compare(&seen);
                 if changed > 0 {
-                    tracing::info!(changed, "tables of the subscriber have changed: read anew");
+                    tracing::info!(
+                        changed,
+                        "table definitions changed on the subscriber; \
+                         reloading"
+                    );
                     outlet.tables_changed();
                 }
             }
             Err(failure) => {
                 let message = failure.into_stop().message;
-                tracing::debug!(message, "the subscriber's catalogue cannot be looked at");
+                tracing::debug!(message, "could not read the subscriber's catalog");
             }
         }
         Ok(())

@@ -54,8 +54,12 @@ pub(crate) fn check_partitions(
         Stop::new(StopKind::TopicMissing, message).hint("Run walbraid setup.")
     } else {
         Stop::new(StopKind::TopicMismatch, message)
-            .detail("A lane is one partition; order is kept inside it only.")
-            .hint("Give the stream a topic of its own, and tear it down and set it up anew.")
+            .detail("Each lane is one partition, and Kafka orders records only within a partition.")
+            .hint(
+                "Give the stream its own topic. Recreate the stream: run \"walbraid \
+                 teardown\", empty the replicated tables on the subscriber, then run \"walbraid \
+                 setup --copy\".",
+            )
     };
     Err(Failure::Definite(stop))
 }
@@ -65,8 +69,8 @@ pub(crate) fn emptied(topic: &str) -> Stop {
     let message = format!("topic \"{topic}\" is empty");
     Stop::new(StopKind::LogTruncated, message)
         .detail(
-            "The first record is written by setup: the topic was made anew since, and what was not \
-             applied is lost.",
+            "Setup writes the first record, so the topic has been recreated. Unapplied \
+             transactions are lost.",
         )
         .hint(
             "Run \"walbraid teardown\", bring the subscriber's tables up to date, and run \

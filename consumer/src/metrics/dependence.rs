@@ -54,22 +54,22 @@ impl DependenceFamilies {
     pub(super) fn register(&self, registry: &mut Registry) {
         registry.register(
             "dependence_transactions",
-            "Transactions by what was found of their dependence; IN_ORDER: on one connection",
+            "Transactions by result of dependency analysis; IN_ORDER: one worker, no analysis",
             self.transactions.clone(),
         );
         registry.register(
             "waits",
-            "Transactions that waited for an earlier one, by the key that both touch",
+            "Transactions that waited for an earlier one, by conflict key",
             self.waits.clone(),
         );
         registry.register(
             "serial_transactions",
-            "Transactions that ran alone or touched a table or index as a whole, and why",
+            "Transactions applied serially, by table and reason",
             self.serial.clone(),
         );
         registry.register(
             "busy_microseconds",
-            "How long connections were busy with what is committed",
+            "Time that workers spent on committed transactions",
             self.busy.clone(),
         );
     }

@@ -200,7 +200,8 @@ async fn lock_exclusively(
         }
         if round % ROUNDS_BEFORE_WARNING == 0 {
             let (stream, lane) = (row.stream, row.lane);
-            tracing::warn!(stream, lane, pids = ?held, "sessions of the previous owner do not end");
+            tracing::warn!(stream, lane, pids = ?held, "sessions of the previous owner did not \
+                 terminate");
         }
         tokio::select! {
             () = tokio::time::sleep(Duration::from_millis(ROUND_MS)) => {}
@@ -275,8 +276,9 @@ fn went_back(row: &LaneKey<'_>, applied_lsn: Lsn, flushed_lsn: Lsn) -> Stop {
         "walbraid.progress is at {applied_lsn}, but {flushed_lsn} was flushed here."
     ))
     .hint(
-        "Rows of walbraid.progress were removed. Copy the tables anew and run teardown and \
-             setup.",
+        "Rows of walbraid.progress were removed. Recreate the stream: run \"walbraid \
+         teardown\", empty the replicated tables on the subscriber, then run \"walbraid setup \
+         --copy\".",
     )
 }
 

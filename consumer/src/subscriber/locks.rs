@@ -115,16 +115,14 @@ impl Answering {
                 Ok((session, waits)) => {
                     self.session = Some(session);
                     if std::mem::take(&mut self.is_told) {
-                        tracing::info!("the subscriber tells again who waits for whose lock");
+                        tracing::info!("lock waits on the subscriber can be queried again");
                     }
                     let _ = events.send(Event::Blocked { waits });
                 }
                 Err(failure) => {
                     let message = failure.into_stop().message;
                     if !std::mem::replace(&mut self.is_told, true) {
-                        tracing::warn!(
-                            "the subscriber does not tell who waits for whose lock: {message}"
-                        );
+                        tracing::warn!("could not query lock waits on the subscriber: {message}");
                     }
                 }
             }

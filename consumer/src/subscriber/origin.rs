@@ -137,8 +137,9 @@ impl LaneOrigins {
             self.anchor()
         ))
         .hint(
-            "Replication origins are lost by dump and restore and by pg_upgrade. Copy the tables \
-             anew and run teardown and setup.",
+            "Replication origins are lost by dump and restore and by pg_upgrade. Recreate the \
+             stream: run \"walbraid teardown\", empty the replicated tables on the subscriber, \
+             then run \"walbraid setup --copy\".",
         )
     }
 }

@@ -36,7 +36,7 @@ pub(crate) async fn open_with(
     // It may not have what the workers have committed on the primary, such as what is prepared.
     let is_stand_by = "SELECT pg_catalog.pg_is_in_recovery()";
     if session.query_one(is_stand_by, &[]).await?.try_get(0)? {
-        let message = "the subscriber is a stand-by".to_owned();
+        let message = "the subscriber is a standby".to_owned();
         let kind = StopKind::SubscriberReadOnly;
         return Err(Failure::transient(Cause::ReadOnly, kind, message));
     }

@@ -176,13 +176,13 @@ fn tell(works: &mut bool, failure: Option<(Failure, &str)>) {
             tracing::info!(
                 table,
                 reason,
-                "old values cannot be read, tables that need them are applied in order"
+                "old values cannot be read; tables that need them are applied serially"
             );
             tracing::debug!("old values cannot be read: {}", stop.message);
             *works = false;
         }
         None if !*works => {
-            tracing::info!("old values are read again");
+            tracing::info!("old values can be read again");
             *works = true;
         }
         _ => {}

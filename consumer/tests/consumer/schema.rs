@@ -91,7 +91,7 @@ async fn a_newer_schema_is_refused_and_left_as_it_is() {
     schema::install(sql).await.unwrap();
     let newer = format!("UPDATE walbraid.version SET version = {}", VERSION + 1);
     sql.batch_execute(&newer).await.unwrap();
-    let expected = "Use the walbraid that made it, or a newer one.";
+    let expected = "Use the walbraid version that created the schema, or a newer one.";
     assert_eq!(hint(schema::install(sql).await.unwrap_err()), expected);
     assert_eq!(hint(schema::require(sql).await.unwrap_err()), expected);
     assert_eq!(schema::version(sql).await.unwrap(), Some(VERSION + 1));

@@ -364,7 +364,7 @@ fn change_of<'a>(
             return Err(Undecodable::OutOfOrder {
                 lsn,
                 kind,
-                state: "it is no change of a transaction",
+                state: "it is not a change within a transaction",
             });
         }
     };

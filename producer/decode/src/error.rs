@@ -25,7 +25,7 @@ pub enum Undecodable {
         malformed: Malformed,
     },
     /// The message exists, but not under the options the stream was started with.
-    #[error("unexpected {kind} message at LSN {lsn}: \"{option}\" was not asked for")]
+    #[error("unexpected {kind} message at LSN {lsn}: \"{option}\" was not requested")]
     NotAskedFor {
         /// WAL position the walsender gave for the message.
         lsn: Lsn,
@@ -57,7 +57,7 @@ pub enum Undecodable {
         field: &'static str,
     },
     /// A row of a relation that was never described.
-    #[error("{kind} message at LSN {lsn} names relation {oid}, which was not described before")]
+    #[error("{kind} message at LSN {lsn} refers to relation {oid}, which was not described before")]
     UnknownRelation {
         /// WAL position the walsender gave for the message.
         lsn: Lsn,
@@ -154,10 +154,10 @@ pub enum Undecodable {
     NoTransaction,
     /// What was kept of a transaction is not what is given back: a mistake of the caller, or of its
     /// disk.
-    #[error("what was kept of a streamed transaction cannot be read again")]
+    #[error("a spooled transaction cannot be read back")]
     NotKept,
     /// An event that is for whoever keeps messages: the caller's mistake.
-    #[error("the encoder was given what is to be kept")]
+    #[error("the encoder was given a message that should have been spooled")]
     NotForEncoder,
     /// A change that the log's schema does not take: a mistake of our own.
     #[error("could not encode a change at LSN {lsn}: {error}")]
@@ -175,12 +175,12 @@ impl Undecodable {
         match self {
             Self::TooLarge { .. } => Some("Raise \"record_bytes_max\" and the topic's limit."),
             Self::Value { .. } => {
-                Some("The row on the publisher may be damaged; nothing behind it was confirmed.")
+                Some("The row on the publisher may be damaged; no later WAL was confirmed.")
             }
             Self::LeftOut { .. } => Some(
                 "An UPDATE brought the row into the publication's row filter. With REPLICA \
-                 IDENTITY FULL, unchanged TOASTed values are sent too; what is in the WAL already \
-                 needs a new slot.",
+                 IDENTITY FULL, unchanged TOASTed values are sent too. To get past this change, \
+                 recreate the stream: see docs/recovery.md.",
             ),
             _ => None,
         }

@@ -120,7 +120,7 @@ fn other_partitions(topic: &Topic, kafka: &Kafka) -> Stop {
         "topic \"{}\" has {} partitions, {} are configured",
         kafka.topic, topic.partitions, kafka.partitions
     );
-    Stop::new(StopKind::TopicMismatch, message).hint("Name another topic.")
+    Stop::new(StopKind::TopicMismatch, message).hint("Choose a different \"kafka.topic\".")
 }
 
 /// What makes the topic useless as the log of a stream that is not set up yet.
@@ -154,13 +154,13 @@ pub fn unfit(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Option<St
         let message = format!("topic \"{name}\" has cleanup.policy \"{policy}\"");
         return Some(
             Stop::new(StopKind::TopicMismatch, message)
-                .detail("Compaction removes records that the log needs.")
+                .detail("Compaction removes records that the stream needs.")
                 .hint("Set cleanup.policy of the topic to \"delete\"."),
         );
     }
     let record_bytes_max = topic.record_bytes_max(limits);
     if record_bytes_max < RECORD_BYTES_MIN {
-        let message = format!("records of {record_bytes_max} bytes are too small to be of use");
+        let message = format!("record size limit of {record_bytes_max} bytes is too small");
         return Some(
             Stop::new(StopKind::RecordTooLarge, message)
                 .detail(format!("At least {RECORD_BYTES_MIN} bytes are needed."))
@@ -254,7 +254,7 @@ pub fn findings(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Vec<Fi
             "kafka: partitions",
             format!("topic \"{name}\" has {} partitions", topic.partitions),
             format!(
-                "A stream that is set up uses the first {}; a new one is refused there.",
+                "An existing stream uses the first {}; a new stream cannot use this topic.",
                 kafka.partitions
             ),
             None,
@@ -263,8 +263,8 @@ pub fn findings(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Vec<Fi
     if topic.replication_factor < 2 {
         findings.push(Finding::doubtful(
             "kafka: replication factor",
-            format!("topic \"{name}\" has one copy"),
-            "Records that Kafka acknowledged are lost with the disk of one broker.",
+            format!("topic \"{name}\" has only one replica"),
+            "Acknowledged records are lost if one broker's disk fails.",
             Some("Use three brokers and a replication factor of 3.".to_owned()),
         ));
     }
@@ -273,7 +273,7 @@ pub fn findings(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Vec<Fi
             "kafka: min.insync.replicas",
             format!("topic \"{name}\" has min.insync.replicas = 1"),
             "A record counts as acknowledged when a single broker has it.",
-            Some("Set min.insync.replicas to 2 with three copies.".to_owned()),
+            Some("Use three replicas and set min.insync.replicas to 2.".to_owned()),
         ));
     }
     if let Some(wanted) = topic.min_insync_replicas
@@ -282,9 +282,9 @@ pub fn findings(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Vec<Fi
         let copies = topic.replication_factor;
         findings.push(Finding::doubtful(
             "kafka: min.insync.replicas",
-            format!("topic \"{name}\" has min.insync.replicas = {wanted}, and {copies} copies"),
-            "Newer brokers are content with the copies that there are; older ones take no record.",
-            Some("Give the topic more copies, or lower min.insync.replicas.".to_owned()),
+            format!("topic \"{name}\" has min.insync.replicas = {wanted}, but {copies} replicas"),
+            "Newer brokers accept writes with the existing replicas; older ones reject all writes.",
+            Some("Add replicas, or lower min.insync.replicas.".to_owned()),
         ));
     }
     let limited = topic.retention_ms.is_some_and(|ms| ms >= 0)
@@ -293,7 +293,7 @@ pub fn findings(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Vec<Fi
         findings.push(Finding::doubtful(
             "kafka: retention",
             format!("topic \"{name}\" removes records by age or size"),
-            "A consumer that is away for longer finds a gap and stops.",
+            "If records are removed before they are applied, the stream must be recreated.",
             Some("Set retention.ms and retention.bytes to -1, or watch the lag.".to_owned()),
         ));
     }
@@ -321,7 +321,15 @@ async fn metadata(admin: &Arc<Admin>, kafka: &Kafka) -> Result<Option<Topic>, Fa
         })
     })
     .await
-    .map_err(|error| Stop::new(StopKind::Internal, format!("metadata of Kafka: {error}")))?;
+    .map_err(|error| {
+        Stop::new(
+            StopKind::Internal,
+            format!(
+                "could not read Kafka metadata: \
+         {error}"
+            ),
+        )
+    })?;
     match answer? {
         None | Some((Some(RDKafkaErrorCode::UnknownTopicOrPartition), _)) => Ok(None),
         Some((Some(code), _)) => Err(error::kafka(code, &code.to_string(), &kafka.topic)),

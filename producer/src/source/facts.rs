@@ -161,18 +161,18 @@ pub async fn facts(client: &Client) -> Result<Facts, Error> {
 
 /// What is said where the publisher's COMMITs wait for the producer.
 pub(crate) const AWAITED: [&str; 3] = [
-    "publisher takes the producer for a synchronous stand-by",
-    "Its own COMMITs wait until Kafka has what they wrote, and for as long as Kafka is away.",
-    "Name the stand-bys in synchronous_standby_names, instead of \"*\".",
+    "publisher treats the producer as a synchronous standby",
+    "Commits on the publisher wait for Kafka, and block while Kafka is unreachable.",
+    "List the standbys in synchronous_standby_names, instead of \"*\".",
 ];
 
 /// Says that this is not the server that holds the stream's slot. During a failover the address may
 /// lead there before the stand-by is promoted, so that a producer waits.
 pub fn stand_by() -> Stop {
-    Stop::new(StopKind::ServerUnreachable, "publisher is a stand-by")
-        .detail("It is in recovery. The stream is read from the primary, which has its slot.")
+    Stop::new(StopKind::ServerUnreachable, "publisher is a standby")
+        .detail("The server is in recovery. The stream must be read from the primary.")
         .hint(
-            "Name the primary in \"publisher.url\", or every host with \
+            "Set \"publisher.url\" to the primary, or list all hosts with \
              target_session_attrs=read-write.",
         )
 }
@@ -182,7 +182,7 @@ pub(crate) async fn wal_end(client: &Client) -> Result<Lsn, Error> {
     const QUESTION: &str = "select pg_catalog.pg_current_wal_flush_lsn()::pg_catalog.text";
     let row = client.query_one(QUESTION, &[]).await?;
     let text: &str = row.try_get(0)?;
-    let unknown = |_| Error::Protocol(format!("the WAL ends at \"{text}\""));
+    let unknown = |_| Error::Protocol(format!("invalid WAL position \"{text}\""));
     text.parse().map_err(unknown)
 }
 
@@ -204,12 +204,15 @@ pub fn too_old(facts: &Facts, asked: &config::Publisher) -> Option<Stop> {
         let message = format!("publisher is PostgreSQL {major}, too old for {key}");
         Some(
             Stop::new(StopKind::Usage, message)
-                .detail(format!("It takes PostgreSQL {needs} or newer."))
+                .detail(format!(
+                    "This setting requires PostgreSQL {needs} or newer."
+                ))
                 .hint(hint),
         )
     };
     if asked.two_phase && major < 15 {
-        let hint = "Leave it out: a prepared transaction is then carried when it is committed.";
+        let hint = "Remove the setting. Prepared transactions are then replicated when they \
+             commit.";
         return refuse("\"publisher.two_phase = true\"", 15, hint);
     }
     if let Some(stop) = blind_to_origins(facts, asked, asked.two_phase) {
@@ -219,11 +222,11 @@ pub fn too_old(facts: &Facts, asked: &config::Publisher) -> Option<Stop> {
         return Some(stop);
     }
     if asked.failover && major < 17 {
-        let hint = "Leave it out: a slot of its own is then needed after a failover.";
+        let hint = "Remove the setting. The stream must then be recreated after a failover.";
         return refuse("\"publisher.failover = true\"", 17, hint);
     }
     if asked.streaming == Some(Streaming::Parallel) && major < 16 {
-        let hint = "Leave it out, or write \"on\".";
+        let hint = "Remove the setting, or use \"on\".";
         return refuse("\"publisher.streaming = parallel\"", 16, hint);
     }
     None
@@ -244,10 +247,10 @@ pub(crate) fn blind_to_origins(
         );
         Stop::new(StopKind::Usage, message)
             .detail(
-                "Its COMMIT PREPARED does not say where it came from. It takes PostgreSQL 16 or \
+                "This version does not send the origin of COMMIT PREPARED. Use PostgreSQL 16 or \
                  newer.",
             )
-            .hint("Leave \"publisher.origin\" out.")
+            .hint("Remove \"publisher.origin\".")
     })
 }
 
@@ -264,10 +267,10 @@ fn blind_in_blocks(facts: &Facts, asked: &config::Publisher) -> Option<Stop> {
         );
         Stop::new(StopKind::Usage, message)
             .detail(
-                "What it sends before the commit does not always say where it came from. It takes \
+                "This version does not always send the origin of streamed changes. Use \
                  PostgreSQL 16 or newer.",
             )
-            .hint("Leave \"publisher.streaming\" out: large transactions then come whole.")
+            .hint("Remove \"publisher.streaming\". Large transactions are then sent at commit.")
     })
 }
 
@@ -298,7 +301,7 @@ pub fn unfit(facts: &Facts) -> Option<Stop> {
         let message = format!("role \"{}\" may not read the publisher's slot", facts.role);
         return Some(
             Stop::new(StopKind::MissingRight, message)
-                .detail("The role has not the attribute REPLICATION.")
+                .detail("The role lacks the REPLICATION attribute.")
                 .hint(format!(
                     "Run on the publisher: ALTER ROLE {} REPLICATION;",
                     quoted(&facts.role)

@@ -232,7 +232,7 @@ impl<'a> Carrier<'a> {
         }
         // No words come from a walsender that waits for a lock.
         let message = format!(
-            "publisher was silent for {} s (is a system catalogue locked there, perhaps by a \
+            "publisher was silent for {} s (is a system catalog locked, perhaps by a \
              transaction in pg_prepared_xacts?)",
             limit.as_secs()
         );
@@ -351,8 +351,8 @@ impl<'a> Carrier<'a> {
     async fn register(&mut self, relation: &Relation) -> Result<(), Failure> {
         if self.names.is_taken_over(relation) {
             tracing::warn!(
-                "table {} is another one than before: it was dropped and made anew, or renamed, on \
-                 the publisher; the subscriber's table keeps the rows of both",
+                "table {} was replaced on the publisher (dropped and recreated, or renamed); \
+                 the subscriber's table keeps the rows of both",
                 relation.qualified_name()
             );
         }

@@ -281,11 +281,11 @@ fn unusable(directory: &Path, doing: &str, error: &Error) -> Stop {
     let (kind, hint) = match full {
         true => (
             StopKind::DiskFull,
-            "Make room there, or let \"producer.spool_directory\" name a larger disk.",
+            "Free disk space, or set \"producer.spool_directory\" to a larger disk.",
         ),
         false => (
             StopKind::Spool,
-            "Let \"producer.spool_directory\" name a directory that walbraid can write to.",
+            "Set \"producer.spool_directory\" to a writable directory.",
         ),
     };
     let directory = directory.display();
@@ -294,8 +294,8 @@ fn unusable(directory: &Path, doing: &str, error: &Error) -> Stop {
         format!("could not {doing} spool directory \"{directory}\": {error}"),
     )
     .detail(
-        "Transactions that are not complete are kept there. The publisher has them, and sends them \
-         again to the next producer.",
+        "The directory holds uncommitted transactions. Nothing is lost: the publisher resends \
+         them when the producer restarts.",
     )
     .hint(hint)
 }

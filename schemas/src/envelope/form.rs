@@ -41,7 +41,7 @@ impl Raw<'_> {
     fn sixteen(self) -> Result<[u8; 16], DecodeError> {
         self.0
             .try_into()
-            .map_err(|_| DecodeError::Datum("a fixed of 16 is not 16".to_owned()))
+            .map_err(|_| DecodeError::Datum("expected a fixed value of 16 bytes".to_owned()))
     }
 }
 

@@ -86,7 +86,7 @@ async fn answer_lost(workers: u32) {
     pipeline
         .consumer()
         .expect(&[LANE, CATALOGUE])
-        .expect_in_log("does not tell who waits for whose lock");
+        .expect_in_log("could not query lock waits");
     pipeline.catch_up().await;
     subscriber.run("SELECT pg_advisory_lock(7)").await;
     let publisher = bed.publisher().await;

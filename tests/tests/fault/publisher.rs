@@ -39,7 +39,7 @@ async fn a_publisher_that_is_a_stand_by_is_waited_for_until_it_is_promoted() {
     bed.stack.start(Server::Publisher).await;
     pipeline.start_producer();
     pipeline.producer().expect(&[CARRYING]);
-    let waits = "publisher is a stand-by; trying again";
+    let waits = "publisher is a standby; trying again";
     pipeline.producer().wait_for_log(waits).await;
     for command in ["check", "setup", "teardown"] {
         let refused = pipeline.run(&[command]).await.expect(10);

@@ -132,12 +132,16 @@ async fn names_that_a_stream_was_not_set_up_with_are_told_with_both_and_what_hel
         ("slot", "publisher.slot", &bed.name),
     ] {
         let words = format!(
-            "stream \"{}\" reads {what} \"{set_up}\", the configuration says \"another\"",
+            "stream \"{}\" reads {what} \"{set_up}\", but the configuration specifies \"another\"",
             bed.name
         );
         let set = format!("{key}=another");
         let message = pipeline.run(&["setup", "--set", &set]).await.stops(2);
-        for part in [&words, "HINT:  Put it back", "walbraid teardown"] {
+        for part in [
+            &words,
+            "HINT:  Restore the previous setting",
+            "walbraid teardown",
+        ] {
             assert!(message.contains(part), "{part} is not in: {message}");
         }
         let checked = pipeline.run(&["check", "--set", &set]).await.expect(2);

@@ -232,7 +232,7 @@ async fn a_topic_with_more_partitions_or_compaction_is_refused() {
         }
         let config = bed.write(&bed.config(), "walbraid");
         let checked = run(&config, &["check"]).await.expect(21).stdout;
-        assert!(checked.contains("Name another topic.") || key != "partitions");
+        assert!(checked.contains("Choose a different \"kafka.topic\".") || key != "partitions");
         run(&config, &["setup"]).await.expect(21);
     }
 }

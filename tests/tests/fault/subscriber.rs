@@ -50,7 +50,7 @@ async fn a_crash_that_takes_back_commits_leaves_neither_hole_nor_double() {
         pipeline
             .consumer()
             .expect(&[LANE, CATALOGUE])
-            .expect_in_log("does not tell who waits for whose lock");
+            .expect_in_log("could not query lock waits");
         for number in 1..=CRASHES / 2 {
             pipeline.consumer().wait_for_log("lane taken").await;
             let there = crash(&bed, None).await;
@@ -124,7 +124,7 @@ async fn our_sessions_ended_again_and_again() {
     pipeline
         .consumer()
         .expect(&[LANE, CATALOGUE])
-        .expect_in_log("does not tell who waits for whose lock");
+        .expect_in_log("could not query lock waits");
     bank::open(&bed.publisher().await).await;
     pipeline.catch_up().await;
     let load = tokio::spawn({

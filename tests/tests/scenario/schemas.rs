@@ -24,7 +24,7 @@ async fn a_table_changes_in_any_way_whatever_compatibility_its_subject_had() {
         let mut pipeline = bed.pipeline().await;
         pipeline
             .producer()
-            .expect_in_log("table public.t is another one than before");
+            .expect_in_log("table public.t was replaced");
         let publisher = bed.publisher().await;
         publisher.run("INSERT INTO t (id) VALUES (1)").await;
         for (number, change) in CHANGES.iter().enumerate() {

@@ -51,7 +51,7 @@ async fn a_slot_that_another_stream_was_announced_with_is_refused() {
         .expect(42);
     open.run("ROLLBACK").await;
     let message = run(&config, &["setup"]).await.stops(2);
-    assert!(message.contains("is that of stream \"shp\""), "{message}");
+    assert!(message.contains("belongs to stream \"shp\""), "{message}");
     run(&config, &[&slip[..], &["teardown"]].concat())
         .await
         .expect(0);

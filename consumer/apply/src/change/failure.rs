@@ -191,7 +191,7 @@ impl ServerFailure {
         details.push(format!("SQLSTATE: {}.", self.sqlstate));
         let hint = self.remedy().unwrap_or(match self.role {
             Some(_) => RIGHT_MISSING,
-            None => "Nothing of the transaction was applied. Mend the cause and start again.",
+            None => "The transaction was not applied. Fix the cause and restart the consumer.",
         });
         Stop::new(kind, self.words())
             .detail(details.join(" "))
@@ -201,32 +201,28 @@ impl ServerFailure {
 
 /// What helps where a table of the subscriber's own references a truncated one.
 const TRUNCATE_REFERENCED: &str = "Drop the foreign key on the subscriber, or set \
-                                   \"consumer.truncate_cascade\" to true, so that TRUNCATE empties \
-                                   the table that has it too.";
+     \"consumer.truncate_cascade\" to true to truncate the referencing table too.";
 
 /// What helps where a foreign key is checked and refuses a row. The publisher's transaction may
 /// have brought a child before its parent; and what the key did to a child itself is told again,
 /// step by step.
-const FOREIGN_KEY_CHECKED: &str = "Let the check wait for the commit: ALTER TABLE … ALTER \
-                                   CONSTRAINT … DEFERRABLE INITIALLY DEFERRED. If the subscriber \
-                                   lacks the referenced row then too, put it there, or let the \
-                                   key's triggers fire in origin mode only.";
+const FOREIGN_KEY_CHECKED: &str = "Defer the check: ALTER TABLE … ALTER CONSTRAINT … DEFERRABLE \
+     INITIALLY DEFERRED. If the referenced row is still missing on the subscriber, insert it, \
+     or let the key's triggers fire in origin mode only.";
 
 /// What helps where a table is to be emptied whose rows of the same transaction wait for a check.
-const TRIGGERS_PENDING: &str = "A check that is deferred to the commit keeps a table from being \
-                                truncated behind changes of the same transaction: ALTER TABLE … \
-                                ALTER CONSTRAINT … INITIALLY IMMEDIATE until that is applied, and \
-                                start again.";
+const TRIGGERS_PENDING: &str = "A table with pending deferred checks cannot be truncated. Run \
+     ALTER TABLE … ALTER CONSTRAINT … INITIALLY IMMEDIATE and restart the consumer. You can \
+     revert that once the transaction is applied.";
 
 /// What helps where the role may not do what is to be done.
-const RIGHT_MISSING: &str = "Nothing of the transaction was applied. Give the role what it lacks \
-                             (GRANT; BYPASSRLS where it is row-level security) and start again.";
+const RIGHT_MISSING: &str = "The transaction was not applied. Give the role the missing \
+     privilege (GRANT; BYPASSRLS for row-level security) and restart the consumer.";
 
 /// What helps where a function of the user's own names another without its schema: our statements
 /// name no function that may be missing.
-const FUNCTION_NOT_FOUND: &str = "Functions run with search_path = pg_catalog here, as under \
-                                  PostgreSQL's own replication: qualify the names in them, or \
-                                  ALTER FUNCTION … SET search_path.";
+const FUNCTION_NOT_FOUND: &str = "Functions run with search_path = pg_catalog, as in native \
+     replication. Schema-qualify the names in them, or use ALTER FUNCTION … SET search_path.";
 
 /// What stands in the place of a value.
 const A_VALUE: &str = "(a value)";

@@ -303,7 +303,7 @@ mod tests {
             panic!("{actions:?}");
         };
         assert_eq!(stop.kind, StopKind::Internal);
-        let what = "unit 1 is READY, which Executed does not fit";
+        let what = "unexpected step Executed for unit 1, which is READY";
         assert!(stop.message.ends_with(what), "{}", stop.message);
     }
 }

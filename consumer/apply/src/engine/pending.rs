@@ -130,7 +130,7 @@ impl Pending {
             let step = entry.misstep?;
             let (UnitId(unit), state) = (entry.unit.id, entry.state.name());
             Some(format!(
-                "unit {unit} is {state}, which {step:?} does not fit"
+                "unexpected step {step:?} for unit {unit}, which is {state}"
             ))
         })
     }

@@ -141,8 +141,9 @@ impl Engine {
         }
         let message = format!("COMMIT PREPARED {gid:?} whose PREPARE TRANSACTION was never seen");
         let stop = Stop::new(StopKind::Prepared, message).detail(found).hint(
-            "The store was changed by somebody else, or the log does not reach back to the \
-                   PREPARE: bring the subscriber's tables up to date, and set the stream up anew.",
+            "The store was modified externally, or the topic no longer contains the PREPARE. \
+             Recreate the stream: run \"walbraid teardown\", empty the replicated tables on the \
+             subscriber, then run \"walbraid setup --copy\".",
         );
         let stop = locate(stop, &self.config.stream, transaction);
         self.log_stop.get_or_insert(stop);

@@ -316,7 +316,7 @@ impl Buffer {
         awaited.records += 1;
         let Body::Part(part) = record.envelope.body else {
             out.push(Buffered::Stop(Box::new(
-                run.torn("it is no part of a transaction"),
+                run.torn("the record is not part of a transaction"),
             )));
             return;
         };
@@ -531,7 +531,7 @@ impl Run {
     ) -> Result<Option<Piece>, Stop> {
         let Some(fragment) = part.fragment else {
             if !self.fragment.is_empty() {
-                return Err(self.torn("a change that was cut into fragments has no end"));
+                return Err(self.torn("the last fragment of a change is missing"));
             }
             return Ok(piece(part.changes, targets, size_bytes));
         };
@@ -547,7 +547,10 @@ impl Run {
 
     fn torn(&self, why: &str) -> Stop {
         let message = format!("{}, cannot be decoded", self.transaction.name());
-        Stop::new(StopKind::Undecodable, message).detail(format!("The log says: {why}."))
+        Stop::new(StopKind::Undecodable, message).detail(format!(
+            "Invalid data in the topic: \
+             {why}."
+        ))
     }
 }
 
@@ -579,19 +582,19 @@ fn unusable(part: &Part) -> Option<Stop> {
         LinkKind::Ddl => ("a schema change", false),
     };
     if !is_prepared {
-        let message = format!("the log holds {what} at {at}, which this version cannot apply");
+        let message = format!("the topic contains {what} at {at}, which this version cannot apply");
         let stop = Stop::new(StopKind::Undecodable, message);
-        return Some(stop.hint("Use the version that the producer has."));
+        return Some(stop.hint("Upgrade the consumer to the producer's version."));
     }
     let whole = part.kind == LinkKind::Prepare || (part.number == 0 && part.last);
     let named = part.gid.is_some() && part.xid != 0;
     if named && whole {
         return None;
     }
-    let message = format!("the log holds {what} at {at} that cannot be read");
+    let message = format!("the topic contains {what} at {at} that cannot be read");
     let detail = match named {
-        true => "It should be one record.",
-        false => "It has no gid, or no xid.",
+        true => "A single record was expected.",
+        false => "The gid or xid is missing.",
     };
     Some(Stop::new(StopKind::Undecodable, message).detail(detail))
 }

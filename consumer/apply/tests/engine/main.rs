@@ -64,10 +64,10 @@ fn a_refused_row_stops_with_everything_named_and_no_values() {
     assert_eq!(stop.kind, StopKind::RowRefused);
     assert_eq!(
         stop.to_string(),
-        "ERROR:  stream \"shop\": transaction 120, committed at 0/73, finished at 0/78, cannot be \
-         applied: new row for relation \"t\" violates check constraint \"positive\"\n\
-         DETAIL:  Relation: \"public\".\"t\". Constraint: \"positive\". SQLSTATE: 23514.\n\
-         HINT:  Nothing of the transaction was applied. Mend the cause and start again."
+        "ERROR:  stream \"shop\": transaction 120, committed at 0/73, finished at 0/78, cannot \
+         be applied: new row for relation \"t\" violates check constraint \
+         \"positive\"\nDETAIL:  Relation: \"public\".\"t\". Constraint: \"positive\". SQLSTATE: \
+         23514.\nHINT:  The transaction was not applied. Fix the cause and restart the consumer."
     );
 }
 

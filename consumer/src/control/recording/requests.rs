@@ -172,7 +172,10 @@ impl Desk {
             Err(Failure::Transient(busy)) if busy.cause == Cause::Lock => Ok(()),
             Err(Failure::Definite(stop)) => {
                 self.refused = true;
-                let stop = stop.hint("Run walbraid setup, or grant what the documentation lists.");
+                let stop = stop.hint(
+                    "Run walbraid setup, or grant the privileges in \
+                     docs/privileges.md.",
+                );
                 tracing::warn!("transactions cannot be recorded for walbraid dag: {stop}");
                 Ok(())
             }

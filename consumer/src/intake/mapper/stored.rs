@@ -77,7 +77,7 @@ impl RecordMapper {
                 break;
             };
             if records.is_empty() {
-                let found = format!("Of its {pieces} records {next} are there.");
+                let found = format!("Only {next} of its {pieces} records are stored.");
                 return Ok(Some(Stored::Torn(found)));
             }
             for payload in records {

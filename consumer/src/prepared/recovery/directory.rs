@@ -126,7 +126,7 @@ impl Store for DirectoryStore {
             let state = if found.applied { "applied" } else { "prepared" };
             let (xid, lsn) = (found.source.xid, found.source.prepare_lsn);
             error.detail = Some(format!(
-                "Under that gid xid {xid} stands, {state}, prepared at {lsn}."
+                "The gid belongs to xid {xid}, {state}, prepared at {lsn}."
             ));
             return Err(error);
         }

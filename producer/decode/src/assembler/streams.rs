@@ -53,8 +53,8 @@ impl Streams {
                 return Ok(());
             }
             (false, true) => return Ok(()),
-            (true, true) => "the first block of its transaction came before",
-            (false, false) => "the first block of its transaction did not come",
+            (true, true) => "the first block of its transaction was already received",
+            (false, false) => "the first block of its transaction was not received",
         };
         Err(Undecodable::OutOfOrder {
             lsn,
@@ -98,7 +98,7 @@ fn unknown(lsn: Lsn, kind: &'static str) -> Undecodable {
     Undecodable::OutOfOrder {
         lsn,
         kind,
-        state: "no block of its transaction came",
+        state: "no block of its transaction was received",
     }
 }
 

@@ -131,7 +131,7 @@ impl Rows {
                     Some(text) => row::write_text(column.carrier, &text, out),
                     None => Err(error),
                 })
-                .map_err(|_| "its text form is not one of this type"),
+                .map_err(|_| "the text is not valid for this type"),
             Datum::Null if form == Form::Key && !column.key => {
                 row::write_not_sent(out);
                 Ok(())
@@ -144,7 +144,7 @@ impl Rows {
                 row::write_unchanged(out);
                 Ok(())
             }
-            Datum::Binary(_) => Err("it was sent in binary form, which was not asked for"),
+            Datum::Binary(_) => Err("it was sent in binary form, which was not requested"),
         }
     }
 }

@@ -28,7 +28,7 @@ impl<'a> Cursor<'a> {
         let (taken, rest) = self
             .rest
             .split_at_checked(n)
-            .ok_or(Malformed::new(field, "is cut off"))?;
+            .ok_or(Malformed::new(field, "is truncated"))?;
         self.rest = rest;
         Ok(taken)
     }
@@ -38,7 +38,7 @@ impl<'a> Cursor<'a> {
         let (taken, rest) = self
             .rest
             .split_first_chunk::<N>()
-            .ok_or(Malformed::new(field, "is cut off"))?;
+            .ok_or(Malformed::new(field, "is truncated"))?;
         self.rest = rest;
         Ok(*taken)
     }
@@ -85,7 +85,7 @@ impl<'a> Cursor<'a> {
             .rest
             .iter()
             .position(|&byte| byte == 0)
-            .ok_or(Malformed::new(field, "has no end"))?;
+            .ok_or(Malformed::new(field, "is not terminated"))?;
         let text = self.bytes(field, end)?;
         self.u8(field)?;
         std::str::from_utf8(text).map_err(|_| Malformed::new(field, "is not UTF-8"))

@@ -302,7 +302,7 @@ fn refusals() {
     check(&[BEGIN, a, insert(1, &row), ORIGIN], misplaced);
     check(
         &[BEGIN, insert(1, &row)],
-        "Insert message at LSN 0/AB names relation 1, which was not described before",
+        "Insert message at LSN 0/AB refers to relation 1, which was not described before",
     );
     check(
         &[BEGIN, a, insert(1, &wide)],
@@ -379,7 +379,7 @@ fn streamed_and_two_phase_messages_that_were_not_asked_for_are_refused_by_name()
         let refusal = Assembler::new(Decoder::new(PLAIN), Lsn(0)).push(Lsn(0xAB), &bytes);
         assert_eq!(
             refusal.unwrap_err().to_string(),
-            format!("unexpected {kind} message at LSN 0/AB: \"{option}\" was not asked for")
+            format!("unexpected {kind} message at LSN 0/AB: \"{option}\" was not requested")
         );
     };
     stream
@@ -399,7 +399,7 @@ fn bytes_that_are_no_message_are_refused_with_kind_and_field() {
     let at = "message (\"B\") at LSN 16/AB:";
     check(
         b"B\0\0",
-        &format!("could not decode the Begin {at} commit LSN is cut off"),
+        &format!("could not decode the Begin {at} commit LSN is truncated"),
     );
     check(
         b"B\0\0\0\0\0\0\0\0\x7F\xFF\xFF\xFF\xFF\xFF\xFF\xFF\0\0\0\0",
@@ -420,11 +420,11 @@ fn bytes_that_are_no_message_are_refused_with_kind_and_field() {
     );
     check(
         b"I\0\0\0\x01N\0\x01t\x7F\xFF\xFF\xFFabc",
-        "could not decode the Insert message (\"I\") at LSN 16/AB: value of column is cut off",
+        "could not decode the Insert message (\"I\") at LSN 16/AB: value of column is truncated",
     );
     check(
         b"O\0\0\0\0\0\0\0\0elsewhere",
-        "could not decode the Origin message (\"O\") at LSN 16/AB: origin name has no end",
+        "could not decode the Origin message (\"O\") at LSN 16/AB: origin name is not terminated",
     );
     check(
         b"z",

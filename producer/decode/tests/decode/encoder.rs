@@ -359,15 +359,15 @@ fn a_value_that_is_not_of_its_type_is_refused_without_being_shown() {
             )
         );
     };
-    check(Datum::Text(b"abc"), "its text form is not one of this type");
+    check(Datum::Text(b"abc"), "the text is not valid for this type");
     check(
         Datum::Text(b"2147483648"),
-        "its text form is not one of this type",
+        "the text is not valid for this type",
     );
-    check(Datum::Text(b""), "its text form is not one of this type");
+    check(Datum::Text(b""), "the text is not valid for this type");
     check(
         Datum::Binary(b"\0\0\0\x01"),
-        "it was sent in binary form, which was not asked for",
+        "it was sent in binary form, which was not requested",
     );
 }
 

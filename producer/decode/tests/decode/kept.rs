@@ -335,14 +335,17 @@ fn what_does_not_fit_is_refused() {
         let refusal = refusal.unwrap_err();
         assert!(refusal.contains(expected), "{conversation}: {refusal}");
     };
-    check("more 7", "the first block of its transaction did not come");
+    check(
+        "more 7",
+        "the first block of its transaction was not received",
+    );
     check(
         "start 7; stop; start 7",
-        "the first block of its transaction came before",
+        "the first block of its transaction was already received",
     );
     check("start 7; begin 8 200", "a stream block is open");
     check("start 7; commit 7 200", "a stream block is open");
-    check("commit 7 200", "no block of its transaction came");
+    check("commit 7 200", "no block of its transaction was received");
     check(
         "start 7; row 7 1; stop; commit 7 200",
         "was not described before",
