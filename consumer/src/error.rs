@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use walbraid_schemas::login::Login;
 use walbraid_schemas::notice::{Stop, StopKind};
-use walbraid_wire::{Error as WireError, ServerError, SqlState};
+use walbraid_wire::{Error as WireError, ServerError, ServerRole, SqlState};
 
 /// First pause before a retry.
 const PAUSE_FIRST_MS: u64 = 100;
@@ -142,29 +142,11 @@ impl Failure {
 
 impl From<WireError> for Failure {
     fn from(error: WireError) -> Self {
-        let mut failure = match &error {
-            WireError::Server(server) => from_server(server),
-            WireError::Authentication { .. } => {
-                Self::Definite(stop_of(StopKind::Authentication, &error))
-            }
-            WireError::Unreachable { .. } | WireError::Closed { .. } => {
-                let mut stop = stop_of(StopKind::ServerUnreachable, &error);
-                stop.message = format!("subscriber cannot be reached: {error}");
-                Self::Transient(Transient {
-                    cause: Cause::Connection,
-                    stop,
-                })
-            }
-            WireError::Configuration { .. } => Self::Definite(stop_of(StopKind::Usage, &error)),
-            WireError::Protocol(_) => Self::Definite(stop_of(StopKind::Internal, &error)),
-            _ => Self::Definite(stop_of(StopKind::ServerUnreachable, &error)),
+        let cause = match &error {
+            WireError::Server(server) => cause_of(server.sqlstate).map(|(cause, _)| cause),
+            _ => error.is_transient().then_some(Cause::Connection),
         };
-        if let Self::Transient(Transient { stop, .. }) | Self::Definite(stop) = &mut failure
-            && stop.hint.is_none()
-        {
-            stop.hint = error.remedy("subscriber");
-        }
-        failure
+        failure_of(cause, error.to_stop("subscriber", ServerRole::Subscriber))
     }
 }
 
@@ -180,12 +162,10 @@ impl From<KafkaError> for Failure {
     }
 }
 
-fn stop_of(kind: StopKind, error: &WireError) -> Stop {
-    Stop {
-        kind,
-        message: format!("subscriber: {error}"),
-        detail: error.detail().map(str::to_owned),
-        hint: error.hint().map(str::to_owned),
+fn failure_of(cause: Option<Cause>, stop: Stop) -> Failure {
+    match cause {
+        Some(cause) => Failure::Transient(Transient { cause, stop }),
+        None => Failure::Definite(stop),
     }
 }
 
@@ -209,59 +189,34 @@ pub(crate) async fn in_time<T>(
 
 /// What an error of the subscriber means, by its SQLSTATE.
 pub fn from_server(error: &ServerError) -> Failure {
-    let stop = |kind| Stop {
-        kind,
-        message: format!("subscriber: {}", error.message),
-        detail: error.detail.clone(),
-        hint: error.hint.clone(),
-    };
-    match cause_of(error.sqlstate) {
-        Some((cause, kind)) => Failure::Transient(Transient {
-            cause,
-            stop: stop(kind),
-        }),
-        None => Failure::Definite(stop(kind_of(error.sqlstate))),
-    }
+    let cause = cause_of(error.sqlstate).map(|(cause, _)| cause);
+    failure_of(cause, error.to_stop("subscriber", ServerRole::Subscriber))
 }
 
 /// The cause a transient SQLSTATE is counted under, and the stop it would be for a command that
 /// tries once; `None` when it does not pass by itself.
 pub fn cause_of(state: SqlState) -> Option<(Cause, StopKind)> {
-    let unreachable = StopKind::ServerUnreachable;
-    let other = StopKind::SubscriberError;
-    Some(match state {
-        SqlState::READ_ONLY_SQL_TRANSACTION => (Cause::ReadOnly, StopKind::SubscriberReadOnly),
-        SqlState::DISK_FULL => (Cause::DiskFull, StopKind::DiskFull),
-        SqlState::OBJECT_IN_USE => (Cause::OriginInUse, other),
-        SqlState::QUERY_CANCELED => (Cause::Cancel, other),
+    let cause = match state {
+        SqlState::READ_ONLY_SQL_TRANSACTION => Cause::ReadOnly,
+        SqlState::DISK_FULL => Cause::DiskFull,
+        SqlState::OBJECT_IN_USE => Cause::OriginInUse,
+        SqlState::QUERY_CANCELED => Cause::Cancel,
         _ if !state.is_transient() => return None,
         _ => match state.class() {
-            "08" => (Cause::Connection, unreachable),
-            "57" => (Cause::Shutdown, unreachable),
-            "40" | "55" => (Cause::Lock, other),
-            _ => (Cause::Resources, other),
+            "08" => Cause::Connection,
+            "57" => Cause::Shutdown,
+            "40" | "55" => Cause::Lock,
+            _ => Cause::Resources,
         },
-    })
+    };
+    Some((cause, state.stop_kind(ServerRole::Subscriber)))
 }
 
 /// Which stop a SQLSTATE is when it does not pass by itself.
 pub fn kind_of(state: SqlState) -> StopKind {
-    match state {
-        SqlState::INSUFFICIENT_PRIVILEGE => StopKind::MissingRight,
-        SqlState::CONFIGURATION_LIMIT_EXCEEDED => StopKind::OriginLimit,
-        SqlState::DATABASE_DROPPED => StopKind::Usage,
-        SqlState::UNDEFINED_TABLE
-        | SqlState::UNDEFINED_COLUMN
-        | SqlState::UNDEFINED_OBJECT
-        | SqlState::UNDEFINED_FUNCTION => StopKind::SubscriberShape,
-        _ => match state.class() {
-            "22" | "23" => StopKind::RowRefused,
-            "28" => StopKind::Authentication,
-            "3F" | "42" => StopKind::SubscriberShape,
-            // A database does not come by itself.
-            "3D" => StopKind::Usage,
-            _ => StopKind::SubscriberError,
-        },
+    match state.is_transient() {
+        true => StopKind::SubscriberError,
+        false => state.stop_kind(ServerRole::Subscriber),
     }
 }
 

@@ -4,3 +4,4 @@ pub(crate) mod ownership;
 pub(crate) mod recheck;
 pub(crate) mod session;
 pub(crate) mod slot_position;
+pub(crate) mod steps;

@@ -32,9 +32,10 @@ pub mod publisher {
 
 /// Re-exports from `source::slot`.
 pub mod slot {
+    pub use crate::hints::{BEGIN_ANEW, FREE_A_WALSENDER};
     pub use crate::source::slot::{
-        BEGIN_ANEW, Exported, FREE_A_WALSENDER, Holder, Slot, blockers, create,
-        create_with_snapshot, drop, holder, in_use, inspect, no_room, unfit,
+        Exported, Holder, Slot, blockers, create, create_with_snapshot, drop, holder, in_use,
+        inspect, no_room, unfit,
     };
 }
 

@@ -30,6 +30,15 @@ pub struct Config {
     pub intervals: Intervals,
 }
 
+/// Optional settings for [`run_with_options`](crate::run_with_options). With the defaults it
+/// behaves like [`run`](crate::run).
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// If another producer holds the slot, wait and take over instead of exiting with an error.
+    pub standby: bool,
+}
+
 /// The publisher and what is read there.
 #[derive(Debug, Clone)]
 pub struct Publisher {

@@ -13,11 +13,10 @@
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use walbraid_decode::Undecodable;
 use walbraid_schemas::{Login, Stop, StopKind};
-use walbraid_wire::{Error, Severity, SqlState};
+use walbraid_wire::{Error, ServerRole, SqlState};
 
+use crate::hints;
 use crate::metrics::Cause;
-use crate::source::publication;
-use crate::source::slot;
 
 /// What ended a claim or an attempt at one.
 #[derive(Debug)]
@@ -61,94 +60,12 @@ pub(crate) fn publisher(error: &Error) -> Failure {
 
 /// An error of a PostgreSQL server as a stop, for those who try once.
 pub(crate) fn stop(error: &Error, server: &str) -> Stop {
-    let (kind, message) = match error {
-        Error::Configuration { message, .. } => (StopKind::Usage, message.clone()),
-        Error::Unsupported { .. } => (StopKind::Usage, format!("{server}: {error}")),
-        Error::Unreachable { .. } | Error::Closed { .. } | Error::Tls { .. } => (
-            StopKind::ServerUnreachable,
-            format!("{server} cannot be reached: {error}"),
-        ),
-        Error::Authentication { .. } => (StopKind::Authentication, format!("{server}: {error}")),
-        Error::Server(_) if is_row_too_long(error) => (
-            StopKind::Undecodable,
-            format!(
-                "{server} cannot send a row whose text passes 1 GB: {}",
-                words(error)
-            ),
-        ),
-        Error::Server(_) => (server_kind(error), format!("{server}: {}", words(error))),
-        Error::Protocol(_) => (StopKind::Internal, format!("{server}: {error}")),
-        _ => (StopKind::Internal, format!("{server}: {error}")),
-    };
-    let mut stop = Stop::new(kind, message);
-    stop.detail = error.detail().map(str::to_owned);
-    let hint = error.hint().map(str::to_owned);
-    stop.hint = hint.or_else(|| match kind {
-        StopKind::NoFreeSlotOrWalsender => Some(slot::FREE_A_WALSENDER.to_owned()),
-        StopKind::Publication if error.sqlstate() == Some(SqlState::FEATURE_NOT_SUPPORTED) => {
-            Some(publication::contradiction_passed())
-        }
-        _ if is_row_too_long(error) => Some(format!(
-            "The row stands in the WAL for good. Publish its table without the large column (a \
-             column list, or a table of its own). {}",
-            slot::BEGIN_ANEW
-        )),
-        _ => error.remedy(server),
-    });
-    stop
-}
-
-/// No row asks for so much memory at once. A length that was read from a damaged value does.
-const ROW_MEMORY_BYTES_MAX: u64 = 4 << 30;
-
-/// What a walsender ends with where a row does not fit into the largest piece of memory that the
-/// server has.
-fn is_row_too_long(error: &Error) -> bool {
+    let stop = error.to_stop(server, ServerRole::Publisher);
     match error.sqlstate() {
-        Some(SqlState::PROGRAM_LIMIT_EXCEEDED) => true,
-        // The server does not translate errors of its own.
-        Some(state) if state.class() == "XX" => words(error)
-            .strip_prefix("invalid memory alloc request size ")
-            .and_then(|size| size.parse::<u64>().ok())
-            .is_some_and(|size| size < ROW_MEMORY_BYTES_MAX),
-        _ => false,
-    }
-}
-
-fn server_kind(error: &Error) -> StopKind {
-    let Some(state) = error.sqlstate() else {
-        return StopKind::Internal;
-    };
-    match state {
-        SqlState::INSUFFICIENT_PRIVILEGE => StopKind::MissingRight,
-        SqlState::CONFIGURATION_LIMIT_EXCEEDED => StopKind::NoFreeSlotOrWalsender,
-        // The setting's name stands in the message in every language.
-        SqlState::TOO_MANY_CONNECTIONS if words(error).contains("max_wal_senders") => {
-            StopKind::NoFreeSlotOrWalsender
+        Some(SqlState::FEATURE_NOT_SUPPORTED) if error.hint().is_none() => {
+            stop.hint(hints::contradiction_passed())
         }
-        SqlState::OBJECT_IN_USE => StopKind::SlotInUse,
-        SqlState::LOCK_NOT_AVAILABLE => StopKind::OpenTransactions,
-        // A database does not come by itself: its name is wrong, or a person must make it.
-        SqlState::INVALID_CATALOG_NAME | SqlState::DATABASE_DROPPED => StopKind::Usage,
-        SqlState::DISK_FULL => StopKind::DiskFull,
-        SqlState::UNDEFINED_FILE => StopKind::SlotInvalidated,
-        // What pgoutput says of a publication that was dropped under it: an error up to 17, from 18
-        // on a warning behind which its tables are left out.
-        SqlState::UNDEFINED_OBJECT => StopKind::Publication,
-        // Publications that contradict each other (`publication::contradictory`).
-        SqlState::FEATURE_NOT_SUPPORTED => StopKind::Publication,
-        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE
-            if error
-                .server_error()
-                .is_some_and(|e| e.severity == Severity::Warning) =>
-        {
-            StopKind::Publication
-        }
-        // A value that cannot be told in UTF-8.
-        _ if matches!(state.class(), "22") => StopKind::Undecodable,
-        _ if matches!(state.class(), "28") => StopKind::Authentication,
-        _ if state.is_transient() => StopKind::ServerUnreachable,
-        _ => StopKind::Internal,
+        _ => stop,
     }
 }
 

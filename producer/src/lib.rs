@@ -19,6 +19,7 @@ mod compat;
 pub mod config;
 mod error;
 pub mod finding;
+mod hints;
 mod log;
 mod metrics;
 mod pipeline;
@@ -29,6 +30,6 @@ mod writer;
 
 pub use admin::setup::{drop_subjects, first_heartbeat, log_start, reach_registry};
 pub use compat::*;
-pub use config::Config;
+pub use config::{Config, Options};
 pub use finding::{Concern, Finding, Standing};
-pub use pipeline::run;
+pub use pipeline::{run, run_with_options};

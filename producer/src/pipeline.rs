@@ -6,15 +6,6 @@
 //! A **claim** is one life of that loop. Whatever fails in a way that passes ends the claim; after
 //! a pause a new one begins with a new connection, a new Kafka client and a new claim record, at
 //! what the slot says is confirmed. So there is one way to recover, and it is the way to start.
-//!
-//! Order inside a claim, and why:
-//!
-//! 1. Topic, registry and the lane's newest record are looked at before the slot is taken, so that
-//!    a producer that cannot write does not hold it.
-//! 2. The slot is held before the claim is written: who does not hold it must not claim.
-//!    Nor must who holds another one than the stream's: the claim voids what the right one writes.
-//! 3. The claim is acknowledged before the log is walked back from it: what an older producer wrote
-//!    up to then is seen, and what it writes later is void.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,24 +13,14 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::{Assembler, Decoder, Encoder, Protocol};
-use walbraid_schemas::envelope::NO_CLAIM;
-use walbraid_schemas::{Lsn, Stop};
+use walbraid_schemas::{Stop, StopKind};
 
-use crate::claim::ownership::Claimant;
 use crate::claim::recheck;
 use crate::claim::session::{self, Log, Session};
-use crate::claim::slot_position;
-use crate::config::Config;
-use crate::error::{self, Failure};
-use crate::log::last_claim::{self, Before};
-use crate::log::notice;
-use crate::log::properties;
-use crate::log::publish::Writer;
-use crate::log::reader::LaneReader;
-use crate::log::record;
-use crate::log::registry::SchemaRegistry;
-use crate::log::tail;
-use crate::log::topic::{self, Topic};
+use crate::claim::steps::{Claimed, Placed, Preflight, Steps};
+use crate::config::{Config, Options};
+use crate::error::Failure;
+use crate::log::topic::Topic;
 use crate::metrics::{Metrics, State};
 use crate::retry::{self, Backoff};
 use crate::source::facts;
@@ -48,7 +29,7 @@ use crate::source::slot;
 use crate::source::two_phase::{self, Decoding, Settled};
 use crate::stream::run::{Carrier, CarrierStart, Course, Ended, Names};
 use crate::stream::spool::{self, Spools};
-use crate::writer::lane_writer::{ClaimedLane, LaneStart, Life, Terms};
+use crate::writer::lane_writer::{ClaimedLane, LaneStart};
 
 /// Makes the producer's metrics known to `registry`, and returns what carries the slot's
 /// transactions into the lane until the shutdown, or until a person must act.
@@ -57,10 +38,21 @@ pub fn run(
     registry: &mut prometheus_client::registry::Registry,
     shutdown: CancellationToken,
 ) -> impl Future<Output = Result<(), Stop>> + Send + use<> {
+    run_with_options(config, Options::default(), registry, shutdown)
+}
+
+/// Like [`run`], with optional settings.
+pub fn run_with_options(
+    config: Config,
+    options: Options,
+    registry: &mut prometheus_client::registry::Registry,
+    shutdown: CancellationToken,
+) -> impl Future<Output = Result<(), Stop>> + Send + use<> {
     let metrics = Metrics::register(registry, &config.stream);
     let backoff = Backoff::new(config.intervals.retry_backoff_max_ms);
     let mut producer = Producer {
         config,
+        options,
         metrics,
         shutdown,
         backoff,
@@ -98,6 +90,7 @@ const END_TIME: Duration = Duration::from_secs(1);
 
 struct Producer {
     config: Config,
+    options: Options,
     metrics: Metrics,
     shutdown: CancellationToken,
     backoff: Backoff,
@@ -110,28 +103,14 @@ struct Producer {
     names: Names,
 }
 
-/// What is in order before the slot is taken.
-struct Preflight {
-    topic: Topic,
-    registry: Arc<SchemaRegistry>,
-    envelope_schema_id: i32,
-    reader: Arc<LaneReader>,
-    before: Before,
-}
-
-/// A claim that Kafka acknowledged. It is known as soon as it is written: whatever fails behind it,
-/// the notice goes under it.
-struct Claimed {
-    offset: i64,
-    terms: Terms,
-}
-
 impl Producer {
     async fn claim_after_claim(&mut self) -> Result<(), Stop> {
         loop {
             match self.one_claim().await {
                 Ok(Ended::Settled(_)) => continue,
                 Ok(Ended::Shutdown) | Err(Failure::Shutdown) => return Ok(()),
+                Err(Failure::Definite(stop))
+                    if self.options.standby && stop.kind == StopKind::SlotInUse => {}
                 Err(Failure::Definite(stop)) => return Err(stop),
                 Err(Failure::Transient { cause, stop }) => {
                     self.metrics.retry(cause);
@@ -159,10 +138,10 @@ impl Producer {
     /// One claim, from its preparations to whatever ends it.
     async fn one_claim(&mut self) -> Result<Ended, Failure> {
         self.metrics.set_state(State::Connecting);
-        let preflight = self.until_shutdown(self.preflight()).await;
+        let preflight = self.steps().until_shutdown(self.preflight()).await;
         let preflight = match self.second_look(None, preflight).await {
             Err(Failure::Definite(stop)) => {
-                self.leave_word(&stop).await;
+                self.steps().leave_word(&stop).await;
                 return Err(Failure::Definite(stop));
             }
             preflight => preflight?,
@@ -179,7 +158,7 @@ impl Producer {
             _ => None,
         };
         if let Err(Failure::Definite(stop)) = &ended {
-            self.leave_notice(&preflight, claimed, stop).await;
+            self.steps().leave_notice(&preflight, claimed, stop).await;
         }
         if let Some(reader) = Arc::into_inner(preflight.reader) {
             reader.close().await;
@@ -195,27 +174,19 @@ impl Producer {
         recheck::take(&self.config, &self.shutdown, then, ended).await
     }
 
+    fn steps(&self) -> Steps<'_> {
+        Steps {
+            config: &self.config,
+            metrics: &self.metrics,
+            shutdown: &self.shutdown,
+        }
+    }
+
     async fn preflight(&self) -> Result<Preflight, Failure> {
-        let kafka = &self.config.kafka;
         if self.config.publisher.may_come_early() {
             spool::probe(&self.config.limits.spool_directory).await?;
         }
-        let topic = topic::look(kafka).await?;
-        if let Some(stop) = topic::unfit(topic.as_ref(), kafka, &self.config.limits) {
-            return Err(stop.into());
-        }
-        let registry = Arc::new(SchemaRegistry::new(&self.config.registry, &kafka.topic)?);
-        let envelope_schema_id = registry.envelope().await?;
-        let reader = Arc::new(LaneReader::new(kafka)?);
-        let before = last_claim::read(&reader, &self.config).await?;
-        let topic = topic.unwrap_or_default();
-        Ok(Preflight {
-            topic,
-            registry,
-            envelope_schema_id,
-            reader,
-            before,
-        })
+        self.steps().preflight().await
     }
 
     /// Takes the slot, claims the lane, finds the slot's place in the log, and carries from there.
@@ -226,7 +197,7 @@ impl Producer {
     ) -> Result<Ended, Failure> {
         let log = self.log(preflight);
         let opening = session::open(&self.config, &self.metrics, &self.shutdown, log);
-        let mut session = self.until_shutdown(opening).await?;
+        let mut session = self.steps().until_shutdown(opening).await?;
         self.tell_of_two_phase(&session);
         self.tell_of_commits(&session);
         if session.is_behind {
@@ -236,8 +207,9 @@ impl Producer {
                 session.timelines.wal_end
             );
         }
-        let ended = match self.claim(preflight, &session, claimed).await {
-            Ok(lane) => {
+        let ended = match self.steps().claim(preflight, &session, claimed).await {
+            Ok(placed) => {
+                let lane = self.lane(preflight, &session, placed);
                 self.is_well();
                 let since = Instant::now();
                 let mut names = std::mem::take(&mut self.names);
@@ -326,39 +298,18 @@ impl Producer {
         }
     }
 
-    /// Writes the claim and finds the slot's place in the log behind it.
-    async fn claim(
-        &self,
-        preflight: &Preflight,
-        session: &Session,
-        claimed: &mut Option<Claimed>,
-    ) -> Result<ClaimedLane, Failure> {
-        self.metrics.set_state(State::Claiming);
-        let before = &preflight.before;
-        let slot = &self.config.publisher.slot;
-        if let Some(stop) = before.foreign(&session.system_identifier, slot) {
-            return Err(stop.into());
-        }
-        // Without a claim to compare with, only the log tells whether the slot is the stream's.
-        if before.claim.is_none() {
-            let place = (slot.as_str(), session.confirmed);
-            let meets = slot_position::meets(&preflight.reader, before, place, &session.timelines);
-            self.until_shutdown(meets).await?;
-        }
-        let terms = self.terms(preflight, session);
-        let mut writer = self.writer(&preflight.topic)?;
-        let placing = self.place(preflight, session, &terms, &mut writer, claimed);
-        let (claim_offset, previous_end_lsn) = match self.until_shutdown(placing).await {
-            Ok(placed) => placed,
-            Err(failure) => {
-                writer.close().await;
-                return Err(failure);
-            }
-        };
+    /// Starts writing to a lane that has been claimed.
+    fn lane(&self, preflight: &Preflight, session: &Session, placed: Placed) -> ClaimedLane {
+        let Placed {
+            terms,
+            writer,
+            claim_offset,
+            previous_end_lsn,
+        } = placed;
         self.metrics.claims.inc();
         self.metrics.set_confirmed(session.confirmed);
         self.metrics.set_state(State::Streaming);
-        Ok(ClaimedLane::new(LaneStart {
+        ClaimedLane::new(LaneStart {
             terms,
             claim_offset,
             confirmed: session.confirmed,
@@ -368,76 +319,7 @@ impl Producer {
             teller: session.status.teller(),
             metrics: self.metrics.clone(),
             shutdown: self.shutdown.clone(),
-        }))
-    }
-
-    /// Writes the claim. Returns its offset, and the end LSN of the link before the slot's place in
-    /// the log.
-    async fn place(
-        &self,
-        preflight: &Preflight,
-        session: &Session,
-        terms: &Terms,
-        writer: &mut Writer,
-        claimed: &mut Option<Claimed>,
-    ) -> Result<(i64, Lsn), Failure> {
-        let slot = &self.config.publisher.slot;
-        let claimant = Claimant {
-            options: &session.options,
-            system_identifier: &session.system_identifier,
-            database: &session.facts.database,
-            slot,
-            confirmed_lsn: session.confirmed,
-            two_phase_lsn: session.two_phase_lsn,
-            last_generation: preflight
-                .before
-                .claim
-                .as_ref()
-                .map_or(0, |claim| claim.generation),
-        };
-        let claim = claimant.claim(rand::random());
-        let claim_offset = record::write_claim(terms, writer, claim).await?;
-        *claimed = Some(Claimed {
-            offset: claim_offset,
-            terms: terms.clone(),
-        });
-        let (incarnation, confirmed) = (terms.life.incarnation, session.confirmed);
-        let scan = tail::scan(&preflight.reader, incarnation, confirmed, claim_offset).await?;
-        let previous_end_lsn = tail::previous_end_lsn(&scan, &session.timelines, slot)?;
-        tracing::info!(
-            "claimed lane {} of topic \"{}\" at offset {claim_offset}; slot \"{slot}\" is at {}",
-            self.config.kafka.lane,
-            self.config.kafka.topic,
-            session.confirmed,
-        );
-        Ok((claim_offset, previous_end_lsn))
-    }
-
-    fn writer(&self, topic: &Topic) -> Result<Writer, Failure> {
-        let Config { kafka, limits, .. } = &self.config;
-        let config = properties::producer(kafka, limits, topic.record_bytes_max(limits))?;
-        Writer::new(&config, &kafka.topic, kafka.lane)
-            .map_err(|error| error::kafka_call(&error, &kafka.topic))
-    }
-
-    fn terms(&self, preflight: &Preflight, session: &Session) -> Terms {
-        let life = Life {
-            incarnation: preflight.before.incarnation,
-            timeline: session.timelines.current,
-            options_hash: session.options.hash(),
-        };
-        Terms::new(&self.config, life, preflight.envelope_schema_id)
-            .within(preflight.topic.retention_ms)
-    }
-
-    /// What a record says that is written under no claim of ours.
-    fn terms_before(&self, before: &Before) -> Terms {
-        let life = Life {
-            incarnation: before.incarnation,
-            timeline: before.timeline,
-            options_hash: before.options_hash,
-        };
-        Terms::new(&self.config, life, before.envelope_schema_id)
+        })
     }
 
     fn carrier<'a>(
@@ -482,54 +364,5 @@ impl Producer {
             metrics: self.metrics.clone(),
             shutdown: self.shutdown.clone(),
         })
-    }
-
-    /// Tells the lane why the producer stops, if it can be told and should know.
-    async fn leave_notice(&self, preflight: &Preflight, claimed: Option<Claimed>, stop: &Stop) {
-        let before = &preflight.before;
-        let is_claimed = claimed.is_some() || before.claim_offset != NO_CLAIM;
-        if !notice::concerns_lane(stop.kind, is_claimed) {
-            return;
-        }
-        let Claimed { offset, terms } = claimed.unwrap_or_else(|| Claimed {
-            offset: before.claim_offset,
-            terms: self.terms_before(before),
-        });
-        if let Ok(writer) = self.writer(&preflight.topic) {
-            notice::write(&terms, writer, offset, stop).await;
-        }
-    }
-
-    /// The same where the preflight failed: only the lane itself is needed to tell it something,
-    /// and it says under which schema.
-    async fn leave_word(&self, stop: &Stop) {
-        if !notice::concerns_lane(stop.kind, true) {
-            return;
-        }
-        let Ok(reader) = LaneReader::new(&self.config.kafka) else {
-            return;
-        };
-        let before =
-            tokio::time::timeout(notice::TIME, last_claim::read(&reader, &self.config)).await;
-        reader.close().await;
-        if let (Ok(Ok(before)), Ok(writer)) = (before, self.writer(&Topic::default())) {
-            notice::write(
-                &self.terms_before(&before),
-                writer,
-                before.claim_offset,
-                stop,
-            )
-            .await;
-        }
-    }
-
-    async fn until_shutdown<T>(
-        &self,
-        work: impl Future<Output = Result<T, Failure>>,
-    ) -> Result<T, Failure> {
-        tokio::select! {
-            () = self.shutdown.cancelled() => Err(Failure::Shutdown),
-            result = work => result,
-        }
     }
 }

@@ -1,5 +1,6 @@
 //! The publisher: server facts, publications, the slot and replication feedback.
 
+pub(crate) mod connect;
 pub(crate) mod facts;
 pub(crate) mod feedback;
 pub(crate) mod publication;

@@ -32,7 +32,7 @@ pub use envelope::{
 pub use incarnation::Incarnation;
 pub use login::Login;
 pub use lsn::Lsn;
-pub use notice::{Notice, Stop, StopKind};
+pub use notice::{Notice, RECREATE_STREAM, Stop, StopKind};
 pub use registry::Registry;
 pub use row::Value;
 pub use table::{Carrier, Column, Identity, Table};

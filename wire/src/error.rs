@@ -4,6 +4,7 @@
 //! a person; a server's error is judged by its SQLSTATE; a protocol error is a bug on one side.
 //! No text here ever holds a password or a row.
 
+pub(crate) mod classify;
 pub(crate) mod remedy;
 pub(crate) mod server_error;
 pub(crate) mod server_version;

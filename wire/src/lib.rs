@@ -20,6 +20,7 @@ mod session;
 mod sql;
 
 pub use error::Error;
+pub use error::classify::{FREE_A_WALSENDER, ServerRole};
 pub use error::remedy::no_pooler;
 pub use error::server_error::{ServerError, Severity};
 pub use error::server_version::ServerVersion;

@@ -4,10 +4,10 @@
 //! functions, operators and types of the same names in a schema that the search path puts first. A
 //! command that asks once does not retry: what is transient to a pipeline is an answer here.
 
-use walbraid_producer::{publisher, slot};
-use walbraid_schemas::{Stop, StopKind};
+use walbraid_producer::publisher;
+use walbraid_schemas::Stop;
 use walbraid_wire::replication::SystemIdentity;
-use walbraid_wire::{Connection, Error, Replication, Sql, SqlState, Startup};
+use walbraid_wire::{Connection, Error, Replication, ServerRole, Sql, Startup};
 
 use crate::config::Config;
 
@@ -70,44 +70,7 @@ pub(crate) async fn writing_subscriber(
 
 /// An error of a server, in its own words.
 pub(crate) fn stop(server: &str, error: &Error) -> Stop {
-    let kind = match error {
-        Error::Configuration { .. } => StopKind::Usage,
-        Error::Unreachable { .. } | Error::Closed { .. } | Error::Tls { .. } => {
-            StopKind::ServerUnreachable
-        }
-        Error::Authentication { .. } => StopKind::Authentication,
-        Error::Server(error) => server_kind(error.sqlstate, &error.message),
-        _ => StopKind::Internal,
-    };
-    let words = error
-        .server_error()
-        .map_or_else(|| error.to_string(), |e| e.message.clone());
-    let mut stop = Stop::new(kind, format!("{server}: {words}"));
-    stop.detail = error.detail().map(str::to_owned);
-    stop.hint = match (error.hint(), kind) {
-        (Some(hint), _) => Some(hint.to_owned()),
-        (None, StopKind::NoFreeSlotOrWalsender) => Some(slot::FREE_A_WALSENDER.to_owned()),
-        (None, _) => error.remedy(server),
-    };
-    stop
-}
-
-fn server_kind(state: SqlState, message: &str) -> StopKind {
-    match state {
-        // The setting's name stands in the message in every language.
-        SqlState::TOO_MANY_CONNECTIONS if message.contains("max_wal_senders") => {
-            StopKind::NoFreeSlotOrWalsender
-        }
-        SqlState::INSUFFICIENT_PRIVILEGE => StopKind::MissingRight,
-        SqlState::INVALID_CATALOG_NAME | SqlState::DATABASE_DROPPED => StopKind::Usage,
-        SqlState::READ_ONLY_SQL_TRANSACTION => StopKind::SubscriberReadOnly,
-        SqlState::DISK_FULL => StopKind::DiskFull,
-        SqlState::OBJECT_IN_USE => StopKind::SlotInUse,
-        SqlState::LOCK_NOT_AVAILABLE => StopKind::OpenTransactions,
-        _ if state.class() == "28" => StopKind::Authentication,
-        _ if state.is_transient() => StopKind::ServerUnreachable,
-        _ => StopKind::Internal,
-    }
+    error.to_stop(server, ServerRole::Administered)
 }
 
 /// Turns the errors of a client into stops that name their server.

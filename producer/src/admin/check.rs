@@ -7,13 +7,13 @@
 use walbraid_schemas::Stop;
 use walbraid_wire::{Error, Sql};
 
-use crate::claim::session;
 use crate::config::Config;
 use crate::error;
 use crate::finding::Finding;
 use crate::log::reader::LaneReader;
 use crate::log::registry::SchemaRegistry;
 use crate::log::topic;
+use crate::source::connect;
 use crate::source::facts::{self, Facts};
 use crate::source::publication;
 use crate::source::slot;
@@ -34,7 +34,7 @@ pub async fn check(config: &Config) -> Vec<Finding> {
 }
 
 async fn publisher_findings(config: &Config) -> Vec<Finding> {
-    let sql = match session::sql(&config.publisher).await {
+    let sql = match connect::sql(&config.publisher).await {
         Ok(sql) => sql,
         Err(error) => {
             return vec![Finding::bad(
@@ -68,7 +68,7 @@ async fn publisher_findings(config: &Config) -> Vec<Finding> {
 /// A replication connection is let in by rules of its own.
 async fn replication_finding(config: &Config) -> Finding {
     const SUBJECT: &str = "publisher: replication connection";
-    let connected = session::connect(&config.publisher, None).await;
+    let connected = connect::connect(&config.publisher, None).await;
     let identified = match connected {
         Ok(mut connection) => {
             let identified = connection.identify_system().await.map(|_| ());

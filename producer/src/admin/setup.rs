@@ -8,13 +8,13 @@ use walbraid_schemas::{Envelope, Incarnation, Lsn, Stop, StopKind};
 
 use crate::config::Config;
 use crate::error::{self, Failure};
+use crate::hints::BEGIN_ANEW;
 use crate::log::properties;
 use crate::log::publish::Writer;
 use crate::log::reader::{Found, LaneReader};
 use crate::log::record;
 use crate::log::registry::SchemaRegistry;
 use crate::log::topic;
-use crate::source::slot::BEGIN_ANEW;
 use crate::writer::lane_writer::{Life, Terms};
 
 /// Records among which the first of a lane is looked for; what others wrote may stand before it.

@@ -18,7 +18,6 @@
 //! at each claim the server reads again from where the oldest open transaction began, and a
 //! producer that went on so might never catch up.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use tokio_util::sync::CancellationToken;
@@ -27,17 +26,18 @@ use walbraid_schemas::{Claim, Lsn, Stop, StopKind};
 use walbraid_wire::replication::{
     self, OriginFilter, ReplicationOptions, ReplicationReceiver, StatusSender, SystemIdentity,
 };
-use walbraid_wire::{Connection, Error, Replication, Sql, SqlState, Startup};
+use walbraid_wire::{Error, Sql, SqlState};
 
 use crate::claim::ownership::Options;
-use crate::config::{Config, Publisher};
+use crate::config::Config;
 use crate::error::{self, Failure};
+use crate::hints;
 use crate::log::last_claim;
 use crate::log::reader::LaneReader;
-use crate::log::tail::Timelines;
 use crate::metrics::{Cause, Metrics};
 use crate::retry::{self, Backoff};
-use crate::source::facts::{self, Facts, LOCK_LIMIT, PINNED_SETTINGS};
+use crate::source::connect::{Timelines, connect, sql, timelines};
+use crate::source::facts::{self, Facts};
 use crate::source::feedback::Status;
 use crate::source::publication;
 use crate::source::slot::{self, Slot};
@@ -86,49 +86,6 @@ pub(crate) struct Log<'a> {
     pub claim: Option<&'a Claim>,
     /// How far it reaches, if the claim before this one ended with all of it confirmed.
     pub settled: Option<Lsn>,
-}
-
-/// Connects a walsender session with the pinned settings.
-pub(crate) async fn connect(
-    publisher: &Publisher,
-    receive_buffer_bytes: Option<usize>,
-) -> Result<Connection, Error> {
-    let startup = Startup {
-        replication: Replication::Database,
-        parameters: PINNED_SETTINGS,
-        receive_buffer_bytes,
-    };
-    let mut connection = Connection::connect(&publisher.connect, &startup).await?;
-    // Decoding a transaction is one of the walsender's own, as long as its reader takes.
-    if connection.server_version().major >= 17 {
-        connection
-            .simple_query("SET transaction_timeout = 0")
-            .await?;
-    }
-    Ok(connection)
-}
-
-/// Who the publisher is, and where its timelines branched off.
-pub(crate) async fn timelines(
-    connection: &mut Connection,
-) -> Result<(SystemIdentity, Timelines), Error> {
-    let identity = connection.identify_system().await?;
-    let history = connection.timeline_history(identity.timeline).await?;
-    let left = history.iter().map(|step| (step.timeline, step.switch_lsn));
-    let timelines = Timelines {
-        current: identity.timeline,
-        wal_end: identity.wal_lsn,
-        left: left.collect::<BTreeMap<_, _>>(),
-    };
-    Ok((identity, timelines))
-}
-
-/// Connects an ordinary session, which waits for no lock for long.
-pub(crate) async fn sql(publisher: &Publisher) -> Result<Sql, Error> {
-    let pinned = PINNED_SETTINGS.iter().copied();
-    let pinned = pinned.filter(|(name, _)| *name != LOCK_LIMIT.0);
-    let settings: Vec<_> = pinned.chain([LOCK_LIMIT]).collect();
-    walbraid_wire::sql(&publisher.connect, &settings).await
 }
 
 /// Takes the slot.
@@ -412,7 +369,7 @@ impl Opening<'_> {
                     format!("publisher has no free walsender of {allowed}"),
                 );
                 error::with_words(stop, &error)
-                    .hint(slot::FREE_A_WALSENDER)
+                    .hint(hints::FREE_A_WALSENDER)
                     .into()
             }
             _ => error::publisher(&error),

@@ -6,13 +6,13 @@
 
 use walbraid_schemas::{Lsn, Stop};
 
-use crate::claim::session;
 use crate::config::Config;
 use crate::error::{self, Failure};
 use crate::log::last_claim::{self, Before};
 use crate::log::reader::LaneReader;
-use crate::log::tail::{self, Timelines};
+use crate::log::tail;
 use crate::metrics::Cause;
+use crate::source::connect::{self, Timelines};
 use crate::source::facts;
 use crate::source::slot;
 
@@ -31,7 +31,7 @@ pub async fn look(config: &Config) -> Result<Option<Stop>, Stop> {
 async fn compare(config: &Config, reader: &LaneReader) -> Result<(), Failure> {
     let failed = |error: &walbraid_wire::Error| error::publisher(error);
     let name = &config.publisher.slot;
-    let sql = session::sql(&config.publisher)
+    let sql = connect::sql(&config.publisher)
         .await
         .map_err(|error| failed(&error))?;
     let is_primary = facts::refuse_stand_by(&sql).await;
@@ -53,10 +53,10 @@ async fn compare(config: &Config, reader: &LaneReader) -> Result<(), Failure> {
         return Ok(());
     };
     let before = last_claim::read(reader, config).await?;
-    let mut connection = session::connect(&config.publisher, None)
+    let mut connection = connect::connect(&config.publisher, None)
         .await
         .map_err(|error| failed(&error))?;
-    let asked = session::timelines(&mut connection).await;
+    let asked = connect::timelines(&mut connection).await;
     if let Err(error) = connection.close().await {
         tracing::debug!("replication connection ended: {error}");
     }

@@ -10,8 +10,8 @@ use walbraid_schemas::{Body, Claim, Incarnation, Stop, StopKind};
 
 use crate::config::{Config, Kafka};
 use crate::error::Failure;
+use crate::hints::BEGIN_ANEW;
 use crate::log::reader::LaneReader;
-use crate::source::slot::BEGIN_ANEW;
 
 /// What the lane says.
 #[derive(Debug, Clone)]

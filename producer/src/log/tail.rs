@@ -35,8 +35,9 @@ use walbraid_schemas::chain::{Tail, TailStep};
 use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Stop, StopKind};
 
 use crate::error::Failure;
+use crate::hints::BEGIN_ANEW;
 use crate::log::reader::{Found, LaneReader};
-use crate::source::slot::BEGIN_ANEW;
+use crate::source::connect::Timelines;
 
 /// Records in the first window of the walk, few as they may be large, and how windows grow.
 const WINDOW_RECORDS: i64 = 32;
@@ -189,17 +190,6 @@ async fn walk(
 
 fn window_before(end: i64, records: i64, start: i64) -> Range<i64> {
     start.max(end - records)..end
-}
-
-/// The publisher as the log is compared with it.
-#[derive(Debug, Clone)]
-pub(crate) struct Timelines {
-    /// The publisher's timeline.
-    pub current: u32,
-    /// How far its WAL is written.
-    pub wal_end: Lsn,
-    /// The timelines that it left, each with where it left it.
-    pub left: BTreeMap<u32, Lsn>,
 }
 
 /// The end of the link before the slot's place in the log, or why the log is not this slot's.

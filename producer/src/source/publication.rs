@@ -8,11 +8,11 @@ use tokio_postgres::Client;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::Error;
 
-use crate::claim::session;
 use crate::config;
 use crate::error::Failure;
+use crate::hints::{BEGIN_ANEW, ONE_LIST};
+use crate::source::connect;
 use crate::source::facts::{self, Facts};
-use crate::source::slot::BEGIN_ANEW;
 
 /// A publication as it stands on the publisher.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -111,7 +111,7 @@ pub(crate) fn is_missed(names: &[String], failure: &Failure) -> bool {
 pub(crate) async fn explain_missed(publisher: &config::Publisher, stop: Stop) -> Stop {
     let names = &publisher.publications;
     let found = async {
-        let sql = session::sql(publisher).await?;
+        let sql = connect::sql(publisher).await?;
         let facts = facts::facts(&sql).await?;
         existing(&sql, &facts, names).await
     };
@@ -153,17 +153,6 @@ pub async fn contradictory(client: &Client, names: &[String]) -> Result<Option<S
     Ok(Some(
         Stop::new(StopKind::Publication, message).hint(ONE_LIST),
     ))
-}
-
-const ONE_LIST: &str = "Give the table the same column list in each publication of the stream.";
-
-/// What helps where the walsender has come by publications that contradict each other.
-pub(crate) fn contradiction_passed() -> String {
-    format!(
-        "{ONE_LIST} The WAL from before is still read with the former lists: if one of the \
-         publications holds all tables of the stream, run with that one until \"walbraid wait\" \
-         returns, then with all. If none does: {BEGIN_ANEW}"
-    )
 }
 
 /// The published tables whose rows are updated or deleted, and all that is below them, each with

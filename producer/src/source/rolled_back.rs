@@ -19,10 +19,10 @@ use std::time::Duration;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::{Error, Sql, SqlState};
 
-use crate::claim::session;
 use crate::config::Publisher;
 use crate::error::{self, Failure};
 use crate::metrics::Cause;
+use crate::source::connect;
 use crate::source::{facts, slot};
 
 /// Those that neither hold nor are in progress, and whether that is known. The publisher wants an
@@ -43,7 +43,7 @@ const FREE_POLL: Duration = Duration::from_millis(500);
 async fn connected(settings: &Publisher) -> Result<Sql, Error> {
     let mut told = false;
     loop {
-        match session::sql(settings).await {
+        match connect::sql(settings).await {
             Err(error) if error.sqlstate() == Some(SqlState::TOO_MANY_CONNECTIONS) => {
                 if !told {
                     tracing::warn!(

@@ -18,17 +18,12 @@ use walbraid_wire::{Connection, Error, SqlState};
 
 use crate::config::Publisher;
 use crate::error;
+use crate::hints::BEGIN_ANEW;
+use crate::source::connect;
 use crate::source::facts::Facts;
 
 /// The output plugin of our slots.
 const PLUGIN: &str = "pgoutput";
-
-/// What helps where the publisher has no free walsender. Of slots it says so itself.
-pub const FREE_A_WALSENDER: &str = "Raise max_wal_senders, or end a walsender that is not needed.";
-
-/// What helps when slot and log no longer meet.
-pub const BEGIN_ANEW: &str = "Run \"walbraid teardown\", bring the subscriber's tables up to \
-                              date, and run \"walbraid setup\" again.";
 
 /// Precedes [`BEGIN_ANEW`] where the configuration may name another's slot.
 const IS_IT_OURS: &str = "Is \"publisher.slot\" the stream's own?";
@@ -243,7 +238,7 @@ async fn make(
     publisher: &Publisher,
     snapshot: Snapshot,
 ) -> Result<(CreatedSlot, Connection), Stop> {
-    let mut connection = crate::claim::session::connect(publisher, None)
+    let mut connection = connect::connect(publisher, None)
         .await
         .map_err(|error| error::stop(&error, "publisher"))?;
     let options = SlotOptions {
@@ -279,7 +274,7 @@ async fn not_created(publisher: &Publisher, error: Error) -> Stop {
             &error,
         ),
         Some(SqlState::LOCK_NOT_AVAILABLE | SqlState::QUERY_CANCELED) => {
-            let blockers = match crate::claim::session::sql(publisher).await {
+            let blockers = match connect::sql(publisher).await {
                 Ok(sql) => blockers(&sql).await.unwrap_or_default(),
                 Err(_) => Vec::new(),
             };
@@ -334,7 +329,7 @@ const RELEASE_POLL: Duration = Duration::from_millis(100);
 /// Moves the slot on to a place up to which Kafka has everything, without reading what lies
 /// between: what it is told through its walsender otherwise.
 pub(crate) async fn advance(publisher: &Publisher, to: Lsn) -> Result<(), Error> {
-    let sql = crate::claim::session::sql(publisher).await?;
+    let sql = connect::sql(publisher).await?;
     let advance = "select pg_catalog.pg_replication_slot_advance(s.slot_name, $2)
                      from pg_catalog.pg_replication_slots s
                     where s.slot_name = $1 and s.confirmed_flush_lsn < $2";

@@ -17,7 +17,8 @@
 
 use walbraid_schemas::{Claim, Lsn};
 
-use crate::source::slot::{BEGIN_ANEW, Slot};
+use crate::hints::BEGIN_ANEW;
+use crate::source::slot::Slot;
 
 /// How a claim reads the slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -22,6 +22,7 @@ use walbraid_schemas::{
 
 use crate::config::Config;
 use crate::error::{self, Failure};
+use crate::hints::BEGIN_ANEW;
 use crate::log::properties::RECORD_OVERHEAD_BYTES;
 use crate::log::publish::{Record, Report, Unsent, Writer};
 use crate::log::reader::LaneReader;
@@ -30,7 +31,6 @@ use crate::log::request::Question;
 use crate::metrics::latency::Latency;
 use crate::metrics::{Cause, Metrics, State};
 use crate::source::feedback::Teller;
-use crate::source::slot::BEGIN_ANEW;
 use crate::writer::heartbeat::{self, Heartbeats};
 use crate::writer::progress::{Progress, Step};
 

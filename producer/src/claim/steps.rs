@@ -1,0 +1,246 @@
+//! The steps of claiming a lane, and the notice that a failed producer leaves in it.
+//!
+//! Order inside a claim, and why:
+//!
+//! 1. Topic, registry and the lane's newest record are looked at before the slot is taken, so that
+//!    a producer that cannot write does not hold it.
+//! 2. The slot is held before the claim is written: who does not hold it must not claim.
+//!    Nor must who holds another one than the stream's: the claim voids what the right one writes.
+//! 3. The claim is acknowledged before the log is walked back from it: what an older producer wrote
+//!    up to then is seen, and what it writes later is void.
+
+use std::sync::Arc;
+
+use tokio_util::sync::CancellationToken;
+use walbraid_schemas::envelope::NO_CLAIM;
+use walbraid_schemas::{Lsn, Stop};
+
+use crate::claim::ownership::Claimant;
+use crate::claim::session::Session;
+use crate::claim::slot_position;
+use crate::config::Config;
+use crate::error::{self, Failure};
+use crate::log::last_claim::{self, Before};
+use crate::log::notice;
+use crate::log::properties;
+use crate::log::publish::Writer;
+use crate::log::reader::LaneReader;
+use crate::log::record;
+use crate::log::registry::SchemaRegistry;
+use crate::log::tail;
+use crate::log::topic::{self, Topic};
+use crate::metrics::{Metrics, State};
+use crate::writer::lane_writer::{Life, Terms};
+
+/// What is in order before the slot is taken.
+pub(crate) struct Preflight {
+    pub topic: Topic,
+    pub registry: Arc<SchemaRegistry>,
+    pub envelope_schema_id: i32,
+    pub reader: Arc<LaneReader>,
+    pub before: Before,
+}
+
+/// A claim that Kafka acknowledged. It is known as soon as it is written: whatever fails behind it,
+/// the notice goes under it.
+pub(crate) struct Claimed {
+    pub offset: i64,
+    pub terms: Terms,
+}
+
+/// An acknowledged claim, with the position at which the chain continues.
+pub(crate) struct Placed {
+    pub terms: Terms,
+    pub writer: Writer,
+    pub claim_offset: i64,
+    pub previous_end_lsn: Lsn,
+}
+
+/// The context that the steps share.
+pub(crate) struct Steps<'a> {
+    pub config: &'a Config,
+    pub metrics: &'a Metrics,
+    pub shutdown: &'a CancellationToken,
+}
+
+impl Steps<'_> {
+    pub(crate) async fn preflight(&self) -> Result<Preflight, Failure> {
+        let kafka = &self.config.kafka;
+        let topic = topic::look(kafka).await?;
+        if let Some(stop) = topic::unfit(topic.as_ref(), kafka, &self.config.limits) {
+            return Err(stop.into());
+        }
+        let registry = Arc::new(SchemaRegistry::new(&self.config.registry, &kafka.topic)?);
+        let envelope_schema_id = registry.envelope().await?;
+        let reader = Arc::new(LaneReader::new(kafka)?);
+        let before = last_claim::read(&reader, self.config).await?;
+        let topic = topic.unwrap_or_default();
+        Ok(Preflight {
+            topic,
+            registry,
+            envelope_schema_id,
+            reader,
+            before,
+        })
+    }
+
+    /// Writes the claim and finds the slot's place in the log behind it.
+    pub(crate) async fn claim(
+        &self,
+        preflight: &Preflight,
+        session: &Session,
+        claimed: &mut Option<Claimed>,
+    ) -> Result<Placed, Failure> {
+        self.metrics.set_state(State::Claiming);
+        let before = &preflight.before;
+        let slot = &self.config.publisher.slot;
+        if let Some(stop) = before.foreign(&session.system_identifier, slot) {
+            return Err(stop.into());
+        }
+        // Without a claim to compare with, only the log tells whether the slot is the stream's.
+        if before.claim.is_none() {
+            let place = (slot.as_str(), session.confirmed);
+            let meets = slot_position::meets(&preflight.reader, before, place, &session.timelines);
+            self.until_shutdown(meets).await?;
+        }
+        let terms = self.terms(preflight, session);
+        let mut writer = self.writer(&preflight.topic)?;
+        let placing = self.place(preflight, session, &terms, &mut writer, claimed);
+        let (claim_offset, previous_end_lsn) = match self.until_shutdown(placing).await {
+            Ok(placed) => placed,
+            Err(failure) => {
+                writer.close().await;
+                return Err(failure);
+            }
+        };
+        Ok(Placed {
+            terms,
+            writer,
+            claim_offset,
+            previous_end_lsn,
+        })
+    }
+
+    /// Writes the claim. Returns its offset, and the end LSN of the link before the slot's place in
+    /// the log.
+    async fn place(
+        &self,
+        preflight: &Preflight,
+        session: &Session,
+        terms: &Terms,
+        writer: &mut Writer,
+        claimed: &mut Option<Claimed>,
+    ) -> Result<(i64, Lsn), Failure> {
+        let slot = &self.config.publisher.slot;
+        let claimant = Claimant {
+            options: &session.options,
+            system_identifier: &session.system_identifier,
+            database: &session.facts.database,
+            slot,
+            confirmed_lsn: session.confirmed,
+            two_phase_lsn: session.two_phase_lsn,
+            last_generation: preflight
+                .before
+                .claim
+                .as_ref()
+                .map_or(0, |claim| claim.generation),
+        };
+        let claim = claimant.claim(rand::random());
+        let claim_offset = record::write_claim(terms, writer, claim).await?;
+        *claimed = Some(Claimed {
+            offset: claim_offset,
+            terms: terms.clone(),
+        });
+        let (incarnation, confirmed) = (terms.life.incarnation, session.confirmed);
+        let scan = tail::scan(&preflight.reader, incarnation, confirmed, claim_offset).await?;
+        let previous_end_lsn = tail::previous_end_lsn(&scan, &session.timelines, slot)?;
+        tracing::info!(
+            "claimed lane {} of topic \"{}\" at offset {claim_offset}; slot \"{slot}\" is at {}",
+            self.config.kafka.lane,
+            self.config.kafka.topic,
+            session.confirmed,
+        );
+        Ok((claim_offset, previous_end_lsn))
+    }
+
+    fn writer(&self, topic: &Topic) -> Result<Writer, Failure> {
+        let Config { kafka, limits, .. } = self.config;
+        let config = properties::producer(kafka, limits, topic.record_bytes_max(limits))?;
+        Writer::new(&config, &kafka.topic, kafka.lane)
+            .map_err(|error| error::kafka_call(&error, &kafka.topic))
+    }
+
+    fn terms(&self, preflight: &Preflight, session: &Session) -> Terms {
+        let life = Life {
+            incarnation: preflight.before.incarnation,
+            timeline: session.timelines.current,
+            options_hash: session.options.hash(),
+        };
+        Terms::new(self.config, life, preflight.envelope_schema_id)
+            .within(preflight.topic.retention_ms)
+    }
+
+    /// What a record says that is written under no claim of ours.
+    fn terms_before(&self, before: &Before) -> Terms {
+        let life = Life {
+            incarnation: before.incarnation,
+            timeline: before.timeline,
+            options_hash: before.options_hash,
+        };
+        Terms::new(self.config, life, before.envelope_schema_id)
+    }
+
+    /// Tells the lane why the producer stops, if it can be told and should know.
+    pub(crate) async fn leave_notice(
+        &self,
+        preflight: &Preflight,
+        claimed: Option<Claimed>,
+        stop: &Stop,
+    ) {
+        let before = &preflight.before;
+        let is_claimed = claimed.is_some() || before.claim_offset != NO_CLAIM;
+        if !notice::concerns_lane(stop.kind, is_claimed) {
+            return;
+        }
+        let Claimed { offset, terms } = claimed.unwrap_or_else(|| Claimed {
+            offset: before.claim_offset,
+            terms: self.terms_before(before),
+        });
+        if let Ok(writer) = self.writer(&preflight.topic) {
+            notice::write(&terms, writer, offset, stop).await;
+        }
+    }
+
+    /// The same where the preflight failed: only the lane itself is needed to tell it something,
+    /// and it says under which schema.
+    pub(crate) async fn leave_word(&self, stop: &Stop) {
+        if !notice::concerns_lane(stop.kind, true) {
+            return;
+        }
+        let Ok(reader) = LaneReader::new(&self.config.kafka) else {
+            return;
+        };
+        let before =
+            tokio::time::timeout(notice::TIME, last_claim::read(&reader, self.config)).await;
+        reader.close().await;
+        if let (Ok(Ok(before)), Ok(writer)) = (before, self.writer(&Topic::default())) {
+            notice::write(
+                &self.terms_before(&before),
+                writer,
+                before.claim_offset,
+                stop,
+            )
+            .await;
+        }
+    }
+
+    pub(crate) async fn until_shutdown<T>(
+        &self,
+        work: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        tokio::select! {
+            () = self.shutdown.cancelled() => Err(Failure::Shutdown),
+            result = work => result,
+        }
+    }
+}

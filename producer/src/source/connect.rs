@@ -1,0 +1,64 @@
+//! Opens sessions on the publisher and reads its timelines.
+
+use std::collections::BTreeMap;
+
+use walbraid_schemas::Lsn;
+use walbraid_wire::replication::SystemIdentity;
+use walbraid_wire::{Connection, Error, Replication, Sql, Startup};
+
+use crate::config::Publisher;
+use crate::source::facts::{LOCK_LIMIT, PINNED_SETTINGS};
+
+/// The publisher as the log is compared with it.
+#[derive(Debug, Clone)]
+pub(crate) struct Timelines {
+    /// The publisher's timeline.
+    pub current: u32,
+    /// How far its WAL is written.
+    pub wal_end: Lsn,
+    /// The timelines that it left, each with where it left it.
+    pub left: BTreeMap<u32, Lsn>,
+}
+
+/// Connects a walsender session with the pinned settings.
+pub(crate) async fn connect(
+    publisher: &Publisher,
+    receive_buffer_bytes: Option<usize>,
+) -> Result<Connection, Error> {
+    let startup = Startup {
+        replication: Replication::Database,
+        parameters: PINNED_SETTINGS,
+        receive_buffer_bytes,
+    };
+    let mut connection = Connection::connect(&publisher.connect, &startup).await?;
+    // Decoding a transaction is one of the walsender's own, as long as its reader takes.
+    if connection.server_version().major >= 17 {
+        connection
+            .simple_query("SET transaction_timeout = 0")
+            .await?;
+    }
+    Ok(connection)
+}
+
+/// Who the publisher is, and where its timelines branched off.
+pub(crate) async fn timelines(
+    connection: &mut Connection,
+) -> Result<(SystemIdentity, Timelines), Error> {
+    let identity = connection.identify_system().await?;
+    let history = connection.timeline_history(identity.timeline).await?;
+    let left = history.iter().map(|step| (step.timeline, step.switch_lsn));
+    let timelines = Timelines {
+        current: identity.timeline,
+        wal_end: identity.wal_lsn,
+        left: left.collect::<BTreeMap<_, _>>(),
+    };
+    Ok((identity, timelines))
+}
+
+/// Connects an ordinary session, which waits for no lock for long.
+pub(crate) async fn sql(publisher: &Publisher) -> Result<Sql, Error> {
+    let pinned = PINNED_SETTINGS.iter().copied();
+    let pinned = pinned.filter(|(name, _)| *name != LOCK_LIMIT.0);
+    let settings: Vec<_> = pinned.chain([LOCK_LIMIT]).collect();
+    walbraid_wire::sql(&publisher.connect, &settings).await
+}
