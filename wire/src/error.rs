@@ -15,6 +15,9 @@ use std::io;
 use crate::error::server_error::ServerError;
 use crate::error::sqlstate::SqlState;
 
+/// What is said of a password that is asked for and not known.
+pub(crate) const NO_PASSWORD: &str = "the server asks for a password and none was given";
+
 /// An error of this crate.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]

@@ -145,7 +145,7 @@ impl Connection {
             BackendMessage::CopyBothResponse => {}
             BackendMessage::ErrorResponse(error) => return Err(Error::Server(error)),
             other => {
-                let message = format!("{other:?} as answer to START_REPLICATION");
+                let message = format!("unexpected {other:?} in response to START_REPLICATION");
                 return Err(Error::Protocol(message));
             }
         }
@@ -157,19 +157,19 @@ impl Connection {
         let rows = self.simple_query(command).await?;
         rows.into_iter()
             .next()
-            .ok_or_else(|| Error::Protocol(format!("no row as answer to {command}")))
+            .ok_or_else(|| Error::Protocol(format!("{command} returned no row")))
     }
 }
 
 fn column<'a>(row: &'a TextRow, name: &str) -> Result<&'a str, Error> {
     row.get(name)
-        .ok_or_else(|| Error::Protocol(format!("no column \"{name}\" in the answer")))
+        .ok_or_else(|| Error::Protocol(format!("no column \"{name}\" in the response")))
 }
 
 fn parsed<T: std::str::FromStr>(row: &TextRow, name: &str) -> Result<T, Error> {
     column(row, name)?
         .parse()
-        .map_err(|_| Error::Protocol(format!("column \"{name}\" of the answer cannot be read")))
+        .map_err(|_| Error::Protocol(format!("column \"{name}\" of the response is malformed")))
 }
 
 /// A history file: `timeline <tab> LSN <tab> reason` lines, comments and blank lines between.
@@ -187,8 +187,7 @@ fn history(text: &str) -> Result<Vec<TimelineSwitch>, Error> {
                     switch_lsn,
                 })
             })();
-            switch
-                .ok_or_else(|| Error::Protocol("a timeline history that cannot be read".to_owned()))
+            switch.ok_or_else(|| Error::Protocol("malformed timeline history".to_owned()))
         })
         .collect()
 }

@@ -8,10 +8,9 @@
 //! Which error it is stands in the SQLSTATE, and for those that share one in what the server says
 //! in every language: the name of its function, of a file.
 
-use crate::error::Error;
 use crate::error::server_error::ServerError;
 use crate::error::sqlstate::SqlState;
-use crate::session::authentication::NO_PASSWORD;
+use crate::error::{Error, NO_PASSWORD};
 
 /// The server's function that looks the role up.
 const ROLE_LOOKUP: &str = "InitializeSessionUserId";
@@ -21,14 +20,14 @@ impl Error {
     pub fn remedy(&self, side: &str) -> Option<String> {
         let remedy = match self {
             Error::Unreachable { .. } => format!(
-                "Check host and port in \"{side}.url\", and that the server runs there and accepts \
-                 connections."
+                "Check host and port in \"{side}.url\", and that the server is running and \
+                 accepts connections."
             ),
             Error::Authentication { message, error, .. } => match error {
                 Some(error) => refused(error, side)?,
                 None if message == NO_PASSWORD => format!(
-                    "Give it in a passfile (~/.pgpass, readable by its owner only), in PGPASSWORD, \
-                     or in \"{side}.url\"."
+                    "Set the password in a passfile (~/.pgpass, readable by its owner only), in \
+                     PGPASSWORD, or in \"{side}.url\"."
                 ),
                 None => return None,
             },
@@ -42,15 +41,14 @@ impl Error {
 fn refused(error: &ServerError, side: &str) -> Option<String> {
     let remedy = match error.sqlstate {
         SqlState::READ_ONLY_SQL_TRANSACTION => format!(
-            "Name the primary in \"{side}.url\", or every host with \
+            "Specify the primary in \"{side}.url\", or every host with \
              target_session_attrs=read-write."
         ),
         SqlState::INSUFFICIENT_PRIVILEGE => {
             let function = origin_function(&error.message)?;
             format!(
                 "As a superuser, GRANT EXECUTE ON FUNCTION pg_catalog.{function} to the role of \
-                 \"{side}.url\"; all that it needs stands under \"Roles and rights\" in \
-                 docs/operations.md."
+                 \"{side}.url\". See docs/privileges.md for all required privileges."
             )
         }
         SqlState::INVALID_PASSWORD => format!(
@@ -61,22 +59,22 @@ fn refused(error: &ServerError, side: &str) -> Option<String> {
             if error.routine.as_deref() == Some(ROLE_LOOKUP) =>
         {
             format!(
-                "Create the role, give it LOGIN if it has not, or name another user in \
+                "Create the role, give it the LOGIN attribute, or specify another user in \
                  \"{side}.url\"."
             )
         }
         SqlState::INVALID_AUTHORIZATION_SPECIFICATION if error.message.contains("pg_hba.conf") => {
             format!(
-                "Let it in by a line in the server's pg_hba.conf, or check user, database and \
-                 sslmode in \"{side}.url\"."
+                "Add an entry to the server's pg_hba.conf, or check user, database and sslmode \
+                 in \"{side}.url\"."
             )
         }
         SqlState::LOCK_NOT_AVAILABLE => format!(
-            "Another session holds a table, or a transaction that is prepared: pg_locks of the \
-             {side} tells which. Try again when it has ended."
+            "Another session or a prepared transaction holds a lock. Find it in pg_locks on the \
+             {side}, and retry after it ends."
         ),
         SqlState::INVALID_CATALOG_NAME => {
-            format!("Create the database, or name another one in \"{side}.url\".")
+            format!("Create the database, or specify another one in \"{side}.url\".")
         }
         // A server knows the settings of its sessions.
         SqlState::PROTOCOL_VIOLATION if error.message.contains("startup parameter") => {
@@ -89,7 +87,10 @@ fn refused(error: &ServerError, side: &str) -> Option<String> {
 
 /// What helps where the server is not reached itself.
 pub fn no_pooler(side: &str) -> String {
-    format!("Name the server itself in \"{side}.url\": a pooler cannot stand between.")
+    format!(
+        "Point \"{side}.url\" at the server itself instead of a pooler: walbraid needs dedicated \
+     sessions that keep their settings."
+    )
 }
 
 /// The function of replication origins that a message names, in every language.

@@ -14,10 +14,7 @@ use nix::sys::socket::SetSockOpt;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::net::{TcpSocket, TcpStream, UnixStream};
 
-use crate::options::connect_options::{Host, TcpOptions};
-
-/// Where servers put their socket: Debian's place, then PostgreSQL's own.
-pub(crate) const DEFAULT_DIRECTORIES: [&str; 2] = ["/var/run/postgresql", "/tmp"];
+use crate::options::connect_options::{DEFAULT_DIRECTORIES, Host, TcpOptions};
 
 /// One place to connect to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,7 +67,7 @@ pub(crate) async fn addresses(host: &Host) -> io::Result<Vec<Address>> {
     if found.is_empty() {
         return Err(io::Error::new(
             io::ErrorKind::NotFound,
-            "the name has no address",
+            "the host name does not resolve to an address",
         ));
     }
     Ok(found)

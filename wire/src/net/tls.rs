@@ -22,9 +22,9 @@ use tokio_rustls::TlsConnector;
 use crate::error::Error;
 use crate::net::certificate::Certificate;
 use crate::net::certificate_check::{Anyone, Chain};
+use crate::net::endpoint::Endpoint;
 use crate::net::transport::Transport;
 use crate::options::tls_options::{Roots, SslMode, TlsOptions, TlsVersion};
-use crate::session::connect::Endpoint;
 
 /// SSLRequest: length 8, code 1234.5679.
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
@@ -66,7 +66,7 @@ pub(crate) async fn encrypt(
     if options.direct && session.alpn_protocol() != Some(b"postgresql") {
         return Err(refused(
             &server,
-            "server does not speak PostgreSQL over direct TLS",
+            "server does not support direct TLS connections",
         ));
     }
     let server_end_point = session
@@ -99,7 +99,7 @@ async fn ask(stream: &mut TcpStream, server: &str) -> Result<bool, Error> {
             "server sent an error response during SSL exchange",
         ))),
         _ => Err(Error::Protocol(format!(
-            "unexpected answer to SSLRequest from {server}"
+            "unexpected response to SSLRequest from {server}"
         ))),
     }
 }
@@ -127,11 +127,11 @@ fn handshake(server: &str, error: std::io::Error) -> Error {
     let text = problem.to_string();
     let hint = if text.contains("UnsupportedCertVersion") {
         Some(
-            "The certificate is of X.509 version 1; make one of version 3 with a subject \
+            "The certificate uses X.509 version 1. Create a version 3 certificate with a subject \
              alternative name.",
         )
     } else if text.contains("UnknownIssuer") {
-        Some("None of the root certificates of sslrootcert has issued it.")
+        Some("It was not issued by any root certificate in sslrootcert.")
     } else {
         None
     };
@@ -159,7 +159,7 @@ fn server_name(options: &TlsOptions, endpoint: &Endpoint) -> Result<ServerName<'
             hint: None,
         });
     }
-    address().ok_or_else(|| refused(&endpoint.name(), "no name to ask for"))
+    address().ok_or_else(|| refused(&endpoint.name(), "no host name to verify"))
 }
 
 /// What is wrong with the files that TLS needs.
@@ -202,9 +202,7 @@ fn config(options: &TlsOptions) -> Result<ClientConfig, Problem> {
     let mut config = match client_certificate(options)? {
         None => builder.with_no_client_auth(),
         Some((chain, key)) => builder.with_client_auth_cert(chain, key).map_err(|error| {
-            Problem::new(format!(
-                "certificate and private key do not go together: {error}"
-            ))
+            Problem::new(format!("certificate and private key do not match: {error}"))
         })?,
     };
     config.alpn_protocols = vec![b"postgresql".to_vec()];
@@ -271,7 +269,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Problem> {
     let all = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     match all {
         Ok(all) if all.is_empty() => Err(Problem::new(format!(
-            "file \"{}\" holds no certificate",
+            "file \"{}\" contains no certificate",
             path.display()
         ))),
         Ok(all) => Ok(all),

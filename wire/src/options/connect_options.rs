@@ -18,6 +18,9 @@ use crate::options::passfile::{self, Wanted};
 use crate::options::session_target::SessionTarget;
 use crate::options::tls_options::TlsOptions;
 
+/// Where servers put their socket: Debian's place, then PostgreSQL's own.
+pub(crate) const DEFAULT_DIRECTORIES: [&str; 2] = ["/var/run/postgresql", "/tmp"];
+
 const PORT: u16 = 5432;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -204,7 +207,7 @@ impl ConnectOptions {
         }
         let address = host.address.map(|address| address.to_string());
         let is_default_socket = host.socket_directory().is_some_and(|directory| {
-            crate::net::socket::DEFAULT_DIRECTORIES
+            DEFAULT_DIRECTORIES
                 .iter()
                 .any(|default| directory == Path::new(default))
         });

@@ -139,7 +139,7 @@ fn url_hosts(settings: &mut Settings, hosts: &str) -> Result<(), Error> {
             Some(rest) => {
                 let Some((name, after)) = rest.split_once(']') else {
                     return Err(Error::configuration(
-                        "missing \"]\" behind an IPv6 address in the connection string",
+                        "missing \"]\" after an IPv6 address in the connection string",
                     ));
                 };
                 match after.strip_prefix(':') {
@@ -147,7 +147,7 @@ fn url_hosts(settings: &mut Settings, hosts: &str) -> Result<(), Error> {
                     None if after.is_empty() => (name, ""),
                     None => {
                         return Err(Error::configuration(
-                            "expected \":\" or \"/\" behind an IPv6 address in the connection \
+                            "expected \":\" or \"/\" after an IPv6 address in the connection \
                              string",
                         ));
                     }
@@ -178,20 +178,15 @@ fn decode(text: &str, what: &str) -> Result<String, Error> {
             "invalid percent-encoding of {what} in the connection string"
         ))
     };
-    let mut out = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        if byte != b'%' {
-            out.push(byte);
-            continue;
-        }
-        let mut digit = || rest.next().and_then(|byte| char::from(byte).to_digit(16));
-        match (digit(), digit()) {
-            (Some(high), Some(low)) if high + low > 0 => out.push((high * 16 + low) as u8),
-            _ => return Err(refuse()),
-        }
+    let decoded = percent_encoding::percent_decode_str(text)
+        .decode_utf8()
+        .map_err(|_| refuse())?;
+    // libpq rejects %00 and malformed escapes. Each valid escape shortens the text by two bytes.
+    let escapes = text.matches('%').count();
+    if decoded.len() + 2 * escapes != text.len() || decoded.contains('\0') {
+        return Err(refuse());
     }
-    String::from_utf8(out).map_err(|_| refuse())
+    Ok(decoded.into_owned())
 }
 
 #[cfg(test)]
@@ -282,7 +277,7 @@ mod tests {
         );
         check_refused(
             "postgresql://[::1",
-            "missing \"]\" behind an IPv6 address in the connection string",
+            "missing \"]\" after an IPv6 address in the connection string",
         );
         check_refused(
             "postgresql://u:%zz@h",

@@ -294,7 +294,7 @@ pub(crate) fn header(buffer: &[u8]) -> Result<Option<(u8, usize)>, Error> {
     if !(4..=MESSAGE_BYTES_MAX).contains(&length) {
         let kind = kind.escape_ascii();
         return Err(Error::Protocol(format!(
-            "message '{kind}' of impossible length {length}"
+            "message '{kind}' has invalid length {length}"
         )));
     }
     Ok(Some((kind, length - 4)))
@@ -322,7 +322,7 @@ pub(crate) fn take(buffer: &mut BytesMut) -> Result<Option<BackendMessage>, Erro
     let body = buffer.split_to(length).freeze();
     with_body(kind, body).map(Some).ok_or_else(|| {
         let kind = kind.escape_ascii();
-        Error::Protocol(format!("message '{kind}' of {length} bytes cannot be read"))
+        Error::Protocol(format!("message '{kind}' of {length} bytes is malformed"))
     })
 }
 

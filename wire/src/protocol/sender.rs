@@ -280,7 +280,7 @@ impl<'a> Body<'a> {
 
     fn c_string(&mut self, text: &str) {
         if text.as_bytes().contains(&0) {
-            self.refused = Some("a name or a statement holds a zero byte");
+            self.refused = Some("a name or a statement contains a zero byte");
         }
         self.buffer.extend_from_slice(text.as_bytes());
         self.buffer.push(0);
@@ -309,7 +309,7 @@ fn end_message(
 ) -> Option<&'static str> {
     let length = buffer.len() - start - 1 + shared_bytes;
     let refused = match refused {
-        None if length > MESSAGE_BYTES_MAX => Some("a message beyond 1 GB"),
+        None if length > MESSAGE_BYTES_MAX => Some("a message exceeds 1 GB"),
         other => other,
     };
     match (refused, buffer.get_mut(start + 1..start + 5)) {
@@ -538,7 +538,7 @@ mod tests {
                 Err(format!("protocol error: {expected}"))
             );
         }
-        let zero = "a name or a statement holds a zero byte";
+        let zero = "a name or a statement contains a zero byte";
         check(|s| s.query("a\0"), zero).await;
         check(|s| s.parse("a\0", "b", &[]), zero).await;
         check(|s| s.bind("a\0", &[], [Some("")]), zero).await;

@@ -140,11 +140,11 @@ impl ReplicationOptions {
                 return Ok(());
             }
             Err(Error::configuration(format!(
-                "{option} needs proto_version {needs} or newer, {protocol} is asked for"
+                "{option} needs proto_version {needs} or newer, but {protocol} was requested"
             )))
         };
         if self.publications.is_empty() {
-            return Err(Error::configuration("no publication is named"));
+            return Err(Error::configuration("no publication is specified"));
         }
         match self.streaming {
             Streaming::Off => {}
@@ -358,7 +358,7 @@ mod tests {
         check(
             |options| options.publications.clear(),
             18,
-            "no publication is named",
+            "no publication is specified",
         );
         check(
             |options| (options.protocol_version, options.streaming) = (1, Streaming::On),

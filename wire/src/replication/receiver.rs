@@ -202,7 +202,7 @@ impl ReplicationReceiver {
         if matches!(message, ReplicationMessage::XLogData(_))
             && let Some(warning) = self.warned.take()
         {
-            tracing::info!("publisher sends again after it warned: {warning}");
+            tracing::info!("publisher resumed sending after a warning: {warning}");
         }
     }
 
@@ -269,7 +269,7 @@ impl ReplicationReceiver {
 }
 
 fn decode(mut data: Bytes) -> Result<ReplicationMessage, Error> {
-    let refuse = |_| Error::Protocol("a replication message that is cut short".to_owned());
+    let refuse = |_| Error::Protocol("truncated replication message".to_owned());
     match data.try_get_u8().map_err(refuse)? {
         b'w' => Ok(ReplicationMessage::XLogData(XLogData {
             start: Lsn(data.try_get_u64().map_err(refuse)?),
@@ -284,7 +284,7 @@ fn decode(mut data: Bytes) -> Result<ReplicationMessage, Error> {
                 reply_requested: data.try_get_u8().map_err(refuse)? != 0,
             };
             if data.has_remaining() {
-                return Err(Error::Protocol("a keepalive that is too long".to_owned()));
+                return Err(Error::Protocol("keepalive message is too long".to_owned()));
             }
             Ok(ReplicationMessage::Keepalive(keepalive))
         }
@@ -332,16 +332,13 @@ mod tests {
                 reply_requested: true,
             })),
         );
-        check(
-            &keepalive[..17],
-            Err("a replication message that is cut short"),
-        );
+        check(&keepalive[..17], Err("truncated replication message"));
         check(
             &[&keepalive[..], &[0]].concat(),
-            Err("a keepalive that is too long"),
+            Err("keepalive message is too long"),
         );
-        check(&wal[..20], Err("a replication message that is cut short"));
+        check(&wal[..20], Err("truncated replication message"));
         check(b"x", Err("replication message 'x' is unknown"));
-        check(b"", Err("a replication message that is cut short"));
+        check(b"", Err("truncated replication message"));
     }
 }

@@ -11,12 +11,9 @@ use postgres_protocol::authentication::sasl::{
 };
 use postgres_protocol::message::frontend;
 
-use crate::error::Error;
+use crate::error::{Error, NO_PASSWORD};
+use crate::net::link::Link;
 use crate::options::connect_options::{ChannelBinding, ConnectOptions};
-use crate::session::connect::Link;
-
-/// What is said of a password that is asked for and not known.
-pub(crate) const NO_PASSWORD: &str = "the server asks for a password and none was given";
 
 /// What to do after a message.
 pub(crate) enum Step {
@@ -93,13 +90,14 @@ impl<'a> Authentication<'a> {
                 ));
             }
             State::ScramBegun(_) | State::ScramProved(_) => {
-                return Err(self.refuse("the server ends SCRAM without proving itself"));
+                return Err(self.refuse("the server ended SCRAM without sending its signature"));
             }
             State::Begun | State::PasswordSent | State::ScramDone => {}
         }
         if self.options.channel_binding == ChannelBinding::Require && !self.bound {
             return Err(self.refuse(
-                "channel binding is required, but the server authenticated us without it",
+                "channel binding is required, but the server authenticated the client without \
+                 it",
             ));
         }
         Ok(Step::Done)
@@ -218,5 +216,5 @@ impl<'a> Authentication<'a> {
 }
 
 fn cut() -> Error {
-    Error::Protocol("an authentication request that cannot be read".to_owned())
+    Error::Protocol("malformed authentication request".to_owned())
 }

@@ -9,8 +9,9 @@ use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::error::Error;
+use crate::net::endpoint::Endpoint;
+use crate::net::link;
 use crate::options::connect_options::ConnectOptions;
-use crate::session::connect::{self, Endpoint};
 
 /// CancelRequest's code, 1234.5678.
 const CANCEL_CODE: i32 = (1234 << 16) | 5678;
@@ -63,7 +64,7 @@ impl CancelToken {
         packet.extend_from_slice(&self.process_id.to_be_bytes());
         packet.extend_from_slice(&self.secret_key);
         let encrypted = self.endpoint.encrypted;
-        let link = connect::open(&self.options, &self.endpoint, encrypted, None).await?;
+        let link = link::open(&self.options, &self.endpoint, encrypted, None).await?;
         let lost = |source| self.endpoint.unreachable(source);
         let mut transport = link.transport;
         transport.write_all(&packet).await.map_err(lost)?;

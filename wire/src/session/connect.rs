@@ -13,53 +13,28 @@ use std::time::{Duration, Instant};
 
 use crate::error::Error;
 use crate::error::sqlstate::SqlState;
-use crate::net::socket::{self, Address, Open};
+use crate::net::endpoint::Endpoint;
+use crate::net::link::open;
+use crate::net::socket::{self, Address};
 use crate::net::tls;
-use crate::net::transport::Transport;
 use crate::options::connect_options::{ConnectOptions, Host};
 use crate::options::session_target::SessionTarget;
 use crate::options::tls_options::SslMode;
 use crate::session::connection::Connection;
 use crate::session::startup::Startup;
 
-/// An open socket, encrypted if it is to be, on which nothing was said yet.
-pub(crate) struct Link {
-    pub transport: Transport,
-    pub endpoint: Endpoint,
-    /// Hash of the server's certificate, for channel binding; nothing without TLS.
-    pub server_end_point: Option<Vec<u8>>,
-    pub password: Option<String>,
-}
-
-/// Where a link leads, enough to open another one to the same server.
-#[derive(Clone)]
-pub(crate) struct Endpoint {
-    pub host: Host,
-    pub address: Address,
-    pub encrypted: bool,
-}
-
-impl Endpoint {
-    pub(crate) fn name(&self) -> String {
-        match &self.address {
-            Address::Unix(_) => self.address.to_string(),
-            Address::Tcp(_) => self.host.to_string(),
-        }
-    }
-
-    pub(crate) fn unreachable(&self, source: io::Error) -> Error {
-        Error::Unreachable {
-            server: self.name(),
-            source,
-        }
+impl Connection {
+    /// Connects, encrypts, authenticates, and waits until the server is ready.
+    pub async fn connect(
+        options: &ConnectOptions,
+        startup: &Startup<'_>,
+    ) -> Result<Connection, Error> {
+        connect(options, startup).await
     }
 }
 
 /// Tries all that the options name until one session stands.
-pub(crate) async fn connect(
-    options: &ConnectOptions,
-    startup: &Startup<'_>,
-) -> Result<Connection, Error> {
+async fn connect(options: &ConnectOptions, startup: &Startup<'_>) -> Result<Connection, Error> {
     let began = Instant::now();
     let mut last = None;
     let rounds = options.target.rounds();
@@ -217,33 +192,4 @@ fn tries_other_encryption(error: &Error) -> bool {
     matches!(error, Error::Tls { .. })
         || matches!(error, Error::Unreachable { source, .. } if source.kind() == tls::BROKEN_OFF)
         || error.sqlstate() == Some(SqlState::INVALID_AUTHORIZATION_SPECIFICATION)
-}
-
-/// Opens a socket to an endpoint and encrypts it.
-pub(crate) async fn open(
-    options: &ConnectOptions,
-    endpoint: &Endpoint,
-    encrypt: bool,
-    receive_buffer_bytes: Option<usize>,
-) -> Result<Link, Error> {
-    let mut endpoint = endpoint.clone();
-    let open = socket::open(&endpoint.address, &options.tcp, receive_buffer_bytes)
-        .await
-        .map_err(|source| endpoint.unreachable(source))?;
-    let password = options.password_for(&endpoint.host);
-    let (transport, server_end_point) = match open {
-        Open::Unix(stream) => (Transport::Unix(stream), None),
-        Open::Tcp(stream) if encrypt => {
-            let encrypted = tls::encrypt(stream, &options.tls, &endpoint).await?;
-            endpoint.encrypted = matches!(encrypted.transport, Transport::Tls(_));
-            (encrypted.transport, encrypted.server_end_point)
-        }
-        Open::Tcp(stream) => (Transport::Tcp(stream), None),
-    };
-    Ok(Link {
-        transport,
-        endpoint,
-        server_end_point,
-        password,
-    })
 }

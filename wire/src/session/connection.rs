@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use crate::error::Error;
 use crate::error::server_version::ServerVersion;
+use crate::net::link::Link;
 use crate::options::connect_options::ConnectOptions;
 use crate::options::session_target::{ServerState, SessionTarget};
 use crate::protocol::message::BackendMessage;
 use crate::protocol::receiver::Receiver;
 use crate::protocol::sender::Sender;
 use crate::session::cancel::CancelToken;
-use crate::session::connect::{self, Link};
 use crate::session::startup::{self, Startup};
 
 /// A session.
@@ -55,14 +55,6 @@ impl std::fmt::Debug for TextRow {
 }
 
 impl Connection {
-    /// Connects, encrypts, authenticates, and waits until the server is ready.
-    pub async fn connect(
-        options: &ConnectOptions,
-        startup: &Startup<'_>,
-    ) -> Result<Connection, Error> {
-        connect::connect(options, startup).await
-    }
-
     /// Makes a session out of an open link.
     pub(crate) async fn start(
         link: Link,
@@ -174,7 +166,7 @@ impl Connection {
                 }
                 other => {
                     return Err(Error::Protocol(format!(
-                        "{other:?} as answer to a simple query"
+                        "unexpected {other:?} in response to a simple query"
                     )));
                 }
             }

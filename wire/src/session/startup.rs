@@ -12,11 +12,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::error::Error;
 use crate::error::server_error::ServerError;
+use crate::net::link::Link;
 use crate::net::transport::Transport;
 use crate::options::connect_options::ConnectOptions;
 use crate::protocol::message::{self, BackendMessage, HEADER_BYTES};
 use crate::session::authentication::{Authentication, Step};
-use crate::session::connect::Link;
 
 /// No message before the session stands is longer.
 const STARTUP_MESSAGE_BYTES_MAX: usize = 64 * 1024;
@@ -167,7 +167,7 @@ impl Exchange {
             if let Some((kind, length)) = message::header(&self.buffer)? {
                 if length > STARTUP_MESSAGE_BYTES_MAX {
                     return Err(Error::Protocol(format!(
-                        "message of {length} bytes from {} before the session stands",
+                        "message of {length} bytes from {} during startup",
                         self.server
                     )));
                 }
@@ -217,7 +217,7 @@ impl Exchange {
 
     fn refused(&self, body: &[u8]) -> Error {
         let Some(error) = ServerError::parse(body) else {
-            return Error::Protocol("an ErrorResponse that cannot be read".to_owned());
+            return Error::Protocol("malformed ErrorResponse".to_owned());
         };
         self.sorted(Box::new(error))
     }
@@ -264,7 +264,7 @@ impl Exchange {
                 }
                 other => {
                     return Err(Error::Protocol(format!(
-                        "{other:?} before the session stands"
+                        "unexpected {other:?} during startup"
                     )));
                 }
             }

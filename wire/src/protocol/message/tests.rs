@@ -150,10 +150,10 @@ fn what_is_no_message() {
     let check = |bytes: &[u8], expected: &str| {
         assert_eq!(taken(bytes), Err(format!("protocol error: {expected}")));
     };
-    check(b"Z\0\0\0\x03", "message 'Z' of impossible length 3");
+    check(b"Z\0\0\0\x03", "message 'Z' has invalid length 3");
     check(
         b"d\xff\xff\xff\xff",
-        "message 'd' of impossible length 4294967295",
+        "message 'd' has invalid length 4294967295",
     );
     check(b"?\0\0\0\x05x", "message '?' of 1 bytes cannot be read");
     check(b"Z\0\0\0\x05x", "message 'Z' of 1 bytes cannot be read");
