@@ -176,6 +176,23 @@ impl Stack {
         }
     }
 
+    /// The shared stack with an empty Schema Registry of its own.
+    pub async fn with_empty_registry() -> Self {
+        let shared = Self::shared().await.addresses.clone();
+        let directory = TempDir::new().unwrap();
+        let path = directory.path().to_owned();
+        let own = blocking(move || up(&path, &["--only", "registry"])).await;
+        Self {
+            addresses: Addresses {
+                registry_url: own.registry_url,
+                ..shared
+            },
+            directory: Some(directory.path().to_owned()),
+            keeper: Keeper::Directory(directory),
+            configured: AtomicBool::new(false),
+        }
+    }
+
     /// This one with the publisher and the subscriber of others, which must be there for as long.
     pub fn between(&self, publisher: &Self, subscriber: &Self) -> Self {
         let addresses = Addresses {
