@@ -29,9 +29,9 @@ pub mod fetch {
     pub use crate::log::fetch::{Batch, Reader, Record, Run};
 }
 
-/// Re-exports from `lane::flusher`.
+/// Re-exports from `config`.
 pub mod flusher {
-    pub use crate::lane::flusher::Ack;
+    pub use crate::config::Ack;
 }
 
 /// Re-exports from `log::group`.

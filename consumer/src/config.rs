@@ -16,8 +16,6 @@ use walbraid_apply::window::GroupLimits;
 pub use walbraid_schemas::registry::Registry;
 use walbraid_wire::ConnectOptions;
 
-pub use crate::lane::flusher::Ack;
-
 /// What a touched key costs in the conflict hash, about; the hash may hold as many as would take a
 /// budget of their own.
 const CONFLICT_KEY_BYTES: usize = 128;
@@ -127,6 +125,18 @@ pub struct Apply {
     pub spare_ms: u64,
 }
 
+/// What an offset waits for before it is committed.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub enum Ack {
+    /// The target commit is flushed by the subscriber.
+    #[default]
+    Flushed,
+    /// The target commit returned.
+    Applied,
+    /// The target commit is flushed, and confirmed by the subscriber's synchronous stand-bys.
+    Replicated,
+}
+
 impl Default for Apply {
     fn default() -> Self {
         Self {
@@ -191,4 +201,9 @@ impl Config {
             },
         }
     }
+}
+
+/// What `pg_stat_activity` shows of a session.
+pub(crate) fn application_name(stream: &str, lane: u32, what: &str) -> String {
+    format!("walbraid {stream} {lane} {what}")
 }

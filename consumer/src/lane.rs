@@ -1,5 +1,7 @@
 //! Runs one assigned partition, as a series of epochs.
 
-pub(crate) mod epoch;
-pub(crate) mod flusher;
+pub(crate) mod context;
+mod epoch;
+mod flusher;
+mod retained;
 pub(crate) mod supervisor;

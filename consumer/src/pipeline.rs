@@ -23,7 +23,8 @@ use crate::config::Config;
 use crate::control::schema;
 use crate::control::stream::{self, Stream};
 use crate::error::{Failure, Retry, in_time};
-use crate::lane::supervisor::{Lane, clients};
+use crate::lane::context::{LaneContext, clients};
+use crate::lane::supervisor::Lane;
 use crate::log::fetch::Reader;
 use crate::log::group::{Group, Membership};
 use crate::log::topic;
@@ -378,19 +379,20 @@ impl Lanes<'_> {
         }
         tracing::info!(stream = stream.name, lane = number, "lane assigned");
         let metrics = self.metrics.lane(number);
-        let lane = Lane::new(
+        let context = LaneContext::new(
             &self.config,
             stream,
             *database_oid,
             number,
             &self.group,
             metrics,
-        )?;
+        );
         self.lives += 1;
         let life = self.lives;
         let stop = CancellationToken::new();
-        let given_up = Arc::clone(&lane.given_up);
-        let member_stop = Arc::clone(&lane.member_stop);
+        let given_up = Arc::clone(&context.given_up);
+        let member_stop = Arc::clone(&context.member_stop);
+        let lane = Lane::new(context)?;
         self.tasks.spawn({
             let stop = stop.clone();
             async move { (partition, life, lane.run(stop).await) }

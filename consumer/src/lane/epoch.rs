@@ -1,4 +1,4 @@
-//! One tenure of a lane: the lane is taken over, everything that applies it is started, the engine
+//! One epoch of a lane: the lane is taken over, everything that applies it is started, the engine
 //! is fed and its actions are done, and everything is ended and awaited.
 //!
 //! The picture, top to bottom: fence → position → workers and flusher → seek → reader → record
@@ -13,50 +13,45 @@
 //! - *A session was lost*: all sessions are dropped; what became of them the next take-over sees.
 
 mod log_end;
+mod offsets;
+mod reader;
 mod reporting;
 mod shutdown;
 mod start;
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::sync::CancellationToken;
 use walbraid_apply::action::{Action, TakeOver};
 use walbraid_apply::engine::Engine;
 use walbraid_apply::event::Event;
-use walbraid_apply::rule::Cause;
 use walbraid_apply::scheduler::WorkerId;
-use walbraid_schemas::chain::{self, Position};
-use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::chain;
+use walbraid_schemas::notice::Stop;
 
-use self::log_end::LogEnd;
-use self::reporting::STATUS_MS;
-use crate::control::explain::Explained;
-use crate::control::recording::requests::Recorder;
-use crate::control::state::LaneRow;
-use crate::error::{Failure, Retry, Trouble, in_time};
+use self::offsets::OffsetCommitter;
+use self::reader::LogReader;
+use self::reporting::{Reporter, STATUS_MS};
+use crate::config::application_name;
+use crate::error::{Failure, in_time};
+use crate::intake::mapper::Resolved;
 use crate::intake::mapper::stored::Question;
-use crate::intake::mapper::{BATCHES_MAX, RecordMapper, Resolved};
-use crate::lane::flusher::Applied;
-use crate::lane::supervisor::{Lane, application_name};
-use crate::log::fetch::Reader;
-use crate::log::seek::{Search, Start};
+use crate::lane::context::LaneContext;
+use crate::lane::retained::Retained;
+use crate::log::seek::Start;
 use crate::subscriber::side_session;
 use crate::worker::loss::{Loss, Lost};
 use crate::worker::order::Order;
 use crate::worker::pool::Pool;
 
-/// How often reading may have to start further back.
-const SEEKS_MAX: u32 = 2;
+/// How long an epoch has to read and apply to count as a success.
+const GOOD_MS: u64 = 2_000;
 
-/// How long the group is asked for its offset.
-const HINT_MS: u64 = 5_000;
-
-/// How a tenure ends.
+/// How an epoch ends.
 #[derive(Debug)]
-pub(crate) enum TenureEnd {
+pub(crate) enum EpochEnd {
     /// It was told to.
     Finished,
     /// The lane is to be taken anew, for a reason that is no trouble.
@@ -67,8 +62,12 @@ pub(crate) enum TenureEnd {
     Stopped(Stop),
 }
 
-/// Runs one tenure.
-pub(crate) async fn run(lane: &mut Lane, stop: &CancellationToken) -> Result<TenureEnd, Failure> {
+/// Runs one epoch.
+pub(super) async fn run(
+    lane: &LaneContext,
+    retained: &mut Retained,
+    stop: &CancellationToken,
+) -> Result<EpochEnd, Failure> {
     let side = application_name(&lane.config.stream, lane.number, "side");
     let options = lane.config.subscriber.side();
     let limit = lane.config.subscriber.answer_limit();
@@ -80,7 +79,7 @@ pub(crate) async fn run(lane: &mut Lane, stop: &CancellationToken) -> Result<Ten
     // Whoever holds the lane's row or its lock may take long to end. An epoch that was raised by a
     // take-over that is given up says nothing.
     let taken = tokio::select! {
-        taken = start::take(lane, &sql, stop) => taken,
+        taken = start::take(lane, retained.epoch, &sql, stop) => taken,
         () = stop.cancelled() => return Err(Failure::Shutdown),
     };
     let taken = match taken {
@@ -90,168 +89,97 @@ pub(crate) async fn run(lane: &mut Lane, stop: &CancellationToken) -> Result<Ten
             return Err(failure);
         }
     };
-    lane.epoch = taken.ownership.epoch;
+    retained.epoch = taken.ownership.epoch;
     // Sessions are opened one after the other, each of which may wait for a lock.
     let started = tokio::select! {
-        started = Tenure::start(lane, sql, &taken) => started,
+        started = Epoch::start(lane, retained, sql, &taken) => started,
         () = stop.cancelled() => return Err(Failure::Shutdown),
     };
-    let mut tenure = match started {
-        Ok(tenure) => tenure,
+    let mut epoch = match started {
+        Ok(epoch) => epoch,
         Err((failure, sql)) => {
             start::tell_row(lane, &failure, *sql).await;
             return Err(failure);
         }
     };
     let started = tokio::select! {
-        started = tenure.read_from(lane, None) => started,
+        started = epoch.seek() => started,
         () = stop.cancelled() => Ok(()),
     };
     let end = match started {
-        Ok(()) => tenure.work(lane, stop).await,
+        Ok(()) => epoch.work(stop).await,
         Err(failure) => Err(failure),
     };
-    tenure.finish(lane, end).await
-}
-
-/// What reads the log for this tenure.
-struct Reading {
-    questions: mpsc::UnboundedSender<Question>,
-    resolved: mpsc::Receiver<Resolved>,
-    /// Tables have changed, which `resolved` tells in its turn.
-    changed: Arc<Notify>,
-    task: JoinHandle<RecordMapper>,
-    /// Stops the task when this is dropped, however the tenure ends.
-    stop: DropGuard,
+    epoch.finish(end).await
 }
 
 /// What woke the loop.
 enum Woken {
     Event(Event),
     Joined(Result<WorkerId, Failure>),
-    Resolved(Option<Resolved>),
+    Resolved(Result<Resolved, Failure>),
     Time,
     Stop,
 }
 
-struct Tenure {
+struct Epoch<'a> {
+    lane: &'a LaneContext,
+    retained: &'a mut Retained,
+    /// The lane row's id.
+    lane_id: i32,
     began: Instant,
     engine: Engine,
-    position: Position,
+    actions: Vec<Action>,
+    wake_at_ms: Option<u64>,
     pool: Pool,
     events: mpsc::UnboundedReceiver<Event>,
     loss: Loss,
-    applied: watch::Sender<Applied>,
-    /// The offset that the group said it has.
-    acknowledged: watch::Sender<Option<i64>>,
-    row: watch::Sender<LaneRow>,
-    explained: watch::Sender<Explained>,
-    explained_at: Instant,
-    recorder: Recorder,
     flusher: JoinHandle<()>,
-    reader: Arc<Reader>,
-    reading: Option<Reading>,
-    /// The lane row's id.
-    lane_id: i32,
-    /// What the store is to be asked as soon as somebody reads.
-    question: Option<Question>,
-    actions: Vec<Action>,
-    paused: bool,
-    wake_at_ms: Option<u64>,
-    seeks: u32,
+    reader: LogReader,
+    offsets: OffsetCommitter<'a>,
+    reporter: Reporter<'a>,
     seek_back: bool,
-    /// The worker whose COMMIT returned last.
-    last_worker: WorkerId,
-    /// The newest offset that may be committed, and was not.
-    offset: Option<i64>,
-    offset_committed_at: Instant,
-    /// Who waits for the group's answer to an offset.
-    committing: Option<JoinHandle<()>>,
-    status_at: Instant,
-    /// When the log was told last how far a large transaction is, or when one began.
-    large_at: Option<Instant>,
-    log_end: LogEnd,
-    kafka: Retry,
-    /// What the record mapper waits for.
-    resolving: Trouble,
-    /// Repetitions by cause that were counted already.
-    retries: [u64; Cause::ALL.len()],
-    /// Old values not known that were counted already.
-    unknown_old_values: u64,
     forget_relations: bool,
-    end: Option<TenureEnd>,
+    end: Option<EpochEnd>,
 }
 
-impl Tenure {
-    /// Starts reading: where the position is, or as far back as is right for sure.
-    async fn read_from(&mut self, lane: &mut Lane, start: Option<Start>) -> Result<(), Failure> {
-        self.stop_reading(lane).await;
-        let reader = Arc::clone(&self.reader);
-        let start = match start {
-            Some(start) => start,
-            None => {
-                let wait = Duration::from_millis(HINT_MS);
-                let hint = lane
-                    .group
-                    .committed(lane.partition(), wait)
-                    .await
-                    .unwrap_or_default();
-                self.acknowledged.send_replace(hint);
-                reader.seek(self.position, hint).await?
-            }
-        };
+impl Epoch<'_> {
+    /// Starts reading at the applied position.
+    async fn seek(&mut self) -> Result<(), Failure> {
+        let hint = self.offsets.fetch().await;
+        let start = self.reader.seek(hint).await?;
+        self.read_from(start)
+    }
+
+    /// Restarts reading at an earlier offset, if there is one.
+    async fn seek_further_back(&mut self) -> Result<(), Failure> {
+        match self.reader.seek_back().await? {
+            Some(start) => self.read_from(start)?,
+            None => self.step(Event::LogStop(self.reader.truncated())),
+        }
+        Ok(())
+    }
+
+    fn read_from(&mut self, start: Start) -> Result<(), Failure> {
         let Start {
             offset,
             is_beginning,
         } = start;
-        tracing::debug!(lane = lane.number, offset, is_beginning, "reading starts");
-        lane.offset = lane.offset.or(Some(offset));
-        let from = if is_beginning {
-            chain::Start::LogStart
-        } else {
-            chain::Start::Offset
-        };
-        self.step(lane, Event::ReadFrom(from));
-        let run = reader.start(offset)?;
-        let mapper = lane.mapper.take().ok_or_else(lost_mapper)?;
-        let (sender, resolved) = mpsc::channel(BATCHES_MAX);
-        let changed = Arc::new(Notify::new());
-        let (questions, asked) = mpsc::unbounded_channel();
-        if let Some(question) = self.question.take() {
-            let _ = questions.send(question);
-        }
-        let stop = CancellationToken::new();
-        let tell = (sender, Arc::clone(&changed));
-        let task = tokio::spawn(mapper.run(self.position, run, asked, tell, stop.clone()));
-        self.reading = Some(Reading {
-            questions,
-            resolved,
-            changed,
-            task,
-            stop: stop.drop_guard(),
-        });
-        Ok(())
+        tracing::debug!(
+            lane = self.lane.number,
+            offset,
+            is_beginning,
+            "reading starts"
+        );
+        self.retained.offset.get_or_insert(offset);
+        self.step(Event::ReadFrom(match is_beginning {
+            true => chain::Start::LogStart,
+            false => chain::Start::Offset,
+        }));
+        self.reader.start(offset)
     }
 
-    async fn stop_reading(&mut self, lane: &mut Lane) {
-        let Some(Reading {
-            resolved,
-            task,
-            stop,
-            ..
-        }) = self.reading.take()
-        else {
-            return;
-        };
-        drop((stop, resolved));
-        lane.mapper = task.await.ok();
-    }
-
-    async fn work(
-        &mut self,
-        lane: &mut Lane,
-        stop: &CancellationToken,
-    ) -> Result<TenureEnd, Failure> {
+    async fn work(&mut self, stop: &CancellationToken) -> Result<EpochEnd, Failure> {
         loop {
             if let Some(end) = self.end.take() {
                 return Ok(end);
@@ -259,135 +187,129 @@ impl Tenure {
             if std::mem::take(&mut self.seek_back) {
                 // What Kafka is asked for there may take long.
                 tokio::select! {
-                    sought = self.seek_further_back(lane) => sought?,
-                    () = stop.cancelled() => return Ok(TenureEnd::Finished),
+                    sought = self.seek_further_back() => sought?,
+                    () = stop.cancelled() => return Ok(EpochEnd::Finished),
                 }
                 continue;
             }
-            match self.wait(lane, stop).await {
-                Woken::Stop => return Ok(TenureEnd::Finished),
+            match self.wait(stop).await {
+                Woken::Stop => return Ok(EpochEnd::Finished),
                 Woken::Event(event) => {
-                    self.step(lane, event);
+                    self.step(event);
                     while self.end.is_none()
                         && let Ok(event) = self.events.try_recv()
                     {
-                        self.step(lane, event);
+                        self.step(event);
                     }
                 }
-                Woken::Joined(joined) => self.join(lane, joined),
-                Woken::Resolved(Some(resolved)) => self.take_in(lane, resolved).await?,
-                // It ends only when it is told to.
-                Woken::Resolved(None) => {
-                    self.stop_reading(lane).await;
-                    return Err(lost_mapper());
-                }
+                Woken::Joined(joined) => self.join(joined),
+                Woken::Resolved(resolved) => self.take_in(resolved?)?,
                 Woken::Time => {
-                    let now_ms = lane.now_ms();
+                    let now_ms = self.lane.now_ms();
                     if self.wake_at_ms.take_if(|at_ms| *at_ms <= now_ms).is_some() {
-                        self.step(lane, Event::Tick);
+                        self.step(Event::Tick);
                     }
                 }
             }
-            self.tell(lane);
+            self.report();
         }
     }
 
-    async fn wait(&mut self, lane: &Lane, stop: &CancellationToken) -> Woken {
+    async fn wait(&mut self, stop: &CancellationToken) -> Woken {
         let until_wake = self
             .wake_at_ms
-            .map(|at_ms| at_ms.saturating_sub(lane.now_ms()));
+            .map(|at_ms| at_ms.saturating_sub(self.lane.now_ms()));
         let pause = until_wake.unwrap_or(STATUS_MS).min(STATUS_MS);
-        let (paused, reading) = (self.paused, &mut self.reading);
-        let next = async {
-            let Some(reading) = reading else {
-                return std::future::pending().await;
-            };
-            tokio::select! {
-                biased;
-                () = reading.changed.notified() => Some(Resolved::TablesChanged),
-                resolved = reading.resolved.recv(), if !paused => resolved,
-            }
-        };
         tokio::select! {
             biased;
             () = stop.cancelled() => Woken::Stop,
             Some(event) = self.events.recv() => Woken::Event(event),
             joined = self.pool.joined() => Woken::Joined(joined),
-            resolved = next => Woken::Resolved(resolved),
+            resolved = self.reader.next() => Woken::Resolved(resolved),
             () = tokio::time::sleep(Duration::from_millis(pause)) => Woken::Time,
         }
     }
 
     /// Another worker is there, or could not be had: what is there goes on.
-    fn join(&mut self, lane: &Lane, joined: Result<WorkerId, Failure>) {
+    fn join(&mut self, joined: Result<WorkerId, Failure>) {
         match joined {
-            Ok(worker) => self.step(lane, Event::Joined { worker }),
+            Ok(worker) => self.step(Event::Joined { worker }),
             Err(failure) => {
                 self.pool.refused(failure);
-                self.step(lane, Event::Refused);
+                self.step(Event::Refused);
             }
         }
     }
 
-    async fn take_in(&mut self, lane: &mut Lane, resolved: Resolved) -> Result<(), Failure> {
+    fn take_in(&mut self, resolved: Resolved) -> Result<(), Failure> {
         match resolved {
             Resolved::Records(records) => {
-                self.kafka.worked();
                 for record in records {
-                    self.step(lane, Event::Record(Box::new(record)));
+                    self.step(Event::Record(Box::new(record)));
                     if self.end.is_some() || self.seek_back {
                         break;
                     }
                 }
             }
-            Resolved::Stored { read, stored } => self.step(lane, Event::Stored { read, stored }),
-            Resolved::Answered => self.kafka.worked(),
-            Resolved::TablesChanged => self.step(lane, Event::TablesChanged),
+            Resolved::Stored { read, stored } => self.step(Event::Stored { read, stored }),
+            Resolved::Answered => {}
+            Resolved::TablesChanged => self.step(Event::TablesChanged),
             Resolved::OutOfRange => {
                 tracing::info!(
-                    lane = lane.number,
+                    lane = self.lane.number,
                     "the offset to read is not in the log any more"
                 );
-                self.end = Some(TenureEnd::Again("the offset to read is not in the log"));
+                self.end = Some(EpochEnd::Again("the offset to read is not in the log"));
             }
             Resolved::Trouble(Failure::Transient(transient)) => {
-                lane.metrics.retried(transient.cause);
-                // librdkafka goes on by itself; only the log has to hear of it.
-                let _ = self.kafka.failed(&transient);
+                self.lane.metrics.retried(transient.cause);
             }
             Resolved::Trouble(Failure::Definite(stop)) | Resolved::Stop(stop) => {
-                self.step(lane, Event::LogStop(stop));
+                self.step(Event::LogStop(stop));
             }
             Resolved::Trouble(other) => return Err(other),
         }
         Ok(())
     }
 
-    /// To the claim of the position, then to the log's beginning; behind that there is nothing.
-    async fn seek_further_back(&mut self, lane: &mut Lane) -> Result<(), Failure> {
-        self.stop_reading(lane).await;
-        if self.seeks == SEEKS_MAX {
-            self.step(lane, Event::LogStop(truncated(&self.position)));
-            return Ok(());
+    /// Updates the flusher, the lane's row, the metrics and the group's offset.
+    fn report(&mut self) {
+        if self.end.is_some() {
+            // The engine has discarded its work and would look drained.
+            return;
         }
-        let (beginning, _) = self.reader.ends().await?;
-        self.seeks += 1;
-        let floor = if self.seeks == 1 {
-            self.position.claim_offset
-        } else {
-            beginning
-        };
-        let start = Search::back(floor, beginning);
-        self.read_from(lane, Some(start)).await
+        let status = self.engine.status();
+        self.reporter.applied(status.applied_lsn, &self.pool);
+        if self.reporter.is_due() {
+            let reported = &mut self.retained.reported;
+            self.reporter
+                .status(&mut self.engine, &mut self.reader, reported);
+            if self.reader.is_reading() && self.began.elapsed() >= Duration::from_millis(GOOD_MS) {
+                self.retained.retry.worked();
+            }
+            self.watch_tasks();
+        }
+        if let Some(offset) = self.offsets.commit_if_due() {
+            self.retained.offset = Some(offset);
+        }
+    }
+
+    /// A worker and the flusher end with a report, or it was a panic: then nobody reports.
+    fn watch_tasks(&mut self) {
+        let has_ended = self.pool.has_ended() || self.flusher.is_finished();
+        if has_ended && self.events.is_empty() {
+            let end = self.session_lost("a task of the lane ended without a report");
+            self.end.get_or_insert(end);
+        }
     }
 
     /// Feeds one event, and does what the engine wants done.
-    fn step(&mut self, lane: &Lane, event: Event) {
+    fn step(&mut self, event: Event) {
         if let Event::Committed { worker, .. } = &event {
-            self.last_worker = *worker;
+            self.reporter.committed(*worker);
         }
         let mut actions = std::mem::take(&mut self.actions);
-        self.engine.step(lane.now_ms(), event, &mut actions);
+        self.engine.step(self.lane.now_ms(), event, &mut actions);
         for action in actions.drain(..) {
             self.act(action);
         }
@@ -440,54 +362,35 @@ impl Tenure {
             }
             Action::ReadPrepared(wanted) => {
                 let lane_id = self.lane_id;
-                let question = Question { lane_id, wanted };
-                // Who is gone has said why, or is asked again when there is another.
-                match &self.reading {
-                    Some(reading) => drop(reading.questions.send(question)),
-                    None => self.question = Some(question),
-                }
+                self.reader.ask(Question { lane_id, wanted });
             }
             Action::Connect => self.pool.connect(),
             Action::Disconnect { worker } => self.pool.disconnect(worker),
-            Action::CommitOffset { offset } => self.offset = Some(offset),
+            Action::CommitOffset { offset } => self.offsets.advance(offset),
             Action::SeekBack => self.seek_back = true,
-            Action::PauseFetch => self.paused = true,
-            Action::ResumeFetch => self.paused = false,
+            Action::PauseFetch => self.reader.set_paused(true),
+            Action::ResumeFetch => self.reader.set_paused(false),
             Action::WakeAt { at_ms } => self.wake_at_ms = Some(at_ms),
             Action::TakeOver { reason } => {
                 self.forget_relations = reason == TakeOver::ShapeChanged;
                 self.end = Some(match reason {
                     TakeOver::ShapeChanged | TakeOver::ReadAgain | TakeOver::StoreInDoubt => {
-                        TenureEnd::Again(reason.reason())
+                        EpochEnd::Again(reason.reason())
                     }
                     TakeOver::SessionLost => self.session_lost(reason.reason()),
-                    TakeOver::OutcomeUnknown => TenureEnd::SessionLost(reason.reason().to_owned()),
+                    TakeOver::OutcomeUnknown => EpochEnd::SessionLost(reason.reason().to_owned()),
                 });
             }
             Action::Report(report) => reporting::log_report(&report),
-            Action::Stop(stop) => self.end = Some(TenureEnd::Stopped(*stop)),
+            Action::Stop(stop) => self.end = Some(EpochEnd::Stopped(*stop)),
         }
     }
 
-    /// How the tenure ends whose session was lost, for the reason it was lost for.
-    fn session_lost(&self, otherwise: &str) -> TenureEnd {
+    /// How the epoch ends whose session was lost, for the reason it was lost for.
+    fn session_lost(&self, otherwise: &str) -> EpochEnd {
         match self.loss.judge(otherwise) {
-            Lost::Session(reason) => TenureEnd::SessionLost(reason),
-            Lost::Broken(stop) => TenureEnd::Stopped(stop),
+            Lost::Session(reason) => EpochEnd::SessionLost(reason),
+            Lost::Broken(stop) => EpochEnd::Stopped(stop),
         }
     }
-}
-
-fn truncated(position: &Position) -> Stop {
-    let end_lsn = position.end_lsn;
-    let message = format!("the log does not reach back to {end_lsn}, where the lane stands");
-    Stop::new(StopKind::LogTruncated, message)
-        .detail("What the log begins with cannot be joined to what is applied.")
-        .hint("Bring the subscriber's tables up to date, and set the stream up anew.")
-}
-
-/// Nothing would be read any more, and nobody would be told.
-fn lost_mapper() -> Failure {
-    let message = "the task that resolves the lane's records failed".to_owned();
-    Failure::definite(StopKind::Internal, message)
 }

@@ -32,6 +32,7 @@ use walbraid_apply::scheduler::WorkerId;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Sql;
 
+use crate::config::Ack;
 use crate::control::explain::Explainer;
 use crate::control::recording::requests::Desk;
 use crate::control::state::LaneRow;
@@ -60,18 +61,6 @@ const LAST_STANDBYS_MS: u64 = 300;
 /// How long a wait that was to be broken off may go on: a request that comes before the server has
 /// begun the statement is lost.
 const BREAK_OFF_MS: u64 = 100;
-
-/// What an offset waits for before it is committed.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum Ack {
-    /// The target commit is flushed by the subscriber.
-    #[default]
-    Flushed,
-    /// The target commit returned.
-    Applied,
-    /// The target commit is flushed, and confirmed by the subscriber's synchronous stand-bys.
-    Replicated,
-}
 
 /// The newest COMMIT that returned.
 #[derive(Clone, Debug)]

@@ -116,6 +116,28 @@ impl Search {
     }
 }
 
+/// The earlier starts that remain to be tried after a start proved too late.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) enum Fallback {
+    #[default]
+    Claim,
+    Beginning,
+    Exhausted,
+}
+
+impl Fallback {
+    /// The position's claim, then the first record of the partition, then `None`.
+    pub(crate) fn next(&mut self, claim_offset: i64, beginning: i64) -> Option<Start> {
+        let (floor, rest) = match self {
+            Self::Claim => (claim_offset, Self::Beginning),
+            Self::Beginning => (beginning, Self::Exhausted),
+            Self::Exhausted => return None,
+        };
+        *self = rest;
+        Some(Search::back(floor, beginning))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -189,6 +211,13 @@ mod tests {
     fn a_claim_close_to_the_place_needs_no_look() {
         let (start, _) = search(50_010, 50_000, Some(50_020));
         assert!(start.offset >= 50_000);
+    }
+
+    #[test]
+    fn the_fallback_tries_the_claim_and_then_the_beginning() {
+        let mut fallback = Fallback::default();
+        let offsets = [(); 3].map(|()| fallback.next(500, 10).map(|start| start.offset));
+        assert_eq!(offsets, [Some(500), Some(10), None]);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The worker pool of a tenure: sessions that apply, and a task for each.
+//! The worker pool of an epoch: sessions that apply, and a task for each.
 //!
 //! The first sessions are opened before anything is applied, as many as the subscriber has origins
 //! for; further ones join while work goes on, one at a time, in a task of their own, so that the
@@ -20,9 +20,8 @@ use walbraid_apply::scheduler::WorkerId;
 use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_wire::ConnectOptions;
 
-use crate::control::stream;
+use crate::config::{Config, application_name};
 use crate::error::{Cause, Failure, in_time};
-use crate::lane::supervisor::{Lane, application_name};
 use crate::metrics::LaneMetrics;
 use crate::subscriber::fence::Ownership;
 use crate::subscriber::locks::Locks;
@@ -36,6 +35,15 @@ use crate::worker::order::Order;
 /// Sessions that a lane opens when it needs them: catalogue, locks, old values. Where connections
 /// are short, workers leave that many; without the first nothing could be applied.
 const OTHER_SESSIONS: usize = 3;
+
+/// The lane that a pool applies.
+pub(crate) struct PoolConfig<'a> {
+    pub(crate) config: &'a Config,
+    pub(crate) number: u32,
+    pub(crate) ownership: Ownership,
+    pub(crate) origins: LaneOrigins,
+    pub(crate) metrics: &'a LaneMetrics,
+}
 
 /// What every worker of a lane is made with.
 #[derive(Clone)]
@@ -66,7 +74,7 @@ struct Member {
     task: JoinHandle<()>,
 }
 
-/// The workers of a tenure.
+/// The workers of an epoch.
 pub(crate) struct Pool {
     plan: Plan,
     members: Vec<Member>,
@@ -89,8 +97,7 @@ impl Pool {
     /// Opens that many sessions, or as many as there are origins for, then starts their workers; on
     /// failure none is left.
     pub(crate) async fn open(
-        lane: &Lane,
-        ownership: Ownership,
+        lane: PoolConfig<'_>,
         workers: usize,
         (events, loss): (mpsc::UnboundedSender<Event>, Loss),
     ) -> Result<Self, Failure> {
@@ -108,8 +115,8 @@ impl Pool {
                 lock_timeouts: Arc::default(),
                 open_limit: subscriber.open_limit(),
                 answer_limit,
-                ownership,
-                origins: stream::origins(lane.database_oid, &lane.stream, lane.number),
+                ownership: lane.ownership,
+                origins: lane.origins,
                 on_missing: lane.config.apply.on_missing,
                 truncate_cascade: lane.config.apply.truncate_cascade,
                 metrics: lane.metrics.clone(),
@@ -261,7 +268,7 @@ impl Pool {
 
     /// Gives a worker something to do.
     pub(crate) fn order(&self, worker: WorkerId, order: Order) {
-        // A worker that is gone has reported its session lost, or the tenure is ending.
+        // A worker that is gone has reported its session lost, or the epoch is ending.
         if let Some(member) = self.members.get(worker.0) {
             let _ = member.orders.send(order);
         }

@@ -1,24 +1,25 @@
-//! What a tenure tells others: the flusher, the lane's row, metrics, the group, the log.
+//! Reports an epoch's progress to the flusher, the lane's row, the metrics and the log.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use tokio::sync::watch;
 use walbraid_apply::action::Report;
-use walbraid_apply::engine::{Extent, Large, Status};
+use walbraid_apply::engine::{Engine, Extent, Large, Status};
 use walbraid_apply::rule::Cause;
+use walbraid_apply::scheduler::WorkerId;
 use walbraid_schemas::lsn::Lsn;
 
-use super::Tenure;
+use super::reader::LogReader;
 use crate::control::explain::Explained;
-use crate::control::state::{LaneState, unix_us};
+use crate::control::recording::requests::Recorder;
+use crate::control::state::{LaneRow, LaneState, unix_us};
+use crate::lane::context::LaneContext;
 use crate::lane::flusher::Applied;
-use crate::lane::supervisor::Lane;
+use crate::lane::retained::Reported;
+use crate::worker::pool::Pool;
 
 /// How often the row and the metrics are brought up to date.
 pub(super) const STATUS_MS: u64 = 200;
-
-/// How long a tenure has to read and apply to count as a success.
-const GOOD_MS: u64 = 2_000;
 
 /// How often the log says how far a large transaction is.
 const LARGE_MS: u64 = 10_000;
@@ -26,58 +27,104 @@ const LARGE_MS: u64 = 10_000;
 /// How often what transactions waited for is summed up.
 const EXPLAIN_MS: u64 = 1_000;
 
-/// How often an offset is committed.
-const OFFSET_MS: u64 = 1_000;
+/// The channels on which the flusher receives what it writes to the subscriber.
+pub(super) struct FlusherInputs {
+    pub(super) applied: watch::Sender<Applied>,
+    pub(super) row: watch::Sender<LaneRow>,
+    pub(super) explained: watch::Sender<Explained>,
+    pub(super) recorder: Recorder,
+}
 
-impl Tenure {
-    /// Brings row, metrics, flusher and offset up to date.
-    pub(super) fn tell(&mut self, lane: &mut Lane) {
-        if self.end.is_some() {
-            // The engine has thrown away what it had: it would look drained.
-            return;
-        }
-        let status = self.engine.status();
-        if self.applied.borrow().lsn < status.applied_lsn {
-            self.tell_applied(status.applied_lsn);
-        }
-        if self.status_at.elapsed() >= Duration::from_millis(STATUS_MS) {
-            self.status_at = Instant::now();
-            self.tell_status(lane, &status);
-            self.recorder.look(&mut self.engine, lane.now_ms());
-            if self.reading.is_some() && self.began.elapsed() >= Duration::from_millis(GOOD_MS) {
-                lane.retry.worked();
-            }
-            self.watch_tasks();
-        }
-        if self.explained_at.elapsed() >= Duration::from_millis(EXPLAIN_MS) {
-            self.explain(lane);
-        }
-        if self.offset_committed_at.elapsed() >= Duration::from_millis(OFFSET_MS) {
-            self.offset_committed_at = Instant::now();
-            self.commit_offset(lane);
+/// The reporter of an epoch.
+pub(super) struct Reporter<'a> {
+    lane: &'a LaneContext,
+    flusher: FlusherInputs,
+    /// The worker whose COMMIT returned last.
+    last_worker: WorkerId,
+    status_at: Instant,
+    explained_at: Instant,
+    /// When a large transaction began, or its progress was last logged.
+    large_at: Option<Instant>,
+}
+
+impl<'a> Reporter<'a> {
+    pub(super) fn new(lane: &'a LaneContext, flusher: FlusherInputs) -> Self {
+        Self {
+            lane,
+            flusher,
+            last_worker: WorkerId(0),
+            status_at: Instant::now(),
+            explained_at: Instant::now(),
+            large_at: None,
         }
     }
 
+    /// Notes that this worker's COMMIT returned.
+    pub(super) fn committed(&mut self, worker: WorkerId) {
+        self.last_worker = worker;
+    }
+
+    /// Passes a new applied position to the flusher.
+    pub(super) fn applied(&self, lsn: Lsn, pool: &Pool) {
+        if self.flusher.applied.borrow().lsn < lsn
+            && let Some(origin) = pool.origin(self.last_worker)
+        {
+            self.flusher.applied.send_replace(Applied { origin, lsn });
+        }
+    }
+
+    /// Whether it is time to call [`Self::status`].
+    pub(super) fn is_due(&self) -> bool {
+        self.status_at.elapsed() >= Duration::from_millis(STATUS_MS)
+    }
+
+    /// Updates the metrics, the lane's row and the diagnostics.
+    pub(super) fn status(
+        &mut self,
+        engine: &mut Engine,
+        reader: &mut LogReader,
+        reported: &mut Reported,
+    ) {
+        self.status_at = Instant::now();
+        self.tell_status(&engine.status(), reader, reported);
+        self.flusher.recorder.look(engine, self.lane.now_ms());
+        if self.explained_at.elapsed() >= Duration::from_millis(EXPLAIN_MS) {
+            self.explain(engine, reported);
+        }
+    }
+
+    /// Reports the final state. The flusher writes it and ends.
+    pub(super) fn finish(
+        &mut self,
+        state: LaneState,
+        engine: &mut Engine,
+        pool: &Pool,
+        reported: &mut Reported,
+    ) {
+        let status = engine.status();
+        self.fill_row(&status, state, reported);
+        self.explain(engine, reported);
+        self.flusher.recorder.end(engine, self.lane.now_ms());
+        self.applied(status.applied_lsn, pool);
+        // Replacing the sender closes the flusher's channel.
+        let last = self.flusher.applied.borrow().clone();
+        self.flusher.applied = watch::Sender::new(last);
+    }
+
     /// Sums up what transactions waited for.
-    pub(super) fn explain(&mut self, lane: &mut Lane) {
+    fn explain(&mut self, engine: &Engine, reported: &mut Reported) {
         self.explained_at = Instant::now();
-        lane.dependence.count(self.engine.tally());
-        let explained = Explained::of(&self.engine, lane.config.apply.resolver);
-        self.explained.send_if_modified(|told| {
+        reported.dependence.count(engine.tally());
+        let explained = Explained::of(engine, self.lane.config.apply.resolver);
+        self.flusher.explained.send_if_modified(|told| {
             let is_news = *told != explained;
             *told = explained;
             is_news
         });
     }
 
-    pub(super) fn tell_applied(&self, lsn: Lsn) {
-        if let Some(origin) = self.pool.origin(self.last_worker) {
-            self.applied.send_replace(Applied { origin, lsn });
-        }
-    }
-
-    fn tell_status(&mut self, lane: &Lane, status: &Status) {
-        let metrics = &lane.metrics;
+    fn tell_status(&mut self, status: &Status, reader: &mut LogReader, reported: &mut Reported) {
+        let metrics = &self.lane.metrics;
         metrics.applied_lsn.set(status.applied_lsn.0);
         metrics.flushed_lsn.set(status.flushed_lsn.0);
         metrics
@@ -99,104 +146,65 @@ impl Tenure {
         });
         for (cause, (now, before)) in Cause::ALL
             .iter()
-            .zip(status.retries.iter().zip(&mut self.retries))
+            .zip(status.retries.iter().zip(&mut reported.retries))
         {
             metrics.retried_times(cause.name(), now.saturating_sub(*before));
             *before = *now;
         }
         let unknown = status.old_values.unknown;
-        let before = std::mem::replace(&mut self.unknown_old_values, unknown);
+        let before = std::mem::replace(&mut reported.unknown_old_values, unknown);
         metrics.old_values_unknown.inc_by(unknown - before);
         let waiting = status
             .waiting
             .as_ref()
             .map(|waiting| waiting.message.clone());
-        let trouble = waiting
-            .or_else(|| self.kafka.reason().map(str::to_owned))
-            .or_else(|| self.resolving.reason());
+        let trouble = waiting.or_else(|| reader.error());
         let state = match (trouble, &status.notice) {
             (Some(reason), _) => LaneState::Retrying { reason },
             (None, Some(notice)) => LaneState::ProducerStopped(notice.clone()),
             (None, None) => LaneState::Running,
         };
-        self.tell_large(lane, status.large.as_ref());
-        self.fill_row(lane, status, Some(state));
+        self.tell_large(status.large.as_ref(), reader);
+        self.fill_row(status, state, reported);
     }
 
     /// How far a large transaction is: in the row, in the metrics, now and then in the log.
-    fn tell_large(&mut self, lane: &Lane, large: Option<&Large>) {
+    fn tell_large(&mut self, large: Option<&Large>, reader: &mut LogReader) {
         let sent = large.map(|large| large.sent).unwrap_or_default();
-        lane.metrics.tell_large(sent);
+        self.lane.metrics.tell_large(sent);
         let text = large.map(|large| {
             let unknown = large.whole.is_none();
-            let end = unknown.then(|| self.log_end.offset(&self.reader)).flatten();
+            let end = unknown.then(|| reader.end_offset()).flatten();
             progress(large, end)
         });
         if let Some(text) = &text {
             let due = Duration::from_millis(LARGE_MS);
             if self.large_at.get_or_insert_with(Instant::now).elapsed() >= due {
                 self.large_at = Some(Instant::now());
-                tracing::info!(lane = lane.number, "{text}");
+                tracing::info!(lane = self.lane.number, "{text}");
             }
         } else {
             self.large_at = None;
         }
-        self.row.send_if_modified(|row| {
+        self.flusher.row.send_if_modified(|row| {
             let is_news = row.large != text;
             row.large = text;
             is_news
         });
     }
 
-    /// A worker and the flusher end with a report, or it was a panic: then nobody reports.
-    fn watch_tasks(&mut self) {
-        let has_ended = self.pool.has_ended() || self.flusher.is_finished();
-        if has_ended && self.events.is_empty() {
-            let end = self.session_lost("a task of the lane ended without a report");
-            self.end.get_or_insert(end);
-        }
-    }
-
-    pub(super) fn fill_row(&self, lane: &Lane, status: &Status, state: Option<LaneState>) {
-        let before = lane.transactions_before.unwrap_or_default();
-        let stopped = matches!(state, Some(LaneState::Stopped(_)));
+    fn fill_row(&self, status: &Status, state: LaneState, reported: &Reported) {
+        let before = reported.transactions_before.unwrap_or_default();
+        let stopped = matches!(state, LaneState::Stopped(_));
         let drained = status.is_drained && !stopped;
         let applied = i64::try_from(status.transactions_applied).unwrap_or(i64::MAX);
-        self.row.send_modify(|row| {
+        self.flusher.row.send_modify(|row| {
             row.applied_lsn = status.applied_lsn;
             row.applied_commit_time_us = status.applied_commit_time_us;
             row.quiet_until_lsn = drained.then_some(status.quiet_until_lsn);
             row.transactions_applied = before.saturating_add(applied);
-            if let Some(state) = state {
-                row.enter(state);
-            }
+            row.enter(state);
         });
-    }
-
-    /// Commits the offset, one at a time: what waits for it (the markers of the store) may go only
-    /// once the group has said that it has it. One that it did not take is committed again.
-    fn commit_offset(&mut self, lane: &mut Lane) {
-        let waits = self.committing.as_ref();
-        if waits.is_some_and(|task| !task.is_finished()) {
-            return;
-        }
-        let acknowledged = *self.acknowledged.borrow();
-        self.offset.take_if(|offset| acknowledged == Some(*offset));
-        let Some(offset) = self.offset else {
-            return;
-        };
-        lane.offset = Some(offset);
-        let (group, partition) = (Arc::clone(&lane.group), lane.partition());
-        let (acknowledged, metrics) = (self.acknowledged.clone(), lane.metrics.clone());
-        self.committing = Some(tokio::spawn(async move {
-            match group.commit_and_ask(partition, offset).await {
-                Ok(()) => {
-                    metrics.committed_offset.set(offset);
-                    acknowledged.send_replace(Some(offset));
-                }
-                Err(error) => tracing::debug!(%error, offset, "offset commit was not taken"),
-            }
-        }));
     }
 }
 

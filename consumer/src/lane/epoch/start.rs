@@ -1,10 +1,9 @@
-//! How a tenure begins: the lane is taken, sessions are opened, what runs is started.
+//! How an epoch begins: the lane is taken, sessions are opened, what runs is started.
 //!
-//! Sessions are opened before any worker starts, so that a tenure either stands or leaves nothing
-//! behind but the epoch it raised. One is enough: those that the subscriber has no origins for
+//! Sessions are opened before any worker starts, so that an epoch either stands or leaves nothing
+//! behind but the epoch number it raised. One is enough: those that the subscriber has no origins for
 //! join later.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use tokio::sync::{mpsc, watch};
@@ -16,26 +15,29 @@ use walbraid_schemas::chain::Position;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Sql;
 
-use super::Tenure;
-use super::log_end::LogEnd;
+use super::Epoch;
+use super::offsets::OffsetCommitter;
+use super::reader::LogReader;
+use super::reporting::{FlusherInputs, Reporter};
 use super::shutdown::LAST_MS;
 use crate::control::explain::{Explained, Explainer};
 use crate::control::recording;
 use crate::control::state::{LaneRow, LaneState};
 use crate::control::stream;
-use crate::error::{Failure, Retry};
-use crate::intake::mapper::RecordMapper;
+use crate::error::Failure;
+use crate::lane::context::LaneContext;
 use crate::lane::flusher::{Applied, Flusher};
-use crate::lane::supervisor::Lane;
+use crate::lane::retained::Retained;
 use crate::log::fetch::Reader;
 use crate::prepared::store::watch::StoreWatch;
 use crate::subscriber::fence::{self, LaneKey, Taken};
 use crate::worker::loss::Loss;
-use crate::worker::pool::Pool;
+use crate::worker::pool::{Pool, PoolConfig};
 
 /// Takes the lane over.
 pub(super) async fn take(
-    lane: &Lane,
+    lane: &LaneContext,
+    last_epoch: i64,
     sql: &Sql,
     stop: &CancellationToken,
 ) -> Result<Taken, Failure> {
@@ -46,7 +48,7 @@ pub(super) async fn take(
         start_lsn: lane.stream.start_lsn,
     };
     let limit = lane.config.subscriber.answer_limit();
-    let taken = fence::take(sql, &origins, &key, lane.owner, lane.epoch, limit, stop).await?;
+    let taken = fence::take(sql, &origins, &key, lane.owner, last_epoch, limit, stop).await?;
     let workers = lane.config.apply.workers.initial();
     origins.drop_beyond(sql, workers, limit).await?;
     let (epoch, position) = (taken.ownership.epoch, taken.applied_lsn);
@@ -56,7 +58,7 @@ pub(super) async fn take(
 
 /// Leaves word in the lane's row why it was not taken, or could not be applied. What else the row
 /// says stays: by that the next one who takes the lane sees what was lost.
-pub(super) async fn tell_row(lane: &Lane, failure: &Failure, sql: Sql) {
+pub(super) async fn tell_row(lane: &LaneContext, failure: &Failure, sql: Sql) {
     let told = async {
         if let Failure::Definite(stop) = failure {
             let state = LaneState::Stopped(stop.clone());
@@ -68,7 +70,7 @@ pub(super) async fn tell_row(lane: &Lane, failure: &Failure, sql: Sql) {
     let _ = tokio::time::timeout(Duration::from_millis(LAST_MS), told).await;
 }
 
-fn new_row(lane: &Lane, taken: &Taken) -> LaneRow {
+fn new_row(lane: &LaneContext, taken: &Taken) -> LaneRow {
     LaneRow {
         state: LaneState::Running,
         since: SystemTime::now(),
@@ -81,7 +83,7 @@ fn new_row(lane: &Lane, taken: &Taken) -> LaneRow {
     }
 }
 
-fn position(lane: &Lane, taken: &Taken) -> Position {
+fn position(lane: &LaneContext, taken: &Taken) -> Position {
     Position {
         incarnation: lane.stream.incarnation,
         end_lsn: taken.applied_lsn,
@@ -90,10 +92,11 @@ fn position(lane: &Lane, taken: &Taken) -> Position {
     }
 }
 
-impl Tenure {
+impl<'a> Epoch<'a> {
     /// Starts the workers and the flusher. On failure the side session is given back.
     pub(super) async fn start(
-        lane: &mut Lane,
+        lane: &'a LaneContext,
+        retained: &'a mut Retained,
         sql: Sql,
         taken: &Taken,
     ) -> Result<Self, (Failure, Box<Sql>)> {
@@ -109,14 +112,14 @@ impl Tenure {
             lsn: taken.applied_lsn,
         };
         let (applied, applied_seen) = watch::channel(first);
-        let (acknowledged, acknowledged_seen) = watch::channel(None);
+        let offsets = OffsetCommitter::new(lane);
         let age_warning = Duration::from_millis(lane.config.apply.prepared_age_warning_ms);
         let (row, row_seen) = watch::channel(new_row(lane, taken));
         let (explained, explained_seen) = watch::channel(Explained::default());
         let (recorder, desk) = recording::requests::open();
         let flusher = Flusher {
             desk,
-            store: StoreWatch::new(acknowledged_seen, age_warning, lane.metrics.clone()),
+            store: StoreWatch::new(offsets.acknowledged(), age_warning, lane.metrics.clone()),
             explainer: Explainer::new(explained_seen, lane.since),
             sql,
             ownership: taken.ownership,
@@ -132,7 +135,7 @@ impl Tenure {
             swept_at: Instant::now(),
         };
         let position = position(lane, taken);
-        let mut engine = match lane.engine.take() {
+        let mut engine = match retained.engine.take() {
             Some(mut engine) => {
                 engine.resume(position);
                 engine
@@ -142,48 +145,35 @@ impl Tenure {
         if pool.len() < lane.config.apply.workers.initial() {
             engine.begin_with(lane.now_ms(), pool.len());
         }
-        lane.transactions_before
+        let reported = &mut retained.reported;
+        reported
+            .transactions_before
             .get_or_insert(taken.transactions_applied);
         lane.metrics.running.set(1);
-        let unknown_old_values = engine.status().old_values.unknown;
+        reported.unknown_old_values = engine.status().old_values.unknown;
+        let inputs = FlusherInputs {
+            applied,
+            row,
+            explained,
+            recorder,
+        };
+        let reader = LogReader::new(reader, position, retained.mapper.take());
         Ok(Self {
-            unknown_old_values,
+            lane,
+            retained,
+            lane_id: taken.ownership.lane_id,
             began: Instant::now(),
             engine,
-            position,
+            actions: Vec::new(),
+            wake_at_ms: None,
             pool,
             events,
             loss,
-            applied,
-            acknowledged,
-            row,
-            explained,
-            explained_at: Instant::now(),
-            recorder,
             flusher: tokio::spawn(flusher.run()),
-            reader: Arc::new(reader),
-            reading: None,
-            lane_id: taken.ownership.lane_id,
-            question: None,
-            actions: Vec::new(),
-            paused: false,
-            wake_at_ms: None,
-            seeks: 0,
+            reader,
+            offsets,
+            reporter: Reporter::new(lane, inputs),
             seek_back: false,
-            last_worker: WorkerId(0),
-            offset: None,
-            offset_committed_at: Instant::now(),
-            committing: None,
-            status_at: Instant::now(),
-            large_at: None,
-            log_end: LogEnd::new(),
-            kafka: Retry::new("reading from Kafka"),
-            resolving: lane
-                .mapper
-                .as_ref()
-                .map(RecordMapper::trouble)
-                .unwrap_or_default(),
-            retries: lane.retries,
             forget_relations: false,
             end: None,
         })
@@ -192,12 +182,19 @@ impl Tenure {
 
 /// Opens the reader, and the sessions of the workers that are there from the start.
 async fn open(
-    lane: &Lane,
+    lane: &LaneContext,
     taken: &Taken,
     report: (mpsc::UnboundedSender<Event>, Loss),
 ) -> Result<(Pool, Reader), Failure> {
     let reader = Reader::open(&lane.clients, &lane.config.kafka.topic, lane.partition())?;
     let workers = lane.config.apply.workers.initial();
-    let pool = Pool::open(lane, taken.ownership, workers, report).await?;
+    let config = PoolConfig {
+        config: &lane.config,
+        number: lane.number,
+        ownership: taken.ownership,
+        origins: stream::origins(lane.database_oid, &lane.stream, lane.number),
+        metrics: &lane.metrics,
+    };
+    let pool = Pool::open(config, workers, report).await?;
     Ok((pool, reader))
 }

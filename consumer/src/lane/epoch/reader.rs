@@ -1,0 +1,185 @@
+//! Reads the lane's partition for one epoch, and owns the task that maps its records.
+
+use std::sync::Arc;
+
+use tokio::sync::{Notify, mpsc};
+use tokio::task::JoinHandle;
+use tokio_util::sync::{CancellationToken, DropGuard};
+use walbraid_schemas::chain::Position;
+use walbraid_schemas::notice::{Stop, StopKind};
+
+use super::log_end::LogEnd;
+use crate::error::{Failure, Retry, Trouble};
+use crate::intake::mapper::stored::Question;
+use crate::intake::mapper::{BATCHES_MAX, RecordMapper, Resolved};
+use crate::log::fetch::Reader;
+use crate::log::seek::{Fallback, Start};
+
+/// The running mapper task.
+struct Reading {
+    questions: mpsc::UnboundedSender<Question>,
+    resolved: mpsc::Receiver<Resolved>,
+    /// Signals changed tables ahead of the records queued in `resolved`.
+    changed: Arc<Notify>,
+    task: JoinHandle<RecordMapper>,
+    /// Stops the task when dropped, however the epoch ends.
+    stop: DropGuard,
+}
+
+/// The reader of an epoch.
+pub(super) struct LogReader {
+    reader: Arc<Reader>,
+    position: Position,
+    fallback: Fallback,
+    /// The mapper, while its task is not running.
+    mapper: Option<RecordMapper>,
+    reading: Option<Reading>,
+    /// A read of the prepared store that waits for the task to start.
+    question: Option<Question>,
+    paused: bool,
+    log_end: LogEnd,
+    kafka: Retry,
+    /// What the mapper is waiting for.
+    mapping: Trouble,
+}
+
+impl LogReader {
+    pub(super) fn new(reader: Reader, position: Position, mapper: Option<RecordMapper>) -> Self {
+        Self {
+            reader: Arc::new(reader),
+            position,
+            fallback: Fallback::default(),
+            mapping: mapper
+                .as_ref()
+                .map(RecordMapper::trouble)
+                .unwrap_or_default(),
+            mapper,
+            reading: None,
+            question: None,
+            paused: false,
+            log_end: LogEnd::new(),
+            kafka: Retry::new("reading from Kafka"),
+        }
+    }
+
+    /// Finds an offset at or before the applied position.
+    pub(super) async fn seek(&mut self, hint: Option<i64>) -> Result<Start, Failure> {
+        self.reader.seek(self.position, hint).await
+    }
+
+    /// Stops reading and finds an earlier start; `None` if all have been tried.
+    pub(super) async fn seek_back(&mut self) -> Result<Option<Start>, Failure> {
+        self.stop().await;
+        let (beginning, _) = self.reader.ends().await?;
+        Ok(self.fallback.next(self.position.claim_offset, beginning))
+    }
+
+    /// The error for a partition that no longer contains the applied position.
+    pub(super) fn truncated(&self) -> Stop {
+        let end_lsn = self.position.end_lsn;
+        let message = format!("the log does not reach back to {end_lsn}, where the lane stands");
+        Stop::new(StopKind::LogTruncated, message)
+            .detail("What the log begins with cannot be joined to what is applied.")
+            .hint("Bring the subscriber's tables up to date, and set the stream up anew.")
+    }
+
+    /// Starts the mapper task at `offset`.
+    pub(super) fn start(&mut self, offset: i64) -> Result<(), Failure> {
+        let run = self.reader.start(offset)?;
+        let mapper = self.mapper.take().ok_or_else(lost_mapper)?;
+        let (sender, resolved) = mpsc::channel(BATCHES_MAX);
+        let changed = Arc::new(Notify::new());
+        let (questions, asked) = mpsc::unbounded_channel();
+        if let Some(question) = self.question.take() {
+            let _ = questions.send(question);
+        }
+        let stop = CancellationToken::new();
+        let tell = (sender, Arc::clone(&changed));
+        let task = tokio::spawn(mapper.run(self.position, run, asked, tell, stop.clone()));
+        self.reading = Some(Reading {
+            questions,
+            resolved,
+            changed,
+            task,
+            stop: stop.drop_guard(),
+        });
+        Ok(())
+    }
+
+    /// The mapper's next output. Cancel-safe.
+    pub(super) async fn next(&mut self) -> Result<Resolved, Failure> {
+        let Some(reading) = &mut self.reading else {
+            return std::future::pending().await;
+        };
+        let resolved = tokio::select! {
+            biased;
+            () = reading.changed.notified() => Resolved::TablesChanged,
+            next = reading.resolved.recv(), if !self.paused => next.ok_or_else(lost_mapper)?,
+        };
+        match &resolved {
+            Resolved::Records(_) | Resolved::Answered => self.kafka.worked(),
+            Resolved::Trouble(Failure::Transient(transient)) => {
+                // librdkafka retries by itself, so the error is only logged.
+                let _ = self.kafka.failed(transient);
+            }
+            _ => {}
+        }
+        Ok(resolved)
+    }
+
+    /// Requests a read of the prepared store.
+    pub(super) fn ask(&mut self, question: Question) {
+        match &self.reading {
+            // A task that has ended has already reported why.
+            Some(reading) => drop(reading.questions.send(question)),
+            None => self.question = Some(question),
+        }
+    }
+
+    pub(super) fn set_paused(&mut self, paused: bool) {
+        self.paused = paused;
+    }
+
+    pub(super) fn is_reading(&self) -> bool {
+        self.reading.is_some()
+    }
+
+    /// The Kafka error that is being retried.
+    pub(super) fn kafka_error(&self) -> Option<&str> {
+        self.kafka.reason()
+    }
+
+    /// The Kafka, registry or catalog error that is being retried.
+    pub(super) fn error(&self) -> Option<String> {
+        let kafka = self.kafka_error().map(str::to_owned);
+        kafka.or_else(|| self.mapping.reason())
+    }
+
+    /// The last known end offset of the partition.
+    pub(super) fn end_offset(&mut self) -> Option<i64> {
+        self.log_end.offset(&self.reader)
+    }
+
+    /// Stops and awaits the reader's tasks.
+    pub(super) async fn stop(&mut self) {
+        if let Some(reading) = self.reading.take() {
+            drop((reading.stop, reading.resolved));
+            self.mapper = reading.task.await.ok();
+        }
+        self.log_end.end().await;
+    }
+
+    /// Closes the Kafka client of a stopped reader, and returns the mapper for the next epoch.
+    pub(super) async fn close(self) -> Option<RecordMapper> {
+        if let Ok(reader) = Arc::try_unwrap(self.reader) {
+            reader.close().await;
+        }
+        self.mapper
+    }
+}
+
+/// Nothing would be read any more, and nobody would be told.
+fn lost_mapper() -> Failure {
+    let message = "the task that resolves the lane's records failed".to_owned();
+    Failure::definite(StopKind::Internal, message)
+}

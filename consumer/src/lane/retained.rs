@@ -1,0 +1,62 @@
+//! The state that one epoch of a lane passes to the next.
+
+use walbraid_apply::engine::Engine;
+
+use crate::config::application_name;
+use crate::error::{Failure, Retry};
+use crate::intake::mapper::{KeyPlan, RecordMapper};
+use crate::lane::context::LaneContext;
+use crate::log::table_cache::Tables;
+use crate::metrics::DependenceMetrics;
+
+/// Owned by the supervisor and lent to each epoch.
+pub(super) struct Retained {
+    /// The number of the newest epoch; 0 before the first.
+    pub(super) epoch: i64,
+    /// `None` before the first epoch and while one runs.
+    pub(super) engine: Option<Engine>,
+    /// `None` while its task runs, and after that task panicked.
+    pub(super) mapper: Option<RecordMapper>,
+    /// The offset that was committed last, or at which reading started.
+    pub(super) offset: Option<i64>,
+    /// The back-off between epochs that end with a temporary error.
+    pub(super) retry: Retry,
+    pub(super) reported: Reported,
+}
+
+/// The part of the engine's running totals that has been reported.
+pub(super) struct Reported {
+    pub(super) retries: [u64; walbraid_apply::rule::Cause::ALL.len()],
+    pub(super) unknown_old_values: u64,
+    pub(super) dependence: DependenceMetrics,
+    /// Transactions applied before the first epoch.
+    pub(super) transactions_before: Option<i64>,
+}
+
+impl Retained {
+    /// The state before the first epoch.
+    pub(super) fn new(lane: &LaneContext) -> Result<Self, Failure> {
+        let config = &lane.config;
+        let mapper = RecordMapper::new(
+            Tables::new(&config.registry, &config.kafka.topic)?,
+            &config.subscriber,
+            application_name(&config.stream, lane.number, "catalogue"),
+            &config.kafka.topic,
+            lane.metrics.clone(),
+            KeyPlan::new(&config.apply),
+        );
+        Ok(Self {
+            epoch: 0,
+            engine: None,
+            mapper: Some(mapper),
+            offset: None,
+            retry: Retry::new("applying the lane"),
+            reported: Reported {
+                retries: Default::default(),
+                unknown_old_values: 0,
+                dependence: lane.metrics.dependence(),
+                transactions_before: None,
+            },
+        })
+    }
+}
