@@ -18,6 +18,7 @@ pub mod login;
 pub mod lsn;
 pub mod names;
 pub mod notice;
+pub mod quote;
 pub mod registry;
 pub mod row;
 pub mod table;

@@ -109,9 +109,9 @@ pub mod prepared {
     pub use crate::transaction::store_call::{StoreAct, StoreCall, StoredRecord};
 }
 
-/// Re-exports from `text::quote`.
+/// Re-exports from `walbraid_schemas::quote`.
 pub mod quote {
-    pub use crate::text::quote::{identifier, qualified};
+    pub use walbraid_schemas::quote::{identifier, qualified};
 }
 
 /// Re-exports from `table::relation`.
@@ -156,7 +156,8 @@ pub mod state {
 
 /// Re-exports from `sql::statement`.
 pub mod statement {
-    pub use crate::sql::statement::{Expect, Mask, Operation, Shape, Statement};
+    pub use crate::sql::statement::{Expect, Mask, Shape, Statement};
+    pub use crate::table::column::Operation;
 }
 
 /// Re-exports from `change::truncate`.

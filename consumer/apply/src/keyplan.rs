@@ -7,3 +7,4 @@ pub(crate) mod old;
 pub(crate) mod parts;
 pub(crate) mod plan;
 pub(crate) mod reason;
+pub(crate) mod touch;

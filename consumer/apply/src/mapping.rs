@@ -12,77 +12,29 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use walbraid_schemas::notice::{Stop, StopKind};
-use walbraid_schemas::table::{Carrier, Table};
+use walbraid_schemas::table::Table;
 
-use crate::change::batch::{Allowed, Batch};
 use crate::keyplan::plan::Plan;
-use crate::sql::statement::{Cache, Operation};
-use crate::table::lookup::{Lookup, Nulls};
+use crate::sql::batch_form::{self, Allowed, Batch, Form, Reach};
+use crate::sql::statement::{Cache, Mask, Shape, Statement};
+pub use crate::table::column::{MappedColumn, Moves};
+use crate::table::column_map::ColumnMap;
+use crate::table::lookup::Lookup;
 use crate::table::relation::{IdentityColumn, Relation, RelationKind};
 use crate::text::quote;
 
 /// What a change's table is on the subscriber.
 pub type Target = Result<Arc<Mapped>, Arc<MappingError>>;
 
-/// Where one published column goes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MappedColumn {
-    /// Place in the subscriber's [`Relation::columns`].
-    pub column: usize,
-    /// How its values travel in the log.
-    pub carrier: Carrier,
-    /// May be named in an INSERT: not a generated column, whose value is compared instead.
-    pub writable: bool,
-    /// `GENERATED ALWAYS AS IDENTITY`: an UPDATE may not name it.
-    pub always: bool,
-    /// Its values are given in binary form: bytea on both sides.
-    pub binary: bool,
-    /// Part of the publisher's replica identity.
-    pub key: bool,
-    /// Part of the lookup.
-    pub compared: bool,
-    /// A NULL in the lookup makes another statement.
-    pub nulls_apart: bool,
-    /// The subscriber's column may hold a value otherwise than it was published: rounded.
-    pub rounds: bool,
-    /// Operations that take a sent value of it from the new row, a bit for each.
-    pub(crate) taken_by: u8,
-}
-
-impl MappedColumn {
-    /// An UPDATE that finds its row by the new row may have to change it, and may not name it.
-    pub(crate) fn may_move(&self) -> bool {
-        self.always && !self.compared
-    }
-}
-
 /// A table of the publisher on its relation of the subscriber.
 #[derive(Debug)]
 pub struct Mapped {
     id: u64,
-    table: Arc<Table>,
-    relation: Arc<Relation>,
-    columns: Vec<MappedColumn>,
-    lookup: Lookup,
+    map: ColumnMap,
     insert_error: Option<Arc<MappingError>>,
-    overrides_identity: bool,
-    moves: Moves,
     conflict: Plan,
     cache: Cache,
     batch: Batch,
-}
-
-/// Whether an UPDATE may have to change a `GENERATED ALWAYS AS IDENTITY` column, which PostgreSQL
-/// refuses in an UPDATE; such a row is deleted and inserted again in one statement. Foreign keys
-/// act on that, so a row whose value stays is never treated so.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Moves {
-    /// The relation has no such column among the published ones.
-    Never,
-    /// When old and new value differ; the old one is always known.
-    WhenChanged,
-    /// The old value is not on the wire: the statement looks whether it differs.
-    Unknown,
 }
 
 /// Why a table of the publisher cannot be applied to the subscriber.
@@ -209,42 +161,19 @@ impl Mapped {
                 rule: rule.clone(),
             });
         }
-        let mut columns = map_columns(&table, &relation)?;
-        let lookup = Lookup::choose(table.identity, &columns, &relation);
-        for compared in lookup.columns() {
-            columns[compared.source].compared = true;
-            columns[compared.source].nulls_apart = compared.nulls == Nulls::Apart;
-        }
-        for column in &mut columns {
-            column.taken_by = Operation::ALL
-                .into_iter()
-                .filter(|operation| operation.takes(column))
-                .fold(0, |bits, operation| bits | operation.bit());
-        }
-        let published = |place: usize| columns.iter().any(|mapped| mapped.column == place);
-        let overrides_identity = columns
-            .iter()
-            .any(|mapped| relation.columns[mapped.column].identity == IdentityColumn::Always);
+        let map = ColumnMap::new(table, Arc::clone(&relation)).map_err(|columns| {
+            let relation = relation.sql();
+            MappingError::ColumnsMissing { relation, columns }
+        })?;
+        let published = |place: usize| map.columns().iter().any(|mapped| mapped.column == place);
         let insert_error = unfilled(&relation, published).map(Arc::new);
-        let moves = if !columns.iter().any(|mapped| mapped.always) {
-            Moves::Never
-        } else if columns.iter().all(|mapped| !mapped.always || mapped.key) {
-            Moves::WhenChanged
-        } else {
-            Moves::Unknown
-        };
-        let conflict = Plan::new(&table, &relation, &columns, &lookup);
-        let allowed = Allowed::of(&relation, &columns, &lookup);
+        let conflict = Plan::new(map.table(), &relation, map.columns(), map.lookup());
+        let allowed = Allowed::of(&map);
         static NEXT: AtomicU64 = AtomicU64::new(1);
         Ok(Self {
             id: NEXT.fetch_add(1, Ordering::Relaxed),
-            table,
-            relation,
-            columns,
-            lookup,
+            map,
             insert_error,
-            overrides_identity,
-            moves,
             conflict,
             cache: Cache::default(),
             batch: Batch::new(allowed),
@@ -258,34 +187,34 @@ impl Mapped {
 
     /// The publisher's shape.
     pub fn table(&self) -> &Arc<Table> {
-        &self.table
+        self.map.table()
     }
 
     /// The subscriber's shape.
     pub fn relation(&self) -> &Arc<Relation> {
-        &self.relation
+        self.map.relation()
     }
 
     /// The subscriber generates some published column itself.
     pub fn generates(&self) -> bool {
-        self.columns.iter().any(|mapped| !mapped.writable)
+        self.map.columns().iter().any(|mapped| !mapped.writable)
     }
 
     /// Published columns that the subscriber generates itself, quoted, for a message.
     pub fn generated(&self) -> String {
-        let generated = self.columns.iter().filter(|mapped| !mapped.writable);
-        let name = |mapped: &MappedColumn| self.relation.columns[mapped.column].name.clone();
+        let generated = self.map.columns().iter().filter(|mapped| !mapped.writable);
+        let name = |mapped: &MappedColumn| self.map.relation().columns[mapped.column].name.clone();
         list(&generated.map(name).collect::<Vec<_>>())
     }
 
     /// Where each published column goes, in the publisher's order.
     pub fn columns(&self) -> &[MappedColumn] {
-        &self.columns
+        self.map.columns()
     }
 
     /// How the row of an UPDATE or a DELETE is found.
     pub fn lookup(&self) -> &Lookup {
-        &self.lookup
+        self.map.lookup()
     }
 
     /// Why an INSERT cannot work, if it cannot.
@@ -295,12 +224,12 @@ impl Mapped {
 
     /// INSERTs need `OVERRIDING SYSTEM VALUE`.
     pub fn overrides_identity(&self) -> bool {
-        self.overrides_identity
+        self.map.overrides_identity()
     }
 
     /// Whether an UPDATE may have to change an identity column.
     pub fn moves(&self) -> Moves {
-        self.moves
+        self.map.moves()
     }
 
     /// What changes of the table touch.
@@ -308,46 +237,33 @@ impl Mapped {
         &self.conflict
     }
 
-    /// The statement texts made so far.
-    pub(crate) fn cache(&self) -> &Cache {
-        &self.cache
+    /// The statement of that shape.
+    pub fn statement(&self, shape: &Shape) -> Arc<Statement> {
+        self.cache.statement(&self.map, shape)
+    }
+
+    /// The statement of that form, for rows these columns of which are not sent.
+    pub fn batch_statement(&self, form: Form, absent: &Mask) -> Arc<Statement> {
+        self.batch.statement(&self.map, form, absent)
+    }
+
+    /// Where the key stands among the parameters of a row in a statement of that form; nowhere in a
+    /// COPY.
+    pub fn batch_key(&self, form: Form, absent: &Mask) -> Vec<usize> {
+        batch_form::key(&self.map, form, absent)
+    }
+
+    pub(crate) fn column_map(&self) -> &ColumnMap {
+        &self.map
+    }
+
+    pub(crate) fn reach(&self) -> Reach {
+        self.batch.allowed.reach
     }
 
     /// What it keeps for many rows in one statement.
     pub(crate) fn batch(&self) -> &Batch {
         &self.batch
-    }
-}
-
-fn map_columns(table: &Table, relation: &Relation) -> Result<Vec<MappedColumn>, MappingError> {
-    let mut columns = Vec::with_capacity(table.columns.len());
-    let mut missing = Vec::new();
-    for published in &table.columns {
-        let Some(place) = relation.column(&published.name) else {
-            missing.push(published.name.clone());
-            continue;
-        };
-        let column = &relation.columns[place];
-        columns.push(MappedColumn {
-            column: place,
-            carrier: published.carrier,
-            writable: !column.generated,
-            always: column.identity == IdentityColumn::Always,
-            binary: published.carrier == Carrier::Bytea && column.bytea,
-            key: published.key,
-            compared: false,
-            nulls_apart: false,
-            rounds: column.type_modifier >= 0 && column.type_modifier != published.type_modifier,
-            taken_by: 0,
-        });
-    }
-    if missing.is_empty() {
-        Ok(columns)
-    } else {
-        Err(MappingError::ColumnsMissing {
-            relation: relation.sql(),
-            columns: missing,
-        })
     }
 }
 

@@ -1,5 +1,6 @@
 //! Generates the SQL statements that apply changes to one table.
 
+pub(crate) mod batch_form;
 pub(crate) mod batch_text;
 pub(crate) mod condition;
 pub(crate) mod generated;

@@ -1,5 +1,7 @@
 //! Subscriber tables: columns, keys, and how a row is looked up.
 
+pub(crate) mod column;
+pub(crate) mod column_map;
 pub(crate) mod keys;
 pub(crate) mod lookup;
 pub(crate) mod relation;

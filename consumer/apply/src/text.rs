@@ -2,4 +2,5 @@
 
 pub(crate) mod chars;
 pub(crate) mod number;
-pub(crate) mod quote;
+
+pub(crate) use walbraid_schemas::quote;

@@ -15,7 +15,8 @@ use walbraid_schemas::table::Identity;
 use crate::change::referenced_key::differs;
 use crate::change::truncate;
 use crate::mapping::{Mapped, MappedColumn, MappingError, Moves, Target};
-use crate::sql::statement::{Mask, Operation, Shape, Statement};
+use crate::sql::statement::{Mask, Shape, Statement};
+use crate::table::column::Operation;
 use crate::table::lookup::{Lookup, left_out};
 use crate::text::chars;
 use crate::text::quote;
@@ -454,28 +455,4 @@ fn key_not_sent(mapped: &Mapped, place: usize) -> BuildError {
 fn published_name(mapped: &Mapped, place: usize) -> String {
     let column = mapped.table().columns.get(place);
     column.map_or_else(String::new, |column| quote::identifier(&column.name))
-}
-
-impl Operation {
-    /// True if a sent value of that column of the new row is a parameter.
-    pub(crate) fn takes(self, column: &MappedColumn) -> bool {
-        match self {
-            Self::Insert | Self::MoveByOld | Self::MoveByNew => true,
-            Self::UpdateByNew => column.compared || self.assigns(column) || !column.writable,
-            Self::UpdateByOld => self.assigns(column) || !column.writable,
-            Self::Delete => false,
-        }
-    }
-
-    /// True if an UPDATE assigns the column. One that finds the row by the new row's value did not
-    /// change.
-    pub(crate) fn assigns(self, column: &MappedColumn) -> bool {
-        let unchanged = column.compared && self.finds_by_new();
-        column.writable && !column.always && !unchanged
-    }
-
-    /// True if the lookup's values are those of the new row.
-    pub(crate) fn finds_by_new(self) -> bool {
-        matches!(self, Self::UpdateByNew | Self::MoveByNew)
-    }
 }

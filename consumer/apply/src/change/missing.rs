@@ -4,7 +4,7 @@
 //! its apply conflicts. They name the relation and the columns of the lookup, never a value.
 
 use crate::mapping::Mapped;
-use crate::sql::statement::Expect;
+use crate::sql::statement::{Expect, may_be_kept};
 use crate::table::lookup::Lookup;
 use crate::text::quote;
 
@@ -43,7 +43,7 @@ pub struct Answer {
 impl Answer {
     /// Reads it from what the statement counted.
     pub fn new(expect: Expect, mapped: Option<&Mapped>, counted: u64) -> Self {
-        match mapped.is_some_and(|mapped| may_be_kept(expect, mapped)) {
+        match mapped.is_some_and(|mapped| may_be_kept(expect, mapped.relation())) {
             true => Self {
                 rows: counted.saturating_sub(1),
                 kept: counted == 1,
@@ -53,18 +53,6 @@ impl Answer {
                 kept: false,
             },
         }
-    }
-}
-
-/// True if a trigger of the subscriber may keep a row from being changed: that none was changed
-/// does not tell that none is there. So the statement looks for the row as well, and counts it once
-/// more.
-pub(crate) fn may_be_kept(expect: Expect, mapped: &Mapped) -> bool {
-    let triggers = mapped.relation().triggers;
-    match expect {
-        Expect::Anything => false,
-        Expect::UpdatedRow => triggers.before_update,
-        Expect::DeletedRow => triggers.before_delete,
     }
 }
 

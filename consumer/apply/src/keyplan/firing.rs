@@ -12,7 +12,7 @@ use std::sync::Arc;
 use walbraid_schemas::envelope::Change;
 
 use super::reason::SerialReason;
-use crate::mapping::MappedColumn;
+use crate::table::column::MappedColumn;
 use crate::table::keys::{Call, Firing};
 use crate::table::lookup::Lookup;
 use crate::table::relation::{Relation, RelationKind};

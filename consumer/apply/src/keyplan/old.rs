@@ -4,7 +4,7 @@
 //! unique indexes it gives up. Whoever implements [`OldValues`] may know: it read the rows from the
 //! subscriber, and is told here, in the order of the log, what each change makes of its row.
 
-use crate::dependency::footprint::SpaceId;
+use crate::keyplan::touch::SpaceId;
 
 /// Knows what rows held before a change.
 pub trait OldValues {

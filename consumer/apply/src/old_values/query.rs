@@ -55,8 +55,8 @@ pub fn query(mapped: &Mapped) -> Query {
         names.push(format!("k{number}, "));
         // An array of arrays would be another array.
         terms.push(match column.array_oid {
-            Some(_) => equal_looked_up(mapped, key, "t", &value),
-            None => equal(mapped, key, "t", &value),
+            Some(_) => equal_looked_up(mapped.column_map(), key, "t", &value),
+            None => equal(mapped.column_map(), key, "t", &value),
         });
     }
     let _ = write!(

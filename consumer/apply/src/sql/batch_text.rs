@@ -9,13 +9,14 @@
 //! when the statement was planned. Without it a table of five rows is read whole, and is so until
 //! the next ANALYZE, whatever it has grown to.
 
-use crate::mapping::Mapped;
 use crate::sql::condition::equal_looked_up;
-use crate::sql::statement::{Expect, Mask, Operation, Statement, Text, touch};
+use crate::sql::statement::{Expect, Mask, Statement, Text, touch};
+use crate::table::column::Operation;
+use crate::table::column_map::ColumnMap;
 use crate::text::quote;
 
 /// COPY of all published columns.
-pub(crate) fn copy(mapped: &Mapped) -> Statement {
+pub(crate) fn copy(mapped: &ColumnMap) -> Statement {
     let relation = mapped.relation();
     let names: Vec<String> = mapped
         .columns()
@@ -28,7 +29,7 @@ pub(crate) fn copy(mapped: &Mapped) -> Statement {
 }
 
 /// UPDATE of rows that are found by their key in the new row.
-pub(crate) fn update(mapped: &Mapped, absent: &Mask) -> Statement {
+pub(crate) fn update(mapped: &ColumnMap, absent: &Mask) -> Statement {
     let relation = mapped.relation();
     let operation = Operation::UpdateByNew;
     let mut arrays = Arrays::default();
@@ -56,7 +57,7 @@ pub(crate) fn update(mapped: &Mapped, absent: &Mask) -> Statement {
 }
 
 /// DELETE of rows that are found by their old key.
-pub(crate) fn delete(mapped: &Mapped) -> Statement {
+pub(crate) fn delete(mapped: &ColumnMap) -> Statement {
     let relation = mapped.relation();
     let mut arrays = Arrays::default();
     let mut values = vec![String::new(); mapped.columns().len()];
@@ -70,7 +71,7 @@ pub(crate) fn delete(mapped: &Mapped) -> Statement {
     })
 }
 
-fn condition(mapped: &Mapped, value: impl Fn(usize) -> String) -> String {
+fn condition(mapped: &ColumnMap, value: impl Fn(usize) -> String) -> String {
     let columns = mapped.lookup().columns().iter();
     let terms = columns.map(|found| equal_looked_up(mapped, found, "t", &value(found.source)));
     terms.collect::<Vec<_>>().join(" AND ")

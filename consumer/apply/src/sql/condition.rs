@@ -4,14 +4,14 @@
 //! that finds the row, and so that an index can serve; the SQL of one row, of many and of the
 //! resolver says the same ([`equal`]).
 
-use crate::mapping::Mapped;
 use crate::sql::locator;
+use crate::table::column_map::ColumnMap;
 use crate::table::lookup::{Lookup, LookupColumn};
 use crate::text::quote;
 
 /// What a statement's WHERE says; parameters in the order of the lookup's columns, an empty one
 /// where the row has NULL.
-pub(crate) fn condition(mapped: &Mapped, parameters: &[String]) -> String {
+pub(crate) fn condition(mapped: &ColumnMap, parameters: &[String]) -> String {
     match mapped.lookup() {
         Lookup::Nothing => "false".to_owned(),
         Lookup::Unique(columns) => conjunction(columns, parameters, |column, parameter| {
@@ -26,7 +26,7 @@ pub(crate) fn condition(mapped: &Mapped, parameters: &[String]) -> String {
 ///
 /// A row that has the new key is the one: no other could get it. The old key may be that of another
 /// row by then, which followed a parent of its own.
-pub(crate) fn followed(mapped: &Mapped, before: &[String], after: &[String]) -> String {
+pub(crate) fn followed(mapped: &ColumnMap, before: &[String], after: &[String]) -> String {
     let (is, was) = (condition(mapped, after), condition(mapped, before));
     if is == was {
         return was;
@@ -54,7 +54,7 @@ pub(crate) const NULL: &str = "IS NOT DISTINCT FROM NULL";
 pub(crate) const TEXT: &str = "::pg_catalog.text COLLATE pg_catalog.\"C\"";
 
 /// The column of `row` has the value, as the column would hold it.
-pub(crate) fn equal(mapped: &Mapped, found: &LookupColumn, row: &str, value: &str) -> String {
+pub(crate) fn equal(mapped: &ColumnMap, found: &LookupColumn, row: &str, value: &str) -> String {
     let (operand, operator, value) = comparison(mapped, found, row, value);
     format!("{operand} {operator} {value}")
 }
@@ -63,7 +63,7 @@ pub(crate) fn equal(mapped: &Mapped, found: &LookupColumn, row: &str, value: &st
 /// server read all of the index for each, in its order, which costs the same where it expects one
 /// row in the table (vacuumed while all rows were dead, say).
 pub(crate) fn equal_looked_up(
-    mapped: &Mapped,
+    mapped: &ColumnMap,
     found: &LookupColumn,
     row: &str,
     value: &str,
@@ -73,7 +73,7 @@ pub(crate) fn equal_looked_up(
 }
 
 fn comparison(
-    mapped: &Mapped,
+    mapped: &ColumnMap,
     found: &LookupColumn,
     row: &str,
     value: &str,

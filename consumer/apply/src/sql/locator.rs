@@ -17,10 +17,11 @@ use std::sync::Arc;
 
 use walbraid_schemas::table::Identity;
 
-use crate::mapping::Mapped;
 use crate::sql::condition::{NULL, TEXT, conjunction, equal};
 use crate::sql::parameters::Parameters;
-use crate::sql::statement::{Expect, Mask, Operation, Shape, Statement, Text};
+use crate::sql::statement::{Expect, Mask, Shape, Statement, Text};
+use crate::table::column::Operation;
+use crate::table::column_map::ColumnMap;
 use crate::table::lookup::{LookupColumn, Nulls};
 use crate::text::quote;
 
@@ -41,7 +42,7 @@ pub struct Locator {
 impl Locator {
     /// What finds the row of that change, whose own parameters from the new row are `new`, by
     /// column; they come before those of the old row.
-    pub(crate) fn new(mapped: &Mapped, shape: &Shape, new: &[String]) -> Self {
+    pub(crate) fn new(mapped: &ColumnMap, shape: &Shape, new: &[String]) -> Self {
         let columns = mapped.lookup().columns();
         let (mut text, mut takes) = (Text::default(), Mask::default());
         let mut parameter = |source: usize, place: usize| {
@@ -101,7 +102,7 @@ impl Locator {
 
 /// The row as it was, or else as it is to become: a foreign key of the subscriber may have changed
 /// it already. What is not sent, or may not be assigned, is as it was.
-fn followed(mapped: &Mapped, row: String, before: &[String], mut after: Vec<String>) -> String {
+fn followed(mapped: &ColumnMap, row: String, before: &[String], mut after: Vec<String>) -> String {
     for (after, before) in after.iter_mut().zip(before) {
         if after.is_empty() {
             after.clone_from(before);
@@ -132,7 +133,7 @@ pub(crate) fn located() -> String {
 /// Locks one of the rows that are equal in all compared columns, NULLs alike, and says where it is.
 /// Who waits for its lock goes on with the row as it is then, or with the next one. The lock keeps
 /// others from changing the row, and not from referring to it.
-fn one_row(mapped: &Mapped, columns: &[LookupColumn], parameters: &[String]) -> String {
+fn one_row(mapped: &ColumnMap, columns: &[LookupColumn], parameters: &[String]) -> String {
     let relation = mapped.relation();
     let operand = |column: &LookupColumn| {
         format!(

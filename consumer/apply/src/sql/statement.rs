@@ -2,7 +2,7 @@
 //!
 //! A [`Shape`] says all that the text depends on: the operation, which columns of the new row are
 //! not sent (unchanged TOAST, column lists), where the lookup's values come from, and which of them
-//! are NULL where an index could tell. Texts are kept by shape inside the [`Mapped`] they belong
+//! are NULL where an index could tell. Texts are kept by shape inside the `Mapped` they belong
 //! to, shared by all workers; each has a number that is unique in the process, by which a worker
 //! knows what it has prepared on its connection.
 //!
@@ -17,12 +17,12 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use crate::change::missing;
-use crate::mapping::{Mapped, MappedColumn};
 use crate::sql::condition::{condition, followed};
 use crate::sql::generated::Generated;
 use crate::sql::locator::Locator;
 use crate::sql::parameters::Parameters;
+use crate::table::column::{MappedColumn, Operation};
+use crate::table::column_map::ColumnMap;
 use crate::table::lookup::Lookup;
 use crate::table::relation::Relation;
 use crate::text::quote;
@@ -79,39 +79,6 @@ impl Mask {
     }
 }
 
-/// The operation of a statement.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Operation {
-    /// INSERT of the sent columns.
-    Insert,
-    /// UPDATE of a row whose key is in the new row: the identity did not change.
-    UpdateByNew,
-    /// UPDATE of a row found by its old values.
-    UpdateByOld,
-    /// UPDATE of a row found by the values of the new row, or DELETE and INSERT in one statement.
-    MoveByNew,
-    /// UPDATE of a row found by its old values, or DELETE and INSERT in one statement.
-    MoveByOld,
-    /// DELETE of a row found by its old values.
-    Delete,
-}
-
-impl Operation {
-    pub(crate) const ALL: [Self; 6] = [
-        Self::Insert,
-        Self::UpdateByNew,
-        Self::UpdateByOld,
-        Self::MoveByNew,
-        Self::MoveByOld,
-        Self::Delete,
-    ];
-
-    /// Its bit in a set of operations.
-    pub(crate) fn bit(self) -> u8 {
-        1 << self as u8
-    }
-}
-
 /// All that a statement's text depends on, besides the mapped table.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Shape {
@@ -129,10 +96,22 @@ pub struct Shape {
 pub enum Expect {
     /// Nothing is expected of its count.
     Anything,
-    /// One row; none means that the row to be updated was not found ([`missing::Answer`]).
+    /// One row; none means that the row to be updated was not found (`missing::Answer`).
     UpdatedRow,
     /// One row; none means that the row to be deleted was not found, likewise.
     DeletedRow,
+}
+
+/// True if a trigger of the subscriber may keep a row from being changed: that none was changed
+/// does not tell that none is there. So the statement looks for the row as well, and counts it once
+/// more.
+pub(crate) fn may_be_kept(expect: Expect, relation: &Relation) -> bool {
+    let triggers = relation.triggers;
+    match expect {
+        Expect::Anything => false,
+        Expect::UpdatedRow => triggers.before_update,
+        Expect::DeletedRow => triggers.before_delete,
+    }
 }
 
 /// A statement's text, and how its parameters are given.
@@ -219,26 +198,22 @@ pub(crate) struct Cache {
     partial: Mutex<HashMap<Shape, Arc<Statement>>>,
 }
 
-impl Mapped {
+impl Cache {
     /// The statement of that shape.
-    pub fn statement(&self, shape: &Shape) -> Arc<Statement> {
+    pub(crate) fn statement(&self, mapped: &ColumnMap, shape: &Shape) -> Arc<Statement> {
         if shape.absent.is_empty() && shape.nulls.is_empty() {
-            let made = self.cache().whole[shape.operation as usize]
-                .get_or_init(|| Arc::new(write(self, shape)));
+            let made =
+                self.whole[shape.operation as usize].get_or_init(|| Arc::new(write(mapped, shape)));
             return Arc::clone(made);
         }
-        let mut partial = self
-            .cache()
-            .partial
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut partial = self.partial.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(made) = partial.get(shape) {
             return Arc::clone(made);
         }
         if partial.len() >= SHAPES_MAX {
             partial.clear();
         }
-        let made = Arc::new(write(self, shape));
+        let made = Arc::new(write(mapped, shape));
         partial.insert(shape.clone(), Arc::clone(&made));
         made
     }
@@ -293,7 +268,7 @@ impl Text {
     }
 }
 
-fn write(mapped: &Mapped, shape: &Shape) -> Statement {
+fn write(mapped: &ColumnMap, shape: &Shape) -> Statement {
     let mut text = Text::default();
     let expect = match shape.operation {
         Operation::Insert => {
@@ -312,7 +287,7 @@ fn write(mapped: &Mapped, shape: &Shape) -> Statement {
             let condition = found_by(mapped, shape, &[], &mut text);
             let target = mapped.relation().target_sql();
             text.sql = format!("DELETE FROM {target} AS t WHERE {condition}");
-            if missing::may_be_kept(Expect::DeletedRow, mapped) {
+            if may_be_kept(Expect::DeletedRow, mapped.relation()) {
                 let (sql, found) = (&text.sql, found(mapped, &condition));
                 text.sql =
                     format!("WITH gone AS ({sql} RETURNING 1) SELECT FROM gone UNION ALL {found}");
@@ -323,7 +298,7 @@ fn write(mapped: &Mapped, shape: &Shape) -> Statement {
     Statement::new(text, expect)
 }
 
-fn insert(mapped: &Mapped, absent: &Mask, text: &mut Text) {
+fn insert(mapped: &ColumnMap, absent: &Mask, text: &mut Text) {
     let relation = mapped.relation();
     let mut names = Vec::new();
     let mut values = Vec::new();
@@ -356,11 +331,11 @@ fn insert(mapped: &Mapped, absent: &Mask, text: &mut Text) {
     text.returning(generated);
 }
 
-fn update(mapped: &Mapped, shape: &Shape, text: &mut Text) {
+fn update(mapped: &ColumnMap, shape: &Shape, text: &mut Text) {
     let (parameters, generated) = new_parameters(mapped, shape, text);
     let condition = found_by(mapped, shape, &parameters, text);
     let guard = generated.guard();
-    let looks = missing::may_be_kept(Expect::UpdatedRow, mapped);
+    let looks = may_be_kept(Expect::UpdatedRow, mapped.relation());
     let returned = guard.or_else(|| looks.then(|| "1".to_owned()));
     text.sql = assign(mapped, shape.operation, &parameters, &condition, returned);
     if looks {
@@ -370,13 +345,13 @@ fn update(mapped: &Mapped, shape: &Shape, text: &mut Text) {
 }
 
 /// The row that meets the condition, as it was before the statement.
-fn found(mapped: &Mapped, condition: &str) -> String {
+fn found(mapped: &ColumnMap, condition: &str) -> String {
     let target = mapped.relation().target_sql();
     format!("SELECT FROM {target} AS t WHERE {condition}")
 }
 
 /// Parameters for what the operation takes from the new row, by column, and what must come out.
-fn new_parameters(mapped: &Mapped, shape: &Shape, text: &mut Text) -> (Vec<String>, Generated) {
+fn new_parameters(mapped: &ColumnMap, shape: &Shape, text: &mut Text) -> (Vec<String>, Generated) {
     let relation = mapped.relation();
     let mut generated = Generated::default();
     let mut parameters = vec![String::new(); mapped.columns().len()];
@@ -394,7 +369,7 @@ fn new_parameters(mapped: &Mapped, shape: &Shape, text: &mut Text) -> (Vec<Strin
 
 /// The UPDATE of the row that meets the condition.
 fn assign(
-    mapped: &Mapped,
+    mapped: &ColumnMap,
     operation: Operation,
     parameters: &[String],
     condition: &str,
@@ -425,7 +400,7 @@ fn assign(
 }
 
 /// An assignment that changes nothing, for an UPDATE none of whose columns is sent or assignable.
-pub(crate) fn touch(mapped: &Mapped) -> Option<String> {
+pub(crate) fn touch(mapped: &ColumnMap) -> Option<String> {
     let target = mapped
         .columns()
         .iter()
@@ -437,7 +412,7 @@ pub(crate) fn touch(mapped: &Mapped) -> Option<String> {
 /// An UPDATE where the identity columns that no UPDATE may name stay as they are, and DELETE and
 /// INSERT where one differs: the row itself tells. What is not sent, and what only the subscriber
 /// has, is taken over from the row that goes.
-fn move_row(mapped: &Mapped, shape: &Shape, text: &mut Text) {
+fn move_row(mapped: &ColumnMap, shape: &Shape, text: &mut Text) {
     let relation = mapped.relation();
     let (parameters, generated) = new_parameters(mapped, shape, text);
     let condition = found_by(mapped, shape, &parameters, text);
@@ -478,7 +453,7 @@ fn move_row(mapped: &Mapped, shape: &Shape, text: &mut Text) {
         names.join(", "),
         values.join(", "),
     );
-    if missing::may_be_kept(Expect::UpdatedRow, mapped) {
+    if may_be_kept(Expect::UpdatedRow, mapped.relation()) {
         text.sql += " UNION ALL ";
         text.sql += &found(mapped, &condition);
     }
@@ -486,7 +461,7 @@ fn move_row(mapped: &Mapped, shape: &Shape, text: &mut Text) {
 
 /// The row has the values that are sent for its `GENERATED ALWAYS AS IDENTITY` columns; these are
 /// integers, and never NULL.
-fn same_identity(mapped: &Mapped, parameters: &[String]) -> String {
+fn same_identity(mapped: &ColumnMap, parameters: &[String]) -> String {
     let sent = mapped.columns().iter().zip(parameters);
     let fixed = sent.filter(|(target, parameter)| target.always && !parameter.is_empty());
     let terms: Vec<String> = fixed
@@ -503,7 +478,7 @@ fn same_identity(mapped: &Mapped, parameters: &[String]) -> String {
 
 /// The condition that finds the row: by the parameters of the new row, or by new ones for the old
 /// row. Where no key finds it, what finds it before.
-fn found_by(mapped: &Mapped, shape: &Shape, new: &[String], text: &mut Text) -> String {
+fn found_by(mapped: &ColumnMap, shape: &Shape, new: &[String], text: &mut Text) -> String {
     if matches!(mapped.lookup(), Lookup::Row(_)) {
         text.locator = Some(Locator::new(mapped, shape, new));
         return condition(mapped, &[]);

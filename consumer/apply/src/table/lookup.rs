@@ -16,7 +16,7 @@
 
 use walbraid_schemas::table::Identity;
 
-use crate::mapping::MappedColumn;
+use crate::table::column::MappedColumn;
 use crate::table::relation::{Operator, Relation, UniqueIndex};
 
 /// A column that takes part in a lookup.

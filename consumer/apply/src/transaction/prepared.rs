@@ -15,8 +15,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use crate::dependency::footprint::{Access, SpaceId, Touch};
 use crate::keyplan::equality::digest::Digest;
+use crate::keyplan::touch::{Access, SpaceId, Touch};
 use crate::transaction::unit::Piece;
 
 /// Tells the keys of gids from those of tables and indexes.

@@ -1,7 +1,7 @@
 //! Changes that wait for others like them, so that they can share a statement.
 //!
 //! Between two changes of one table the order stays: another kind of change ends what was gathered
-//! of it. Changes of different tables may trade places where they cannot meet ([`Reach`]). Nobody
+//! of it. Changes of different tables may trade places where they cannot meet (`Reach`). Nobody
 //! sees the difference, since all of it becomes visible with one COMMIT.
 
 use std::collections::VecDeque;

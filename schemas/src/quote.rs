@@ -20,8 +20,22 @@ pub fn qualified(schema: &str, name: &str) -> String {
     format!("{}.{}", identifier(schema), identifier(name))
 }
 
+/// `schema.name` for messages, with lower-case names left unquoted. Use [`qualified`] in SQL,
+/// because this does not quote keywords.
+pub fn readable(schema: &str, name: &str) -> String {
+    let part = |name: &str| {
+        let starts = |c: char| c.is_ascii_lowercase() || c == '_';
+        let continues = |c: char| starts(c) || c.is_ascii_digit() || c == '$';
+        match name.starts_with(starts) && name.chars().all(continues) {
+            true => name.to_owned(),
+            false => identifier(name),
+        }
+    };
+    format!("{}.{}", part(schema), part(name))
+}
+
 /// The text as a constant, whatever `standard_conforming_strings` says.
-pub(crate) fn literal(text: &str) -> String {
+pub fn literal(text: &str) -> String {
     let quoted = text.replace('\'', "''");
     match text.contains('\\') {
         true => format!("E'{}'", quoted.replace('\\', "\\\\")),

@@ -1,0 +1,180 @@
+//! The multi-row statement forms that a table allows, and the cache of their SQL.
+//!
+//! `change::batch` explains the rules and groups the changes.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use crate::sql::batch_text;
+use crate::sql::statement::{Mask, Statement};
+use crate::table::column::{MappedColumn, Operation};
+use crate::table::column_map::ColumnMap;
+use crate::table::lookup::Lookup;
+use crate::table::relation::RelationKind;
+
+/// Statements kept for a table, by the columns that are not sent; above it all are made anew.
+const TEXTS_MAX: usize = 64;
+
+/// What becomes of a run of changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Form {
+    /// INSERTs, by COPY.
+    Copy,
+    /// UPDATEs of rows whose key stays.
+    Update,
+    /// DELETEs.
+    Delete,
+}
+
+/// Which forms a table may have.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Allowed {
+    copy: bool,
+    update: bool,
+    delete: bool,
+    pub(crate) reach: Reach,
+}
+
+/// How far a change of a table's rows reaches, or may look. Changes of different tables that do not
+/// meet may trade places inside a target transaction.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Reach {
+    /// Anywhere: something fires or is called that may look at other tables.
+    #[default]
+    Anything,
+    /// The tables above and below it, whose rows may be its own.
+    Tree,
+    /// Its own rows, which nothing else reaches.
+    Own,
+}
+
+impl Reach {
+    /// True if changes of two different tables may meet.
+    pub(crate) fn meets(self, other: Self) -> bool {
+        matches!(
+            (self, other),
+            (Self::Anything, _) | (_, Self::Anything) | (Self::Tree, Self::Tree)
+        )
+    }
+}
+
+impl Allowed {
+    pub(crate) fn of(map: &ColumnMap) -> Self {
+        let (relation, columns, lookup) = (map.relation(), map.columns(), map.lookup());
+        let hindrances = relation.hindrances;
+        let hindered =
+            hindrances.trigger || hindrances.row_security || hindrances.foreign_partition;
+        let generates = columns.iter().any(|mapped| !mapped.writable);
+        if hindered {
+            return Self::default();
+        }
+        let published = |place: usize| columns.iter().any(|mapped| mapped.column == place);
+        let unasked = |(place, column): (usize, &crate::table::relation::Column)| {
+            column.domain && !column.generated && !published(place)
+        };
+        let looks = |fills: bool| {
+            relation.keys.calls.iter().any(|call| {
+                let runs = call
+                    .default_of
+                    .is_none_or(|place| fills && !published(place));
+                call.may_look && runs
+            })
+        };
+        let fills_a_domain = relation.columns.iter().enumerate().any(unasked);
+        let in_array = |mapped: &MappedColumn| relation.columns[mapped.column].array_oid.is_some();
+        let may_move = columns.iter().any(MappedColumn::may_move);
+        let assigns = columns.iter().any(|mapped| !mapped.always);
+        // A join looks into all partitions: the server cannot know the values when it plans it.
+        let by_key = matches!(lookup, Lookup::Unique(_)) && !hindrances.many_partitions;
+        let is_in_tree = hindrances.is_partition || relation.kind == RelationKind::Partitioned;
+        let joins = |operation: Operation| {
+            let taken = |mapped: &&MappedColumn| match operation {
+                Operation::Delete => mapped.compared,
+                _ => operation.takes(mapped),
+            };
+            by_key && columns.iter().filter(taken).all(in_array)
+        };
+        Self {
+            copy: !generates && !fills_a_domain && !looks(true) && !columns.is_empty(),
+            update: !generates
+                && assigns
+                && !looks(false)
+                && !may_move
+                && !hindrances.several_unique
+                && joins(Operation::UpdateByNew),
+            delete: joins(Operation::Delete),
+            reach: match (looks(true), is_in_tree) {
+                (true, _) => Reach::Anything,
+                (false, true) => Reach::Tree,
+                (false, false) => Reach::Own,
+            },
+        }
+    }
+
+    /// True if the table may have that form.
+    pub fn allows(&self, form: Form) -> bool {
+        match form {
+            Form::Copy => self.copy,
+            Form::Update => self.update,
+            Form::Delete => self.delete,
+        }
+    }
+}
+
+/// What a mapped table keeps for its batches.
+#[derive(Debug, Default)]
+pub(crate) struct Batch {
+    pub(crate) allowed: Allowed,
+    copy: OnceLock<Arc<Statement>>,
+    delete: OnceLock<Arc<Statement>>,
+    update: Mutex<HashMap<Mask, Arc<Statement>>>,
+}
+
+impl Batch {
+    pub(crate) fn new(allowed: Allowed) -> Self {
+        Self {
+            allowed,
+            ..Self::default()
+        }
+    }
+
+    /// The statement of that form, for rows these columns of which are not sent.
+    pub(crate) fn statement(&self, map: &ColumnMap, form: Form, absent: &Mask) -> Arc<Statement> {
+        match form {
+            Form::Copy => Arc::clone(self.copy.get_or_init(|| Arc::new(batch_text::copy(map)))),
+            Form::Delete => Arc::clone(
+                self.delete
+                    .get_or_init(|| Arc::new(batch_text::delete(map))),
+            ),
+            Form::Update => {
+                let mut made = self.update.lock().unwrap_or_else(PoisonError::into_inner);
+                if let Some(statement) = made.get(absent) {
+                    return Arc::clone(statement);
+                }
+                if made.len() >= TEXTS_MAX {
+                    made.clear();
+                }
+                let statement = Arc::new(batch_text::update(map, absent));
+                made.insert(absent.clone(), Arc::clone(&statement));
+                statement
+            }
+        }
+    }
+}
+
+/// The positions of the key among the parameters of one row.
+pub(crate) fn key(map: &ColumnMap, form: Form, absent: &Mask) -> Vec<usize> {
+    let operation = match form {
+        Form::Copy => return Vec::new(),
+        Form::Delete => return (0..map.lookup().columns().len()).collect(),
+        Form::Update => Operation::UpdateByNew,
+    };
+    let columns = map.columns().iter().enumerate();
+    let taken =
+        columns.filter(|(place, mapped)| !absent.contains(*place) && operation.takes(mapped));
+    taken
+        .enumerate()
+        .filter(|(_, (_, mapped))| mapped.compared)
+        .map(|(parameter, _)| parameter)
+        .collect()
+}

@@ -1,0 +1,111 @@
+//! Matches the published columns of a table to the subscriber's columns, by name.
+//!
+//! A [`ColumnMap`] is immutable. SQL statements and conflict keys are derived from it.
+
+use std::sync::Arc;
+
+use walbraid_schemas::table::{Carrier, Table};
+
+use crate::table::column::{MappedColumn, Moves, Operation};
+use crate::table::lookup::{Lookup, Nulls};
+use crate::table::relation::{IdentityColumn, Relation};
+
+/// Both definitions of a table, where each published column goes, and how a row is found.
+#[derive(Debug)]
+pub(crate) struct ColumnMap {
+    table: Arc<Table>,
+    relation: Arc<Relation>,
+    columns: Vec<MappedColumn>,
+    lookup: Lookup,
+    overrides_identity: bool,
+    moves: Moves,
+}
+
+impl ColumnMap {
+    /// Fails with the names of the published columns that `relation` lacks.
+    pub(crate) fn new(table: Arc<Table>, relation: Arc<Relation>) -> Result<Self, Vec<String>> {
+        let mut columns = map_columns(&table, &relation)?;
+        let lookup = Lookup::choose(table.identity, &columns, &relation);
+        for compared in lookup.columns() {
+            columns[compared.source].compared = true;
+            columns[compared.source].nulls_apart = compared.nulls == Nulls::Apart;
+        }
+        for column in &mut columns {
+            column.taken_by = Operation::ALL
+                .into_iter()
+                .filter(|operation| operation.takes(column))
+                .fold(0, |bits, operation| bits | operation.bit());
+        }
+        let overrides_identity = columns
+            .iter()
+            .any(|mapped| relation.columns[mapped.column].identity == IdentityColumn::Always);
+        let moves = if !columns.iter().any(|mapped| mapped.always) {
+            Moves::Never
+        } else if columns.iter().all(|mapped| !mapped.always || mapped.key) {
+            Moves::WhenChanged
+        } else {
+            Moves::Unknown
+        };
+        Ok(Self {
+            table,
+            relation,
+            columns,
+            lookup,
+            overrides_identity,
+            moves,
+        })
+    }
+
+    pub(crate) fn table(&self) -> &Arc<Table> {
+        &self.table
+    }
+
+    pub(crate) fn relation(&self) -> &Arc<Relation> {
+        &self.relation
+    }
+
+    pub(crate) fn columns(&self) -> &[MappedColumn] {
+        &self.columns
+    }
+
+    pub(crate) fn lookup(&self) -> &Lookup {
+        &self.lookup
+    }
+
+    pub(crate) fn overrides_identity(&self) -> bool {
+        self.overrides_identity
+    }
+
+    pub(crate) fn moves(&self) -> Moves {
+        self.moves
+    }
+}
+
+fn map_columns(table: &Table, relation: &Relation) -> Result<Vec<MappedColumn>, Vec<String>> {
+    let mut columns = Vec::with_capacity(table.columns.len());
+    let mut missing = Vec::new();
+    for published in &table.columns {
+        let Some(place) = relation.column(&published.name) else {
+            missing.push(published.name.clone());
+            continue;
+        };
+        let column = &relation.columns[place];
+        columns.push(MappedColumn {
+            column: place,
+            carrier: published.carrier,
+            writable: !column.generated,
+            always: column.identity == IdentityColumn::Always,
+            binary: published.carrier == Carrier::Bytea && column.bytea,
+            key: published.key,
+            compared: false,
+            nulls_apart: false,
+            rounds: column.type_modifier >= 0 && column.type_modifier != published.type_modifier,
+            taken_by: 0,
+        });
+    }
+    if missing.is_empty() {
+        Ok(columns)
+    } else {
+        Err(missing)
+    }
+}
