@@ -139,6 +139,7 @@ async fn read(config: &Config) -> Result<Known, Failure> {
     let name = format!("walbraid {} start", config.stream);
     let sql = side_session::open(&config.subscriber.side(), &name).await?;
     schema::require(&sql).await?;
+    schema::try_upgrade(&sql).await?;
     let stream = stream::require(&sql, &config.stream).await?;
     let lanes = stream::lanes(&sql, &config.stream).await?;
     let database_oid = stream::database_oid(&sql).await?;

@@ -14,14 +14,22 @@ use walbraid_schemas::notice::{Stop, StopKind};
 use crate::error::Failure;
 
 /// The version that this process installs and understands.
-pub const VERSION: i32 = 3;
+pub const VERSION: i32 = 4;
+
+/// The oldest version on which a stream runs. It cannot store out-of-sync marks.
+const OLDEST_USABLE: i32 = 3;
 
 /// What makes each version, from the first on.
 pub const STEPS: [&str; VERSION as usize] = [
     include_str!("schema/version_1.sql"),
     include_str!("schema/version_2.sql"),
     include_str!("schema/version_3.sql"),
+    include_str!("schema/version_4.sql"),
 ];
+
+/// What to do if marks cannot be stored.
+pub(crate) const UPGRADE_HINT: &str = "Run `walbraid setup` as the owner of schema \"walbraid\" to \
+    upgrade it. The stream can keep running.";
 
 /// Keeps two setups of one database apart ("walb", "inst").
 const INSTALL_LOCK: &str = "SELECT pg_catalog.pg_advisory_xact_lock(2002873442, 1768846196)";
@@ -75,10 +83,10 @@ pub async fn version(client: &Client) -> Result<Option<i32>, Failure> {
     ))
 }
 
-/// Fails unless a schema of this version is there.
+/// Fails unless a stream can run on the installed schema.
 pub async fn require(client: &Client) -> Result<(), Failure> {
     match version(client).await? {
-        Some(VERSION) => Ok(()),
+        Some(OLDEST_USABLE..=VERSION) => Ok(()),
         Some(other) => Err(Failure::Definite(unknown_version(other))),
         None => {
             let message = "schema \"walbraid\" does not exist on the subscriber";
@@ -86,6 +94,24 @@ pub async fn require(client: &Client) -> Result<(), Failure> {
             Err(Failure::Definite(stop))
         }
     }
+}
+
+/// Upgrades a usable schema when a consumer starts. The consumer also runs without the upgrade,
+/// because its role may not own the schema. The commit does not wait for synchronous standbys.
+pub(crate) async fn try_upgrade(client: &Client) -> Result<(), Failure> {
+    if !matches!(version(client).await?, Some(OLDEST_USABLE..VERSION)) {
+        return Ok(());
+    }
+    client.batch_execute("BEGIN").await?;
+    match finish(client, install_in_transaction(client).await).await {
+        Ok(_) => tracing::info!("upgraded schema \"walbraid\" to version {VERSION}"),
+        Err(failure) => tracing::warn!(
+            hint = UPGRADE_HINT,
+            "cannot store out-of-sync marks: schema \"walbraid\" could not be upgraded: {}",
+            failure.into_stop().message
+        ),
+    }
+    Ok(())
 }
 
 /// Removes the schema; only when no stream stands in it any more.

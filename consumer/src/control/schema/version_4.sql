@@ -1,0 +1,65 @@
+-- The walbraid schema of a subscriber: from version 3 to version 4.
+
+ALTER TABLE walbraid.lanes ADD COLUMN anchor text;
+
+COMMENT ON COLUMN walbraid.lanes.anchor IS
+    'identifies the database that was set up, if setup could not create a replication origin';
+
+-- One row for each reason why a table may differ from the publisher's.
+CREATE TABLE walbraid.out_of_sync (
+    stream       text        NOT NULL REFERENCES walbraid.streams ON DELETE CASCADE,
+    table_schema text        NOT NULL,
+    table_name   text        NOT NULL,
+    cause        text        NOT NULL,
+    subject      text        NOT NULL,
+    reason       text        NOT NULL,
+    since        timestamptz NOT NULL DEFAULT now(),
+    relation     oid,
+    belongs      boolean,
+    PRIMARY KEY (stream, table_schema, table_name, cause, subject)
+);
+
+COMMENT ON COLUMN walbraid.out_of_sync.subject IS
+    'the column or partition concerned; empty for the whole table';
+COMMENT ON COLUMN walbraid.out_of_sync.relation IS
+    'the mark is cleared once this local relation is (belongs) or is not part of the table';
+
+-- The published tables as last reported by the producer. JSON in UTF-8, whatever the encoding of
+-- this database.
+CREATE TABLE walbraid.inventories (
+    stream   text  PRIMARY KEY REFERENCES walbraid.streams ON DELETE CASCADE,
+    baseline bytea NOT NULL
+);
+
+-- A role that may update walbraid.lanes writes both tables through these views, so the GRANT
+-- statements of version 3 remain sufficient. Other roles can neither read nor write through them.
+CREATE VIEW walbraid.out_of_sync_writer WITH (security_barrier) AS
+    SELECT * FROM walbraid.out_of_sync
+    WHERE pg_catalog.has_table_privilege('walbraid.lanes', 'UPDATE') WITH CHECK OPTION;
+CREATE VIEW walbraid.inventories_writer WITH (security_barrier) AS
+    SELECT * FROM walbraid.inventories
+    WHERE pg_catalog.has_table_privilege('walbraid.lanes', 'UPDATE') WITH CHECK OPTION;
+GRANT SELECT, INSERT, UPDATE, DELETE
+    ON walbraid.out_of_sync_writer, walbraid.inventories_writer TO PUBLIC;
+
+-- The new objects get the owner and the readers of the existing ones.
+DO $$
+DECLARE
+    item text;
+BEGIN
+    FOR item IN
+        SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END
+        FROM pg_class c, aclexplode(c.relacl) a
+        WHERE c.oid = 'walbraid.lanes'::regclass AND a.privilege_type = 'SELECT'
+    LOOP
+        EXECUTE format('GRANT SELECT ON walbraid.out_of_sync, walbraid.inventories TO %s', item);
+    END LOOP;
+    FOREACH item IN ARRAY '{out_of_sync,inventories,out_of_sync_writer,inventories_writer}'::text[]
+    LOOP
+        EXECUTE format('ALTER TABLE walbraid.%I OWNER TO %s', item,
+            (SELECT relowner::regrole FROM pg_class WHERE oid = 'walbraid.lanes'::regclass));
+    END LOOP;
+END
+$$;
+
+UPDATE walbraid.version SET version = 4, installed = now();
