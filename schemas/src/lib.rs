@@ -10,6 +10,7 @@
 
 pub mod chain;
 pub mod envelope;
+pub mod finding;
 pub mod fingerprint;
 pub mod frame;
 pub mod headers;
