@@ -1,7 +1,8 @@
 //! The known name nearest to one that is not known.
 //!
-//! Owns the distance (insertions, deletions, replacements and swaps of neighbours, each one) and
-//! the bound above which a name is no longer a likely slip of the hand. Knows nothing of keys.
+//! The distance counts insertions, deletions, replacements and swaps of adjacent characters.
+
+use strsim::osa_distance as distance;
 
 /// The candidate that is fewest slips away from `name`, if one is near enough to be meant.
 ///
@@ -20,28 +21,6 @@ pub(crate) fn nearest<'a>(
 
 fn bound(left: &str, right: &str) -> usize {
     (left.chars().count().max(right.chars().count()) / 3).max(2)
-}
-
-/// The optimal string alignment distance.
-fn distance(left: &str, right: &str) -> usize {
-    let left: Vec<char> = left.chars().collect();
-    let right: Vec<char> = right.chars().collect();
-    let mut before = vec![0; right.len() + 1];
-    let mut above: Vec<usize> = (0..=right.len()).collect();
-    for (i, a) in left.iter().enumerate() {
-        let mut row = vec![i + 1; right.len() + 1];
-        for (j, b) in right.iter().enumerate() {
-            let mut slips = (above[j + 1] + 1)
-                .min(row[j] + 1)
-                .min(above[j] + usize::from(a != b));
-            if i > 0 && j > 0 && *a == right[j - 1] && left[i - 1] == *b {
-                slips = slips.min(before[j - 1] + 1);
-            }
-            row[j + 1] = slips;
-        }
-        before = std::mem::replace(&mut above, row);
-    }
-    above[right.len()]
 }
 
 #[cfg(test)]
