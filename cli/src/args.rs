@@ -63,7 +63,7 @@ pub(crate) enum Command {
     /// Makes slot, topic and the subscriber's schema; safe to run again
     Setup(Setup),
     /// Tries every server, right and setting, and changes nothing
-    Check(Report),
+    Check(Check),
     /// Carries the slot's transactions into Kafka until it is told to stop
     Produce,
     /// Carries the lane's transactions to the subscriber until it is told to stop
@@ -88,6 +88,17 @@ pub(crate) struct Report {
     /// Prints JSON
     #[arg(long)]
     pub(crate) json: bool,
+}
+
+/// Options of `check`.
+#[derive(Debug, Args)]
+pub(crate) struct Check {
+    /// Prints JSON
+    #[arg(long)]
+    pub(crate) json: bool,
+    /// Lists every finding and SQL statement instead of grouping similar ones
+    #[arg(long)]
+    pub(crate) verbose: bool,
 }
 
 /// Options of `setup`.

@@ -37,11 +37,12 @@ use crate::report::output::line;
 use crate::servers::session::{self, OrStop};
 
 use board::Board;
-use crowd::{Crowd, SHOPPERS};
+use crowd::Crowd;
 use kill::Kill;
 use outcome::{Outcome, Verdict};
 use process::Pipeline;
 use servers::Servers;
+use shop::SHOPPERS;
 
 const DRAIN_TIMEOUT_S: u64 = 300;
 /// A walsender notices within a second or so that its client is gone.

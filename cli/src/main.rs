@@ -76,7 +76,7 @@ fn execute(
 async fn run(command: Command, config: config::Config) -> Result<ExitCode, Stop> {
     let done = match command {
         // Its errors are in its report already.
-        Command::Check(report) => return check::run(&config, report.json).await,
+        Command::Check(options) => return check::run(&config, &options).await,
         Command::Setup(options) => setup::run(&config, &options).await,
         Command::Produce => run::produce(config).await,
         Command::Consume => run::consume(config).await,

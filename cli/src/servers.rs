@@ -9,3 +9,4 @@ pub(crate) mod sequences;
 pub(crate) mod session;
 pub(crate) mod subscriber;
 pub(crate) mod tables;
+pub(crate) mod unknown_stream;

@@ -1,4 +1,6 @@
 //! The producer's part of `check`, `setup` and `teardown`.
 
+pub(crate) mod catalog;
 pub(crate) mod check;
+pub mod inspect;
 pub(crate) mod setup;

@@ -1,9 +1,8 @@
-//! One thing that was looked at, and how it stands.
+//! The released form of a finding, which `check::check` and `topic::findings` return.
 //!
-//! Owns the form of what the checks of the producer's side report. Does not own the checks
-//! (`publisher`, `slot`, `topic`, `registry`) nor how they are printed.
+//! It converts to and from [`walbraid_schemas::finding::Finding`], which new checks use.
 
-use walbraid_schemas::Stop;
+use walbraid_schemas::{Stop, finding as shared};
 
 /// How something stands.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,6 +75,33 @@ impl Finding {
         Finding {
             subject: subject.into(),
             standing: Standing::Doubtful(concern),
+        }
+    }
+}
+
+impl From<Finding> for shared::Finding {
+    fn from(Finding { subject, standing }: Finding) -> Self {
+        match standing {
+            Standing::Good => Self::good(&subject, ""),
+            Standing::Doubtful(concern) => {
+                Self::warning(&subject, concern.message, concern.hint.unwrap_or_default())
+                    .detail(concern.detail)
+            }
+            Standing::Bad(stop) => Self::error(&subject, stop),
+        }
+    }
+}
+
+impl From<shared::Finding> for Finding {
+    fn from(finding: shared::Finding) -> Self {
+        match finding.standing {
+            shared::Standing::Good(_) => Self::good(finding.subject),
+            shared::Standing::Warning {
+                message,
+                detail,
+                hint,
+            } => Self::doubtful(finding.subject, message, detail.unwrap_or_default(), hint),
+            shared::Standing::Error(stop) => Self::bad(finding.subject, stop),
         }
     }
 }

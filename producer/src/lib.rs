@@ -28,6 +28,7 @@ mod source;
 mod stream;
 mod writer;
 
+pub use admin::inspect;
 pub use admin::setup::{drop_subjects, first_heartbeat, log_start, reach_registry};
 pub use compat::*;
 pub use config::{Config, Options};

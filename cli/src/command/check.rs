@@ -7,13 +7,13 @@
 use std::process::ExitCode;
 
 use serde_json::{Value, json};
-use walbraid_producer::{slot, standing, topic};
+use walbraid_producer::{inspect, slot, standing, topic};
+use walbraid_schemas::finding::{Finding, Standing};
 use walbraid_schemas::{Stop, StopKind};
 
-use crate::command::run;
-use crate::command::setup;
+use crate::args;
 use crate::config::Config;
-use crate::report::finding::{Finding, Standing};
+use crate::report::finding;
 use crate::report::output::{json as print_json, line};
 use crate::servers::lookup;
 use crate::servers::same_database;
@@ -22,6 +22,7 @@ use crate::servers::session::{self, OrStop};
 use crate::servers::subscriber;
 use crate::servers::subscriber::SetUp;
 use crate::servers::tables;
+use crate::servers::unknown_stream;
 
 /// What is said of Kafka itself, whatever the topic.
 const KAFKA: &str = "kafka: connection";
@@ -29,10 +30,13 @@ const KAFKA: &str = "kafka: connection";
 const NOT_THERE: &str = "not there; walbraid setup makes it";
 
 /// Checks everything and prints what was found.
-pub(crate) async fn run(config: &Config, json: bool) -> Result<ExitCode, Stop> {
+pub(crate) async fn run(config: &Config, options: &args::Check) -> Result<ExitCode, Stop> {
     // The publisher may wait for a client of the producer's name.
-    let producer = walbraid_producer::check::check(&run::as_producer(config)).await;
-    let mut findings: Vec<Finding> = producer.into_iter().map(Into::into).collect();
+    let producer = session::as_producer(config);
+    let mut findings = inspect::publisher_findings(&producer).await;
+    findings.extend(inspect::kafka_findings(&producer).await);
+    findings.extend(inspect::spool_finding(&producer).await);
+    findings.push(inspect::registry_finding(&producer).await);
     let set_up = subscriber(config, &mut findings).await;
     match set_up {
         SetUp::Yes => match lost_slot(config).await {
@@ -55,7 +59,7 @@ pub(crate) async fn run(config: &Config, json: bool) -> Result<ExitCode, Stop> {
         }
         SetUp::Unknown => findings.iter_mut().for_each(made_by_setup),
     }
-    report(&findings, set_up, json);
+    report(&findings, set_up, options);
     let first = findings.iter().find_map(Finding::stop);
     Ok(first.map_or(ExitCode::SUCCESS, |stop| ExitCode::from(stop.exit_code())))
 }
@@ -129,10 +133,10 @@ async fn standing(config: &Config) -> Option<Finding> {
 async fn foreign_slot(config: &Config) -> Option<Finding> {
     let publisher = session::publisher(config, "walbraid check").await.ok()?;
     let name = &config.producer.publisher.slot;
-    slot::inspect(&publisher, name)
-        .await
-        .ok()?
-        .map(|_| Finding::error("publisher: slot", setup::unannounced(name)))
+    let slot = slot::inspect(&publisher, name).await.ok()??;
+    let subscriber = session::subscriber(config, "walbraid check").await.ok()?;
+    let stop = unknown_stream::foreign_slot(config, &subscriber, &slot).await;
+    Some(Finding::error("publisher: slot", stop))
 }
 
 /// More partitions than lanes are borne by a stream that is set up; a new one is refused there.
@@ -177,7 +181,7 @@ fn slot_made_by_setup(finding: &mut Finding) {
     }
 }
 
-fn report(findings: &[Finding], set_up: SetUp, json: bool) {
+fn report(findings: &[Finding], set_up: SetUp, options: &args::Check) {
     let count = |wanted: fn(&Standing) -> bool| {
         findings
             .iter()
@@ -186,15 +190,17 @@ fn report(findings: &[Finding], set_up: SetUp, json: bool) {
     };
     let errors = count(|standing| matches!(standing, Standing::Error(_)));
     let warnings = count(|standing| matches!(standing, Standing::Warning { .. }));
-    if json {
-        let findings: Vec<Value> = findings.iter().map(Finding::json).collect();
+    if options.json {
+        let findings: Vec<Value> = findings.iter().map(finding::json).collect();
         let set_up = matches!(set_up, SetUp::Yes | SetUp::Otherwise);
         print_json(&json!({
             "errors": errors, "warnings": warnings, "set_up": set_up, "findings": findings,
         }));
         return;
     }
-    findings.iter().for_each(|finding| line(finding.text()));
+    finding::entries(findings, options.verbose)
+        .iter()
+        .for_each(line);
     let plural = |count, one: &str| format!("{count} {one}{}", if count == 1 { "" } else { "s" });
     line(format_args!(
         "{}, {}",

@@ -343,14 +343,6 @@ impl Setup<'_> {
     }
 }
 
-/// A slot that is there, of a stream that the subscriber does not know.
-pub(crate) fn unannounced(slot: &str) -> Stop {
-    let message = format!("slot \"{slot}\" exists already and was not made by this setup");
-    Stop::new(StopKind::SlotForeign, message)
-        .detail("The subscriber knows no stream of it, so it is not known what was carried.")
-        .hint("Drop the slot if nothing else uses it, or name another one in publisher.slot.")
-}
-
 /// How it goes on after a set-up that did not finish.
 const UNFINISHED: &str = "run \"walbraid setup\" again, which goes on from there, or \"walbraid \
                           teardown\", which removes it.";

@@ -14,12 +14,12 @@ mod silence;
 use std::time::SystemTime;
 
 use serde_json::{Value, json};
-use tokio_postgres::types::PgLsn;
 use walbraid_consumer::holder::{self, Holder};
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::schema;
 use walbraid_consumer::status::{self, LaneStatus};
 use walbraid_consumer::stream::{self, Stream};
+use walbraid_producer::inspect;
 use walbraid_producer::lane::inspect_within;
 use walbraid_producer::slot::{self, Slot};
 use walbraid_schemas::{Body, Lsn, Stop};
@@ -194,11 +194,12 @@ async fn unreachable_registry(config: &Config) -> Option<Stop> {
 
 async fn ask_publisher(config: &Config, slot: &str) -> Result<Publisher, Stop> {
     let publisher = session::primary(config, "walbraid status").await?;
-    let sql = "SELECT pg_catalog.pg_current_wal_lsn(), pg_catalog.clock_timestamp()";
-    let row = publisher.query_one(sql, &[]).await.or_stop("publisher")?;
+    let (lsn, now) = inspect::wal_position(&publisher)
+        .await
+        .or_stop("publisher")?;
     Ok(Publisher {
-        lsn: Lsn(row.get::<_, PgLsn>(0).into()),
-        now: row.get(1),
+        lsn,
+        now,
         slot: slot::inspect(&publisher, slot).await.or_stop("publisher")?,
         prepared: prepared::on_publisher(&publisher).await?,
     })

@@ -14,13 +14,11 @@ use std::cell::OnceCell;
 use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
-use tokio_postgres::types::PgLsn;
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::reason::Reason;
-use walbraid_consumer::schema;
 use walbraid_consumer::status::{self, LaneStatus};
-use walbraid_consumer::stream::{self, Stream};
-use walbraid_producer::{lane, slot};
+use walbraid_consumer::stream::Stream;
+use walbraid_producer::{inspect, lane, slot};
 use walbraid_schemas::{Body, Lsn, Stop, StopKind};
 
 use crate::args;
@@ -29,6 +27,7 @@ use crate::report::output::line;
 use crate::servers::progress;
 use crate::servers::refusal;
 use crate::servers::session::{self, OrStop, Session};
+use crate::servers::unknown_stream;
 
 const POLL_MS: u64 = 50;
 /// How often the end of the log is looked at for the last words of a producer.
@@ -81,35 +80,12 @@ fn unanswered(stream: &str, timeout: Duration) -> Stop {
         .detail("The subscriber, or the publisher, did not answer in that time.")
 }
 
-/// Bytes of the longest header of a WAL page (`SizeOfXLogLongPHD` in xlog_internal.h).
-const WAL_PAGE_HEADER_BYTES: u64 = 40;
-
-/// Where the publisher's next WAL record will be inserted: behind all that is committed, also by
-/// sessions with `synchronous_commit = off`, whose records are not written yet.
-///
-/// Only flushed WAL is decoded, and what open transactions wrote may lie unflushed for 15 s: until
-/// somebody commits. So we do, with nothing but an xid, which the publisher's WAL writer flushes.
+/// The WAL position after everything that the publisher has committed so far.
 async fn publisher_lsn(config: &Config) -> Result<Lsn, Stop> {
     let publisher = session::primary(config, "walbraid wait").await?;
-    let sql = "SELECT lsn, pg_catalog.current_setting('wal_block_size')::bigint, \
-                      CASE WHEN lsn > pg_catalog.pg_current_wal_flush_lsn() \
-                           THEN pg_catalog.pg_current_xact_id()::text END \
-               FROM pg_catalog.pg_current_wal_insert_lsn() lsn";
-    let row = publisher.query_one(sql, &[]).await.or_stop("publisher")?;
-    let block_bytes = u64::try_from(row.get::<_, i64>(1)).unwrap_or(1).max(1);
-    Ok(behind_the_last_record(
-        row.get::<_, PgLsn>(0).into(),
-        block_bytes,
-    ))
-}
-
-/// At the start of a page the insert position lies behind the page's header, which nobody flushes
-/// before the next record: the last record ends at the page's start.
-fn behind_the_last_record(insert: u64, block_bytes: u64) -> Lsn {
-    match insert % block_bytes {
-        header @ 1..=WAL_PAGE_HEADER_BYTES => Lsn(insert - header),
-        _ => Lsn(insert),
-    }
+    inspect::committed_lsn(&publisher)
+        .await
+        .or_stop("publisher")
 }
 
 /// What the log said of the producer.
@@ -132,10 +108,7 @@ impl<'a> Waiting<'a> {
         subscriber: &Session,
         lsn: Option<Lsn>,
     ) -> Result<Self, Stop> {
-        let installed = schema::require(subscriber).await;
-        installed.map_err(Failure::into_stop)?;
-        let stream = stream::require(subscriber, &config.stream).await;
-        let stream = stream.map_err(Failure::into_stop)?;
+        let stream = unknown_stream::require(config, subscriber).await?;
         let lsn = match lsn {
             Some(lsn) => lsn,
             None => publisher_lsn(config).await?,
@@ -359,22 +332,5 @@ mod tests {
             Some("null value\nSo."),
             Some("Do."),
         );
-    }
-
-    #[test]
-    fn a_page_header_is_not_waited_for() {
-        let check = |insert, expected| {
-            assert_eq!(
-                behind_the_last_record(insert, 8192),
-                Lsn(expected),
-                "{insert:#x}"
-            );
-        };
-        check(0x200_0000, 0x200_0000);
-        check(0x200_0018, 0x200_0000);
-        check(0x200_0028, 0x200_0000);
-        check(0x200_2018, 0x200_2000);
-        check(0x200_0080, 0x200_0080);
-        check(0x200_1ff8, 0x200_1ff8);
     }
 }

@@ -14,12 +14,10 @@ use walbraid_schemas::{Stop, StopKind};
 use super::audit::{self, Audit};
 use super::load::{Before, Load, Shopper};
 use super::probe::{self, Beat};
+use super::shop::SHOPPERS;
 use crate::args::Demo;
 use crate::config::Config;
 use crate::servers::session::{self, OrStop};
-
-/// How many shop at once.
-pub(super) const SHOPPERS: i32 = 8;
 
 type Tasks<T> = JoinSet<Result<T, tokio_postgres::Error>>;
 

@@ -10,7 +10,6 @@
 
 use walbraid_schemas::{Stop, StopKind};
 
-use super::crowd::SHOPPERS;
 use crate::config::Config;
 use crate::report::output::line;
 use crate::servers::session::{self, OrStop, Session};
@@ -20,6 +19,8 @@ pub(super) const SCHEMA: &str = "walbraid_demo";
 /// The publication on the publisher.
 pub(super) const PUBLICATION: &str = "walbraid_demo";
 
+/// How many shop at once.
+pub(super) const SHOPPERS: i32 = 8;
 /// Customers at the start.
 pub(super) const CUSTOMERS: i32 = 500;
 /// Products at the start.

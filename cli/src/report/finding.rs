@@ -1,174 +1,165 @@
-//! What `walbraid check` reports: one line for each thing that was looked at.
+//! Formats the findings of `walbraid check`.
 //!
-//! Producer and consumer each know what they need and report it in their own form; here both become
-//! one. An error is the stop that the pipeline would end with, in the same words.
+//! The text form prints many similar findings as one entry and shortens long lists. SQL is printed
+//! on lines of its own, so that it can be pasted. The JSON form is never grouped or shortened.
+
+use std::collections::HashMap;
+use std::fmt::Write;
 
 use serde_json::{Value, json};
-use walbraid_schemas::Stop;
+pub(crate) use walbraid_schemas::finding::Finding;
+use walbraid_schemas::finding::{Standing, Statement};
 
-/// How something stands.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Standing {
-    /// As it should be, with what was found.
-    Good(String),
-    /// It works, and a person should know.
-    Warning {
-        /// What was found.
-        message: String,
-        /// What it may lead to.
-        detail: Option<String>,
-        /// What to do about it.
-        hint: Option<String>,
-    },
-    /// It does not work.
-    Error(Stop),
+/// Up to this many similar findings are printed one by one.
+const SEPARATE_MAX: usize = 3;
+/// How many items of a list, or statements of an entry, are printed without `--verbose`.
+const LISTED_MAX: usize = 10;
+const INDENT: &str = "\n         ";
+const SEE_ALL: &str = "\"walbraid check --verbose\" lists all";
+
+/// The entries of the text report, in the order of their first findings.
+pub(crate) fn entries(findings: &[Finding], verbose: bool) -> Vec<String> {
+    let mut groups: Vec<Vec<&Finding>> = Vec::new();
+    let mut places = HashMap::new();
+    for finding in findings {
+        let place = finding.group.as_ref().map_or(groups.len(), |group| {
+            let key = (finding.level(), &group.subject, &group.summary);
+            *places.entry(key).or_insert(groups.len())
+        });
+        match groups.get_mut(place) {
+            Some(group) => group.push(finding),
+            None => groups.push(vec![finding]),
+        }
+    }
+    groups.iter().map(|group| entry(group, verbose)).collect()
 }
 
-/// One thing that was looked at.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Finding {
-    /// Server and setting, right or object.
-    pub(crate) subject: String,
-    /// How it stands.
-    pub(crate) standing: Standing,
+fn entry(group: &[&Finding], verbose: bool) -> String {
+    let mut text = match summary(group) {
+        Some(summary) if !verbose && group.len() > SEPARATE_MAX => summary,
+        _ => {
+            let texts: Vec<String> = group.iter().map(|one| single(one, verbose)).collect();
+            texts.join("\n")
+        }
+    };
+    let statements = Statement::merge(group.iter().flat_map(|one| &one.statements));
+    if let (Some(first), false) = (group.first(), statements.is_empty()) {
+        let server = first.subject.split(':').next().unwrap_or_default();
+        let _ = write!(text, "{INDENT}-- Run on the {server}:");
+    }
+    let shown = if verbose { usize::MAX } else { LISTED_MAX };
+    for statement in statements.iter().take(shown) {
+        let _ = write!(text, "{INDENT}{statement}");
+    }
+    if let more @ 1.. = statements.len().saturating_sub(shown) {
+        let _ = write!(text, "{INDENT}-- and {more} more ({SEE_ALL})");
+    }
+    text
 }
 
-impl Finding {
-    /// It is as it should be.
-    pub(crate) fn good(subject: &str, message: impl Into<String>) -> Self {
-        Self {
-            subject: subject.to_owned(),
-            standing: Standing::Good(message.into()),
+/// A single warning may itself end in a long list of names.
+fn single(finding: &Finding, verbose: bool) -> String {
+    let mut finding = finding.clone();
+    if let (Standing::Warning { message, .. }, false) = (&mut finding.standing, verbose) {
+        *message = list(&message.split(", ").collect::<Vec<_>>());
+    }
+    finding.text()
+}
+
+/// The common problem and its objects, with the first finding as an example.
+fn summary(group: &[&Finding]) -> Option<String> {
+    let first = group.first()?;
+    let common = first.group.as_ref()?;
+    let members = group.iter().filter_map(|one| one.group.as_ref());
+    let objects: Vec<&str> = members.map(|member| member.object.as_str()).collect();
+    let (level, count) = (first.level(), objects.len());
+    let (message, detail, hint) = first.parts();
+    let mut text = format!(
+        "{level:<7}  {}: {} ({count}): {}",
+        common.subject,
+        common.summary,
+        list(&objects)
+    );
+    for (label, part) in [("FIRST", Some(message)), ("DETAIL", detail), ("HINT", hint)] {
+        if let Some(part) = part {
+            let _ = write!(text, "{INDENT}{label}:  {part}");
         }
     }
+    Some(text)
+}
 
-    /// It works, with a consequence.
-    pub(crate) fn warning(
-        subject: &str,
-        message: impl Into<String>,
-        hint: impl Into<String>,
-    ) -> Self {
-        let (message, hint) = (message.into(), Some(hint.into()));
-        let standing = Standing::Warning {
-            message,
-            detail: None,
-            hint,
-        };
-        Self {
-            subject: subject.to_owned(),
-            standing,
-        }
-    }
-
-    /// It does not work.
-    pub(crate) fn error(subject: &str, stop: Stop) -> Self {
-        Self {
-            subject: subject.to_owned(),
-            standing: Standing::Error(stop),
-        }
-    }
-
-    /// The stop, if it does not work.
-    pub(crate) fn stop(&self) -> Option<&Stop> {
-        match &self.standing {
-            Standing::Error(stop) => Some(stop),
-            Standing::Good(_) | Standing::Warning { .. } => None,
-        }
-    }
-
-    /// As text: a line, and DETAIL and HINT below it.
-    pub(crate) fn text(&self) -> String {
-        let (word, message, detail, hint) = match &self.standing {
-            Standing::Good(message) => ("ok", message, None, None),
-            Standing::Warning {
-                message,
-                detail,
-                hint,
-            } => ("warning", message, detail.as_ref(), hint.as_ref()),
-            Standing::Error(stop) => (
-                "error",
-                &stop.message,
-                stop.detail.as_ref(),
-                stop.hint.as_ref(),
-            ),
-        };
-        let mut text = format!("{word:<7}  {}", self.subject);
-        for (before, part) in [
-            (": ", Some(message)),
-            ("\n         DETAIL:  ", detail),
-            ("\n         HINT:  ", hint),
-        ] {
-            if let Some(part) = part.filter(|part| !part.is_empty()) {
-                text.push_str(before);
-                text.push_str(part);
-            }
-        }
-        text
-    }
-
-    /// As JSON.
-    pub(crate) fn json(&self) -> Value {
-        let subject = &self.subject;
-        match &self.standing {
-            Standing::Good(message) => {
-                json!({ "subject": subject, "standing": "ok", "message": message })
-            }
-            Standing::Warning {
-                message,
-                detail,
-                hint,
-            } => json!({
-                "subject": subject, "standing": "warning",
-                "message": message, "detail": detail, "hint": hint,
-            }),
-            Standing::Error(stop) => json!({
-                "subject": subject, "standing": "error",
-                "stop": stop.kind.name(), "exit_code": stop.exit_code(),
-                "message": stop.message, "detail": stop.detail, "hint": stop.hint,
-            }),
-        }
+fn list(items: &[&str]) -> String {
+    match items.split_at(items.len().min(LISTED_MAX)) {
+        (shown, []) => shown.join(", "),
+        (shown, more) => format!("{} and {} more ({SEE_ALL})", shown.join(", "), more.len()),
     }
 }
 
-impl From<walbraid_producer::finding::Finding> for Finding {
-    fn from(finding: walbraid_producer::finding::Finding) -> Self {
-        use walbraid_producer::finding::Standing as Of;
-        let standing = match finding.standing {
-            Of::Good => Standing::Good(String::new()),
-            Of::Doubtful(concern) => Standing::Warning {
-                message: concern.message,
-                detail: Some(concern.detail),
-                hint: concern.hint,
-            },
-            Of::Bad(stop) => Standing::Error(stop),
-        };
-        Self {
-            subject: finding.subject,
-            standing,
-        }
+/// One finding as JSON. The field names are stable.
+pub(crate) fn json(finding: &Finding) -> Value {
+    let (message, detail, hint) = finding.parts();
+    let mut value =
+        json!({ "subject": finding.subject, "standing": finding.level(), "message": message });
+    if !matches!(finding.standing, Standing::Good(_)) {
+        value["detail"] = json!(detail);
+        value["hint"] = json!(hint);
+        value["sql"] = json!(Statement::merge(&finding.statements));
     }
+    if let Some(stop) = finding.stop() {
+        value["stop"] = json!(stop.kind.name());
+        value["exit_code"] = json!(stop.exit_code());
+    }
+    value
 }
 
 #[cfg(test)]
 mod tests {
-    use walbraid_schemas::StopKind;
-
     use super::*;
 
+    fn report(tables: usize, verbose: bool) -> String {
+        let of_table = |number| {
+            let table = format!("t{number}");
+            let finding = |problem| {
+                Finding::warning(
+                    "subscriber: table",
+                    format!("{table} is {problem}"),
+                    "Fix it.",
+                )
+                .grouped("subscriber: tables", problem, &table)
+            };
+            [
+                finding("closed").sql_list("GRANT INSERT ON", &table, "TO r"),
+                finding("unlogged").sql(format!("ALTER TABLE {table} SET LOGGED")),
+            ]
+        };
+        let findings: Vec<Finding> = (1..=tables).flat_map(of_table).collect();
+        entries(&findings, verbose).join("\n")
+    }
+
     #[test]
-    fn texts() {
-        let check = |finding: Finding, text: &str| assert_eq!(finding.text(), text);
-        check(Finding::good("kafka: topic", ""), "ok       kafka: topic");
-        check(
-            Finding::good("kafka: topic", "one partition"),
-            "ok       kafka: topic: one partition",
-        );
-        let stop = Stop::new(StopKind::WalLevel, "publisher has wal_level \"replica\"")
-            .hint("Set wal_level = logical.");
-        check(
-            Finding::error("publisher: wal_level", stop),
-            "error    publisher: wal_level: publisher has wal_level \"replica\"\n         \
-             HINT:  Set wal_level = logical.",
-        );
+    fn a_few_findings_are_printed_separately_with_their_sql_merged() {
+        let text = report(2, false);
+        assert!(text.contains("t2 is closed"), "{text}");
+        assert!(text.contains("  GRANT INSERT ON t1, t2 TO r;\n"), "{text}");
+    }
+
+    #[test]
+    fn the_report_does_not_grow_with_the_number_of_tables() {
+        let text = report(327, false);
+        assert_eq!(text.lines().count(), report(20, false).lines().count());
+        for part in [
+            "closed (327): t1, t2",
+            "t326, t327 TO r;",
+            "-- and 317 more",
+        ] {
+            assert!(text.contains(part), "{part}: {text}");
+        }
+    }
+
+    #[test]
+    fn verbose_leaves_nothing_out() {
+        let text = report(327, true);
+        assert_eq!(text.matches("is unlogged").count(), 327);
+        assert_eq!(text.matches("SET LOGGED;").count(), 327);
     }
 }

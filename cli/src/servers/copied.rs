@@ -11,9 +11,8 @@
 //! MVCC), and no stream carries a rewriting.
 
 use tokio_postgres::Client;
-use walbraid_producer::publication;
+use walbraid_producer::{inspect, publication};
 use walbraid_schemas::Stop;
-use walbraid_schemas::names::OWN_SCHEMA;
 
 use crate::config::Config;
 use crate::servers::session::{self, OrStop, Session};
@@ -94,11 +93,9 @@ impl Files {
         tables: &[(String, String)],
         publisher: &Session,
     ) -> Result<Files, Stop> {
-        let sql = "SELECT pg_catalog.pg_relation_filenode(pg_catalog.to_regclass(name))
-                   FROM unnest($1::text[]) WITH ORDINALITY AS t (name, at) ORDER BY at";
         let names: Vec<String> = tables.iter().map(qualified).collect();
-        let rows = publisher.query(sql, &[&names]).await.or_stop("publisher")?;
-        Ok(Files(rows.iter().map(|row| row.get(0)).collect()))
+        let nodes = inspect::file_nodes(publisher, &names).await;
+        nodes.map(Files).or_stop("publisher")
     }
 }
 
@@ -129,13 +126,10 @@ pub(crate) async fn published(
     config: &Config,
     publisher: &Session,
 ) -> Result<Vec<(String, String)>, Stop> {
-    let sql = "SELECT DISTINCT schemaname::text, tablename::text
-               FROM pg_catalog.pg_publication_tables
-               WHERE pubname = ANY ($1) AND schemaname <> $2 ORDER BY 1, 2";
     let names = &config.producer.publisher.publications;
-    let rows = publisher.query(sql, &[names, &OWN_SCHEMA]).await;
-    let rows = rows.or_stop("publisher")?;
-    Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
+    inspect::published_tables(publisher, names)
+        .await
+        .or_stop("publisher")
 }
 
 /// The number of rows, at most one more than the bound.

@@ -5,11 +5,13 @@
 //! checks of the other servers go on.
 
 use walbraid_schemas::Stop;
+use walbraid_schemas::finding::Finding;
 use walbraid_wire::{Error, Sql};
 
+use crate::admin::catalog;
 use crate::config::Config;
 use crate::error;
-use crate::finding::Finding;
+use crate::finding as released;
 use crate::log::reader::LaneReader;
 use crate::log::registry::SchemaRegistry;
 use crate::log::topic;
@@ -21,34 +23,45 @@ use crate::source::two_phase;
 use crate::stream::spool;
 
 /// Looks at the publisher, Kafka and the registry.
-pub async fn check(config: &Config) -> Vec<Finding> {
+pub async fn check(config: &Config) -> Vec<released::Finding> {
     let mut findings = publisher_findings(config).await;
     findings.extend(kafka_findings(config).await);
-    if config.publisher.may_come_early() {
-        let spools = spool::probe(&config.limits.spool_directory).await;
-        findings.push(Finding::of("producer: spool directory", spools.err()));
-    }
-    let registry = registry(config).await;
-    findings.push(Finding::of("registry: connection", registry));
-    findings
+    findings.extend(spool_finding(config).await);
+    findings.push(registry_finding(config).await);
+    findings.into_iter().map(Into::into).collect()
 }
 
-async fn publisher_findings(config: &Config) -> Vec<Finding> {
+/// Checks the spool directory, if the configuration needs one.
+pub async fn spool_finding(config: &Config) -> Option<Finding> {
+    if !config.publisher.may_come_early() {
+        return None;
+    }
+    let probed = spool::probe(&config.limits.spool_directory).await;
+    Some(Finding::of("producer: spool directory", probed.err()))
+}
+
+/// Checks the connection to the schema registry.
+pub async fn registry_finding(config: &Config) -> Finding {
+    Finding::of("registry: connection", registry(config).await)
+}
+
+/// Checks the publisher's connections, settings, publications and slot.
+pub async fn publisher_findings(config: &Config) -> Vec<Finding> {
     let sql = match connect::sql(&config.publisher).await {
         Ok(sql) => sql,
         Err(error) => {
-            return vec![Finding::bad(
+            return vec![Finding::error(
                 "publisher: connection",
                 error::stop(&error, "publisher"),
             )];
         }
     };
-    let mut findings = vec![Finding::good("publisher: connection")];
+    let mut findings = vec![Finding::good("publisher: connection", "")];
     match facts::facts(&sql).await {
         Ok(facts) => {
             findings.push(Finding::of("publisher: server", facts::unfit(&facts)));
             let too_old = facts::too_old(&facts, &config.publisher);
-            findings.extend(too_old.map(|stop| Finding::bad("publisher: options", stop)));
+            findings.extend(too_old.map(|stop| Finding::error("publisher: options", stop)));
             findings.push(replication_finding(config).await);
             findings.extend(settings(&facts, config));
             findings.extend(publication_findings(&sql, &facts, config).await);
@@ -56,7 +69,7 @@ async fn publisher_findings(config: &Config) -> Vec<Finding> {
         }
         Err(error) => {
             let stop = error::stop(&error, "publisher");
-            findings.push(Finding::bad("publisher: server", stop));
+            findings.push(Finding::error("publisher: server", stop));
         }
     }
     if let Err(error) = sql.close().await {
@@ -80,8 +93,8 @@ async fn replication_finding(config: &Config) -> Finding {
         Err(error) => Err(error),
     };
     match identified {
-        Ok(()) => Finding::good(SUBJECT),
-        Err(error) => Finding::bad(SUBJECT, error::stop(&error, "publisher")),
+        Ok(()) => Finding::good(SUBJECT, ""),
+        Err(error) => Finding::error(SUBJECT, error::stop(&error, "publisher")),
     }
 }
 
@@ -99,64 +112,75 @@ fn forgets_added(version_number: i32) -> bool {
 fn settings(facts: &Facts, config: &Config) -> Vec<Finding> {
     let mut findings = Vec::new();
     if forgets_added(facts.version_number) {
-        findings.push(Finding::doubtful(
-            "publisher: minor version",
-            "publisher may leave out rows of a table that is added to a publication",
-            "It does where the table was written to by a transaction that was open meanwhile.",
-            Some(
+        findings.push(
+            Finding::warning(
+                "publisher: minor version",
+                "publisher may leave out rows of a table that is added to a publication",
                 "Update to 14.18, 15.13, 16.9, 17.5 or newer, or start the producer anew after \
-                 each change of a publication."
-                    .to_owned(),
+                 each change of a publication.",
+            )
+            .detail(
+                "It does where the table was written to by a transaction that was open meanwhile.",
             ),
-        ));
+        );
     }
     let timeout_ms = facts.wal_sender_timeout_ms;
     if timeout_ms > 0 && timeout_ms < 2 * config.intervals.status_interval_ms {
-        findings.push(Finding::doubtful(
-            "publisher: wal_sender_timeout",
-            format!("publisher has wal_sender_timeout = {timeout_ms} ms"),
-            "The publisher may end the connection between two status updates.",
-            Some("Raise it, or lower \"producer.status_interval_ms\".".to_owned()),
-        ));
+        findings.push(
+            Finding::warning(
+                "publisher: wal_sender_timeout",
+                format!("publisher has wal_sender_timeout = {timeout_ms} ms"),
+                "Raise it, or lower \"producer.status_interval_ms\".",
+            )
+            .detail("The publisher may end the connection between two status updates."),
+        );
     }
     if facts.awaits(config.publisher.connect.application_name()) {
         let [message, detail, hint] = facts::AWAITED;
-        findings.push(Finding::doubtful(
-            "publisher: synchronous_standby_names",
-            message.to_owned(),
-            detail,
-            Some(hint.to_owned()),
-        ));
+        findings.push(
+            Finding::warning(
+                "publisher: synchronous_standby_names",
+                message.to_owned(),
+                hint,
+            )
+            .detail(detail),
+        );
     }
     if facts.encoding == "SQL_ASCII" {
-        findings.push(Finding::doubtful(
-            "publisher: server_encoding",
-            "publisher's database has the encoding SQL_ASCII",
-            "The first value that is not UTF-8 stops the stream.",
-            None,
-        ));
+        findings.push(
+            Finding::warning(
+                "publisher: server_encoding",
+                "publisher's database has the encoding SQL_ASCII",
+                "",
+            )
+            .detail("The first value that is not UTF-8 stops the stream."),
+        );
     }
     if facts.slot_wal_keep_mb >= 0 {
-        findings.push(Finding::doubtful(
-            "publisher: max_slot_wal_keep_size",
-            format!(
-                "publisher has max_slot_wal_keep_size = {} MB",
-                facts.slot_wal_keep_mb
-            ),
-            "A producer that falls further behind loses its slot.",
-            Some("Set it to what the publisher's disk can bear.".to_owned()),
-        ));
+        findings.push(
+            Finding::warning(
+                "publisher: max_slot_wal_keep_size",
+                format!(
+                    "publisher has max_slot_wal_keep_size = {} MB",
+                    facts.slot_wal_keep_mb
+                ),
+                "Set it to what the publisher's disk can bear.",
+            )
+            .detail("A producer that falls further behind loses its slot."),
+        );
     }
     if facts.idle_slot_timeout > 0 {
-        findings.push(Finding::doubtful(
-            "publisher: idle_replication_slot_timeout",
-            format!(
-                "publisher has idle_replication_slot_timeout = {} s",
-                facts.idle_slot_timeout
-            ),
-            "A producer that is away for longer loses its slot.",
-            Some("Set it to 0, or to more than the producer is ever away.".to_owned()),
-        ));
+        findings.push(
+            Finding::warning(
+                "publisher: idle_replication_slot_timeout",
+                format!(
+                    "publisher has idle_replication_slot_timeout = {} s",
+                    facts.idle_slot_timeout
+                ),
+                "Set it to 0, or to more than the producer is ever away.",
+            )
+            .detail("A producer that is away for longer loses its slot."),
+        );
     }
     findings
 }
@@ -173,7 +197,7 @@ async fn publication_findings(sql: &Sql, facts: &Facts, config: &Config) -> Vec<
         None => match publication::contradictory(sql, names).await {
             Ok(stop) => stop,
             // So it would be with each question that follows.
-            Err(error) => return vec![Finding::bad(SUBJECT, error::stop(&error, "publisher"))],
+            Err(error) => return vec![Finding::error(SUBJECT, error::stop(&error, "publisher"))],
         },
     };
     let mut findings = vec![Finding::of(SUBJECT, stop)];
@@ -195,11 +219,15 @@ async fn publication_findings(sql: &Sql, facts: &Facts, config: &Config) -> Vec<
             publication::identified_otherwise(sql, names).await,
         ),
     ];
-    findings.extend(
-        doubts
-            .into_iter()
-            .filter_map(|(doubt, tables)| doubt.of(tables)),
-    );
+    for (doubt, tables) in doubts {
+        let failed = |error| {
+            Some(Finding::error(
+                doubt.subject,
+                error::stop(&error, "publisher"),
+            ))
+        };
+        findings.extend(doubt.of(sql, tables).await.unwrap_or_else(failed));
+    }
     findings
 }
 
@@ -210,6 +238,8 @@ struct Doubt {
     message: &'static str,
     detail: &'static str,
     hint: &'static str,
+    /// Whether REPLICA IDENTITY FULL fixes it.
+    needs_full_identity: bool,
 }
 
 /// Partitions that a walsender of 14 may say nothing of.
@@ -220,6 +250,7 @@ const PARTITIONED: Doubt = Doubt {
              the table is attached as a partition, until the producer is started anew.",
     hint: "Stop the producer before ATTACH PARTITION and start it behind, or use PostgreSQL 15 or \
            newer.",
+    needs_full_identity: false,
 };
 
 /// Partitions that cannot be truncated alone.
@@ -229,6 +260,7 @@ const FOLDED: Doubt = Doubt {
     detail: "PostgreSQL does not send a TRUNCATE of one of their partitions: its rows stay on the \
              subscriber.",
     hint: "DELETE the rows, or set publish_via_partition_root to false.",
+    needs_full_identity: false,
 };
 
 /// Row filters that a value stored apart may pass by.
@@ -238,6 +270,7 @@ const FILTERED: Doubt = Doubt {
     detail: "An UPDATE that brings a row into the filter, and leaves a large value as it was, does \
              not carry that value: the stream stops there by name.",
     hint: "ALTER TABLE … REPLICA IDENTITY FULL, or publish it without a filter.",
+    needs_full_identity: true,
 };
 
 const UNIDENTIFIED: Doubt = Doubt {
@@ -245,6 +278,7 @@ const UNIDENTIFIED: Doubt = Doubt {
     message: "published tables have no replica identity",
     detail: "The publisher itself refuses UPDATE and DELETE on them while they are published.",
     hint: "Give them a primary key, or ALTER TABLE … REPLICA IDENTITY.",
+    needs_full_identity: true,
 };
 
 const IDENTIFIED_BY_HIDDEN: Doubt = Doubt {
@@ -256,6 +290,7 @@ const IDENTIFIED_BY_HIDDEN: Doubt = Doubt {
     hint: "Publish these columns (generated ones from 18 on, if they are stored: \
            publish_generated_columns = stored), or ALTER TABLE … REPLICA IDENTITY USING INDEX on \
            others.",
+    needs_full_identity: false,
 };
 
 const IDENTIFIED_OTHERWISE: Doubt = Doubt {
@@ -265,20 +300,27 @@ const IDENTIFIED_OTHERWISE: Doubt = Doubt {
              or DELETE is found only by a key that both sides have, and may stop the stream.",
     hint: "ALTER TABLE … REPLICA IDENTITY on the root does not reach partitions that are there: \
            repeat it on each.",
+    needs_full_identity: false,
 };
 
 impl Doubt {
-    fn of(&self, tables: Result<Vec<String>, Error>) -> Option<Finding> {
-        match tables {
-            Ok(tables) if tables.is_empty() => None,
-            Ok(tables) => Some(Finding::doubtful(
-                self.subject,
-                format!("{}: {}", self.message, tables.join(", ")),
-                self.detail,
-                Some(self.hint.to_owned()),
-            )),
-            Err(error) => Some(Finding::bad(self.subject, error::stop(&error, "publisher"))),
+    async fn of(
+        &self,
+        sql: &Sql,
+        tables: Result<Vec<String>, Error>,
+    ) -> Result<Option<Finding>, Error> {
+        let tables = tables?;
+        if tables.is_empty() {
+            return Ok(None);
         }
+        let message = format!("{}: {}", self.message, tables.join(", "));
+        let mut finding = Finding::warning(self.subject, message, self.hint).detail(self.detail);
+        if self.needs_full_identity {
+            for table in catalog::with_partitions(sql, &tables).await? {
+                finding = finding.sql(format!("ALTER TABLE {table} REPLICA IDENTITY FULL"));
+            }
+        }
+        Ok(Some(finding))
     }
 }
 
@@ -297,23 +339,25 @@ async fn slot_findings(sql: &Sql, facts: &Facts, config: &Config) -> Vec<Finding
             if is_to_be_switched && two_phase::is_forgotten(&slot, facts.major()) {
                 let (message, detail, hint) = two_phase::not_switched(name);
                 let subject = "publisher: two-phase transactions";
-                findings.push(Finding::doubtful(subject, message, detail, Some(hint)));
+                findings.push(Finding::warning(subject, message, hint).detail(detail));
             }
             findings
         }
         Ok(None) => vec![Finding::of(SUBJECT, slot::no_room(facts))],
-        Err(error) => vec![Finding::bad(SUBJECT, error::stop(&error, "publisher"))],
+        Err(error) => vec![Finding::error(SUBJECT, error::stop(&error, "publisher"))],
     }
 }
 
-async fn kafka_findings(config: &Config) -> Vec<Finding> {
+/// Checks the connection to Kafka and the topic.
+pub async fn kafka_findings(config: &Config) -> Vec<Finding> {
     let (kafka, limits) = (&config.kafka, &config.limits);
     let found = match topic::inspect(kafka).await {
         Ok(found) => found,
-        Err(stop) => return vec![Finding::bad("kafka: connection", stop)],
+        Err(stop) => return vec![Finding::error("kafka: connection", stop)],
     };
-    let mut findings = vec![Finding::good("kafka: connection")];
-    findings.extend(topic::findings(found.as_ref(), kafka, limits));
+    let mut findings = vec![Finding::good("kafka: connection", "")];
+    let of_topic = topic::findings(found.as_ref(), kafka, limits);
+    findings.extend(of_topic.into_iter().map(Finding::from));
     if found.is_some() {
         findings.push(lane_finding(config).await);
     }

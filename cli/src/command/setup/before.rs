@@ -9,9 +9,9 @@ use walbraid_consumer::stream::{self, Stream};
 use walbraid_producer::{lane, slot, topic};
 use walbraid_schemas::{Incarnation, Stop, StopKind};
 
-use super::{Setup, copy, unannounced};
+use super::{Setup, copy};
 use crate::servers::session::OrStop;
-use crate::servers::{same_database, subscriber};
+use crate::servers::{same_database, subscriber, unknown_stream};
 
 impl Setup<'_> {
     /// Fails if something of the stream could not be made.
@@ -58,7 +58,7 @@ impl Setup<'_> {
             return Ok(());
         };
         let Some((stream, is_ready)) = known else {
-            return Err(unannounced(name));
+            return Err(unknown_stream::foreign_slot(self.config, self.subscriber, &slot).await);
         };
         let is_half = !is_ready && slot.confirmed_flush_lsn == Some(stream.start_lsn);
         match is_half || self.copy.is_some() {

@@ -6,9 +6,10 @@
 
 use serde_json::{Value, json};
 use walbraid_consumer::status::{PreparedStatus, PreparedTransaction};
+use walbraid_producer::inspect;
+use walbraid_schemas::Stop;
 
 use crate::servers::session::{OrStop, Session};
-use walbraid_schemas::Stop;
 
 /// How many are told of in the form for people.
 const LINES_MAX: usize = 5;
@@ -31,14 +32,16 @@ pub(super) struct Prepared {
 
 /// What is prepared in the publisher's database.
 pub(super) async fn on_publisher(publisher: &Session) -> Result<Vec<OnPublisher>, Stop> {
-    let sql = "SELECT gid, pg_catalog.age(transaction)::bigint FROM pg_catalog.pg_prepared_xacts \
-               WHERE database = pg_catalog.current_database()";
-    let rows = publisher.query(sql, &[]).await.or_stop("publisher")?;
-    let one = |row: &tokio_postgres::Row| OnPublisher {
-        gid: row.get(0),
-        age_transactions: row.get(1),
+    let prepared = inspect::prepared_transactions(publisher).await;
+    let one = |(gid, age_transactions)| OnPublisher {
+        gid,
+        age_transactions,
     };
-    Ok(rows.iter().map(one).collect())
+    Ok(prepared
+        .or_stop("publisher")?
+        .into_iter()
+        .map(one)
+        .collect())
 }
 
 impl Prepared {

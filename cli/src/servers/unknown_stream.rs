@@ -1,0 +1,69 @@
+//! Advice for a configuration that names a stream the subscriber does not have.
+//!
+//! The usual causes are a mistyped `stream` and a wrong `subscriber.url`. In both cases the slot
+//! belongs to a healthy stream, so dropping it is never suggested while it is active or while a
+//! stream on this subscriber uses it.
+
+use walbraid_consumer::policy::Failure;
+use walbraid_consumer::schema;
+use walbraid_consumer::stream::{self, Stream};
+use walbraid_producer::slot::Slot;
+use walbraid_schemas::{Stop, StopKind};
+
+use crate::config::Config;
+use crate::servers::session::Session;
+
+/// The configured stream, or an error that names the stream that was probably meant.
+pub(crate) async fn require(config: &Config, subscriber: &Session) -> Result<Stream, Stop> {
+    schema::require(subscriber)
+        .await
+        .map_err(Failure::into_stop)?;
+    let found = stream::require(subscriber, &config.stream).await;
+    match found.map_err(Failure::into_stop) {
+        Err(mut stop) if stop.kind == StopKind::NotSetUp => {
+            stop.hint = suggestion(config, subscriber).await.or(stop.hint);
+            Err(stop)
+        }
+        found => found,
+    }
+}
+
+/// A hint naming another stream with the same slot or topic, or the same name in another case.
+pub(crate) async fn suggestion(config: &Config, subscriber: &Session) -> Option<String> {
+    let sql = "SELECT name, slot FROM walbraid.streams
+               WHERE name <> $1 AND (lower(name) = lower($1) OR slot = $2 OR topic = $3)
+               ORDER BY slot = $2 DESC, name LIMIT 1";
+    let (slot, topic) = (
+        &config.producer.publisher.slot,
+        &config.producer.kafka.topic,
+    );
+    let row = subscriber
+        .query_opt(sql, &[&config.stream, slot, topic])
+        .await
+        .ok()??;
+    let (name, slot): (&str, &str) = (row.get(0), row.get(1));
+    Some(format!(
+        "Stream \"{name}\" on this subscriber uses slot \"{slot}\". If you meant that stream, set \
+         stream = \"{name}\"; names are case-sensitive. A new stream needs its own slot and topic."
+    ))
+}
+
+/// The error for a slot that exists although the configured stream does not.
+pub(crate) async fn foreign_slot(config: &Config, subscriber: &Session, slot: &Slot) -> Stop {
+    const CHECK: &str = "Check \"stream\" and \"subscriber.url\": the slot may serve another \
+                         subscriber. For a new stream, choose another \"publisher.slot\".";
+    let (stream, name) = (&config.stream, &config.producer.publisher.slot);
+    let mut detail = format!("This subscriber has no stream named \"{stream}\".");
+    if let Some(pid) = slot.active_pid {
+        detail += &format!(" The slot is active: process {pid} is reading it.");
+    }
+    let hint = match (suggestion(config, subscriber).await, slot.active_pid) {
+        (Some(hint), _) => hint,
+        (None, Some(_)) => CHECK.to_owned(),
+        (None, None) => format!("{CHECK} Drop the slot only if you are sure nothing needs it."),
+    };
+    let message = format!("slot \"{name}\" already exists and was not created by this setup");
+    Stop::new(StopKind::SlotForeign, message)
+        .detail(detail)
+        .hint(hint)
+}

@@ -1,0 +1,147 @@
+//! Queries that the administrative commands run on the publisher.
+
+use std::time::SystemTime;
+
+use tokio_postgres::Client;
+use tokio_postgres::types::PgLsn;
+use walbraid_schemas::Lsn;
+use walbraid_schemas::names::OWN_SCHEMA;
+use walbraid_wire::Error;
+
+use crate::config::Publisher;
+
+/// The schema and name of each table in the publications, except walbraid's own.
+pub async fn published_tables(
+    client: &Client,
+    publications: &[String],
+) -> Result<Vec<(String, String)>, Error> {
+    let sql = "SELECT DISTINCT schemaname::text, tablename::text
+               FROM pg_catalog.pg_publication_tables
+               WHERE pubname = ANY ($1) AND schemaname <> $2 ORDER BY 1, 2";
+    let rows = client.query(sql, &[&publications, &OWN_SCHEMA]).await?;
+    Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
+}
+
+/// The file node of each table, given by its quoted name. Rewriting a table changes it.
+pub async fn file_nodes(client: &Client, tables: &[String]) -> Result<Vec<Option<u32>>, Error> {
+    let sql = "SELECT pg_catalog.pg_relation_filenode(pg_catalog.to_regclass(name))
+               FROM unnest($1::text[]) WITH ORDINALITY AS t (name, at) ORDER BY at";
+    let rows = client.query(sql, &[&tables]).await?;
+    Ok(rows.iter().map(|row| row.get(0)).collect())
+}
+
+/// The quoted names of the given tables and of all their partitions.
+pub(crate) async fn with_partitions(
+    client: &Client,
+    tables: &[String],
+) -> Result<Vec<String>, Error> {
+    let sql = "WITH named AS (
+                   SELECT c.oid, pg_catalog.format('%I.%I', n.nspname, c.relname) AS name
+                   FROM pg_catalog.pg_class c
+                   JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+                   WHERE c.relkind IN ('r', 'p'))
+               SELECT DISTINCT part.name FROM named top
+               LEFT JOIN LATERAL pg_catalog.pg_partition_tree(top.oid) tree ON true
+               JOIN named part ON part.oid = coalesce(tree.relid::pg_catalog.oid, top.oid)
+               WHERE top.name = ANY ($1) ORDER BY 1";
+    let rows = client.query(sql, &[&tables]).await?;
+    Ok(rows.iter().map(|row| row.get(0)).collect())
+}
+
+/// The current WAL write position and the publisher's clock.
+pub async fn wal_position(client: &Client) -> Result<(Lsn, SystemTime), Error> {
+    let sql = "SELECT pg_catalog.pg_current_wal_lsn(), pg_catalog.clock_timestamp()";
+    let row = client.query_one(sql, &[]).await?;
+    Ok((Lsn(row.get::<_, PgLsn>(0).into()), row.get(1)))
+}
+
+/// The gid and the age, in transactions, of each prepared transaction in the database.
+pub async fn prepared_transactions(client: &Client) -> Result<Vec<(String, i64)>, Error> {
+    let sql = "SELECT gid, pg_catalog.age(transaction)::bigint FROM pg_catalog.pg_prepared_xacts
+               WHERE database = pg_catalog.current_database()";
+    let rows = client.query(sql, &[]).await?;
+    Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
+}
+
+/// Whether an inactive slot holds a transaction that changes published rows and ends after
+/// `applied`. Returns `None` if the first messages of a long backlog do not answer that. The slot
+/// is not advanced. The caller should set a statement timeout.
+pub async fn slot_has_changes(
+    client: &Client,
+    publisher: &Publisher,
+    applied: Lsn,
+) -> Result<Option<bool>, Error> {
+    const MESSAGES_MAX: i32 = 10_000;
+    let sql = "SELECT coalesce(bool_or(changes AND end_lsn > $4), false),
+                      coalesce(sum(messages), 0) < $2::int4
+               FROM (SELECT bool_or(chr(get_byte(data, 0)) IN ('I', 'U', 'D', 'T')) AS changes,
+                            max(lsn) AS end_lsn, count(*) AS messages
+                     FROM pg_catalog.pg_logical_slot_peek_binary_changes(
+                              $1, NULL, $2::int4, VARIADIC $3::text[])
+                     GROUP BY xid) AS transactions";
+    let quoted = |name: &String| format!("\"{}\"", name.replace('"', "\"\""));
+    let names: Vec<String> = publisher.publications.iter().map(quoted).collect();
+    let names = names.join(",");
+    let mut options = vec!["proto_version", "1", "publication_names", &names];
+    if publisher.local_origin_only {
+        options.extend(["origin", "none"]);
+    }
+    let applied = PgLsn::from(applied.0);
+    let row = client
+        .query_one(sql, &[&publisher.slot, &MESSAGES_MAX, &options, &applied])
+        .await?;
+    let (found, is_complete): (bool, bool) = (row.get(0), row.get(1));
+    Ok((found || is_complete).then_some(found))
+}
+
+/// Bytes of the longest header of a WAL page (`SizeOfXLogLongPHD` in xlog_internal.h).
+const WAL_PAGE_HEADER_BYTES: u64 = 40;
+
+/// Where the publisher's next WAL record will be inserted: behind all that is committed, also by
+/// sessions with `synchronous_commit = off`, whose records are not written yet.
+///
+/// Only flushed WAL is decoded, and what open transactions wrote may lie unflushed for 15 s: until
+/// somebody commits. So we do, with nothing but an xid, which the publisher's WAL writer flushes.
+pub async fn committed_lsn(publisher: &Client) -> Result<Lsn, Error> {
+    let sql = "SELECT lsn, pg_catalog.current_setting('wal_block_size')::bigint, \
+                      CASE WHEN lsn > pg_catalog.pg_current_wal_flush_lsn() \
+                           THEN pg_catalog.pg_current_xact_id()::text END \
+               FROM pg_catalog.pg_current_wal_insert_lsn() lsn";
+    let row = publisher.query_one(sql, &[]).await?;
+    let block_bytes = u64::try_from(row.get::<_, i64>(1)).unwrap_or(1).max(1);
+    Ok(behind_the_last_record(
+        row.get::<_, PgLsn>(0).into(),
+        block_bytes,
+    ))
+}
+
+/// At the start of a page the insert position lies behind the page's header, which nobody flushes
+/// before the next record: the last record ends at the page's start.
+fn behind_the_last_record(insert: u64, block_bytes: u64) -> Lsn {
+    match insert % block_bytes {
+        header @ 1..=WAL_PAGE_HEADER_BYTES => Lsn(insert - header),
+        _ => Lsn(insert),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_header_is_not_waited_for() {
+        let check = |insert, expected| {
+            assert_eq!(
+                behind_the_last_record(insert, 8192),
+                Lsn(expected),
+                "{insert:#x}"
+            );
+        };
+        check(0x200_0000, 0x200_0000);
+        check(0x200_0018, 0x200_0000);
+        check(0x200_0028, 0x200_0000);
+        check(0x200_2018, 0x200_2000);
+        check(0x200_0080, 0x200_0080);
+        check(0x200_1ff8, 0x200_1ff8);
+    }
+}

@@ -1,0 +1,7 @@
+//! Inspection of the publisher, the topic and the registry, for administrative commands.
+
+pub use super::catalog::{
+    committed_lsn, file_nodes, prepared_transactions, published_tables, slot_has_changes,
+    wal_position,
+};
+pub use super::check::{kafka_findings, publisher_findings, registry_finding, spool_finding};
