@@ -144,6 +144,9 @@ pub(crate) struct Teardown {
     /// another major version
     #[arg(long)]
     pub(crate) without_slot: bool,
+    /// Deletes transactions that have not been applied without asking for confirmation
+    #[arg(long, short)]
+    pub(crate) yes: bool,
 }
 
 /// Options of `demo`.

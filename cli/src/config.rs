@@ -11,6 +11,8 @@ mod kafka;
 mod key;
 mod nearest;
 mod property;
+mod sides;
+mod syntax;
 mod typed;
 mod validated;
 mod value;
@@ -20,6 +22,7 @@ use std::path::Path;
 
 use walbraid_wire::Environment;
 
+pub(crate) use sides::Sides;
 pub(crate) use validated::Config;
 
 /// One thing that is wrong with what was typed.
@@ -69,6 +72,13 @@ impl fmt::Display for Invalid {
 }
 
 impl Invalid {
+    fn of(file: &str, violation: Violation) -> Self {
+        Self {
+            file: file.to_owned(),
+            violations: vec![violation],
+        }
+    }
+
     /// The file.
     pub(crate) fn file(&self) -> &str {
         &self.file
@@ -81,25 +91,26 @@ impl Invalid {
 }
 
 /// Reads the file and all that overrides it.
-pub(crate) fn load(path: &Path, arguments: &[String]) -> Result<Config, Invalid> {
+pub(crate) fn load(path: &Path, arguments: &[String], needs: Sides) -> Result<Config, Invalid> {
     let file = path.display().to_string();
-    let text = std::fs::read_to_string(path).map_err(|error| Invalid {
-        file: file.clone(),
-        violations: vec![Violation {
-            source: None,
-            message: format!("cannot read the file: {error}"),
-            hint: Some("Name it with --config.".to_owned()),
-        }],
-    })?;
+    let unreadable = |error| Violation {
+        source: None,
+        message: format!("cannot read the file: {error}"),
+        hint: Some("Specify the file with --config.".to_owned()),
+    };
+    let invalid = |violation| Invalid::of(&file, violation);
+    let bytes = std::fs::read(path).map_err(unreadable).map_err(invalid)?;
+    let text = syntax::decode(&bytes).map_err(invalid)?;
     // A variable whose name or value is no UTF-8 cannot be one of ours.
     let environment = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     parse(
         &file,
-        &text,
+        text,
         environment,
         arguments,
         &Environment::of_process(),
+        needs,
     )
 }
 
@@ -118,9 +129,13 @@ pub(crate) fn parse(
     environment: impl IntoIterator<Item = (String, String)>,
     arguments: &[String],
     surroundings: &Environment,
+    needs: Sides,
 ) -> Result<Config, Invalid> {
+    if let Some(violation) = syntax::first_error(text) {
+        return Err(Invalid::of(file, violation));
+    }
     let typed = typed::read(text, environment, arguments.iter().map(String::as_str));
-    validated::validate(typed, surroundings).map_err(|violations| Invalid {
+    validated::validate(typed, surroundings, needs).map_err(|violations| Invalid {
         file: file.to_owned(),
         violations,
     })
@@ -154,6 +169,7 @@ url = "postgres://subscriber/shop"
             [],
             &arguments,
             &Environment::empty().with_user("me"),
+            Sides::BOTH,
         )
     }
 
@@ -195,6 +211,14 @@ url = "postgres://subscriber/shop"
             );
         }
         assert!(text.contains("has 8 errors"), "{text}");
+    }
+
+    #[test]
+    fn a_syntax_error_is_reported_once() {
+        for (from, to) in [(" ", "\u{a0}"), ("\n", "\r"), ("\"", "”"), ("]", "")] {
+            let invalid = read(&SMALLEST.replace(from, to), &[]).expect_err("wrong");
+            assert_eq!(invalid.violations.len(), 1, "{invalid}");
+        }
     }
 
     #[test]

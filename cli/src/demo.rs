@@ -30,11 +30,11 @@ use tokio::time::Instant;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::args::{self, Demo, Part};
-use crate::command::run::Interrupts;
 use crate::command::{setup, teardown, wait};
 use crate::config::{self, Config};
 use crate::report::output::line;
 use crate::servers::session::{self, OrStop};
+use crate::signals::Interrupts;
 
 use board::Board;
 use crowd::Crowd;
@@ -192,7 +192,11 @@ async fn drain(
 
 /// Removes what a demo made, this one or one before.
 async fn clean(config: &Config) -> Result<(), Stop> {
-    teardown::remove(config, false).await?;
+    let options = args::Teardown {
+        without_slot: false,
+        yes: true,
+    };
+    teardown::remove(config, &options).await?;
     shop::close(config).await
 }
 

@@ -11,6 +11,7 @@ mod config;
 mod demo;
 mod report;
 mod servers;
+mod signals;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -26,6 +27,7 @@ use crate::command::setup;
 use crate::command::status;
 use crate::command::teardown;
 use crate::command::wait;
+use crate::config::Sides;
 use crate::report::log;
 use args::{Arguments, Command};
 
@@ -62,7 +64,7 @@ fn execute(
         Command::Demo(options) if options.only.is_none() => runtime
             .block_on(demo::run(&options))
             .map(|()| ExitCode::SUCCESS),
-        command => match config::load(&shared.file(), &shared.settings) {
+        command => match config::load(&shared.file(), &shared.settings, needs(&command)) {
             Ok(config) => return end(format, runtime.block_on(run(command, config))),
             Err(invalid) => {
                 log::invalid(format, &invalid);
@@ -71,6 +73,20 @@ fn execute(
         },
     };
     end(format, result)
+}
+
+/// The PostgreSQL servers that a command cannot do without.
+fn needs(command: &Command) -> Sides {
+    match command {
+        Command::Check(_) | Command::Status(_) => Sides::EITHER,
+        Command::Produce => Sides::PUBLISHER,
+        Command::Consume | Command::Explain(_) | Command::Dag(_) => Sides::SUBSCRIBER,
+        Command::Wait(options) if options.lsn.is_some() => Sides::SUBSCRIBER,
+        Command::Teardown(options) if options.without_slot => Sides::SUBSCRIBER,
+        Command::Setup(_) | Command::Wait(_) | Command::Teardown(_) | Command::Demo(_) => {
+            Sides::BOTH
+        }
+    }
 }
 
 async fn run(command: Command, config: config::Config) -> Result<ExitCode, Stop> {
@@ -84,7 +100,7 @@ async fn run(command: Command, config: config::Config) -> Result<ExitCode, Stop>
         Command::Explain(report) => explain::run(&config, report.json).await,
         Command::Dag(options) => dag::run(&config, &options).await,
         Command::Wait(options) => wait::run(&config, &options).await,
-        Command::Teardown(options) => teardown::run(&config, options.without_slot).await,
+        Command::Teardown(options) => teardown::run(&config, &options).await,
         Command::Demo(options) => match options.only {
             Some(part) => demo::run_part(&options, part, &config).await,
             None => demo::run(&options).await,
@@ -109,7 +125,7 @@ mod tests {
 
     #[test]
     fn the_documentation_lists_exactly_the_exit_codes_there_are() {
-        let text = include_str!("../../docs/operations.md");
+        let text = include_str!("../../docs/errors.md");
         let (_, text) = text.split_once("<!-- exit codes -->").unwrap();
         let (text, _) = text.split_once("<!-- /exit codes -->").unwrap();
         let rows = text.lines().filter_map(|line| {

@@ -7,7 +7,7 @@
 use std::process::ExitCode;
 
 use serde_json::{Value, json};
-use walbraid_producer::{inspect, slot, standing, topic};
+use walbraid_producer::{inspect, lane, slot, standing, topic};
 use walbraid_schemas::finding::{Finding, Standing};
 use walbraid_schemas::{Stop, StopKind};
 
@@ -16,6 +16,7 @@ use crate::config::Config;
 use crate::report::finding;
 use crate::report::output::{json as print_json, line};
 use crate::servers::lookup;
+use crate::servers::refusal;
 use crate::servers::same_database;
 use crate::servers::sequences;
 use crate::servers::session::{self, OrStop};
@@ -33,15 +34,25 @@ const NOT_THERE: &str = "not there; walbraid setup makes it";
 pub(crate) async fn run(config: &Config, options: &args::Check) -> Result<ExitCode, Stop> {
     // The publisher may wait for a client of the producer's name.
     let producer = session::as_producer(config);
-    let mut findings = inspect::publisher_findings(&producer).await;
+    let mut findings = Vec::new();
+    if config.sides.publisher {
+        findings.extend(inspect::publisher_findings(&producer).await);
+    }
     findings.extend(inspect::kafka_findings(&producer).await);
-    findings.extend(inspect::spool_finding(&producer).await);
+    if config.sides.publisher {
+        findings.extend(inspect::spool_finding(&producer).await);
+    }
     findings.push(inspect::registry_finding(&producer).await);
-    let set_up = subscriber(config, &mut findings).await;
+    let set_up = match config.sides.subscriber {
+        true => subscriber(config, &mut findings).await,
+        false => set_up_by_producer_side(config).await,
+    };
+    findings.extend(config.sides.omitted().map(omitted));
     match set_up {
+        SetUp::Yes if !config.sides.publisher => {}
         SetUp::Yes => match lost_slot(config).await {
             Some(lost) => replace(&mut findings, lost),
-            None => findings.extend(standing(config).await),
+            None => findings.push(standing(config).await),
         },
         // The slot and the topic that are named are not the stream's.
         SetUp::Otherwise => findings.retain(|finding| !is_of_names(&finding.subject)),
@@ -57,11 +68,45 @@ pub(crate) async fn run(config: &Config, options: &args::Check) -> Result<ExitCo
                 None => findings.iter_mut().for_each(slot_made_by_setup),
             }
         }
-        SetUp::Unknown => findings.iter_mut().for_each(made_by_setup),
+        SetUp::Unknown => findings.iter_mut().for_each(perhaps_made_by_setup),
     }
     report(&findings, set_up, options);
     let first = findings.iter().find_map(Finding::stop);
     Ok(first.map_or(ExitCode::SUCCESS, |stop| ExitCode::from(stop.exit_code())))
+}
+
+fn omitted(side: &str) -> Finding {
+    Finding::warning(
+        &format!("{side}: connection"),
+        format!("not checked: \"{side}.url\" is not set"),
+        format!("Also run \"walbraid check\" on a host that can reach the {side}."),
+    )
+    .detail("The published tables are compared with the subscriber's only if both URLs are set.")
+}
+
+/// A check that could not run. Another finding usually reports the cause as an error.
+fn unchecked(subject: &str, cause: &Stop) -> Finding {
+    Finding::warning(subject, format!("not checked: {}", cause.message), "")
+}
+
+/// Without the subscriber, a slot or a record in the topic shows that setup has run.
+async fn set_up_by_producer_side(config: &Config) -> SetUp {
+    let has_slot = async {
+        let publisher = session::publisher(config, "walbraid check").await.ok()?;
+        let slot = slot::inspect(&publisher, &config.producer.publisher.slot).await;
+        Some(slot.ok()?.is_some())
+    };
+    match has_slot.await {
+        None => SetUp::Unknown,
+        Some(true) => SetUp::Yes,
+        Some(false) => {
+            match lane::inspect_within(&config.producer.kafka, refusal::PATIENCE).await {
+                Ok(end) if end.newest.is_some() => SetUp::Yes,
+                Err(stop) if stop.kind != StopKind::TopicMissing => SetUp::Unknown,
+                _ => SetUp::No,
+            }
+        }
+    }
 }
 
 async fn subscriber(config: &Config, findings: &mut Vec<Finding>) -> SetUp {
@@ -119,14 +164,13 @@ async fn lost_slot(config: &Config) -> Option<Finding> {
     }
 }
 
-/// Where slot and log meet, unless a producer has seen to that already. What cannot be asked is
-/// reported elsewhere.
-async fn standing(config: &Config) -> Option<Finding> {
+/// Where slot and log meet, unless a producer has seen to that already.
+async fn standing(config: &Config) -> Finding {
     const SUBJECT: &str = "publisher: slot in the log";
-    Some(match standing::look(&config.producer).await.ok()? {
-        None => Finding::good(SUBJECT, ""),
-        Some(stop) => Finding::error(SUBJECT, stop),
-    })
+    match standing::look(&config.producer).await {
+        Ok(stop) => Finding::of(SUBJECT, stop),
+        Err(cause) => unchecked(SUBJECT, &cause),
+    }
 }
 
 /// A slot of a stream that setup has not begun with is somebody else's.
@@ -171,6 +215,17 @@ fn made_by_setup(finding: &mut Finding) {
         .is_some_and(|stop| stop.kind == StopKind::TopicMissing)
     {
         finding.standing = Standing::Good(NOT_THERE.to_owned());
+    }
+}
+
+/// A missing topic is neither right nor wrong while it is unknown whether setup has run.
+fn perhaps_made_by_setup(finding: &mut Finding) {
+    if let Some(stop) = finding
+        .stop()
+        .filter(|stop| stop.kind == StopKind::TopicMissing)
+    {
+        let hint = "This is expected only if \"walbraid setup\" has not run yet.";
+        *finding = Finding::warning(&finding.subject, &stop.message, hint);
     }
 }
 

@@ -12,20 +12,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use prometheus_client::registry::Registry;
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::signal::unix::SignalKind;
 use tokio_util::sync::CancellationToken;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::command::run::listener::Listener;
 use crate::config::Config;
-
-/// The producer's configuration, with the name by which the publisher knows it.
-pub(crate) fn as_producer(config: &Config) -> walbraid_producer::Config {
-    let mut producer = config.producer.clone();
-    let connect = producer.publisher.connect;
-    producer.publisher.connect = connect.with_default_application_name("walbraid produce");
-    producer
-}
+use crate::servers::session::as_producer;
+use crate::signals::listen;
 
 /// Runs the producer.
 pub(crate) async fn produce(mut config: Config) -> Result<(), Stop> {
@@ -91,52 +85,6 @@ async fn run(
         tracing::info!("walbraid {role} ended");
     }
     ended
-}
-
-fn listen(kind: SignalKind) -> Result<Signal, Stop> {
-    signal(kind).map_err(|error| {
-        let message = format!("cannot listen for signals: {error}");
-        Stop::new(StopKind::Internal, message)
-    })
-}
-
-/// Whatever ends a command that somebody watches: the terminal's interrupt, a time limit, a window
-/// that is closed. Once these are listened for they end nothing by themselves any more, for as long
-/// as the process lives: whoever listens must go on until the command has ended.
-pub(crate) struct Interrupts {
-    interrupt: Signal,
-    terminate: Signal,
-    hang_up: Signal,
-}
-
-impl Interrupts {
-    pub(crate) fn listen() -> Result<Interrupts, Stop> {
-        Ok(Interrupts {
-            interrupt: listen(SignalKind::interrupt())?,
-            terminate: listen(SignalKind::terminate())?,
-            hang_up: listen(SignalKind::hangup())?,
-        })
-    }
-
-    /// Waits for the next one. Loses nothing when dropped.
-    pub(crate) async fn next(&mut self) {
-        tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-            _ = self.hang_up.recv() => {}
-        }
-    }
-
-    /// Works on until the next one, which cuts the work off.
-    pub(crate) async fn end<T>(
-        &mut self,
-        work: impl Future<Output = Result<T, Stop>>,
-    ) -> Result<T, Stop> {
-        tokio::select! {
-            done = work => done,
-            () = self.next() => Err(Stop::new(StopKind::Internal, "interrupted")),
-        }
-    }
 }
 
 /// Waits for the first signal and asks for the end; a second one does not wait.

@@ -35,11 +35,11 @@ use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 use walbraid_wire::replication::SystemIdentity;
 
 use crate::args;
-use crate::command::run::Interrupts;
 use crate::config::Config;
 use crate::report::output::line;
 use crate::servers::copied;
 use crate::servers::session::{self, OrStop, Session};
+use crate::signals::Interrupts;
 
 /// How often a slot that another session holds is looked at.
 const SLOT_POLL_MS: u64 = 200;

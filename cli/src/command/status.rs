@@ -16,19 +16,19 @@ use std::time::SystemTime;
 use serde_json::{Value, json};
 use walbraid_consumer::holder::{self, Holder};
 use walbraid_consumer::policy::Failure;
-use walbraid_consumer::schema;
-use walbraid_consumer::status::{self, LaneStatus};
-use walbraid_consumer::stream::{self, Stream};
+use walbraid_consumer::status::{self, LaneStatus, PreparedStatus};
+use walbraid_consumer::stream::Stream;
 use walbraid_producer::inspect;
-use walbraid_producer::lane::inspect_within;
+use walbraid_producer::lane::{LaneEnd, inspect_within};
 use walbraid_producer::slot::{self, Slot};
-use walbraid_schemas::{Body, Lsn, Stop};
+use walbraid_schemas::{Body, Lsn, Stop, StopKind};
 
 use crate::config::Config;
-use crate::report::output::json as print_json;
+use crate::report::output::{json as print_json, line};
 use crate::servers::progress;
 use crate::servers::refusal;
-use crate::servers::session::{self, OrStop, Session};
+use crate::servers::session::{self, OrStop};
+use crate::servers::unknown_stream;
 use lane::{Lane, Runs};
 use prepared::{OnPublisher, Prepared};
 
@@ -48,140 +48,209 @@ impl Publisher {
     }
 }
 
-/// Prints the status. A server that is away leaves gaps, which are then the command's error.
-pub(crate) async fn run(config: &Config, json: bool) -> Result<(), Stop> {
-    let (lanes, away) = read(config).await?;
-    if json {
-        let lanes: Vec<Value> = lanes.iter().map(|lane| lane.json(&config.stream)).collect();
-        let away: Vec<&str> = away.iter().map(|stop| stop.message.as_str()).collect();
-        print_json(&json!({ "stream": config.stream, "lanes": lanes, "away": away }));
-    } else {
-        lanes.iter().for_each(|lane| lane.print(&config.stream));
-    }
-    away.into_iter().next().map_or(Ok(()), Err)
-}
-
-/// The lanes of the configured stream, and why some of it is not known. The subscriber must be
-/// there: the stream stands in it.
-async fn read(config: &Config) -> Result<(Vec<Lane>, Vec<Stop>), Stop> {
-    let subscriber = session::subscriber(config, "walbraid status").await?;
-    schema::require(&subscriber)
-        .await
-        .map_err(Failure::into_stop)?;
-    let stream = stream::require(&subscriber, &config.stream)
-        .await
-        .map_err(Failure::into_stop)?;
-    let mut away = Vec::new();
-    let publisher = match ask_publisher(config, &stream.slot).await {
-        Ok(publisher) => Some(publisher),
-        Err(stop) => {
-            away.push(stop);
-            None
-        }
-    };
-    let holders = holder::holders(&subscriber, &stream.name).await;
-    let asked = Asked {
-        config,
-        publisher,
-        holders: holders.map_err(Failure::into_stop)?,
-        registry_away: unreachable_registry(config).await,
-        subscriber,
-        stream,
-    };
-    let rows = status::read(&asked.subscriber, &asked.stream.name).await;
-    let mut lanes = Vec::new();
-    for row in rows.map_err(Failure::into_stop)? {
-        let (lane, kafka_away) = asked.lane(row).await?;
-        lanes.push(lane);
-        away.extend(kafka_away);
-    }
-    away.extend(asked.registry_away);
-    Ok((lanes, away))
-}
-
-/// What is the same for all lanes of the stream, and was asked for once.
-struct Asked<'a> {
-    config: &'a Config,
-    subscriber: Session,
+/// The subscriber's record of the stream.
+struct Subscriber {
     stream: Stream,
-    /// None if it could not be asked.
-    publisher: Option<Publisher>,
     /// The consumers' sessions, of all lanes.
     holders: Vec<Holder>,
-    /// Why the registry cannot be used, if it cannot.
-    registry_away: Option<Stop>,
+    lanes: Vec<(LaneStatus, PreparedStatus)>,
 }
 
-impl Asked<'_> {
-    /// The lane of that row with all that is known of it, and why Kafka could not be asked about
-    /// it, if it could not.
-    async fn lane(&self, mut row: LaneStatus) -> Result<(Lane, Option<Stop>), Stop> {
-        let (subscriber, stream) = (&self.subscriber, self.stream.name.as_str());
-        let publisher = self.publisher.as_ref();
-        // The row may be a second old.
-        let applied = progress::applied(subscriber, stream, row.lane).await?;
-        row.applied_lsn = row.applied_lsn.max(applied.unwrap_or_default());
-        let mut kafka = self.config.producer.kafka.clone();
-        kafka.lane = i32::try_from(row.lane).unwrap_or_default();
-        let (end, kafka_away) = match inspect_within(&kafka, refusal::PATIENCE).await {
-            Ok(end) => (Some(end), None),
-            Err(stop) => (None, Some(stop)),
-        };
+/// Prints the status. A configured server that does not answer leaves gaps and fails the command.
+pub(crate) async fn run(config: &Config, json: bool) -> Result<(), Stop> {
+    let answers = Answers::ask(config).await?;
+    let mut lanes = Vec::new();
+    for (number, end) in (0..).zip(&answers.ends) {
+        lanes.push(answers.lane(number, end.as_ref()).await);
+    }
+    let omitted = config.sides.omitted();
+    if json {
+        let lanes: Vec<Value> = lanes.iter().map(|lane| lane.json(&config.stream)).collect();
+        let away: Vec<&String> = answers.away.iter().map(|stop| &stop.message).collect();
+        print_json(&json!({
+            "stream": config.stream,
+            "lanes": lanes,
+            "away": away,
+            "not_configured": omitted.as_slice(),
+        }));
+    } else {
+        lanes.iter().for_each(|lane| lane.print(&config.stream));
+        for stop in &answers.away {
+            line(format_args!("unavailable: {}", stop.message));
+        }
+        if let Some(side) = omitted {
+            line(format_args!(
+                "the {side} was not queried: \"{side}.url\" is not set"
+            ));
+        }
+    }
+    answers.away.into_iter().next().map_or(Ok(()), Err)
+}
+
+/// The answers of all servers. A server that is not configured or not reachable has none.
+struct Answers<'a> {
+    config: &'a Config,
+    subscriber: Option<Subscriber>,
+    publisher: Option<Publisher>,
+    /// The stream's slot.
+    slot: String,
+    /// The end of each lane.
+    ends: Vec<Result<LaneEnd, Stop>>,
+    /// Why the registry cannot be used, if it cannot.
+    registry_away: Option<Stop>,
+    /// The errors of all servers.
+    away: Vec<Stop>,
+}
+
+impl<'a> Answers<'a> {
+    /// Queries all servers at once, so that the timeouts of unreachable ones do not add up.
+    async fn ask(config: &'a Config) -> Result<Self, Stop> {
+        let sides = config.sides;
+        let mut slot = config.producer.publisher.slot.clone();
+        let (subscriber, mut publisher, ends, registry_away) = tokio::join!(
+            promptly("subscriber", sides.subscriber, ask_subscriber(config)),
+            promptly("publisher", sides.publisher, ask_publisher(config, &slot)),
+            ask_kafka(config),
+            unreachable_registry(config),
+        );
+        match &subscriber {
+            Err(stop) if stop.kind == StopKind::NotSetUp => return Err(stop.clone()),
+            // The slot that setup recorded counts, whatever the configuration says now.
+            Ok(Some(found)) if found.stream.slot != slot && matches!(publisher, Ok(Some(_))) => {
+                slot.clone_from(&found.stream.slot);
+                publisher = promptly("publisher", true, ask_publisher(config, &slot)).await;
+            }
+            _ => {}
+        }
+        let mut away = Vec::new();
+        let subscriber = subscriber.map_err(|stop| away.push(stop)).ok().flatten();
+        let publisher = publisher.map_err(|stop| away.push(stop)).ok().flatten();
+        away.extend(ends.iter().filter_map(|end| end.as_ref().err().cloned()));
+        away.extend(registry_away.clone());
+        Ok(Self {
+            config,
+            subscriber,
+            publisher,
+            slot,
+            ends,
+            registry_away,
+            away,
+        })
+    }
+
+    /// Everything that is known about one lane.
+    async fn lane(&self, number: u32, end: Result<&LaneEnd, &Stop>) -> Lane {
+        let (subscriber, publisher) = (self.subscriber.as_ref(), self.publisher.as_ref());
+        let (kafka_away, end) = (end.err(), end.ok());
         let producer = publisher.map_or(Runs::Unknown, Publisher::is_read);
-        let silent = match (producer, publisher, &end) {
+        let intervals = &self.config.producer.intervals;
+        let silent = match (producer, publisher, end) {
             (Runs::Yes, Some(publisher), Some(end)) => {
-                let intervals = &self.config.producer.intervals;
+                let mut kafka = self.config.producer.kafka.clone();
+                kafka.lane = number.cast_signed();
                 silence::of_producer((&kafka, intervals), publisher.lsn, end).await
             }
+            (_, None, Some(end)) => silence::of_topic(intervals, end),
             _ => None,
         };
-        let published_lsn = end.as_ref().and_then(|end| end.published_lsn);
-        let link_lsn = end.as_ref().and_then(|end| end.link_lsn);
-        let newest = end.and_then(|end| end.newest);
-        let notice = newest.and_then(|found| match found.envelope.body {
-            Body::Notice(notice) => Some(notice),
+        let notice = end.and_then(|end| match &end.newest.as_ref()?.envelope.body {
+            Body::Notice(notice) => Some(notice.clone()),
             _ => None,
         });
         let refusal = match (producer, &notice) {
             (Runs::Yes, _) | (_, Some(_)) => None,
-            _ => self.refusal().await,
+            _ => self.refusal(kafka_away).await,
         };
-        let prepared = status::prepared(subscriber, stream, row.lane).await;
-        let away = kafka_away.as_ref().or(self.registry_away.as_ref());
-        let lane = Lane {
-            consumer: self.holders.iter().any(|one| one.lane == row.lane).into(),
+        let found = subscriber.and_then(|one| one.lanes.iter().find(|(row, _)| row.lane == number));
+        let (row, prepared) = found
+            .cloned()
+            .unwrap_or_else(|| (lane::unknown_row(number), PreparedStatus::default()));
+        let is_held = |one: &Subscriber| one.holders.iter().any(|one| one.lane == number).into();
+        let away = kafka_away.or(self.registry_away.as_ref());
+        Lane {
+            consumer: subscriber.map_or(Runs::Unknown, is_held),
             producer,
             silent,
             refusal,
             away: away.map(|stop| stop.message.clone()),
             kafka_is_away: kafka_away.is_some(),
             prepared: Prepared {
-                status: prepared.map_err(Failure::into_stop)?,
+                status: prepared,
                 on_publisher: publisher.map(|one| one.prepared.clone()),
             },
             row,
-            published_lsn,
-            link_lsn,
+            published_lsn: end.and_then(|end| end.published_lsn),
+            link_lsn: end.and_then(|end| end.link_lsn),
             notice,
             confirmed_lsn: publisher.and_then(|one| one.slot.as_ref()?.confirmed_flush_lsn),
             publisher: publisher.map(|one| (one.lsn, one.now)),
-        };
-        Ok((lane, kafka_away))
+        }
     }
 
     /// Why a producer would not start, if it would not.
-    async fn refusal(&self) -> Option<Stop> {
-        let stream = &self.stream;
-        let unfit = |publisher: &Publisher| {
-            let slot = publisher.slot.as_ref();
-            let database = self.config.producer.publisher.connect.database();
-            slot::unfit(slot, &stream.slot, database)
-        };
+    async fn refusal(&self, kafka_away: Option<&Stop>) -> Option<Stop> {
+        let database = self.config.producer.publisher.connect.database();
+        let unfit = |one: &Publisher| slot::unfit(one.slot.as_ref(), &self.slot, database);
+        let kafka_answers = kafka_away.is_none_or(|stop| stop.kind != StopKind::KafkaUnreachable);
         match self.publisher.as_ref().and_then(unfit) {
-            None => refusal::of_topic(self.config).await,
+            None if kafka_answers => refusal::of_topic(self.config).await,
             unfit => unfit,
         }
     }
+}
+
+/// Queries a PostgreSQL server, if it is configured, for a few seconds at most.
+async fn promptly<T>(
+    server: &str,
+    is_configured: bool,
+    query: impl Future<Output = Result<T, Stop>>,
+) -> Result<Option<T>, Stop> {
+    if !is_configured {
+        return Ok(None);
+    }
+    let late = |_| {
+        let message = format!(
+            "{server}: no response within {} s",
+            refusal::PATIENCE.as_secs()
+        );
+        Stop::new(StopKind::ServerUnreachable, message).hint(format!(
+            "Check \"{server}.url\", or remove it if this host is not meant to reach the {server}."
+        ))
+    };
+    tokio::time::timeout(refusal::PATIENCE, query)
+        .await
+        .map_err(late)?
+        .map(Some)
+}
+
+async fn ask_subscriber(config: &Config) -> Result<Subscriber, Stop> {
+    let session = session::subscriber(config, "walbraid status").await?;
+    let stream = unknown_stream::require(config, &session).await?;
+    let holders = holder::holders(&session, &stream.name).await;
+    let rows = status::read(&session, &stream.name).await;
+    let mut lanes = Vec::new();
+    for mut row in rows.map_err(Failure::into_stop)? {
+        // The row may be a second old.
+        let applied = progress::applied(&session, &stream.name, row.lane).await?;
+        row.applied_lsn = row.applied_lsn.max(applied.unwrap_or_default());
+        let prepared = status::prepared(&session, &stream.name, row.lane).await;
+        lanes.push((row, prepared.map_err(Failure::into_stop)?));
+    }
+    Ok(Subscriber {
+        stream,
+        holders: holders.map_err(Failure::into_stop)?,
+        lanes,
+    })
+}
+
+async fn ask_kafka(config: &Config) -> Vec<Result<LaneEnd, Stop>> {
+    let mut kafka = config.producer.kafka.clone();
+    let mut ends = Vec::new();
+    for lane in 0..kafka.partitions {
+        kafka.lane = lane;
+        ends.push(inspect_within(&kafka, refusal::PATIENCE).await);
+    }
+    ends
 }
 
 /// Why the registry cannot be used, if it cannot.

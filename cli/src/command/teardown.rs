@@ -10,6 +10,8 @@
 //! one. Where the stream's own is gone, or was upgraded, a person says so, and nothing is asked of
 //! the publisher: a slot of that name may be another's.
 
+mod unapplied;
+
 use walbraid_consumer::holder::{self, Holder};
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::schema;
@@ -18,14 +20,16 @@ use walbraid_producer::config::Kafka;
 use walbraid_producer::{lane, slot, topic};
 use walbraid_schemas::{Stop, StopKind};
 
+use crate::args::Teardown;
 use crate::config::Config;
 use crate::report::output::line;
 use crate::servers::copied;
 use crate::servers::session::{self, OrStop, Session};
+use crate::servers::unknown_stream;
 
 /// Removes the stream and says what was removed.
-pub(crate) async fn run(config: &Config, without_slot: bool) -> Result<(), Stop> {
-    let removed = remove(config, without_slot).await?;
+pub(crate) async fn run(config: &Config, options: &Teardown) -> Result<(), Stop> {
+    let removed = remove(config, options).await?;
     removed
         .iter()
         .for_each(|what| line(format_args!("removed {what}")));
@@ -39,7 +43,7 @@ pub(crate) async fn run(config: &Config, without_slot: bool) -> Result<(), Stop>
 }
 
 /// Removes the stream, or all but its slot if `without_slot`. Returns what was removed, in order.
-pub(crate) async fn remove(config: &Config, without_slot: bool) -> Result<Vec<String>, Stop> {
+pub(crate) async fn remove(config: &Config, options: &Teardown) -> Result<Vec<String>, Stop> {
     let subscriber = session::writing_subscriber(config, "walbraid teardown").await?;
     let mut removed = Vec::new();
     let installed = schema::version(&subscriber)
@@ -53,13 +57,28 @@ pub(crate) async fn remove(config: &Config, without_slot: bool) -> Result<Vec<St
         .await
         .map_err(Failure::into_stop)?;
     if let Some((stream, ready)) = found {
-        let publisher = if without_slot {
-            refuse_consumed(&subscriber, &stream).await?;
-            warn_of_slot(&stream);
-            None
-        } else {
-            Some(remove_slot(config, &subscriber, &stream, &mut removed).await?)
+        let publisher = match options.without_slot {
+            true => None,
+            false => Some(idle_publisher(config, &stream).await?),
         };
+        refuse_consumed(&subscriber, &stream).await?;
+        if ready {
+            let losses = unapplied::find(config, publisher.as_ref(), &subscriber, &stream).await?;
+            unapplied::confirm(&stream.name, &losses, options.yes).await?;
+            // A consumer may have started while the question was open.
+            refuse_consumed(&subscriber, &stream).await?;
+        }
+        match &publisher {
+            Some(publisher) => {
+                if slot::drop(publisher, &stream.slot)
+                    .await
+                    .or_stop("publisher")?
+                {
+                    removed.push(format!("slot \"{}\"", stream.slot));
+                }
+            }
+            None => warn_of_slot(&stream),
+        }
         remove_rest(
             config,
             publisher.as_ref(),
@@ -68,6 +87,8 @@ pub(crate) async fn remove(config: &Config, without_slot: bool) -> Result<Vec<St
             &mut removed,
         )
         .await?;
+    } else if let Some(hint) = unknown_stream::suggestion(config, &subscriber).await {
+        tracing::warn!("{hint}");
     }
     if schema::remove(&subscriber)
         .await
@@ -78,13 +99,8 @@ pub(crate) async fn remove(config: &Config, without_slot: bool) -> Result<Vec<St
     Ok(removed)
 }
 
-/// Drops the slot. Returns the session that did.
-async fn remove_slot(
-    config: &Config,
-    subscriber: &Session,
-    stream: &Stream,
-    removed: &mut Vec<String>,
-) -> Result<Session, Stop> {
+/// A session with the stream's publisher, provided that nothing is reading the slot.
+async fn idle_publisher(config: &Config, stream: &Stream) -> Result<Session, Stop> {
     let publisher = session::primary(config, "walbraid teardown").await?;
     refuse_other_publisher(config, stream).await?;
     if let Some(holder) = slot::holder(&publisher, &stream.slot)
@@ -92,13 +108,6 @@ async fn remove_slot(
         .or_stop("publisher")?
     {
         return Err(slot::in_use(&stream.slot, Some(&holder)));
-    }
-    refuse_consumed(subscriber, stream).await?;
-    if slot::drop(&publisher, &stream.slot)
-        .await
-        .or_stop("publisher")?
-    {
-        removed.push(format!("slot \"{}\"", stream.slot));
     }
     Ok(publisher)
 }

@@ -125,11 +125,8 @@ pub(crate) fn read<'a>(
 
 impl Typed {
     fn read_file(&mut self, text: &str) {
-        let (document, errors) = DeTable::parse_recoverable(text);
-        for error in errors {
-            let source = error.span().map(|span| file(text, span.start));
-            self.refuse(source, error.message().to_owned(), None);
-        }
+        // `super::syntax` has already reported any error.
+        let (document, _) = DeTable::parse_recoverable(text);
         for (name, value) in document.get_ref() {
             let source = file(text, name.span().start);
             let name = name.get_ref().as_ref();
@@ -387,17 +384,6 @@ mod tests {
             "kafka = 1",
             "\"kafka\" is a section, not a key",
             Some("Write [kafka] and its keys below it; found a whole number."),
-        );
-    }
-
-    #[test]
-    fn syntax_errors_say_their_line() {
-        let violations = typed("stream = \"a\"\n[publisher\n").violations;
-        assert!(!violations.is_empty());
-        assert_eq!(
-            violations[0].source,
-            Some(Source::File { line: 2 }),
-            "{violations:?}"
         );
     }
 

@@ -18,6 +18,7 @@ use walbraid_wire::{ConnectOptions, Environment};
 use super::Violation;
 use super::kafka::{self, Properties};
 use super::key::{self, Presence};
+use super::sides::{NO_SERVER, Sides};
 use super::typed::{Entry, Raw, Source, Typed};
 use super::value::Value;
 
@@ -33,6 +34,8 @@ const ANSWER_MS_MIN: i64 = 2_000;
 pub(crate) struct Config {
     /// The stream's name.
     pub(crate) stream: String,
+    /// The PostgreSQL servers that have a URL.
+    pub(crate) sides: Sides,
     /// What the producer is told.
     pub(crate) producer: producer::Config,
     /// What the consumer is told.
@@ -42,8 +45,13 @@ pub(crate) struct Config {
 }
 
 /// Checks everything; the violations of names come first.
-pub(crate) fn validate(typed: Typed, surroundings: &Environment) -> Result<Config, Vec<Violation>> {
+pub(crate) fn validate(
+    typed: Typed,
+    surroundings: &Environment,
+    needs: Sides,
+) -> Result<Config, Vec<Violation>> {
     let mut check = Check {
+        sides: needs.with_given(&typed),
         entries: typed.entries,
         violations: typed.violations,
     };
@@ -86,6 +94,7 @@ pub(crate) fn validate(typed: Typed, surroundings: &Environment) -> Result<Confi
                 intervals,
             },
             stream,
+            sides: check.sides,
             listen,
         }),
         _ => Err(check.violations),
@@ -94,12 +103,16 @@ pub(crate) fn validate(typed: Typed, surroundings: &Environment) -> Result<Confi
 
 /// The values being checked.
 struct Check {
+    sides: Sides,
     entries: BTreeMap<String, Entry>,
     violations: Vec<Violation>,
 }
 
 impl Check {
     fn connect(&mut self, name: &str, surroundings: &Environment) -> Option<ConnectOptions> {
+        if self.sides.omits(name) {
+            return ConnectOptions::parse(NO_SERVER, &Environment::empty()).ok();
+        }
         let url = self.text(name);
         if url.is_empty() {
             return None;
@@ -439,6 +452,7 @@ impl Check {
             (Some(entry), _) => (entry.raw.clone(), Some(entry.source.clone())),
             (None, Presence::Default(text)) => (Raw::Text(text.to_owned()), None),
             (None, Presence::Optional) => return None,
+            (None, Presence::Required) if self.sides.omits(name) => return None,
             (None, Presence::Required) => {
                 self.refuse(None, format!("key \"{name}\" is missing"), None);
                 return None;

@@ -12,7 +12,7 @@ use walbraid_wire::Environment;
 
 use super::shop::PUBLICATION;
 use crate::args::Demo;
-use crate::config::{self, Config};
+use crate::config::{self, Config, Sides};
 
 /// Where everything is.
 pub(super) struct Servers {
@@ -80,8 +80,15 @@ impl Servers {
             )
         })?;
         let file = path.display().to_string();
-        config::parse(&file, &text, [], &[], &Environment::of_process())
-            .map_err(|invalid| Stop::new(StopKind::Usage, invalid.to_string()))
+        config::parse(
+            &file,
+            &text,
+            [],
+            &[],
+            &Environment::of_process(),
+            Sides::BOTH,
+        )
+        .map_err(|invalid| Stop::new(StopKind::Usage, invalid.to_string()))
     }
 
     fn configuration(&self) -> String {
@@ -112,7 +119,7 @@ mod tests {
         };
         let text = servers.configuration();
         let surroundings = Environment::empty().with_user("me");
-        let config = config::parse("demo", &text, [], &[], &surroundings)
+        let config = config::parse("demo", &text, [], &[], &surroundings, Sides::BOTH)
             .unwrap_or_else(|invalid| panic!("{invalid}\n{text}"));
         assert_eq!(config.stream, "walbraid_demo");
         assert_eq!(config.consumer.subscriber.connect.database(), "shop");

@@ -5,7 +5,7 @@
 //! command that asks once does not retry: what is transient to a pipeline is an answer here.
 
 use walbraid_producer::publisher;
-use walbraid_schemas::Stop;
+use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::replication::SystemIdentity;
 use walbraid_wire::{Connection, Error, Replication, ServerRole, Sql, Startup};
 
@@ -25,8 +25,22 @@ const SETTINGS: &[(&str, &str)] = &[
     ("idle_session_timeout", "0"),
 ];
 
+fn configured(is_configured: bool, server: &str) -> Result<(), Stop> {
+    let unset = || Stop::new(StopKind::Usage, format!("\"{server}.url\" is not set"));
+    is_configured.then_some(()).ok_or_else(unset)
+}
+
+/// The producer's configuration, with the application name that the publisher sees.
+pub(crate) fn as_producer(config: &Config) -> walbraid_producer::Config {
+    let mut producer = config.producer.clone();
+    let connect = producer.publisher.connect;
+    producer.publisher.connect = connect.with_default_application_name("walbraid produce");
+    producer
+}
+
 /// A session with the publisher.
 pub(crate) async fn publisher(config: &Config, application: &str) -> Result<Session, Stop> {
+    configured(config.sides.publisher, "publisher")?;
     let options = config.producer.publisher.connect.clone();
     let options = options.with_default_application_name(application);
     walbraid_wire::sql(&options, SETTINGS)
@@ -43,6 +57,7 @@ pub(crate) async fn primary(config: &Config, application: &str) -> Result<Sessio
 
 /// A session with the subscriber.
 pub(crate) async fn subscriber(config: &Config, application: &str) -> Result<Session, Stop> {
+    configured(config.sides.subscriber, "subscriber")?;
     let options = config
         .consumer
         .subscriber
@@ -93,6 +108,7 @@ impl<T> OrStop<T> for Result<T, Error> {
 
 /// Which server the publisher is, asked as a walsender is: who may not replicate learns it here.
 pub(crate) async fn identify(config: &Config) -> Result<SystemIdentity, Stop> {
+    configured(config.sides.publisher, "publisher")?;
     let startup = Startup {
         replication: Replication::Database,
         ..Startup::default()

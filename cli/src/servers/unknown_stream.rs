@@ -30,9 +30,9 @@ pub(crate) async fn require(config: &Config, subscriber: &Session) -> Result<Str
 
 /// A hint naming another stream with the same slot or topic, or the same name in another case.
 pub(crate) async fn suggestion(config: &Config, subscriber: &Session) -> Option<String> {
-    let sql = "SELECT name, slot FROM walbraid.streams
-               WHERE name <> $1 AND (lower(name) = lower($1) OR slot = $2 OR topic = $3)
-               ORDER BY slot = $2 DESC, name LIMIT 1";
+    let sql = "SELECT stream, slot FROM walbraid.streams
+               WHERE stream <> $1 AND (lower(stream) = lower($1) OR slot = $2 OR topic = $3)
+               ORDER BY slot = $2 DESC, stream LIMIT 1";
     let (slot, topic) = (
         &config.producer.publisher.slot,
         &config.producer.kafka.topic,

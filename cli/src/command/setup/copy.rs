@@ -23,10 +23,10 @@ use walbraid_producer::slot;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use super::Setup;
-use crate::command::run::Interrupts;
 use crate::report::output::line;
 use crate::servers::copied;
 use crate::servers::session::{self, OrStop};
+use crate::signals::Interrupts;
 
 /// How long the publisher may take to drop the slot of a copy that failed.
 const DROP_TIMEOUT_MS: u64 = 15_000;

@@ -3,7 +3,7 @@
 //! A lane has one state, the first of these that holds: `stopped` (consumer or producer met
 //! something a person must mend, or a producer would if it were started), `down` (one of them does
 //! not run), `retrying` (the consumer or the producer is silent, or something away is waited for),
-//! then what the consumer itself says.
+//! then what the consumer itself says, or `unknown` if the subscriber was not queried.
 
 use std::time::{Duration, SystemTime};
 
@@ -108,7 +108,31 @@ impl Why {
     }
 }
 
+/// Takes the place of the lane's row if the subscriber was not queried. Only its number and state
+/// are shown.
+pub(super) fn unknown_row(lane: u32) -> LaneStatus {
+    LaneStatus {
+        lane,
+        state: "unknown".to_owned(),
+        since: SystemTime::UNIX_EPOCH,
+        reason: None,
+        stop_kind: None,
+        applied_lsn: Lsn::INVALID,
+        flushed_lsn: Lsn::INVALID,
+        quiet_until_lsn: Lsn::INVALID,
+        applied_commit_time: None,
+        transactions_applied: 0,
+        member: None,
+        age: Duration::ZERO,
+    }
+}
+
 impl Lane {
+    /// A value from the subscriber, unless that was not queried.
+    fn known<T>(&self, value: T) -> Option<T> {
+        self.consumer.known().map(|_| value)
+    }
+
     /// The state: see the module's text.
     fn state(&self) -> &str {
         if self.row.stop_kind.is_some() || self.notice.is_some() || self.refusal.is_some() {
@@ -146,7 +170,8 @@ impl Lane {
 
     /// For how long the producer has not followed, while the consumer knows of no trouble.
     fn lags_behind(&self) -> Option<Duration> {
-        self.silent.filter(|_| self.row.state == "running")
+        self.silent
+            .filter(|_| self.row.state == "running" || self.consumer == Runs::Unknown)
     }
 
     /// Why it is in that state, where there is more to say.
@@ -179,6 +204,10 @@ impl Lane {
                 )),
                 (None, Some(away)) => own(away),
                 (None, None) => match self.lags_behind() {
+                    Some(silent) if self.publisher.is_none() => own(&format!(
+                        "the producer has written nothing for {} s and may not be running",
+                        silent.as_secs()
+                    )),
                     Some(silent) => own(&format!(
                         "the producer has written nothing for {} s, though the publisher's WAL \
                          goes on: Kafka or the registry does not take what it has, as its log \
@@ -187,6 +216,10 @@ impl Lane {
                          synchronized_standby_slots names",
                         silent.as_secs()
                     )),
+                    None if self.consumer == Runs::Unknown => {
+                        own("the producer is running; the consumer's state is unknown")
+                            .filter(|_| self.producer == Runs::Yes)
+                    }
                     None => self.row.reason.clone().map(Why::Lane),
                 },
             },
@@ -209,13 +242,13 @@ impl Lane {
     /// WAL of the publisher that the subscriber has not applied, as far as it is not known to hold
     /// nothing for this lane.
     fn lag_bytes(&self) -> Option<u64> {
-        Some(self.publisher?.0.bytes_since(self.seen()))
+        self.known(self.publisher?.0.bytes_since(self.seen()))
     }
 
     /// Age of the newest transaction applied, by the publisher's clock, while more is waiting in
     /// the log or the producer does not carry what the publisher commits; 0 otherwise.
     fn lag_ms(&self) -> Option<u64> {
-        let (publisher_lsn, now) = self.publisher?;
+        let (publisher_lsn, now) = self.known(self.publisher?)?;
         let waiting = self.link_lsn.is_none_or(|link| link > self.seen());
         let follows = self.producer == Runs::Yes && self.silent.is_none();
         if publisher_lsn <= self.seen() || !waiting && follows {
@@ -239,7 +272,7 @@ impl Lane {
             "stream": stream,
             "lane": row.lane,
             "state": self.state(),
-            "since": time::rfc3339(row.since),
+            "since": self.known(row.since).map(time::rfc3339),
             "reason": why.as_ref().map(Why::text),
             "detail": told.and_then(|told| told.detail.as_ref()),
             "hint": told.and_then(|told| told.hint.as_ref()),
@@ -247,14 +280,14 @@ impl Lane {
             "publisher_lsn": self.publisher.map(|(lsn, _)| lsn),
             "published_lsn": self.published_lsn,
             "confirmed_lsn": self.confirmed_lsn,
-            "applied_lsn": row.applied_lsn,
-            "flushed_lsn": row.flushed_lsn,
-            "quiet_until_lsn": row.quiet_until_lsn,
+            "applied_lsn": self.known(row.applied_lsn),
+            "flushed_lsn": self.known(row.flushed_lsn),
+            "quiet_until_lsn": self.known(row.quiet_until_lsn),
             "lag_bytes": self.lag_bytes(),
             "lag_ms": self.lag_ms(),
-            "transactions_applied": row.transactions_applied,
+            "transactions_applied": self.known(row.transactions_applied),
             "applied_commit_time": row.applied_commit_time.map(time::rfc3339),
-            "prepared": self.prepared.json(),
+            "prepared": self.known(self.prepared.json()),
             "producer_running": self.producer.known(),
             "consumer_running": self.consumer.known(),
             "consumer": self.member(),
@@ -265,11 +298,12 @@ impl Lane {
     /// As text, for people.
     pub(super) fn print(&self, stream: &str) {
         let row = &self.row;
+        let since = self.known(format!(" since {}", time::rfc3339(row.since)));
         line(format_args!(
-            "stream {stream} lane {}: {} since {}",
+            "stream {stream} lane {}: {}{}",
             row.lane,
             self.state(),
-            time::rfc3339(row.since)
+            since.unwrap_or_default()
         ));
         if let Some(why) = self.why() {
             let text = why.lines();
@@ -283,9 +317,9 @@ impl Lane {
             ("publisher", lsn(self.publisher.map(|(lsn, _)| lsn))),
             ("published", lsn(self.published_lsn)),
             ("confirmed", lsn(self.confirmed_lsn)),
-            ("applied", row.applied_lsn.to_string()),
-            ("flushed", row.flushed_lsn.to_string()),
-            ("quiet until", row.quiet_until_lsn.to_string()),
+            ("applied", lsn(self.known(row.applied_lsn))),
+            ("flushed", lsn(self.known(row.flushed_lsn))),
+            ("quiet until", lsn(self.known(row.quiet_until_lsn))),
             (
                 "lag",
                 format!(
@@ -296,9 +330,18 @@ impl Lane {
             ),
             (
                 "transactions",
-                format!("{} applied", row.transactions_applied),
+                format!(
+                    "{} applied",
+                    known(self.known(row.transactions_applied.unsigned_abs()))
+                ),
             ),
-            ("consumer", self.member().unwrap_or("none").to_owned()),
+            (
+                "consumer",
+                self.member()
+                    .or(self.known("none"))
+                    .unwrap_or("unknown")
+                    .to_owned(),
+            ),
         ] {
             line(format_args!("  {name:<12} {value}"));
         }

@@ -54,6 +54,13 @@ pub(super) async fn of_producer(
     Some(age + MOMENT)
 }
 
+/// The same without the publisher: even an idle producer writes heartbeats.
+pub(super) fn of_topic(intervals: &Intervals, end: &LaneEnd) -> Option<Duration> {
+    let age = end.newest.as_ref()?.written_at?.elapsed().ok()?;
+    let idle = Duration::from_millis(intervals.heartbeat_idle_interval_ms);
+    (age > idle + old(intervals)).then_some(age)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

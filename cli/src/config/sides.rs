@@ -1,0 +1,57 @@
+//! Which PostgreSQL servers a command needs, and which ones a configuration names.
+//!
+//! Producer and consumer often run in networks that reach only their own database. A side that the
+//! command does not need may be left out of the configuration.
+
+use super::typed::Typed;
+
+/// Fills the connection options of a side that is left out. No socket can exist under this path,
+/// and `servers::session` refuses such a side before it tries to connect.
+pub(super) const NO_SERVER: &str = "host=/dev/null user=none";
+
+/// A subset of the two PostgreSQL servers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Sides {
+    pub(crate) publisher: bool,
+    pub(crate) subscriber: bool,
+}
+
+impl Sides {
+    pub(crate) const BOTH: Self = Self::new(true, true);
+    pub(crate) const PUBLISHER: Self = Self::new(true, false);
+    pub(crate) const SUBSCRIBER: Self = Self::new(false, true);
+    /// The need of a command that works with whichever side is configured.
+    pub(crate) const EITHER: Self = Self::new(false, false);
+
+    const fn new(publisher: bool, subscriber: bool) -> Self {
+        Self {
+            publisher,
+            subscriber,
+        }
+    }
+
+    /// The sides to validate: those that are needed and those that have a URL.
+    pub(super) fn with_given(self, typed: &Typed) -> Self {
+        let given = |key| typed.entries.contains_key(key);
+        let publisher = self.publisher || given("publisher.url");
+        match Self::new(publisher, self.subscriber || given("subscriber.url")) {
+            Self::EITHER => Self::BOTH,
+            sides => sides,
+        }
+    }
+
+    /// Whether a key belongs to a side that is left out.
+    pub(super) fn omits(self, key: &str) -> bool {
+        self.omitted()
+            .is_some_and(|side| key.split('.').next() == Some(side))
+    }
+
+    /// The name of the side that is left out, if any.
+    pub(crate) fn omitted(self) -> Option<&'static str> {
+        match self {
+            Self::PUBLISHER => Some("subscriber"),
+            Self::SUBSCRIBER => Some("publisher"),
+            _ => None,
+        }
+    }
+}
