@@ -11,7 +11,8 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use walbraid_consumer::recording::TRANSACTIONS_MAX;
 use walbraid_schemas::Lsn;
 
-/// Carries transactions from one PostgreSQL to another through Kafka: whole, once, in order.
+/// Replicates PostgreSQL to PostgreSQL through Kafka: each transaction whole, exactly once and in
+/// commit order.
 #[derive(Debug, Parser)]
 #[command(name = "walbraid", version, max_term_width = 100)]
 pub(crate) struct Arguments {
@@ -29,10 +30,10 @@ pub(crate) struct Shared {
     /// The configuration file [default: WALBRAID_CONFIG, else walbraid.toml]
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
-    /// Sets a key, over file and environment; may be given several times
+    /// Overrides a key from the file or the environment; may be repeated
     #[arg(long = "set", global = true, value_name = "KEY=VALUE")]
     pub(crate) settings: Vec<String>,
-    /// Form of the log on standard error
+    /// Format of the log on standard error
     #[arg(long, global = true, value_enum, default_value_t = LogFormat::Text)]
     pub(crate) log_format: LogFormat,
 }
@@ -51,34 +52,34 @@ impl Shared {
 /// Form of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum LogFormat {
-    /// Lines to read.
+    /// Plain text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Makes slot, topic and the subscriber's schema; safe to run again
+    /// Creates the replication slot, the topic and the walbraid schema; safe to rerun
     Setup(Setup),
-    /// Tries every server, right and setting, and changes nothing
+    /// Checks connections, privileges and settings without changing anything
     Check(Check),
-    /// Carries the slot's transactions into Kafka until it is told to stop
+    /// Writes the publisher's transactions to Kafka until stopped
     Produce,
-    /// Carries the lane's transactions to the subscriber until it is told to stop
+    /// Applies transactions from Kafka to the subscriber until stopped
     Consume,
-    /// Shows where each lane is
+    /// Shows the stream's state, positions and lag
     Status(Report),
-    /// Tells why transactions waited or were serial, table by table, and what would mend it
+    /// Shows, per table, why transactions waited or ran serially, and how to fix it
     Explain(Report),
-    /// Records the lane's next transactions and draws what they waited for and where they ran
+    /// Records the next transactions and shows their dependencies and workers
     Dag(Dag),
-    /// Waits until the subscriber has flushed a WAL position of the publisher
+    /// Waits until the subscriber has caught up with the publisher
     Wait(Wait),
-    /// Removes exactly what setup made
+    /// Removes what setup created; replicated tables are kept
     Teardown(Teardown),
-    /// Shows the whole of it on a small shop, kills the consumer, compares both sides
+    /// Replicates a sample shop under load, kills the consumer, and compares both sides
     Demo(Demo),
 }
 
@@ -104,7 +105,7 @@ pub(crate) struct Check {
 /// Options of `setup`.
 #[derive(Debug, Default, Args)]
 pub(crate) struct Setup {
-    /// Runs COMMAND in a shell to copy the rows that are there, as of the snapshot $SNAPSHOT
+    /// Runs COMMAND in a shell to copy existing rows; $SNAPSHOT names the slot's snapshot
     #[arg(long, value_name = "COMMAND")]
     pub(crate) copy: Option<String>,
 }
@@ -112,16 +113,16 @@ pub(crate) struct Setup {
 /// Options of `dag`.
 #[derive(Debug, Args)]
 pub(crate) struct Dag {
-    /// Writes a page to look at, instead of text on standard output
+    /// Writes an HTML page instead of text on standard output
     #[arg(long, value_name = "FILE")]
     pub(crate) html: Option<PathBuf>,
     /// Prints JSON instead of text
     #[arg(long)]
     pub(crate) json: bool,
-    /// How many transactions are recorded
+    /// Number of transactions to record
     #[arg(long, value_name = "N", default_value_t = 200, value_parser = at_most(TRANSACTIONS_MAX))]
     pub(crate) transactions: u64,
-    /// Seconds after which to be content with what has come
+    /// Stops recording after this many seconds
     #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = seconds)]
     pub(crate) timeout: Duration,
 }
@@ -129,10 +130,10 @@ pub(crate) struct Dag {
 /// Options of `wait`.
 #[derive(Debug, Args)]
 pub(crate) struct Wait {
-    /// The WAL position of the publisher [default: its position now]
+    /// The publisher's WAL position to wait for [default: its current position]
     #[arg(long, value_name = "LSN")]
     pub(crate) lsn: Option<Lsn>,
-    /// Seconds after which to give up with exit code 3 [default: never]
+    /// Exits with code 3 after this many seconds [default: no limit]
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     pub(crate) timeout: Option<Duration>,
 }
@@ -140,7 +141,7 @@ pub(crate) struct Wait {
 /// Options of `teardown`.
 #[derive(Debug, Args)]
 pub(crate) struct Teardown {
-    /// Leaves the slot alone and removes the rest: where the publisher is gone, or was upgraded to
+    /// Removes everything except the slot. Use this if the publisher is lost or was upgraded to
     /// another major version
     #[arg(long)]
     pub(crate) without_slot: bool,
@@ -152,16 +153,16 @@ pub(crate) struct Teardown {
 /// Options of `demo`.
 #[derive(Debug, Args)]
 pub(crate) struct Demo {
-    /// How long the load runs
+    /// Duration of the load, in seconds
     #[arg(long, value_name = "S", default_value_t = 30, value_parser = number(4))]
     pub(crate) seconds: u64,
-    /// Transactions a second
+    /// Transactions per second
     #[arg(long, value_name = "N", default_value_t = 300, value_parser = number(1))]
     pub(crate) rate: u64,
-    /// Runs one part, on the pipeline of the configuration, which somebody else runs
+    /// Runs one part of the demo on the configured stream, without a producer or a consumer
     #[arg(long, value_enum, value_name = "PART")]
     pub(crate) only: Option<Part>,
-    /// Leaves everything running and says how to look at it
+    /// Leaves everything running and prints commands to inspect it
     #[arg(long)]
     pub(crate) keep: bool,
     /// The publisher [default: WALBRAID_PUBLISHER_URL]
@@ -176,7 +177,7 @@ pub(crate) struct Demo {
     /// The Schema Registry [default: WALBRAID_REGISTRY_URL]
     #[arg(long, value_name = "URL")]
     pub(crate) registry: Option<String>,
-    /// Where configuration and logs go [default: a new directory for temporary files]
+    /// Directory for the configuration and logs [default: a new temporary directory]
     #[arg(long, value_name = "D")]
     pub(crate) dir: Option<PathBuf>,
 }
@@ -192,7 +193,7 @@ fn at_most(most: usize) -> RangedU64ValueParser {
 /// A part of the demo.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Part {
-    /// Makes the shop's tables on both sides, and the publication
+    /// Creates the shop's tables on both sides, and the publication
     Shop,
     /// Stocks the shop, runs the load, and compares both sides
     Load,

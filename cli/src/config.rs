@@ -229,7 +229,7 @@ url = "postgres://subscriber/shop"
         for part in [
             "line 2: unknown key \"steram\" (Perhaps you meant \"stream\")",
             "key \"stream\" is missing",
-            "--set: key \"consumer.group\" is between 1 and 100000 transactions, not 0",
+            "--set: key \"consumer.group\" must be between 1 and 100000 transactions, not 0",
             "--set: Kafka property \"acks\" must be \"all\", not \"1\"",
             "has 4 errors",
         ] {

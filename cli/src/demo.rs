@@ -91,7 +91,7 @@ pub(crate) async fn run(options: &Demo) -> Result<(), Stop> {
 }
 
 async fn show(options: &Demo, config: &Config, pipeline: &mut Pipeline) -> Result<Verdict, Stop> {
-    line("making the shop on both sides");
+    line("creating the shop on both sides");
     shop::refuse_foreign(config).await?;
     clean(config).await?;
     shop::open(config).await?;

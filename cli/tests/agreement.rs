@@ -43,7 +43,7 @@ async fn a_slot_that_was_there_before_is_refused_by_check_too() {
         bed.name
     );
     publisher.run(&make).await;
-    all_say(&config, &[&["check"], &["setup"]], 19, "exists already").await;
+    all_say(&config, &[&["check"], &["setup"]], 19, "already exists").await;
     let drop = format!("SELECT pg_drop_replication_slot('{}')", bed.name);
     publisher.run(&drop).await;
     all_say(&config, &[&["check"]], 0, "").await;
@@ -94,5 +94,5 @@ async fn a_kafka_that_does_not_answer_is_said_when_the_time_is_over() {
     bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
     let nobody = "kafka.bootstrap.servers=127.0.0.1:9";
     let wait: [&[&str]; 1] = [&["--set", nobody, "wait", "--timeout", "4"]];
-    all_say(&config, &wait, 3, "Kafka did not answer").await;
+    all_say(&config, &wait, 3, "Kafka did not respond").await;
 }

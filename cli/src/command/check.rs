@@ -28,7 +28,7 @@ use crate::servers::unknown_stream;
 /// What is said of Kafka itself, whatever the topic.
 const KAFKA: &str = "kafka: connection";
 /// What is said of a thing that is to come.
-const NOT_THERE: &str = "not there; walbraid setup makes it";
+const NOT_THERE: &str = "does not exist yet; walbraid setup creates it";
 
 /// Checks everything and prints what was found.
 pub(crate) async fn run(config: &Config, options: &args::Check) -> Result<ExitCode, Stop> {

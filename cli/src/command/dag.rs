@@ -122,15 +122,16 @@ fn unanswered(lane: u32, answer: &Answer, time: Duration) -> Stop {
     let (message, hint) = match answer {
         Answer::Unseen => (
             format!("no consumer began to record lane {lane} within {seconds} s"),
-            "walbraid status tells whether one runs.",
+            "Run \"walbraid status\" to see whether a consumer is running.",
         ),
         Answer::Recording | Answer::Recorded(_) => (
-            format!("the consumer began to record lane {lane} and did not answer"),
-            "It may have lost its sessions or have been stopped: look at walbraid status.",
+            format!("the consumer began to record lane {lane} but did not return the recording"),
+            "It may have lost its connections or been stopped. Run \"walbraid status\".",
         ),
         Answer::Lost => (
-            format!("the recording of lane {lane} was given up"),
-            "Another walbraid dag asked meanwhile, or another version of the consumer answered.",
+            format!("the recording of lane {lane} was abandoned"),
+            "Another \"walbraid dag\" replaced the request, or the consumer runs a different \
+             version.",
         ),
     };
     Stop::new(StopKind::WaitTimedOut, message).hint(hint)
@@ -245,7 +246,7 @@ mod tests {
         );
         check(
             Answer::Recording,
-            "the consumer began to record lane 0 and did not answer",
+            "the consumer began to record lane 0 but did not return the recording",
         );
         check(Answer::Lost, "the recording of lane 0 was given up");
     }

@@ -97,7 +97,7 @@ fn share(part: u64, whole: u64) -> Option<f64> {
 fn text(stream: &str, lane: &LaneExplained) -> String {
     let head = format!("stream {stream} lane {}", lane.lane);
     match &lane.counted {
-        None => format!("{head}: nothing was counted; no consumer has applied it yet"),
+        None => format!("{head}: no statistics; no consumer has applied it yet"),
         Some(counted) => {
             let mut text = format!("{head}: {}", Since(counted.since));
             text += &format!(", as of {}", time::rfc3339(counted.updated));
@@ -106,7 +106,7 @@ fn text(stream: &str, lane: &LaneExplained) -> String {
                 crate::command::explain::table(table, &mut text);
             }
             if !counted.explained.serial.is_empty() {
-                text += "\nno table of the subscriber";
+                text += "\nnot specific to a subscriber table";
                 serial(&counted.explained.serial, &mut text);
             }
             text
@@ -138,7 +138,7 @@ fn sums(explained: &Explained, text: &mut String) {
     );
     add("transactions", transactions.all().to_string());
     if transactions.in_order > 0 {
-        let note = "on one connection, without being looked at";
+        let note = "applied serially (one worker, no dependency analysis)";
         add("  in order", format!("{} {note}", transactions.in_order));
     }
     for (name, count) in [
@@ -282,25 +282,35 @@ mod tests {
 
     #[test]
     fn the_text_says_what_was_counted_and_what_would_mend_it() {
-        let expected = "\
-stream shop lane 0: counted since 2026-05-01T08:30:00.000Z, as of 2026-05-01T08:31:00.000Z
+        let expected = "stream shop lane 0: counted since 2026-05-01T08:30:00.000Z, as of \
+                        2026-05-01T08:31:00.000Z
   workers           4
-  a transaction     keeps a connection busy for 2100 µs
+  a transaction     keeps \
+                        a connection busy for 2100 µs
   transactions      25
-    in order        5 on one connection, without being looked at
-    NO_CONFLICT     12 (60.0 %)
+    in order        \
+                        5 applied serially (one worker, no dependency analysis)
+    \
+                        NO_CONFLICT     12 (60.0 %)
     CONFLICT        6 (30.0 %)
-    UNKNOWN         2 (10.0 %)
+    \
+                        UNKNOWN         2 (10.0 %)
     BARRIER         0
-  serial            2 (10.0 %)
+  serial            2 \
+                        (10.0 %)
   behind serial     2 (10.0 %)
-  ran again         1 (4.0 %) of 25 target transactions
+  ran again         1 (4.0 %) of \
+                        25 target transactions
     blocked_head    1
-public.account: 20 transactions, 12 in parallel, 6 waited, 2 alone
-  4 waited for public.account (account_pkey)
-public.audited: 2 transactions, 0 in parallel, 0 waited, 2 alone
+public.account: 20 \
+                        transactions, 12 in parallel, 6 waited, 2 alone
+  4 waited for \
+                        public.account (account_pkey)
+public.audited: 2 transactions, 0 in \
+                        parallel, 0 waited, 2 alone
   2 serial for public.audited: trigger
-      Disable \"audit\".";
+      \
+                        Disable \"audit\".";
         assert_eq!(text("shop", &lane()), expected);
     }
 
@@ -319,7 +329,7 @@ public.audited: 2 transactions, 0 in parallel, 0 waited, 2 alone
             counted: None,
             ..lane()
         };
-        let expected = "stream shop lane 0: nothing was counted; no consumer has applied it yet";
+        let expected = "stream shop lane 0: no statistics; no consumer has applied it yet";
         assert_eq!(text("shop", &lane), expected);
         assert_eq!(lane_json(&lane)["since"], Value::Null);
     }

@@ -99,10 +99,10 @@ fn signals(shutdown: CancellationToken) -> Result<impl Future<Output = ()>, Stop
                 _ = interrupt.recv() => {}
             }
             if asked {
-                tracing::warn!("second signal: ends at once");
+                tracing::warn!("received a second signal; exiting immediately");
                 std::process::exit(i32::from(StopKind::Internal.exit_code()));
             }
-            tracing::info!("asked to stop; finishes what is in flight");
+            tracing::info!("shutdown requested; finishing work in progress");
             shutdown.cancel();
             asked = true;
         }

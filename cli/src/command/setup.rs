@@ -62,7 +62,7 @@ pub(crate) async fn run(config: &Config, options: &args::Setup) -> Result<(), St
     let mut made = Made::default();
     setup.run(stream, &mut made).await?;
     if made.nothing {
-        line("everything is there");
+        line("the stream is already set up");
     }
     Ok(())
 }
@@ -195,7 +195,7 @@ impl Setup<'_> {
         } = &stream;
         made.say(
             true,
-            &format!("stream \"{name}\" from {start_lsn} on (incarnation {incarnation})"),
+            &format!("stream \"{name}\" starting at {start_lsn} (incarnation {incarnation})"),
         );
         Ok(())
     }
@@ -263,7 +263,10 @@ impl Setup<'_> {
                 return Err(slot::in_use(name, holder.or_stop("publisher")?.as_ref()));
             }
             if !told {
-                tracing::warn!("slot \"{name}\" is held by another session; waiting for its end");
+                tracing::warn!(
+                    "slot \"{name}\" is held by another session; waiting for it to be \
+                                released"
+                );
                 told = true;
             }
             tokio::time::sleep(Duration::from_millis(SLOT_POLL_MS)).await;
@@ -298,7 +301,7 @@ impl Setup<'_> {
                 start
             }
         };
-        made.say(!there, &format!("first record of the log at {start}"));
+        made.say(!there, &format!("first record of the topic at {start}"));
         Ok(start)
     }
 
@@ -316,7 +319,7 @@ impl Setup<'_> {
         if lane::inspect(kafka).await?.offsets.end == 0 {
             let message = format!("topic \"{}\" is empty", kafka.topic);
             return Err(Stop::new(StopKind::LogTruncated, message)
-                .detail("It held the stream's first record; it was made anew since.")
+                .detail("It held the stream's first record, so it must have been recreated.")
                 .hint(slot::BEGIN_ANEW));
         }
         made.say(false, &format!("topic \"{}\"", kafka.topic));
@@ -337,15 +340,15 @@ impl Setup<'_> {
         } = stream;
         made.say(
             false,
-            &format!("stream \"{name}\" from {start_lsn} on (incarnation {incarnation})"),
+            &format!("stream \"{name}\" starting at {start_lsn} (incarnation {incarnation})"),
         );
         Ok(())
     }
 }
 
 /// How it goes on after a set-up that did not finish.
-const UNFINISHED: &str = "run \"walbraid setup\" again, which goes on from there, or \"walbraid \
-                          teardown\", which removes it.";
+const UNFINISHED: &str = "run \"walbraid setup\" again to continue, or \"walbraid teardown\" to \
+                          remove the stream.";
 
 /// What was made, and whether anything was.
 struct Made {
@@ -365,8 +368,8 @@ impl Default for Made {
 impl Made {
     fn say(&mut self, made: bool, what: &str) {
         line(format_args!(
-            "{} {what}",
-            if made { "made " } else { "found" }
+            "{:<7} {what}",
+            if made { "created" } else { "found" }
         ));
         self.nothing &= !made;
     }
@@ -374,8 +377,8 @@ impl Made {
     /// A stop while the stream is being made says what stays, and how it is taken away.
     fn left(&self, mut stop: Stop) -> Stop {
         let stays = match self.slot_stands {
-            true => "The slot stays, and holds the publisher's WAL",
-            false => "What was made so far stays",
+            true => "The slot remains and retains WAL on the publisher",
+            false => "The objects created so far remain",
         };
         let hint = stop
             .hint

@@ -35,7 +35,7 @@ pub(crate) async fn run(config: &Config, options: &Teardown) -> Result<(), Stop>
         .for_each(|what| line(format_args!("removed {what}")));
     if removed.is_empty() {
         line(format_args!(
-            "nothing of stream \"{}\" is there",
+            "nothing to remove: stream \"{}\" does not exist on this subscriber",
             config.stream
         ));
     }
@@ -183,7 +183,8 @@ fn subjects_are_ours(whose: Log, made_topic: bool, ready: bool) -> bool {
 /// A slot holds WAL for as long as it stands.
 fn warn_of_slot(stream: &Stream) {
     tracing::warn!(
-        "slot \"{}\" is left alone: drop it with pg_drop_replication_slot wherever it still stands",
+        "slot \"{}\" was not removed: if it still exists on the old publisher and is inactive, \
+         remove it there with pg_drop_replication_slot",
         stream.slot
     );
 }
@@ -194,15 +195,16 @@ async fn refuse_other_publisher(config: &Config, stream: &Stream) -> Result<(), 
     if identity.system_identifier == stream.publisher_system_identifier {
         return Ok(());
     }
-    let message = format!("stream \"{}\" is of another publisher", stream.name);
+    let message = format!("stream \"{}\" belongs to another publisher", stream.name);
     Err(Stop::new(StopKind::SlotForeign, message)
         .detail(format!(
-            "Its publisher has the system identifier {}, publisher.url leads to {}.",
+            "Its publisher has the system identifier {}, but the server at publisher.url has {}.",
             stream.publisher_system_identifier, identity.system_identifier
         ))
         .hint(
-            "Set publisher.url to the publisher that setup was run on. Where that one is gone, or \
-             was upgraded to another major version, run \"walbraid teardown --without-slot\".",
+            "Set publisher.url to the publisher that setup was run on. If that server is \
+             permanently lost or was upgraded to another major version, run \"walbraid teardown \
+             --without-slot\".",
         ))
 }
 
@@ -218,7 +220,7 @@ async fn refuse_consumed(subscriber: &Session, stream: &Stream) -> Result<(), St
     );
     Err(Stop::new(StopKind::LaneOwnedElsewhere, message)
         .detail(format!(
-            "Process {pid} of the subscriber holds the lane's lock."
+            "Process {pid} on the subscriber holds the lane's lock."
         ))
         .hint("Stop the consumers of the stream first."))
 }

@@ -73,11 +73,11 @@ pub(crate) async fn wait(
 /// The time is over, and nobody knows yet what is waited for.
 fn unanswered(stream: &str, timeout: Duration) -> Stop {
     let message = format!(
-        "stream \"{stream}\" could not be looked at within {} s",
+        "stream \"{stream}\" could not be queried within {} s",
         timeout.as_secs_f64()
     );
     Stop::new(StopKind::WaitTimedOut, message)
-        .detail("The subscriber, or the publisher, did not answer in that time.")
+        .detail("The subscriber or the publisher did not respond in time.")
 }
 
 /// The WAL position after everything that the publisher has committed so far.
@@ -164,14 +164,14 @@ impl<'a> Waiting<'a> {
                     POLL_MS
                 }
                 Err(stop) if stop.kind == StopKind::ServerUnreachable => {
-                    tracing::debug!("subscriber is away: {}", stop.message);
+                    tracing::debug!("subscriber is unreachable: {}", stop.message);
                     RECONNECT_MS
                 }
                 Err(stop) => return Err(stop),
             };
             if Instant::now() >= log_due {
                 if let Heard::Nothing(why) = self.last_words().await? {
-                    tracing::debug!("the log is away: {why}");
+                    tracing::debug!("Kafka is unreachable: {why}");
                 }
                 log_due = Instant::now() + Duration::from_millis(LOG_POLL_MS);
             }
@@ -269,7 +269,7 @@ impl<'a> Waiting<'a> {
         );
         let stop = Stop::new(StopKind::WaitTimedOut, message);
         let Some(lanes) = self.last_look().await else {
-            return stop.detail("The subscriber does not answer.");
+            return stop.detail("The subscriber does not respond.");
         };
         if let Some(stop) = lanes.iter().find_map(|(row, _)| self.stopped(row)) {
             return stop;
@@ -282,7 +282,7 @@ impl<'a> Waiting<'a> {
             Err(stop) => return stop,
             Ok(Heard::Nothing(why)) => {
                 detail.push(format!(
-                    "Kafka did not answer whether the producer stopped: {why}."
+                    "Kafka did not respond, so it is unknown whether the producer stopped: {why}."
                 ));
             }
             Ok(Heard::Log) => {

@@ -24,13 +24,14 @@ enum Rule {
     Refused(&'static str),
 }
 
-const OFFSETS: &str = "Offsets are committed behind what the subscriber has flushed.";
+const OFFSETS: &str = "Offsets are committed only after the subscriber has flushed their \
+                       transactions.";
 const RESET: &str = "An offset that is out of range is looked up by LSN, never guessed.";
-const QUEUE: &str = "It follows from consumer.memory_bytes.";
+const QUEUE: &str = "It is derived from consumer.memory_bytes.";
 const KERBEROS: &str = "GSSAPI";
 const MECHANISMS: &str =
-    "Write PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512: Kerberos (GSSAPI) is not built in.";
-const MEMBERS: &str = "Members of the group are static, of the classic protocol.";
+    "Use PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512: Kerberos (GSSAPI) is not built in.";
+const MEMBERS: &str = "The consumer group uses static membership and the classic protocol.";
 
 /// The rules beside the producer's own.
 fn rule(name: &str) -> Rule {
@@ -39,10 +40,10 @@ fn rule(name: &str) -> Rule {
             Rule::Forced("false", OFFSETS)
         }
         "auto.offset.reset" => Rule::Forced("error", RESET),
-        "enable.partition.eof" => Rule::Forced("false", "The consumer has no use for it."),
+        "enable.partition.eof" => Rule::Forced("false", "The consumer does not use it."),
         "check.crcs" => Rule::Forced(
             "true",
-            "A record that a disk has changed would be applied as it is.",
+            "Without the check, a corrupted record would be applied.",
         ),
         "auto.commit.interval.ms"
         | "offset.store.method"
@@ -57,9 +58,9 @@ fn rule(name: &str) -> Rule {
         "group.protocol" | "group.protocol.type" | "group.remote.assignor" => {
             Rule::Refused(MEMBERS)
         }
-        "transaction.timeout.ms" => Rule::Refused("The log needs no Kafka transactions."),
+        "transaction.timeout.ms" => Rule::Refused("walbraid does not use Kafka transactions."),
         "metadata.broker.list" => Rule::Refused("Write \"bootstrap.servers\"."),
-        "topic.blacklist" => Rule::Refused("One topic is written and read: kafka.topic."),
+        "topic.blacklist" => Rule::Refused("Set the topic with kafka.topic."),
         _ => Rule::Free,
     }
 }
@@ -76,11 +77,11 @@ pub(crate) fn no_text(name: &str) -> Option<String> {
         ]
         .contains(&name);
     if handle {
-        return Some("It is a handle of the library, not a value.".to_owned());
+        return Some("It is a librdkafka callback or pointer and cannot be configured.".to_owned());
     }
     ["plugin.library.paths", "log.queue", "builtin.features"]
         .contains(&name)
-        .then(|| "It belongs to the program that embeds the library.".to_owned())
+        .then(|| "It is reserved for the program that embeds librdkafka.".to_owned())
 }
 
 /// The properties that were typed, all of them right.

@@ -79,7 +79,7 @@ impl Raw {
     /// What it is, in words.
     pub(crate) fn word(&self) -> &'static str {
         match self {
-            Self::Text(_) => "a text",
+            Self::Text(_) => "a string",
             Self::Integer(_) => "a whole number",
             Self::Flag(_) => "true or false",
             Self::List(_) => "a list",
@@ -298,14 +298,17 @@ fn raw(value: &DeValue<'_>) -> Raw {
                 _ => None,
             })
             .collect::<Option<Vec<_>>>()
-            .map_or(Raw::Other("a list of other things than texts"), Raw::List),
+            .map_or(
+                Raw::Other("a list with items that are not strings"),
+                Raw::List,
+            ),
         DeValue::Table(_) | DeValue::Datetime(_) => Raw::Other(word(value)),
     }
 }
 
 fn word(value: &DeValue<'_>) -> &'static str {
     match value {
-        DeValue::String(_) => "a text",
+        DeValue::String(_) => "a string",
         DeValue::Integer(_) => "a whole number",
         DeValue::Float(_) => "a number with a fraction",
         DeValue::Boolean(_) => "true or false",

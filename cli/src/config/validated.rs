@@ -210,7 +210,8 @@ impl Check {
         let user = self.optional("registry.username");
         let password = self.optional("registry.password");
         if user.is_some() != password.is_some() {
-            let message = "\"registry.username\" and \"registry.password\" go together".to_owned();
+            let message =
+                "\"registry.username\" and \"registry.password\" must be set together".to_owned();
             self.refuse(None, message, None);
         }
         let ca_file = self.optional("registry.ca_file").map(Into::into);
@@ -308,8 +309,8 @@ impl Check {
     fn listen(&mut self) -> Option<SocketAddr> {
         let address = self.optional("metrics.listen")?.parse().ok();
         if address.is_none() {
-            let message = "key \"metrics.listen\" is no address and port".to_owned();
-            let hint = "Write for example 127.0.0.1:9187, or [::]:9187 for every interface.";
+            let message = "key \"metrics.listen\" must be an IP address and a port".to_owned();
+            let hint = "For example, use 127.0.0.1:9187, or [::]:9187 for every interface.";
             self.refuse(Some("metrics.listen"), message, Some(hint));
         }
         address
@@ -324,22 +325,22 @@ impl Check {
                     .all(|c| c.is_ascii_alphanumeric() || more.contains(c))
         };
         if !word(&self.text("stream"), "_-", 63) {
-            let message = "key \"stream\" has other characters than letters, digits, _ and -, or \
-                           more than 63";
+            let message = "key \"stream\" must consist of at most 63 letters, digits, \
+                           underscores and hyphens";
             self.refuse(Some("stream"), message.to_owned(), None);
         }
         let slot = self.text("publisher.slot");
         if !word(&slot, "_", 63) || slot.chars().any(|c| c.is_ascii_uppercase()) {
-            let message = "key \"publisher.slot\" has other characters than lower-case letters, \
-                           digits and _, or more than 63";
-            let hint = "PostgreSQL refuses such a slot.";
+            let message = "key \"publisher.slot\" must consist of at most 63 lower-case letters, \
+                           digits and underscores";
+            let hint = "PostgreSQL does not accept other slot names.";
             self.refuse(Some("publisher.slot"), message.to_owned(), Some(hint));
         }
         let topic = self.text("kafka.topic");
         if !word(&topic, "._-", 249) || [".", ".."].contains(&topic.as_str()) {
-            let message = "key \"kafka.topic\" has other characters than letters, digits, ., _ \
-                           and -, or more than 249";
-            let hint = "Kafka refuses such a topic.";
+            let message = "key \"kafka.topic\" must consist of at most 249 letters, digits, \
+                           periods, underscores and hyphens";
+            let hint = "Kafka does not accept other topic names.";
             self.refuse(Some("kafka.topic"), message.to_owned(), Some(hint));
         }
     }
@@ -354,7 +355,7 @@ impl Check {
         }
         if self.number::<i64>("kafka.replication_factor") == 0 {
             let message = "key \"kafka.replication_factor\" cannot be 0".to_owned();
-            let hint = "Write -1 for the broker's default.";
+            let hint = "Use -1 for the broker's default.";
             self.refuse(Some("kafka.replication_factor"), message, Some(hint));
         }
         let heartbeat = self.number::<i64>("producer.heartbeat_idle_interval_ms");
@@ -362,13 +363,13 @@ impl Check {
             ..0 => {}
             0 => {
                 let message = "key \"kafka.retention_ms\" cannot be 0".to_owned();
-                let hint = "Write -1 for no limit.";
+                let hint = "Use -1 for no limit.";
                 self.refuse(Some("kafka.retention_ms"), message, Some(hint));
             }
             retention if heartbeat > retention / 4 => {
                 let message = "\"producer.heartbeat_idle_interval_ms\" is above a quarter of \
                                \"kafka.retention_ms\"";
-                let hint = "Retention would empty the log of an idle publisher.";
+                let hint = "Retention would empty the topic while the publisher is idle.";
                 self.refuse(None, message.to_owned(), Some(hint));
             }
             _ => {}
@@ -377,14 +378,14 @@ impl Check {
         let workers = self.workers().most();
         if workers > self.workers_total() {
             let message = "\"consumer.workers\" is more than \"consumer.workers_total\"".to_owned();
-            let hint = "One lane alone would pass what all lanes may have.";
+            let hint = "One lane would exceed the limit for all lanes together.";
             self.refuse(Some("consumer.workers"), message, Some(hint));
         }
         let answer_timeout_ms = self.number::<i64>("consumer.answer_timeout_ms");
         if (1..ANSWER_MS_MIN).contains(&answer_timeout_ms) {
             let message =
-                format!("key \"consumer.answer_timeout_ms\" is 0 or at least {ANSWER_MS_MIN}");
-            let hint = "A subscriber that is only busy must not be taken for dead.";
+                format!("key \"consumer.answer_timeout_ms\" must be 0 or at least {ANSWER_MS_MIN}");
+            let hint = "A shorter timeout would treat a busy subscriber as unreachable.";
             self.refuse(Some("consumer.answer_timeout_ms"), message, Some(hint));
         }
     }
@@ -393,8 +394,8 @@ impl Check {
     fn record_bytes(&mut self) {
         let name = "producer.record_bytes_max";
         if self.given(name) && self.number::<usize>(name) < RECORD_BYTES_MIN {
-            let message = format!("key \"{name}\" is at least {RECORD_BYTES_MIN}");
-            let hint = "In smaller records the names of a table alone could fill one.";
+            let message = format!("key \"{name}\" must be at least {RECORD_BYTES_MIN}");
+            let hint = "A table's names alone could fill a smaller record.";
             self.refuse(Some(name), message, Some(hint));
         }
         if self.given("producer.record_bytes_max")

@@ -37,7 +37,7 @@ impl Value {
             (Kind::Flag, Raw::Text(text)) => text
                 .parse()
                 .map(Self::Flag)
-                .map_err(|_| format!("key \"{name}\" is true or false, not \"{text}\"")),
+                .map_err(|_| format!("key \"{name}\" must be true or false, not \"{text}\"")),
             (Kind::Integer { min, max }, Raw::Integer(text) | Raw::Text(text)) => {
                 Self::integer(key, min, max, &text)
             }
@@ -51,12 +51,12 @@ impl Value {
                     return Ok(Self::Text(text));
                 }
                 Err(format!(
-                    "key \"{name}\" is {}, not \"{text}\"",
+                    "key \"{name}\" must be {}, not \"{text}\"",
                     one_of(words)
                 ))
             }
             (kind, raw) => Err(format!(
-                "key \"{name}\" is {}, not {}",
+                "key \"{name}\" must be {}, not {}",
                 wanted(kind),
                 raw.word()
             )),
@@ -73,17 +73,19 @@ impl Value {
     fn integer(key: &Key, min: i64, max: i64, text: &str) -> Result<Self, String> {
         let name = key.name;
         let Ok(number) = text.trim().replace('_', "").parse::<i128>() else {
-            return Err(format!("key \"{name}\" is a whole number, not \"{text}\""));
+            return Err(format!(
+                "key \"{name}\" must be a whole number, not \"{text}\""
+            ));
         };
         match i64::try_from(number) {
             Ok(number) if (min..=max).contains(&number) => Ok(Self::Integer(number)),
             _ if min == max => Err(format!(
-                "key \"{name}\" is {min} in this version, not {text}"
+                "key \"{name}\" must be {min} in this version, not {text}"
             )),
             _ => {
                 let unit = key.unit;
                 Err(format!(
-                    "key \"{name}\" is between {min} and {max} {unit}, not {text}"
+                    "key \"{name}\" must be between {min} and {max} {unit}, not {text}"
                 ))
             }
         }
@@ -100,8 +102,8 @@ fn one_of(words: &[&str]) -> String {
 
 fn wanted(kind: Kind) -> String {
     match kind {
-        Kind::Text => "a text".to_owned(),
-        Kind::List => "a text or a list of texts".to_owned(),
+        Kind::Text => "a string".to_owned(),
+        Kind::List => "a string or a list of strings".to_owned(),
         Kind::Flag => "true or false".to_owned(),
         Kind::Integer { .. } => "a whole number".to_owned(),
         Kind::IntegerOr { word, .. } => format!("a whole number or \"{word}\""),
@@ -153,20 +155,20 @@ mod tests {
         check(
             "consumer.group",
             Raw::Flag(true),
-            Err("key \"consumer.group\" is a whole number, not true or false"),
+            Err("key \"consumer.group\" must be a whole number, not true or false"),
         );
         check("publisher.failover", Raw::Flag(true), Ok(Value::Flag(true)));
         check(
             "consumer.workers",
             text("65"),
-            Err("key \"consumer.workers\" is between 1 and 64 sessions, not 65, or \"auto\""),
+            Err("key \"consumer.workers\" must be between 1 and 64 sessions, not 65, or \"auto\""),
         );
         let auto = Ok(Value::Text("auto".to_owned()));
         check("consumer.workers", text("auto"), auto);
         check(
             "consumer.workers",
             Raw::Flag(true),
-            Err("key \"consumer.workers\" is a whole number or \"auto\", not true or false"),
+            Err("key \"consumer.workers\" must be a whole number or \"auto\", not true or false"),
         );
     }
 }

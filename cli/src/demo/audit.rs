@@ -55,8 +55,8 @@ impl Audit {
         let fits = (money, unbooked, unexplained) == (MONEY_CENTS, 0, 0);
         if !fits && self.broken.len() < BROKEN_MAX {
             self.broken.push(format!(
-                "look {}: all money {money} instead of {MONEY_CENTS}, in tills without a payment \
-                 {unbooked}, cost without a line {unexplained}",
+                "check {}: total money {money} instead of {MONEY_CENTS}, in tills without a \
+                 payment {unbooked}, cost without a line {unexplained}",
                 self.looks
             ));
         }

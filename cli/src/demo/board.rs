@@ -84,7 +84,7 @@ impl Board {
         let seen: f64 = applied.get::<_, Option<f64>>(1).unwrap_or(newest);
         let lsn = |row: &Row| row.get::<_, Option<PgLsn>>(2).map_or(0, u64::from);
         Ok(format!(
-            "{:>4} s  committed {:>9}  in the log {in_the_log:>9}  applied {:>9}  lag {:>6} ms \
+            "{:>4} s  committed {:>9}  in Kafka {in_the_log:>9}  applied {:>9}  lag {:>6} ms \
              {:>9}  rolled back {}",
             self.began.elapsed().as_secs(),
             since(&committed),

@@ -31,21 +31,16 @@ pub(super) fn text(
     let pids = pids.join(" ");
     let stream = &config.stream;
     format!(
-        "\nProducer and consumer of stream \"{stream}\" go on; the shop is in schema {SCHEMA} of \
-         both servers,\nconfiguration and logs are in {folder}.\n\
-         To look at them:\n  \
-         {program} status --config {file}\n  \
-         {publisher}\n  \
-         {subscriber}\n  \
+        "\n\
+         Producer and consumer of stream \"{stream}\" are still running; the shop is in schema \
+         {SCHEMA} of both servers,\n\
+         configuration and logs are in {folder}.\n\
+         To inspect them:\n  {program} status --config {file}\n  {publisher}\n  {subscriber}\n  \
          tail -n 20 {folder}/*.log\n\
-         More load:\n  \
-         {program} demo --only load --seconds 10 --config {file}\n\
-         To end them, in this order:\n  \
-         kill {pids}\n  \
-         for pid in {pids}; do while kill -0 $pid 2>/dev/null; do sleep 0.2; done; done\n  \
-         {program} teardown --config {file}\n  \
-         {program} demo --only clear --config {file}\n  \
-         rm -r {folder}"
+         More load:\n  {program} demo --only load --seconds 10 --config {file}\n\
+         To stop them, in this order:\n  kill {pids}\n  for pid in {pids}; do while kill -0 $pid \
+         2>/dev/null; do sleep 0.2; done; done\n  {program} teardown --config {file}\n  \
+         {program} demo --only clear --config {file}\n  rm -r {folder}"
     )
 }
 

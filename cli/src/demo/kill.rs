@@ -71,7 +71,7 @@ impl Kill {
         };
         tokio::time::sleep_until(killed + Duration::from_millis(OUTAGE_MS)).await;
         consumer.start()?;
-        line(format_args!("        started again: {}", consumer.name()));
+        line(format_args!("        restarted: {}", consumer.name()));
         *self = Self::Over { killed };
         Ok(())
     }

@@ -65,10 +65,10 @@ impl Outcome {
         ));
         self.tell_latencies();
         line(format_args!(
-            "second reader  {} looks at all money: {}",
+            "second reader  {} checks of the total balance: {}",
             grouped(audit.looks),
             if audit.broken.is_empty() {
-                "always whole"
+                "always consistent"
             } else {
                 "BROKEN"
             }
@@ -100,8 +100,7 @@ impl Outcome {
             None => String::new(),
         };
         line(format_args!(
-            "commit→visible p50 {:.1} ms, p99 {:.1} ms ({} samples{without}); longest of all \
-             {:.0} ms",
+            "commit→visible p50 {:.1} ms, p99 {:.1} ms ({} samples{without}); maximum {:.0} ms",
             ms(probe::quantile(&mut calm, 0.5)),
             ms(probe::quantile(&mut calm, 0.99)),
             grouped(calm.len() as u64),
@@ -130,7 +129,7 @@ impl Outcome {
         }
         let audit = &self.found.audit;
         if !audit.broken.is_empty() || audit.looks == 0 {
-            let message = "the second reader did not see the shop's money whole at every look";
+            let message = "the second reader saw an inconsistent total balance";
             return broken(message.to_owned());
         }
         line("both sides are equal");

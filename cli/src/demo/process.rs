@@ -156,14 +156,11 @@ impl Process {
             .status()
             .await;
         if let Err(error) = asked {
-            tracing::debug!(%error, "no shell to send a signal with");
+            tracing::debug!(%error, "cannot start a shell to send the signal");
         }
         let limit = Duration::from_millis(END_TIMEOUT_MS);
         if tokio::time::timeout(limit, child.wait()).await.is_err() {
-            tracing::warn!(
-                role = self.role,
-                "process did not end in time and is killed"
-            );
+            tracing::warn!(role = self.role, "process did not exit in time; killing it");
             let _ = child.kill().await;
         }
     }
@@ -178,7 +175,7 @@ impl Process {
             Ok(Some(status)) => Err(self.ended(status)),
             Err(error) => Err(Stop::new(
                 StopKind::Internal,
-                format!("cannot tell whether {} runs: {error}", self.role),
+                format!("cannot determine whether {} is running: {error}", self.role),
             )),
         }
     }
@@ -191,7 +188,7 @@ impl Process {
             StopKind::PipelineStopped,
             format!("walbraid {} ended: {status}", self.role),
         )
-        .detail(format!("Its last words:\n{tail}"))
-        .hint(format!("All of its log is in {}.", self.log.display()))
+        .detail(format!("Its last log lines:\n{tail}"))
+        .hint(format!("Its full log is in {}.", self.log.display()))
     }
 }

@@ -48,7 +48,7 @@ impl Servers {
         }
         let message = format!("demo needs servers: {}", missing.join(", "));
         Err(Stop::new(StopKind::Usage, message)
-            .hint("bin/demo brings servers up by itself; bin/stack env names those it brought up."))
+            .hint("bin/demo starts its own servers; bin/stack env prints their addresses."))
     }
 
     /// The directory for configuration and logs, made.
@@ -63,7 +63,7 @@ impl Servers {
                 let directory = directory.display();
                 Stop::new(
                     StopKind::Usage,
-                    format!("cannot make directory {directory}: {error}"),
+                    format!("cannot create directory {directory}: {error}"),
                 )
             })?;
         Ok(directory)

@@ -234,7 +234,10 @@ pub(super) async fn refuse_foreign(config: &Config) -> Result<(), Stop> {
             .await?
             .is_some_and(|text| !text.starts_with("walbraid demo"))
         {
-            let message = format!("schema \"{SCHEMA}\" of the {server} is not the demo's");
+            let message = format!(
+                "schema \"{SCHEMA}\" on the {server} was not created by the \
+                                   demo"
+            );
             return Err(Stop::new(StopKind::Usage, message).hint("Drop or rename it."));
         }
     }

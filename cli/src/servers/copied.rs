@@ -42,8 +42,9 @@ pub(crate) async fn warn(
             (Ok(left), Ok(right)) if left > 0 && left != right => {
                 differ = true;
                 tracing::warn!(
-                    "table {name} has {left} rows on the publisher and {right} on the subscriber; \
-                     nothing is copied, a stream begins where its slot was made"
+                    "table {name} has {left} rows on the publisher and {right} on the \
+                     subscriber; nothing is copied: only changes after the slot's creation are \
+                     replicated"
                 );
             }
             (Ok(_), Ok(_)) => {}
@@ -55,15 +56,16 @@ pub(crate) async fn warn(
     }
     if differ {
         tracing::warn!(
-            "to have rows copied, run \"walbraid teardown\", and \"walbraid setup\" with --copy"
+            "to copy existing rows, run \"walbraid teardown\", empty the subscriber's tables, \
+             then run \"walbraid setup\" with --copy"
         );
     }
     if let Some((name, stop)) = uncounted.first() {
         let (tables, reason) = (uncounted.len(), &stop.message);
         tracing::warn!(
             tables,
-            "rows of table {name} could not be counted ({reason}): see that both sides hold the \
-             same, nothing is copied"
+            "rows of table {name} could not be counted ({reason}): nothing is copied, so verify \
+             that both sides hold the same rows"
         );
     }
     Ok(())
@@ -76,8 +78,8 @@ pub(crate) async fn warn_of_filtered(config: &Config, publisher: &Session) -> Re
     let filtered = filtered.or_stop("publisher")?;
     if !filtered.is_empty() {
         tracing::warn!(
-            "published tables have row filters: copy no other rows of them, as no change of those \
-             will come: {}",
+            "published tables have row filters: copy only matching rows, because changes to \
+             other rows are not replicated: {}",
             filtered.join(", ")
         );
     }
@@ -113,8 +115,8 @@ pub(crate) async fn warn_of_rewritten(
         let counted = (rows(publisher, &name).await, rows(subscriber, &name).await);
         if let (Ok(1..), Ok(0)) = counted {
             tracing::warn!(
-                "table {name} was rewritten, as ALTER TABLE and TRUNCATE do, and the copy has no \
-                 row of it: unless it was truncated, copy its rows by hand"
+                "table {name} was rewritten during the copy (by ALTER TABLE or TRUNCATE) and is \
+                 empty on the subscriber: unless it was truncated, copy its rows manually"
             );
         }
     }

@@ -34,6 +34,6 @@ pub(crate) async fn refuse(publisher: &Session, subscriber: &Session) -> Result<
     }
     let message = "publisher and subscriber are the same database";
     Err(Stop::new(StopKind::Usage, message)
-        .detail("What is applied there would be published again, for ever.")
-        .hint("Name another database in \"publisher.url\" or \"subscriber.url\"."))
+        .detail("Every applied change would be published again, in an endless loop.")
+        .hint("Specify another database in \"publisher.url\" or \"subscriber.url\"."))
 }

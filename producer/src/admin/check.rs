@@ -73,7 +73,7 @@ pub async fn publisher_findings(config: &Config) -> Vec<Finding> {
         }
     }
     if let Err(error) = sql.close().await {
-        tracing::debug!("session of the publisher ended: {error}");
+        tracing::debug!("publisher session ended: {error}");
     }
     findings
 }
@@ -116,11 +116,12 @@ fn settings(facts: &Facts, config: &Config) -> Vec<Finding> {
             Finding::warning(
                 "publisher: minor version",
                 "publisher may leave out rows of a table that is added to a publication",
-                "Update to 14.18, 15.13, 16.9, 17.5 or newer, or start the producer anew after \
-                 each change of a publication.",
+                "Update to 14.18, 15.13, 16.9, 17.5 or newer, or restart the producer after each \
+                 change to a publication.",
             )
             .detail(
-                "It does where the table was written to by a transaction that was open meanwhile.",
+                "This happens if a transaction that writes to the table is open when the table \
+                 is added.",
             ),
         );
     }
@@ -164,7 +165,7 @@ fn settings(facts: &Facts, config: &Config) -> Vec<Finding> {
                     "publisher has max_slot_wal_keep_size = {} MB",
                     facts.slot_wal_keep_mb
                 ),
-                "Set it to what the publisher's disk can bear.",
+                "Set it as high as the publisher's disk space allows.",
             )
             .detail("A producer that falls further behind loses its slot."),
         );
@@ -177,9 +178,9 @@ fn settings(facts: &Facts, config: &Config) -> Vec<Finding> {
                     "publisher has idle_replication_slot_timeout = {} s",
                     facts.idle_slot_timeout
                 ),
-                "Set it to 0, or to more than the producer is ever away.",
+                "Set it to 0, or longer than the longest expected producer outage.",
             )
-            .detail("A producer that is away for longer loses its slot."),
+            .detail("The slot is invalidated if the producer is down for longer."),
         );
     }
     findings
@@ -246,10 +247,10 @@ struct Doubt {
 const PARTITIONED: Doubt = Doubt {
     subject: "publisher: partitions",
     message: "published tables are partitioned",
-    detail: "A walsender of PostgreSQL 14 that has sent rows of a table sends none any more once \
-             the table is attached as a partition, until the producer is started anew.",
-    hint: "Stop the producer before ATTACH PARTITION and start it behind, or use PostgreSQL 15 or \
-           newer.",
+    detail: "If a table with replicated rows is attached as a partition, PostgreSQL 14 stops \
+             sending its changes until the producer is restarted.",
+    hint: "Stop the producer before ATTACH PARTITION and start it afterwards, or use PostgreSQL \
+           15 or newer.",
     needs_full_identity: false,
 };
 
@@ -267,39 +268,41 @@ const FOLDED: Doubt = Doubt {
 const FILTERED: Doubt = Doubt {
     subject: "publisher: row filters",
     message: "tables with a row filter may hold large values",
-    detail: "An UPDATE that brings a row into the filter, and leaves a large value as it was, does \
-             not carry that value: the stream stops there by name.",
-    hint: "ALTER TABLE … REPLICA IDENTITY FULL, or publish it without a filter.",
+    detail: "If an UPDATE moves a row into the filter without changing a TOASTed value, the \
+             publisher omits that value and the stream stops with an error.",
+    hint: "Publish the tables without a filter, or set REPLICA IDENTITY FULL.",
     needs_full_identity: true,
 };
 
 const UNIDENTIFIED: Doubt = Doubt {
     subject: "publisher: replica identity",
     message: "published tables have no replica identity",
-    detail: "The publisher itself refuses UPDATE and DELETE on them while they are published.",
-    hint: "Give them a primary key, or ALTER TABLE … REPLICA IDENTITY.",
+    detail: "The publisher refuses UPDATE and DELETE on them while they are published.",
+    hint: "Add a primary key. If that is not possible, set REPLICA IDENTITY FULL, which writes \
+           more WAL.",
     needs_full_identity: true,
 };
 
 const IDENTIFIED_BY_HIDDEN: Doubt = Doubt {
     subject: "publisher: replica identity",
     message: "published tables have columns in their replica identity that are not published",
-    detail: "The publisher itself refuses UPDATE and DELETE on them while they are published. Up \
-             to PostgreSQL 17 it does not where such a column is generated, and rows that differ \
-             in nothing else are not told apart.",
-    hint: "Publish these columns (generated ones from 18 on, if they are stored: \
-           publish_generated_columns = stored), or ALTER TABLE … REPLICA IDENTITY USING INDEX on \
-           others.",
+    detail: "The publisher refuses UPDATE and DELETE on them while they are published. \
+             PostgreSQL 17 and older allow them if the column is generated, but rows that differ \
+             only in that column cannot be distinguished.",
+    hint: "Publish these columns (for stored generated columns on PostgreSQL 18 and newer, set \
+           publish_generated_columns = stored), or use an index on other columns as the replica \
+           identity.",
     needs_full_identity: false,
 };
 
 const IDENTIFIED_OTHERWISE: Doubt = Doubt {
     subject: "publisher: replica identity",
-    message: "partitions have another replica identity than their root",
-    detail: "Their rows are published as the root's, with what their own identity logs: an UPDATE \
-             or DELETE is found only by a key that both sides have, and may stop the stream.",
-    hint: "ALTER TABLE … REPLICA IDENTITY on the root does not reach partitions that are there: \
-           repeat it on each.",
+    message: "partitions have a different replica identity from their root",
+    detail: "Their changes are published under the root's name, but with the partition's \
+             identity columns. An UPDATE or DELETE may stop the stream unless both sides share a \
+             key.",
+    hint: "ALTER TABLE … REPLICA IDENTITY on the root does not affect existing partitions. Run \
+           it on each partition.",
     needs_full_identity: false,
 };
 

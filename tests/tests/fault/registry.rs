@@ -139,7 +139,7 @@ async fn a_setup_that_fails_at_the_end_says_what_stays_and_teardown_removes_it()
     let file = bed.write(&config, "walbraid");
     registry.refuse("POST", "/subjects/", 503);
     let left = run(&file, &["setup"]).await.expect(24).stderr;
-    assert!(left.contains("holds the publisher's WAL"), "{left}");
+    assert!(left.contains("retains WAL on the publisher"), "{left}");
     assert!(left.contains("walbraid teardown"), "{left}");
     let removed = run(&file, &["teardown"]).await.expect(0).stdout;
     for what in ["slot", "topic", "stream", "schema"] {

@@ -63,7 +63,7 @@ async fn teardown_of_a_stream_of_another_publisher_is_refused_or_leaves_the_slot
     let ended = run(&config, &["teardown", "--without-slot"])
         .await
         .expect(0);
-    let left = format!("slot \"{}\" is left alone", bed.name);
+    let left = format!("slot \"{}\" was not removed", bed.name);
     assert!(ended.stderr.contains(&left), "{}", ended.stderr);
     assert!(!ended.stdout.contains("slot"), "{}", ended.stdout);
     let slots = format!(

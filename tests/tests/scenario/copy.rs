@@ -76,7 +76,7 @@ async fn setup_has_the_rows_copied_that_are_there_while_the_publisher_goes_on() 
         .run("INSERT INTO wide VALUES (1)")
         .await;
     let late = pipeline.run(&arguments).await.stops(2);
-    assert!(late.contains("cannot be copied"), "{late}");
+    assert!(late.contains("cannot use --copy"), "{late}");
     pipeline.start_producer();
     pipeline.start_consumer();
     pipeline.catch_up().await;
@@ -100,7 +100,7 @@ async fn a_copy_that_is_cut_off_does_not_pass_for_a_whole_one() {
     let mut setup = Process::start(&pipeline.config, &["setup", "--copy", "sleep 300; true"]);
     setup.wait_for_log("copying the rows").await;
     signal_process(setup.pid(), "TERM");
-    setup.expect_in_log("waiting for the end of the command");
+    setup.expect_in_log("waiting for the --copy command");
     assert!(setup.stops(2).await.contains("interrupted"));
     assert_eq!(publisher.value(SLOTS).await, "0");
 
@@ -109,10 +109,8 @@ async fn a_copy_that_is_cut_off_does_not_pass_for_a_whole_one() {
     let mut setup = Process::start(&pipeline.config, &["setup", "--copy", deaf]);
     setup.wait_for_log("deaf").await;
     signal_process(setup.pid(), "TERM");
-    setup
-        .wait_for_log("waiting for the end of the command")
-        .await;
-    setup.expect_in_log("waiting for the end of the command");
+    setup.wait_for_log("waiting for the --copy command").await;
+    setup.expect_in_log("waiting for the --copy command");
     signal_process(setup.pid(), "TERM");
     assert!(setup.stops(2).await.contains("interrupted"));
     assert_eq!(publisher.value(SLOTS).await, "0");
@@ -122,7 +120,10 @@ async fn a_copy_that_is_cut_off_does_not_pass_for_a_whole_one() {
     setup.kill().await;
     for arguments in [&["setup"][..], &copy] {
         let half = pipeline.run(arguments).await.stops(2);
-        assert!(half.contains("was cut off"), "{half}");
+        assert!(
+            half.contains("was interrupted or is still running"),
+            "{half}"
+        );
     }
     pipeline.run(&["teardown"]).await.expect(0);
     assert_eq!(publisher.value(SLOTS).await, "0");
@@ -142,11 +143,11 @@ async fn a_setup_that_has_copied_ends_when_it_is_told_to() {
     let subscriber = bed.subscriber().await;
     subscriber.run("BEGIN; LOCK TABLE walbraid.lanes").await;
     std::fs::write(&locked, "").unwrap();
-    setup.wait_for_log("first record of the log").await;
+    setup.wait_for_log("first record of the topic").await;
     signal_process(setup.pid(), "TERM");
     let interrupted = setup.stops(1).await;
     assert!(interrupted.contains("interrupted"), "{interrupted}");
-    assert!(interrupted.contains("The slot stays"), "{interrupted}");
+    assert!(interrupted.contains("The slot remains"), "{interrupted}");
     subscriber.run("ROLLBACK").await;
     pipeline.run(&["setup"]).await.expect(0);
 }

@@ -44,7 +44,7 @@ async fn a_schema_that_the_demo_did_not_make_is_refused_and_left_alone() {
     let bed = Bed::new().await;
     bed.publisher().await.run(FOREIGN).await;
     let said = demo(&bed, &[]).await.expect(2).stderr;
-    assert!(said.contains("is not the demo's"), "{said}");
+    assert!(said.contains("was not created by the demo"), "{said}");
     let publisher = bed.publisher().await;
     let tables = "SELECT count(*) FROM pg_tables WHERE tablename = 'theirs'";
     assert_eq!(publisher.value(tables).await, "1");

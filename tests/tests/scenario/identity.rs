@@ -285,7 +285,7 @@ async fn a_partition_keeps_its_identity_when_its_root_becomes_full() {
     .await;
     let mut pipeline = bed.pipeline().await;
     let check = pipeline.run(&["check"]).await.expect(0).stdout;
-    let told = "partitions have another replica identity than their root: public.keyless, \
+    let told = "partitions have a different replica identity from their root: public.keyless, \
                 public.root";
     assert!(check.contains(told), "{check}");
     assert!(!check.contains("have no replica identity"), "{check}");

@@ -106,9 +106,9 @@ fn section(recording: &Recording, page: &mut String) {
     let _ = writeln!(page, "<p>{}.</p>", escape(&text::sum(recording)));
     if let Some(lanes) = Lanes::of(recording) {
         page.push_str(
-            "<p><span class=\"key run\"></span>statements<span class=\"key turn\"></span>waits for \
-             its turn and commits<span class=\"key undone\"></span>undone, runs again\
-             <span class=\"key open\"></span>open at the end</p>\n",
+            "<p><span class=\"key run\"></span>statements<span class=\"key turn\"></span>waits \
+             for its turn and commits<span class=\"key undone\"></span>rolled back and \
+             retried<span class=\"key open\"></span>open at the end</p>\n",
         );
         drawing(recording, &lanes, page);
     }
@@ -231,8 +231,8 @@ fn bar(bar: &Bar, unit: Option<&Unit>, lanes: &Lanes, page: &mut String) {
 
 fn table(recording: &Recording, page: &mut String) {
     page.push_str(
-        "<table>\n<tr><th>unit<th>dependence<th>transactions<th>changes<th>waits for<th>attempts\
-         </tr>\n",
+        "<table>\n\
+         <tr><th>unit<th>dependency<th>transactions<th>changes<th>waits for<th>attempts</tr>\n",
     );
     let lines = |lines: Vec<String>| {
         let escaped: Vec<String> = lines.iter().map(|line| escape(line)).collect();
@@ -241,7 +241,7 @@ fn table(recording: &Recording, page: &mut String) {
     for unit in &recording.units {
         let mut attempts: Vec<String> = unit.attempts.iter().map(text::attempt).collect();
         if unit.split {
-            attempts.push("failed as a whole; its transactions follow one by one".to_owned());
+            attempts.push("failed as a group; its transactions are retried one by one".to_owned());
         }
         let _ = writeln!(
             page,

@@ -120,7 +120,7 @@ fn unit(unit: &Unit, text: &mut String) {
         let _ = write!(text, "\n        {}", attempt(one));
     }
     if unit.split {
-        text.push_str("\n        failed as a whole; its transactions follow one by one");
+        text.push_str("\n        failed as a group; its transactions are retried one by one");
     }
 }
 
@@ -134,7 +134,7 @@ fn workers(lanes: &Lanes, text: &mut String) {
     let _ = write!(
         text,
         "\nworkers from {from_ms} to {to_ms} ms: = statements, - waits for its turn and commits, x \
-         undone, ? open"
+         rolled back, ? open"
     );
     for worker in 0..*workers {
         let mut columns = [' '; COLUMNS];
@@ -179,7 +179,7 @@ stream shop lane 0: 7 transactions in 3 units, recorded for 140 ms
    3  CONFLICT     0/30 xid 48, 0/40 xid 64, 0/50 xid 80 and 2 more: 3 changes of public.a<b
         waits for an earlier unit: one of them runs alone
         worker 1: sent 115 ms, still open
-workers from 100 to 140 ms: = statements, - waits for its turn and commits, x undone, ? open
+workers from 100 to 140 ms: = statements, - waits for its turn and commits, x rolled back, ? open
    0 |========------------====================                                        |
    1 |xxxxxxxxxx                    ??????????????????????????????????????????????????|";
         assert_eq!(lane("shop", &recorded()), expected);

@@ -33,8 +33,8 @@ pub(crate) async fn of_publisher(config: &Config) {
         let tables = tables.or_stop("publisher")?;
         if !tables.is_empty() {
             tracing::warn!(
-                "published tables have no replica identity, so that the publisher itself refuses \
-                 UPDATE and DELETE on them: {}",
+                "published tables have no replica identity, so the publisher refuses UPDATE and \
+                 DELETE on them: {}",
                 some(&tables)
             );
         }
@@ -43,7 +43,7 @@ pub(crate) async fn of_publisher(config: &Config) {
         if !tables.is_empty() {
             tracing::warn!(
                 "published tables have columns in their replica identity that are not published, \
-                 so that the publisher may refuse UPDATE and DELETE on them: {}",
+                 so the publisher may refuse UPDATE and DELETE on them: {}",
                 some(&tables)
             );
         }
@@ -51,7 +51,7 @@ pub(crate) async fn of_publisher(config: &Config) {
         let tables = tables.or_stop("publisher")?;
         if !tables.is_empty() {
             tracing::warn!(
-                "partitions have another replica identity than their root, so that an UPDATE or \
+                "partitions have a different replica identity from their root, so an UPDATE or \
                  DELETE may stop the stream: {}",
                 some(&tables)
             );
@@ -70,8 +70,8 @@ pub(crate) async fn of_subscriber(config: &Config) {
         let names: Vec<String> = slow.into_iter().map(|slow| slow.name).collect();
         if !names.is_empty() {
             tracing::warn!(
-                "no index of the subscriber serves to find rows of published tables, so that each \
-                 UPDATE and DELETE reads the whole table: {}",
+                "published tables have no usable index on the subscriber, so each UPDATE and \
+                 DELETE reads the whole table: {}",
                 some(&names)
             );
         }
@@ -86,13 +86,13 @@ fn some(names: &[String]) -> String {
     let shown = shown.collect::<Vec<_>>().join(", ");
     match names.len().saturating_sub(NAMED_MAX) {
         0 => shown,
-        more => format!("{shown} and {more} more (walbraid check names them)"),
+        more => format!("{shown} and {more} more (walbraid check --verbose lists them)"),
     }
 }
 
 async fn reached(connecting: impl Future<Output = Result<Session, Stop>>) -> Result<Session, Stop> {
     let patience = Duration::from_millis(CONNECT_PATIENCE_MS);
-    let late = |_| Stop::new(StopKind::ServerUnreachable, "a server does not answer");
+    let late = |_| Stop::new(StopKind::ServerUnreachable, "a server does not respond");
     tokio::time::timeout(patience, connecting)
         .await
         .map_err(late)?
@@ -102,7 +102,7 @@ async fn in_a_moment(look: impl Future<Output = Result<(), Stop>>) {
     match tokio::time::timeout(Duration::from_millis(PATIENCE_MS), look).await {
         Ok(Ok(())) => {}
         // The pipeline itself will say so, as far as it needs it.
-        Ok(Err(stop)) => tracing::debug!("published tables were not looked at: {stop}"),
-        Err(_) => tracing::debug!("published tables were not looked at: no answer"),
+        Ok(Err(stop)) => tracing::debug!("published tables were not checked: {stop}"),
+        Err(_) => tracing::debug!("published tables were not checked: no answer"),
     }
 }

@@ -47,7 +47,7 @@ impl Listener {
                 StopKind::Usage,
                 format!("cannot listen on {address}: {error}"),
             )
-            .hint("Set metrics.listen to a free address, with port 0 to any free port.")
+            .hint("Set metrics.listen to a free address. Port 0 selects any free port.")
         };
         let socket = TcpListener::bind(address).await.map_err(refuse)?;
         let address = socket.local_addr().map_err(refuse)?;

@@ -87,10 +87,10 @@ impl Setup<'_> {
 
 /// The topic is another stream's.
 pub(super) fn foreign_log(topic: &str, incarnation: Incarnation) -> Stop {
-    let message = format!("topic \"{topic}\" holds the log of another stream");
+    let message = format!("topic \"{topic}\" holds records of another stream");
     Stop::new(StopKind::TopicMismatch, message)
         .detail(format!(
-            "Its newest record is of incarnation {incarnation}."
+            "Its newest record belongs to incarnation {incarnation}."
         ))
-        .hint("Name another topic, or remove this one if nobody reads it.")
+        .hint("Set \"kafka.topic\" to another topic, or delete this one if nothing reads it.")
 }

@@ -66,7 +66,7 @@ impl Setup<'_> {
                 copied::warn_of_rewritten(&tables, &files, &publisher, self.subscriber).await
             };
             if let Err(stop) = reminded.await {
-                tracing::debug!("rewritten tables were not looked for: {stop}");
+                tracing::debug!("could not check for rewritten tables: {stop}");
             }
             Ok(())
         };
@@ -90,22 +90,19 @@ impl Setup<'_> {
         let why = match tokio::time::timeout(limit, dropped).await {
             Ok(Ok(_)) => return stop,
             Ok(Err(why)) => why.message,
-            Err(_) => "the publisher does not answer".to_owned(),
+            Err(_) => "the publisher does not respond".to_owned(),
         };
         stop.detail(format!(
-            "Slot \"{name}\" could not be dropped and holds the publisher's WAL: {why}."
+            "Slot \"{name}\" could not be dropped and retains WAL on the publisher: {why}."
         ))
     }
 }
 
 async fn run(command: &str, snapshot: &str, interrupts: &mut Interrupts) -> Result<(), Stop> {
     let failed = |why: String| {
-        Stop::new(
-            StopKind::Usage,
-            format!("the command of --copy failed: {why}"),
-        )
-        .hint(
-            "Empty the subscriber's tables, and give --copy again: without it no rows are copied.",
+        Stop::new(StopKind::Usage, format!("the --copy command failed: {why}")).hint(
+            "Empty the subscriber's tables, then run setup with --copy again. Without --copy, no \
+             rows are copied.",
         )
     };
     let mut shell = Command::new("sh");
@@ -123,7 +120,7 @@ async fn run(command: &str, snapshot: &str, interrupts: &mut Interrupts) -> Resu
         biased;
         () = interrupts.next() => {
             // What it started would go on writing rows behind our back.
-            tracing::warn!("interrupted: waiting for the end of the command of --copy");
+            tracing::warn!("interrupted: waiting for the --copy command to exit");
             send("TERM", group).await;
             tokio::select! {
                 _ = shell.wait() => {}
@@ -148,15 +145,18 @@ async fn send(signal: &str, group: Option<u32>) {
     let command = format!("kill -{signal} -{group}");
     let sent = Command::new("sh").args(["-c", &command]).status().await;
     if let Err(error) = sent {
-        tracing::debug!(%error, "no shell to send a signal with");
+        tracing::debug!(%error, "cannot start a shell to send the signal");
     }
 }
 
 /// A slot that was made before has no snapshot any more.
 pub(super) fn too_late(slot: &str, is_half: bool) -> Stop {
     let message = match is_half {
-        true => format!("the copy of what slot \"{slot}\" began with was cut off, or still runs"),
-        false => format!("slot \"{slot}\" is there already: what it began with cannot be copied"),
+        true => format!("the initial copy for slot \"{slot}\" was interrupted or is still running"),
+        false => format!(
+            "cannot use --copy: slot \"{slot}\" already exists, and its snapshot is \
+                          available only when it is created"
+        ),
     };
     Stop::new(StopKind::Usage, message).hint(
         "Unless another setup is copying now, run \"walbraid teardown\", empty the subscriber's \

@@ -190,16 +190,16 @@ impl Lane {
             (Runs::No, Runs::Yes | Runs::Unknown) if self.waits_for_kafka() => {
                 self.row.reason.clone().map(Why::Lane)
             }
-            (Runs::No, Runs::No) => own("neither producer nor consumer runs"),
-            (Runs::No, _) => own("no consumer runs"),
+            (Runs::No, Runs::No) => own("neither the producer nor the consumer is running"),
+            (Runs::No, _) => own("no consumer is running"),
             // It takes its slot when it has what it writes to.
             (_, Runs::No) => match &self.away {
-                Some(away) => own(&format!("no producer runs, or one waits: {away}")),
-                None => own("no producer runs"),
+                Some(away) => own(&format!("no producer is running, or it is waiting: {away}")),
+                None => own("no producer is running"),
             },
             _ => match (self.unheard(), self.waits_for()) {
                 (Some(age), _) => own(&format!(
-                    "the consumer holds the lane and was last heard of {} s ago",
+                    "the consumer holds the lane but last reported {} s ago",
                     age.as_secs()
                 )),
                 (None, Some(away)) => own(away),
@@ -209,11 +209,11 @@ impl Lane {
                         silent.as_secs()
                     )),
                     Some(silent) => own(&format!(
-                        "the producer has written nothing for {} s, though the publisher's WAL \
-                         goes on: Kafka or the registry does not take what it has, as its log \
-                         says, a large transaction is still open, or the publisher is still \
-                         reading WAL from before, or waits for a stand-by that its \
-                         synchronized_standby_slots names",
+                        "the producer has written nothing for {} s although the publisher's WAL \
+                         is advancing. Possible causes: Kafka or the registry rejects its writes \
+                         (see the producer's log), a large transaction is still open, the \
+                         publisher is decoding older WAL, or it is waiting for a standby listed \
+                         in synchronized_standby_slots",
                         silent.as_secs()
                     )),
                     None if self.consumer == Runs::Unknown => {
@@ -436,17 +436,17 @@ mod tests {
         check(
             |lane| lane.consumer = Runs::No,
             "down",
-            Some("no consumer runs"),
+            Some("no consumer is running"),
         );
         check(
             |lane| lane.producer = Runs::No,
             "down",
-            Some("no producer runs"),
+            Some("no producer is running"),
         );
         check(
             |lane| lane.row.age = Duration::from_secs(40),
             "retrying",
-            Some("the consumer holds the lane and was last heard of 40 s ago"),
+            Some("the consumer holds the lane but last reported 40 s ago"),
         );
         let given_up = |lane: &mut Lane| {
             lane.consumer = Runs::No;
@@ -469,7 +469,7 @@ mod tests {
         check(
             none_runs,
             "down",
-            Some("no producer runs, or one waits: Kafka: away"),
+            Some("no producer is running, or it is waiting: Kafka: away"),
         );
         let compacted = |lane: &mut Lane| {
             lane.producer = Runs::No;

@@ -85,7 +85,10 @@ impl Prepared {
         let mut lines = vec![format!("{transactions} transactions, {bytes} bytes")];
         lines.extend(oldest.iter().take(LINES_MAX).map(|one| {
             let held = match self.holds_back(one) {
-                Some(held) => format!("; holds back vacuum by {held} transactions there"),
+                Some(held) => format!(
+                    "; holds back vacuum by {held} transactions on the \
+                                       publisher"
+                ),
                 None => String::new(),
             };
             let (gid, xid, bytes) = (&one.gid, one.xid, one.bytes);
@@ -145,7 +148,7 @@ mod tests {
             gid: "a\nb".to_owned(),
             age_transactions: 9,
         };
-        let held = format!("{line}; holds back vacuum by 9 transactions there");
+        let held = format!("{line}; holds back vacuum by 9 transactions on the publisher");
         check(Some(vec![standing]), json!(9), &held);
         check(Some(Vec::new()), Value::Null, line);
         check(None, Value::Null, line);
