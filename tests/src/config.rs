@@ -30,6 +30,12 @@ impl Config {
         self.raw(section, key, value.to_string())
     }
 
+    /// Removes a section with all its keys.
+    pub fn remove_section(&mut self, section: &str) -> &mut Self {
+        self.sections.remove(section);
+        self
+    }
+
     fn raw(&mut self, section: &str, key: &str, value: String) -> &mut Self {
         self.sections
             .entry(section.to_owned())

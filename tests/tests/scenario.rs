@@ -4,6 +4,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+#[path = "scenario/advice.rs"]
+mod advice;
 #[path = "scenario/case.rs"]
 mod case;
 #[path = "scenario/commands.rs"]
@@ -38,6 +40,8 @@ mod scripts;
 mod setup;
 #[path = "scenario/shape.rs"]
 mod shape;
+#[path = "scenario/split.rs"]
+mod split;
 #[path = "scenario/statements.rs"]
 mod statements;
 #[path = "scenario/subscriber.rs"]
