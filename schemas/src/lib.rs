@@ -8,6 +8,7 @@
 //!
 //! `docs/log-format.md` tells the same in words, for someone who writes a consumer of their own.
 
+pub mod backoff;
 pub mod chain;
 pub mod envelope;
 pub mod finding;
@@ -22,6 +23,7 @@ pub mod notice;
 pub mod quote;
 pub mod registry;
 pub mod row;
+pub mod schema_copy;
 pub mod table;
 pub mod text;
 

@@ -53,9 +53,22 @@ def crc_table():
 CRC_TABLE = crc_table()
 
 
+def canonical(value: object) -> object:
+    """A parsed table schema with its members in the order that the fingerprint covers."""
+    if isinstance(value, list):
+        return [canonical(item) for item in value]
+    if not isinstance(value, dict):
+        return value
+    order = ("name type default doc pg_column pg_type pg_type_modifier pg_key pg_position"
+             if "pg_column" in value else
+             "type name namespace symbols doc pg_schema pg_table pg_identity fields")
+    return {name: canonical(value[name]) for name in order.split() if name in value}
+
+
 def fingerprint(schema_text):
     """CRC-64-AVRO of a table's schema, whatever way a registry has printed it."""
-    compact = json.dumps(json.loads(schema_text), separators=(",", ":"), ensure_ascii=False)
+    schema = canonical(json.loads(schema_text))
+    compact = json.dumps(schema, separators=(",", ":"), ensure_ascii=False)
     crc = CRC_EMPTY
     for byte in compact.encode():
         crc = (crc >> 8) ^ CRC_TABLE[(crc ^ byte) & 0xFF]

@@ -45,7 +45,20 @@ except ImportError:
     with_library()
 
 
+def canonical(value: object) -> object:
+    """A parsed table schema with its members in the order that the fingerprint covers."""
+    if isinstance(value, list):
+        return [canonical(item) for item in value]
+    if not isinstance(value, dict):
+        return value
+    order = ("name type default doc pg_column pg_type pg_type_modifier pg_key pg_position"
+             if "pg_column" in value else
+             "type name namespace symbols doc pg_schema pg_table pg_identity fields")
+    return {name: canonical(value[name]) for name in order.split() if name in value}
+
+
 def fingerprint(text):
+    text = json.dumps(canonical(json.loads(text)), separators=(",", ":"), ensure_ascii=False)
     table = []
     for byte in range(256):
         for _ in range(8):
@@ -99,6 +112,7 @@ def change(registry, tables, kind, fields):
         text = registry.text(reference["schema_id"])
         assert fingerprint(text) == reference["fingerprint"], "the registry gave another schema"
         schema = json.loads(text)
+        assert fingerprint(json.dumps(schema, sort_keys=True)) == reference["fingerprint"]
         fields["table"] = f"{schema['pg_schema']}.{schema['pg_table']}"
         if "new" in fields:
             fields["new"] = row(registry, schema, reference, fields["new"])

@@ -24,6 +24,8 @@ pub mod oracle;
 pub mod process;
 pub mod proxy;
 pub mod registry;
+pub mod secured;
+pub mod service;
 pub mod session;
 pub mod stack;
 pub mod topic;

@@ -69,16 +69,13 @@ def _java(stack, *arguments):
             "-cp", f"{binaries.kafka()}/libs/*", *arguments]
 
 
-def _initialize(stack):
+def _initialize(stack, text, cluster):
     data = stack.home / "kafka"
     properties = stack.home / "kafka.properties"
     if data.exists():
         return properties
     (stack.home / "kafka-log4j2.yaml").write_text(LOGGING, encoding="ascii")
-    properties.write_text(PROPERTIES.format(
-        broker=stack.ports["kafka"], controller=stack.ports["kafka_controller"], data=data,
-    ), encoding="utf-8")
-    cluster = base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=")
+    properties.write_text(text, encoding="utf-8")
     command = _java(stack, "kafka.tools.StorageTool", "format",
                     f"--cluster-id={cluster}", "--config", properties)
     result = subprocess.run(
@@ -89,16 +86,23 @@ def _initialize(stack):
     return properties
 
 
+def launch(stack, name, text, cluster):
+    """Starts a node with the properties `text`, formatting its storage on the first start."""
+    command = _java(stack, "kafka.Kafka", _initialize(stack, text, cluster))
+    return processes.start(stack, name, command, environment=dict(os.environ))
+
+
 def start(stack, name):
     """Starts the node and waits until it answers as a broker."""
-    properties = _initialize(stack)
-    command = _java(stack, "kafka.Kafka", properties)
-    process = processes.start(stack, name, command, environment=dict(os.environ))
+    text = PROPERTIES.format(broker=stack.ports["kafka"], data=stack.home / "kafka",
+                             controller=stack.ports["kafka_controller"])
+    cluster = base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=")
+    process = launch(stack, name, text, cluster)
     processes.wait_until_ready(stack, name, process, lambda: ready(stack.ports[name]), READY_S)
 
 
-def ready(port):
-    """Whether a metadata request is answered with this broker in it."""
+def ready(port, brokers=1):
+    """Whether a metadata request is answered with that many brokers in it."""
     client = b"stack"
     header = struct.pack(">hhih", 3, 1, 1, len(client)) + client
     request = header + struct.pack(">i", 0)  # no topics: brokers only
@@ -109,7 +113,7 @@ def ready(port):
     except OSError:
         return False
     # length, correlation id, then the number of brokers
-    return len(answer) >= 12 and struct.unpack_from(">i", answer, 8)[0] >= 1
+    return len(answer) >= 12 and struct.unpack_from(">i", answer, 8)[0] >= brokers
 
 
 def address(stack):

@@ -44,6 +44,9 @@ enum IdentityForm {
 struct FieldForm {
     name: String,
     r#type: (String, String, AbsentForm),
+    /// `Some` is written as `null`. Reading accepts `null` or no default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    default: Option<()>,
     doc: String,
     pg_column: String,
     pg_type: String,
@@ -84,8 +87,18 @@ impl AbsentForm {
 }
 
 impl Table {
-    /// The table's Avro schema as it is registered.
+    /// The table's Avro schema in form 1, whose fields have no defaults.
     pub fn to_avro(&self) -> String {
+        self.avro(false)
+    }
+
+    /// The table's Avro schema in form 2, which the producer registers. Every field defaults to
+    /// null, so that a registry regards an added or dropped column as a compatible change.
+    pub fn to_avro_with_defaults(&self) -> String {
+        self.avro(true)
+    }
+
+    fn avro(&self, has_defaults: bool) -> String {
         let fields = self.columns.iter().enumerate();
         let form = RecordForm {
             r#type: "record".to_owned(),
@@ -101,7 +114,7 @@ impl Table {
                 Identity::Index => IdentityForm::Index,
             },
             fields: fields
-                .map(|(position, column)| field(position, column))
+                .map(|(position, column)| field(position, column, has_defaults))
                 .collect(),
         };
         match serde_json::to_string(&form) {
@@ -147,10 +160,14 @@ impl Table {
         Ok(table)
     }
 
-    /// The schema's fingerprint, as [`crate::TableRef::fingerprint`] holds it. Any change that
-    /// [`Table`] can express changes it.
+    /// The fingerprint of [`Self::to_avro`]. Any change that [`Table`] can express changes it.
     pub fn fingerprint(&self) -> i64 {
         fingerprint::of(&self.to_avro())
+    }
+
+    /// The fingerprints of both forms. A [`crate::TableRef`] to this table holds one of them.
+    pub fn fingerprints(&self) -> [i64; 2] {
+        [false, true].map(|has_defaults| fingerprint::of(&self.avro(has_defaults)))
     }
 }
 
@@ -170,7 +187,7 @@ fn avro_type(carrier: Carrier) -> &'static str {
     }
 }
 
-fn field(position: usize, column: &Column) -> FieldForm {
+fn field(position: usize, column: &Column, has_default: bool) -> FieldForm {
     FieldForm {
         name: names::escape(&column.name),
         r#type: (
@@ -178,6 +195,7 @@ fn field(position: usize, column: &Column) -> FieldForm {
             avro_type(column.carrier).to_owned(),
             AbsentForm::at(position),
         ),
+        default: has_default.then_some(()),
         doc: column.type_name.clone(),
         pg_column: column.name.clone(),
         pg_type: column.type_name.clone(),

@@ -1,0 +1,246 @@
+//! Classifies Kafka errors as temporary or permanent, and words them.
+
+use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
+use walbraid_schemas::{Login, Stop, StopKind};
+
+const KAFKA_LOGIN: &str = "Kafka authentication failed";
+pub(crate) const REGISTRY_LOGIN: &str = "schema registry authentication failed";
+
+/// Marks a temporary token failure. librdkafka passes such failures back as text only.
+pub(crate) const TOKEN_UNAVAILABLE: &str = "token endpoint is unavailable";
+
+/// A classified error of Kafka or the registry.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Error {
+    /// The message, and the exit code if the caller gives up.
+    pub stop: Stop,
+    /// Whether a retry can succeed without an operator's action.
+    pub is_temporary: bool,
+}
+
+impl Error {
+    pub(crate) fn temporary(stop: Stop) -> Self {
+        Self {
+            stop,
+            is_temporary: true,
+        }
+    }
+
+    /// Treats a refused login as temporary. A running process does so, because its secret may be
+    /// in the middle of a rotation.
+    #[must_use]
+    pub fn retrying_login(mut self) -> Self {
+        self.is_temporary |= is_refused_login(&self.stop);
+        self
+    }
+}
+
+impl From<Stop> for Error {
+    fn from(stop: Stop) -> Self {
+        Self {
+            stop,
+            is_temporary: false,
+        }
+    }
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        error.stop
+    }
+}
+
+/// Whether Kafka or the registry refused a password or token, as opposed to a missing privilege.
+pub fn is_refused_login(stop: &Stop) -> bool {
+    [KAFKA_LOGIN, REGISTRY_LOGIN]
+        .iter()
+        .any(|prefix| stop.message.starts_with(prefix))
+}
+
+/// Whether the error came from the registry rather than from Kafka.
+pub fn is_from_registry(stop: &Stop) -> bool {
+    matches!(
+        stop.kind,
+        StopKind::RegistryUnreachable | StopKind::RegistryIncompatible
+    )
+}
+
+/// The stop for a refused TLS handshake or login. An interrupted login has the same error code, so
+/// librdkafka's `reason` decides.
+pub fn refusal(code: Code, reason: &str) -> Option<Stop> {
+    match code {
+        Code::SSL => Login::Tls.refused(reason),
+        Code::Authentication | Code::SaslAuthenticationFailed
+            if !reason.contains(TOKEN_UNAVAILABLE) =>
+        {
+            let mut stop = Login::User.refused(reason)?;
+            stop.message = format!("{KAFKA_LOGIN}: {reason}");
+            if reason.contains("token") {
+                stop = stop.hint("Check the \"kafka.sasl.oauthbearer\" settings.");
+            }
+            Some(stop)
+        }
+        _ => None,
+    }
+}
+
+/// Classifies the error of a client call.
+pub fn classify_call(error: &KafkaError, topic: Option<&str>) -> Error {
+    let usage = |reason| Stop::new(StopKind::Usage, format!("Kafka client: {reason}")).into();
+    match (error, error.rdkafka_error_code()) {
+        (&KafkaError::AdminOp(code), _) | (_, Some(code)) => {
+            classify(code, &code.to_string(), topic)
+        }
+        // The error's own text includes the property's value, which may be a secret.
+        (KafkaError::ClientConfig(_, reason, ..) | KafkaError::ClientCreation(reason), _) => {
+            usage(reason.as_str())
+        }
+        (KafkaError::Nul(_), _) => usage("a setting contains a NUL character"),
+        _ => classify(Code::Unknown, &error.to_string(), topic),
+    }
+}
+
+/// Classifies an error code that librdkafka reported with `reason`.
+pub fn classify(code: Code, reason: &str, topic: Option<&str>) -> Error {
+    if let Some(stop) = refusal(code, reason) {
+        return stop.into();
+    }
+    let topic = topic.map_or("the stream's topic".to_owned(), |name| {
+        format!("topic \"{name}\"")
+    });
+    let kind = kind(code);
+    let message = match (kind, code) {
+        (_, Code::GroupAuthorizationFailed) => {
+            format!("Kafka refuses the consumer group: {reason}")
+        }
+        (_, Code::Fatal) => format!("the Kafka client failed: {reason}"),
+        (StopKind::TopicMissing, _) => format!("{topic} does not exist"),
+        (StopKind::KafkaAuthorization, _) => format!("Kafka refuses {topic}: {reason}"),
+        (StopKind::RecordTooLarge, _) => format!("a record is too large for {topic}"),
+        _ if is_unreachable(code) => format!("Kafka cannot be reached: {reason}"),
+        _ => format!("Kafka failed for {topic}: {reason}"),
+    };
+    let mut stop = Stop::new(kind, message);
+    stop.hint = hint(kind, code).map(str::to_owned);
+    Error {
+        stop,
+        is_temporary: kind == StopKind::KafkaUnreachable,
+    }
+}
+
+/// Whether the error reports a missing topic or partition.
+pub fn is_unknown_topic(error: &KafkaError) -> bool {
+    error.rdkafka_error_code().map(kind) == Some(StopKind::TopicMissing)
+}
+
+fn kind(code: Code) -> StopKind {
+    match code {
+        // A request for a partition of a deleted topic fails with UnknownPartition.
+        Code::UnknownTopic | Code::UnknownTopicOrPartition | Code::UnknownPartition => {
+            StopKind::TopicMissing
+        }
+        Code::TopicAuthorizationFailed
+        | Code::GroupAuthorizationFailed
+        | Code::ClusterAuthorizationFailed => StopKind::KafkaAuthorization,
+        Code::MessageSizeTooLarge => StopKind::RecordTooLarge,
+        Code::InvalidArgument
+        | Code::InvalidConfig
+        | Code::InvalidTopic
+        | Code::InvalidPartitions
+        | Code::InvalidReplicationFactor
+        | Code::PolicyViolation
+        | Code::TopicDeletionDisabled
+        | Code::NotImplemented => StopKind::Usage,
+        _ => StopKind::KafkaUnreachable,
+    }
+}
+
+fn hint(kind: StopKind, code: Code) -> Option<&'static str> {
+    Some(match (kind, code) {
+        (StopKind::TopicMissing, _) => "Run \"walbraid setup\" to create it.",
+        (_, Code::InvalidReplicationFactor) => {
+            "Set \"kafka.replication_factor\" to at most the number of brokers."
+        }
+        (_, Code::PolicyViolation) => {
+            "The brokers enforce a topic policy. Change \"kafka.replication_factor\" or \
+             \"kafka.retention_ms\", or ask the Kafka administrator to create the topic."
+        }
+        (_, Code::TopicDeletionDisabled) => {
+            "The brokers have delete.topic.enable = false. Ask the Kafka administrator to delete \
+             the topic."
+        }
+        (StopKind::KafkaAuthorization, _) => {
+            "The producer needs DESCRIBE, READ and WRITE on the topic. The consumer needs \
+             DESCRIBE and READ on the topic, and READ on the consumer group."
+        }
+        (StopKind::RecordTooLarge, _) => {
+            "Lower \"producer.record_bytes_max\", or raise the topic's max.message.bytes."
+        }
+        (_, Code::InvalidTimestamp) => {
+            "Compare the clocks of the producer and the brokers, and raise the topic's \
+             message.timestamp.before.max.ms and message.timestamp.after.max.ms."
+        }
+        _ if is_unreachable(code) => {
+            "Check \"kafka.bootstrap.servers\" and \"kafka.security.protocol\", and that the \
+             brokers are running."
+        }
+        _ => return None,
+    })
+}
+
+/// Whether no broker responded at all.
+fn is_unreachable(code: Code) -> bool {
+    matches!(
+        code,
+        Code::BrokerTransportFailure
+            | Code::AllBrokersDown
+            | Code::Resolve
+            | Code::OperationTimedOut
+            | Code::SSL
+            | Code::Authentication
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_are_temporary_or_permanent_by_code() {
+        let check = |code, kind, is_temporary| {
+            let error = classify(code, "", None);
+            assert_eq!((error.stop.kind, error.is_temporary), (kind, is_temporary));
+        };
+        check(
+            Code::BrokerTransportFailure,
+            StopKind::KafkaUnreachable,
+            true,
+        );
+        check(Code::NotEnoughReplicas, StopKind::KafkaUnreachable, true);
+        check(Code::Fatal, StopKind::KafkaUnreachable, true);
+        check(Code::MessageSizeTooLarge, StopKind::RecordTooLarge, false);
+        check(Code::UnknownTopic, StopKind::TopicMissing, false);
+        check(Code::UnknownPartition, StopKind::TopicMissing, false);
+        check(
+            Code::TopicAuthorizationFailed,
+            StopKind::KafkaAuthorization,
+            false,
+        );
+        check(
+            Code::GroupAuthorizationFailed,
+            StopKind::KafkaAuthorization,
+            false,
+        );
+    }
+
+    #[test]
+    fn a_running_process_retries_a_login_but_not_a_missing_privilege() {
+        let login = classify(Code::Authentication, "SASL authentication error", None);
+        assert!(!login.is_temporary);
+        assert!(login.retrying_login().is_temporary);
+        let privilege = classify(Code::TopicAuthorizationFailed, "", None);
+        assert!(!privilege.retrying_login().is_temporary);
+        assert!(classify(Code::Authentication, TOKEN_UNAVAILABLE, None).is_temporary);
+    }
+}

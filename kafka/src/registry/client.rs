@@ -1,0 +1,292 @@
+//! The registry operations that walbraid uses. Nothing is cached.
+//!
+//! Callers use plain subject names. In a schema context, the client qualifies them as
+//! `:.context:subject`.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use reqwest::Method;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::json;
+use walbraid_schemas::{Registry, Stop, names};
+
+use super::fault::{Fault, Target};
+use super::options::RegistryOptions;
+use super::transport::Transport;
+use crate::error::Error;
+use crate::http::escape;
+
+/// Subjects requested at a time.
+const PAGE: usize = 1_000;
+
+/// A client for the subjects of one topic.
+pub struct RegistryClient {
+    transport: Transport,
+    topic: String,
+    /// The prefix of subjects in requests; empty in the default context.
+    qualifier: String,
+    /// The prefix of listed subjects if the URL selects the context, as in `/contexts/.name`.
+    url_qualifier: String,
+    has_warned_of_compatibility: AtomicBool,
+}
+
+/// The table subjects of a topic, including deleted ones.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Subjects {
+    /// Their names.
+    pub names: BTreeSet<String>,
+    /// Whether the registry cut its list short.
+    pub is_truncated: bool,
+}
+
+#[derive(Deserialize)]
+struct Registered {
+    id: i32,
+}
+
+#[derive(Deserialize)]
+struct Stored {
+    schema: String,
+}
+
+impl RegistryClient {
+    /// Creates a client without connecting.
+    pub fn new(config: &Registry, options: &RegistryOptions, topic: &str) -> Result<Self, Stop> {
+        let in_url = config
+            .urls
+            .first()
+            .and_then(|url| url.rsplit_once("/contexts/"));
+        Ok(Self {
+            transport: Transport::new(config, options)?,
+            topic: topic.to_owned(),
+            qualifier: qualifier(options.context.as_deref().unwrap_or_default()),
+            url_qualifier: qualifier(in_url.unwrap_or_default().1),
+            has_warned_of_compatibility: AtomicBool::new(false),
+        })
+    }
+
+    /// The topic whose subjects this client uses.
+    pub fn topic(&self) -> &str {
+        &self.topic
+    }
+
+    /// Checks that the server is a registry and accepts the credentials.
+    pub async fn reach(&self) -> Result<(), Error> {
+        self.list("subjects").await.map(drop)
+    }
+
+    /// Whether the topic's envelope is registered. For a stream that is set up, false means that
+    /// the registry has lost its data or is the wrong one.
+    pub async fn has_envelope(&self) -> Result<bool, Error> {
+        Ok(!self
+            .versions(&names::envelope_subject(&self.topic))
+            .await?
+            .is_empty())
+    }
+
+    /// Registers a schema and returns its id.
+    ///
+    /// A table can change in any way, so the subject's compatibility is set to NONE if the user may
+    /// do so. Some registries allow that only once the subject exists.
+    pub async fn register(&self, subject: &str, schema: &str) -> Result<i32, Error> {
+        let relaxed = self.disable_compatibility(subject).await;
+        let path = format!("subjects/{}/versions", self.segment(subject));
+        let body = Some(json!({ "schema": schema }));
+        let Registered { id } = match self.transport.send(Method::POST, &path, body).await {
+            Ok(registered) => registered,
+            Err(fault) => {
+                return Err(match relaxed {
+                    Err(error) if error.is_temporary && fault.status() == Some(409) => error,
+                    _ => fault.classify(Target::Subject(subject)),
+                });
+            }
+        };
+        if relaxed.is_err()
+            && let Err(error) = self.disable_compatibility(subject).await
+            && !self
+                .has_warned_of_compatibility
+                .swap(true, Ordering::Relaxed)
+        {
+            tracing::warn!(
+                "compatibility of subject \"{subject}\" could not be set to NONE ({}); columns can \
+                 be added and dropped, but the registry may refuse a change of type",
+                error.stop.message
+            );
+        }
+        Ok(id)
+    }
+
+    async fn disable_compatibility(&self, subject: &str) -> Result<IgnoredAny, Error> {
+        let path = format!("config/{}", self.segment(subject));
+        let body = Some(json!({ "compatibility": "NONE" }));
+        let response = self.transport.send(Method::PUT, &path, body).await;
+        response.map_err(|fault| fault.classify(Target::Compatibility))
+    }
+
+    /// The schema with this id, or `None` if the registry does not know the id.
+    pub async fn schema(&self, id: i32) -> Result<Option<String>, Error> {
+        // Each context has its own ids.
+        let path = match self.qualifier.as_str() {
+            "" => format!("schemas/ids/{id}"),
+            qualifier => format!("schemas/ids/{id}?subject={}", escape(qualifier)),
+        };
+        match self.transport.get(&path).await {
+            Ok(Stored { schema }) => Ok(Some(schema)),
+            Err(fault) if matches!(fault.status(), Some(404 | 422)) => Ok(None),
+            Err(fault) => Err(fault.classify(Target::Schema(id))),
+        }
+    }
+
+    /// Every version of a subject's schema.
+    pub async fn schemas_of(&self, subject: &str) -> Result<Vec<String>, Error> {
+        let mut schemas = Vec::new();
+        for version in self.versions(subject).await? {
+            let path = format!("subjects/{}/versions/{version}", self.segment(subject));
+            let stored = optional(self.transport.get(&path).await, Target::Subject(subject))?;
+            schemas.extend(stored.map(|Stored { schema }| schema));
+        }
+        Ok(schemas)
+    }
+
+    async fn versions(&self, subject: &str) -> Result<Vec<i64>, Error> {
+        let path = format!("subjects/{}/versions", self.segment(subject));
+        optional(self.transport.get(&path).await, Target::Subject(subject))
+            .map(Option::unwrap_or_default)
+    }
+
+    /// Lists the topic's table subjects. Some registries page the list, some ignore the parameters,
+    /// and Apicurio stops after 1,000 subjects, counting deleted ones.
+    pub async fn table_subjects(&self) -> Result<Subjects, Error> {
+        let prefix = self.segment(&self.topic);
+        let mut listed = BTreeSet::new();
+        let is_truncated = loop {
+            let known = listed.len();
+            let path =
+                format!("subjects?subjectPrefix={prefix}&deleted=true&offset={known}&limit={PAGE}");
+            let page = self.list(&path).await?;
+            let is_end = page.is_empty();
+            listed.extend(page);
+            if listed.len() == known {
+                break !is_end && known >= PAGE;
+            }
+        };
+        let names = listed.iter().filter_map(|name| self.table_subject(name));
+        Ok(Subjects {
+            names: names.map(str::to_owned).collect(),
+            is_truncated,
+        })
+    }
+
+    /// The plain name of a listed subject, if it is a table's in this topic and context.
+    fn table_subject<'a>(&self, listed: &'a str) -> Option<&'a str> {
+        let name = listed.strip_prefix(&self.qualifier)?;
+        let name = name.strip_prefix(&self.url_qualifier).unwrap_or(name);
+        names::is_table_subject(&self.topic, name).then_some(name)
+    }
+
+    /// Deletes the topic's subjects and returns their names. The subjects of `tables`, given as
+    /// schema and name, are deleted even if the registry does not list them.
+    pub async fn remove_subjects(&self, tables: &[(String, String)]) -> Result<Vec<String>, Error> {
+        let topic = &self.topic;
+        let Subjects {
+            names: mut subjects,
+            is_truncated,
+        } = self.table_subjects().await?;
+        if is_truncated {
+            tracing::warn!(
+                "schema registry lists only some of its subjects: those of tables that are no \
+                 longer published may remain, as \"{topic}.schema.table\""
+            );
+        }
+        subjects.insert(names::envelope_subject(topic));
+        subjects.extend(
+            tables
+                .iter()
+                .map(|(schema, table)| names::table_subject(topic, schema, table)),
+        );
+        let mut removed = Vec::new();
+        for subject in subjects {
+            let path = format!("subjects/{}", self.segment(&subject));
+            let response = self.transport.send(Method::DELETE, &path, None).await;
+            if let Some(IgnoredAny) = optional(response, Target::Removal(&subject))? {
+                removed.push(subject);
+            }
+        }
+        Ok(removed)
+    }
+
+    async fn list(&self, path: &str) -> Result<Vec<String>, Error> {
+        self.transport
+            .get(path)
+            .await
+            .map_err(|fault| fault.classify(Target::SubjectList))
+    }
+
+    fn segment(&self, subject: &str) -> String {
+        format!("{}{}", escape(&self.qualifier), escape(subject))
+    }
+}
+
+fn qualifier(context: &str) -> String {
+    match context.trim_matches([':', '/']).trim_start_matches('.') {
+        "" => String::new(),
+        name => format!(":.{name}:"),
+    }
+}
+
+/// Turns a 404 into `None`.
+fn optional<T>(response: Result<T, Fault>, target: Target<'_>) -> Result<Option<T>, Error> {
+    match response {
+        Ok(value) => Ok(Some(value)),
+        Err(fault) if fault.status() == Some(404) => Ok(None),
+        Err(fault) => Err(fault.classify(target)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn client(url: &str, context: Option<&str>) -> RegistryClient {
+        let config = Registry {
+            urls: vec![url.to_owned()],
+            ..Registry::default()
+        };
+        let options = RegistryOptions {
+            context: context.map(Into::into),
+            ..RegistryOptions::default()
+        };
+        RegistryClient::new(&config, &options, "t").unwrap()
+    }
+
+    #[tokio::test]
+    async fn an_unreachable_registry_is_reported_with_the_cause() {
+        let bound = tokio::net::TcpSocket::new_v4().unwrap();
+        bound.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let url = format!("http://{}", bound.local_addr().unwrap());
+        let stop = client(&url, None).reach().await.unwrap_err().stop;
+        assert!(stop.message.contains("Connection refused"), "{stop}");
+    }
+
+    #[test]
+    fn subjects_of_other_contexts_are_ignored() {
+        let check = |url, context, expected: &[&str]| {
+            let client = client(url, context);
+            let listed = ["t.s.a", ":.eu:t.s.b", ":.us:t.s.c"].into_iter();
+            let ours: Vec<_> = listed
+                .filter_map(|name| client.table_subject(name))
+                .collect();
+            assert_eq!(ours, expected);
+        };
+        check("http://registry.example", None, &["t.s.a"]);
+        check("http://registry.example", Some(".eu"), &["t.s.b"]);
+        check(
+            "http://registry.example/contexts/.us/",
+            None,
+            &["t.s.a", "t.s.c"],
+        );
+    }
+}

@@ -1,0 +1,231 @@
+//! Classifies failed registry requests as temporary or permanent, and words them.
+
+use std::time::Duration;
+
+use reqwest::StatusCode;
+use walbraid_schemas::registry::Says;
+use walbraid_schemas::{Stop, StopKind};
+
+use crate::auth::source::AuthError;
+use crate::error::{Error, REGISTRY_LOGIN};
+use crate::http;
+
+const PATH_HINT: &str = "Is a path missing in \"registry.url\", such as /apis/ccompat/v7?";
+const LOGIN_HINT: &str = "Check \"registry.username\" and \"registry.password\", or the bearer \
+                          token. The user needs read access to the topic's subjects; the \
+                          producer also needs write access.";
+
+/// Why a request failed.
+#[derive(Debug)]
+pub(super) enum Fault {
+    /// No credentials could be obtained.
+    Credentials(AuthError),
+    /// There was no response.
+    Unreachable(String),
+    /// The response is not one of the registry API.
+    Unexpected(String),
+    /// The response has an error status.
+    Status {
+        status: StatusCode,
+        message: String,
+        retry_after: Option<Duration>,
+    },
+}
+
+/// What a request was about.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Target<'a> {
+    SubjectList,
+    Compatibility,
+    Subject(&'a str),
+    Removal(&'a str),
+    Schema(i32),
+}
+
+impl Fault {
+    pub(super) fn status(&self) -> Option<u16> {
+        match self {
+            Self::Status { status, .. } => Some(status.as_u16()),
+            _ => None,
+        }
+    }
+
+    /// Ranks the faults of several addresses.
+    pub(super) fn rank(&self) -> Says {
+        match self {
+            Self::Status {
+                status: StatusCode::NOT_FOUND,
+                ..
+            } => Says::Unknown,
+            Self::Status { status, .. } if !http::is_temporary(*status) => Says::Refused,
+            _ => Says::Nothing,
+        }
+    }
+
+    pub(super) fn classify(self, target: Target<'_>) -> Error {
+        match self {
+            Self::Credentials(AuthError::Failed(reason)) => {
+                unreachable(format!("{REGISTRY_LOGIN}: {reason}"))
+                    .hint(LOGIN_HINT)
+                    .into()
+            }
+            Self::Credentials(error) => {
+                Error::temporary(unreachable(format!("schema registry: {error}")))
+            }
+            Self::Unreachable(reason) => Error::temporary(
+                unreachable(format!("schema registry cannot be reached: {reason}")).hint(
+                    "Check \"registry.url\", and that the registry is running. With TLS, also \
+                     check \"registry.ca_file\" and \"registry.cert_file\".",
+                ),
+            ),
+            // A proxy may respond in place of a registry that is restarting. A retry logs only the
+            // message, so that mentions the path too.
+            Self::Unexpected(reason) => Error::temporary(
+                unreachable(format!(
+                    "unexpected response from the schema registry (is a path missing in its \
+                     URL?): {reason}"
+                ))
+                .hint(PATH_HINT),
+            ),
+            Self::Status { status, .. } if http::is_temporary(status) => {
+                Error::temporary(unreachable(format!("schema registry returned {status}")))
+            }
+            Self::Status {
+                status, message, ..
+            } => {
+                let message = message.trim_end_matches('.');
+                refusal(status, target)
+                    .detail(format!("The registry reports: {message}."))
+                    .into()
+            }
+        }
+    }
+}
+
+fn unreachable(message: String) -> Stop {
+    Stop::new(StopKind::RegistryUnreachable, message)
+}
+
+fn refusal(status: StatusCode, target: Target<'_>) -> Stop {
+    let (kind, request) = match target {
+        Target::SubjectList => (
+            StopKind::RegistryUnreachable,
+            "to list its subjects".to_owned(),
+        ),
+        Target::Compatibility => (StopKind::RegistryIncompatible, "the setting".to_owned()),
+        Target::Removal(name) => (
+            StopKind::RegistryUnreachable,
+            format!("to delete subject \"{name}\""),
+        ),
+        Target::Subject(name) => (
+            StopKind::RegistryIncompatible,
+            format!("subject \"{name}\""),
+        ),
+        Target::Schema(id) => (
+            StopKind::RegistryIncompatible,
+            format!("to return schema {id}"),
+        ),
+    };
+    let message = format!("schema registry refuses {request}: {status}");
+    match (status.as_u16(), target) {
+        (401, _) => unreachable(format!("{REGISTRY_LOGIN}: {status}")).hint(LOGIN_HINT),
+        (403, _) => unreachable(message).hint(LOGIN_HINT),
+        (404 | 405, Target::SubjectList | Target::Subject(_)) => unreachable(format!(
+            "no schema registry at the address of \"registry.url\": it returned {status}"
+        ))
+        .hint(PATH_HINT),
+        (409, _) => Stop::new(kind, message).hint("Set the subject's compatibility to NONE."),
+        _ => Stop::new(kind, message).hint(
+            "Check \"registry.url\" and \"registry.context\". The registry must implement \
+             Confluent's API and accept Avro schemas.",
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use walbraid_schemas::Registry;
+    use walbraid_schemas::registry::Addresses;
+
+    use super::*;
+
+    fn fault(status: Option<u16>) -> Fault {
+        status.map_or(Fault::Unreachable(String::new()), |status| Fault::Status {
+            status: StatusCode::from_u16(status).unwrap(),
+            message: String::new(),
+            retry_after: None,
+        })
+    }
+
+    #[test]
+    fn reads_and_writes_treat_a_status_alike() {
+        for target in [Target::Subject("s"), Target::Schema(1)] {
+            let permanent = |status| {
+                let error = fault(status).classify(target);
+                (!error.is_temporary).then_some(error.stop.kind)
+            };
+            for status in [None, Some(408), Some(429), Some(500), Some(503)] {
+                assert_eq!(permanent(status), None, "{status:?}");
+            }
+            for status in [400, 409, 422] {
+                assert_eq!(
+                    permanent(Some(status)),
+                    Some(StopKind::RegistryIncompatible)
+                );
+            }
+            for status in [401, 403] {
+                assert_eq!(permanent(Some(status)), Some(StopKind::RegistryUnreachable));
+            }
+        }
+    }
+
+    #[test]
+    fn a_server_that_is_no_registry_gets_the_path_hint() {
+        let check = |fault: Fault, target, has_hint, is_temporary| {
+            let error = fault.classify(target);
+            assert_eq!(error.stop.kind, StopKind::RegistryUnreachable);
+            assert_eq!(error.stop.hint.as_deref() == Some(PATH_HINT), has_hint);
+            assert_eq!(error.is_temporary, is_temporary);
+        };
+        check(fault(Some(404)), Target::SubjectList, true, false);
+        check(fault(Some(404)), Target::Subject("s"), true, false);
+        check(fault(Some(405)), Target::Subject("s"), true, false);
+        check(
+            Fault::Unexpected(String::new()),
+            Target::Schema(1),
+            true,
+            true,
+        );
+        check(fault(Some(503)), Target::SubjectList, false, true);
+        check(fault(None), Target::SubjectList, false, true);
+    }
+
+    #[tokio::test]
+    async fn the_most_informative_fault_of_several_addresses_is_reported() {
+        let config = Registry {
+            urls: vec![String::new(); 2],
+            ..Registry::default()
+        };
+        let addresses = Addresses::of(&config, |_| Ok::<_, ()>(()))
+            .unwrap()
+            .unwrap();
+        let check = async |statuses: [Option<u16>; 2], expected| {
+            let faults = RefCell::new(statuses.map(fault).into_iter());
+            let request = |_| std::future::ready(Err::<(), _>(faults.borrow_mut().next().unwrap()));
+            assert_eq!(
+                addresses
+                    .ask(request, Fault::rank)
+                    .await
+                    .unwrap_err()
+                    .status(),
+                expected
+            );
+        };
+        check([Some(401), None], Some(401)).await;
+        check([None, Some(404)], None).await;
+        check([Some(404), None], None).await;
+        check([Some(404); 2], Some(404)).await;
+    }
+}

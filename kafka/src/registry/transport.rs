@@ -1,0 +1,170 @@
+//! Sends one registry request: credentials, failover between addresses, and rate limits.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use reqwest::{Client, Method, RequestBuilder, StatusCode};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use walbraid_schemas::backoff::BackOff;
+use walbraid_schemas::registry::Addresses;
+use walbraid_schemas::{Registry, Stop, StopKind};
+
+use super::fault::Fault;
+use super::options::RegistryOptions;
+use crate::auth::Secret;
+use crate::auth::cache::TokenCache;
+use crate::auth::source::AuthError;
+use crate::http::{self, Tls};
+
+const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+
+/// Pauses after a 429, unless Retry-After asks for longer.
+const THROTTLED: BackOff = BackOff {
+    first_ms: 250,
+    max_ms: 4_000,
+};
+
+/// For how many request timeouts a 429 is retried before the caller sees it.
+const THROTTLED_TIMEOUTS: u32 = 2;
+
+/// How much of the registry's error message is shown.
+const MESSAGE_CHARS_MAX: usize = 1_000;
+
+pub(super) struct Transport {
+    config: Registry,
+    options: RegistryOptions,
+    addresses: Addresses<String>,
+    timeout: Duration,
+    /// The client, and the certificates that it was built with.
+    client: Mutex<(Client, Tls)>,
+}
+
+impl Transport {
+    pub(super) fn new(config: &Registry, options: &RegistryOptions) -> Result<Self, Stop> {
+        let usage = |why: String| Stop::new(StopKind::Usage, format!("schema registry: {why}"));
+        let addresses = Addresses::of(config, |url| Ok::<_, Stop>(url.to_owned()))?
+            .ok_or_else(|| usage("\"registry.url\" is not set".to_owned()))?;
+        let timeout = Duration::from_millis(config.timeout_ms.max(1));
+        let tls = read_tls(config, options).map_err(usage)?;
+        let client = http::client(&config.urls, &tls, timeout).map_err(usage)?;
+        Ok(Self {
+            config: config.clone(),
+            options: options.clone(),
+            addresses,
+            timeout,
+            client: Mutex::new((client, tls)),
+        })
+    }
+
+    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Fault> {
+        self.send(Method::GET, path, None).await
+    }
+
+    /// Retries a 429 for a while, so that commands that try only once survive a rate limit.
+    pub(super) async fn send<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<Value>,
+    ) -> Result<T, Fault> {
+        let deadline = Instant::now() + self.timeout * THROTTLED_TIMEOUTS;
+        let client = self.client();
+        let send = |address: &String| {
+            let mut request = client.request(method.clone(), format!("{address}/{path}"));
+            if let Some(body) = &body {
+                request = request
+                    .header("content-type", CONTENT_TYPE)
+                    .body(body.to_string());
+            }
+            self.exchange(request)
+        };
+        let mut attempts = 0;
+        loop {
+            let fault = match self.addresses.ask(send, Fault::rank).await {
+                Ok(response) => return Ok(response),
+                Err(fault) => fault,
+            };
+            let Fault::Status {
+                status: StatusCode::TOO_MANY_REQUESTS,
+                retry_after,
+                ..
+            } = fault
+            else {
+                return Err(fault);
+            };
+            attempts += 1;
+            let pause = THROTTLED
+                .pause(attempts)
+                .max(retry_after.unwrap_or_default());
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            tokio::time::sleep(pause.min(remaining)).await;
+            if pause > remaining {
+                return Err(fault);
+            }
+        }
+    }
+
+    /// Rebuilds the client after a certificate file has changed. While the files are unusable, as
+    /// in the middle of a rotation, the previous client stays.
+    fn client(&self) -> Client {
+        let mut current = self.client.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Ok(tls) = read_tls(&self.config, &self.options)
+            && tls != current.1
+            && let Ok(client) = http::client(&self.config.urls, &tls, self.timeout)
+        {
+            *current = (client, tls);
+        }
+        current.0.clone()
+    }
+
+    async fn authorize(&self, request: RequestBuilder) -> Result<RequestBuilder, AuthError> {
+        let request = request.headers(self.options.headers.clone());
+        if let Some(source) = &self.options.token {
+            return Ok(request.bearer_auth(TokenCache::of(source).get().await?.value));
+        }
+        let Some(user) = &self.config.user else {
+            return Ok(request);
+        };
+        let password = match &self.options.password_file {
+            Some(path) => Some(Secret::File(path.clone()).read()?),
+            None => self.config.password.clone(),
+        };
+        Ok(request.basic_auth(user, password))
+    }
+
+    async fn exchange<T: DeserializeOwned>(&self, request: RequestBuilder) -> Result<T, Fault> {
+        let unreachable = |error| Fault::Unreachable(http::describe(error));
+        let request = self.authorize(request).await.map_err(Fault::Credentials)?;
+        let response = request.send().await.map_err(unreachable)?;
+        let status = response.status();
+        let retry_after = response.headers().get("retry-after");
+        let retry_after = retry_after.and_then(|value| value.to_str().ok()?.parse().ok());
+        let body = response.bytes().await.map_err(unreachable)?;
+        if status.is_success() {
+            let json = if body.is_empty() { b"null" } else { &body[..] };
+            return serde_json::from_slice(json).map_err(|why| Fault::Unexpected(why.to_string()));
+        }
+        let body: Value = serde_json::from_slice(&body).unwrap_or_default();
+        let mut message = body["message"].as_str().unwrap_or("no details");
+        if status == StatusCode::UNAUTHORIZED {
+            TokenCache::renew_all();
+            // A gateway's own message may quote the credentials.
+            message = "missing or invalid credentials";
+        }
+        Err(Fault::Status {
+            status,
+            message: message.chars().take(MESSAGE_CHARS_MAX).collect(),
+            retry_after: retry_after.map(Duration::from_secs),
+        })
+    }
+}
+
+fn read_tls(config: &Registry, options: &RegistryOptions) -> Result<Tls, String> {
+    let certificate = http::read_pem(options.cert_file.as_deref())?;
+    let key = http::read_pem(options.key_file.as_deref())?;
+    Ok(Tls {
+        authorities: http::read_pem(config.ca_file.as_deref())?,
+        identity: [certificate, key].concat(),
+    })
+}

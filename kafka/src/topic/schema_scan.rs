@@ -1,0 +1,125 @@
+//! Searches a partition for the copy of a table schema.
+//!
+//! A copy is normally close to the records that use it, so the search reads growing windows around
+//! a given offset until it finds the copy or has covered the partition.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use rdkafka::consumer::Consumer;
+use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
+use rdkafka::message::Headers;
+use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
+use tokio_util::sync::CancellationToken;
+use walbraid_schemas::schema_copy::Collector;
+use walbraid_schemas::{Stop, StopKind, headers};
+
+use super::existence::watermarks;
+use crate::client::{self, LastError, Probe};
+use crate::error::{Error, classify_call};
+
+const FIRST_RADIUS_RECORDS: i64 = 256;
+const RADIUS_GROWTH: i64 = 8;
+const POLL: Duration = Duration::from_millis(100);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A partition to search. It connects only during a search.
+#[derive(Clone)]
+pub struct SchemaScan {
+    config: ClientConfig,
+    topic: String,
+    partition: i32,
+}
+
+impl SchemaScan {
+    /// `config` is that of a client that reads the partition.
+    pub fn new(mut config: ClientConfig, topic: &str, partition: i32) -> Self {
+        config.set("enable.partition.eof", "true");
+        Self {
+            config,
+            topic: topic.to_owned(),
+            partition,
+        }
+    }
+
+    /// Searches for `fingerprint` around offset `near`, and returns every table seen on the way.
+    /// Dropping the future ends the search.
+    pub async fn find(&self, fingerprint: i64, near: i64) -> Result<Collector, Error> {
+        let (scan, cancel) = (self.clone(), CancellationToken::new());
+        let _guard = cancel.clone().drop_guard();
+        tokio::task::spawn_blocking(move || scan.search(fingerprint, near, &cancel))
+            .await
+            .map_err(|error| Stop::new(StopKind::Internal, format!("schema search: {error}")))?
+            .map_err(|error| classify_call(&error, Some(&self.topic)))
+    }
+
+    fn search(&self, wanted: i64, near: i64, cancel: &CancellationToken) -> KafkaResult<Collector> {
+        let probe: Arc<Probe> = client::create(&self.config, LastError::default())?;
+        let mut found = Collector::default();
+        let is_done = |found: &Collector| found.get(wanted).is_some() || cancel.is_cancelled();
+        let mut radius = FIRST_RADIUS_RECORDS;
+        loop {
+            let (first, end) = watermarks(&probe, &self.topic, self.partition, METADATA_TIMEOUT)?;
+            let near = near.min(end).max(first);
+            let window = (near - radius).max(first)..near.saturating_add(radius).min(end);
+            if !window.is_empty() {
+                self.read(&probe, &window, &mut found, is_done)?;
+            }
+            if is_done(&found) || window == (first..end) {
+                return Ok(found);
+            }
+            radius = radius.saturating_mul(RADIUS_GROWTH);
+        }
+    }
+
+    /// After the wanted copy it reads the records already fetched: other tables are needed next.
+    fn read(
+        &self,
+        probe: &Probe,
+        window: &Range<i64>,
+        found: &mut Collector,
+        is_done: impl Fn(&Collector) -> bool,
+    ) -> KafkaResult<()> {
+        let mut assignment = TopicPartitionList::new();
+        assignment.add_partition_offset(
+            &self.topic,
+            self.partition,
+            Offset::Offset(window.start),
+        )?;
+        probe.assign(&assignment)?;
+        let mut last_record = Instant::now();
+        loop {
+            let is_done = is_done(found);
+            match probe.poll(if is_done { Duration::ZERO } else { POLL }) {
+                Some(Ok(record)) => {
+                    last_record = Instant::now();
+                    // rdkafka panics on a header name that is not UTF-8, as a stray record may have.
+                    let is_ours = record.key().is_some_and(headers::is_key);
+                    for header in record
+                        .headers()
+                        .filter(|_| is_ours)
+                        .into_iter()
+                        .flat_map(Headers::iter)
+                    {
+                        found.offer(header.key, header.value.unwrap_or_default());
+                    }
+                    if record.offset() + 1 >= window.end {
+                        break;
+                    }
+                }
+                Some(Err(KafkaError::PartitionEOF(_))) => break,
+                _ if is_done => break,
+                Some(Err(error)) if !classify_call(&error, None).is_temporary => return Err(error),
+                _ if last_record.elapsed() > READ_TIMEOUT => {
+                    return Err(KafkaError::MessageConsumption(
+                        RDKafkaErrorCode::OperationTimedOut,
+                    ));
+                }
+                _ => {}
+            }
+        }
+        probe.unassign()
+    }
+}

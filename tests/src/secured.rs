@@ -1,0 +1,66 @@
+//! A test's own Kafka cluster with TLS, SASL and ACLs.
+//!
+//! `admin` is a superuser and `alice` has no privileges. A user's password is `<user>-secret`.
+
+use rdkafka::ClientConfig;
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use serde_json::json;
+
+use crate::config::Config;
+use crate::service::Service;
+use crate::wait::PATIENCE;
+
+/// The cluster. Dropping it stops the brokers.
+pub struct SecuredKafka {
+    /// Its control process. The address `plain` needs no login.
+    pub service: Service,
+}
+
+impl SecuredKafka {
+    /// Starts the brokers.
+    pub async fn start(brokers: usize) -> Self {
+        Self {
+            service: Service::start("secured_kafka", &[&brokers.to_string()]).await,
+        }
+    }
+
+    /// Points `config` at the cluster, without credentials.
+    pub fn connect<'a>(&self, config: &'a mut Config, mechanism: &str) -> &'a mut Config {
+        config
+            .text(
+                "kafka",
+                "bootstrap.servers",
+                self.service.address("secured"),
+            )
+            .text("kafka", "security.protocol", "sasl_ssl")
+            .text("kafka", "ssl.ca.location", &self.service.path("tls/ca.crt"))
+            .text("kafka", "sasl.mechanisms", mechanism)
+    }
+
+    /// Points `config` at the cluster as `user`. The password is in a file named after the user.
+    pub fn configure(&self, config: &mut Config, user: &str) {
+        let file = self.service.write(user, &format!("{user}-secret"));
+        self.connect(config, "SCRAM-SHA-512")
+            .text("kafka", "sasl.username", user)
+            .text("kafka", "sasl.password_file", &file);
+    }
+
+    /// Grants an operation such as `READ` on a `topic` or `group`.
+    pub async fn allow(&self, user: &str, resource: &str, name: &str, operation: &str) {
+        self.service
+            .call(json!(["allow", user, resource, name, operation]))
+            .await;
+    }
+
+    /// Suspends the leader of the topic's first partition. Its connections stay open.
+    pub async fn freeze_leader(&self, topic: &str) {
+        let client: BaseConsumer = ClientConfig::new()
+            .set("bootstrap.servers", self.service.address("plain"))
+            .create()
+            .unwrap();
+        let metadata = client.fetch_metadata(Some(topic), PATIENCE).unwrap();
+        let leader = metadata.topics()[0].partitions()[0].leader();
+        drop(client);
+        self.service.call(json!(["freeze", leader])).await;
+    }
+}

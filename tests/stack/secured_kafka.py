@@ -1,0 +1,152 @@
+"""A Kafka cluster with TLS, SASL and ACLs: python3 -m stack.secured_kafka DIRECTORY BROKERS.
+
+Clients log in by SCRAM-SHA-512, or by OAUTHBEARER with unsigned JWTs, and must log in again every
+few seconds. `admin` is a superuser. A plaintext listener serves the brokers and the test itself.
+Failure detection keeps Kafka's default timeouts.
+"""
+
+import hashlib
+import os
+import signal
+import socket
+import struct
+import subprocess
+import sys
+import time
+from functools import partial
+from pathlib import Path
+
+from . import certificates, kafka, ports, processes, service
+from .layout import Stack
+from .report import Failure
+
+READY_S = 180
+CREATE_ACLS, ALTER_SCRAM_CREDENTIALS = 30, 51
+RESOURCES = {"topic": 2, "group": 3}
+OPERATIONS = {"READ": 3, "WRITE": 4, "CREATE": 5, "DELETE": 6, "DESCRIBE": 8,
+              "DESCRIBE_CONFIGS": 10}
+LITERAL, ALLOW, SHA_512, ITERATIONS = 3, 3, 2, 4096
+# A node runs no registry, so its secured listener takes that port of its block.
+SECURED = "registry"
+
+PROPERTIES = """\
+process.roles=broker,controller
+node.id={number}
+controller.quorum.voters={voters}
+listeners={listeners},CONTROLLER://127.0.0.1:{controller}
+advertised.listeners={listeners}
+controller.listener.names=CONTROLLER
+listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SECURED:SASL_SSL
+log.dirs={data}
+log.cleaner.dedupe.buffer.size=2097152
+auto.create.topics.enable=false
+default.replication.factor={brokers}
+min.insync.replicas={majority}
+offsets.topic.num.partitions=1
+offsets.topic.replication.factor={brokers}
+group.initial.rebalance.delay.ms=0
+ssl.keystore.type=PEM
+ssl.keystore.location={keystore}
+connections.max.reauth.ms=4000
+sasl.enabled.mechanisms=SCRAM-SHA-512,OAUTHBEARER
+listener.name.secured.scram-sha-512.sasl.jaas.config=\
+org.apache.kafka.common.security.scram.ScramLoginModule required;
+listener.name.secured.oauthbearer.sasl.jaas.config=\
+org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;
+authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+super.users=User:ANONYMOUS;User:admin
+"""
+
+
+def string(text: str) -> bytes:
+    return struct.pack(">h", len(text.encode())) + text.encode()
+
+
+def compact(value: bytes) -> bytes:
+    return struct.pack("b", len(value) + 1) + value
+
+
+class Cluster:
+    """Each node is a stack of its own, with its own ports and log."""
+
+    def __init__(self, directory: Path, brokers: int) -> None:
+        certificates.make(Stack(directory))
+        tls = directory / "tls"
+        self.keystore = tls / "server.pem"
+        self.keystore.write_text(
+            (tls / "server.key").read_text() + (tls / "server.crt").read_text())
+        self.nodes = [Stack(directory / str(number)) for number in range(brokers)]
+        for node in self.nodes:
+            node.home.mkdir(parents=True)
+            ports.choose(node)
+
+    def launch(self, number: int) -> "subprocess.Popen[bytes]":
+        node, brokers = self.nodes[number], len(self.nodes)
+        voters = ",".join(f"{index}@127.0.0.1:{voter.ports['kafka_controller']}"
+                          for index, voter in enumerate(self.nodes))
+        listeners = f"PLAINTEXT://{kafka.address(node)},SECURED://127.0.0.1:{node.ports[SECURED]}"
+        properties = PROPERTIES.format(
+            number=number, voters=voters, listeners=listeners, data=node.home / "kafka",
+            controller=node.ports["kafka_controller"], keystore=self.keystore, brokers=brokers,
+            majority=brokers // 2 + 1)
+        return kafka.launch(node, "kafka", properties, "walbraid-secured-testA")
+
+    def start(self) -> None:
+        launched = [self.launch(number) for number in range(len(self.nodes))]
+        for node, process in zip(self.nodes, launched, strict=True):
+            ready = partial(kafka.ready, node.ports["kafka"], len(self.nodes))
+            processes.wait_until_ready(node, "kafka", process, ready, READY_S)
+
+    def stop(self) -> None:
+        for node in self.nodes:
+            processes.kill(node, "kafka")
+            ports.release(node)
+
+    def addresses(self, port: str) -> str:
+        return ",".join(f"127.0.0.1:{node.ports[port]}" for node in self.nodes)
+
+    def alter(self, api: int, version: int, body: bytes, error_at: int) -> None:
+        """Sends an admin request; the broker's distribution has no command-line tools."""
+        request = struct.pack(">hhi", api, version, 1) + string("stack") + body
+        address = ("127.0.0.1", self.nodes[0].ports["kafka"])
+        with socket.create_connection(address, timeout=60) as connection:
+            connection.sendall(struct.pack(">i", len(request)) + request)
+            reader = connection.makefile("rb")
+            response = reader.read(int.from_bytes(reader.read(4), "big"))
+        if response[error_at:error_at + 2] != b"\0\0":
+            raise Failure(f"Kafka refused request {api}: {response!r}")
+        # Brokers apply a committed change after their next metadata fetch, at most 500 ms later.
+        time.sleep(1)
+
+    def set_password(self, user: str, password: str) -> None:
+        salt = os.urandom(16)
+        salted = hashlib.pbkdf2_hmac("sha512", password.encode(), salt, ITERATIONS)
+        upsert = (compact(user.encode()) + struct.pack(">bi", SHA_512, ITERATIONS)
+                  + compact(salt) + compact(salted))
+        # No tags, no deletions, one upsert.
+        self.alter(ALTER_SCRAM_CREDENTIALS, 0, b"\0\1\2" + upsert + b"\0\0", 11 + len(user))
+
+    def allow(self, user: str, resource: str, name: str, operation: str) -> None:
+        acl = (bytes([RESOURCES[resource]]) + string(name) + bytes([LITERAL])
+               + string(f"User:{user}") + string("*") + bytes([OPERATIONS[operation], ALLOW]))
+        self.alter(CREATE_ACLS, 1, struct.pack(">i", 1) + acl, 12)
+
+    def freeze(self, number: int) -> None:
+        os.kill(processes.running(self.nodes[number], "kafka"), signal.SIGSTOP)
+
+
+def main() -> None:
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    cluster = Cluster(Path(sys.argv[1]), int(sys.argv[2]))
+    try:
+        cluster.start()
+        for user in ("admin", "alice"):
+            cluster.set_password(user, f"{user}-secret")
+        addresses = {"plain": cluster.addresses("kafka"), "secured": cluster.addresses(SECURED)}
+        service.serve(addresses, cluster.set_password, cluster.allow, cluster.freeze)
+    finally:
+        cluster.stop()
+
+
+if __name__ == "__main__":
+    main()
