@@ -15,11 +15,13 @@
 mod change_datum;
 mod codec;
 mod form;
+mod version;
 
 use bytes::Bytes;
 
 pub use change_datum::{ChangeDatum, LargeChange, SHARED_BYTES_MIN};
-pub use codec::{DecodeError, EncodeError, SCHEMA, decode, decode_change, encode};
+pub use codec::{DecodeError, EncodeError, SCHEMA, decode_change, encode};
+pub use version::{Version, decode};
 
 use crate::{Incarnation, Lsn, Notice};
 
@@ -34,12 +36,13 @@ pub struct Envelope {
     pub incarnation: Incarnation,
     /// The publisher's timeline when the record was written.
     pub timeline: u32,
-    /// The Kafka offset of the writer's claim; [`NO_CLAIM`] in a claim and in setup's heartbeat.
+    /// The number of the writer's claim: normally its offset in the topic it was written to (see
+    /// [`crate::chain::claim_number`]). [`NO_CLAIM`] in a claim and in setup's heartbeat.
     pub claim_offset: i64,
     /// Hash of what decides which links a WAL gives: publication names, options, protocol.
     /// The same in every record of one claim; 0 in setup's heartbeat.
     pub options_hash: i64,
-    /// Counts the records of one claim. Informs only.
+    /// Counts the records of one claim from 1; 0 if the record is not counted.
     pub seq: i64,
     /// Link: where it ends (only in its last part; `0/0` in the parts before). Heartbeat: up to
     /// where nothing ended. Claim and notice: `0/0`.
@@ -66,9 +69,9 @@ pub enum Body {
 /// A producer's claim: it holds the slot, and writes every link above `confirmed_lsn`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// Counts the claims of an incarnation, as far as their writers knew. Informs only.
+    /// Counts the claims of an incarnation, as far as their writers knew.
     pub generation: i64,
-    /// Random; tells a producer its own claim from another's.
+    /// Random; identifies the claim in any copy of the topic. All zero means no id.
     pub id: [u8; 16],
     /// The slot's confirmed flush LSN, read while holding the slot and before the claim was sent.
     pub confirmed_lsn: Lsn,

@@ -16,6 +16,8 @@ pub const SEQ: &str = "walbraid.seq";
 pub const END_LSN: &str = "walbraid.end-lsn";
 /// The previous end LSN, as `X/X`.
 pub const PREVIOUS_END_LSN: &str = "walbraid.previous-end-lsn";
+/// The envelope version, decimal. Absent in version 1.
+pub const VERSION: &str = "walbraid.version";
 
 /// The value of the header [`KIND`].
 pub fn kind_of(envelope: &Envelope) -> &'static str {
@@ -45,9 +47,13 @@ pub fn key(stream: &str, incarnation: Incarnation) -> String {
 
 /// Whether a record with this key is of a stream, whichever. Anybody may write into a topic.
 pub fn is_key(key: &[u8]) -> bool {
-    let text = std::str::from_utf8(key).ok();
-    let parts = text.and_then(|text| text.rsplit_once('/'));
-    parts.is_some_and(|(_, incarnation)| incarnation.parse::<Incarnation>().is_ok())
+    parse_key(key).is_some()
+}
+
+/// The stream and the incarnation in a key of the form that [`key`] writes.
+pub fn parse_key(key: &[u8]) -> Option<(&str, Incarnation)> {
+    let (stream, incarnation) = std::str::from_utf8(key).ok()?.rsplit_once('/')?;
+    Some((stream, incarnation.parse().ok()?))
 }
 
 #[cfg(test)]

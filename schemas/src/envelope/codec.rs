@@ -53,8 +53,8 @@ pub fn encode(envelope: &Envelope, out: &mut Vec<u8>) -> Result<(), EncodeError>
     written
 }
 
-/// Reads an envelope from its Avro datum. Rows share `datum`'s allocation.
-pub fn decode(datum: &Bytes) -> Result<Envelope, DecodeError> {
+/// Reads a version 1 envelope from its Avro datum. Rows share `datum`'s allocation.
+pub(super) fn decode_v1(datum: &Bytes) -> Result<Envelope, DecodeError> {
     read::<EnvelopeForm<'_>>(datum, &ENVELOPE)?.into_envelope(datum)
 }
 

@@ -10,4 +10,5 @@ mod others;
 mod publisher;
 mod random;
 mod samples;
+mod versions;
 mod writer;

@@ -1,0 +1,95 @@
+//! The released versions of the envelope, each with its schema and its decoder.
+//!
+//! A topic outlives upgrades, so it can mix versions, and the decoder is chosen for each record.
+//! The choice depends on the datum alone: stored prepared transactions have no Kafka headers, and
+//! schema ids change when a registry is rebuilt.
+//!
+//! To add a version:
+//!
+//! 1. Add a variant, a schema and a decoder. Never change a released one.
+//! 2. Make sure that no datum is valid in two versions with different meanings. Appending a field
+//!    or a union branch does that, because a decoder must consume every byte.
+//! 3. Write its number in the [`crate::headers::VERSION`] header, so that older readers report the
+//!    version instead of a damaged record.
+//! 4. Add `tests/golden/envelope-N.hex`.
+
+use bytes::Bytes;
+
+use super::{DecodeError, Envelope, codec};
+use crate::{Stop, StopKind};
+
+/// A version of the envelope that this build can read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Version {
+    /// The first release. Its records need no version header.
+    V1 = 1,
+}
+
+impl Version {
+    /// The version that [`super::encode`] writes.
+    pub const CURRENT: Version = Version::V1;
+
+    /// Every released version, newest first.
+    pub const ALL: &[Version] = &[Version::V1];
+
+    /// The number in the version header.
+    pub fn number(self) -> u32 {
+        self as u32
+    }
+
+    /// The Avro schema.
+    pub fn schema(self) -> &'static str {
+        match self {
+            Version::V1 => codec::SCHEMA,
+        }
+    }
+
+    /// Decodes a datum of exactly this version. Rows share `datum`'s allocation.
+    pub fn decode(self, datum: &Bytes) -> Result<Envelope, DecodeError> {
+        match self {
+            Version::V1 => codec::decode_v1(datum),
+        }
+    }
+
+    /// The version with this schema, however a registry has formatted the text.
+    pub fn of_schema(text: &str) -> Option<Version> {
+        let canonical = |text| Some(apache_avro::Schema::parse_str(text).ok()?.canonical_form());
+        let wanted = canonical(text)?;
+        let mut all = Version::ALL.iter().copied();
+        all.find(|version| canonical(version.schema()).as_ref() == Some(&wanted))
+    }
+
+    /// The version that the header of the record at `offset` declares. Fails if it is unknown.
+    pub fn of_header(header: Option<&[u8]>, offset: i64) -> Result<Version, Stop> {
+        let Some(header) = header else {
+            return Ok(Version::V1);
+        };
+        let number = String::from_utf8_lossy(header).parse::<u32>().ok();
+        let mut all = Version::ALL.iter().copied();
+        all.find(|version| Some(version.number()) == number)
+            .ok_or_else(|| unsupported(number, offset))
+    }
+}
+
+/// Decodes an envelope of any released version. Rows share `datum`'s allocation.
+pub fn decode(datum: &Bytes) -> Result<Envelope, DecodeError> {
+    Version::CURRENT.decode(datum).or_else(|error| {
+        let others = Version::ALL.iter().filter(|one| **one != Version::CURRENT);
+        let mut decoded = others.map(|version| version.decode(datum));
+        decoded.find(Result::is_ok).unwrap_or(Err(error))
+    })
+}
+
+fn unsupported(number: Option<u32>, offset: i64) -> Stop {
+    let message = match number {
+        Some(number) => format!("record {offset} has unsupported envelope version {number}"),
+        None => format!("record {offset} has an invalid envelope version header"),
+    };
+    let newest = Version::CURRENT.number();
+    Stop::new(StopKind::Undecodable, message)
+        .detail(format!(
+            "This walbraid reads envelope versions up to {newest}."
+        ))
+        .hint("Upgrade to the release that wrote the record, then restart. No data is lost.")
+}

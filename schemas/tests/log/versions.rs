@@ -1,0 +1,63 @@
+//! Golden bytes of every released envelope version. The golden files never change.
+
+use bytes::Bytes;
+use walbraid_schemas::StopKind;
+use walbraid_schemas::envelope::{self, Version};
+
+/// The datums of a version, each with the `Debug` text of the envelope it holds.
+fn golden(version: Version) -> Vec<(Bytes, String)> {
+    let (directory, number) = (env!("CARGO_MANIFEST_DIR"), version.number());
+    let path = format!("{directory}/tests/golden/envelope-{number}.hex");
+    let entry = |line: &str| {
+        let (hex, meaning) = line.split_once(' ').unwrap();
+        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
+        (
+            (0..hex.len()).step_by(2).map(byte).collect(),
+            meaning.to_owned(),
+        )
+    };
+    let entries: Vec<_> = std::fs::read_to_string(path)
+        .unwrap()
+        .lines()
+        .map(entry)
+        .collect();
+    assert!(!entries.is_empty());
+    entries
+}
+
+#[test]
+fn every_version_is_decoded_without_being_named() {
+    for &version in Version::ALL {
+        for (datum, meaning) in golden(version) {
+            assert_eq!(format!("{:?}", version.decode(&datum).unwrap()), meaning);
+            assert_eq!(envelope::decode(&datum), version.decode(&datum));
+        }
+    }
+}
+
+#[test]
+fn the_current_version_is_written_byte_for_byte() {
+    for (datum, meaning) in golden(Version::CURRENT) {
+        let mut written = Vec::new();
+        envelope::encode(&envelope::decode(&datum).unwrap(), &mut written).unwrap();
+        assert_eq!(written, datum, "{meaning}");
+    }
+}
+
+#[test]
+fn a_version_is_recognised_by_its_schema_and_by_its_header() {
+    for &version in Version::ALL {
+        let json: serde_json::Value = serde_json::from_str(version.schema()).unwrap();
+        assert_eq!(Version::of_schema(&json.to_string()), Some(version));
+        let header = version.number().to_string();
+        assert_eq!(Version::of_header(Some(header.as_bytes()), 7), Ok(version));
+    }
+    assert_eq!(Version::of_header(None, 7), Ok(Version::V1));
+    let changed = envelope::SCHEMA.replace("\"Ddl\"", "\"Ddl\", \"Other\"");
+    assert_eq!(Version::of_schema(&changed), None);
+    for (header, expected) in [(&b"99"[..], "version 99"), (b"\xff", "invalid")] {
+        let stop = Version::of_header(Some(header), 7).unwrap_err();
+        assert_eq!(stop.kind, StopKind::Undecodable);
+        assert!(stop.message.contains(expected), "{stop}");
+    }
+}
