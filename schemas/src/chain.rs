@@ -9,8 +9,9 @@
 //!
 //! # Terms
 //!
-//! Every record names its writer's claim by the claim's offset. The **newest** claim at a place
-//! of the log is the one with the highest offset before it. *P* is the end of the last link
+//! Every record names its writer's claim by a number that rises from claim to claim. A claim record
+//! is identified by its id; `claims` matches the two. The **newest** claim at a place of the log is
+//! the last one before it. *P* is the end of the last link
 //! taken. *K*, the **covered LSN**, is what is known of the WAL: every link that ended at or
 //! below it was taken (or was no link to whoever covered it first); it is moved by links and by
 //! heartbeats, and `P <= K`. *C* is a claim's confirmed LSN.
@@ -19,9 +20,9 @@
 //!
 //! 1. A record counts only if its claim is the newest at its place. A claim voids the unfinished
 //!    run of the claim before it.
-//! 2. A claim with `C > K` is a break.
+//! 2. A claim with `C > K` is a break, as soon as a link or a heartbeat is written under it.
 //! 3. A link that ends at or below K is dropped. A link with `previous > K` is a break. Any other
-//!    is taken, part by part; with its last part `P = K = end`.
+//!    is taken, part by part; with its last part `P = K = end`. Hazard 17 can lower K first.
 //! 4. A heartbeat with `previous > K` is a break; otherwise `K = max(K, end)`.
 //! 5. A link or heartbeat that passes over P (`previous < P < end`) contradicts what was taken,
 //!    and is a divergence, unless a new claim explains it: another view of the WAL (the options
@@ -90,8 +91,8 @@
 //! 13. *Other lives.* Records of an older incarnation may stand in front of ours: skipped by a
 //!     reader that starts from nothing. Zombies of an older one are void behind setup's
 //!     heartbeat, which counts as a claim for that. Records of a newer one stop the reader.
-//! 14. *The recreated topic.* Offsets start again at 0. The offset of P's claim holds something
-//!     else or lies beyond the end; a reader that passes it and did not find its claim stops.
+//! 14. *The recreated topic.* Offsets start again at 0. A reader stops if it finds another
+//!     incarnation in place of P's claim. Its caller checks that the topic reaches P's claim.
 //! 15. *The zombie at the start.* P was taken under A, then B claimed, and A's zombie still wrote.
 //!     A search for P ends among the zombie's records, which stand where P's own could. The next
 //!     record of B tells: it names a claim that the reader did not come by, since it stands before
@@ -108,18 +109,25 @@
 //!     before it that reader does not know (a position is P alone, and the links before P need not
 //!     be in the log any more), so it lets everything pass that a new claim writes, until it has
 //!     taken a link with rows.
+//! 17. *Discarded heartbeats.* P is 100 and heartbeats have moved K to 200. The publisher is
+//!     restored, or fails over, to 150, and commits a transaction at 180. That is no repeat: the
+//!     heartbeats had the same options and reported no link there. K goes back and the link is
+//!     taken. A later timeline lowers K at once. If a link was discarded too, rule 5 stops.
+//! 18. *The mirrored topic.* Offsets are shifted in either direction, and records or whole ranges
+//!     appear twice. Claim numbers keep their order, and a repeated claim is known by its id.
 
+mod claims;
+mod coverage;
 mod position;
 mod reader;
 mod refusal;
-#[cfg(test)]
-mod restored;
-#[cfg(test)]
-mod script;
-#[cfg(test)]
-mod stories;
 mod tail;
+#[cfg(test)]
+mod tests;
+mod verdict;
 
+pub use claims::claim_number;
 pub use position::{Position, Side};
-pub use reader::{Nothing, Reader, Start, Step, Verdict};
+pub use reader::Reader;
 pub use tail::{Tail, TailStep};
+pub use verdict::{Nothing, Start, Step, Verdict};

@@ -64,7 +64,16 @@ impl Position {
         if offset <= self.claim_offset {
             return Side::AtOrBefore;
         }
-        if matches!(record.body, Body::Claim(_)) || record.claim_offset > self.claim_offset {
+        match record.body {
+            Body::Claim(_) => Side::After,
+            _ => self.side_by_content(record),
+        }
+    }
+
+    /// Like [`Position::side_of`], but without trusting offsets, so it also holds in a mirror of
+    /// the topic. Claim records and the records of older claims are `Unsaid`.
+    pub fn side_by_content(&self, record: &Envelope) -> Side {
+        if record.claim_offset > self.claim_offset {
             return Side::After;
         }
         if record.incarnation != self.incarnation || record.claim_offset < self.claim_offset {

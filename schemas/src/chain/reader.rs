@@ -3,68 +3,22 @@
 //! One call a record, in rising offsets; the answer says what the record is. A reader that
 //! stopped stays stopped: it gives the same answer for ever.
 
+use super::claims::{Claims, Current};
+use super::coverage::Coverage;
 use super::refusal::{self, Refusal};
-use super::{Position, Side};
+use super::{Nothing, Position, Side, Start, Step, Verdict};
 use crate::envelope::NO_CLAIM;
 use crate::{Body, Claim, Envelope, LinkKind, Lsn, Part, Stop};
-
-/// Where a reader is put before its first record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Start {
-    /// Somewhere in the log.
-    Offset,
-    /// At the log's first record: there is nothing further back.
-    LogStart,
-}
-
-/// The answer to one record.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Step {
-    /// The parts kept of an unfinished link are void: throw them away, then look at the verdict.
-    pub voided: bool,
-    /// What the record is.
-    pub verdict: Verdict,
-}
-
-/// What a record is.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
-    /// A part of the next link; more follow. Keep it.
-    Part,
-    /// The part that makes the next link whole. Keep it; with the link goes this position.
-    Link(Position),
-    /// No further link ends up to this LSN.
-    Quiet(Lsn),
-    /// A claim that is now the newest.
-    Claim,
-    /// What the newest claim's writer stopped for; true until the next claim.
-    Notice,
-    /// Nothing to do.
-    Nothing(Nothing),
-    /// The reader started too far on: start it again further back ([`Reader::restart`]). Offset
-    /// `position.claim_offset` is far enough, or the log's start.
-    SeekBack,
-    /// The lane cannot be read on.
-    Stop(Stop),
-}
-
-/// Why there is nothing to do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Nothing {
-    /// What it says was known.
-    Repeat,
-    /// Its claim is not the newest.
-    Void,
-    /// It is of an older life of the stream.
-    Foreign,
-}
 
 /// Reads a lane: records in, links out.
 #[derive(Clone, Debug)]
 pub struct Reader {
     position: Position,
-    covered: Lsn,
-    newest: Newest,
+    covered: Coverage,
+    newest: Current,
+    claims: Claims,
+    /// The offset of setup's heartbeat, which voids the claims of older incarnations.
+    setup_offset: i64,
     firm: Firm,
     /// Another view than F's was newest since F was taken.
     view_changed: bool,
@@ -76,15 +30,9 @@ pub struct Reader {
     place: Place,
     start: Start,
     first_offset: Option<i64>,
+    /// The first record preceded P's claim, both by its offset and by its claim number.
+    started_early: bool,
     last_offset: i64,
-}
-
-/// The newest claim, as far as it is known.
-#[derive(Clone, Copy, Debug)]
-struct Newest {
-    offset: i64,
-    options_hash: Option<i64>,
-    confirmed: Option<Lsn>,
 }
 
 /// F, the last link taken that every producer with its options has: P, or what stands before the
@@ -106,6 +54,8 @@ struct Commit {
 #[derive(Clone, Copy, Debug)]
 struct Run {
     commit_lsn: Lsn,
+    /// The `seq` of part 0.
+    first_seq: i64,
     next_number: u32,
     names_tables: bool,
 }
@@ -115,8 +65,6 @@ struct Run {
 enum Place {
     /// Nothing yet.
     Unknown(Start),
-    /// Started before P's claim, which must come by.
-    BeforeClaim,
     /// Started at or before the place where P was taken.
     Following,
     /// Started at the log's first record, which followed P: older claims may be gone.
@@ -132,12 +80,10 @@ impl Reader {
     pub fn new(position: Position, start: Start) -> Reader {
         Reader {
             position,
-            covered: position.end_lsn,
-            newest: Newest {
-                offset: position.claim_offset,
-                options_hash: position.options_hash,
-                confirmed: None,
-            },
+            covered: Coverage::up_to(position.end_lsn),
+            newest: Current::of_position(&position),
+            claims: Claims::default(),
+            setup_offset: NO_CLAIM,
             firm: Firm {
                 end_lsn: position.end_lsn,
                 options_hash: position.options_hash,
@@ -150,6 +96,7 @@ impl Reader {
             place: Place::Unknown(start),
             start,
             first_offset: None,
+            started_early: false,
             last_offset: -1,
         }
     }
@@ -167,12 +114,14 @@ impl Reader {
 
     /// K: no link ends between the position and this LSN.
     pub fn quiet_until(&self) -> Lsn {
-        self.covered
+        self.covered.end()
     }
 
-    /// The newest claim that is known; -1 when none is.
+    /// The newest claim that is known; -1 when none is. Until a record uses the claim, this is
+    /// its offset, and then its number.
     pub fn newest_claim_offset(&self) -> i64 {
-        self.newest.offset
+        let waiting = self.claims.waiting().unwrap_or(self.setup_offset);
+        self.newest.number.max(waiting)
     }
 
     /// Whether the reader knows that it started early enough, and has not stopped.
@@ -212,7 +161,7 @@ impl Reader {
         matches!(self.place, Place::Following)
             && self.start == Start::Offset
             && claim_offset != NO_CLAIM
-            && self.first_offset.is_some_and(|first| first > claim_offset)
+            && !self.started_early
     }
 
     fn judge(&mut self, offset: i64, record: &Envelope) -> Result<Verdict, Refusal> {
@@ -225,21 +174,22 @@ impl Reader {
             return Err(refusal::out_of_order(offset, self.last_offset));
         }
         self.last_offset = offset;
-        self.first_offset.get_or_insert(offset);
-        self.expect_own_claim(offset, record)?;
-
-        let writer = writer_of(offset, record);
-        if writer > offset || (writer == offset && !matches!(record.body, Body::Claim(_))) {
-            return Err(refusal::impossible_claim(offset, writer));
-        }
-        if writer < self.newest.offset {
-            return Ok(Verdict::Nothing(Nothing::Void));
+        if self.first_offset.is_none() {
+            let own = self.position.claim_offset;
+            self.first_offset = Some(offset);
+            self.started_early = offset <= own && record.claim_offset < own;
         }
         if record.incarnation != self.position.incarnation {
             return self.foreign(offset, record);
         }
-        if let Body::Claim(claim) = &record.body {
-            return self.claim(offset, record, claim);
+        match &record.body {
+            Body::Claim(claim) if claim.id == [0; 16] => {
+                return self.claim_without_id(offset, record, claim);
+            }
+            Body::Claim(claim) => return self.claim(offset, record, claim),
+            _ if self.newest.voids(record.claim_offset) => return self.void(offset, record),
+            Body::Notice(_) => return Ok(Verdict::Notice),
+            _ => {}
         }
         if let Place::Unknown(start) = self.place
             && let Some(verdict) = self.settle(offset, record, start)?
@@ -248,38 +198,31 @@ impl Reader {
         }
         self.expect_newest(offset, record)?;
         match &record.body {
-            Body::Claim(_) => Ok(Verdict::Claim),
-            Body::Notice(_) => Ok(Verdict::Notice),
-            Body::Heartbeat(_) => self.heartbeat(offset, record),
             Body::Part(part) => self.part(offset, record, part),
+            _ => self.heartbeat(offset, record),
         }
     }
 
-    /// A reader that started at or before P's claim must find it at its offset (hazard 14).
-    fn expect_own_claim(&mut self, offset: i64, record: &Envelope) -> Result<(), Refusal> {
-        let claim_offset = self.position.claim_offset;
-        if matches!(self.place, Place::Unknown(_)) && offset <= claim_offset {
-            self.place = Place::BeforeClaim;
+    /// Drops a record of a replaced claim, unless it opens the last claim: then its producer took
+    /// an offset of a mirror for its number, and everything it writes would be dropped.
+    fn void(&self, offset: i64, record: &Envelope) -> Result<Verdict, Refusal> {
+        let opens_claim = record.seq == 1
+            && record.claim_offset == offset - 1
+            && self.claims.waiting() == Some(record.claim_offset);
+        match opens_claim && self.is_following() && self.newest.number > offset {
+            true => Err(refusal::claim_number_too_low(offset, self.newest.number)),
+            false => Ok(Verdict::Nothing(Nothing::Void)),
         }
-        if matches!(self.place, Place::BeforeClaim) && offset >= claim_offset {
-            let found = offset == claim_offset
-                && matches!(record.body, Body::Claim(_))
-                && record.incarnation == self.position.incarnation
-                && self
-                    .position
-                    .options_hash
-                    .is_none_or(|hash| hash == record.options_hash);
-            if !found {
-                return Err(Refusal::Stop(refusal::own_claim_missing(&self.position)));
-            }
-            self.place = Place::Following;
-        }
-        Ok(())
     }
 
-    /// A record of another incarnation that its claim does not void (hazard 13).
+    /// A record of another incarnation (hazards 13 and 14).
     fn foreign(&mut self, offset: i64, record: &Envelope) -> Result<Verdict, Refusal> {
+        let void_below = self.newest.number.max(self.setup_offset);
         match self.place {
+            Place::Unknown(_) if self.started_early && offset >= self.position.claim_offset => {
+                Err(Refusal::Stop(refusal::own_claim_missing(&self.position)))
+            }
+            _ if writer_of(offset, record) < void_below => Ok(Verdict::Nothing(Nothing::Void)),
             Place::Unknown(start) if self.position.claim_offset == NO_CLAIM => match start {
                 Start::LogStart => Ok(Verdict::Nothing(Nothing::Foreign)),
                 Start::Offset => Err(Refusal::SeekBack),
@@ -292,31 +235,66 @@ impl Reader {
         }
     }
 
-    /// A claim that is the newest now, or P's own.
+    /// A claim record. It comes into force with the first link or heartbeat under it, so the claim
+    /// of a producer that was refused does no harm.
     fn claim(&mut self, offset: i64, record: &Envelope, claim: &Claim) -> Result<Verdict, Refusal> {
+        if self.start == Start::Offset && self.first_offset == Some(offset) && !self.started_early {
+            return Err(Refusal::SeekBack);
+        }
+        if !self.claims.insert(offset, record, claim) {
+            return Ok(Verdict::Nothing(Nothing::Repeat));
+        }
+        if self
+            .newest
+            .generation
+            .is_some_and(|own| own < claim.generation)
+        {
+            self.newest.replaced = true;
+            self.void_run();
+        }
+        Ok(Verdict::Claim)
+    }
+
+    /// A claim record without an id: its offset is its number, and it is in force at once.
+    fn claim_without_id(
+        &mut self,
+        offset: i64,
+        record: &Envelope,
+        claim: &Claim,
+    ) -> Result<Verdict, Refusal> {
+        let Position {
+            claim_offset,
+            options_hash,
+            ..
+        } = self.position;
         match self.place {
+            _ if offset < self.newest.number => return Ok(Verdict::Nothing(Nothing::Void)),
+            _ if offset == claim_offset => {
+                if options_hash.is_some_and(|hash| hash != record.options_hash) {
+                    return Err(Refusal::Stop(refusal::own_claim_missing(&self.position)));
+                }
+                self.place = Place::Following;
+            }
+            Place::Unknown(_) if self.started_early => {
+                return Err(Refusal::Stop(refusal::own_claim_missing(&self.position)));
+            }
             Place::Unknown(Start::Offset) => return Err(Refusal::SeekBack),
             Place::Unknown(Start::LogStart) => {}
-            _ if offset == self.position.claim_offset => {}
-            _ if claim.confirmed_lsn > self.covered => {
+            _ if claim.confirmed_lsn > self.covered.end() => {
                 return Err(refusal::claim_above(
                     offset,
                     claim.confirmed_lsn,
-                    self.covered,
+                    self.covered.end(),
                 ));
             }
             _ => {}
         }
-        self.adopt(Newest {
-            offset,
-            options_hash: Some(record.options_hash),
-            confirmed: Some(claim.confirmed_lsn),
-        });
+        self.adopt(Current::at_offset(offset, record, claim));
         Ok(Verdict::Claim)
     }
 
     /// Makes a claim the newest.
-    fn adopt(&mut self, newest: Newest) {
+    fn adopt(&mut self, newest: Current) {
         self.void_run();
         self.view_changed |= newest.options_hash != self.firm.options_hash;
         self.newest = newest;
@@ -334,23 +312,27 @@ impl Reader {
         record: &Envelope,
         start: Start,
     ) -> Result<Option<Verdict>, Refusal> {
-        match (self.position.side_of(offset, record), start) {
+        let passed_own_claim = self.started_early
+            && self.claims.generation().is_none()
+            && record.claim_offset < offset;
+        match (self.position.side_by_content(record), start) {
             (Side::AtOrBefore, _) => {
                 self.place = Place::Following;
                 if record.claim_offset != NO_CLAIM {
+                    self.newest.generation = self.claims.generation();
                     return Ok(None);
                 }
                 if record.end_lsn != self.position.end_lsn {
                     return Err(refusal::other_start(record.end_lsn, self.position.end_lsn));
                 }
                 // Setup's heartbeat: what claims stand before it are those of older lives.
-                self.newest.offset = offset;
+                self.setup_offset = offset;
                 Ok(Some(Verdict::Nothing(Nothing::Repeat)))
             }
-            (Side::Unsaid, _) => Ok(Some(match record.body {
-                Body::Notice(_) => Verdict::Notice,
-                _ => Verdict::Nothing(Nothing::Void),
-            })),
+            (Side::Unsaid, _) => Ok(Some(Verdict::Nothing(Nothing::Void))),
+            (Side::After, _) if passed_own_claim => {
+                Err(Refusal::Stop(refusal::own_claim_missing(&self.position)))
+            }
             (Side::After, Start::Offset) => Err(Refusal::SeekBack),
             (Side::After, Start::LogStart) => self.settle_at_log_start(offset, record),
         }
@@ -361,12 +343,12 @@ impl Reader {
         offset: i64,
         record: &Envelope,
     ) -> Result<Option<Verdict>, Refusal> {
-        if record.claim_offset > self.newest.offset {
-            self.adopt(proven_by(record));
+        if record.claim_offset > self.newest.number {
+            let claim = self.claims.resolve(record, self.covered.end());
+            self.adopt(claim.unwrap_or(Current::of_record(record)));
         }
         let p = self.position.end_lsn;
         let known = match &record.body {
-            Body::Notice(_) => return Ok(Some(Verdict::Notice)),
             Body::Part(part) => part.commit_lsn < p,
             _ => record.end_lsn <= p,
         };
@@ -387,16 +369,25 @@ impl Reader {
 
     /// A record's claim must have come by before it, with the same options.
     fn expect_newest(&mut self, offset: i64, record: &Envelope) -> Result<(), Refusal> {
-        if record.claim_offset > self.newest.offset {
-            let gone = self
-                .first_offset
-                .is_some_and(|first| record.claim_offset < first);
-            match self.place {
-                Place::FollowingFromLogStart if gone => self.adopt(proven_by(record)),
+        if record.claim_offset > self.newest.number {
+            let (number, covered) = (record.claim_offset, self.covered.end());
+            let gone = number > offset || self.first_offset.is_some_and(|first| number < first);
+            let claim = match (self.claims.resolve(record, covered), &self.place) {
+                (Some(claim), _) => claim,
+                (None, Place::FollowingFromLogStart) if gone => Current::of_record(record),
                 // It was a zombie that said where we are (hazard 15).
-                Place::Following if gone => return Err(Refusal::SeekBack),
-                _ => return Err(refusal::impossible_claim(offset, record.claim_offset)),
+                (None, Place::Following) if gone && self.start == Start::Offset => {
+                    return Err(Refusal::SeekBack);
+                }
+                (None, _) => return Err(refusal::impossible_claim(offset, number)),
+            };
+            if let Some(confirmed) = claim.confirmed.filter(|confirmed| *confirmed > covered) {
+                return Err(refusal::claim_above(offset, confirmed, covered));
             }
+            self.adopt(claim);
+        }
+        if self.covered.predates(record) && self.newest.confirmed.is_some() {
+            self.uncover(self.position.end_lsn);
         }
         match self.newest.options_hash {
             Some(hash) if hash != record.options_hash => {
@@ -406,22 +397,32 @@ impl Reader {
         }
     }
 
+    /// Takes heartbeats back to `lsn`, or to where the newest claim resumed (hazard 17).
+    fn uncover(&mut self, lsn: Lsn) {
+        self.covered
+            .uncover(lsn.max(self.newest.confirmed.unwrap_or(lsn)));
+    }
+
     fn heartbeat(&mut self, offset: i64, record: &Envelope) -> Result<Verdict, Refusal> {
         let (previous, end) = (record.previous_end_lsn, record.end_lsn);
         if previous > end {
             return Err(refusal::inconsistent(offset, record));
         }
-        if previous > self.covered {
-            return Err(refusal::gap(offset, record, self.covered));
+        if previous > self.covered.end() {
+            return Err(refusal::gap(offset, record, self.covered.end()));
         }
-        if end <= self.covered {
+        if end <= self.covered.end() {
+            // Once this heartbeat is confirmed, the next claim would hide that P is gone.
+            if end >= self.position.end_lsn && record.claim_offset != self.position.claim_offset {
+                self.expect_explained(offset, record)?;
+            }
             return Ok(Verdict::Nothing(Nothing::Repeat));
         }
         self.expect_explained(offset, record)?;
         if self.run.is_some_and(|run| end > run.commit_lsn) {
             return Err(refusal::diverged(offset, record, &self.position));
         }
-        self.covered = end;
+        self.covered.extend(record);
         Ok(Verdict::Quiet(end))
     }
 
@@ -434,9 +435,23 @@ impl Reader {
         if !end_fits || record.previous_end_lsn > part.commit_lsn {
             return Err(refusal::inconsistent(offset, record));
         }
-        if part.commit_lsn < self.covered {
-            // WAL records do not overlap: what starts below K ends at or below it.
-            if record.end_lsn > self.covered || self.is_another_at_p(record, part) {
+        if let Some(since) = self.covered.quiet_since(record)
+            && (since..self.covered.end()).contains(&part.commit_lsn)
+        {
+            // Heartbeats with the same options reported no link here: hazard 16, or else 17.
+            self.expect_explained(offset, record)?;
+            match holds_only_messages(part) && record.end_lsn <= self.covered.end() {
+                true => self.covered.skip_to(record.end_lsn),
+                false => self.uncover(since),
+            }
+        }
+        if part.commit_lsn < self.covered.end() {
+            // WAL records do not overlap: what starts below P or K ends at or below it.
+            let spans = |lsn| part.commit_lsn < lsn && lsn < record.end_lsn;
+            if spans(self.covered.end())
+                || spans(self.position.end_lsn)
+                || self.is_another_at_p(record, part)
+            {
                 return Err(refusal::diverged(offset, record, &self.position));
             }
             return Ok(Verdict::Nothing(Nothing::Repeat));
@@ -446,6 +461,9 @@ impl Reader {
                 return Err(refusal::diverged(offset, record, &self.position));
             }
             Some(run) if part.number > 0 && part.number < run.next_number => {
+                return Ok(Verdict::Nothing(Nothing::Repeat));
+            }
+            Some(run) if part.number == 0 && record.seq > 0 && record.seq == run.first_seq => {
                 return Ok(Verdict::Nothing(Nothing::Repeat));
             }
             Some(run) if part.number == run.next_number => {}
@@ -466,6 +484,7 @@ impl Reader {
         }
         self.run = Some(Run {
             commit_lsn: part.commit_lsn,
+            first_seq: self.run.map_or(record.seq, |run| run.first_seq),
             next_number: part.number + 1,
             names_tables,
         });
@@ -481,8 +500,8 @@ impl Reader {
 
     /// A run that may be taken begins, or begins again.
     fn begin(&mut self, offset: i64, record: &Envelope) -> Result<(), Refusal> {
-        if record.previous_end_lsn > self.covered {
-            return Err(refusal::gap(offset, record, self.covered));
+        if record.previous_end_lsn > self.covered.end() {
+            return Err(refusal::gap(offset, record, self.covered.end()));
         }
         self.expect_explained(offset, record)?;
         self.void_run();
@@ -492,7 +511,7 @@ impl Reader {
     /// A link is whole; one that may be nothing to another producer holds in no view (hazard 16).
     fn take(&mut self, record: &Envelope, may_be_nothing: bool) -> Position {
         self.run = None;
-        self.covered = record.end_lsn;
+        self.covered = Coverage::up_to(record.end_lsn);
         if !may_be_nothing {
             self.view_changed = false;
             self.firm = Firm {
@@ -514,7 +533,7 @@ impl Reader {
     fn expect_explained(&self, offset: i64, record: &Envelope) -> Result<(), Refusal> {
         let (previous, firm) = (record.previous_end_lsn, self.firm.end_lsn);
         let explained = previous >= self.position.end_lsn
-            || (self.newest.offset != self.position.claim_offset
+            || (self.newest.number != self.position.claim_offset
                 && (previous >= firm
                     || self.view_changed
                     || self.newest.confirmed.is_some_and(|c| c >= firm)));
@@ -541,11 +560,7 @@ fn writer_of(offset: i64, record: &Envelope) -> i64 {
     }
 }
 
-/// A claim known only from a record under it.
-fn proven_by(record: &Envelope) -> Newest {
-    Newest {
-        offset: record.claim_offset,
-        options_hash: Some(record.options_hash),
-        confirmed: None,
-    }
+/// Whether the part is a whole transaction that changes no table.
+fn holds_only_messages(part: &Part) -> bool {
+    part.kind == LinkKind::Transaction && part.number == 0 && part.last && part.tables.is_empty()
 }

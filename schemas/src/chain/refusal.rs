@@ -30,6 +30,17 @@ pub(super) fn impossible_claim(offset: i64, claim_offset: i64) -> Refusal {
     )
 }
 
+pub(super) fn claim_number_too_low(offset: i64, newest: i64) -> Refusal {
+    Refusal::Stop(
+        Stop::new(
+            StopKind::ChainBreak,
+            format!("record at offset {offset} starts a claim with a number below {newest}"),
+        )
+        .detail("A producer of an earlier release wrote to a mirror of the topic.")
+        .hint(crate::RECREATE_STREAM),
+    )
+}
+
 pub(super) fn other_options(offset: i64, claim_offset: i64) -> Refusal {
     Refusal::Stop(
         Stop::new(

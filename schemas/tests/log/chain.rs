@@ -9,7 +9,7 @@ use walbraid_schemas::chain::{Position, Reader, Start, Verdict};
 use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::{Body, Envelope, Heartbeat, Lsn, StopKind};
 
-use crate::lane::{INCARNATION, Lane, Link, Move, Reading, read};
+use crate::lane::{INCARNATION, Lane, Link, Move, Reading, read, read_once};
 use crate::publisher::{Event, Publisher, VIEWS};
 use crate::random::{Random, for_seeds};
 use crate::writer::{Writer, record};
@@ -228,6 +228,57 @@ fn any_producers_read_as_the_same_links() {
         }
     });
     seen.check();
+}
+
+/// Gives every claim an id and a generation, as a real producer does.
+fn identify_claims(lane: &mut Lane, random: &mut Random) {
+    let mut generation = 0;
+    for (offset, record) in &mut lane.records {
+        if let Body::Claim(claim) = &mut record.body {
+            generation += i64::from(random.chance(80));
+            claim.generation = generation;
+            claim.id = (*offset as u128 + 1).to_be_bytes();
+        }
+    }
+}
+
+/// Copies a lane at least once, as a mirror does that restarts from an earlier offset.
+fn mirror(lane: &Lane, random: &mut Random) -> Lane {
+    let mut copy = Lane::default();
+    let mut next = 0;
+    while let Some((_, record)) = lane.records.get(next) {
+        copy.append(record.clone(), random);
+        next += 1;
+        if random.chance(4) {
+            next = next.saturating_sub(1 + random.index(8));
+        }
+    }
+    copy
+}
+
+#[test]
+fn claims_with_ids_lose_nothing_in_the_topic_or_in_its_mirror() {
+    for_seeds(CASES, |random, _| {
+        let mut world = World::simulate(random);
+        identify_claims(&mut world.lane, random);
+        let whole = read(&world.lane, 0, world.start(), 0, random);
+        for lane in [&world.lane, &mirror(&world.lane, random)] {
+            for _ in 0..6 {
+                let (taken, position, _) = some_position(&world, &whole, random);
+                let offset = random.below(lane.end() as u64) as i64;
+                let (mut again, seek_back) = read_once(lane, offset, position, Start::Offset);
+                if seek_back || again.waiting {
+                    again = read_once(lane, 0, position, Start::LogStart).0;
+                }
+                assert_eq!(again.stop, None, "{position:?} from offset {offset}");
+                assert!(again.covered >= world.publisher.wal_end, "{again:?}");
+                world.check(&again);
+                if world.views == 1 {
+                    assert_eq!(with_rows(&again.links), with_rows(&whole.links[taken..]));
+                }
+            }
+        }
+    });
 }
 
 /// Where the links end that every producer with the same options has.

@@ -121,7 +121,13 @@ pub(crate) fn read(
     }
 }
 
-fn read_once(lane: &Lane, from: i64, position: Position, start: Start) -> (Reading, bool) {
+/// Reads to the end, or until the reader asks to seek back, which the flag reports.
+pub(crate) fn read_once(
+    lane: &Lane,
+    from: i64,
+    position: Position,
+    start: Start,
+) -> (Reading, bool) {
     let mut reader = Reader::new(position, start);
     let mut kept: Vec<Part> = Vec::new();
     let mut reading = Reading {

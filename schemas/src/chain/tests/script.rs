@@ -5,11 +5,12 @@
 //! last), `message CLAIM OPTIONS PREVIOUS END` (a link that names no table), `later CLAIM OPTIONS
 //! PREVIOUS END` (one that committed at another time), `beat CLAIM OPTIONS PREVIOUS END`, `notice
 //! CLAIM OPTIONS`; `other` in front makes it a record of another incarnation. Links commit one byte
-//! before their end.
+//! before their end. A record may end with `id=N` (a claim's id and generation; without it the
+//! claim has no id), `timeline=N` or `seq=N`.
 
 #![allow(clippy::unwrap_used)]
 
-use super::*;
+use crate::chain::*;
 use crate::envelope::NO_CLAIM;
 use crate::{
     Body, Claim, Envelope, Heartbeat, Incarnation, LinkKind, Lsn, Notice, Part, Stop, StopKind,
@@ -74,6 +75,21 @@ fn tell(step: &Step) -> String {
 }
 
 pub(super) fn parse(text: &str) -> Envelope {
+    let Some((rest, value)) = text.rsplit_once('=') else {
+        return parse_record(text);
+    };
+    let (rest, name) = rest.rsplit_once(' ').unwrap();
+    let (mut record, value) = (parse(rest), value.parse::<u8>().unwrap());
+    match (name, &mut record.body) {
+        ("id", Body::Claim(claim)) => (claim.id, claim.generation) = ([value; 16], value.into()),
+        ("timeline", _) => record.timeline = value.into(),
+        ("seq", _) => record.seq = value.into(),
+        _ => panic!("no attribute: {name}"),
+    }
+    record
+}
+
+fn parse_record(text: &str) -> Envelope {
     let (text, incarnation) = match text.strip_prefix("other ") {
         Some(rest) => (rest, OTHER),
         None => (text, OURS),

@@ -1,15 +1,15 @@
-//! The hazards of [`super`] as data: a log, and what the reader says of each record. The language
+//! The hazards of the chain as data: a log, and what the reader says of each record. The language
 //! is that of [`super::script`].
 
 use super::script::{OURS, at, check, check_each, fresh, parse};
-use super::{Position, Side, Start, Tail, TailStep};
 use crate::Lsn;
+use crate::chain::{Position, Side, Start, Tail, TailStep};
 
 #[test]
 fn plain_log() {
     let log = "
         0 setup 10              => repeat
-        1 claim a 10            => claim
+        1 claim a 10 id=1       => claim
         2 link 1 a 10 20        => link
         3 beat 1 a 20 30        => quiet
         4 beat 1 a 20 30        => repeat
@@ -29,9 +29,9 @@ fn plain_log() {
 fn zombie() {
     let log = "
         0 setup 10              => repeat
-        1 claim a 10            => claim
+        1 claim a 10 id=1       => claim
         2 link 1 a 10 20        => link
-        3 claim b 20            => claim
+        3 claim b 20 id=3       => claim
         4 link 3 b 20 30        => link
         5 link 1 a 20 25        => void
         6 link 1 a 25 30        => void
@@ -46,15 +46,15 @@ fn zombie() {
 fn late_claim() {
     let log = "
         0 setup 10              => repeat
-        1 claim a 10            => claim
+        1 claim a 10 id=1       => claim
         2 link 1 a 10 20        => link
         3 link 1 a 20 30        => link
-        4 claim a 10            => claim
+        4 claim a 10 id=4       => claim
         5 link 1 a 30 40        => void
         6 link 4 a 10 20        => repeat
         7 link 4 a 20 30        => repeat
         8 link 4 a 30 40        => link
-        9 claim a 30            => claim
+        9 claim a 30 id=9       => claim
         10 link 9 a 30 40       => repeat
         11 link 9 a 40 50       => link
     ";
@@ -65,10 +65,10 @@ fn late_claim() {
 fn broken_run() {
     let log = "
         0 setup 10              => repeat
-        1 claim a 10            => claim
+        1 claim a 10 id=1       => claim
         2 part 1 a 10 20 0      => part
         3 part 1 a 10 20 1      => part
-        4 claim a 10            => voids, claim
+        4 claim a 10 id=4       => voids, claim
         5 part 1 a 10 20 2.     => void
         6 part 4 a 10 20 0      => part
         7 part 4 a 10 20 1.     => link
@@ -80,7 +80,7 @@ fn broken_run() {
 fn run_begun_again() {
     let before = "
         0 setup 10              => repeat
-        1 claim a 10            => claim
+        1 claim a 10 id=1       => claim
         2 part 1 a 10 20 0      => part
         3 part 1 a 10 20 1      => part
     ";
@@ -98,7 +98,7 @@ fn run_begun_again() {
     check_each("4", before, &cases);
     let log = "
         0 setup 10              => repeat
-        1 claim a 10            => claim
+        1 claim a 10 id=1       => claim
         2 part 1 a 10 20 1      => stop chain-break
     ";
     check("4, no part 0", fresh(), Start::LogStart, log);
@@ -108,10 +108,10 @@ fn run_begun_again() {
 fn changed_view() {
     let log = "
         0 setup 10              => repeat
-        1 claim a 10            => claim
+        1 claim a 10 id=1       => claim
         2 link 1 a 10 100       => link
         3 link 1 a 100 200      => link
-        4 claim b 100           => claim
+        4 claim b 100 id=4      => claim
         5 link 4 b 100 150      => repeat
         6 link 4 b 150 300      => link
         7 link 4 b 300 310      => link
@@ -119,16 +119,16 @@ fn changed_view() {
     check("5", fresh(), Start::LogStart, log);
     let log = "
         3 link 1 a 100 200      => repeat
-        4 claim b 100           => claim
+        4 claim b 100 id=4      => claim
         5 link 4 b 100 150      => repeat
         6 link 4 b 150 300      => link
     ";
     let log_covered = "
         0 setup 10              => repeat
-        1 claim a 10            => claim
-        2 claim b 10            => claim
+        1 claim a 10 id=1       => claim
+        2 claim b 10 id=2       => claim
         3 beat 2 b 10 230       => quiet
-        4 claim a 10            => claim
+        4 claim a 10 id=4       => claim
         5 link 4 a 10 200       => repeat
         6 link 4 a 200 300      => link
     ";
@@ -145,12 +145,12 @@ fn changed_view() {
 fn back_to_the_old_view() {
     let log = "
         0 setup 10              => repeat
-        1 claim a 10            => claim
+        1 claim a 10 id=1       => claim
         2 link 1 a 10 100       => link
         3 link 1 a 100 200      => link
-        4 claim b 100           => claim
+        4 claim b 100 id=4      => claim
         5 beat 4 b 100 230      => quiet
-        6 claim a 230           => claim
+        6 claim a 230 id=6      => claim
         7 link 6 a 100 300      => link
     ";
     check("6", fresh(), Start::LogStart, log);
@@ -160,8 +160,8 @@ fn back_to_the_old_view() {
 fn seek_too_far() {
     let cases = [
         "4 link 3 b 100 200     => seek back",
-        "3 claim b 100          => seek back",
-        "3 claim a 100          => seek back",
+        "3 claim b 100 id=3     => seek back",
+        "3 claim a 100 id=3     => seek back",
         "2 link 1 a 100 150     => seek back
          3 link 1 a 100 150     => seek back",
         "2 beat 1 a 100 150     => seek back",
@@ -172,7 +172,7 @@ fn seek_too_far() {
         "4 beat 1 a 20 100      => repeat
          5 link 1 a 100 150     => link",
         "0 setup 10             => void
-         1 claim a 20           => claim
+         1 claim a 20 id=1      => claim
          2 link 1 a 20 100      => repeat
          3 link 1 a 100 150     => link",
     ];
@@ -189,7 +189,7 @@ fn seek_too_far() {
         "8, not started yet",
         fresh(),
         Start::Offset,
-        "3 claim a 10 => seek back",
+        "3 claim a 10 id=3 => seek back",
     );
 }
 
@@ -224,10 +224,10 @@ fn truncated_head() {
          6 link 1 a 100 300     => link",
         "5 beat 3 a 100 200     => quiet
          6 link 3 a 100 300     => link",
-        "5 claim a 150          => claim
+        "5 claim a 150 id=5     => claim
          6 notice 5 a           => notice
          7 beat 5 a 100 200     => quiet
-         8 claim a 200          => claim
+         8 claim a 200 id=8     => claim
          9 link 8 a 100 300     => link",
         "5 link 3 a 50 100      => repeat
          6 link 3 a 100 200     => link",
@@ -246,7 +246,7 @@ fn truncated_head() {
         check("10", at(100, 1, "a"), Start::LogStart, case);
     }
     let log = "
-        7 claim a 40            => claim
+        7 claim a 40 id=7       => claim
         8 beat 7 a 10 50        => quiet
         9 link 7 a 10 60        => link
     ";
@@ -275,7 +275,7 @@ fn lost_tail() {
 fn heartbeat_over_an_open_run() {
     let before = "
         0 setup 10              => repeat
-        1 claim a 10            => claim
+        1 claim a 10 id=1       => claim
         2 part 1 a 10 20 0      => part
     ";
     let cases = [
@@ -294,7 +294,7 @@ fn other_lives() {
         2 other link 1 a 3 9    => foreign
         3 setup 10              => repeat
         4 other link 1 a 9 30   => void
-        5 claim a 10            => claim
+        5 claim a 10 id=5       => claim
         6 other link 1 a 9 30   => void
         7 link 5 a 10 20        => link
         8 other setup 30        => void
@@ -337,11 +337,11 @@ fn other_lives() {
 #[test]
 fn recreated_topic() {
     let cases = [
-        "1 link 0 a 10 100      => stop log-truncated",
+        "1 other link 0 a 10 100 => stop log-truncated",
         "1 claim b 10           => stop log-truncated",
         "1 other claim a 10     => stop log-truncated",
         "0 setup 10             => void
-         2 link 1 a 10 20       => stop log-truncated",
+         2 claim a 10           => stop log-truncated",
     ];
     for case in cases {
         check("14", at(100, 1, "a"), Start::Offset, case);
@@ -469,9 +469,9 @@ fn zombie_at_the_start() {
 #[test]
 fn a_message_that_is_nothing_the_next_time() {
     let log = "
-        1 claim a 100           => claim
+        1 claim a 100 id=1      => claim
         2 message 1 a 100 200   => link
-        3 claim a 100           => claim
+        3 claim a 100 id=3      => claim
         4 link 3 a 100 300      => link
     ";
     check("16", at(100, 0, "a"), Start::LogStart, log);
@@ -482,17 +482,17 @@ fn a_message_that_is_nothing_the_next_time() {
     check("16, with a row", at(100, 0, "a"), Start::LogStart, &log);
     // One producer never goes back.
     let log = "
-        1 claim a 100           => claim
+        1 claim a 100 id=1      => claim
         2 message 1 a 100 200   => link
         3 link 1 a 100 300      => stop chain-break
     ";
     check("16, no other claim", at(100, 0, "a"), Start::LogStart, log);
     let log = "
-        1 claim a 100           => claim
+        1 claim a 100 id=1      => claim
         2 link 1 a 100 150      => link
         3 message 1 a 150 200   => link
         4 message 1 a 200 250   => link
-        5 claim a 100           => claim
+        5 claim a 100 id=5      => claim
         6 link 5 a 100 150      => repeat
         7 link 5 a 150 300      => link
     ";
@@ -503,9 +503,9 @@ fn a_message_that_is_nothing_the_next_time() {
         ..at(200, 1, "a")
     };
     let log = "
-        1 claim a 100           => claim
+        1 claim a 100 id=1      => claim
         2 message 1 a 100 200   => repeat
-        3 claim a 100           => claim
+        3 claim a 100 id=3      => claim
         4 beat 3 a 100 250      => quiet
         5 link 3 a 100 300      => link
     ";
