@@ -41,7 +41,7 @@ pub mod slot {
 
 /// Re-exports from `claim::slot_position`.
 pub mod standing {
-    pub use crate::claim::slot_position::look;
+    pub use crate::claim::slot_position::{look, look_with_options};
 }
 
 /// Re-exports from `log::topic`.

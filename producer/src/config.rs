@@ -5,13 +5,18 @@
 //! the environment: the command line does that, and fills these fields. Connection strings and
 //! librdkafka properties pass through; what would break a guarantee is refused in `kafka`.
 
+mod resume;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 pub use walbraid_decode::Streaming;
 pub use walbraid_decode::encoder::RECORD_BYTES_MIN;
 pub use walbraid_schemas::Registry;
 use walbraid_wire::ConnectOptions;
+
+pub use self::resume::{ResumePoint, ResumeSource};
 
 /// Everything one producer is told: one stream, one slot, one lane.
 #[derive(Debug, Clone)]
@@ -37,6 +42,8 @@ pub struct Config {
 pub struct Options {
     /// If another producer holds the slot, wait and take over instead of exiting with an error.
     pub standby: bool,
+    /// Lets the producer continue after retention has emptied the topic.
+    pub resume: Option<Arc<dyn ResumeSource>>,
 }
 
 /// The publisher and what is read there.

@@ -3,6 +3,7 @@
 pub(crate) mod client_errors;
 pub(crate) mod last_claim;
 pub(crate) mod notice;
+mod owner;
 pub(crate) mod properties;
 pub(crate) mod publish;
 pub(crate) mod reader;

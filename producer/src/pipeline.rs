@@ -29,6 +29,7 @@ use crate::source::slot;
 use crate::source::two_phase::{self, Decoding, Settled};
 use crate::stream::run::{Carrier, CarrierStart, Course, Ended, Names};
 use crate::stream::spool::{self, Spools};
+use crate::writer::confirm::Confirmer;
 use crate::writer::lane_writer::{ClaimedLane, LaneStart};
 
 /// Makes the producer's metrics known to `registry`, and returns what carries the slot's
@@ -151,7 +152,7 @@ impl Producer {
         let ended = self.second_look(Some(&preflight.topic), ended).await;
         self.settled = match (&ended, &claimed) {
             (Ok(Ended::Settled(confirmed)), Some(claimed)) => Some(Settled {
-                claim_offset: claimed.offset,
+                claim_offset: claimed.number,
                 confirmed: *confirmed,
             })
             .filter(|settled| !settled.confirmed.is_invalid()),
@@ -177,6 +178,7 @@ impl Producer {
     fn steps(&self) -> Steps<'_> {
         Steps {
             config: &self.config,
+            options: &self.options,
             metrics: &self.metrics,
             shutdown: &self.shutdown,
         }
@@ -253,6 +255,7 @@ impl Producer {
         Log {
             reader,
             claim_offset: before.claim_offset,
+            timeline: before.timeline,
             claim: before.claim.as_ref(),
             settled: settled.map(|settled| settled.confirmed),
         }
@@ -304,6 +307,7 @@ impl Producer {
             terms,
             writer,
             claim_offset,
+            claim_number,
             previous_end_lsn,
         } = placed;
         self.metrics.claims.inc();
@@ -312,11 +316,12 @@ impl Producer {
         ClaimedLane::new(LaneStart {
             terms,
             claim_offset,
+            claim_number,
             confirmed: session.confirmed,
             previous_end_lsn,
             writer,
             reader: Arc::clone(&preflight.reader),
-            teller: session.status.teller(),
+            confirmer: Confirmer::new(session.status.teller(), self.metrics.clone()),
             metrics: self.metrics.clone(),
             shutdown: self.shutdown.clone(),
         })

@@ -1,5 +1,6 @@
 //! Writes records under a claim and tracks what Kafka has acknowledged.
 
+pub(crate) mod confirm;
 pub(crate) mod heartbeat;
 pub(crate) mod lane_writer;
 pub(crate) mod progress;

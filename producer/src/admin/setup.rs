@@ -12,10 +12,9 @@ use crate::hints::BEGIN_ANEW;
 use crate::log::properties;
 use crate::log::publish::Writer;
 use crate::log::reader::{Found, LaneReader};
-use crate::log::record;
+use crate::log::record::{self, Life, Terms};
 use crate::log::registry::SchemaRegistry;
 use crate::log::topic;
-use crate::writer::lane_writer::{Life, Terms};
 
 /// Records among which the first of a lane is looked for; what others wrote may stand before it.
 const FIRST_RECORDS: i64 = 100;

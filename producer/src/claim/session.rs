@@ -82,6 +82,8 @@ pub(crate) struct Log<'a> {
     pub reader: &'a LaneReader,
     /// Where its newest claim lies.
     pub claim_offset: i64,
+    /// The timeline of its newest record.
+    pub timeline: u32,
     /// Its newest claim.
     pub claim: Option<&'a Claim>,
     /// How far it reaches, if the claim before this one ended with all of it confirmed.
@@ -195,7 +197,7 @@ impl Opening<'_> {
     /// Fails if another producer claimed the lane since it was read: the log may reach further now
     /// than the slot is confirmed, and a slot is switched for good.
     async fn expect_no_other_claim(&self) -> Result<(), Failure> {
-        let now = last_claim::read(self.log.reader, self.config).await?;
+        let now = last_claim::read(self.log.reader, self.config, None).await?;
         if now.claim_offset == self.log.claim_offset {
             return Ok(());
         }
@@ -303,7 +305,7 @@ impl Opening<'_> {
         let mut connection = connect(publisher, receive_buffer_bytes).await?;
         let set = format!("SET wal_sender_timeout = {}", facts.wal_sender_timeout_ms);
         connection.simple_query(&set).await?;
-        let (identity, timelines) = timelines(&mut connection).await?;
+        let (identity, timelines) = timelines(&mut connection, self.log.timeline).await?;
         if told.spills_early(facts, timelines.wal_end) {
             connection
                 .simple_query("SET logical_decoding_work_mem = '1MB'")

@@ -1,13 +1,16 @@
-//! Where a slot that nobody reads stands in the log, asked before a producer is started.
+//! Checks that the slot continues the topic, and finds the LSN at which the chain resumes.
 //!
-//! The same look at the same records as a producer takes when it claims the lane (`pipeline`), so
-//! that `setup` and `check` say what `produce` would refuse. Nothing is written, and the slot is
-//! not taken: one that is read by a producer is that producer's to judge.
+//! A producer runs this before it writes a claim, and `setup` and `check` run it to report what
+//! `produce` would refuse. It writes nothing and does not take the slot.
 
-use walbraid_schemas::{Lsn, Stop};
+use std::time::Duration;
 
-use crate::config::Config;
+use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_wire::replication::SystemIdentity;
+
+use crate::config::{Config, Options, ResumeSource};
 use crate::error::{self, Failure};
+use crate::hints::BEGIN_ANEW;
 use crate::log::last_claim::{self, Before};
 use crate::log::reader::LaneReader;
 use crate::log::tail;
@@ -16,10 +19,19 @@ use crate::source::connect::{self, Timelines};
 use crate::source::facts;
 use crate::source::slot;
 
+/// A consumer stores its position once a second, so one that is behind is read a few more times.
+const REREADS: u32 = 6;
+const REREAD_PAUSE: Duration = Duration::from_millis(500);
+
 /// Why a producer would refuse slot and log, if it would. Fails when one of them cannot be asked.
 pub async fn look(config: &Config) -> Result<Option<Stop>, Stop> {
+    look_with_options(config, &Options::default()).await
+}
+
+/// Like [`look`], for a producer that would run with `options`.
+pub async fn look_with_options(config: &Config, options: &Options) -> Result<Option<Stop>, Stop> {
     let reader = LaneReader::new(&config.kafka).map_err(error::once)?;
-    let looked = compare(config, &reader).await;
+    let looked = compare(config, options, &reader).await;
     reader.close().await;
     match looked {
         Ok(()) => Ok(None),
@@ -28,7 +40,7 @@ pub async fn look(config: &Config) -> Result<Option<Stop>, Stop> {
     }
 }
 
-async fn compare(config: &Config, reader: &LaneReader) -> Result<(), Failure> {
+async fn compare(config: &Config, options: &Options, reader: &LaneReader) -> Result<(), Failure> {
     let failed = |error: &walbraid_wire::Error| error::publisher(error);
     let name = &config.publisher.slot;
     let sql = connect::sql(&config.publisher)
@@ -52,37 +64,110 @@ async fn compare(config: &Config, reader: &LaneReader) -> Result<(), Failure> {
     let Some((None, Some(confirmed))) = standing else {
         return Ok(());
     };
-    let before = last_claim::read(reader, config).await?;
+    let before = last_claim::read(reader, config, options.resume.as_ref()).await?;
+    let (identity, timelines) = identify(config, before.timeline).await?;
+    let slot = SlotPosition {
+        config,
+        system_identifier: &identity.system_identifier,
+        confirmed,
+        timelines: &timelines,
+    };
+    let end = reader.offsets().await?.end;
+    slot.locate(reader, &before, end).await.map(drop)
+}
+
+/// Runs [`connect::timelines`] on a connection of its own.
+async fn identify(config: &Config, known: u32) -> Result<(SystemIdentity, Timelines), Failure> {
+    let failed = |error| error::publisher(&error);
     let mut connection = connect::connect(&config.publisher, None)
         .await
-        .map_err(|error| failed(&error))?;
-    let asked = connect::timelines(&mut connection).await;
+        .map_err(failed)?;
+    let asked = connect::timelines(&mut connection, known).await;
     if let Err(error) = connection.close().await {
         tracing::debug!("replication connection ended: {error}");
     }
-    let (identity, timelines) = asked.map_err(|error| failed(&error))?;
-    if let Some(stop) = before.foreign(&identity.system_identifier, name) {
-        return Err(stop.into());
-    }
-    meets(reader, &before, (name, confirmed), &timelines).await
+    asked.map_err(failed)
 }
 
-/// Fails unless the log holds the place of a slot that is confirmed so far. Without a claim, whose
-/// name it would have, the slot may simply be another one.
-pub(crate) async fn meets(
-    reader: &LaneReader,
-    before: &Before,
-    (name, confirmed): (&str, Lsn),
-    timelines: &Timelines,
-) -> Result<(), Failure> {
-    let end = reader.offsets().await?.end;
-    let scan = tail::scan(reader, before.incarnation, confirmed, end).await?;
-    match (
-        tail::previous_end_lsn(&scan, timelines, name),
-        &before.claim,
-    ) {
-        (Ok(_), _) => Ok(()),
-        (Err(stop), None) => Err(slot::or_another(stop).into()),
-        (Err(stop), Some(_)) => Err(stop.into()),
+/// The slot, as the publisher reports it.
+pub(crate) struct SlotPosition<'a> {
+    pub config: &'a Config,
+    pub system_identifier: &'a str,
+    pub confirmed: Lsn,
+    pub timelines: &'a Timelines,
+}
+
+/// Where the chain resumes.
+#[derive(Clone, Copy)]
+pub(crate) struct Location {
+    /// The end of the link before the slot's confirmed LSN.
+    pub previous_end_lsn: Lsn,
+    /// The highest claim number in use.
+    pub highest_claim: i64,
+}
+
+impl SlotPosition<'_> {
+    /// Finds the slot in the records before offset `end`. Fails if it does not continue them.
+    pub(crate) async fn locate(
+        &self,
+        reader: &LaneReader,
+        before: &Before,
+        end: i64,
+    ) -> Result<Location, Failure> {
+        let name = &self.config.publisher.slot;
+        if let Some(stop) = before.foreign(self.system_identifier, name) {
+            return Err(stop.into());
+        }
+        let scan = tail::scan(reader, before.incarnation, self.confirmed, end).await?;
+        if let Some(source) = before.expired.as_deref().filter(|_| scan.is_empty()) {
+            return self.locate_on_subscriber(source).await;
+        }
+        let mut timelines = self.timelines.clone();
+        if timelines.left.is_empty() && scan.needs_history(timelines.current) {
+            timelines.left = identify(self.config, 1).await?.1.left;
+        }
+        match tail::previous_end_lsn(&scan, &timelines, name) {
+            Ok(previous_end_lsn) => Ok(Location {
+                previous_end_lsn,
+                highest_claim: scan.highest_claim,
+            }),
+            // Without a claim that names the slot, it may simply be the wrong one.
+            Err(stop) if before.claim.is_none() => Err(slot::or_another(stop).into()),
+            Err(stop) => Err(stop.into()),
+        }
+    }
+
+    /// The topic has expired. Nothing is lost if the subscriber has read as far as the slot.
+    async fn locate_on_subscriber(&self, source: &dyn ResumeSource) -> Result<Location, Failure> {
+        let (name, confirmed) = (self.config.publisher.slot.as_str(), self.confirmed);
+        let mut point = last_claim::resume_point(source, self.config).await?;
+        let stored = (point.system_identifier.as_str(), point.slot.as_str());
+        if let Some(stop) = last_claim::other_source(stored, (self.system_identifier, name)) {
+            return Err(stop.into());
+        }
+        for _ in 0..REREADS {
+            if point.quiet_until_lsn >= confirmed {
+                break;
+            }
+            tokio::time::sleep(REREAD_PAUSE).await;
+            point = last_claim::resume_point(source, self.config).await?;
+        }
+        let (applied, read) = (point.applied_lsn, point.quiet_until_lsn);
+        let stop = if read < confirmed {
+            let topic = &self.config.kafka.topic;
+            let message = format!("records of topic \"{topic}\" expired before they were read");
+            Stop::new(StopKind::LogTruncated, message).detail(format!(
+                "The subscriber has read up to {read}, and slot \"{name}\" is at {confirmed}."
+            ))
+        } else if applied > self.timelines.wal_end {
+            let message = format!("the subscriber is at {applied}, past the publisher's WAL");
+            Stop::new(StopKind::Timeline, message).detail("The publisher was restored.")
+        } else {
+            return Ok(Location {
+                previous_end_lsn: applied.min(confirmed),
+                highest_claim: point.claim_number,
+            });
+        };
+        Err(stop.hint(BEGIN_ANEW).into())
     }
 }

@@ -6,31 +6,29 @@
 //!    a producer that cannot write does not hold it.
 //! 2. The slot is held before the claim is written: who does not hold it must not claim.
 //!    Nor must who holds another one than the stream's: the claim voids what the right one writes.
-//! 3. The claim is acknowledged before the log is walked back from it: what an older producer wrote
-//!    up to then is seen, and what it writes later is void.
+//! 3. The slot is located in the topic before the claim is written, so a refused producer leaves no
+//!    claim. If records arrive in between, it is located again from the acknowledged claim.
 
 use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 use walbraid_schemas::envelope::NO_CLAIM;
-use walbraid_schemas::{Lsn, Stop};
+use walbraid_schemas::{Lsn, Stop, chain};
 
 use crate::claim::ownership::Claimant;
 use crate::claim::session::Session;
-use crate::claim::slot_position;
-use crate::config::Config;
+use crate::claim::slot_position::SlotPosition;
+use crate::config::{Config, Options};
 use crate::error::{self, Failure};
 use crate::log::last_claim::{self, Before};
 use crate::log::notice;
 use crate::log::properties;
 use crate::log::publish::Writer;
 use crate::log::reader::LaneReader;
-use crate::log::record;
+use crate::log::record::{self, Life, Terms};
 use crate::log::registry::SchemaRegistry;
-use crate::log::tail;
 use crate::log::topic::{self, Topic};
 use crate::metrics::{Metrics, State};
-use crate::writer::lane_writer::{Life, Terms};
 
 /// What is in order before the slot is taken.
 pub(crate) struct Preflight {
@@ -44,7 +42,7 @@ pub(crate) struct Preflight {
 /// A claim that Kafka acknowledged. It is known as soon as it is written: whatever fails behind it,
 /// the notice goes under it.
 pub(crate) struct Claimed {
-    pub offset: i64,
+    pub number: i64,
     pub terms: Terms,
 }
 
@@ -53,12 +51,14 @@ pub(crate) struct Placed {
     pub terms: Terms,
     pub writer: Writer,
     pub claim_offset: i64,
+    pub claim_number: i64,
     pub previous_end_lsn: Lsn,
 }
 
 /// The context that the steps share.
 pub(crate) struct Steps<'a> {
     pub config: &'a Config,
+    pub options: &'a Options,
     pub metrics: &'a Metrics,
     pub shutdown: &'a CancellationToken,
 }
@@ -73,7 +73,9 @@ impl Steps<'_> {
         let registry = Arc::new(SchemaRegistry::new(&self.config.registry, &kafka.topic)?);
         let envelope_schema_id = registry.envelope().await?;
         let reader = Arc::new(LaneReader::new(kafka)?);
-        let before = last_claim::read(&reader, self.config).await?;
+        let mut before =
+            last_claim::read(&reader, self.config, self.options.resume.as_ref()).await?;
+        before.envelope_schema_id = envelope_schema_id;
         let topic = topic.unwrap_or_default();
         Ok(Preflight {
             topic,
@@ -92,37 +94,28 @@ impl Steps<'_> {
         claimed: &mut Option<Claimed>,
     ) -> Result<Placed, Failure> {
         self.metrics.set_state(State::Claiming);
-        let before = &preflight.before;
-        let slot = &self.config.publisher.slot;
-        if let Some(stop) = before.foreign(&session.system_identifier, slot) {
-            return Err(stop.into());
-        }
-        // Without a claim to compare with, only the log tells whether the slot is the stream's.
-        if before.claim.is_none() {
-            let place = (slot.as_str(), session.confirmed);
-            let meets = slot_position::meets(&preflight.reader, before, place, &session.timelines);
-            self.until_shutdown(meets).await?;
-        }
         let terms = self.terms(preflight, session);
         let mut writer = self.writer(&preflight.topic)?;
         let placing = self.place(preflight, session, &terms, &mut writer, claimed);
-        let (claim_offset, previous_end_lsn) = match self.until_shutdown(placing).await {
-            Ok(placed) => placed,
-            Err(failure) => {
-                writer.close().await;
-                return Err(failure);
-            }
-        };
+        let (claim_offset, claim_number, previous_end_lsn) =
+            match self.until_shutdown(placing).await {
+                Ok(placed) => placed,
+                Err(failure) => {
+                    writer.close().await;
+                    return Err(failure);
+                }
+            };
         Ok(Placed {
             terms,
             writer,
             claim_offset,
+            claim_number,
             previous_end_lsn,
         })
     }
 
-    /// Writes the claim. Returns its offset, and the end LSN of the link before the slot's place in
-    /// the log.
+    /// Writes the claim. Returns its offset, its number, and the end LSN of the link before the
+    /// slot's place in the log.
     async fn place(
         &self,
         preflight: &Preflight,
@@ -130,7 +123,16 @@ impl Steps<'_> {
         terms: &Terms,
         writer: &mut Writer,
         claimed: &mut Option<Claimed>,
-    ) -> Result<(i64, Lsn), Failure> {
+    ) -> Result<(i64, i64, Lsn), Failure> {
+        let Preflight { reader, before, .. } = preflight;
+        let position = SlotPosition {
+            config: self.config,
+            system_identifier: &session.system_identifier,
+            confirmed: session.confirmed,
+            timelines: &session.timelines,
+        };
+        let end = reader.offsets().await?.end;
+        let mut location = position.locate(reader, before, end).await?;
         let slot = &self.config.publisher.slot;
         let claimant = Claimant {
             options: &session.options,
@@ -147,20 +149,21 @@ impl Steps<'_> {
         };
         let claim = claimant.claim(rand::random());
         let claim_offset = record::write_claim(terms, writer, claim).await?;
-        *claimed = Some(Claimed {
-            offset: claim_offset,
+        let claimed = claimed.insert(Claimed {
+            number: chain::claim_number(claim_offset, location.highest_claim),
             terms: terms.clone(),
         });
-        let (incarnation, confirmed) = (terms.life.incarnation, session.confirmed);
-        let scan = tail::scan(&preflight.reader, incarnation, confirmed, claim_offset).await?;
-        let previous_end_lsn = tail::previous_end_lsn(&scan, &session.timelines, slot)?;
+        if claim_offset != end {
+            location = position.locate(reader, before, claim_offset).await?;
+            claimed.number = chain::claim_number(claim_offset, location.highest_claim);
+        }
         tracing::info!(
             "claimed lane {} of topic \"{}\" at offset {claim_offset}; slot \"{slot}\" is at {}",
             self.config.kafka.lane,
             self.config.kafka.topic,
             session.confirmed,
         );
-        Ok((claim_offset, previous_end_lsn))
+        Ok((claim_offset, claimed.number, location.previous_end_lsn))
     }
 
     fn writer(&self, topic: &Topic) -> Result<Writer, Failure> {
@@ -198,16 +201,17 @@ impl Steps<'_> {
         stop: &Stop,
     ) {
         let before = &preflight.before;
-        let is_claimed = claimed.is_some() || before.claim_offset != NO_CLAIM;
+        let is_claimed =
+            claimed.is_some() || before.claim_offset != NO_CLAIM || before.expired.is_some();
         if !notice::concerns_lane(stop.kind, is_claimed) {
             return;
         }
-        let Claimed { offset, terms } = claimed.unwrap_or_else(|| Claimed {
-            offset: before.claim_offset,
-            terms: self.terms_before(before),
-        });
+        let (number, terms) = match claimed {
+            Some(claimed) => (claimed.number, claimed.terms),
+            None => (before.claim_offset, self.terms_before(before)),
+        };
         if let Ok(writer) = self.writer(&preflight.topic) {
-            notice::write(&terms, writer, offset, stop).await;
+            notice::write(&terms, writer, number, stop).await;
         }
     }
 
@@ -221,7 +225,7 @@ impl Steps<'_> {
             return;
         };
         let before =
-            tokio::time::timeout(notice::TIME, last_claim::read(&reader, self.config)).await;
+            tokio::time::timeout(notice::TIME, last_claim::read(&reader, self.config, None)).await;
         reader.close().await;
         if let (Ok(Ok(before)), Ok(writer)) = (before, self.writer(&Topic::default())) {
             notice::write(

@@ -5,13 +5,16 @@
 //! is written: a producer that was pointed at the wrong server or the wrong topic must do no harm.
 
 use std::ops::Range;
+use std::sync::Arc;
 
+use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::{Body, Claim, Incarnation, Stop, StopKind};
 
-use crate::config::{Config, Kafka};
+use crate::config::{Config, Kafka, ResumePoint, ResumeSource};
 use crate::error::Failure;
 use crate::hints::BEGIN_ANEW;
-use crate::log::reader::LaneReader;
+use crate::log::reader::{Found, LaneReader};
+use crate::metrics::Cause;
 
 /// What the lane says.
 #[derive(Debug, Clone)]
@@ -20,7 +23,7 @@ pub(crate) struct Before {
     pub incarnation: Incarnation,
     /// The schema's id under which the newest record was written.
     pub envelope_schema_id: i32,
-    /// The timeline of the newest record.
+    /// The timeline of the newest record; 0 if there is none.
     pub timeline: u32,
     /// The claim offset that the newest record names.
     pub claim_offset: i64,
@@ -28,30 +31,41 @@ pub(crate) struct Before {
     pub options_hash: i64,
     /// The claim itself, unless `setup` wrote the record or retention removed the claim.
     pub claim: Option<Claim>,
+    /// Where to ask for the position, if retention has removed every link and heartbeat.
+    pub expired: Option<Arc<dyn ResumeSource>>,
 }
 
 /// Looks at the newest record of the lane and at its claim.
-pub(crate) async fn read(reader: &LaneReader, config: &Config) -> Result<Before, Failure> {
-    let end = reader.end().await?;
+pub(crate) async fn read(
+    reader: &LaneReader,
+    config: &Config,
+    resume: Option<&Arc<dyn ResumeSource>>,
+) -> Result<Before, Failure> {
+    let end = reader.end_of(Some(&config.stream)).await?;
+    let expired = resume.filter(|_| end.offsets.start > 0 && end.published_lsn.is_none());
     let Some(newest) = end.newest else {
-        return Err(without_record(config, &end.offsets).into());
+        let source = expired.ok_or_else(|| without_record(config, &end.offsets))?;
+        return Ok(Before {
+            incarnation: resume_point(source.as_ref(), config).await?.incarnation,
+            envelope_schema_id: 0,
+            timeline: 0,
+            claim_offset: NO_CLAIM,
+            options_hash: 0,
+            claim: None,
+            expired: expired.cloned(),
+        });
     };
     if let Some(stop) = foreign_stream(newest.key.as_deref(), config) {
         return Err(stop.into());
     }
     let envelope_schema_id = newest.schema_id;
-    let envelope = newest.envelope;
-    let (claim_offset, claim) = match envelope.body {
-        Body::Claim(claim) => (newest.offset, Some(claim)),
-        _ if end.offsets.contains(&envelope.claim_offset) => {
-            let found = reader.at(envelope.claim_offset).await?;
-            let claim = found.and_then(|found| match found.envelope.body {
-                Body::Claim(claim) => Some(claim),
-                _ => None,
-            });
-            (envelope.claim_offset, claim)
-        }
-        _ => (envelope.claim_offset, None),
+    let envelope = &newest.envelope;
+    let (claim_offset, claim) = match &envelope.body {
+        Body::Claim(claim) => (newest.offset, Some(claim.clone())),
+        _ => (
+            envelope.claim_offset,
+            claim_of(reader, &newest, end.offsets.start).await?,
+        ),
     };
     Ok(Before {
         incarnation: envelope.incarnation,
@@ -60,6 +74,54 @@ pub(crate) async fn read(reader: &LaneReader, config: &Config) -> Result<Before,
         claim_offset,
         options_hash: envelope.options_hash,
         claim,
+        expired: expired.cloned(),
+    })
+}
+
+/// How far before its expected offset a claim is looked for in a mirror.
+const SHIFT_MAX: i64 = 32;
+
+/// The claim record that `newest` was written under, if it can be found.
+async fn claim_of(
+    reader: &LaneReader,
+    newest: &Found,
+    start: i64,
+) -> Result<Option<Claim>, Failure> {
+    let (number, incarnation) = (newest.envelope.claim_offset, newest.envelope.incarnation);
+    let keep = move |last: &mut Option<Claim>, found: Found| {
+        if let Body::Claim(claim) = found.envelope.body
+            && found.envelope.incarnation == incarnation
+        {
+            *last = Some(claim);
+        }
+    };
+    let counted = newest.offset.saturating_sub(newest.envelope.seq.max(0));
+    for (first, last) in [(number, number), (counted - SHIFT_MAX, counted)] {
+        let range = first.max(start)..last.min(newest.offset - 1) + 1;
+        if let Some(claim) = reader.fold(range, None, keep).await? {
+            return Ok(Some(claim));
+        }
+    }
+    Ok(None)
+}
+
+/// Reads the subscriber's position. An unreachable subscriber is a temporary failure.
+pub(crate) async fn resume_point(
+    source: &dyn ResumeSource,
+    config: &Config,
+) -> Result<ResumePoint, Failure> {
+    source.read(config.kafka.lane).await.map_err(|mut stop| {
+        stop.message = format!(
+            "topic \"{}\" has expired, and the subscriber's position cannot be read: {}",
+            config.kafka.topic, stop.message
+        );
+        match stop.kind {
+            StopKind::ServerUnreachable => Failure::Transient {
+                cause: Cause::Claim,
+                stop,
+            },
+            _ => Failure::Definite(stop),
+        }
     })
 }
 
@@ -75,7 +137,10 @@ fn without_record(config: &Config, offsets: &Range<i64>) -> Stop {
                     "Its {} records were removed, and the slot's place in the log with them.",
                     offsets.end
                 ))
-                .hint(BEGIN_ANEW);
+                .hint(format!(
+                    "Start the producer once with \"subscriber.url\" set: it continues if the \
+                     subscriber has read every record. Otherwise: {BEGIN_ANEW}"
+                ));
         }
         _ => (
             StopKind::TopicMismatch,
@@ -110,29 +175,40 @@ impl Before {
     /// database of its server, which may have been renamed.
     pub(crate) fn foreign(&self, system_identifier: &str, slot: &str) -> Option<Stop> {
         let claim = self.claim.as_ref()?;
-        if claim.system_identifier != system_identifier {
-            let message = format!(
-                "the log was written from the server with system identifier {}, this one has \
-                 {system_identifier}",
-                claim.system_identifier
-            );
-            return Some(
-                Stop::new(StopKind::Timeline, message)
-                    .detail("A server with another identifier is another server, or one made anew.")
-                    .hint("Connect to the former publisher, or set the stream up anew."),
-            );
-        }
-        if claim.slot != slot {
-            let message = format!(
-                "the log was written from slot \"{}\", the configuration says \"{slot}\"",
-                claim.slot
-            );
-            return Some(
-                Stop::new(StopKind::Usage, message)
-                    .detail("Another slot stands elsewhere in the WAL, which would be a gap.")
-                    .hint("Put the former name in \"publisher.slot\", or set the stream up anew."),
-            );
-        }
-        None
+        other_source(
+            (&claim.system_identifier, &claim.slot),
+            (system_identifier, slot),
+        )
     }
+}
+
+/// The error if the system identifier or the slot differs from the one that wrote the topic.
+pub(crate) fn other_source(
+    (written_by, written_from): (&str, &str),
+    (system_identifier, slot): (&str, &str),
+) -> Option<Stop> {
+    if written_by != system_identifier {
+        let message = format!(
+            "the log was written from the server with system identifier {}, this one has \
+                 {system_identifier}",
+            written_by
+        );
+        return Some(
+            Stop::new(StopKind::Timeline, message)
+                .detail("A server with another identifier is another server, or one made anew.")
+                .hint("Connect to the former publisher, or set the stream up anew."),
+        );
+    }
+    if written_from != slot {
+        let message = format!(
+            "the log was written from slot \"{}\", the configuration says \"{slot}\"",
+            written_from
+        );
+        return Some(
+            Stop::new(StopKind::Usage, message)
+                .detail("Another slot stands elsewhere in the WAL, which would be a gap.")
+                .hint("Put the former name in \"publisher.slot\", or set the stream up anew."),
+        );
+    }
+    None
 }

@@ -11,8 +11,7 @@ use std::time::Duration;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::log::publish::Writer;
-use crate::log::record;
-use crate::writer::lane_writer::Terms;
+use crate::log::record::{self, Terms};
 
 /// How long the attempt may take.
 pub(crate) const TIME: Duration = Duration::from_secs(5);

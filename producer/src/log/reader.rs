@@ -16,13 +16,14 @@ use std::time::{Duration, Instant, SystemTime};
 use bytes::Bytes;
 use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
-use rdkafka::message::{BorrowedMessage, Message};
+use rdkafka::message::{BorrowedMessage, Headers, Message};
 use rdkafka::{Offset, TopicPartitionList};
-use walbraid_schemas::{Body, Envelope, Lsn, Stop, StopKind, envelope, frame};
+use walbraid_schemas::{Body, Envelope, Lsn, Stop, StopKind, envelope, frame, headers};
 
 use crate::config::Kafka;
 use crate::error::{self, Failure};
 use crate::log::client_errors::{self, Client};
+use crate::log::owner::Sample;
 use crate::log::publish::CLOSE_TIMEOUT;
 
 /// Without a record for so long, the read of a producer has failed.
@@ -34,6 +35,9 @@ const POLL: Duration = Duration::from_millis(100);
 /// How many records are looked at for the newest one of ours: few, as they may be large; then more,
 /// and many where somebody else wrote into the topic.
 const NEWEST_RECORDS: [i64; 3] = [4, 256, 65_536];
+
+/// How many of the oldest records help to decide whose lane it is.
+const OLDEST_RECORDS: i64 = 8;
 
 /// Reads one lane.
 pub(crate) struct LaneReader {
@@ -149,28 +153,48 @@ impl LaneReader {
 
     /// Where the lane begins and ends, and its newest record.
     pub(crate) async fn end(&self) -> Result<LaneEnd, Failure> {
+        self.end_of(None).await
+    }
+
+    /// Like [`LaneReader::end`], preferring the records of `stream`. Only the records of the
+    /// incarnation that owns the lane are considered.
+    pub(crate) async fn end_of(&self, stream: Option<&str>) -> Result<LaneEnd, Failure> {
         let offsets = self.offsets().await?;
+        let last = |records: i64| offsets.start.max(offsets.end - records)..offsets.end;
+        let keep = |all: &mut Vec<Found>, found| all.push(found);
+        let window = last(NEWEST_RECORDS[0]);
+        let newest = self.fold(window.clone(), Vec::new(), keep).await?;
+        let mut sample = Sample::new(stream);
+        let add = |sample: &mut Sample, found: &Found| {
+            sample.add(found.offset, found.key.as_deref(), &found.envelope);
+        };
+        newest.iter().for_each(|found| add(&mut sample, found));
+        if !sample.is_conclusive() {
+            let oldest = offsets.start..window.start.min(offsets.start + OLDEST_RECORDS);
+            sample = self
+                .fold(oldest, sample, move |sample, found| add(sample, &found))
+                .await?;
+        }
+        let owner = sample.owner();
+        let see = move |end: &mut LaneEnd, found: Found| {
+            if owner.is_none_or(|owner| owner == found.envelope.incarnation) {
+                end.see(found);
+            }
+        };
         let mut end = LaneEnd {
             offsets: offsets.clone(),
             newest: None,
             published_lsn: None,
             link_lsn: None,
         };
-        for records in NEWEST_RECORDS {
-            let from = offsets.start.max(offsets.end - records);
-            end = self.fold(from..offsets.end, end, LaneEnd::see).await?;
-            let is_enough = end.published_lsn.is_some() || records > NEWEST_RECORDS[0];
-            if end.newest.is_some() && is_enough {
-                break;
-            }
+        newest.into_iter().for_each(|found| see(&mut end, found));
+        if end.published_lsn.is_none() {
+            end = self.fold(last(NEWEST_RECORDS[1]), end, see).await?;
+        }
+        if end.newest.is_none() {
+            end = self.fold(last(NEWEST_RECORDS[2]), end, see).await?;
         }
         Ok(end)
-    }
-
-    /// The record at one offset, if it is there and an envelope.
-    pub(crate) async fn at(&self, offset: i64) -> Result<Option<Found>, Failure> {
-        let keep = |one: &mut Option<Found>, found| *one = Some(found);
-        self.fold(offset..offset + 1, None, keep).await
     }
 
     /// Gives each envelope of a range to `each`, in order, and returns what was gathered. The range
@@ -295,6 +319,7 @@ impl Read<'_> {
                 Some(Ok(message)) => {
                     heard = Instant::now();
                     let offset = message.offset();
+                    envelope::Version::of_header(version_header(&message), offset)?;
                     if self.range.contains(&offset)
                         && let Some((schema_id, envelope)) = message.payload().and_then(envelope_of)
                     {
@@ -345,6 +370,12 @@ impl Read<'_> {
             _ => Err(error::kafka_call(&error, self.topic)),
         }
     }
+}
+
+fn version_header<'a>(message: &'a BorrowedMessage<'_>) -> Option<&'a [u8]> {
+    message.key().filter(|key| headers::is_key(key))?;
+    let mut all = message.headers()?.iter();
+    all.find(|header| header.key == headers::VERSION)?.value
 }
 
 fn written_at(message: &BorrowedMessage<'_>) -> Option<SystemTime> {

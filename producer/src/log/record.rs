@@ -3,16 +3,64 @@
 //! Owns how an envelope becomes what Kafka is given, and the records that are written outside of
 //! the loop: setup's first heartbeat, the claim, the notice. Each of these is waited for.
 
+use std::time::Duration;
+
 use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::message::{Header, OwnedHeaders};
 use walbraid_schemas::{
-    Body, Claim, Envelope, Heartbeat, Lsn, Notice, Stop, StopKind, envelope, frame, headers,
+    Body, Claim, Envelope, Heartbeat, Incarnation, Lsn, Notice, Stop, StopKind, envelope, frame,
+    headers,
 };
 
+use crate::config::Config;
 use crate::error::{self, Failure};
 use crate::log::publish::{Record, Report, Unsent, Writer};
 use crate::metrics::Cause;
-use crate::writer::lane_writer::Terms;
+
+/// What every record of a claim says of the stream's life.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Life {
+    pub incarnation: Incarnation,
+    pub timeline: u32,
+    pub options_hash: i64,
+}
+
+/// What every record of a claim says, and how the claim is kept.
+#[derive(Debug, Clone)]
+pub(crate) struct Terms {
+    pub stream: String,
+    pub topic: String,
+    pub life: Life,
+    pub envelope_schema_id: i32,
+    pub memory_bytes: usize,
+    pub heartbeat_interval_ms: u64,
+    pub heartbeat_idle_interval_ms: u64,
+    pub retention_ms: Option<i64>,
+    pub stall_warning: Duration,
+}
+
+impl Terms {
+    pub(crate) fn new(config: &Config, life: Life, envelope_schema_id: i32) -> Terms {
+        let intervals = &config.intervals;
+        Terms {
+            stream: config.stream.clone(),
+            topic: config.kafka.topic.clone(),
+            life,
+            envelope_schema_id,
+            memory_bytes: config.limits.publish_memory_bytes,
+            heartbeat_interval_ms: intervals.heartbeat_interval_ms,
+            heartbeat_idle_interval_ms: intervals.heartbeat_idle_interval_ms,
+            retention_ms: None,
+            stall_warning: Duration::from_millis(intervals.stall_warning_ms),
+        }
+    }
+
+    /// The same for a topic that removes what is older than `retention_ms`.
+    pub(crate) fn within(mut self, retention_ms: Option<i64>) -> Terms {
+        self.retention_ms = retention_ms;
+        self
+    }
+}
 
 /// Writes the claim and waits until Kafka acknowledged it, as long as it takes; returns its offset.
 pub(crate) async fn write_claim(

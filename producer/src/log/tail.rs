@@ -32,6 +32,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use walbraid_schemas::chain::{Tail, TailStep};
+use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Stop, StopKind};
 
 use crate::error::Failure;
@@ -53,7 +54,15 @@ pub(crate) struct Scan {
     /// How many parts of a run lie in front of the window, which begins with the next.
     parts_before: i64,
     newest_claim: Option<i64>,
+    /// The offset of a claim record that has replaced `newest_claim`.
+    replaced_at: Option<i64>,
     claim_in_window: bool,
+    /// The highest claim number of any record.
+    pub highest_claim: i64,
+    /// The timeline of the record at the confirmed LSN.
+    found_on: Option<u32>,
+    /// The end of the newest link on each timeline.
+    links: BTreeMap<u32, Lsn>,
     /// The end of the link before the confirmed LSN, as the record that ends there says.
     previous_end_lsn: Option<Lsn>,
     /// The incarnation of a record of another life that ends there.
@@ -74,7 +83,11 @@ impl Scan {
             window_start: 0,
             parts_before: 0,
             newest_claim: None,
+            replaced_at: None,
             claim_in_window: false,
+            highest_claim: NO_CLAIM,
+            found_on: None,
+            links: BTreeMap::new(),
             previous_end_lsn: None,
             elsewhere: None,
             passed: false,
@@ -87,51 +100,69 @@ impl Scan {
         self.window_start = start;
         self.parts_before = 0;
         self.newest_claim = None;
+        self.replaced_at = None;
         self.claim_in_window = false;
     }
 
     /// Takes the next record of the window.
     fn record(&mut self, found: &Found) {
         let Envelope { claim_offset, .. } = found.envelope;
+        if found.envelope.incarnation != self.incarnation {
+            if found.envelope.end_lsn == self.confirmed {
+                self.elsewhere = Some(found.envelope.incarnation);
+            }
+            return;
+        }
+        self.highest_claim = self.highest_claim.max(claim_offset);
         if let Body::Part(part) = &found.envelope.body
             && found.offset == self.window_start
         {
             self.parts_before = part.number.into();
         }
         if matches!(found.envelope.body, Body::Claim(_)) {
-            self.newest_claim = self.newest_claim.max(Some(found.offset));
-            self.claim_in_window = true;
+            self.replaced_at = Some(found.offset);
             return;
         }
         if let TailStep::Found(previous_end_lsn) = self.tail.offer(&found.envelope) {
             self.previous_end_lsn = Some(previous_end_lsn);
-        }
-        if self
-            .newest_claim
-            .is_some_and(|newest| claim_offset < newest)
-        {
-            return;
+            self.found_on = Some(found.envelope.timeline);
         }
         if self.newest_claim.is_none_or(|newest| claim_offset > newest) {
             self.newest_claim = Some(claim_offset);
-            self.claim_in_window = claim_offset >= self.window_start;
+            self.claim_in_window = self.replaced_at.take() == Some(claim_offset);
         }
-        self.valid(&found.envelope);
+        if self.newest_claim == Some(claim_offset) && self.replaced_at.is_none() {
+            self.valid(&found.envelope);
+        }
+    }
+
+    /// Whether the scan found no link or heartbeat.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.highest.is_empty() && self.previous_end_lsn.is_none()
+    }
+
+    /// Whether judging the scan takes the history of the publisher's `current` timeline.
+    pub(crate) fn needs_history(&self, current: u32) -> bool {
+        let mut seen = self.unchecked(current).chain(self.found_on);
+        seen.any(|timeline| timeline < current)
+    }
+
+    /// The timelines to compare with the publisher. A producer that wrote on the current timeline
+    /// has already compared the earlier ones.
+    fn unchecked(&self, current: u32) -> impl Iterator<Item = u32> {
+        let lowest = self.found_on.filter(|found| *found == current).unwrap_or(0);
+        self.highest.range(lowest..).map(|(timeline, _)| *timeline)
     }
 
     fn valid(&mut self, envelope: &Envelope) {
-        match &envelope.body {
-            Body::Part(part) if part.last => {}
-            Body::Heartbeat(_) => {}
-            Body::Part(_) | Body::Claim(_) | Body::Notice(_) => return,
-        }
         let end = envelope.end_lsn;
-        if envelope.incarnation != self.incarnation {
-            if end == self.confirmed {
-                self.elsewhere = Some(envelope.incarnation);
-            }
-            return;
-        }
+        let link_end = match &envelope.body {
+            Body::Part(part) if part.last => end,
+            Body::Heartbeat(_) => envelope.previous_end_lsn,
+            Body::Part(_) | Body::Claim(_) | Body::Notice(_) => return,
+        };
+        let link = self.links.entry(envelope.timeline).or_insert(link_end);
+        *link = link_end.max(*link);
         let highest = self.highest.entry(envelope.timeline).or_insert(end);
         *highest = end.max(*highest);
         self.lowest = Some(self.lowest.map_or(end, |lowest| lowest.min(end)));
@@ -139,7 +170,7 @@ impl Scan {
     }
 }
 
-/// Walks back from `end`, the offset of our own claim.
+/// Walks back from `end`, the end of the lane or the offset of our own claim.
 pub(crate) async fn scan(
     reader: &LaneReader,
     incarnation: Incarnation,
@@ -201,6 +232,11 @@ pub(crate) fn previous_end_lsn(
     if let Some(stop) = diverged(scan, timelines) {
         return Err(stop);
     }
+    // A heartbeat says nothing about the WAL that the new timeline has past the fork.
+    let fork = scan.found_on.and_then(|found| timelines.left.get(&found));
+    if fork.is_some_and(|fork| scan.confirmed > *fork) {
+        return Err(lost(scan, slot));
+    }
     match (scan.previous_end_lsn, scan.elsewhere) {
         (Some(previous_end_lsn), _) => Ok(previous_end_lsn),
         (None, Some(other)) => Err(Stop::new(
@@ -243,10 +279,12 @@ fn lost(scan: &Scan, slot: &str) -> Stop {
 /// Whether the log holds what this publisher never wrote.
 fn diverged(scan: &Scan, timelines: &Timelines) -> Option<Stop> {
     let current = timelines.current;
-    scan.highest.iter().find_map(|(timeline, end)| {
-        let (limit, what) = match timelines.left.get(timeline) {
-            _ if *timeline == current => (timelines.wal_end, "the publisher's WAL ends"),
-            Some(left) => (*left, "the publisher left that timeline"),
+    scan.unchecked(current).find_map(|timeline| {
+        let (end, link_end) = (scan.highest.get(&timeline)?, scan.links.get(&timeline)?);
+        let (end, limit, what) = match timelines.left.get(&timeline) {
+            _ if timeline == current => (end, timelines.wal_end, "the publisher's WAL ends"),
+            // Heartbeats past the fork lose nothing: readers take them back.
+            Some(left) => (link_end, *left, "the publisher left that timeline"),
             None => {
                 let message = format!("the log reaches {end} on timeline {timeline}");
                 return Some(
@@ -262,10 +300,14 @@ fn diverged(scan: &Scan, timelines: &Timelines) -> Option<Stop> {
             let message = format!("the log reaches {end} on timeline {timeline}");
             Stop::new(StopKind::Timeline, message)
                 .detail(format!("{} at {limit}.", capital(what)))
-                .hint(DIVERGED)
+                .hint(if *link_end > limit { DIVERGED } else { REWOUND })
         })
     })
 }
+
+const REWOUND: &str = "The publisher was restored, or this is a copy of it. If it is the right \
+    server, call pg_switch_wal() between writes until its WAL passes that position, then restart \
+    the producer. The consumer stops if the restore discarded a replicated transaction.";
 
 const DIVERGED: &str = "The publisher was restored, or promoted before it had everything: the \
     subscriber may hold transactions that it has not. Compare both, then set up anew.";
@@ -463,6 +505,13 @@ mod tests {
             stops(&scan, &at(3, 200, &[(2, 150)])),
             Some(StopKind::Timeline)
         );
+        // Only a heartbeat lies past the fork. The slot must not.
+        let records = [claim(), link(0, 120, 100), beat(0, 150, 120)];
+        let (quiet, promoted) = (scanned(120, 0, &records), at(2, 145, &[(1, 130)]));
+        assert!(quiet.needs_history(2) && !quiet.needs_history(1));
+        assert_eq!(stops(&quiet, &promoted), None);
+        let recreated = scanned(140, 0, &records);
+        assert_eq!(stops(&recreated, &promoted), Some(StopKind::SlotAheadOfLog));
         let missing = scanned(150, 0, &[claim(), link(0, 120, 100), link(0, 140, 120)]);
         assert_eq!(
             stops(&missing, &at(1, 150, &[])),

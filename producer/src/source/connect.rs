@@ -16,7 +16,7 @@ pub(crate) struct Timelines {
     pub current: u32,
     /// How far its WAL is written.
     pub wal_end: Lsn,
-    /// The timelines that it left, each with where it left it.
+    /// The timelines that it left, each with where it left it. Empty if they were not read.
     pub left: BTreeMap<u32, Lsn>,
 }
 
@@ -40,12 +40,17 @@ pub(crate) async fn connect(
     Ok(connection)
 }
 
-/// Who the publisher is, and where its timelines branched off.
+/// Identifies the publisher. Some providers refuse TIMELINE_HISTORY, so the history is read only
+/// if the publisher has left the timeline `known` (0 for none).
 pub(crate) async fn timelines(
     connection: &mut Connection,
+    known: u32,
 ) -> Result<(SystemIdentity, Timelines), Error> {
     let identity = connection.identify_system().await?;
-    let history = connection.timeline_history(identity.timeline).await?;
+    let history = match (1..identity.timeline).contains(&known) {
+        true => connection.timeline_history(identity.timeline).await?,
+        false => Vec::new(),
+    };
     let left = history.iter().map(|step| (step.timeline, step.switch_lsn));
     let timelines = Timelines {
         current: identity.timeline,

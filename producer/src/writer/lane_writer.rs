@@ -16,80 +16,35 @@ use std::time::{Duration, Instant, SystemTime};
 use rdkafka::error::RDKafkaErrorCode;
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::LinkPart;
-use walbraid_schemas::{
-    Body, Change, Envelope, Heartbeat, Incarnation, Lsn, Stop, StopKind, headers,
-};
+use walbraid_schemas::{Body, Change, Envelope, Heartbeat, Lsn, Stop, StopKind, headers};
 
-use crate::config::Config;
 use crate::error::{self, Failure};
 use crate::hints::BEGIN_ANEW;
 use crate::log::properties::RECORD_OVERHEAD_BYTES;
 use crate::log::publish::{Record, Report, Unsent, Writer};
 use crate::log::reader::LaneReader;
-use crate::log::record;
+use crate::log::record::{self, Terms};
 use crate::log::request::Question;
 use crate::metrics::latency::Latency;
 use crate::metrics::{Cause, Metrics, State};
-use crate::source::feedback::Teller;
+use crate::writer::confirm::Confirmer;
 use crate::writer::heartbeat::{self, Heartbeats};
 use crate::writer::progress::{Progress, Step};
-
-/// What every record of a claim says of the stream's life.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Life {
-    pub incarnation: Incarnation,
-    pub timeline: u32,
-    pub options_hash: i64,
-}
-
-/// What every record of a claim says, and how the claim is kept.
-#[derive(Debug, Clone)]
-pub(crate) struct Terms {
-    pub stream: String,
-    pub topic: String,
-    pub life: Life,
-    pub envelope_schema_id: i32,
-    memory_bytes: usize,
-    heartbeat_interval_ms: u64,
-    heartbeat_idle_interval_ms: u64,
-    pub stall_warning: Duration,
-}
-
-impl Terms {
-    pub(crate) fn new(config: &Config, life: Life, envelope_schema_id: i32) -> Terms {
-        let intervals = &config.intervals;
-        Terms {
-            stream: config.stream.clone(),
-            topic: config.kafka.topic.clone(),
-            life,
-            envelope_schema_id,
-            memory_bytes: config.limits.publish_memory_bytes,
-            heartbeat_interval_ms: intervals.heartbeat_interval_ms,
-            heartbeat_idle_interval_ms: intervals.heartbeat_idle_interval_ms,
-            stall_warning: Duration::from_millis(intervals.stall_warning_ms),
-        }
-    }
-
-    /// The same for a topic that removes what is older than `retention_ms`.
-    pub(crate) fn within(mut self, retention_ms: Option<i64>) -> Terms {
-        let (told_ms, interval_ms) = (self.heartbeat_idle_interval_ms, self.heartbeat_interval_ms);
-        self.heartbeat_idle_interval_ms =
-            heartbeat::idle_interval_ms(told_ms, interval_ms, retention_ms);
-        self
-    }
-}
 
 /// What a lane begins with, once the claim's place in the log is known.
 pub(crate) struct LaneStart {
     pub terms: Terms,
+    /// Where the claim record is.
     pub claim_offset: i64,
+    /// The number by which records name the claim.
+    pub claim_number: i64,
     /// What the slot says is confirmed.
     pub confirmed: Lsn,
     /// End LSN of the link before the slot's place in the log.
     pub previous_end_lsn: Lsn,
     pub writer: Writer,
     pub reader: Arc<LaneReader>,
-    pub teller: Teller,
+    pub confirmer: Confirmer,
     pub metrics: Metrics,
     pub shutdown: CancellationToken,
 }
@@ -100,10 +55,10 @@ pub(crate) struct ClaimedLane {
     key: String,
     writer: Writer,
     reader: Arc<LaneReader>,
-    teller: Teller,
+    confirmer: Confirmer,
     metrics: Metrics,
     shutdown: CancellationToken,
-    claim_offset: i64,
+    claim_number: i64,
     seq: i64,
     previous_end_lsn: Lsn,
     progress: Progress,
@@ -142,17 +97,22 @@ impl ClaimedLane {
         let LaneStart {
             terms,
             claim_offset,
+            claim_number,
             confirmed,
             previous_end_lsn,
             writer,
             reader,
-            teller,
+            confirmer,
             metrics,
             shutdown,
         } = start;
         let heartbeats = Heartbeats::new(
             terms.heartbeat_interval_ms,
-            terms.heartbeat_idle_interval_ms,
+            heartbeat::idle_interval_ms(
+                terms.heartbeat_idle_interval_ms,
+                terms.heartbeat_interval_ms,
+                terms.retention_ms,
+            ),
             confirmed,
             0,
         );
@@ -161,10 +121,10 @@ impl ClaimedLane {
             terms,
             writer,
             reader,
-            teller,
+            confirmer,
             metrics,
             shutdown,
-            claim_offset,
+            claim_number,
             seq: 0,
             previous_end_lsn,
             progress: Progress::new(claim_offset, confirmed),
@@ -345,8 +305,7 @@ impl ClaimedLane {
             match step {
                 Step::Wait => break,
                 Step::Confirm(lsn) => {
-                    self.teller.confirm(lsn);
-                    self.metrics.set_confirmed(lsn);
+                    self.confirmer.acknowledged(lsn);
                     self.tell_latency(lsn);
                     step = self.progress.step();
                 }
@@ -388,13 +347,18 @@ impl ClaimedLane {
     /// long: a shutdown ends the reading, and what is not read is not confirmed.
     async fn read_jump(&self, expected: i64, found: i64) -> Result<(), Failure> {
         tracing::debug!("offsets jump from {expected} to {found}: reading the lane there");
+        let (incarnation, own) = (self.terms.life.incarnation, self.claim_number);
         let reading = self.reader.fold(
             expected..found,
             None,
-            |foreign: &mut Option<String>, record| {
-                if let Body::Claim(claim) = record.envelope.body {
-                    *foreign = Some(claim.writer);
+            move |foreign: &mut Option<String>, record| match record.envelope.body {
+                _ if record.envelope.incarnation != incarnation => {}
+                Body::Claim(claim) => *foreign = Some(claim.writer),
+                // In a mirror, a claim before ours can have a higher number.
+                _ if record.envelope.claim_offset > own => {
+                    foreign.get_or_insert_with(|| "unknown".to_owned());
                 }
+                _ => {}
             },
         );
         let foreign = tokio::select! {
@@ -429,7 +393,7 @@ impl ClaimedLane {
         Envelope {
             incarnation: self.terms.life.incarnation,
             timeline: self.terms.life.timeline,
-            claim_offset: self.claim_offset,
+            claim_offset: self.claim_number,
             options_hash: self.terms.life.options_hash,
             seq: self.seq,
             end_lsn,

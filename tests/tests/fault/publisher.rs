@@ -181,9 +181,10 @@ async fn a_slot_that_is_gone_stops_the_producer_by_name() {
         message.contains(&bed.name) && message.contains("DETAIL:  "),
         "{message}"
     );
-    // The reader sees the gap by the claim alone.
-    let message = pipeline.consumer().stops(28).await;
-    assert!(message.contains("chain breaks"), "{message}");
+    // The refused producer wrote no claim, so the consumer keeps running and reports the error.
+    let message = pipeline.run(&["wait", "--timeout", "2"]).await.stops(4);
+    assert!(message.contains("slot-ahead-of-log"), "{message}");
+    pipeline.consumer.take().unwrap().terminate().await;
 }
 
 /// From 18 on the walsender only warns of it, and leaves the tables out.

@@ -6,12 +6,15 @@ use rdkafka::message::OwnedHeaders;
 use rdkafka::mocking::MockCluster;
 use rdkafka::producer::DefaultProducerContext;
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
+use walbraid_schemas::Incarnation;
 use walbraid_tests::login::Refusing;
 use walbraid_tests::wait::PATIENCE;
 
 use super::*;
 use crate::config::{Kafka, Limits};
 use crate::log::properties;
+use crate::log::record::Life;
+use crate::source::feedback::Teller;
 
 fn kafka(properties: BTreeMap<String, String>) -> Kafka {
     Kafka {
@@ -59,6 +62,7 @@ fn lane(kafka: &Kafka) -> ClaimedLane {
         life,
         envelope_schema_id: 1,
         memory_bytes: 1 << 20,
+        retention_ms: None,
         heartbeat_interval_ms: 1_000,
         heartbeat_idle_interval_ms: 1_000,
         // Waiting for a report ends with it, and a client may need a while to begin.
@@ -67,11 +71,12 @@ fn lane(kafka: &Kafka) -> ClaimedLane {
     ClaimedLane::new(LaneStart {
         terms,
         claim_offset: -1,
+        claim_number: -1,
         confirmed: Lsn(1),
         previous_end_lsn: Lsn(1),
         writer: Writer::new(&client, &kafka.topic, 0).unwrap(),
         reader: Arc::new(LaneReader::new(kafka).unwrap()),
-        teller: Teller::default(),
+        confirmer: Confirmer::new(Teller::default(), Metrics::default()),
         metrics: Metrics::default(),
         shutdown: CancellationToken::new(),
     })
