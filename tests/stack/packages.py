@@ -39,6 +39,10 @@ READING = (
     Package("python3-venv", "an independent reader of the log gets its libraries by it",
             module="ensurepip"),
 )
+LINTING = (
+    Package("git", "it lists the files to check", "git"),
+    Package("shellcheck", "it checks shell scripts", "shellcheck"),
+)
 
 
 def _is_there(package):

@@ -1,11 +1,10 @@
 //! Samples for readers that are not ours: records with all kinds of values, and lanes of the
 //! simulation with the links that they hold. They are written under cargo's directory for test
-//! data; with `WALBRAID_FASTAVRO_PYTHON` set to a Python that has fastavro,
-//! `read_with_fastavro.py` reads them here and now.
+//! data, and `read_with_fastavro.py` must read them correctly.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::{env, fs};
 
 use serde_json::{Value as Json, json};
 use walbraid_schemas::{Body, Change, Envelope, Table, Value, envelope, frame, row};
@@ -190,11 +189,13 @@ fn samples_for_other_readers() {
     }
     write_records(&directory);
     write_lanes(&directory);
-    let Some(python) = env::var_os("WALBRAID_FASTAVRO_PYTHON") else {
-        return;
-    };
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/read_with_fastavro.py");
-    let status = Command::new(python)
+    let status = Command::new("python3")
+        .env(
+            "PYTHONPATH",
+            concat!(env!("CARGO_MANIFEST_DIR"), "/../tests"),
+        )
+        .args(["-B", "-m", "stack.tools", "avro"])
         .arg(script)
         .arg(&directory)
         .status()

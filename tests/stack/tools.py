@@ -1,0 +1,43 @@
+"""Runs Python in a virtual environment that has the pinned test and lint packages.
+
+    python3 -m stack.tools ENVIRONMENT ARGUMENT...
+
+Each environment is created on first use, in the Cargo target folder.
+"""
+
+import fcntl
+import os
+import subprocess
+import sys
+from pathlib import Path
+from typing import NoReturn
+
+ROOT = Path(__file__).resolve().parents[2]
+ENVIRONMENTS = {
+    "avro": ["fastavro==1.13.1"],
+    "lint": ["ruff==0.17.8", "mypy==2.5.0"],
+}
+
+
+def execute(name: str, arguments: list[str]) -> NoReturn:
+    """Replaces this process with the Python of the named environment."""
+    folder = ROOT / (os.environ.get("CARGO_TARGET_DIR") or "target") / "python" / name
+    folder.parent.mkdir(parents=True, exist_ok=True)
+    python = str(folder / "bin" / "python")
+    packages = ENVIRONMENTS[name]
+    installed = folder / ",".join(packages)
+    # Tests run concurrently: the first creates the environment and the others wait.
+    with folder.with_suffix(".lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not installed.exists():
+            for command in (
+                [sys.executable, "-m", "venv", "--clear", str(folder)],
+                [python, "-m", "pip", "install", "--quiet", *packages],
+            ):
+                subprocess.run(command, check=True, stdin=subprocess.DEVNULL, stdout=sys.stderr)
+            installed.touch()
+    os.execv(python, [python, *arguments])
+
+
+if __name__ == "__main__":
+    execute(sys.argv[1], sys.argv[2:])
