@@ -4,6 +4,10 @@
 //! transaction may take half before it is applied while it arrives, and a quarter for what
 //! librdkafka holds.
 
+mod options;
+
+pub use self::options::Options;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

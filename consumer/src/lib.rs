@@ -19,5 +19,5 @@ mod subscriber;
 mod worker;
 
 pub use compat::*;
-pub use config::Config;
-pub use pipeline::{run, run_with};
+pub use config::{Config, Options};
+pub use pipeline::{run, run_with, run_with_options};

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use walbraid_schemas::notice::{Stop, StopKind};
 
-use crate::config::Config;
+use crate::config::{Config, Options};
 use crate::control::schema;
 use crate::control::stream::{self, Stream};
 use crate::error::{Failure, Retry, in_time};
@@ -53,7 +53,17 @@ pub async fn run_with(
     metrics: Metrics,
     shutdown: CancellationToken,
 ) -> Result<(), Stop> {
-    let config = Arc::new(config);
+    run_with_options(config, Options::default(), metrics, shutdown).await
+}
+
+/// Like [`run_with`], with optional settings.
+pub async fn run_with_options(
+    config: Config,
+    options: Options,
+    metrics: Metrics,
+    shutdown: CancellationToken,
+) -> Result<(), Stop> {
+    let (config, options) = (Arc::new(config), Arc::new(options));
     let Some(known) = prepare(&config, &shutdown).await? else {
         return Ok(());
     };
@@ -63,6 +73,7 @@ pub async fn run_with(
         let group = Group::join(&clients(&config), &config.kafka.topic, tell);
         let mut lanes = Lanes {
             config: Arc::clone(&config),
+            options: Arc::clone(&options),
             known: &known,
             metrics: &metrics,
             group: Arc::new(group.map_err(Failure::into_stop)?),
@@ -226,6 +237,7 @@ type Ended = (i32, u64, Result<(), Stop>);
 /// All lanes of this process.
 struct Lanes<'a> {
     config: Arc<Config>,
+    options: Arc<Options>,
     known: &'a Known,
     metrics: &'a Metrics,
     group: Arc<Group>,
@@ -382,6 +394,7 @@ impl Lanes<'_> {
         let metrics = self.metrics.lane(number);
         let context = LaneContext::new(
             &self.config,
+            &self.options,
             stream,
             *database_oid,
             number,

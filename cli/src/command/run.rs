@@ -45,7 +45,12 @@ pub(crate) async fn consume(mut config: Config) -> Result<(), Stop> {
     let mut registry = Registry::default();
     let shutdown = CancellationToken::new();
     let metrics = walbraid_consumer::metrics::Metrics::new(&config.stream, &mut registry);
-    let pipeline = walbraid_consumer::run_with(config.consumer, metrics, shutdown.clone());
+    let pipeline = walbraid_consumer::run_with_options(
+        config.consumer,
+        config.consumer_options,
+        metrics,
+        shutdown.clone(),
+    );
     let pipeline = async {
         early::of_subscriber(&early).await;
         pipeline.await

@@ -40,6 +40,8 @@ pub(crate) struct Config {
     pub(crate) producer: producer::Config,
     /// What the consumer is told.
     pub(crate) consumer: consumer::Config,
+    /// The consumer's further settings.
+    pub(crate) consumer_options: consumer::Options,
     /// Where metrics and health are served, if anywhere.
     pub(crate) listen: Option<SocketAddr>,
 }
@@ -85,6 +87,7 @@ pub(crate) fn validate(
                 apply,
                 shutdown_timeout_ms,
             },
+            consumer_options: consumer::Options::default(),
             producer: producer::Config {
                 stream: stream.clone(),
                 publisher,

@@ -7,7 +7,7 @@ use std::time::{Instant, SystemTime};
 use uuid::Uuid;
 use walbraid_schemas::notice::Stop;
 
-use crate::config::Config;
+use crate::config::{Config, Options};
 use crate::control::stream::Stream;
 use crate::log::client::Clients;
 use crate::log::group::Group;
@@ -16,6 +16,7 @@ use crate::metrics::LaneMetrics;
 /// What stays the same while a lane is assigned to this process.
 pub(crate) struct LaneContext {
     pub(crate) config: Arc<Config>,
+    pub(crate) options: Arc<Options>,
     pub(crate) stream: Stream,
     pub(crate) database_oid: u32,
     pub(crate) number: u32,
@@ -40,6 +41,7 @@ impl LaneContext {
     /// The context of a lane that was just assigned.
     pub(crate) fn new(
         config: &Arc<Config>,
+        options: &Arc<Options>,
         stream: &Stream,
         database_oid: u32,
         number: u32,
@@ -48,6 +50,7 @@ impl LaneContext {
     ) -> Self {
         Self {
             config: Arc::clone(config),
+            options: Arc::clone(options),
             stream: stream.clone(),
             database_oid,
             number,
