@@ -10,6 +10,7 @@
 
 use tokio_postgres::Client;
 use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::quote;
 
 use crate::error::Failure;
 
@@ -181,7 +182,7 @@ pub const FUNCTIONS: &[&str] = &[
 /// The SQL that gives a role what consuming takes, but for the rights on the user's tables. From
 /// 15 on a plain role is enough; on 14 it must be a superuser.
 pub fn rights_sql(role: &str, server_version: u32) -> Vec<String> {
-    let role = format!("\"{}\"", role.replace('"', "\"\""));
+    let role = quote::identifier(role);
     let mut statements: Vec<String> = FUNCTIONS
         .iter()
         .map(|function| format!("GRANT EXECUTE ON FUNCTION {function} TO {role};"))

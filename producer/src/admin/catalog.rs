@@ -6,6 +6,7 @@ use tokio_postgres::Client;
 use tokio_postgres::types::PgLsn;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::names::OWN_SCHEMA;
+use walbraid_schemas::quote;
 use walbraid_wire::Error;
 
 use crate::config::Publisher;
@@ -79,7 +80,7 @@ pub async fn slot_has_changes(
                      FROM pg_catalog.pg_logical_slot_peek_binary_changes(
                               $1, NULL, $2::int4, VARIADIC $3::text[])
                      GROUP BY xid) AS transactions";
-    let quoted = |name: &String| format!("\"{}\"", name.replace('"', "\"\""));
+    let quoted = |name: &String| quote::identifier(name);
     let names: Vec<String> = publisher.publications.iter().map(quoted).collect();
     let names = names.join(",");
     let mut options = vec!["proto_version", "1", "publication_names", &names];

@@ -11,6 +11,7 @@
 
 use tokio_postgres::Client;
 use walbraid_decode::Streaming;
+use walbraid_schemas::quote;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_wire::Error;
 
@@ -304,16 +305,11 @@ pub fn unfit(facts: &Facts) -> Option<Stop> {
                 .detail("The role lacks the REPLICATION attribute.")
                 .hint(format!(
                     "Run on the publisher: ALTER ROLE {} REPLICATION;",
-                    quoted(&facts.role)
+                    quote::identifier(&facts.role)
                 )),
         );
     }
     None
-}
-
-/// An identifier as SQL wants it, always quoted.
-pub(crate) fn quoted(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 #[cfg(test)]

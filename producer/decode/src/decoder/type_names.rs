@@ -6,6 +6,8 @@
 
 use std::collections::HashMap;
 
+use walbraid_schemas::quote;
+
 /// The types of one replication stream.
 #[derive(Debug, Default)]
 pub(crate) struct TypeNames {
@@ -71,31 +73,7 @@ pub(crate) fn qualified(schema: &str, name: &str) -> String {
     } else {
         schema
     };
-    let mut out = String::with_capacity(schema.len() + name.len() + 1);
-    push_identifier(&mut out, schema);
-    out.push('.');
-    push_identifier(&mut out, name);
-    out
-}
-
-fn push_identifier(out: &mut String, name: &str) {
-    let mut bytes = name.bytes();
-    let plain = bytes
-        .next()
-        .is_some_and(|first| first.is_ascii_lowercase() || first == b'_')
-        && bytes.all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_' || b == b'$');
-    if plain {
-        out.push_str(name);
-    } else {
-        out.push('"');
-        for c in name.chars() {
-            if c == '"' {
-                out.push('"');
-            }
-            out.push(c);
-        }
-        out.push('"');
-    }
+    quote::readable(schema, name)
 }
 
 #[cfg(test)]
