@@ -5,8 +5,10 @@
 //! librdkafka holds.
 
 mod options;
+mod pattern;
 
 pub use self::options::Options;
+pub use self::pattern::{Pattern, PatternError, is_work_table};
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -2,3 +2,4 @@
 
 pub(crate) mod mapper;
 pub(crate) mod relation_cache;
+mod skipped;

@@ -9,6 +9,7 @@ mod compat;
 pub mod config;
 mod control;
 mod error;
+pub mod inspect;
 mod intake;
 mod lane;
 mod log;

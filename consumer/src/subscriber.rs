@@ -8,3 +8,4 @@ pub(crate) mod locks;
 pub(crate) mod origin;
 pub(crate) mod session;
 pub(crate) mod side_session;
+pub(crate) mod target;

@@ -16,6 +16,8 @@ mod copy;
 mod demo;
 #[path = "scenario/dependence.rs"]
 mod dependence;
+#[path = "scenario/exclusion.rs"]
+mod exclusion;
 #[path = "scenario/identity.rs"]
 mod identity;
 #[path = "scenario/log.rs"]
@@ -24,6 +26,8 @@ mod log;
 mod names;
 #[path = "scenario/parallel.rs"]
 mod parallel;
+#[path = "scenario/partition_keys.rs"]
+mod partition_keys;
 #[path = "scenario/partitions.rs"]
 mod partitions;
 #[path = "scenario/pipeline.rs"]
@@ -46,6 +50,8 @@ mod split;
 mod statements;
 #[path = "scenario/subscriber.rs"]
 mod subscriber;
+#[path = "scenario/table_checks.rs"]
+mod table_checks;
 #[path = "scenario/tables.rs"]
 mod tables;
 #[path = "scenario/transactions.rs"]

@@ -15,10 +15,8 @@ use crate::args;
 use crate::config::Config;
 use crate::report::finding;
 use crate::report::output::{json as print_json, line};
-use crate::servers::lookup;
 use crate::servers::refusal;
 use crate::servers::same_database;
-use crate::servers::sequences;
 use crate::servers::session::{self, OrStop};
 use crate::servers::subscriber;
 use crate::servers::subscriber::SetUp;
@@ -131,17 +129,13 @@ async fn subscriber(config: &Config, findings: &mut Vec<Finding>) -> SetUp {
         if let Err(stop) = same_database::refuse(&publisher, &session).await {
             findings.push(Finding::error("subscriber: database", stop));
         }
-        match tables::look(config, &publisher, &session).await {
+        match tables::look(config, &publisher).await {
             Ok(tables) => findings.extend(tables),
             Err(stop) => findings.push(Finding::error("subscriber: tables", stop)),
         }
-        match lookup::look(config, &publisher, &session).await {
-            Ok(slow) => findings.extend(slow),
-            Err(stop) => findings.push(Finding::error("subscriber: indexes", stop)),
-        }
         // Before a stream is there, nobody switches to its subscriber.
         if set_up == SetUp::Yes {
-            match sequences::look(config, &publisher, &session).await {
+            match tables::sequences(config, &publisher, &session).await {
                 Ok(lagging) => findings.extend(lagging),
                 Err(stop) => findings.push(Finding::error("subscriber: sequences", stop)),
             }

@@ -226,6 +226,8 @@ pub(crate) const KEYS: &[Key] = &[
         "sessions",
     ),
     key("consumer.parallel_safe", List, Optional, ""),
+    key("consumer.exclude_tables", List, Optional, ""),
+    key("consumer.allow_narrowing", List, Optional, ""),
     key("consumer.resolver", Flag, Default("true"), ""),
     key(
         "consumer.group",

@@ -11,6 +11,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use walbraid_consumer::config as consumer;
+use walbraid_consumer::config::{Pattern, PatternError};
 use walbraid_producer::config::{self as producer, RECORD_BYTES_MIN};
 use walbraid_schemas::Registry;
 use walbraid_wire::{ConnectOptions, Environment};
@@ -67,6 +68,7 @@ pub(crate) fn validate(
     let registry = check.registry();
     let (limits, intervals) = (check.limits(), check.intervals());
     let apply = check.apply();
+    let consumer_options = check.consumer_options();
     let listen = check.listen();
     check.names();
     check.between_keys();
@@ -87,7 +89,7 @@ pub(crate) fn validate(
                 apply,
                 shutdown_timeout_ms,
             },
-            consumer_options: consumer::Options::default(),
+            consumer_options,
             producer: producer::Config {
                 stream: stream.clone(),
                 publisher,
@@ -260,6 +262,32 @@ impl Check {
             lock_timeout_ms: self.number("consumer.lock_timeout_ms"),
             answer_timeout_ms: self.number("consumer.answer_timeout_ms"),
         }
+    }
+
+    fn consumer_options(&mut self) -> consumer::Options {
+        let mut options = consumer::Options::default();
+        options.exclude_tables = self.patterns("consumer.exclude_tables", Pattern::of_tables);
+        options.allow_narrowing = self.patterns("consumer.allow_narrowing", Pattern::of_columns);
+        options
+    }
+
+    fn patterns(
+        &mut self,
+        name: &str,
+        parse: fn(&str) -> Result<Pattern, PatternError>,
+    ) -> Vec<Pattern> {
+        let hint = "Write for example public.tmp_*. Put names that contain a dot in double quotes.";
+        let mut patterns = Vec::new();
+        for text in self.list(name) {
+            match parse(&text) {
+                Ok(pattern) => patterns.push(pattern),
+                Err(error) => {
+                    let message = format!("key \"{name}\" has invalid pattern '{text}': {error}");
+                    self.refuse(Some(name), message, Some(hint));
+                }
+            }
+        }
+        patterns
     }
 
     fn apply(&mut self) -> consumer::Apply {

@@ -13,6 +13,7 @@
 use tokio_postgres::Client;
 use walbraid_producer::{inspect, publication};
 use walbraid_schemas::Stop;
+use walbraid_schemas::quote;
 
 use crate::config::Config;
 use crate::servers::session::{self, OrStop, Session};
@@ -37,6 +38,9 @@ pub(crate) async fn warn(
         .or_stop("subscriber")?;
     let (mut differ, mut uncounted) = (false, Vec::new());
     for table in published(config, publisher).await? {
+        if config.consumer_options.excludes(&table.0, &table.1) {
+            continue;
+        }
         let name = qualified(&table);
         match (rows(publisher, &name).await, rows(subscriber, &name).await) {
             (Ok(left), Ok(right)) if left > 0 && left != right => {
@@ -144,6 +148,5 @@ async fn rows(client: &Client, name: &str) -> Result<i64, tokio_postgres::Error>
 }
 
 fn qualified((schema, table): &(String, String)) -> String {
-    let quoted = |name: &str| format!("\"{}\"", name.replace('"', "\"\""));
-    format!("{}.{}", quoted(schema), quoted(table))
+    quote::qualified(schema, table)
 }

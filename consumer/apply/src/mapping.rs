@@ -12,7 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use walbraid_schemas::notice::{Stop, StopKind};
-use walbraid_schemas::table::Table;
+use walbraid_schemas::row::Reader;
+use walbraid_schemas::table::{Identity, Table};
 
 use crate::keyplan::plan::Plan;
 use crate::sql::batch_form::{self, Allowed, Batch, Form, Reach};
@@ -20,7 +21,10 @@ use crate::sql::statement::{Cache, Mask, Shape, Statement};
 pub use crate::table::column::{MappedColumn, Moves};
 use crate::table::column_map::ColumnMap;
 use crate::table::lookup::Lookup;
+pub use crate::table::narrowing::Narrowing;
+pub use crate::table::partition_identity::LeafIdentity;
 use crate::table::relation::{IdentityColumn, Relation, RelationKind};
+pub use crate::table::value_type::ValueType;
 use crate::text::quote;
 
 /// What a change's table is on the subscriber.
@@ -35,6 +39,9 @@ pub struct Mapped {
     conflict: Plan,
     cache: Cache,
     batch: Batch,
+    narrowings: Vec<(usize, Narrowing)>,
+    excluded: bool,
+    omits_nulls: bool,
 }
 
 /// Why a table of the publisher cannot be applied to the subscriber.
@@ -105,7 +112,7 @@ impl MappingError {
                 "If the table was renamed or moved to another schema on the publisher, do the same \
                  here: its rows are in the old one. If that was done already, the log still has \
                  changes from before: undo it here, and do it again once they are applied. \
-                 Otherwise create it on the subscriber."
+                 Otherwise create it on the subscriber, or list it in consumer.exclude_tables."
             }
             Self::NotATable { .. } => "Changes are applied to tables and partitioned tables only.",
             Self::ColumnsMissing { .. } => {
@@ -165,19 +172,86 @@ impl Mapped {
             let relation = relation.sql();
             MappingError::ColumnsMissing { relation, columns }
         })?;
+        Ok(Self::from_map(map))
+    }
+
+    /// Like [`Mapped::new`]. If `table` has no replica identity, it gets the one that `leaves`, the
+    /// leaf partitions of `relation`, share.
+    pub fn with_leaves(
+        table: Arc<Table>,
+        relation: Option<Arc<Relation>>,
+        leaves: &[LeafIdentity],
+    ) -> Result<Self, MappingError> {
+        let Some(inferred) = LeafIdentity::infer(&table, leaves) else {
+            return Self::new(table, relation);
+        };
+        Ok(Self {
+            omits_nulls: inferred.identity == Identity::Full,
+            ..Self::new(Arc::new(inferred), relation)?
+        })
+    }
+
+    /// A mapping to no relation. The table's changes are dropped when they enter a `Piece`.
+    pub fn excluded(table: &Table) -> Self {
+        Self {
+            excluded: true,
+            ..Self::from_map(ColumnMap::empty(table))
+        }
+    }
+
+    fn from_map(map: ColumnMap) -> Self {
+        let relation = map.relation();
         let published = |place: usize| map.columns().iter().any(|mapped| mapped.column == place);
-        let insert_error = unfilled(&relation, published).map(Arc::new);
-        let conflict = Plan::new(map.table(), &relation, map.columns(), map.lookup());
+        let insert_error = unfilled(relation, published).map(Arc::new);
+        let conflict = Plan::new(map.table(), relation, map.columns(), map.lookup());
         let allowed = Allowed::of(&map);
         static NEXT: AtomicU64 = AtomicU64::new(1);
-        Ok(Self {
+        Self {
             id: NEXT.fetch_add(1, Ordering::Relaxed),
             map,
             insert_error,
             conflict,
             cache: Cache::default(),
             batch: Batch::new(allowed),
-        })
+            narrowings: Vec::new(),
+            excluded: false,
+            omits_nulls: false,
+        }
+    }
+
+    /// Sets the published columns, by their place, that the subscriber can narrow.
+    #[must_use]
+    pub fn with_narrowings(mut self, mut narrowings: Vec<(usize, Narrowing)>) -> Self {
+        narrowings.sort_by_key(|(place, _)| *place);
+        self.narrowings = narrowings;
+        self
+    }
+
+    /// The published columns, by their place, that the subscriber can narrow.
+    pub fn narrowings(&self) -> &[(usize, Narrowing)] {
+        &self.narrowings
+    }
+
+    /// The places of the columns whose value in `row` the subscriber would change.
+    pub fn narrowed(&self, row: &[u8]) -> impl Iterator<Item = usize> {
+        let mut values = Reader::new(self.table(), row).enumerate();
+        self.narrowings
+            .iter()
+            .filter_map(move |(place, narrowing)| {
+                // An unreadable row fails when it is applied.
+                let (_, value) = values.find(|(at, _)| at == place)?;
+                narrowing.changes(value.ok()?).then_some(*place)
+            })
+    }
+
+    /// Whether the table's changes are dropped.
+    pub fn is_excluded(&self) -> bool {
+        self.excluded
+    }
+
+    /// Whole old rows arrive as keys of a root without an identity, so NULL arrives as "not sent".
+    pub(crate) fn omits_nulls(&self) -> bool {
+        self.omits_nulls
     }
 
     /// A number that no other mapping of this process has.

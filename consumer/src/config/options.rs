@@ -1,6 +1,27 @@
 //! Optional consumer settings. Unlike `Config`, this type can gain fields without breaking callers.
 
+use super::pattern::Pattern;
+
 /// Optional settings of a consumer. Start from [`Options::default`] and set fields.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub struct Options {}
+pub struct Options {
+    /// Published tables whose changes are not applied.
+    pub exclude_tables: Vec<Pattern>,
+    /// Columns that may round or truncate values without their table being marked out of sync.
+    pub allow_narrowing: Vec<Pattern>,
+}
+
+impl Options {
+    /// Whether the table matches `exclude_tables`.
+    pub fn excludes(&self, schema: &str, table: &str) -> bool {
+        let mut patterns = self.exclude_tables.iter();
+        patterns.any(|pattern| pattern.matches_table(schema, table))
+    }
+
+    /// Whether the column matches `allow_narrowing`.
+    pub fn allows_narrowing(&self, schema: &str, table: &str, column: &str) -> bool {
+        let mut patterns = self.allow_narrowing.iter();
+        patterns.any(|pattern| pattern.matches_column(schema, table, column))
+    }
+}

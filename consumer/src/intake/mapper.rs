@@ -31,8 +31,7 @@ use tokio::time::Instant;
 use tokio_postgres::types::Oid;
 use tokio_util::sync::CancellationToken;
 use walbraid_apply::event::{Record, Stored};
-use walbraid_apply::mapping::{Mapped, Target};
-use walbraid_apply::relation::Relation;
+use walbraid_apply::mapping::{Target, ValueType};
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::envelope::{self, Body, Envelope, LinkKind, TableRef};
 use walbraid_schemas::frame;
@@ -40,14 +39,15 @@ use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_schemas::table::Table;
 use walbraid_wire::ConnectOptions;
 
-use crate::config::{Apply, Subscriber};
+use crate::config::{Apply, Options, Subscriber};
 use crate::error::{Failure, Retry, Trouble, in_time};
 use crate::intake::relation_cache::Known;
+use crate::intake::skipped::Skipped;
 use crate::log::fetch::{self, Batch};
 use crate::log::table_cache::Tables;
 use crate::metrics::LaneMetrics;
 use crate::subscriber::catalog;
-use crate::subscriber::side_session;
+use crate::subscriber::{side_session, target};
 
 use self::outlet::Outlet;
 use self::stored::Question;
@@ -100,30 +100,33 @@ pub(crate) struct RecordMapper {
     metrics: LaneMetrics,
     /// What is waited for.
     trouble: Trouble,
-    keys: KeyPlan,
+    rules: TableRules,
+    skipped: Skipped,
     /// Where the lane stood when reading began.
     position: Option<Position>,
 }
 
-/// Whose conflict keys are read, and how.
-pub(crate) struct KeyPlan {
-    /// Somebody needs them.
-    wanted: bool,
+/// The settings that affect how tables are mapped.
+pub(crate) struct TableRules {
+    /// Conflict keys are needed.
+    with_keys: bool,
     /// Tables, as `schema.table`, that are declared safe.
     parallel_safe: Vec<String>,
+    options: Arc<Options>,
 }
 
 /// A relation as it was read, and the fingerprint it is watched by.
 struct Read {
-    relation: Relation,
+    target: Target,
     watch: Option<(Oid, String)>,
 }
 
-impl KeyPlan {
+impl TableRules {
     /// What the configuration asks for.
-    pub(crate) fn new(apply: &Apply) -> Self {
+    pub(crate) fn new(apply: &Apply, options: &Arc<Options>) -> Self {
         Self {
-            wanted: apply.workers.most() > 1,
+            options: Arc::clone(options),
+            with_keys: apply.workers.most() > 1,
             parallel_safe: apply.parallel_safe.clone(),
         }
     }
@@ -136,7 +139,7 @@ impl RecordMapper {
         application_name: String,
         topic: &str,
         metrics: LaneMetrics,
-        keys: KeyPlan,
+        rules: TableRules,
     ) -> Self {
         let trouble = Trouble::default();
         Self {
@@ -150,7 +153,8 @@ impl RecordMapper {
             topic: topic.to_owned(),
             metrics,
             trouble,
-            keys,
+            rules,
+            skipped: Skipped::default(),
             position: None,
         }
     }
@@ -391,14 +395,10 @@ impl RecordMapper {
     async fn target(&mut self, wanted: &TableRef, outlet: &mut Outlet) -> Result<Target, Failure> {
         let stop = &outlet.stop;
         let table = self.tables.get(wanted, stop, &self.metrics).await?;
-        let (relation, watch) = match self.relation(&table, stop).await? {
-            Some(Read { relation, watch }) => (Some(relation), watch),
-            None => (None, None),
-        };
-        let target: Target = match Mapped::new(table, relation.map(Arc::new)) {
-            Ok(mapped) => Ok(Arc::new(mapped)),
-            Err(error) => Err(Arc::new(error)),
-        };
+        let Read { target, watch } = self.relation(&table, stop).await?;
+        if target.as_ref().is_ok_and(|mapped| mapped.is_excluded()) {
+            self.skipped.report(&table, &self.rules.options);
+        }
         if self.known.insert(*wanted, target.clone(), watch) {
             outlet.tables_changed();
         }
@@ -408,9 +408,9 @@ impl RecordMapper {
     /// The subscriber's relation; waits for a subscriber that is out of reach.
     async fn relation(
         &mut self,
-        table: &Table,
+        table: &Arc<Table>,
         stop: &CancellationToken,
-    ) -> Result<Option<Read>, Failure> {
+    ) -> Result<Read, Failure> {
         let mut retry = Retry::seen("reading the subscriber's catalog", self.trouble.clone());
         loop {
             let read = tokio::select! {
@@ -436,7 +436,7 @@ impl RecordMapper {
         }
     }
 
-    async fn read(&mut self, table: &Table) -> Result<Option<Read>, Failure> {
+    async fn read(&mut self, table: &Arc<Table>) -> Result<Read, Failure> {
         let session = match self.session.take() {
             Some(session) => session,
             None => self.open().await?,
@@ -456,27 +456,29 @@ impl RecordMapper {
     async fn read_watched(
         &self,
         session: &catalog::Session,
-        table: &Table,
-    ) -> Result<Option<Read>, Failure> {
+        table: &Arc<Table>,
+    ) -> Result<Read, Failure> {
         session
             .batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
             .await?;
-        let mut read = None;
-        let found = match self.keys.wanted {
+        let mut watch = None;
+        let mut found = match self.rules.with_keys {
             true => catalog::read_with_keys(session, &table.schema, &table.name).await?,
             false => catalog::read(session, &table.schema, &table.name).await?,
         };
-        if let Some(mut relation) = found {
+        if let Some(relation) = &mut found {
             let name = format!("{}.{}", table.schema, table.name);
-            relation.keys.declared_safe = self.keys.parallel_safe.contains(&name);
+            relation.keys.declared_safe = self.rules.parallel_safe.contains(&name);
             let oid = relation.oid;
             let mut seen = catalog::fingerprints(session, &[oid]).await?;
             // One that has none is read anew by the first look.
-            let watch = Some((oid, seen.remove(&oid).unwrap_or_default()));
-            read = Some(Read { relation, watch });
+            watch = Some((oid, seen.remove(&oid).unwrap_or_default()));
         }
+        let types: Vec<_> = table.columns.iter().map(ValueType::published).collect();
+        let options = &self.rules.options;
+        let target = target::map(session, options, table, &types, found.map(Arc::new)).await?;
         session.batch_execute("COMMIT").await?;
-        Ok(read)
+        Ok(Read { target, watch })
     }
 
     /// Asks whether tables are other than they were read, and tells the lane of it. A session that
@@ -488,6 +490,7 @@ impl RecordMapper {
     }
 
     async fn look_now(&mut self, outlet: &mut Outlet) -> Result<(), Failure> {
+        self.known.forget_work_tables(&self.rules.options);
         let watched = self.known.watched();
         if watched.is_empty() {
             return Ok(());

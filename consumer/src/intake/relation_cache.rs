@@ -11,6 +11,8 @@ use tokio_postgres::types::Oid;
 use walbraid_apply::mapping::Target;
 use walbraid_schemas::envelope::TableRef;
 
+use crate::config::Options;
+
 /// Tables kept; beyond it all are forgotten and read anew.
 const TABLES_MAX: usize = 10_000;
 
@@ -87,6 +89,17 @@ impl Known {
     /// such a time may be outdated.
     pub(crate) fn changes(&self) -> u64 {
         self.changes
+    }
+
+    /// Forgets the tables that are skipped only because the subscriber lacks them, since they may
+    /// have been created in the meantime.
+    pub(crate) fn forget_work_tables(&mut self, options: &Options) {
+        self.places.retain(|_, place| match &place.target {
+            Ok(mapped) if mapped.is_excluded() => {
+                options.excludes(&mapped.table().schema, &mapped.table().name)
+            }
+            _ => true,
+        });
     }
 
     /// Forgets all.

@@ -4,7 +4,7 @@ use walbraid_apply::engine::Engine;
 
 use crate::config::application_name;
 use crate::error::{Failure, Retry};
-use crate::intake::mapper::{KeyPlan, RecordMapper};
+use crate::intake::mapper::{RecordMapper, TableRules};
 use crate::lane::context::LaneContext;
 use crate::log::table_cache::Tables;
 use crate::metrics::DependenceMetrics;
@@ -43,7 +43,7 @@ impl Retained {
             application_name(&config.stream, lane.number, "catalogue"),
             &config.kafka.topic,
             lane.metrics.clone(),
-            KeyPlan::new(&config.apply),
+            TableRules::new(&config.apply, &lane.options),
         );
         Ok(Self {
             epoch: 0,

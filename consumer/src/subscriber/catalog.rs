@@ -15,7 +15,9 @@
 mod fingerprint;
 mod keys;
 mod keys_sql;
+pub(crate) mod leaves;
 mod session;
+pub(crate) mod value_types;
 
 use std::collections::HashMap;
 

@@ -9,7 +9,7 @@ use crate::case::Step::{Run, There};
 use crate::case::{Case, alike, check};
 
 /// A role of the subscriber that may do what the documentation says, and owns `owned`.
-async fn role(bed: &Bed, administrator: &Session, tables: &str) -> String {
+pub(crate) async fn role(bed: &Bed, administrator: &Session, tables: &str) -> String {
     let role = format!("{}_role", bed.name);
     // The rights on a parameter are one row for the whole server, and GRANT does not wait.
     administrator

@@ -13,8 +13,8 @@ use walbraid_producer::publication;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::Config;
-use crate::servers::lookup;
 use crate::servers::session::{self, OrStop, Session};
+use crate::servers::tables;
 
 /// Tables that are named in a line.
 const NAMED_MAX: usize = 20;
@@ -66,8 +66,7 @@ pub(crate) async fn of_subscriber(config: &Config) {
     in_a_moment(async {
         let subscriber = reached(session::subscriber(config, "walbraid consume")).await?;
         let publisher = reached(session::publisher(config, "walbraid consume")).await?;
-        let slow = lookup::slow(config, &publisher, &subscriber).await?;
-        let names: Vec<String> = slow.into_iter().map(|slow| slow.name).collect();
+        let names = tables::scanned_in_full(config, &publisher, subscriber).await?;
         if !names.is_empty() {
             tracing::warn!(
                 "published tables have no usable index on the subscriber, so each UPDATE and \

@@ -24,6 +24,10 @@ use crate::text::quote;
 use crate::sql::parameters::Parameters;
 use crate::sql::parameters::SHARED_BYTES_MIN;
 
+const PARTITION_KEY_HINT: &str = "If only the partitions of the publisher's table have a key, give \
+    the subscriber's table or its partitions the same primary key or replica identity. Otherwise \
+    give the publisher's table a primary key or a replica identity.";
+
 /// Why no statement can be made of a change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BuildError {
@@ -85,8 +89,12 @@ impl BuildError {
     pub fn stop(&self) -> Stop {
         match self {
             Self::Mapping(error) => error.stop(),
-            Self::NoIdentity { .. } => Stop::new(StopKind::SubscriberShape, self.to_string())
-                .hint("Give the publisher's table a primary key or a replica identity."),
+            Self::NoIdentity { .. } => {
+                Stop::new(StopKind::SubscriberShape, self.to_string()).hint(PARTITION_KEY_HINT)
+            }
+            Self::KeyNotSent { .. } => {
+                Stop::new(StopKind::Undecodable, self.to_string()).hint(PARTITION_KEY_HINT)
+            }
             Self::KeyLeftOut { .. } => Stop::new(StopKind::SubscriberShape, self.to_string())
                 .detail("What is published of the key may be that of several rows.")
                 .hint(
@@ -362,15 +370,17 @@ impl Builder {
             let Some(column) = columns.get(place).filter(|column| column.compared) else {
                 continue;
             };
-            if matches!(value, Value::Unchanged | Value::NotSent) {
-                return Err(key_not_sent(mapped, place));
-            }
-            if old.kind == OldKind::Key && matches!(value, Value::Null) {
-                return Err(BuildError::KeyNotLogged {
-                    relation: mapped.relation().sql(),
-                    column: published_name(mapped, place),
-                });
-            }
+            let value = match value {
+                Value::NotSent if mapped.omits_nulls() => Value::Null,
+                Value::Unchanged | Value::NotSent => return Err(key_not_sent(mapped, place)),
+                Value::Null if old.kind == OldKind::Key => {
+                    return Err(BuildError::KeyNotLogged {
+                        relation: mapped.relation().sql(),
+                        column: published_name(mapped, place),
+                    });
+                }
+                value => value,
+            };
             if column.nulls_apart && matches!(value, Value::Null) {
                 self.shape.nulls.insert(place);
                 continue;

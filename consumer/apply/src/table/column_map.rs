@@ -7,8 +7,9 @@ use std::sync::Arc;
 use walbraid_schemas::table::{Carrier, Table};
 
 use crate::table::column::{MappedColumn, Moves, Operation};
+use crate::table::keys::Keys;
 use crate::table::lookup::{Lookup, Nulls};
-use crate::table::relation::{IdentityColumn, Relation};
+use crate::table::relation::{Hindrances, IdentityColumn, Relation, RelationKind, Triggers};
 
 /// Both definitions of a table, where each published column goes, and how a row is found.
 #[derive(Debug)]
@@ -54,6 +55,32 @@ impl ColumnMap {
             overrides_identity,
             moves,
         })
+    }
+
+    /// Maps none of the table's columns, to a relation that has only its name.
+    pub(crate) fn empty(table: &Table) -> Self {
+        let relation = Relation {
+            oid: 0,
+            schema: table.schema.clone(),
+            name: table.name.clone(),
+            kind: RelationKind::Childless,
+            columns: Vec::new(),
+            primary_key: None,
+            replica_identity: None,
+            wholes: Vec::new(),
+            triggers: Triggers::default(),
+            rule: None,
+            hindrances: Hindrances::default(),
+            keys: Keys::default(),
+        };
+        Self {
+            table: Arc::new(table.clone()),
+            relation: Arc::new(relation),
+            columns: Vec::new(),
+            lookup: Lookup::Nothing,
+            overrides_identity: false,
+            moves: Moves::Never,
+        }
     }
 
     pub(crate) fn table(&self) -> &Arc<Table> {

@@ -46,8 +46,11 @@ impl Piece {
     }
 
     /// A piece that holds about that many bytes; `targets` is what the changes' table numbers stand
-    /// for.
-    pub fn new(changes: Vec<Change>, targets: Vec<Target>, size_bytes: usize) -> Self {
+    /// for. Changes of excluded tables are dropped.
+    pub fn new(mut changes: Vec<Change>, targets: Vec<Target>, size_bytes: usize) -> Self {
+        if targets.iter().flatten().any(|mapped| mapped.is_excluded()) {
+            drop_excluded(&mut changes, &targets);
+        }
         let truncates = changes
             .iter()
             .any(|change| matches!(change, Change::Truncate { .. }));
@@ -95,6 +98,20 @@ impl Piece {
     pub fn mapping_error(&self) -> Option<&Arc<MappingError>> {
         self.mapping_error.as_ref()
     }
+}
+
+fn drop_excluded(changes: &mut Vec<Change>, targets: &[Target]) {
+    let is_applied = |table: &u32| !matches!(targets.get(*table as usize), Some(Ok(mapped)) if mapped.is_excluded());
+    changes.retain_mut(|change| match change {
+        Change::Insert { table, .. }
+        | Change::Update { table, .. }
+        | Change::Delete { table, .. } => is_applied(table),
+        Change::Truncate { tables, .. } => {
+            tables.retain(is_applied);
+            !tables.is_empty()
+        }
+        Change::Message { .. } => true,
+    });
 }
 
 fn mapping_error<'a>(change: &Change, targets: &'a [Target]) -> Option<&'a Arc<MappingError>> {

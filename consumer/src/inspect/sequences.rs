@@ -9,12 +9,12 @@
 //! sequence is the root's, and a partition that was a table before may not know it.
 
 use tokio_postgres::error::SqlState;
-use walbraid_schemas::Stop;
+use tokio_postgres::{Client, Error};
+use walbraid_schemas::finding::Finding;
+use walbraid_schemas::quote;
 
-use crate::config::Config;
-use crate::report::finding::Finding;
-use crate::servers::copied;
-use crate::servers::session::{OrStop, Session};
+use super::published::Published;
+use crate::config::Options;
 
 /// How long the largest number of a column is looked for: an index gives it at once.
 const LOOK: &str = "SET statement_timeout = '1s'";
@@ -59,17 +59,20 @@ struct Numbered {
     next: Option<String>,
 }
 
-/// One finding for all of them; none where no sequence lags.
-pub(crate) async fn look(
-    config: &Config,
-    publisher: &Session,
-    subscriber: &Session,
-) -> Result<Option<Finding>, Stop> {
-    let tables = copied::published(config, publisher).await?;
-    let (schemas, names): (Vec<String>, Vec<String>) = tables.into_iter().unzip();
-    let rows = subscriber.query(NUMBERED, &[&schemas, &names]).await;
-    let rows = rows.or_stop("subscriber")?;
-    subscriber.batch_execute(LOOK).await.or_stop("subscriber")?;
+/// A warning for each lagging sequence of the tables that are not excluded.
+pub async fn check(
+    subscriber: &Client,
+    options: &Options,
+    tables: &[Published],
+) -> Result<Vec<Finding>, Error> {
+    let tables = tables
+        .iter()
+        .map(|one| (&one.table.schema, &one.table.name));
+    let (schemas, names): (Vec<_>, Vec<_>) = tables
+        .filter(|(schema, name)| !options.excludes(schema, name))
+        .unzip();
+    let rows = subscriber.query(NUMBERED, &[&schemas, &names]).await?;
+    subscriber.batch_execute(LOOK).await?;
     let mut lagging = Vec::new();
     for row in rows {
         let numbered = Numbered {
@@ -83,20 +86,21 @@ pub(crate) async fn look(
             lagging.push(numbered);
         }
     }
-    let back = subscriber.batch_execute("SET statement_timeout = 0").await;
-    back.or_stop("subscriber")?;
+    subscriber
+        .batch_execute("SET statement_timeout = 0")
+        .await?;
     lagging.sort_by(|one, other| {
         one.table
             .cmp(&other.table)
             .then(one.column.cmp(&other.column))
     });
-    Ok(finding(&lagging))
+    Ok(lagging.iter().map(finding).collect())
 }
 
 impl Numbered {
     /// Whether the next number is one that a row has, or has passed. What cannot be known is taken
     /// for a lag: to move a sequence that is far enough changes nothing.
-    async fn lags(&self, subscriber: &Session) -> Result<bool, Stop> {
+    async fn lags(&self, subscriber: &Client) -> Result<bool, Error> {
         let Self { table, column, .. } = self;
         let (last, reaches) = match self.ascending {
             true => ("max", ">="),
@@ -112,7 +116,7 @@ impl Numbered {
             Err(error) if error.code() == Some(&SqlState::QUERY_CANCELED) => Ok(true),
             // That the table may not be read is told of the table.
             Err(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => Ok(false),
-            Err(error) => Err(error).or_stop("subscriber"),
+            Err(error) => Err(error),
         }
     }
 
@@ -129,33 +133,25 @@ impl Numbered {
             true => ("max", "greatest"),
             false => ("min", "least"),
         };
-        let literal = sequence.replace('\'', "''");
+        let literal = quote::literal(sequence);
         format!(
-            "SELECT setval('{literal}', {farther}({last}({column}), \
+            "SELECT setval({literal}, {farther}({last}({column}), \
              (SELECT last_value FROM {sequence}))::bigint) FROM {table};"
         )
     }
 }
 
-fn finding(lagging: &[Numbered]) -> Option<Finding> {
-    if lagging.is_empty() {
-        return None;
-    }
-    let names = lagging
-        .iter()
-        .map(|one| format!("{} of {}.{}", one.sequence, one.table, one.column));
-    let remedies: Vec<String> = lagging.iter().map(Numbered::remedy).collect();
-    Some(Finding::warning(
-        "subscriber: sequences",
-        format!(
-            "sequences are not replicated and lag behind the rows: {}",
-            names.collect::<Vec<_>>().join(", ")
-        ),
-        format!(
-            "Before the subscriber takes writes of its own, run there: {}",
-            remedies.join(" ")
-        ),
-    ))
+fn finding(lagging: &Numbered) -> Finding {
+    const SUBJECT: &str = "subscriber: sequences";
+    const SUMMARY: &str = "sequences are not replicated and lag behind the rows";
+    let name = format!(
+        "{} of {}.{}",
+        lagging.sequence, lagging.table, lagging.column
+    );
+    let hint = "Advance the sequences before the subscriber accepts writes.";
+    Finding::warning(SUBJECT, format!("{SUMMARY}: {name}"), hint)
+        .grouped(SUBJECT, SUMMARY, name)
+        .sql(lagging.remedy())
 }
 
 #[cfg(test)]
@@ -186,6 +182,5 @@ mod tests {
             "SELECT setval('shop.\"it''s\"', least(min(id), \
              (SELECT last_value FROM shop.\"it's\"))::bigint) FROM shop.t;",
         );
-        assert_eq!(finding(&[]), None);
     }
 }

@@ -1,0 +1,103 @@
+//! Detects values that the subscriber's column would round or truncate without an error.
+//!
+//! The two types decide whether a column can lose anything; most columns cannot and cost nothing.
+//! For the others each value decides. Types alone would raise false alarms, because the topic
+//! describes a domain over `numeric(10,2)` as plain `numeric`.
+//!
+//! A value that the subscriber rejects is not narrowed: it stops the stream with the server's error.
+
+mod decimal;
+mod elements;
+mod json;
+mod limit;
+mod temporal;
+
+use walbraid_schemas::row::Value;
+
+use self::limit::Limit;
+use crate::table::value_type::ValueType;
+
+/// How a subscriber's type can silently change the values of a publisher's type.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Narrowing(Form);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Form {
+    Scalar(Limit),
+    Array(Box<Narrowing>),
+    Range(Box<Narrowing>),
+    Composite(Vec<Option<Narrowing>>),
+}
+
+impl Narrowing {
+    /// `None` if `target` either preserves or rejects every value of `source`.
+    pub fn between(source: &ValueType, target: &ValueType) -> Option<Self> {
+        let inner = |target| {
+            let source = match source {
+                ValueType::Array(inner) | ValueType::Range(inner) => inner,
+                _ => &ValueType::Other,
+            };
+            Self::between(source, target).map(Box::new)
+        };
+        Some(Self(match target {
+            ValueType::Builtin(name, modifier) => {
+                let source = match source {
+                    ValueType::Builtin(name, modifier) => (name.as_str(), *modifier),
+                    _ => ("", -1),
+                };
+                Form::Scalar(Limit::between(source, (name, *modifier))?)
+            }
+            ValueType::Array(element) => Form::Array(inner(element)?),
+            ValueType::Range(bound) => Form::Range(inner(bound)?),
+            ValueType::Composite(targets) => {
+                let sources = match source {
+                    ValueType::Composite(sources) => sources.as_slice(),
+                    _ => &[],
+                };
+                let field = |(place, target)| {
+                    Self::between(sources.get(place).unwrap_or(&ValueType::Other), target)
+                };
+                let fields: Vec<_> = targets.iter().enumerate().map(field).collect();
+                fields
+                    .iter()
+                    .any(Option::is_some)
+                    .then_some(Form::Composite(fields))?
+            }
+            ValueType::Other => return None,
+        }))
+    }
+
+    /// Whether the subscriber would store something other than `value`.
+    pub fn changes(&self, value: Value<'_>) -> bool {
+        match value {
+            Value::Text(text) => self.changes_text(text),
+            Value::Int(number) => self.changes_text(&number.to_string()),
+            Value::Float4(number) => self.changes_text(&number.to_string()),
+            Value::Float8(number) => self.changes_text(&number.to_string()),
+            // The text form is `\x` and two digits for each byte.
+            Value::Bytes(bytes) => {
+                matches!(self.0, Form::Scalar(Limit::Bytes(max)) if 2 + 2 * bytes.len() > max)
+            }
+            Value::Null | Value::Unchanged | Value::NotSent | Value::Bool(_) => false,
+        }
+    }
+
+    fn changes_text(&self, text: &str) -> bool {
+        match &self.0 {
+            Form::Scalar(limit) => limit.changes(text),
+            Form::Array(element) => {
+                elements::of_array(text).any(|text| element.changes_text(&text))
+            }
+            Form::Range(bound) => elements::of_range(text).any(|text| bound.changes_text(&text)),
+            Form::Composite(fields) => {
+                elements::of_composite(text)
+                    .zip(fields)
+                    .any(|(text, field)| {
+                        field
+                            .as_ref()
+                            .is_some_and(|field| field.changes_text(&text))
+                    })
+            }
+        }
+    }
+}

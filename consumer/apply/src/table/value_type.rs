@@ -1,0 +1,47 @@
+//! The structure of a column's type, with domains resolved to their base types.
+
+use walbraid_schemas::table::Column;
+
+/// A type, down to the scalar values that it stores.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ValueType {
+    /// A scalar type of `pg_catalog`: its `typname` and its modifier, or -1.
+    Builtin(String, i32),
+    /// An array, with its element type.
+    Array(Box<ValueType>),
+    /// A range or multirange, with the type of its bounds.
+    Range(Box<ValueType>),
+    /// A composite type, with the types of its fields.
+    Composite(Vec<ValueType>),
+    /// An enum, an extension's type, or a type whose structure is unknown.
+    Other,
+}
+
+impl ValueType {
+    /// What the topic reveals about a column's type. PostgreSQL sends neither the modifier of a
+    /// domain nor the structure of a user-defined type.
+    pub fn published(column: &Column) -> Self {
+        let name = column.type_name.strip_prefix("pg_catalog.");
+        name.map_or(Self::Other, |name| {
+            Self::builtin(name, column.type_modifier)
+        })
+    }
+
+    /// The type of `pg_catalog` with that `typname`, which may be an array or a range.
+    pub fn builtin(name: &str, modifier: i32) -> Self {
+        if let Some(element) = name.strip_prefix('_') {
+            return Self::Array(Box::new(Self::builtin(element, modifier)));
+        }
+        let Some(range) = name.strip_suffix("range") else {
+            return Self::Builtin(name.to_owned(), modifier);
+        };
+        let bound = match range.trim_end_matches("multi") {
+            "num" => "numeric",
+            "ts" => "timestamp",
+            "tstz" => "timestamptz",
+            other => other,
+        };
+        Self::Range(Box::new(Self::Builtin(bound.to_owned(), -1)))
+    }
+}

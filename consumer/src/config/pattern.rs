@@ -1,0 +1,143 @@
+//! Patterns that select tables and columns by name.
+
+use std::fmt;
+
+/// `table`, `schema.table` or `schema.table.column`.
+///
+/// `*` matches any number of characters and `?` one. Matching is case-sensitive. Inside double
+/// quotes every character is literal, and `""` is a quote. An omitted part matches everything.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pattern {
+    text: String,
+    schema: Glob,
+    table: Glob,
+    column: Glob,
+}
+
+/// Why a text is not a valid [`Pattern`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum PatternError {
+    /// A double quote has no partner.
+    #[error("a double quote is not closed")]
+    OpenQuote,
+    /// Nothing stands before or after a dot.
+    #[error("a name is empty")]
+    EmptyName,
+    /// There are more names than the setting accepts.
+    #[error("it has too many dots")]
+    TooManyNames,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Glob(Vec<Token>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Token {
+    Literal(char),
+    One,
+    Any,
+}
+
+impl Pattern {
+    /// Parses a pattern that selects tables.
+    pub fn of_tables(text: &str) -> Result<Self, PatternError> {
+        Self::parse(text, 2)
+    }
+
+    /// Parses a pattern that selects columns, or all columns of tables.
+    pub fn of_columns(text: &str) -> Result<Self, PatternError> {
+        Self::parse(text, 3)
+    }
+
+    fn parse(text: &str, names_max: usize) -> Result<Self, PatternError> {
+        let (mut names, mut name, mut quoted) = (Vec::new(), Vec::new(), false);
+        let mut characters = text.chars().peekable();
+        while let Some(character) = characters.next() {
+            match (character, quoted) {
+                ('"', true) if characters.next_if_eq(&'"').is_some() => {
+                    name.push(Token::Literal('"'));
+                }
+                ('"', _) => quoted = !quoted,
+                ('.', false) => names.push(std::mem::take(&mut name)),
+                ('*', false) => name.push(Token::Any),
+                ('?', false) => name.push(Token::One),
+                _ => name.push(Token::Literal(character)),
+            }
+        }
+        names.push(name);
+        if quoted {
+            return Err(PatternError::OpenQuote);
+        }
+        if names.iter().any(Vec::is_empty) {
+            return Err(PatternError::EmptyName);
+        }
+        if names.len() > names_max {
+            return Err(PatternError::TooManyNames);
+        }
+        if names.len() == 1 {
+            names.insert(0, vec![Token::Any]);
+        }
+        let mut names = names.into_iter();
+        let mut next = || Glob(names.next().unwrap_or_else(|| vec![Token::Any]));
+        Ok(Self {
+            text: text.to_owned(),
+            schema: next(),
+            table: next(),
+            column: next(),
+        })
+    }
+
+    /// Whether the schema and table parts match.
+    pub fn matches_table(&self, schema: &str, table: &str) -> bool {
+        self.schema.matches(schema) && self.table.matches(table)
+    }
+
+    /// Whether all three parts match.
+    pub fn matches_column(&self, schema: &str, table: &str, column: &str) -> bool {
+        self.matches_table(schema, table) && self.column.matches(column)
+    }
+}
+
+impl fmt::Display for Pattern {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl Glob {
+    fn matches(&self, name: &str) -> bool {
+        // matched[n]: the first n tokens match the characters read so far.
+        let mut matched = vec![true; self.0.len() + 1];
+        for (place, token) in self.0.iter().enumerate() {
+            matched[place + 1] = matched[place] && *token == Token::Any;
+        }
+        for character in name.chars() {
+            let mut before = std::mem::replace(&mut matched[0], false);
+            for (place, token) in self.0.iter().enumerate() {
+                let now = match token {
+                    Token::Literal(literal) => before && *literal == character,
+                    Token::One => before,
+                    Token::Any => matched[place] || matched[place + 1],
+                };
+                before = std::mem::replace(&mut matched[place + 1], now);
+            }
+        }
+        matched[self.0.len()]
+    }
+}
+
+/// Whether the name is one that pg_repack, pg_reorg or pg-osc gives to its work tables.
+///
+/// The consumer skips such a table only if the subscriber has no relation of that name.
+pub fn is_work_table(schema: &str, table: &str) -> bool {
+    let after = |prefixes: &[&str]| {
+        prefixes
+            .iter()
+            .find_map(|prefix| table.strip_prefix(prefix))
+    };
+    let is_oid = |rest: &str| rest.parse::<u32>().is_ok();
+    let repacks = matches!(schema, "repack" | "reorg");
+    repacks && after(&["log_", "table_"]).is_some_and(is_oid)
+        || after(&["pgosc_at_", "pgosc_st_"]).is_some()
+}

@@ -1,0 +1,14 @@
+//! Read-only checks of the subscriber, for `check`, `setup` and the start of a consumer.
+//!
+//! The table checks run the consumer's own catalog reader and mapping, so they predict what the
+//! consumer will do. Sessions must have `search_path` set to `pg_catalog`.
+
+mod access;
+mod definition;
+mod indexes;
+mod published;
+pub mod sequences;
+pub mod server;
+pub mod tables;
+
+pub use published::Published;

@@ -1,0 +1,34 @@
+//! Logs, once for each table, that its changes are not applied.
+
+use std::collections::HashSet;
+
+use walbraid_schemas::{Table, quote};
+
+use crate::config::Options;
+
+/// Maintenance tools keep creating new names. Beyond this many, tables are logged again.
+const NAMES_MAX: usize = 10_000;
+
+/// The tables that have been logged.
+#[derive(Default)]
+pub(crate) struct Skipped(HashSet<String>);
+
+impl Skipped {
+    pub(crate) fn report(&mut self, table: &Table, options: &Options) {
+        if self.0.len() >= NAMES_MAX {
+            self.0.clear();
+        }
+        let name = quote::readable(&table.schema, &table.name);
+        if !self.0.insert(name.clone()) {
+            return;
+        }
+        match options.excludes(&table.schema, &table.name) {
+            true => tracing::info!("skipping table {name}: it matches consumer.exclude_tables"),
+            false => tracing::warn!(
+                "skipping table {name}: it is named like the work table of a maintenance tool and \
+                 does not exist on the subscriber; list it in consumer.exclude_tables to silence \
+                 this warning"
+            ),
+        }
+    }
+}
