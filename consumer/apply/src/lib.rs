@@ -11,8 +11,8 @@
 //! - **The statements** ([`statement`]) turn one change into SQL text and parameters, through the
 //!   mapping ([`mapping`]) of the publisher's table to the subscriber's relation ([`relation`]).
 //!
-//! A worker holds both ends together: it is handed units, and asks [`binding::Builder`] for each
-//! change's statement.
+//! A [`worker`] holds both ends together: it is handed units, and asks [`binding::Builder`] for
+//! each change's statement.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -29,5 +29,6 @@ mod sql;
 mod table;
 mod text;
 mod transaction;
+pub mod worker;
 
 pub use compat::*;

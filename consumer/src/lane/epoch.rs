@@ -28,6 +28,7 @@ use walbraid_apply::action::{Action, TakeOver};
 use walbraid_apply::engine::Engine;
 use walbraid_apply::event::Event;
 use walbraid_apply::scheduler::WorkerId;
+use walbraid_apply::worker::Order;
 use walbraid_schemas::chain;
 use walbraid_schemas::notice::Stop;
 
@@ -43,7 +44,6 @@ use crate::lane::retained::Retained;
 use crate::log::seek::Start;
 use crate::subscriber::side_session;
 use crate::worker::loss::{Loss, Lost};
-use crate::worker::order::Order;
 use crate::worker::pool::Pool;
 
 /// How long an epoch has to read and apply to count as a success.

@@ -10,7 +10,7 @@
 //! asked for from the side (`flusher`); text settings so that a value means what it meant on the
 //! publisher, whatever the role's own settings are (the time zone is the database's: values carry
 //! theirs, and a default, a trigger or a CHECK may mean the local day); generic plans (but
-//! `pruning`), no sequential scan where an index serves, no JIT, because every statement is a
+//! `PRUNE`), no sequential scan where an index serves, no JIT, because every statement is a
 //! lookup of one row; `row_security = off` so that a policy is an error and never a row that
 //! silently is not found.
 
@@ -109,6 +109,8 @@ pub(crate) struct Session {
     pub(crate) statement_timeout_ms: u64,
     /// Limit of a wait for a lock; 0 for none.
     pub(crate) lock_timeout_ms: u64,
+    /// The name of its replication origin, with quotes doubled.
+    origin: String,
 }
 
 impl Session {
@@ -155,6 +157,7 @@ impl Session {
             encoding,
             statement_timeout_ms: config.statement_timeout_ms,
             lock_timeout_ms: config.lock_timeout_ms,
+            origin,
         };
         session.prepare_frame(ownership).await?;
         Ok(session)
@@ -185,8 +188,22 @@ impl Session {
         self.until_answered().await
     }
 
+    /// Ends the open or failed transaction, and closes these prepared statements.
+    pub(crate) async fn roll_back(&mut self, statements: &[String]) -> Result<(), Failure> {
+        // Without the reset, the session would carry the origin's LSN into its next commit.
+        let reset = "SELECT pg_catalog.pg_replication_origin_xact_reset()";
+        match self.sync().await? {
+            TransactionStatus::Idle => self.query(reset).await?,
+            _ => self.query(&format!("ROLLBACK; {reset}")).await?,
+        };
+        for name in statements {
+            self.sender.close_statement(name);
+        }
+        self.sync().await.map(|_| ())
+    }
+
     /// Runs statements by the simple protocol.
-    pub(crate) async fn query(&mut self, sql: &str) -> Result<TransactionStatus, Failure> {
+    async fn query(&mut self, sql: &str) -> Result<TransactionStatus, Failure> {
         self.sender.query(sql);
         self.until_answered().await
     }
@@ -197,8 +214,8 @@ impl Session {
     }
 
     /// Lets go of its origin and drops it. All that was committed with it is flushed.
-    pub(crate) async fn drop_origin(&mut self, origin: &str) -> Result<(), Failure> {
-        let origin = origin.replace('\'', "''");
+    pub(crate) async fn drop_origin(&mut self) -> Result<(), Failure> {
+        let origin = &self.origin;
         let drop = format!(
             "SELECT pg_catalog.pg_replication_origin_session_reset(); \
              SELECT pg_catalog.pg_replication_origin_drop('{origin}')"

@@ -6,7 +6,6 @@
 //! origin: so one that leaves is gone before another joins under its number.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicUsize};
 use std::time::Duration;
 
 use tokio::sync::mpsc;
@@ -17,6 +16,7 @@ use walbraid_apply::event::Event;
 use walbraid_apply::mapping::Mapped;
 use walbraid_apply::resolver::ReadId;
 use walbraid_apply::scheduler::WorkerId;
+use walbraid_apply::worker::{Order, Peers};
 use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_wire::ConnectOptions;
 
@@ -27,10 +27,9 @@ use crate::subscriber::fence::Ownership;
 use crate::subscriber::locks::Locks;
 use crate::subscriber::origin::LaneOrigins;
 use crate::subscriber::session::{Session, SessionConfig};
-use crate::worker::driver::{Worker, WorkerConfig};
+use crate::worker::driver::{Driver, Message, WorkerConfig};
 use crate::worker::loss::Loss;
 use crate::worker::old_values::OldValues;
-use crate::worker::order::Order;
 
 /// Sessions that a lane opens when it needs them: catalogue, locks, old values. Where connections
 /// are short, workers leave that many; without the first nothing could be applied.
@@ -53,7 +52,6 @@ struct Plan {
     subscriber: ConnectOptions,
     statement_timeout_ms: u64,
     lock_timeout_ms: u64,
-    lock_timeouts: Arc<AtomicU32>,
     open_limit: Option<Duration>,
     answer_limit: Option<Duration>,
     ownership: Ownership,
@@ -61,15 +59,14 @@ struct Plan {
     on_missing: OnMissing,
     truncate_cascade: bool,
     metrics: LaneMetrics,
-    /// How many workers have something in flight.
-    busy: Arc<AtomicUsize>,
+    peers: Arc<Peers>,
     /// How many there are connections for, where they were short.
     most: usize,
 }
 
 /// A worker that runs.
 struct Member {
-    orders: mpsc::UnboundedSender<Order>,
+    orders: mpsc::UnboundedSender<Message>,
     process_id: i32,
     task: JoinHandle<()>,
 }
@@ -112,7 +109,6 @@ impl Pool {
                 subscriber: subscriber.worker(),
                 statement_timeout_ms: subscriber.statement_timeout_ms,
                 lock_timeout_ms: subscriber.lock_timeout_ms,
-                lock_timeouts: Arc::default(),
                 open_limit: subscriber.open_limit(),
                 answer_limit,
                 ownership: lane.ownership,
@@ -120,7 +116,7 @@ impl Pool {
                 on_missing: lane.config.apply.on_missing,
                 truncate_cascade: lane.config.apply.truncate_cascade,
                 metrics: lane.metrics.clone(),
-                busy: Arc::default(),
+                peers: Arc::default(),
                 most: usize::MAX,
             },
             members: Vec::new(),
@@ -177,14 +173,13 @@ impl Pool {
             lane_id: plan.ownership.lane_id,
             on_missing: plan.on_missing,
             truncate_cascade: plan.truncate_cascade,
-            lock_timeouts: Arc::clone(&plan.lock_timeouts),
             answer_limit: plan.answer_limit,
             metrics: plan.metrics.clone(),
             loss: self.loss.clone(),
-            busy: Arc::clone(&plan.busy),
+            peers: Arc::clone(&plan.peers),
         };
         let process_id = session.process_id;
-        let worker = Worker::new(config, session, taken_orders, self.events.clone());
+        let worker = Driver::new(config, session, taken_orders, self.events.clone());
         self.members.push(Member {
             orders,
             process_id,
@@ -207,8 +202,7 @@ impl Pool {
         if number == Some(worker.0)
             && let Some(member) = self.members.pop()
         {
-            let origin = Arc::clone(&self.origins[worker.0]);
-            let _ = member.orders.send(Order::Leave { origin });
+            let _ = member.orders.send(Message::Leave);
             self.leaving.push(member.task);
             tracing::debug!(lane = self.plan.lane, worker = worker.0, "worker leaves");
         }
@@ -270,7 +264,7 @@ impl Pool {
     pub(crate) fn order(&self, worker: WorkerId, order: Order) {
         // A worker that is gone has reported its session lost, or the epoch is ending.
         if let Some(member) = self.members.get(worker.0) {
-            let _ = member.orders.send(order);
+            let _ = member.orders.send(Message::Order(order));
         }
     }
 

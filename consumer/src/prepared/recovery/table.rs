@@ -1,13 +1,12 @@
 //! The store on the subscriber: payloads and markers are rows beside the rows that are applied, so
 //! that all of a commit is one transaction.
 //!
-//! Its rules are the functions of `schema/version_3.sql`. Commits here are synchronous: a caller of
+//! It runs the consumer's own statements (`statements`). Commits here are synchronous: a caller of
 //! its own may not have a flusher beside it.
 //!
 //! The session outlives a call that is given up in the middle, and so would its transaction:
 //! whoever begins the next one rolls it back first.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -16,7 +15,7 @@ use tokio_postgres::types::PgLsn;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Sql;
 
-use crate::subscriber::encoding::escaped;
+use crate::prepared::statements::{Header, Statements};
 
 use super::{ErrorKind, Found, RecoveryError, Scope, Source, Store, torn};
 
@@ -46,9 +45,8 @@ impl TableStore {
         }
     }
 
-    /// A gid as the store has it.
-    fn held<'a>(&self, gid: &'a str) -> Cow<'a, str> {
-        escaped(self.sql.server_encoding(), gid)
+    fn statements(&self) -> Statements<'_> {
+        Statements::new(self.lane_id, self.sql.server_encoding())
     }
 
     /// A lane is one slot's.
@@ -99,25 +97,19 @@ impl TableStore {
     }
 
     async fn keep(&self, source: &Source, payload: &[Bytes]) -> Result<(), RecoveryError> {
-        let sql = "SELECT walbraid.prepare($1, $2, $3, $4, $4, pg_catalog.now(), $5, $6)";
-        let (xid, lsn) = (i64::from(source.xid), PgLsn::from(source.prepare_lsn.0));
-        let pieces = i32::try_from(payload.len()).unwrap_or(i32::MAX);
-        let size = payload.iter().map(Bytes::len).sum::<usize>() as i64;
-        let gid = &self.held(&source.gid);
-        let kept = self
-            .sql
-            .query_one(sql, &[&self.lane_id, gid, &xid, &lsn, &pieces, &size])
-            .await?;
-        if !kept.try_get::<_, bool>(0)? {
+        let header = Header {
+            xid: source.xid,
+            prepare_lsn: source.prepare_lsn,
+            pieces: u32::try_from(payload.len()).unwrap_or(u32::MAX),
+            size_bytes: payload.iter().map(|piece| piece.len() as u64).sum(),
+        };
+        let prepare = self.statements().prepare(&source.gid, &header, None);
+        if prepare.run(&self.sql).await?.is_empty() {
             return Ok(());
         }
-        let sql = "INSERT INTO walbraid.prepared_pieces (lane_id, gid, piece, payload) \
-                   VALUES ($1, $2, $3, $4)";
-        for (number, piece) in payload.iter().enumerate() {
-            let number = i32::try_from(number).unwrap_or(i32::MAX);
-            self.sql
-                .execute(sql, &[&self.lane_id, gid, &number, &&piece[..]])
-                .await?;
+        for (number, piece) in (0..).zip(payload) {
+            let add = self.statements().add_piece(&source.gid, number, piece);
+            add.run(&self.sql).await?;
         }
         Ok(())
     }
@@ -139,17 +131,13 @@ impl Store for TableStore {
 
     async fn rollback(&mut self, slot: &str, gid: &str) -> Result<(), RecoveryError> {
         self.expect(slot)?;
-        let sql = "SELECT walbraid.rollback_prepared($1, $2, NULL, NULL)";
-        let gid = self.held(gid);
-        let work = async { Ok(self.sql.execute(sql, &[&self.lane_id, &gid]).await?) };
+        let work = async { Ok(self.statements().rollback(gid, None).run(&self.sql).await?) };
         self.within(work).await.map(drop)
     }
 
     async fn acknowledge_commit(&mut self, slot: &str, gid: &str) -> Result<(), RecoveryError> {
         self.expect(slot)?;
-        let sql = "SELECT walbraid.acknowledge_commit($1, $2, NULL)";
-        let gid = self.held(gid);
-        let work = async { Ok(self.sql.execute(sql, &[&self.lane_id, &gid]).await?) };
+        let work = async { Ok(self.statements().acknowledge(gid).run(&self.sql).await?) };
         self.within(work).await.map(drop)
     }
 }
@@ -163,12 +151,9 @@ impl TableScope {
 
 impl Scope for TableScope {
     async fn find(&mut self, slot: &str, gid: &str) -> Result<Option<Found>, RecoveryError> {
-        let TableStore { sql, lane_id, .. } = &self.store;
         self.store.expect(slot)?;
-        let find = "SELECT xid, prepare_lsn, commit_end_lsn IS NOT NULL FROM walbraid.prepared \
-                    WHERE lane_id = $1 AND gid = $2 FOR UPDATE";
-        let held = self.store.held(gid);
-        let Some(row) = sql.query_opt(find, &[lane_id, &held]).await? else {
+        let lock = self.store.statements().lock(gid);
+        let Some(row) = lock.run(self.sql()).await?.pop() else {
             return Ok(None);
         };
         Ok(Some(Found {
@@ -187,26 +172,17 @@ impl Scope for TableScope {
         source: &Source,
         number: u32,
     ) -> Result<Option<Bytes>, RecoveryError> {
-        let TableStore { sql, lane_id, .. } = &self.store;
-        let read = "SELECT s.payload, p.pieces FROM walbraid.prepared p \
-                    LEFT JOIN walbraid.prepared_pieces s \
-                        ON s.lane_id = p.lane_id AND s.gid = p.gid AND s.piece = $3 \
-                    WHERE p.lane_id = $1 AND p.gid = $2";
-        let number = i32::try_from(number).unwrap_or(i32::MAX);
-        let gid = self.store.held(&source.gid);
-        let row = sql.query_one(read, &[lane_id, &gid, &number]).await?;
-        match row.try_get::<_, Option<Vec<u8>>>(0)? {
-            Some(piece) => Ok(Some(Bytes::from(piece))),
-            None if row.try_get::<_, i32>(1)? <= number => Ok(None),
+        let read = self.store.statements().read_piece(&source.gid, number);
+        match read.run(self.sql()).await?.pop() {
+            Some(row) => Ok(row.try_get::<_, Option<Vec<u8>>>(0)?.map(Bytes::from)),
             None => Err(torn(&source.slot, &source.gid)),
         }
     }
 
     async fn mark_applied(&mut self, source: &Source) -> Result<(), RecoveryError> {
-        let TableStore { sql, lane_id, .. } = &self.store;
-        let mark = "SELECT walbraid.commit_applied($1, $2, $3, NULL, NULL, NULL)";
-        let (gid, xid) = (self.store.held(&source.gid), i64::from(source.xid));
-        sql.execute(mark, &[lane_id, &gid, &xid]).await?;
+        let statements = self.store.statements();
+        let mark = statements.commit(&source.gid, source.xid, None);
+        mark.run(self.sql()).await?;
         Ok(())
     }
 

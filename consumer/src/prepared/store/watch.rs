@@ -18,6 +18,7 @@ use walbraid_wire::Sql;
 use crate::control::state::{LaneRow, LaneState, time_of};
 use crate::error::{Cause, Failure};
 use crate::metrics::LaneMetrics;
+use crate::prepared::statements::Statements;
 use crate::subscriber::encoding::unescaped;
 
 /// How often it is looked at what is prepared.
@@ -108,7 +109,10 @@ impl StoreWatch {
         if let Some(offset) = offset
             && self.acknowledged != (flushed, offset)
         {
-            super::acknowledge(client, lane_id, flushed, offset).await?;
+            Statements::new(lane_id, client.server_encoding())
+                .acknowledge_up_to(flushed, offset)
+                .run(client)
+                .await?;
             self.acknowledged = (flushed, offset);
         }
         let interval = Duration::from_millis(LOOK_MS);

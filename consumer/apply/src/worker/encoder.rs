@@ -1,0 +1,166 @@
+//! Writes a unit's changes as statements: one for each change, or one for a batch of changes.
+
+use std::sync::Arc;
+
+use walbraid_schemas::envelope::Change;
+
+use super::pending::{Output, Step};
+use super::settings::Settings;
+use super::sink::Sink;
+use super::statement_cache::StatementCache;
+use super::summary::Operation;
+use crate::change::batch::{Form, Gathering, Run, Sharing};
+use crate::change::binding::{BuildError, Builder};
+use crate::change::failure::Place;
+use crate::change::referenced_key::uproots;
+use crate::mapping::Target;
+
+/// Turns the changes of one unit at a time into statements.
+#[derive(Debug)]
+pub(super) struct Encoder {
+    builder: Builder,
+    cache: StatementCache,
+    gathering: Gathering,
+    sharing: Sharing,
+    wrote_join: bool,
+}
+
+impl Encoder {
+    pub(super) fn new(settings: &Settings) -> Self {
+        Self {
+            builder: Builder::new(settings.truncate_cascade).for_version(settings.server_major),
+            cache: StatementCache::default(),
+            gathering: Gathering::default(),
+            sharing: Sharing::default(),
+            wrote_join: false,
+        }
+    }
+
+    /// Starts the next unit.
+    pub(super) fn begin(&mut self, sharing: Sharing) {
+        self.gathering.clear();
+        self.sharing = sharing;
+        self.wrote_join = false;
+    }
+
+    /// True if the unit has a batched UPDATE or DELETE, whose count must be checked before COMMIT.
+    pub(super) fn wrote_join(&self) -> bool {
+        self.wrote_join
+    }
+
+    /// Forgets a prepared statement and returns the name to close.
+    pub(super) fn forget(&mut self, id: u64) -> String {
+        self.cache.forget(id)
+    }
+
+    /// Writes a change, or holds it back for a batch.
+    pub(super) fn write(
+        &mut self,
+        change: &Change,
+        targets: &[Target],
+        place: Place,
+        out: &mut Output<'_, impl Sink>,
+    ) -> Result<(), BuildError> {
+        let held = self
+            .gathering
+            .take(change, targets, self.sharing, &mut self.builder, place);
+        self.write_ready(out);
+        if !held? {
+            self.write_single(change, targets, place, out)?;
+        }
+        Ok(())
+    }
+
+    /// Writes every change that was held back.
+    pub(super) fn finish(&mut self, out: &mut Output<'_, impl Sink>) {
+        self.gathering.end();
+        self.write_ready(out);
+    }
+
+    fn write_single(
+        &mut self,
+        change: &Change,
+        targets: &[Target],
+        place: Place,
+        out: &mut Output<'_, impl Sink>,
+    ) -> Result<(), BuildError> {
+        let Some(statement) = self.builder.build(change, targets)? else {
+            return Ok(());
+        };
+        let (operation, table) = match change {
+            Change::Insert { table, .. } => (Operation::Insert, Some(*table)),
+            Change::Update { table, .. } => (Operation::Update, Some(*table)),
+            Change::Delete { table, .. } => (Operation::Delete, Some(*table)),
+            Change::Truncate { .. } | Change::Message { .. } => (Operation::Truncate, None),
+        };
+        let mapped = table.and_then(|table| targets.get(table as usize)?.as_ref().ok());
+        let all = self.builder.parameters();
+        if let (Some(locator), Some(mapped)) = (statement.locator(), mapped) {
+            let prepared = self.cache.prepare(locator.statement(), out);
+            let step = Step::Find {
+                place,
+                statement: Arc::clone(locator.statement()),
+                mapped: Arc::clone(mapped),
+            };
+            out.expecting(step)
+                .locate(prepared, locator.parameters(all), all);
+        }
+        let step = Step::Change {
+            place,
+            operation,
+            statement: Arc::clone(&statement),
+            mapped: mapped.cloned(),
+            uproots: mapped.is_some_and(|mapped| uproots(change, mapped)),
+        };
+        if operation == Operation::Truncate {
+            out.expecting(step).truncate(&statement, place);
+        } else {
+            let prepared = self.cache.prepare(&statement, out);
+            out.expecting(step).change(prepared, all, place);
+        }
+        self.builder.forget_parameters();
+        Ok(())
+    }
+
+    fn write_ready(&mut self, out: &mut Output<'_, impl Sink>) {
+        while let Some(run) = self.gathering.next_ready() {
+            let Some(statement) = run.statement() else {
+                self.write_rows(&run, out);
+                continue;
+            };
+            let is_join = run.form() != Form::Copy;
+            self.wrote_join |= is_join;
+            let prepared = self.cache.prepare(&statement, out);
+            let step = Step::Batch {
+                operation: operation(run.form()),
+                rows: is_join.then(|| run.rows().len() as u64),
+                mapped: Arc::clone(run.mapped()),
+            };
+            out.expecting(step).batch(prepared, &run);
+        }
+    }
+
+    /// Writes one statement for each row of a run that is too short for a batch.
+    fn write_rows(&mut self, run: &Run, out: &mut Output<'_, impl Sink>) {
+        let prepared = self.cache.prepare(run.single(), out);
+        for (row, &place) in run.rows().rows().zip(run.places()) {
+            let step = Step::Change {
+                place,
+                operation: operation(run.form()),
+                statement: Arc::clone(run.single()),
+                mapped: Some(Arc::clone(run.mapped())),
+                // A table on which a foreign key acts has a trigger, so it is never batched.
+                uproots: false,
+            };
+            out.expecting(step).text_change(prepared, row, place);
+        }
+    }
+}
+
+fn operation(form: Form) -> Operation {
+    match form {
+        Form::Copy => Operation::Insert,
+        Form::Update => Operation::Update,
+        Form::Delete => Operation::Delete,
+    }
+}

@@ -1,0 +1,228 @@
+//! A unit between BEGIN and COMMIT: its row counts, and how long the server was busy with it.
+
+use std::sync::Arc;
+
+use super::order::Attempt;
+use super::pending::Step;
+use super::summary::{Operation, SourceCommit, Summary};
+use crate::change::failure::{Failure, Place};
+use crate::change::missing::{Answer, Missing};
+use crate::mapping::Mapped;
+use crate::sql::statement::Expect;
+use crate::transaction::unit::{Ending, Unit};
+
+/// Rows not found that one unit reports by name; the rest is only counted.
+const MISSING_NAMED_MAX: usize = 20;
+
+/// A unit that was begun and is not committed.
+#[derive(Debug)]
+pub(super) struct Flight {
+    pub(super) attempt: Attempt,
+    pub(super) summary: Summary,
+    pub(super) timer: BusyTimer,
+    /// The lane's count of lock timeouts when the unit began.
+    pub(super) lock_timeouts: u32,
+    /// Some row is there and was not changed: nothing is missing, unless the unit runs before its
+    /// turn.
+    kept: bool,
+    /// Tables of which a transaction, by its place in the unit, has uprooted rows, where foreign
+    /// keys act on others in replica mode.
+    uprooted: Vec<(usize, Arc<Mapped>)>,
+}
+
+impl Flight {
+    pub(super) fn new(run: u64, unit: &Unit, lock_timeouts: u32, now_us: u64) -> Self {
+        Self {
+            attempt: Attempt { run, unit: unit.id },
+            summary: Summary {
+                transactions: unit.transactions.iter().map(SourceCommit::of).collect(),
+                ..Summary::default()
+            },
+            timer: BusyTimer::start(now_us),
+            lock_timeouts,
+            kept: false,
+            uprooted: Vec::new(),
+        }
+    }
+
+    /// Another piece of the open unit has arrived; the last one has an ending.
+    pub(super) fn extend(&mut self, ending: Option<&Ending>, now_us: u64) {
+        self.timer.resume(now_us);
+        if let (Some(source), Some(ending)) = (self.summary.transactions.last_mut(), ending) {
+            source.commit_time_us = Some(ending.commit_time_us);
+        }
+    }
+
+    /// Records a statement's row count. Fails if a batch did not find all of its rows.
+    pub(super) fn count(&mut self, step: Step, counted: u64) -> Result<(), Box<Failure>> {
+        match step {
+            Step::Control | Step::Find { .. } | Step::Commit => {}
+            Step::Former(gid) => self.summary.orphan = (counted > 0).then_some(gid),
+            Step::Change {
+                place,
+                operation,
+                statement,
+                mapped,
+                uproots,
+            } => {
+                let expect = statement.expect();
+                let answer = Answer::new(expect, mapped.as_deref(), counted);
+                if let Some(mapped) = mapped.as_ref().filter(|_| uproots && answer.rows > 0) {
+                    self.uproots(mapped, place);
+                }
+                self.changed(operation, expect, mapped.as_deref(), place, answer);
+            }
+            Step::Batch {
+                operation,
+                rows,
+                mapped,
+            } => {
+                self.summary.counts.add(operation, counted);
+                self.summary.counts.batched += counted;
+                if rows.is_some_and(|rows| rows != counted) {
+                    let relation = mapped.relation().sql();
+                    return Err(Box::new(Failure::Batch {
+                        error: None,
+                        relation,
+                    }));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// True if some UPDATE or DELETE changed no row.
+    pub(super) fn missed_rows(&self) -> bool {
+        self.summary.counts.missing() > 0 || self.kept
+    }
+
+    /// A row of the table is gone, or has another key.
+    fn uproots(&mut self, mapped: &Arc<Mapped>, place: Place) {
+        let known = |(transaction, table): &(usize, Arc<Mapped>)| {
+            *transaction == place.transaction && Arc::ptr_eq(table, mapped)
+        };
+        if !self.uprooted.iter().any(known) {
+            self.uprooted.push((place.transaction, Arc::clone(mapped)));
+        }
+    }
+
+    /// A foreign key may have deleted already what the log deletes now, as it did on the publisher.
+    /// What it has changed already is found all the same (`apply::condition`).
+    fn went_before(&self, mapped: &Mapped, place: Place) -> bool {
+        let oid = mapped.relation().oid;
+        self.uprooted.iter().any(|(transaction, parent)| {
+            *transaction == place.transaction && parent.relation().keys.acts_on.contains(&oid)
+        })
+    }
+
+    /// Takes in the answer to a change's statement; what was missing if that is how it went.
+    fn changed(
+        &mut self,
+        operation: Operation,
+        expect: Expect,
+        mapped: Option<&Mapped>,
+        place: Place,
+        answer: Answer,
+    ) {
+        self.summary.counts.add(operation, answer.rows);
+        if answer.rows > 0 || expect == Expect::Anything {
+            return;
+        }
+        if expect == Expect::DeletedRow
+            && mapped.is_some_and(|mapped| self.went_before(mapped, place))
+        {
+            return;
+        }
+        if answer.kept {
+            self.kept = true;
+            return;
+        }
+        match expect {
+            Expect::DeletedRow => self.summary.counts.missing_deletes += 1,
+            _ => self.summary.counts.missing_updates += 1,
+        }
+        if self.summary.missing.len() < MISSING_NAMED_MAX
+            && let Some(missing) = mapped.and_then(|mapped| Missing::new(expect, mapped))
+        {
+            self.summary.missing.push((missing, place));
+        }
+    }
+}
+
+/// Measures how long the server works on a unit. Time spent behind the previous unit, or waiting
+/// for the next piece from Kafka, does not count.
+#[derive(Debug, Default)]
+pub(super) struct BusyTimer {
+    started_us: u64,
+    paused_since_us: Option<u64>,
+    paused_us: u64,
+    busy_us: Option<u64>,
+}
+
+impl BusyTimer {
+    fn start(now_us: u64) -> Self {
+        Self {
+            started_us: now_us,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn age_ms(&self, now_us: u64) -> u64 {
+        now_us.saturating_sub(self.started_us) / 1_000
+    }
+
+    pub(super) fn pause(&mut self, now_us: u64) {
+        self.paused_since_us.get_or_insert(now_us);
+    }
+
+    fn resume(&mut self, now_us: u64) {
+        if let Some(since_us) = self.paused_since_us.take() {
+            self.paused_us += now_us.saturating_sub(since_us);
+        }
+    }
+
+    pub(super) fn is_stopped(&self) -> bool {
+        self.busy_us.is_some()
+    }
+
+    /// Returns the busy time, which the first call fixes. `free_since_us` is when the session
+    /// finished the previous unit.
+    pub(super) fn stop(&mut self, free_since_us: u64, now_us: u64) -> u64 {
+        self.resume(now_us);
+        let from_us = self.started_us.max(free_since_us) + self.paused_us;
+        *self.busy_us.get_or_insert(now_us.saturating_sub(from_us))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// When a unit was begun, when its session became free, when it rested, when it was through;
+    /// how long its session was busy with it. Microseconds.
+    type Case = (u64, u64, &'static [(u64, u64)], u64, u64);
+
+    #[test]
+    fn a_session_is_busy_while_the_server_is_waited_for() {
+        const CASES: &[Case] = &[
+            (10, 0, &[], 15, 5),
+            (10, 12, &[], 15, 3),
+            (10, 0, &[(12, 112)], 115, 5),
+            (10, 12, &[(13, 113), (114, 214)], 216, 4),
+            (10, 0, &[(12, 112)], 112, 2),
+        ];
+        for &(begun, free, rests, through, busy) in CASES {
+            let mut timer = BusyTimer::start(begun);
+            for &(from, to) in rests {
+                timer.pause(from);
+                timer.pause(to);
+                // What arrives last may end it at once.
+                if to < through {
+                    timer.resume(to);
+                }
+            }
+            assert_eq!(timer.stop(free, through), busy, "{begun} {free} {rests:?}");
+            assert_eq!(timer.stop(through, 1_000), busy);
+        }
+    }
+}

@@ -1,0 +1,417 @@
+//! The worker's transitions. Units are pipelined: each is written without waiting for the replies
+//! to the one before.
+//!
+//! Invariants:
+//! - A burst ends with Flush. Sync is requested only when no reply is due, or after an error, and
+//!   nothing is written until it is answered. With two Syncs in flight, the second burst would run
+//!   and commit after a COMMIT of the first had failed.
+//! - Nothing is written between COMMIT and BEGIN; it would become part of the next transaction.
+//! - COMMIT is part of the burst only if nothing depends on the unit's row counts.
+//! - When a unit fails, every order of its run is dropped. The server skips what was already sent.
+//!
+//! Races:
+//! 1. *An error arrives while later units are being written.* Writing stops at the next full sink.
+//! 2. *No statement can be built for a change.* The units before it are answered first, and then
+//!    only this unit is rolled back.
+//! 3. *An abandoned unit is waiting for a lock.* Its statement is cancelled, but only once it is
+//!    the oldest unit in flight, so that the cancel cannot hit an earlier unit.
+//! 4. *That unit has also filled the socket.* A backend that waits for a lock reads nothing, so the
+//!    send does not finish. [`Worker::send_stalled`] takes the order out of turn.
+//! 5. *Steady load leaves no pause for a Sync.* The server reports its statistics to autovacuum
+//!    only then, so the pipeline is drained once a second.
+//! 6. *A gateway drops an idle connection.* A Sync after 30 seconds without work detects it.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use super::flight::Flight;
+use super::order::{Attempt, Order, Orders};
+use super::peers::Peers;
+use super::pending::{Pending, Step};
+use super::server_error::ServerError;
+use super::settings::Settings;
+use super::sink::Sink;
+use super::writer::{Stage, Writer};
+use crate::change::failure::Failure;
+use crate::protocol::event::{CommitTag, Event};
+use crate::schedule::commit_order::OnMissing;
+
+/// Idle time after which finished work is followed by a Sync.
+const SYNC_IDLE_MS: u64 = 20;
+
+/// Idle time after which a Sync checks the connection.
+const SYNC_ALIVE_MS: u64 = 30_000;
+
+/// Time without a Sync after which the pipeline is drained for one.
+const SYNC_LATEST_US: u64 = 1_000_000;
+
+/// The server's reply to one statement.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Reply {
+    /// The statement completed with this row count, or 0 if it has none.
+    Completed(u64),
+    /// The statement completed with the tag `COMMIT`.
+    Committed,
+    /// The statement, or the Parse before it, failed.
+    Error(Box<ServerError>),
+}
+
+/// What the driver must do before it polls again. A driver must handle every variant.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Next {
+    /// Send what the sink has queued.
+    Send,
+    /// Cancel the running statement, and wait until the server has taken the request.
+    Cancel,
+    /// Send Sync, roll back, close these statements, and call [`Worker::rolled_back`].
+    Rollback(Vec<String>),
+    /// Send Sync, wait for its reply, and call [`Worker::synced`].
+    Sync,
+    /// Wait for a reply or an order.
+    AwaitReply,
+    /// No reply is due: wait for an order.
+    AwaitOrder {
+        /// If none arrives in this time, proceed as for [`Next::Sync`].
+        sync_after_ms: Option<u64>,
+    },
+}
+
+/// A reply or an order does not fit the worker's state. The session must not be used further.
+#[derive(Debug, thiserror::Error)]
+#[error("the apply worker received {0}")]
+pub struct OutOfStep(String);
+
+/// The reasons to roll back. While there is one, nothing is written.
+#[derive(Debug, Default)]
+struct Rollback {
+    failure: Option<Box<Failure>>,
+    /// The server has reported an error and skips everything up to the next Sync.
+    is_aborted: bool,
+    is_lock_timeout: bool,
+    abandoned: Option<Attempt>,
+    is_cancelled: bool,
+}
+
+/// Applies units on one session. Times are microseconds on any monotonic clock.
+#[derive(Debug)]
+pub struct Worker {
+    settings: Settings,
+    peers: Arc<Peers>,
+    orders: Orders,
+    writer: Writer,
+    pending: Pending,
+    /// Units between BEGIN and the reply to COMMIT, oldest first.
+    flights: VecDeque<Flight>,
+    rollback: Option<Rollback>,
+    needs_flush: bool,
+    /// When the first unit after the last Sync began.
+    unsynced_since_us: Option<u64>,
+    /// When the last COMMIT returned.
+    free_since_us: u64,
+}
+
+impl Worker {
+    /// A worker whose session is idle and has no prepared statements.
+    pub fn new(settings: Settings, peers: Arc<Peers>) -> Self {
+        Self {
+            writer: Writer::new(&settings),
+            settings,
+            peers,
+            orders: Orders::default(),
+            pending: Pending::default(),
+            flights: VecDeque::new(),
+            rollback: None,
+            needs_flush: false,
+            unsynced_since_us: None,
+            free_since_us: 0,
+        }
+    }
+
+    /// Queues an order.
+    pub fn accept(&mut self, order: Order) {
+        self.orders.push(order);
+    }
+
+    /// The number of units that are queued or in flight.
+    pub fn unit_count(&self) -> usize {
+        self.orders.unit_count() + self.flights.len()
+    }
+
+    /// Writes what can be written now, and returns what the driver must do next.
+    pub fn poll(&mut self, now_us: u64, sink: &mut impl Sink) -> Result<Next, OutOfStep> {
+        while self.rollback.is_none() && self.advance(now_us, sink)? {
+            self.needs_flush = true;
+            if self.writer.stage() == Stage::Writing && sink.is_full() {
+                return Ok(Next::Send);
+            }
+        }
+        if std::mem::take(&mut self.needs_flush) {
+            sink.flush();
+            return Ok(Next::Send);
+        }
+        if self.pending.is_empty() && self.rollback.is_none() {
+            self.all_answered(now_us, sink);
+        }
+        Ok(if self.can_roll_back() {
+            Next::Rollback(self.writer.reset(self.pending.clear(), sink))
+        } else if self.take_cancel() {
+            Next::Cancel
+        } else if !self.pending.is_empty() {
+            Next::AwaitReply
+        } else if !self.flights.is_empty() {
+            Next::AwaitOrder {
+                sync_after_ms: None,
+            }
+        } else if self.is_sync_overdue(now_us) {
+            Next::Sync
+        } else {
+            let idle_ms = self
+                .unsynced_since_us
+                .map_or(SYNC_ALIVE_MS, |_| SYNC_IDLE_MS);
+            Next::AwaitOrder {
+                sync_after_ms: Some(idle_ms),
+            }
+        })
+    }
+
+    /// Takes one step of writing. Returns false if none is possible.
+    fn advance(&mut self, now_us: u64, sink: &mut impl Sink) -> Result<bool, OutOfStep> {
+        match self.writer.stage() {
+            Stage::Writing => {
+                if let Err(failure) = self.writer.write(&mut self.pending.output(sink)) {
+                    self.fail(failure);
+                }
+            }
+            Stage::Complete => self.commit(sink),
+            Stage::Counting if self.pending.is_empty() => {
+                self.commit(sink);
+                sink.flush();
+            }
+            _ => match self.next_order(now_us) {
+                Some(order) => self.start(order, now_us, sink)?,
+                None => return Ok(false),
+            },
+        }
+        Ok(true)
+    }
+
+    fn next_order(&mut self, now_us: u64) -> Option<Order> {
+        match self.writer.stage() {
+            Stage::Idle if !self.is_sync_overdue(now_us) => self.orders.pop(),
+            Stage::Open => self.orders.pop(),
+            Stage::Held => self.orders.pop_decision(self.flights.back()?.attempt),
+            _ => None,
+        }
+    }
+
+    fn start(&mut self, order: Order, now_us: u64, sink: &mut impl Sink) -> Result<(), OutOfStep> {
+        match (order, self.writer.stage(), self.flights.back_mut()) {
+            (
+                Order::Run {
+                    run,
+                    unit,
+                    commit,
+                    singly,
+                },
+                Stage::Idle,
+                _,
+            ) => {
+                if self.flights.is_empty() {
+                    self.peers.became_busy();
+                }
+                self.unsynced_since_us.get_or_insert(now_us);
+                let timeouts = self.peers.lock_timeouts();
+                self.flights
+                    .push_back(Flight::new(run, &unit, timeouts, now_us));
+                let out = &mut self.pending.output(sink);
+                self.writer.begin(&unit, commit, singly, timeouts, out);
+            }
+            (
+                Order::Extend {
+                    unit, extension, ..
+                },
+                Stage::Open,
+                Some(flight),
+            ) => {
+                flight.extend(extension.ending.as_ref(), now_us);
+                let age_ms = flight.timer.age_ms(now_us);
+                let out = &mut self.pending.output(sink);
+                self.writer.extend(unit, extension, age_ms, out);
+            }
+            (Order::Commit { .. }, Stage::Held, _) => self.commit(sink),
+            (Order::Abandon { run, unit }, ..) => self.abandon(Attempt { run, unit }),
+            (order, stage, _) => {
+                let name = order.name();
+                return Err(OutOfStep(format!("order {name} in stage {stage:?}")));
+            }
+        }
+        Ok(())
+    }
+
+    fn commit(&mut self, sink: &mut impl Sink) {
+        self.writer.commit(&mut self.pending.output(sink));
+        if self.peers.several_are_busy() {
+            // Another worker may be waiting for this COMMIT, so its reply must not be buffered.
+            sink.flush();
+        }
+    }
+
+    /// Processes the next reply.
+    pub fn reply(
+        &mut self,
+        reply: Reply,
+        now_us: u64,
+        sink: &mut impl Sink,
+    ) -> Result<(), OutOfStep> {
+        let (rows, tag) = match reply {
+            Reply::Completed(rows) => (rows, CommitTag::RollBack),
+            Reply::Committed => (0, CommitTag::Commit),
+            Reply::Error(error) => {
+                // This replaces any other failure, which may belong to a later unit.
+                let rollback = self.rollback.get_or_insert_default();
+                rollback.is_aborted = true;
+                rollback.is_lock_timeout = error.is_lock_timeout();
+                rollback.failure = Some(Box::new(error.into_failure(self.pending.front())));
+                return Ok(());
+            }
+        };
+        match (self.pending.complete(), self.flights.front_mut()) {
+            (Some(Step::Commit), Some(_)) => self.committed(tag, now_us, sink),
+            (Some(step), Some(flight)) => {
+                if let Err(failure) = flight.count(step, rows) {
+                    self.fail(failure);
+                }
+            }
+            _ => return Err(OutOfStep("a reply when none was due".to_owned())),
+        }
+        Ok(())
+    }
+
+    /// Everything written so far is answered: an open unit pauses, a held unit reports its counts.
+    fn all_answered(&mut self, now_us: u64, sink: &mut impl Sink) {
+        let Some(flight) = self.flights.front_mut() else {
+            return;
+        };
+        match self.writer.stage() {
+            Stage::Open => flight.timer.pause(now_us),
+            Stage::Held if !flight.timer.is_stopped() => {
+                flight.timer.stop(self.free_since_us, now_us);
+                if self.settings.on_missing == OnMissing::Error
+                    && let Some((missing, place)) = flight.summary.missing.first().cloned()
+                {
+                    return self.fail(Box::new(Failure::Missing { missing, place }));
+                }
+                sink.event(Event::Counted {
+                    worker: self.settings.id,
+                    run: flight.attempt.run,
+                    unit: flight.attempt.unit,
+                    missing: flight.missed_rows(),
+                });
+            }
+            _ => {}
+        }
+    }
+
+    fn committed(&mut self, tag: CommitTag, now_us: u64, sink: &mut impl Sink) {
+        let Some(mut flight) = self.flights.pop_front() else {
+            return;
+        };
+        if self.flights.is_empty() {
+            self.peers.became_idle();
+        }
+        let busy_us = flight.timer.stop(self.free_since_us, now_us);
+        self.free_since_us = now_us;
+        if tag == CommitTag::Commit {
+            self.peers.committed();
+            sink.applied(&flight.summary);
+        }
+        sink.event(Event::Committed {
+            worker: self.settings.id,
+            run: flight.attempt.run,
+            unit: flight.attempt.unit,
+            tag,
+            busy_us,
+        });
+    }
+
+    fn fail(&mut self, failure: Box<Failure>) {
+        let rollback = self.rollback.get_or_insert_default();
+        rollback.failure.get_or_insert(failure);
+    }
+
+    fn abandon(&mut self, attempt: Attempt) {
+        self.rollback.get_or_insert_default().abandoned = Some(attempt);
+    }
+
+    fn can_roll_back(&self) -> bool {
+        let rollback = self.rollback.as_ref();
+        rollback.is_some_and(|rollback| rollback.is_aborted || self.pending.is_empty())
+    }
+
+    /// True, once, when the server is running a statement of the abandoned unit.
+    fn take_cancel(&mut self) -> bool {
+        let (Some(rollback), Some(oldest)) = (&mut self.rollback, self.flights.front()) else {
+            return false;
+        };
+        let is_running = !rollback.is_aborted && !self.pending.is_empty();
+        is_running
+            && rollback.abandoned == Some(oldest.attempt)
+            && !std::mem::replace(&mut rollback.is_cancelled, true)
+    }
+
+    /// True if the driver must call [`Self::send_stalled`] while a send does not finish.
+    pub fn may_need_cancel(&self) -> bool {
+        match &self.rollback {
+            Some(rollback) => rollback.abandoned.is_some() && !rollback.is_cancelled,
+            None => self.orders.has_abandon(),
+        }
+    }
+
+    /// A send is not finishing. Returns true if the driver must proceed as for [`Next::Cancel`].
+    pub fn send_stalled(&mut self) -> bool {
+        if self.rollback.is_none()
+            && let Some(attempt) = self.flights.front().map(|flight| flight.attempt)
+            && self.orders.take_abandon(attempt)
+        {
+            self.abandon(attempt);
+        }
+        self.take_cancel()
+    }
+
+    /// The driver has carried out [`Next::Rollback`]. Reports the oldest unit and drops the rest.
+    pub fn rolled_back(&mut self, sink: &mut impl Sink) {
+        self.synced();
+        let (Some(rollback), Some(flight)) = (self.rollback.take(), self.flights.pop_front())
+        else {
+            return;
+        };
+        self.flights.clear();
+        self.peers.became_idle();
+        let (worker, Attempt { run, unit }) = (self.settings.id, flight.attempt);
+        if rollback.abandoned == Some(flight.attempt) {
+            sink.event(Event::Abandoned { worker, run, unit });
+        } else if let Some(failure) = rollback.failure {
+            if rollback.is_lock_timeout {
+                self.peers.lock_timed_out(flight.lock_timeouts);
+            }
+            self.orders.fail(run);
+            sink.event(Event::Failed {
+                worker,
+                run,
+                unit,
+                failure,
+            });
+        }
+    }
+
+    /// The server has answered a Sync.
+    pub fn synced(&mut self) {
+        self.unsynced_since_us = None;
+    }
+
+    fn is_sync_overdue(&self, now_us: u64) -> bool {
+        self.unsynced_since_us
+            .is_some_and(|since_us| now_us.saturating_sub(since_us) > SYNC_LATEST_US)
+    }
+}

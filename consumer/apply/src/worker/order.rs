@@ -1,0 +1,133 @@
+//! The engine's orders to one worker, and the queue in which they wait.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use crate::schedule::commit_order::Commit;
+use crate::transaction::unit::{Extension, Unit, UnitId};
+
+/// An engine action that is addressed to one worker.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Order {
+    /// Apply a unit.
+    Run {
+        /// The run's number.
+        run: u64,
+        /// The unit.
+        unit: Arc<Unit>,
+        /// When its COMMIT is sent.
+        commit: Commit,
+        /// Use one statement for each change.
+        singly: bool,
+    },
+    /// Apply the next piece of the open unit.
+    Extend {
+        /// The run's number.
+        run: u64,
+        /// The unit.
+        unit: UnitId,
+        /// The piece.
+        extension: Extension,
+    },
+    /// Commit the unit whose counts were reported.
+    Commit {
+        /// The run's number.
+        run: u64,
+    },
+    /// Roll a unit back, even if it is waiting for a lock.
+    Abandon {
+        /// The run's number.
+        run: u64,
+        /// The unit.
+        unit: UnitId,
+    },
+}
+
+impl Order {
+    /// The name for messages, which must not contain row values.
+    pub(super) fn name(&self) -> &'static str {
+        match self {
+            Self::Run { .. } => "Run",
+            Self::Extend { .. } => "Extend",
+            Self::Commit { .. } => "Commit",
+            Self::Abandon { .. } => "Abandon",
+        }
+    }
+
+    fn run(&self) -> u64 {
+        match self {
+            Self::Run { run, .. }
+            | Self::Extend { run, .. }
+            | Self::Commit { run }
+            | Self::Abandon { run, .. } => *run,
+        }
+    }
+
+    fn abandons(&self, attempt: Attempt) -> bool {
+        matches!(*self, Self::Abandon { run, unit } if attempt == Attempt { run, unit })
+    }
+}
+
+/// One attempt to apply a unit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Attempt {
+    pub(super) run: u64,
+    pub(super) unit: UnitId,
+}
+
+/// Orders that have not been started. The engine's in-flight limits bound the queue.
+#[derive(Debug, Default)]
+pub(super) struct Orders {
+    queue: VecDeque<Order>,
+    /// Orders up to this run depend on a unit that failed, and are dropped.
+    failed_run: Option<u64>,
+}
+
+impl Orders {
+    pub(super) fn push(&mut self, order: Order) {
+        if self.failed_run.is_none_or(|failed| order.run() > failed) {
+            self.queue.push_back(order);
+        }
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Order> {
+        self.queue.pop_front()
+    }
+
+    /// Takes the order that commits or abandons the held unit, ahead of the others.
+    pub(super) fn pop_decision(&mut self, held: Attempt) -> Option<Order> {
+        let decides = |order: &Order| matches!(order, Order::Commit { .. }) || order.abandons(held);
+        let index = self.queue.iter().position(decides)?;
+        self.queue.remove(index)
+    }
+
+    pub(super) fn has_abandon(&self) -> bool {
+        let mut orders = self.queue.iter();
+        orders.any(|order| matches!(order, Order::Abandon { .. }))
+    }
+
+    /// If an order abandons `attempt`, removes it and the unit's remaining pieces. The engine sends
+    /// nothing more for that unit until it has been reported as rolled back.
+    pub(super) fn take_abandon(&mut self, attempt: Attempt) -> bool {
+        let found = self.queue.iter().any(|order| order.abandons(attempt));
+        if found {
+            self.queue.retain(|order| match order {
+                Order::Extend { unit, .. } | Order::Abandon { unit, .. } => *unit != attempt.unit,
+                _ => true,
+            });
+        }
+        found
+    }
+
+    /// Drops the present and future orders of every run up to `run`.
+    pub(super) fn fail(&mut self, run: u64) {
+        self.failed_run = Some(run);
+        self.queue.retain(|order| order.run() > run);
+    }
+
+    pub(super) fn unit_count(&self) -> usize {
+        let is_unit = |order: &&Order| matches!(order, Order::Run { .. });
+        self.queue.iter().filter(is_unit).count()
+    }
+}

@@ -1,0 +1,43 @@
+//! The two counters that the workers of a lane share. They affect only latency and lock timeouts,
+//! so a stale value is harmless.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU32, AtomicUsize};
+
+/// State shared by the workers of one lane.
+#[derive(Debug, Default)]
+pub struct Peers {
+    /// Workers that have a unit in flight.
+    busy: AtomicUsize,
+    /// Consecutive lock timeouts since the lane's last commit.
+    lock_timeouts: AtomicU32,
+}
+
+impl Peers {
+    pub(super) fn became_busy(&self) {
+        self.busy.fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn became_idle(&self) {
+        self.busy.fetch_sub(1, Relaxed);
+    }
+
+    pub(super) fn several_are_busy(&self) -> bool {
+        self.busy.load(Relaxed) > 1
+    }
+
+    pub(super) fn lock_timeouts(&self) -> u32 {
+        self.lock_timeouts.load(Relaxed)
+    }
+
+    /// Counts the timeout of a unit that began when the count was `before`. Units that waited at
+    /// the same time count once.
+    pub(super) fn lock_timed_out(&self, before: u32) {
+        let count = &self.lock_timeouts;
+        let _ = count.compare_exchange(before, before.saturating_add(1), Relaxed, Relaxed);
+    }
+
+    pub(super) fn committed(&self) {
+        self.lock_timeouts.store(0, Relaxed);
+    }
+}

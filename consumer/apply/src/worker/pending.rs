@@ -1,0 +1,109 @@
+//! The replies that a session still owes.
+//!
+//! The server replies in the order of the statements, so one queue says what each reply belongs to.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use super::summary::Operation;
+use crate::change::failure::Place;
+use crate::mapping::Mapped;
+use crate::sql::statement::Statement;
+
+/// A reply that is due.
+#[derive(Debug)]
+pub(super) enum Step {
+    /// CommandComplete of a statement whose row count does not matter.
+    Control,
+    /// CommandComplete of what finds the row of the change behind it.
+    Find {
+        place: Place,
+        statement: Arc<Statement>,
+        mapped: Arc<Mapped>,
+    },
+    /// CommandComplete of a change's statement.
+    Change {
+        place: Place,
+        operation: Operation,
+        statement: Arc<Statement>,
+        /// None for TRUNCATE, which has several.
+        mapped: Option<Arc<Mapped>>,
+        /// It deletes the row or changes its key, on which foreign keys act.
+        uproots: bool,
+    },
+    /// CommandComplete of what drops the records of an earlier transaction under that gid.
+    Former(Arc<str>),
+    /// CommandComplete of a statement for many rows.
+    Batch {
+        operation: Operation,
+        /// How many it must change; COPY takes all or fails.
+        rows: Option<u64>,
+        mapped: Arc<Mapped>,
+    },
+    /// CommandComplete of COMMIT.
+    Commit,
+}
+
+/// The statements that were written and not yet answered.
+#[derive(Debug, Default)]
+pub(super) struct Pending {
+    steps: VecDeque<Step>,
+    replies: u64,
+    /// For each Parse or Close: the number of replies due before it, and the statement's id. The
+    /// next reply after those confirms it.
+    unconfirmed: VecDeque<(u64, u64)>,
+}
+
+impl Pending {
+    pub(super) fn is_empty(&self) -> bool {
+        self.steps.is_empty()
+    }
+
+    /// The step that the next reply or error belongs to.
+    pub(super) fn front(&self) -> Option<&Step> {
+        self.steps.front()
+    }
+
+    /// Takes the step that has just completed.
+    pub(super) fn complete(&mut self) -> Option<Step> {
+        self.replies += 1;
+        while matches!(self.unconfirmed.front(), Some((before, _)) if *before < self.replies) {
+            self.unconfirmed.pop_front();
+        }
+        self.steps.pop_front()
+    }
+
+    /// Expects no more replies. Returns the ids of the statements that may or may not be prepared.
+    pub(super) fn clear(&mut self) -> impl Iterator<Item = u64> {
+        self.steps.clear();
+        self.unconfirmed.drain(..).map(|(_, id)| id)
+    }
+
+    pub(super) fn output<'a, S>(&'a mut self, sink: &'a mut S) -> Output<'a, S> {
+        Output {
+            pending: self,
+            sink,
+        }
+    }
+}
+
+/// A sink together with the queue, so that a statement and its expected reply are written at once.
+pub(super) struct Output<'a, S> {
+    pending: &'a mut Pending,
+    pub(super) sink: &'a mut S,
+}
+
+impl<S> Output<'_, S> {
+    /// The sink, for one statement whose reply is `step`.
+    pub(super) fn expecting(&mut self, step: Step) -> &mut S {
+        self.pending.steps.push_back(step);
+        self.sink
+    }
+
+    /// The sink, for the Parse or Close of the statement with this id.
+    pub(super) fn unconfirmed(&mut self, id: u64) -> &mut S {
+        let before = self.pending.replies + self.pending.steps.len() as u64;
+        self.pending.unconfirmed.push_back((before, id));
+        self.sink
+    }
+}

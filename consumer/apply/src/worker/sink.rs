@@ -1,0 +1,100 @@
+//! The worker's output. Every argument is borrowed, so a driver can encode rows straight into its
+//! send buffer.
+
+use walbraid_schemas::lsn::Lsn;
+
+use super::summary::Summary;
+use crate::change::batch::Run;
+use crate::change::failure::Place;
+use crate::protocol::event::Event;
+use crate::sql::parameters::{Parameters, Values};
+use crate::sql::statement::Statement;
+use crate::transaction::store_call::{StoreCall, StoredRecord};
+use crate::transaction::unit::{Ending, UnitId};
+
+/// A statement and the name under which the session has prepared it.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Prepared<'a> {
+    /// The name on the session.
+    pub name: &'a str,
+    /// The statement.
+    pub statement: &'a Statement,
+}
+
+/// One statement on the store of prepared transactions. A sink must handle every variant.
+#[derive(Clone, Copy, Debug)]
+pub enum StoreRequest<'a> {
+    /// Rolls back an unapplied transaction that was prepared under this gid before this LSN.
+    /// Reports one row if there was one.
+    RollbackOrphan(&'a str, Lsn),
+    /// Drops the marker of a transaction that committed under this gid before this LSN.
+    AcknowledgeBefore(&'a str, Lsn),
+    /// Stores one record.
+    AddRecord(&'a StoredRecord),
+    /// Prepares, commits or rolls back the transaction.
+    Finish(&'a StoreCall, &'a Ending),
+}
+
+/// Receives a worker's statements and reports.
+///
+/// Each method from [`begin`](Self::begin) to [`commit`](Self::commit) queues exactly one
+/// statement, which the driver answers with one [`Reply`](super::Reply), in order. After an error
+/// the session must skip everything until the driver has rolled it back.
+pub trait Sink {
+    /// Begins the transaction of a unit.
+    fn begin(&mut self, unit: UnitId);
+
+    /// Sets a timeout until the end of the transaction.
+    fn set_timeout(&mut self, setting: &'static str, value_ms: u64);
+
+    /// Forces custom plans until the end of the transaction.
+    fn force_custom_plans(&mut self);
+
+    /// Finds the row for the next change. `values` are a subset of `all`.
+    fn locate<'a>(
+        &mut self,
+        prepared: Prepared<'_>,
+        values: impl Iterator<Item = Option<&'a [u8]>>,
+        all: &'a Parameters,
+    );
+
+    /// Applies the change at `place`, with [`Statement::parameters`] of `all`.
+    fn change(&mut self, prepared: Prepared<'_>, all: &Parameters, place: Place);
+
+    /// Applies the change at `place`, with every value in text format.
+    fn text_change(&mut self, prepared: Prepared<'_>, values: Values<'_>, place: Place);
+
+    /// Applies the TRUNCATE at `place`. The statement is used once and has no parameters.
+    fn truncate(&mut self, statement: &Statement, place: Place);
+
+    /// Applies several changes with one COPY or join.
+    fn batch(&mut self, prepared: Prepared<'_>, run: &Run);
+
+    /// Changes the store of prepared transactions.
+    fn store(&mut self, request: StoreRequest<'_>);
+
+    /// Records where the unit ends.
+    fn progress(&mut self, ending: &Ending);
+
+    /// Commits the transaction.
+    fn commit(&mut self);
+
+    /// Prepares a statement. Only an error is replied.
+    fn parse(&mut self, prepared: Prepared<'_>);
+
+    /// Closes a prepared statement. Only an error is replied.
+    fn close(&mut self, name: &str);
+
+    /// Asks the server to send the replies to everything before this point.
+    fn flush(&mut self);
+
+    /// True if the queued statements should be sent before more are written.
+    fn is_full(&self) -> bool;
+
+    /// Reports an event to the engine.
+    fn event(&mut self, event: Event);
+
+    /// Reports a committed unit, for metrics and the log.
+    fn applied(&mut self, summary: &Summary);
+}

@@ -1,0 +1,74 @@
+//! The statements that one session has prepared, with least-recently-used eviction.
+//!
+//! A statement is prepared in the burst that first uses it, and evicted statements are closed in
+//! that burst too. After an error the server may have skipped either, so the worker closes and
+//! forgets every statement whose Parse or Close was not followed by a reply.
+
+use std::collections::HashMap;
+
+use super::pending::Output;
+use super::sink::{Prepared, Sink};
+use crate::sql::statement::Statement;
+
+/// Statements kept on a session.
+const STATEMENTS_MAX: usize = 1_000;
+
+#[derive(Debug)]
+struct Entry {
+    name: String,
+    used: u64,
+}
+
+/// All statements of a session but those that frame a unit.
+#[derive(Debug, Default)]
+pub(super) struct StatementCache {
+    by_id: HashMap<u64, Entry>,
+    clock: u64,
+}
+
+impl StatementCache {
+    /// Prepares the statement unless the session already has it.
+    pub(super) fn prepare<'a>(
+        &'a mut self,
+        statement: &'a Statement,
+        out: &mut Output<'_, impl Sink>,
+    ) -> Prepared<'a> {
+        let id = statement.id();
+        if self.by_id.len() >= STATEMENTS_MAX && !self.by_id.contains_key(&id) {
+            self.evict(out);
+        }
+        let entry = self.by_id.entry(id).or_insert_with(|| {
+            let name = name_of(id);
+            out.unconfirmed(id).parse(Prepared {
+                name: &name,
+                statement,
+            });
+            Entry { name, used: 0 }
+        });
+        self.clock += 1;
+        entry.used = self.clock;
+        Prepared {
+            name: &entry.name,
+            statement,
+        }
+    }
+
+    fn evict(&mut self, out: &mut Output<'_, impl Sink>) {
+        let entries = self.by_id.iter();
+        let mut ages: Vec<(u64, u64)> = entries.map(|(id, entry)| (entry.used, *id)).collect();
+        ages.sort_unstable();
+        for (_, id) in ages.into_iter().take(STATEMENTS_MAX / 8) {
+            out.unconfirmed(id).close(&self.forget(id));
+        }
+    }
+
+    /// Forgets a statement and returns the name to close.
+    pub(super) fn forget(&mut self, id: u64) -> String {
+        self.by_id.remove(&id);
+        name_of(id)
+    }
+}
+
+fn name_of(id: u64) -> String {
+    format!("s{id}")
+}

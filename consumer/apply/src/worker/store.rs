@@ -1,0 +1,62 @@
+//! The calls that a unit makes to the store of prepared transactions, in its own transaction.
+//!
+//! The publisher reuses a gid only after the earlier transaction has ended. So a PREPARE first
+//! rolls back an unapplied transaction that is still stored under its gid, and acknowledges an
+//! applied one. The acknowledgement comes last, because it locks the marker until COMMIT.
+//!
+//! A replay never gets here: progress commits in the same transaction, and the reader drops
+//! everything at or below it.
+
+use std::sync::Arc;
+
+use super::pending::{Output, Step};
+use super::sink::{Sink, StoreRequest};
+use crate::transaction::store_call::{StoreAct, StoredRecord};
+use crate::transaction::unit::Ending;
+
+/// Writes store calls for a session with this `statement_timeout`.
+#[derive(Debug)]
+pub(super) struct StoreWriter {
+    pub(super) statement_timeout_ms: u64,
+}
+
+impl StoreWriter {
+    /// Stores one record of a prepared transaction.
+    pub(super) fn add(&self, record: &StoredRecord, out: &mut Output<'_, impl Sink>) {
+        if record.number == 0 {
+            let request = StoreRequest::RollbackOrphan(&record.gid, record.prepare_lsn);
+            self.remove(request, Step::Former(Arc::clone(&record.gid)), out);
+        }
+        out.expecting(Step::Control)
+            .store(StoreRequest::AddRecord(record));
+    }
+
+    /// Writes the call that ends the unit, if it has one.
+    pub(super) fn finish(&self, ending: &Ending, out: &mut Output<'_, impl Sink>) {
+        let Some(call) = &ending.store else { return };
+        let request = StoreRequest::Finish(call, ending);
+        match call.act {
+            StoreAct::Prepare { prepare_lsn, .. } => {
+                let acknowledge = StoreRequest::AcknowledgeBefore(&call.gid, prepare_lsn);
+                out.expecting(Step::Control).store(acknowledge);
+                out.expecting(Step::Control).store(request);
+            }
+            StoreAct::Commit | StoreAct::Rollback { .. } => {
+                self.remove(request, Step::Control, out)
+            }
+        }
+    }
+
+    /// Writes a call that deletes all records of a transaction. It runs without a statement
+    /// timeout; otherwise a large transaction would be applied and rolled back for ever.
+    fn remove(&self, request: StoreRequest<'_>, step: Step, out: &mut Output<'_, impl Sink>) {
+        const SETTING: &str = "statement_timeout";
+        let limit_ms = self.statement_timeout_ms;
+        if limit_ms == 0 {
+            return out.expecting(step).store(request);
+        }
+        out.expecting(Step::Control).set_timeout(SETTING, 0);
+        out.expecting(step).store(request);
+        out.expecting(Step::Control).set_timeout(SETTING, limit_ms);
+    }
+}

@@ -1,0 +1,94 @@
+//! What a unit did, for metrics and the log. It is reported only once the unit has committed.
+
+use std::sync::Arc;
+
+use walbraid_schemas::envelope::LinkKind;
+use walbraid_schemas::lsn::Lsn;
+
+use crate::change::failure::Place;
+use crate::change::missing::Missing;
+use crate::transaction::unit::Transaction;
+
+/// The outcome of a unit's statements.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Summary {
+    /// The publisher's transactions, in order.
+    pub transactions: Vec<SourceCommit>,
+    /// Row counts.
+    pub counts: Counts,
+    /// The first few rows that were not found.
+    pub missing: Vec<(Missing, Place)>,
+    /// The gid under which an orphaned prepared transaction was rolled back.
+    pub orphan: Option<Arc<str>>,
+}
+
+/// A publisher's transaction.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct SourceCommit {
+    /// The publisher's transaction id.
+    pub xid: u32,
+    /// LSN of its commit record.
+    pub commit_lsn: Lsn,
+    /// µs since 1970-01-01 UTC; none where it has none of its own, or has not ended yet.
+    pub commit_time_us: Option<i64>,
+}
+
+impl SourceCommit {
+    pub(super) fn of(transaction: &Transaction) -> Self {
+        let ending = transaction.ending.as_ref();
+        Self {
+            xid: transaction.xid,
+            commit_lsn: transaction.commit_lsn,
+            commit_time_us: ending
+                .filter(|_| transaction.kind != LinkKind::Message)
+                .map(|ending| ending.commit_time_us),
+        }
+    }
+}
+
+/// What a change was, for counting.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Operation {
+    Insert,
+    Update,
+    Delete,
+    Truncate,
+}
+
+/// Rows that a unit wrote or did not find.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct Counts {
+    /// Rows inserted.
+    pub inserts: u64,
+    /// Rows updated.
+    pub updates: u64,
+    /// Rows deleted.
+    pub deletes: u64,
+    /// TRUNCATE statements.
+    pub truncates: u64,
+    /// UPDATEs that found no row.
+    pub missing_updates: u64,
+    /// DELETEs that found no row.
+    pub missing_deletes: u64,
+    /// Of the rows written, those that shared a statement.
+    pub batched: u64,
+}
+
+impl Counts {
+    /// Rows that were not found.
+    pub fn missing(&self) -> u64 {
+        self.missing_updates + self.missing_deletes
+    }
+
+    pub(super) fn add(&mut self, operation: Operation, rows: u64) {
+        match operation {
+            Operation::Insert => self.inserts += rows,
+            Operation::Update => self.updates += rows,
+            Operation::Delete => self.deletes += rows,
+            Operation::Truncate => self.truncates += 1,
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! Writes one unit at a time: BEGIN, its changes, the progress row, COMMIT.
+//!
+//! The writer never waits for a reply. It pauses when the sink is full and resumes at the same
+//! change. Progress comes last because only the last record of a transaction says where it ends.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use super::encoder::Encoder;
+use super::lock_timeout::LockTimeout;
+use super::pending::{Output, Step};
+use super::settings::Settings;
+use super::sink::Sink;
+use super::store::StoreWriter;
+use crate::change::batch::Sharing;
+use crate::change::failure::{Failure, Place};
+use crate::protocol::event::Event;
+use crate::schedule::commit_order::Commit;
+use crate::transaction::unit::{Ending, Extension, Piece, Unit, UnitId};
+
+/// How far the current unit has been written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// There is no current unit.
+    Idle,
+    /// Changes remain to be written.
+    Writing,
+    /// The unit's next piece has not arrived.
+    Open,
+    /// COMMIT can follow at once.
+    Complete,
+    /// COMMIT follows when the row counts of the unit's joins have been checked.
+    Counting,
+    /// COMMIT follows when the engine orders it.
+    Held,
+}
+
+/// The changes that remain to be written.
+#[derive(Debug, Default)]
+struct Cursor {
+    /// Each piece with the place of its first change.
+    pieces: VecDeque<(Place, Arc<Piece>)>,
+    /// Changes of the first piece that are written.
+    written: usize,
+    /// Changes of the newest transaction that were queued.
+    queued: usize,
+}
+
+/// The writing half of a worker.
+#[derive(Debug)]
+pub(super) struct Writer {
+    encoder: Encoder,
+    store: StoreWriter,
+    lock_timeout: LockTimeout,
+    stage: Stage,
+    cursor: Cursor,
+    commit: Commit,
+    ending: Option<Ending>,
+    /// The unit and size of the extension that is being written.
+    extension: Option<(UnitId, usize)>,
+    uses_custom_plans: bool,
+}
+
+impl Writer {
+    pub(super) fn new(settings: &Settings) -> Self {
+        Self {
+            encoder: Encoder::new(settings),
+            store: StoreWriter {
+                statement_timeout_ms: settings.statement_timeout_ms,
+            },
+            lock_timeout: LockTimeout::new(settings.lock_timeout_ms),
+            stage: Stage::Idle,
+            cursor: Cursor::default(),
+            commit: Commit::InBurst,
+            ending: None,
+            extension: None,
+            uses_custom_plans: false,
+        }
+    }
+
+    pub(super) fn stage(&self) -> Stage {
+        self.stage
+    }
+
+    /// Begins a unit after so many consecutive lock timeouts in the lane.
+    pub(super) fn begin(
+        &mut self,
+        unit: &Unit,
+        commit: Commit,
+        singly: bool,
+        lock_timeouts: u32,
+        out: &mut Output<'_, impl Sink>,
+    ) {
+        self.stage = Stage::Writing;
+        self.commit = commit;
+        self.ending = unit.ending().cloned();
+        self.uses_custom_plans = false;
+        self.encoder.begin(Sharing::of(unit, singly));
+        out.expecting(Step::Control).begin(unit.id);
+        set_lock_timeout(self.lock_timeout.begin(lock_timeouts), out);
+        for (index, transaction) in unit.transactions.iter().enumerate() {
+            self.cursor.queued = 0;
+            for piece in &transaction.pieces {
+                self.queue(index, Arc::clone(piece), out);
+            }
+        }
+    }
+
+    /// Continues the open unit, which began `age_ms` ago.
+    pub(super) fn extend(
+        &mut self,
+        unit: UnitId,
+        extension: Extension,
+        age_ms: u64,
+        out: &mut Output<'_, impl Sink>,
+    ) {
+        self.stage = Stage::Writing;
+        self.ending = extension.ending;
+        self.extension = Some((unit, extension.piece.size_bytes()));
+        set_lock_timeout(self.lock_timeout.extend(age_ms), out);
+        self.queue(0, extension.piece, out);
+    }
+
+    fn queue(&mut self, transaction: usize, piece: Arc<Piece>, out: &mut Output<'_, impl Sink>) {
+        if !self.uses_custom_plans && needs_custom_plans(&piece) {
+            self.uses_custom_plans = true;
+            out.expecting(Step::Control).force_custom_plans();
+        }
+        let change = self.cursor.queued;
+        self.cursor.queued += piece.changes().len();
+        let first = Place {
+            transaction,
+            change,
+        };
+        self.cursor.pieces.push_back((first, piece));
+    }
+
+    /// Writes changes until none remain, or until the sink is full, which leaves the stage at
+    /// [`Stage::Writing`]. Fails if no statement can be built for a change.
+    pub(super) fn write(&mut self, out: &mut Output<'_, impl Sink>) -> Result<(), Box<Failure>> {
+        while let Some((first, piece)) = self.cursor.pieces.front() {
+            while let Some(change) = piece.changes().get(self.cursor.written) {
+                if out.sink.is_full() {
+                    return Ok(());
+                }
+                let place = Place {
+                    change: first.change + self.cursor.written,
+                    ..*first
+                };
+                self.encoder
+                    .write(change, piece.targets(), place, out)
+                    .map_err(|error| Box::new(Failure::Build { error, place }))?;
+                self.cursor.written += 1;
+            }
+            // An extension counts as held until its statements have left a full sink.
+            if out.sink.is_full() {
+                return Ok(());
+            }
+            if let Some(record) = piece.record() {
+                self.store.add(record, out);
+            }
+            self.cursor.pieces.pop_front();
+            self.cursor.written = 0;
+        }
+        self.encoder.finish(out);
+        self.release_extension(out.sink);
+        self.stage = match (&self.ending, self.commit) {
+            (None, _) => Stage::Open,
+            (Some(_), Commit::WhenCounted) => Stage::Held,
+            (Some(_), Commit::InBurst) if self.encoder.wrote_join() => Stage::Counting,
+            (Some(_), Commit::InBurst) => Stage::Complete,
+        };
+        Ok(())
+    }
+
+    /// Writes the progress row and COMMIT together, so that a unit that waits for its turn, and may
+    /// still be rolled back, has not touched its replication origin.
+    pub(super) fn commit(&mut self, out: &mut Output<'_, impl Sink>) {
+        self.stage = Stage::Idle;
+        if let Some(ending) = self.ending.take() {
+            self.store.finish(&ending, out);
+            out.expecting(Step::Control).progress(&ending);
+            out.expecting(Step::Commit).commit();
+        }
+    }
+
+    /// Drops the current unit and forgets the `unconfirmed` statements. Returns their names.
+    pub(super) fn reset(
+        &mut self,
+        unconfirmed: impl Iterator<Item = u64>,
+        sink: &mut impl Sink,
+    ) -> Vec<String> {
+        self.stage = Stage::Idle;
+        self.cursor = Cursor::default();
+        self.ending = None;
+        self.release_extension(sink);
+        unconfirmed.map(|id| self.encoder.forget(id)).collect()
+    }
+
+    fn release_extension(&mut self, sink: &mut impl Sink) {
+        if let Some((unit, size_bytes)) = self.extension.take() {
+            sink.event(Event::Consumed { unit, size_bytes });
+        }
+    }
+}
+
+fn set_lock_timeout(limit_ms: Option<u64>, out: &mut Output<'_, impl Sink>) {
+    if let Some(limit_ms) = limit_ms {
+        out.expecting(Step::Control)
+            .set_timeout("lock_timeout", limit_ms);
+    }
+}
+
+/// A generic plan locks every partition each time it runs. With thousands of partitions that takes
+/// seconds and can exhaust the lock table, whereas a custom plan locks only the row's partition.
+fn needs_custom_plans(piece: &Piece) -> bool {
+    let mut targets = piece.targets().iter().flatten();
+    targets.any(|mapped| mapped.relation().hindrances.many_partitions)
+}

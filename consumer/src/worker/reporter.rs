@@ -1,0 +1,78 @@
+//! Passes a worker's events to the engine, and its committed units to the metrics and the log.
+
+use tokio::sync::mpsc;
+use walbraid_apply::event::Event;
+use walbraid_apply::worker::{SourceCommit, Summary};
+
+use crate::control::state::unix_us;
+use crate::metrics::LaneMetrics;
+
+/// The destinations of one worker's reports.
+pub(super) struct Reporter {
+    pub(super) stream: String,
+    /// The subscriber's `server_version_num`, which decides the wording of conflicts.
+    pub(super) server_version: u32,
+    pub(super) metrics: LaneMetrics,
+    pub(super) events: mpsc::UnboundedSender<Event>,
+}
+
+impl Reporter {
+    pub(super) fn event(&self, event: Event) {
+        // The receiver is gone when the lane is shutting down.
+        let _ = self.events.send(event);
+    }
+
+    pub(super) fn applied(&self, summary: &Summary) {
+        self.count(summary);
+        self.warn(summary);
+    }
+
+    fn count(&self, summary: &Summary) {
+        let (metrics, counts) = (&self.metrics, &summary.counts);
+        let transactions = &summary.transactions;
+        metrics.units.inc();
+        metrics.transactions.inc_by(transactions.len() as u64);
+        metrics.group_size.observe(transactions.len() as f64);
+        let now_us = unix_us();
+        for commit_time_us in transactions.iter().filter_map(|one| one.commit_time_us) {
+            metrics.took(now_us.saturating_sub(commit_time_us));
+        }
+        metrics.inserts.inc_by(counts.inserts);
+        metrics.updates.inc_by(counts.updates);
+        metrics.deletes.inc_by(counts.deletes);
+        metrics.truncates.inc_by(counts.truncates);
+        metrics.batched_rows.inc_by(counts.batched);
+        metrics.missing_updates.inc_by(counts.missing_updates);
+        metrics.missing_deletes.inc_by(counts.missing_deletes);
+    }
+
+    fn warn(&self, summary: &Summary) {
+        let stream = self.stream.as_str();
+        let source = |index: usize| summary.transactions.get(index).copied().unwrap_or_default();
+        for (missing, place) in &summary.missing {
+            let SourceCommit {
+                xid, commit_lsn, ..
+            } = source(place.transaction);
+            let (message, detail) = (missing.message(self.server_version), missing.detail());
+            tracing::warn!(stream, xid, %commit_lsn, detail, "{message}");
+        }
+        if let Some(gid) = &summary.orphan {
+            let SourceCommit {
+                xid, commit_lsn, ..
+            } = source(0);
+            tracing::warn!(
+                stream, ?gid, xid, %commit_lsn,
+                "an orphaned prepared transaction is dropped from the store: the publisher has \
+                 reused its gid without sending its COMMIT PREPARED or ROLLBACK PREPARED"
+            );
+        }
+        let named = summary.missing.len() as u64;
+        let more = summary.counts.missing().saturating_sub(named);
+        if more > 0 {
+            tracing::warn!(
+                stream,
+                "{more} more rows were not found in the same target transaction"
+            );
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! Encodes a worker's statements as extended-protocol messages in the session's send buffer.
+//!
+//! A COPY is started, fed and ended in one call, so a Sync never arrives during one; the server
+//! would ignore it. After an error the server skips everything up to the Sync, including CopyData.
+
+use walbraid_apply::batch::{Form, Run, copy_row};
+use walbraid_apply::binding::{Parameters, Values};
+use walbraid_apply::event::Event;
+use walbraid_apply::failure::Place;
+use walbraid_apply::statement::Statement;
+use walbraid_apply::unit::{Ending, UnitId};
+use walbraid_apply::worker::{Prepared, Sink, StoreRequest, Summary};
+use walbraid_wire::Format;
+
+use crate::prepared::statements::Statements;
+use crate::subscriber::session::{BEGIN, COMMIT, PROGRESS, PRUNE, Session, commit_time};
+use crate::worker::reporter::Reporter;
+
+/// Buffered bytes at which a burst is sent although it is not complete.
+const BURST_BYTES: usize = 64 * 1024;
+
+/// Bytes of rows in one CopyData.
+const COPY_DATA_BYTES: usize = 32 * 1024;
+
+/// The name of the unnamed statement.
+const UNNAMED: &str = "";
+
+/// A PostgreSQL session as a worker's sink.
+pub(super) struct SessionSink {
+    pub(super) session: Session,
+    pub(super) reporter: Reporter,
+    lane_id: i32,
+    /// Scratch space, kept to avoid an allocation for each statement.
+    copy_lines: Vec<u8>,
+    formats: Vec<Format>,
+}
+
+impl SessionSink {
+    pub(super) fn new(session: Session, reporter: Reporter, lane_id: i32) -> Self {
+        Self {
+            session,
+            reporter,
+            lane_id,
+            copy_lines: Vec::new(),
+            formats: Vec::new(),
+        }
+    }
+
+    /// Executes a prepared statement that has no parameters.
+    fn execute(&mut self, name: &str) {
+        self.session.sender.bind_with(name, &[]).finish();
+        self.session.sender.execute(0);
+    }
+
+    fn execute_once(&mut self, sql: &str) {
+        self.session.sender.parse(UNNAMED, sql, &[]);
+        self.execute(UNNAMED);
+    }
+
+    /// Executes a statement with some of `all` parameters. Large values are sent without a copy.
+    fn execute_with<'a>(
+        &mut self,
+        prepared: Prepared<'_>,
+        values: impl Iterator<Item = Option<&'a [u8]>>,
+        all: &Parameters,
+    ) {
+        self.formats.clear();
+        let binary = prepared.statement.binary();
+        if binary.contains(&true) {
+            self.formats
+                .extend(binary.iter().map(|binary| match binary {
+                    true => Format::Binary,
+                    false => Format::Text,
+                }));
+        }
+        let mut bind = self.session.sender.bind_with(prepared.name, &self.formats);
+        for value in values {
+            match value.map(|value| (value, all.shared(value))) {
+                None => bind.null(),
+                Some((value, None)) => bind.value(value),
+                Some((_, Some(shared))) => bind.shared(shared.clone()),
+            }
+        }
+        bind.finish();
+        self.session.sender.execute(0);
+    }
+
+    fn copy(&mut self, name: &str, run: &Run) {
+        self.execute(name);
+        let (sender, lines) = (&mut self.session.sender, &mut self.copy_lines);
+        lines.clear();
+        for row in run.rows().rows() {
+            copy_row(row, lines);
+            if lines.len() >= COPY_DATA_BYTES {
+                sender.copy_data(lines);
+                lines.clear();
+            }
+        }
+        if !lines.is_empty() {
+            sender.copy_data(lines);
+        }
+        sender.copy_done();
+    }
+
+    fn join(&mut self, name: &str, run: &Run) {
+        let mut bind = self.session.sender.bind_with(name, &[]);
+        run.rows().arrays(|append| bind.value_with(append));
+        bind.finish();
+        self.session.sender.execute(0);
+    }
+}
+
+impl Sink for SessionSink {
+    fn begin(&mut self, _: UnitId) {
+        self.execute(BEGIN);
+    }
+
+    fn set_timeout(&mut self, setting: &'static str, value_ms: u64) {
+        self.execute_once(&format!("SET LOCAL {setting} = {value_ms}"));
+    }
+
+    fn force_custom_plans(&mut self) {
+        self.execute(PRUNE);
+    }
+
+    fn locate<'a>(
+        &mut self,
+        prepared: Prepared<'_>,
+        values: impl Iterator<Item = Option<&'a [u8]>>,
+        all: &'a Parameters,
+    ) {
+        self.execute_with(prepared, values, all);
+    }
+
+    fn change(&mut self, prepared: Prepared<'_>, all: &Parameters, _: Place) {
+        self.execute_with(prepared, prepared.statement.parameters(all), all);
+    }
+
+    fn text_change(&mut self, prepared: Prepared<'_>, values: Values<'_>, _: Place) {
+        self.session.sender.bind(prepared.name, &[], values);
+        self.session.sender.execute(0);
+    }
+
+    fn truncate(&mut self, statement: &Statement, _: Place) {
+        self.execute_once(statement.sql());
+    }
+
+    fn batch(&mut self, prepared: Prepared<'_>, run: &Run) {
+        match run.form() {
+            Form::Copy => self.copy(prepared.name, run),
+            Form::Update | Form::Delete => self.join(prepared.name, run),
+        }
+    }
+
+    fn store(&mut self, request: StoreRequest<'_>) {
+        let query = Statements::new(self.lane_id, &self.session.encoding).request(request);
+        query.write(&mut self.session.sender);
+    }
+
+    fn progress(&mut self, ending: &Ending) {
+        let position = &ending.position;
+        let mut bind = self.session.sender.bind_with(PROGRESS, &[Format::Binary]);
+        bind.value(&ending.end_lsn.0.to_be_bytes());
+        bind.value(&commit_time(ending.commit_time_us));
+        bind.value(&position.claim_offset.to_be_bytes());
+        match position.options_hash {
+            Some(hash) => bind.value(&hash.to_be_bytes()),
+            None => bind.null(),
+        }
+        bind.finish();
+        self.session.sender.execute(0);
+    }
+
+    fn commit(&mut self) {
+        self.execute(COMMIT);
+    }
+
+    fn parse(
+        &mut self,
+        Prepared {
+            name, statement, ..
+        }: Prepared<'_>,
+    ) {
+        let sender = &mut self.session.sender;
+        sender.parse(name, statement.sql(), statement.parameter_types());
+    }
+
+    fn close(&mut self, name: &str) {
+        self.session.sender.close_statement(name);
+    }
+
+    fn flush(&mut self) {
+        self.session.sender.flush_request();
+    }
+
+    fn is_full(&self) -> bool {
+        self.session.sender.pending_bytes() >= BURST_BYTES
+    }
+
+    fn event(&mut self, event: Event) {
+        self.reporter.event(event);
+    }
+
+    fn applied(&mut self, summary: &Summary) {
+        self.reporter.applied(summary);
+    }
+}
