@@ -1,6 +1,9 @@
 //! The recovery coordinator's contract, on every store: the laws that it keeps, and a crash at any
 //! point of any call.
 
+mod directory_format;
+mod in_the_consumer;
+
 use std::fs;
 use std::future::poll_fn;
 use std::path::PathBuf;
