@@ -64,7 +64,7 @@ async fn a_slot_that_was_moved_is_refused_before_a_producer_is_started() {
     );
     publisher.run(&advance).await;
     let commands: [&[&str]; 3] = [&["check"], &["setup"], &["produce"]];
-    all_say(&config, &commands, 32, "no record of the log ends").await;
+    all_say(&config, &commands, 32, "no record in the topic ends").await;
 }
 
 #[tokio::test]

@@ -13,8 +13,8 @@ pub(crate) const ONE_LIST: &str =
 /// The hint for a walsender that has already read such publications.
 pub(crate) fn contradiction_passed() -> String {
     format!(
-        "{ONE_LIST} The WAL from before is still read with the former lists: if one of the \
-         publications holds all tables of the stream, run with that one until \"walbraid wait\" \
-         returns, then with all. If none does: {BEGIN_ANEW}"
+        "{ONE_LIST} Older WAL is still decoded with the previous lists. If one publication \
+         contains all tables of the stream, run with only that one until \"walbraid wait\" \
+         returns. Otherwise: {BEGIN_ANEW}"
     )
 }

@@ -116,11 +116,11 @@ impl MappingError {
             }
             Self::NotATable { .. } => "Changes are applied to tables and partitioned tables only.",
             Self::ColumnsMissing { .. } => {
-                "If a column was renamed on the publisher, rename it here: its values are in the \
-                 old one. If that was done already, undo it until the log's older changes are \
-                 applied. Otherwise add the columns here with the DEFAULT that they were added \
-                 with there: rows that are there already got it, and the log does not say so. \
-                 What a volatile default gave them is to be copied over."
+                "If a column was renamed on the publisher, rename it on the subscriber. If you \
+                 already did, undo that until the older changes in the topic are applied. \
+                 Otherwise add the columns with the DEFAULT used on the publisher, because the \
+                 values of existing rows are not replicated. If that default was volatile, copy \
+                 the values."
             }
             Self::RuleFires { relation, rule } => {
                 let rule = quote::identifier(rule);
@@ -131,8 +131,8 @@ impl MappingError {
                 return Stop::new(StopKind::SubscriberShape, self.to_string()).hint(hint);
             }
             Self::NotNullWithoutDefault { .. } => {
-                "Give the columns a default on the subscriber, or drop their NOT NULL constraint: \
-                 what the log holds already has no value for them."
+                "Give the columns a default on the subscriber, or drop their NOT NULL \
+                 constraint: changes already in the topic have no value for them."
             }
         };
         Stop::new(StopKind::SubscriberShape, self.to_string()).hint(hint)

@@ -169,7 +169,7 @@ impl Epoch<'_> {
             lane = self.lane.number,
             offset,
             is_beginning,
-            "reading starts"
+            "started reading"
         );
         self.retained.offset.get_or_insert(offset);
         self.step(Event::ReadFrom(match is_beginning {
@@ -257,9 +257,9 @@ impl Epoch<'_> {
             Resolved::OutOfRange => {
                 tracing::info!(
                     lane = self.lane.number,
-                    "the offset to read is not in the log any more"
+                    "the next offset is no longer in the topic"
                 );
-                self.end = Some(EpochEnd::Again("the offset to read is not in the log"));
+                self.end = Some(EpochEnd::Again("the next offset is not in the topic"));
             }
             Resolved::Trouble(Failure::Transient(transient)) => {
                 self.lane.metrics.retried(transient.cause);

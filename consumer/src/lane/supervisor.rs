@@ -80,7 +80,7 @@ impl Lane {
             if !told {
                 tracing::info!(
                     lane = self.context.number,
-                    "the group gave the lane to another member"
+                    "the group assigned the lane to another member"
                 );
                 told = true;
             }

@@ -218,7 +218,7 @@ impl<S: Store, T: Target<S::Scope>> Coordinator<S, T> {
         if source.xid == 0 || source.prepare_lsn.is_invalid() {
             let message = format!("{source} cannot be stored");
             let mut error = RecoveryError::new(ErrorKind::Constraint, message);
-            error.detail = Some("It has no xid, or no LSN.".to_owned());
+            error.detail = Some("The xid or LSN is missing.".to_owned());
             return Err(error);
         }
         self.store.prepare(source, payload).await
@@ -273,7 +273,7 @@ async fn commit_within<S: Scope, T: Target<S>>(
 
 fn torn(slot: &str, gid: &str) -> RecoveryError {
     let message =
-        format!("what is stored of prepared transaction {gid:?} of slot \"{slot}\" cannot be read");
+        format!("stored data of prepared transaction {gid:?} of slot \"{slot}\" cannot be read");
     RecoveryError::new(ErrorKind::Store, message)
 }
 

@@ -29,7 +29,7 @@ pub(crate) async fn find(sql: &Sql, lane_id: i32, wanted: &Wanted) -> Result<Fou
             true => Found::Prepared {
                 pieces: pieces.unsigned_abs(),
             },
-            false => Found::Torn(format!("Of its {pieces} records {there} are there.")),
+            false => Found::Torn(format!("Only {there} of its {pieces} records are stored.")),
         });
     }
     let row = statements.describe(&wanted.gid).run(sql).await?.pop();

@@ -134,7 +134,7 @@ fn without_record(config: &Config, offsets: &Range<i64>) -> Stop {
         offsets if offsets.is_empty() => {
             return Stop::new(StopKind::LogTruncated, empty)
                 .detail(format!(
-                    "Its {} records were removed, and the slot's place in the log with them.",
+                    "Its {} records were removed, including the one at the slot's position.",
                     offsets.end
                 ))
                 .hint(format!(
@@ -144,11 +144,11 @@ fn without_record(config: &Config, offsets: &Range<i64>) -> Stop {
         }
         _ => (
             StopKind::TopicMismatch,
-            format!("lane {lane} of topic \"{topic}\" holds no records of walbraid"),
+            format!("lane {lane} of topic \"{topic}\" contains no walbraid records"),
         ),
     };
     Stop::new(kind, message)
-        .detail("The first record of a lane is written when the slot is made.")
+        .detail("The first record of a lane is written when the slot is created.")
         .hint("Run \"walbraid setup\".")
 }
 
@@ -163,7 +163,7 @@ fn foreign_stream(key: Option<&str>, config: &Config) -> Option<Stop> {
     Some(
         Stop::new(StopKind::TopicMismatch, message)
             .detail(format!(
-                "This producer carries stream \"{}\".",
+                "This producer replicates stream \"{}\".",
                 config.stream
             ))
             .hint("Give each stream a topic of its own."),
@@ -189,25 +189,31 @@ pub(crate) fn other_source(
 ) -> Option<Stop> {
     if written_by != system_identifier {
         let message = format!(
-            "the log was written from the server with system identifier {}, this one has \
-                 {system_identifier}",
+            "the topic was written from the server with system identifier {}, but this server \
+             has {system_identifier}",
             written_by
         );
         return Some(
             Stop::new(StopKind::Timeline, message)
-                .detail("A server with another identifier is another server, or one made anew.")
-                .hint("Connect to the former publisher, or set the stream up anew."),
+                .detail("This is a different server, or it was reinitialized or upgraded.")
+                .hint(
+                    "Connect to the original publisher, or recreate the stream: see \
+                     docs/recovery.md.",
+                ),
         );
     }
     if written_from != slot {
         let message = format!(
-            "the log was written from slot \"{}\", the configuration says \"{slot}\"",
+            "the topic was written from slot \"{}\", but the configuration specifies \"{slot}\"",
             written_from
         );
         return Some(
             Stop::new(StopKind::Usage, message)
-                .detail("Another slot stands elsewhere in the WAL, which would be a gap.")
-                .hint("Put the former name in \"publisher.slot\", or set the stream up anew."),
+                .detail("A different slot has a different WAL position, which would leave a gap.")
+                .hint(
+                    "Restore the previous \"publisher.slot\", or recreate the stream: see \
+                     docs/recovery.md.",
+                ),
         );
     }
     None

@@ -205,7 +205,7 @@ async fn walk(
             break;
         }
         tracing::debug!(
-            "slot's place in the log not found behind offset {}",
+            "slot's position not found in the topic after offset {}",
             window.start
         );
         let before = match pass_over {
@@ -241,7 +241,7 @@ pub(crate) fn previous_end_lsn(
         (Some(previous_end_lsn), _) => Ok(previous_end_lsn),
         (None, Some(other)) => Err(Stop::new(
             StopKind::Incarnation,
-            format!("slot \"{slot}\" stands in incarnation {other} of the stream"),
+            format!("slot \"{slot}\" belongs to incarnation {other} of the stream"),
         )
         .detail(format!(
             "The newest record of the lane belongs to {}.",
@@ -260,18 +260,18 @@ fn lost(scan: &Scan, slot: &str) -> Stop {
     match scan.highest.values().max() {
         Some(highest) => Stop::new(
             StopKind::SlotAheadOfLog,
-            format!("slot \"{slot}\" stands at {confirmed}, where no record of the log ends"),
+            format!("slot \"{slot}\" is at {confirmed}, where no record in the topic ends"),
         )
         .detail(format!(
-            "The log reaches {highest}. The slot was advanced, or dropped and made anew; \
-             transactions between may be missing."
+            "The topic reaches {highest}. The slot was advanced, or dropped and recreated; \
+             transactions in between may be missing."
         ))
         .hint(BEGIN_ANEW),
         None => Stop::new(
             StopKind::SlotAheadOfLog,
-            format!("slot \"{slot}\" stands at {confirmed}, and the log is empty"),
+            format!("slot \"{slot}\" is at {confirmed}, but the topic is empty"),
         )
-        .detail("The topic was emptied or made anew since.")
+        .detail("The topic was emptied or recreated.")
         .hint(BEGIN_ANEW),
     }
 }
@@ -286,18 +286,19 @@ fn diverged(scan: &Scan, timelines: &Timelines) -> Option<Stop> {
             // Heartbeats past the fork lose nothing: readers take them back.
             Some(left) => (link_end, *left, "the publisher left that timeline"),
             None => {
-                let message = format!("the log reaches {end} on timeline {timeline}");
+                let message = format!("the topic reaches {end} on timeline {timeline}");
                 return Some(
                     Stop::new(StopKind::Timeline, message)
                         .detail(format!(
-                            "The publisher is on timeline {current} and never was there."
+                            "That timeline is not in the history of the publisher's timeline \
+                             {current}."
                         ))
                         .hint(DIVERGED),
                 );
             }
         };
         (*end > limit).then(|| {
-            let message = format!("the log reaches {end} on timeline {timeline}");
+            let message = format!("the topic reaches {end} on timeline {timeline}");
             Stop::new(StopKind::Timeline, message)
                 .detail(format!("{} at {limit}.", capital(what)))
                 .hint(if *link_end > limit { DIVERGED } else { REWOUND })
@@ -309,8 +310,10 @@ const REWOUND: &str = "The publisher was restored, or this is a copy of it. If i
     server, call pg_switch_wal() between writes until its WAL passes that position, then restart \
     the producer. The consumer stops if the restore discarded a replicated transaction.";
 
-const DIVERGED: &str = "The publisher was restored, or promoted before it had everything: the \
-    subscriber may hold transactions that it has not. Compare both, then set up anew.";
+const DIVERGED: &str = "The publisher was restored, or promoted before it had all WAL, so the \
+     subscriber may have transactions that the publisher lost. Save any that you need. Recreate \
+     the stream: run \"walbraid teardown\", empty the replicated tables on the subscriber, then \
+     run \"walbraid setup --copy\".";
 
 fn capital(text: &str) -> String {
     let mut characters = text.chars();

@@ -125,8 +125,8 @@ pub(crate) async fn explain_missed(publisher: &config::Publisher, stop: Stop) ->
             )),
         // The server's own hint is to create it.
         Ok(_) => stop.hint(format!(
-            "If it was renamed, put its new name in \"publisher.publication\". Creating it again \
-             does not help: WAL from before is read without it. {BEGIN_ANEW}"
+            "If it was renamed, put its new name in \"publisher.publication\". Creating it \
+             again does not help, because older WAL is decoded without it. {BEGIN_ANEW}"
         )),
         Err(_) => stop,
     }
@@ -149,7 +149,7 @@ pub async fn contradictory(client: &Client, names: &[String]) -> Result<Option<S
         return Ok(None);
     };
     let table: String = row.try_get(0)?;
-    let message = format!("publications show other columns of table {table}");
+    let message = format!("publications have different column lists for table {table}");
     Ok(Some(
         Stop::new(StopKind::Publication, message).hint(ONE_LIST),
     ))

@@ -47,8 +47,8 @@ async fn connected(settings: &Publisher) -> Result<Sql, Error> {
             Err(error) if error.sqlstate() == Some(SqlState::TOO_MANY_CONNECTIONS) => {
                 if !told {
                     tracing::warn!(
-                        "a transaction waits for a connection to the publisher, to ask which of \
-                         its savepoints were rolled back: {error}"
+                        "waiting for a connection to the publisher, to check which savepoints \
+                         of a transaction were rolled back: {error}"
                     );
                 }
                 told = true;
@@ -78,7 +78,8 @@ pub(crate) async fn among(
         let holder = slot::holder(&sql, &settings.slot).await;
         let holder = holder.map_err(|error| told(&error))?;
         if holder.is_none_or(|holder| holder.pid != walsender) {
-            let message = "publisher's address leads to a server that does not have our walsender";
+            let message = "publisher's address leads to a different server than the replication \
+                 connection";
             return Err(Stop::new(StopKind::ServerUnreachable, message));
         }
         let rows = sql.query(ROLLED_BACK, &[&xids]).await;
@@ -94,8 +95,11 @@ pub(crate) async fn among(
     if let Some((xid, _)) = found.iter().find(|(_, is_known)| !is_known) {
         let message = format!("publisher does not know whether subtransaction {xid} was committed");
         let stop = Stop::new(StopKind::Undecodable, message)
-            .detail("Its transaction came in blocks, and its rows may have been rolled back.")
-            .hint("Set \"publisher.streaming\" to \"off\": the transaction then comes whole.");
+            .detail("Its transaction was streamed, and its rows may have been rolled back.")
+            .hint(
+                "Set \"publisher.streaming\" to \"off\", so that the transaction is sent at \
+                 commit.",
+            );
         return Err(stop.into());
     }
     let rolled_back = found.into_iter().map(|(xid, _)| xid as u32);

@@ -26,7 +26,7 @@ use crate::source::facts::Facts;
 const PLUGIN: &str = "pgoutput";
 
 /// Precedes [`BEGIN_ANEW`] where the configuration may name another's slot.
-const IS_IT_OURS: &str = "Is \"publisher.slot\" the stream's own?";
+const IS_IT_OURS: &str = "Is \"publisher.slot\" correct?";
 
 /// A slot's row.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -113,7 +113,7 @@ pub(crate) fn missing(name: &str) -> Stop {
         StopKind::SlotMissing,
         format!("slot \"{name}\" does not exist"),
     )
-    .detail("If it was dropped, what was committed since then cannot be read any more.")
+    .detail("If it was dropped, changes committed since then can no longer be read.")
     .hint(format!(
         "{IS_IT_OURS} If it is, and was dropped: {BEGIN_ANEW}"
     ))
@@ -136,7 +136,7 @@ pub fn unfit(slot: Option<&Slot>, name: &str, database: &str) -> Option<Stop> {
         Some(
             Stop::new(StopKind::SlotForeign, message)
                 .detail(detail)
-                .hint("Choose another name for the slot, or drop that one."),
+                .hint("Choose a different \"publisher.slot\"."),
         )
     };
     match (slot.plugin.as_deref(), slot.database.as_deref()) {
@@ -169,7 +169,7 @@ pub fn unfit(slot: Option<&Slot>, name: &str, database: &str) -> Option<Stop> {
             format!("slot \"{name}\" is lost: {reason}"),
         )
         .detail(format!(
-            "WAL behind {at} that was not carried yet is gone from the publisher."
+            "The publisher no longer has the unreplicated WAL after {at}."
         ))
         .hint(BEGIN_ANEW)
     })
@@ -280,7 +280,7 @@ async fn not_created(publisher: &Publisher, error: Error) -> Stop {
             };
             let stop = Stop::new(
                 StopKind::OpenTransactions,
-                format!("creation of slot \"{name}\" gave up waiting for open transactions"),
+                format!("creation of slot \"{name}\" timed out waiting for open transactions"),
             );
             let stop = match blockers.is_empty() {
                 true => stop,
@@ -296,9 +296,9 @@ async fn not_created(publisher: &Publisher, error: Error) -> Stop {
 pub fn no_room(facts: &Facts) -> Option<Stop> {
     let (used, allowed) = facts.slots;
     (used >= allowed).then(|| {
-        let message = format!("publisher has no free slot of {allowed}");
+        let message = format!("publisher has no free slot (max_replication_slots = {allowed})");
         Stop::new(StopKind::NoFreeSlotOrWalsender, message)
-            .hint("Raise max_replication_slots, or drop a slot that is not needed.")
+            .hint("Raise max_replication_slots, or drop an inactive slot that nothing needs.")
     })
 }
 

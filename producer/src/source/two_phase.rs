@@ -84,12 +84,11 @@ pub(crate) fn is_forgotten(slot: &Slot, major: i32) -> bool {
 /// What is said of a slot that is not switched for that reason: message, detail and hint.
 pub(crate) fn not_switched(slot: &str) -> (String, &'static str, String) {
     let message = format!("slot \"{slot}\" is not switched to decode at PREPARE");
-    let detail = "PostgreSQL 17 does not tell stand-bys from where on a slot does: after a \
-                  failover a transaction that was prepared before would be committed without its \
-                  rows. Prepared transactions are carried when they are committed.";
+    let detail = "PostgreSQL 17 does not synchronize the start of two-phase decoding to \
+         standbys, so a failover could lose the rows of a prepared transaction. Prepared \
+         transactions are replicated when they commit.";
     let hint = format!(
-        "Leave \"publisher.two_phase\" out, or have the slot made with it, to decode so from its \
-         beginning. {BEGIN_ANEW}"
+        "Remove \"publisher.two_phase\", or use a slot that is created with it. {BEGIN_ANEW}"
     );
     (message, detail, hint)
 }

@@ -191,7 +191,7 @@ async fn a_slot_that_was_advanced_is_ahead_of_the_log() {
     stops(
         &place,
         StopKind::SlotAheadOfLog,
-        "no record of the log ends",
+        "no record in the topic ends",
         |_| {},
     )
     .await;
@@ -223,7 +223,7 @@ async fn a_slot_that_was_made_anew_is_ahead_of_the_log() {
     stops(
         &place,
         StopKind::SlotAheadOfLog,
-        "no record of the log ends",
+        "no record in the topic ends",
         |_| {},
     )
     .await;
@@ -239,7 +239,7 @@ async fn another_slot_than_the_streams_claims_nothing() {
     let create = format!("SELECT pg_create_logical_replication_slot('{other}', 'pgoutput')");
     publisher.run(&create).await;
     let name_other = |config: &mut Config| config.publisher.slot.clone_from(&other);
-    let words = "no record of the log ends";
+    let words = "no record in the topic ends";
     stops(&place, StopKind::SlotAheadOfLog, words, name_other).await;
     assert_eq!(claims(&place).await, 0);
     assert_eq!(last_word(&place).await, None);

@@ -26,7 +26,7 @@ pub enum DecodeError {
     #[error("invalid Avro datum: {0}")]
     Datum(String),
     /// Bytes are left behind the datum.
-    #[error("{0} bytes are left behind the Avro datum")]
+    #[error("{0} bytes remain after the Avro datum")]
     TrailingBytes(usize),
     /// A number is outside the range of its PostgreSQL type.
     #[error("field \"{field}\" is out of range: {value}")]

@@ -153,7 +153,7 @@ impl Table {
             || form.namespace != namespace(&table.schema)
         {
             return refused(format!(
-                "the record's name \"{}\" is not its table's",
+                "record name \"{}\" does not match its table",
                 form.name
             ));
         }
@@ -212,7 +212,7 @@ fn column(position: usize, field: FieldForm) -> Result<Column, SchemaError> {
         null == "null" && value == avro_type(carrier) && *absent == AbsentForm::at(position);
     if !typed || field.name != names::escape(&field.pg_column) || field.pg_position != position {
         return Err(SchemaError(format!(
-            "field \"{}\" is not its column's",
+            "field \"{}\" does not match its column",
             field.name
         )));
     }

@@ -163,9 +163,15 @@ async fn publications_that_contradict_each_other_are_refused_before_there_is_a_s
     config.text("publisher", "publication", "everything, part");
     let mut pipeline = bed.not_set_up(&config);
     let message = pipeline.run(&["setup"]).await.stops(15);
-    assert!(message.contains("columns of table public.t"), "{message}");
+    assert!(
+        message.contains("column lists for table public.t"),
+        "{message}"
+    );
     let checked = pipeline.run(&["check"]).await.expect(15).stdout;
-    assert!(checked.contains("columns of table public.t"), "{checked}");
+    assert!(
+        checked.contains("column lists for table public.t"),
+        "{checked}"
+    );
     publisher.run("ALTER PUBLICATION part SET TABLE t").await;
     pipeline.run(&["setup"]).await.expect(0);
 

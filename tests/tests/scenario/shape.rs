@@ -106,8 +106,8 @@ async fn a_published_column_that_the_subscriber_generates_otherwise_stops() {
         pipeline.catch_up().await;
         publisher.run(change).await;
         let message = pipeline.consumer().stops(26).await;
-        let words = "relation \"public\".\"g\" of the subscriber generates another value than was \
-                     published: \"v\", \"w\"";
+        let words = "relation \"public\".\"g\" of the subscriber generates a different value \
+             than was published: \"v\", \"w\"";
         assert!(message.contains(words), "{message}");
         assert_eq!(bed.subscriber().await.value("SELECT v FROM g").await, "2");
         bed.subscriber()

@@ -11,7 +11,8 @@ use crate::error::server_error::{ServerError, Severity};
 use crate::error::sqlstate::SqlState;
 
 /// The hint for a server that has no free walsender.
-pub const FREE_A_WALSENDER: &str = "Raise max_wal_senders, or end a walsender that is not needed.";
+pub const FREE_A_WALSENDER: &str = "Raise max_wal_senders, or terminate a walsender that is not \
+     needed.";
 
 /// An allocation of this size or more comes from a corrupt length, not from a real row.
 const ROW_MEMORY_BYTES_MAX: u64 = 4 << 30;

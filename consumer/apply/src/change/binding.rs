@@ -60,7 +60,7 @@ pub enum BuildError {
         column: String,
     },
     /// An UPDATE or DELETE without anything to find the row by.
-    #[error("relation {relation} has no replica identity that its rows could be found by")]
+    #[error("relation {relation} has no replica identity to identify its rows")]
     NoIdentity {
         /// The relation, quoted.
         relation: String,
@@ -80,7 +80,7 @@ pub enum BuildError {
         relation: String,
     },
     /// A change names a table that its record does not have.
-    #[error("a change names table number {0}, which its record does not have")]
+    #[error("a change refers to table number {0}, which is not in its record")]
     NoSuchTable(u32),
 }
 
@@ -96,24 +96,25 @@ impl BuildError {
                 Stop::new(StopKind::Undecodable, self.to_string()).hint(PARTITION_KEY_HINT)
             }
             Self::KeyLeftOut { .. } => Stop::new(StopKind::SubscriberShape, self.to_string())
-                .detail("What is published of the key may be that of several rows.")
+                .detail("The published key columns may match several rows.")
                 .hint(
-                    "Set REPLICA IDENTITY FULL on the publisher's table for what is to come. For \
-                     what the log holds already, give the subscriber's table a primary key of the \
-                     published columns, if no two rows share them.",
+                    "For future changes, set REPLICA IDENTITY FULL on the publisher's table. \
+                     For changes already in the topic, give the subscriber's table a primary \
+                     key on the published columns, if they are unique.",
                 ),
             Self::KeyNotLogged { .. } => Stop::new(StopKind::SubscriberShape, self.to_string())
-                .detail("A partition of it has another replica identity.")
+                .detail("One of its partitions has a different replica identity.")
                 .hint(
-                    "Give the subscriber's table the partition's key as its primary key, or repeat \
-                     ALTER TABLE … REPLICA IDENTITY on each partition of the publisher's before it \
-                     changes.",
+                    "Give the subscriber's table the partition's key as its primary key. For \
+                     future changes, repeat ALTER TABLE … REPLICA IDENTITY on each partition on \
+                     the publisher.",
                 ),
             Self::OldRowNotSent { .. } => Stop::new(StopKind::SubscriberShape, self.to_string())
-                .detail("It is REPLICA IDENTITY FULL, and a partition of it is not.")
+                .detail("The table is REPLICA IDENTITY FULL, but one of its partitions is not.")
                 .hint(
-                    "Give the subscriber's table the partition's key as its primary key, or set \
-                     REPLICA IDENTITY FULL on each partition of the publisher's before it changes.",
+                    "Give the subscriber's table the partition's key as its primary key. For \
+                     future changes, set REPLICA IDENTITY FULL on each partition on the \
+                     publisher.",
                 ),
             _ => Stop::new(StopKind::Undecodable, self.to_string()),
         }

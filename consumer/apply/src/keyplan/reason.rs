@@ -85,12 +85,12 @@ pub enum SerialReason {
 }
 
 /// What helps where old values are read and were not there when they were needed.
-const TOO_LATE: &str = "Old values came too late or could not be read: look for a failed read in \
-                        the consumer's log and mend it, let the subscriber answer within a second";
+const TOO_LATE: &str = "Old values arrived too late or could not be read: fix any failed read in \
+     the consumer's log, make sure that the subscriber responds within a second";
 
 /// What helps where old values of an index are not read.
-const UNREADABLE: &str = "Old values of this index are not read, because it or the key that finds \
-                          the rows cannot be compared exactly: give the columns a type that can";
+const UNREADABLE: &str = "Old values of this index are not read, because the index or the row \
+     key cannot be compared exactly: use a column type that can";
 
 impl SerialReason {
     /// Its name.
@@ -123,8 +123,10 @@ impl SerialReason {
     pub fn remedy(&self, resolver: bool) -> String {
         const SAFE: &str = "or list the table in parallel_safe if it touches no other row.";
         match self {
-            Self::Unmapped => "Make the subscriber's table fit the publisher's.".to_owned(),
-            Self::Undecodable => "The log holds a row that is none of its table.".to_owned(),
+            Self::Unmapped => "Make the subscriber's table match the publisher's.".to_owned(),
+            Self::Undecodable => {
+                "A row in the topic does not match its table definition.".to_owned()
+            }
             Self::NoIdentity => {
                 "Give the publisher's table a primary key or a replica identity.".to_owned()
             }
@@ -134,8 +136,8 @@ impl SerialReason {
                  for column \"{column}\" ({type_name}), or drop the index on the subscriber."
             ),
             Self::Expression { index } => format!(
-                "Replace index \"{index}\" by one on columns (or on lower(column)), or make it \
-                 not unique on the subscriber."
+                "Replace index \"{index}\" with one on columns (or on lower(column)), or make \
+                 it non-unique on the subscriber."
             ),
             Self::Exclusion { constraint } => format!(
                 "Add a column compared by = to constraint \"{constraint}\", or drop it on the \
@@ -147,7 +149,7 @@ impl SerialReason {
             Self::UnknownOldValue { readable } => {
                 let first = match (readable, resolver) {
                     (true, true) => TOO_LATE,
-                    (true, false) => "Switch consumer.resolver on",
+                    (true, false) => "Enable consumer.resolver",
                     (false, _) => UNREADABLE,
                 };
                 format!(
@@ -156,7 +158,7 @@ impl SerialReason {
                 )
             }
             Self::UnknownNewValue => "Use the publisher's type on the subscriber, or REPLICA \
-                 IDENTITY FULL where the column is toasted."
+                 IDENTITY FULL if the column is TOASTed."
                 .to_owned(),
             Self::Trigger { name } => format!(
                 "Disable \"{name}\", or let it fire in origin mode only (ENABLE TRIGGER), {SAFE}"
@@ -164,21 +166,23 @@ impl SerialReason {
             Self::ForeignTableExpression { function } => {
                 format!("Drop the expression that calls {function} on the subscriber, {SAFE}")
             }
-            Self::RowSecurity => "Let a role apply that bypasses row level security.".to_owned(),
+            Self::RowSecurity => "Use a role that bypasses row-level security.".to_owned(),
             Self::ForeignKeyAction { constraint } => format!(
                 "Let the triggers of constraint \"{constraint}\" fire in origin mode only, or make \
                  it NO ACTION on the subscriber."
             ),
             Self::ForeignKey { constraint } => format!(
-                "Give both sides of constraint \"{constraint}\" one type and publish them, or let \
-                 its triggers fire in origin mode only."
+                "Give both sides of constraint \"{constraint}\" the same type and publish them, \
+                 or let its triggers fire in origin mode only."
             ),
             Self::Numbered { column } => format!(
-                "Drop the default of column \"{column}\" on the subscriber, if nobody reads its \
-                 rows by that number."
+                "Drop the default of column \"{column}\" on the subscriber, if no reader \
+                 depends on its order."
             ),
-            Self::ShapeChanged => "Nothing: it is over with one transaction.".to_owned(),
-            Self::Large => "Write less in one transaction; the limit is an eighth of \
+            Self::ShapeChanged => {
+                "No action is needed: only one transaction is affected.".to_owned()
+            }
+            Self::Large => "Use smaller transactions; the limit is an eighth of \
                  consumer.memory_bytes, and 8 MiB at most."
                 .to_owned(),
             Self::KeysLimit => "Raise consumer.memory_bytes.".to_owned(),
@@ -205,7 +209,7 @@ mod tests {
             assert_eq!(switch, readable && !resolver, "{remedy}");
             assert!(remedy.contains("REPLICA IDENTITY FULL"), "{remedy}");
         };
-        check(true, false, "Switch consumer.resolver on");
+        check(true, false, "Enable consumer.resolver");
         check(true, true, "too late");
         check(false, true, "cannot be compared exactly");
         check(false, false, "cannot be compared exactly");

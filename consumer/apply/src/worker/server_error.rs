@@ -112,7 +112,7 @@ fn parameter_of(context: &str) -> Option<usize> {
 fn generated_otherwise(place: Place, mapped: &Mapped) -> Failure {
     let relation = mapped.relation().sql();
     let message = format!(
-        "relation {relation} of the subscriber generates another value than was published: {}",
+        "relation {relation} of the subscriber generates a different value than was published: {}",
         mapped.generated()
     );
     let hint = "Make it an ordinary column on the subscriber, or give it the publisher's \
@@ -137,9 +137,9 @@ fn alike(place: Place, mapped: &Mapped) -> Failure {
     let columns = columns.map(|found| quote::identifier(&relation.columns[found.column].name));
     let columns = columns.collect::<Vec<_>>().join(", ");
     let relation = relation.sql();
-    let hint = "Remove the rows that are not the publisher's. If they are all its own, its key has \
-                generated columns that are not published: set REPLICA IDENTITY FULL on its table \
-                for what is to come.";
+    let hint = "Remove the rows that did not come from the publisher. If all of them did, the \
+         key has generated columns that are not published: set REPLICA IDENTITY FULL on the \
+         publisher's table for future changes.";
     Failure::Server {
         error: ServerFailure {
             // invalid_column_reference, as the server itself says where no unique index fits.
@@ -148,7 +148,7 @@ fn alike(place: Place, mapped: &Mapped) -> Failure {
                 "several rows of relation {relation} of the subscriber have the publisher's key: \
                  {columns}"
             ),
-            detail: Some("Nothing tells which of them is to be changed.".to_owned()),
+            detail: Some("The row to change is ambiguous.".to_owned()),
             hint: Some(hint.to_owned()),
             ..ServerFailure::default()
         },

@@ -14,7 +14,7 @@ use crate::error::{Cause, Failure};
 pub(super) const LAST_MS: u64 = 3_000;
 
 /// Why a lane is given up that Kafka said nothing else about.
-const GIVEN_UP: &str = "Kafka: the consumer group heard nothing of this member for too long";
+const GIVEN_UP: &str = "Kafka: the consumer group session timed out";
 
 /// Sessions are lost: behind the same address there may be another subscriber, a stand-by that was
 /// promoted or one that was restored, and nothing that was read is known of that.
@@ -81,7 +81,7 @@ impl Epoch<'_> {
         if !self.pool.finish(self.lane.config.shutdown_timeout()).await {
             tracing::warn!(
                 lane = self.lane.number,
-                "what was in flight did not end in time"
+                "transactions in flight did not finish in time"
             );
         }
         self.drain_events();

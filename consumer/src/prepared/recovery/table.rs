@@ -55,7 +55,7 @@ impl TableStore {
             return Ok(());
         }
         let message = format!(
-            "slot \"{slot}\" is not that of the lane, which is \"{}\"",
+            "slot \"{slot}\" does not match the lane's slot \"{}\"",
             self.slot
         );
         Err(RecoveryError::new(ErrorKind::Constraint, message))

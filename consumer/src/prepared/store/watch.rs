@@ -172,9 +172,10 @@ impl StoreWatch {
                     xid,
                     bytes,
                     age_s = age_s as u64,
-                    "a prepared transaction is old: on the publisher it keeps its locks, and holds \
-                     back vacuum and the slot's WAL; commit or roll it back there. If it has ended \
-                     there long ago, walbraid.rollback_prepared removes it here: see operations.md"
+                    "a prepared transaction is old: it holds locks, blocks vacuum and retains \
+                     WAL on the publisher; commit or roll it back there. If it has already \
+                     ended, remove it with walbraid.rollback_prepared: see \
+                     docs/prepared-transactions.md"
                 );
             }
             still.insert((gid, xid));
