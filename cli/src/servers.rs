@@ -3,6 +3,7 @@
 pub(crate) mod copied;
 pub(crate) mod progress;
 pub(crate) mod refusal;
+pub(crate) mod resume;
 pub(crate) mod same_database;
 pub(crate) mod session;
 pub(crate) mod subscriber;

@@ -3,6 +3,7 @@
 pub(crate) mod explain;
 pub(crate) mod reason;
 pub(crate) mod recording;
+pub(crate) mod renamed;
 pub(crate) mod schema;
 pub(crate) mod state;
 pub(crate) mod status;

@@ -2,7 +2,9 @@
 
 pub(crate) mod client;
 pub(crate) mod fetch;
+mod filter;
 pub(crate) mod group;
+mod locate;
 pub(crate) mod seek;
 pub(crate) mod table_cache;
 pub(crate) mod topic;

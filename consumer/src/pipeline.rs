@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use walbraid_schemas::notice::{Stop, StopKind};
 
 use crate::config::{Config, Options};
+use crate::control::renamed;
 use crate::control::schema;
 use crate::control::stream::{self, Stream};
 use crate::error::{Failure, Retry, in_time};
@@ -139,7 +140,8 @@ async fn prepare(config: &Config, shutdown: &CancellationToken) -> Result<Option
 
 /// Reads, and only reads, what setup has made.
 async fn look(config: &Config) -> Result<Known, Failure> {
-    let known = in_time(config.subscriber.answer_limit(), read(config)).await?;
+    let mut known = in_time(config.subscriber.answer_limit(), read(config)).await?;
+    renamed::follow(config, &clients(config), &mut known.stream).await?;
     let topic = &known.stream.topic;
     let partitions = partitions(config, topic).await?;
     topic::check_partitions(topic, partitions, known.lanes.len())?;
@@ -154,13 +156,6 @@ async fn read(config: &Config) -> Result<Known, Failure> {
     let stream = stream::require(&sql, &config.stream).await?;
     let lanes = stream::lanes(&sql, &config.stream).await?;
     let database_oid = stream::database_oid(&sql).await?;
-    let configured = Stream {
-        topic: config.kafka.topic.clone(),
-        ..stream.clone()
-    };
-    if let Some(stop) = stream.other_than(&configured) {
-        return Err(Failure::Definite(stop));
-    }
     // Nothing was asked that could fail at its end.
     let _ = sql.close().await;
     Ok(Known {

@@ -19,6 +19,8 @@ mod processes;
 mod publisher;
 #[path = "fault/registry.rs"]
 mod registry;
+#[path = "fault/restored.rs"]
+mod restored;
 #[path = "fault/settings.rs"]
 mod settings;
 #[path = "fault/stops.rs"]
@@ -27,6 +29,8 @@ mod stops;
 mod streamed;
 #[path = "fault/subscriber.rs"]
 mod subscriber;
+#[path = "fault/topic.rs"]
+mod topic;
 #[path = "fault/twophase.rs"]
 mod twophase;
 #[path = "fault/zombies.rs"]

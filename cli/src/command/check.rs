@@ -16,6 +16,7 @@ use crate::config::Config;
 use crate::report::finding;
 use crate::report::output::{json as print_json, line};
 use crate::servers::refusal;
+use crate::servers::resume;
 use crate::servers::same_database;
 use crate::servers::session::{self, OrStop};
 use crate::servers::subscriber;
@@ -161,7 +162,7 @@ async fn lost_slot(config: &Config) -> Option<Finding> {
 /// Where slot and log meet, unless a producer has seen to that already.
 async fn standing(config: &Config) -> Finding {
     const SUBJECT: &str = "publisher: slot in the log";
-    match standing::look(&config.producer).await {
+    match standing::look_with_options(&config.producer, &resume::producer_options(config)).await {
         Ok(stop) => Finding::of(SUBJECT, stop),
         Err(cause) => unchecked(SUBJECT, &cause),
     }

@@ -18,6 +18,7 @@ use walbraid_schemas::{Stop, StopKind};
 
 use crate::command::run::listener::Listener;
 use crate::config::Config;
+use crate::servers::resume;
 use crate::servers::session::as_producer;
 use crate::signals::listen;
 
@@ -27,7 +28,13 @@ pub(crate) async fn produce(mut config: Config) -> Result<(), Stop> {
     let early = config.clone();
     let mut registry = Registry::default();
     let shutdown = CancellationToken::new();
-    let pipeline = walbraid_producer::run(config.producer, &mut registry, shutdown.clone());
+    let options = resume::producer_options(&config);
+    let pipeline = walbraid_producer::run_with_options(
+        config.producer,
+        options,
+        &mut registry,
+        shutdown.clone(),
+    );
     let pipeline = async {
         early::of_publisher(&early).await;
         pipeline.await

@@ -38,6 +38,7 @@ use crate::args;
 use crate::config::Config;
 use crate::report::output::line;
 use crate::servers::copied;
+use crate::servers::resume;
 use crate::servers::session::{self, OrStop, Session};
 use crate::signals::Interrupts;
 
@@ -329,7 +330,8 @@ impl Setup<'_> {
         self.usable(slot.as_ref(), &stream.slot)
             .map_err(|stop| stop.hint(slot::BEGIN_ANEW))?;
         made.say(false, &format!("slot \"{}\"", stream.slot));
-        if let Some(stop) = standing::look(&self.config.producer).await? {
+        let options = resume::producer_options(self.config);
+        if let Some(stop) = standing::look_with_options(&self.config.producer, &options).await? {
             return Err(stop);
         }
         let Stream {

@@ -100,6 +100,8 @@ struct Waiting<'a> {
     config: &'a Config,
     stream: Stream,
     lsn: Lsn,
+    /// Positions past the end of the publisher's WAL: a restore or a failover has discarded them.
+    discarded: Vec<Lsn>,
 }
 
 impl<'a> Waiting<'a> {
@@ -109,14 +111,22 @@ impl<'a> Waiting<'a> {
         lsn: Option<Lsn>,
     ) -> Result<Self, Stop> {
         let stream = unknown_stream::require(config, subscriber).await?;
-        let lsn = match lsn {
-            Some(lsn) => lsn,
-            None => publisher_lsn(config).await?,
+        let (lsn, discarded) = match lsn {
+            Some(lsn) => (lsn, Vec::new()),
+            None => {
+                let rows = status::read(subscriber, &stream.name).await;
+                let rows = rows.map_err(Failure::into_stop)?;
+                let lsn = publisher_lsn(config).await?;
+                let reached = rows.iter().map(LaneStatus::reached_lsn);
+                let ahead = reached.filter(|one| *one > lsn);
+                (lsn, ahead.collect())
+            }
         };
         Ok(Self {
             config,
             stream,
             lsn,
+            discarded,
         })
     }
 
@@ -142,7 +152,8 @@ impl<'a> Waiting<'a> {
             };
             let pause = match looked {
                 Ok((subscriber, lanes)) => {
-                    if lanes.iter().all(|(_, reached)| *reached >= self.lsn) {
+                    let counts = |lsn: &Lsn| *lsn >= self.lsn && !self.discarded.contains(lsn);
+                    if lanes.iter().all(|(_, reached)| counts(reached)) {
                         return Ok(());
                     }
                     if Instant::now() < old_rows_end {

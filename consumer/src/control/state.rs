@@ -155,10 +155,14 @@ impl LaneRow {
     }
 }
 
+/// A restarted consumer keeps `quiet_until_lsn` until it reads more: the heartbeats that it came
+/// from may have expired.
 const UPDATE: &str = "
 UPDATE walbraid.lanes
 SET state = $4, since = $5, reason = $6, stop_kind = $7, applied_lsn = $8, flushed_lsn = $9::pg_lsn,
-    quiet_until_lsn = coalesce($10, $9::pg_lsn),
+    quiet_until_lsn = CASE WHEN $10::pg_lsn > $9::pg_lsn THEN $10::pg_lsn
+                           WHEN flushed_lsn = $9::pg_lsn THEN greatest(quiet_until_lsn, $9::pg_lsn)
+                           ELSE $9::pg_lsn END,
     applied_commit_time = coalesce($11, applied_commit_time),
     transactions_applied = $12, member = $13, updated_at = pg_catalog.clock_timestamp()
 WHERE id = $1 AND epoch = $2 AND owner = $3";

@@ -16,17 +16,19 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
-use rdkafka::message::{BorrowedMessage, Message};
+use rdkafka::message::Message;
 use rdkafka::{Offset, TopicPartitionList};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use walbraid_schemas::chain::{Position, Side};
-use walbraid_schemas::{Envelope, envelope, frame, headers};
+use walbraid_schemas::chain::Position;
+use walbraid_schemas::{Envelope, Incarnation};
 
 use crate::error::Failure;
 use crate::log::client::{Clients, ReaderContext};
-use crate::log::seek::{Search, Seen, Start, Wanted};
+use crate::log::filter::{self, Filter};
+use crate::log::locate;
+use crate::log::seek::Start;
 use crate::log::topic::{self, Hearsay};
 
 /// Records handed over at once, at most.
@@ -129,6 +131,16 @@ impl Reader {
 
     /// Starts the thread at an offset.
     pub fn start(&self, offset: i64) -> Result<Run, Failure> {
+        self.start_for(None, offset)
+    }
+
+    /// Like [`Reader::start`], and skips the records of any other incarnation.
+    pub(crate) fn start_for(
+        &self,
+        incarnation: Option<Incarnation>,
+        offset: i64,
+    ) -> Result<Run, Failure> {
+        let filter = Filter::new(incarnation, offset);
         let mut list = TopicPartitionList::new();
         list.add_partition_offset(&self.topic, self.partition, Offset::Offset(offset))?;
         self.consumer.assign(&list)?;
@@ -142,7 +154,7 @@ impl Reader {
                     let piece = Duration::from_millis(PIECE_MS);
                     watermarks(&consumer, &topic, partition, piece)
                 };
-                run(&consumer, &stop, &sender, ask);
+                run(&consumer, &stop, &sender, filter, ask);
                 // An error only says that the client has nothing assigned, which is wanted.
                 let _ = consumer.unassign();
             }
@@ -219,7 +231,28 @@ impl Reader {
     /// Finds where to start for a position.
     pub async fn seek(&self, position: Position, hint: Option<i64>) -> Result<Start, Failure> {
         let (beginning, end) = self.ends_of(&position).await?;
-        let mut search = Search::new(position.claim_offset, beginning, end, hint);
+        self.with_looker(end, move |looker| {
+            let look = |offset| looker.look(position.incarnation, offset);
+            locate::locate(&position, beginning..end, hint, look)
+        })
+        .await
+    }
+
+    /// Whether the topic exists and has a link or a heartbeat of this incarnation.
+    pub(crate) async fn holds(&self, incarnation: Incarnation) -> Result<bool, Failure> {
+        if self.partitions().await? == 0 {
+            return Ok(false);
+        }
+        let (beginning, end) = self.ends().await?;
+        let first = self.with_looker(end, move |looker| looker.look(incarnation, beginning));
+        Ok(first.await?.is_some())
+    }
+
+    async fn with_looker<T: Send + 'static>(
+        &self,
+        end: i64,
+        search: impl FnOnce(&Looker) -> Result<T, Failure> + Send + 'static,
+    ) -> Result<T, Failure> {
         let context = ReaderContext::default();
         let consumer = self.clients.looker().create_with_context(context)?;
         let given_up = CancellationToken::new();
@@ -231,14 +264,7 @@ impl Reader {
             end,
             given_up,
         };
-        let search = tokio::task::spawn_blocking(move || {
-            loop {
-                match search.wanted() {
-                    Wanted::Start(start) => return Ok(start),
-                    Wanted::Look(offset) => search.seen(looker.look(&position, offset)?),
-                }
-            }
-        });
+        let search = tokio::task::spawn_blocking(move || search(&looker));
         search.await.unwrap_or(Err(Failure::Shutdown))
     }
 
@@ -251,11 +277,10 @@ impl Reader {
             tokio::time::sleep(topic::ASK_AGAIN).await;
             ends = self.ends().await?;
         }
-        let stop = match ends {
-            (_, 0) => Some(topic::emptied(&self.topic)),
-            (_, end) => position.is_beyond(end),
-        };
-        stop.map_or(Ok(ends), |stop| Err(Failure::Definite(stop)))
+        match ends {
+            (_, 0) => Err(Failure::Definite(topic::emptied(&self.topic))),
+            ends => Ok(ends),
+        }
     }
 
     /// Closes the client; one that looks a broker's name up may take long, and is not waited for.
@@ -297,6 +322,7 @@ fn run(
     consumer: &BaseConsumer<ReaderContext>,
     stop: &CancellationToken,
     sender: &mpsc::Sender<Batch>,
+    mut filter: Filter,
     ask: impl Fn() -> KafkaResult<(i64, i64)>,
 ) {
     let mut hearsay = Hearsay::default();
@@ -305,7 +331,7 @@ fn run(
     // opens another at once: it is told when Kafka was asked and did not answer.
     let mut all_down: Option<KafkaError> = None;
     while !stop.is_cancelled() {
-        let (batch, trouble) = poll(consumer);
+        let (batch, trouble) = poll(consumer, &mut filter);
         if !batch.is_empty() {
             in_trouble_since = None;
             all_down = None;
@@ -313,6 +339,16 @@ fn run(
             if sender.blocking_send(Batch::Records(batch)).is_err() {
                 return;
             }
+        }
+        if let Some(stop) = filter.error(|| ask().ok()) {
+            if sender
+                .blocking_send(Batch::Trouble(Failure::Definite(stop)))
+                .is_ok()
+            {
+                // The mapper must stay alive for the prepared transactions before this record.
+                tokio::runtime::Handle::current().block_on(sender.closed());
+            }
+            return;
         }
         let Some(error) = trouble else {
             let asks = in_trouble_since
@@ -362,17 +398,21 @@ fn run(
 }
 
 /// What is there, as far as it fits one batch, and what came in its way.
-fn poll(consumer: &BaseConsumer<ReaderContext>) -> (Vec<Record>, Option<KafkaError>) {
+fn poll(
+    consumer: &BaseConsumer<ReaderContext>,
+    filter: &mut Filter,
+) -> (Vec<Record>, Option<KafkaError>) {
     let (mut batch, mut bytes, mut foreign) = (Vec::new(), 0, 0);
     let mut next = consumer.poll(Duration::from_millis(POLL_MS));
     while let Some(polled) = next {
         match polled {
-            Ok(message) if is_foreign(&message) => {
+            Ok(message) if !filter.is_own(&message) => {
                 foreign += 1;
                 consumer
                     .context()
                     .passes_over(message.topic(), message.offset());
             }
+            Ok(message) if !filter.is_supported(&message) => break,
             Ok(message) => {
                 let payload = Bytes::copy_from_slice(message.payload().unwrap_or_default());
                 bytes += payload.len();
@@ -425,8 +465,15 @@ struct Looker {
 }
 
 impl Looker {
-    /// The first record at or behind `offset` that tells on which side of the position it stands.
-    fn look(&self, position: &Position, offset: i64) -> Result<Option<Seen>, Failure> {
+    /// The first link or heartbeat of the incarnation at or after `offset`.
+    fn look(
+        &self,
+        incarnation: Incarnation,
+        offset: i64,
+    ) -> Result<Option<(i64, Envelope)>, Failure> {
+        if offset >= self.end {
+            return Ok(None);
+        }
         let mut list = TopicPartitionList::new();
         list.add_partition_offset(&self.topic, self.partition, Offset::Offset(offset))?;
         self.consumer.assign(&list)?;
@@ -437,7 +484,9 @@ impl Looker {
             }
             match self.consumer.poll(Duration::from_millis(POLL_MS)) {
                 Some(Ok(message)) => {
-                    let seen = seen(position, &message);
+                    let seen = filter::envelope_of(&message)
+                        .filter(|record| locate::is_landmark(incarnation, record))
+                        .map(|record| (message.offset(), record));
                     if seen.is_some() || message.offset() + 1 >= self.end {
                         return Ok(seen);
                     }
@@ -452,26 +501,5 @@ impl Looker {
             }
         }
         Ok(None)
-    }
-}
-
-/// Whether it is no record of ours, and nobody says that it is one.
-fn is_foreign(message: &BorrowedMessage<'_>) -> bool {
-    !message.key().is_some_and(headers::is_key) && envelope_of(message).is_none()
-}
-
-fn envelope_of(message: &BorrowedMessage<'_>) -> Option<Envelope> {
-    let payload = Bytes::copy_from_slice(message.payload()?);
-    let (_, datum) = frame::split(&payload).ok()?;
-    envelope::decode(&payload.slice_ref(datum)).ok()
-}
-
-/// The record's side, when it can be read and tells one.
-fn seen(position: &Position, message: &BorrowedMessage<'_>) -> Option<Seen> {
-    let envelope = envelope_of(message)?;
-    let offset = message.offset();
-    match position.side_of(offset, &envelope) {
-        Side::Unsaid => None,
-        side => Some(Seen { offset, side }),
     }
 }

@@ -158,13 +158,13 @@ impl Buffer {
         match step.verdict {
             Verdict::Part => self.keep(now_ms, record, None, out),
             Verdict::Link(position) => self.keep(now_ms, record, Some(position), out),
-            Verdict::Claim => self.notice = None,
+            Verdict::Claim | Verdict::Quiet(_) => self.notice = None,
             Verdict::Notice => {
                 if let Body::Notice(notice) = record.envelope.body {
                     self.notice = Some(notice);
                 }
             }
-            Verdict::Quiet(_) | Verdict::Nothing(_) => {}
+            Verdict::Nothing(_) => {}
             Verdict::SeekBack => out.push(Buffered::SeekBack),
             Verdict::Stop(stop) => out.push(Buffered::Stop(Box::new(stop))),
         }
@@ -177,6 +177,7 @@ impl Buffer {
         position: Option<Position>,
         out: &mut Vec<Buffered>,
     ) {
+        self.notice = None;
         let Record {
             offset,
             size_bytes,
@@ -188,8 +189,7 @@ impl Buffer {
             return;
         };
         if let Some(stop) = unusable(&part) {
-            out.push(Buffered::Stop(Box::new(stop)));
-            return;
+            return out.push(Buffered::Stop(Box::new(stop)));
         }
         if part.commit_time_us != 0 {
             self.commit_time_us = part.commit_time_us;

@@ -70,8 +70,10 @@ impl LogReader {
     /// Stops reading and finds an earlier start; `None` if all have been tried.
     pub(super) async fn seek_back(&mut self) -> Result<Option<Start>, Failure> {
         self.stop().await;
-        let (beginning, _) = self.reader.ends().await?;
-        Ok(self.fallback.next(self.position.claim_offset, beginning))
+        let (beginning, end) = self.reader.ends().await?;
+        // In a mirror, the claim number can lie past the last offset.
+        let claim = Some(self.position.claim_offset).filter(|claim| *claim < end);
+        Ok(self.fallback.next(claim.unwrap_or(beginning), beginning))
     }
 
     /// The error for a partition that no longer contains the applied position.
@@ -85,7 +87,9 @@ impl LogReader {
 
     /// Starts the mapper task at `offset`.
     pub(super) fn start(&mut self, offset: i64) -> Result<(), Failure> {
-        let run = self.reader.start(offset)?;
+        let run = self
+            .reader
+            .start_for(Some(self.position.incarnation), offset)?;
         let mapper = self.mapper.take().ok_or_else(lost_mapper)?;
         let (sender, resolved) = mpsc::channel(BATCHES_MAX);
         let changed = Arc::new(Notify::new());

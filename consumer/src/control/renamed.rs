@@ -1,0 +1,57 @@
+//! Lets a stream move to a topic with another name, such as a mirror.
+//!
+//! The incarnation in the records identifies the stream, so the stored name only guards against a
+//! wrong configuration. Whether the new topic is complete is for the chain to show.
+
+use crate::config::Config;
+use crate::control::stream::Stream;
+use crate::error::{Failure, in_time};
+use crate::log::client::Clients;
+use crate::log::fetch::Reader;
+use crate::subscriber::side_session;
+
+/// Switches `stream` to the configured topic. Fails if that topic has no record of the stream.
+pub(crate) async fn follow(
+    config: &Config,
+    clients: &Clients,
+    stream: &mut Stream,
+) -> Result<(), Failure> {
+    let topic = &config.kafka.topic;
+    let configured = Stream {
+        topic: topic.clone(),
+        ..stream.clone()
+    };
+    let Some(stop) = stream.other_than(&configured) else {
+        return Ok(());
+    };
+    let reader = Reader::open(clients, topic, 0)?;
+    let holds = reader.holds(stream.incarnation).await;
+    reader.close().await;
+    if !holds? {
+        let detail = format!("No record of this stream was found in topic \"{topic}\".");
+        return Err(Failure::Definite(stop.detail(detail)));
+    }
+    tracing::info!(
+        "the stream has moved from topic \"{}\" to \"{topic}\"",
+        stream.topic
+    );
+    *stream = configured;
+    if let Err(failure) = in_time(config.subscriber.answer_limit(), store(config)).await {
+        tracing::warn!(
+            "cannot store the new topic name: {}; as the owner of walbraid.streams, set topic to \
+             \"{topic}\" and topic_made to false, or check and setup will report the old name",
+            failure.into_stop().message
+        );
+    }
+    Ok(())
+}
+
+/// `setup` did not create the new topic, so `teardown` must not delete it.
+async fn store(config: &Config) -> Result<(), Failure> {
+    let name = format!("walbraid {} start", config.stream);
+    let sql = side_session::open(&config.subscriber.side(), &name).await?;
+    let update = "UPDATE walbraid.streams SET topic = $2, topic_made = false WHERE stream = $1";
+    sql.execute(update, &[&config.stream, &config.kafka.topic])
+        .await?;
+    Ok(sql.close().await?)
+}

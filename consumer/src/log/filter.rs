@@ -1,0 +1,92 @@
+//! Separates the stream's records from anything else in the topic.
+//!
+//! Anyone may write to a topic, and Kafka cannot delete a single record. Skipping foreign records
+//! loses nothing, because the chain detects any gap. A record with the stream's own key is never
+//! skipped: if it cannot be decoded, the consumer stops.
+
+use bytes::Bytes;
+use rdkafka::message::{Headers, Message};
+use walbraid_schemas::envelope::{self, Envelope, Version};
+use walbraid_schemas::{Incarnation, RECREATE_STREAM, Stop, StopKind, frame, headers};
+
+/// The filter of one read of the topic.
+#[derive(Debug)]
+pub(crate) struct Filter {
+    /// The stream's incarnation and the end of its key. `None` accepts every stream.
+    own: Option<(Incarnation, String)>,
+    /// No record of the stream was seen at or after this offset.
+    absent_from: i64,
+    /// The last envelope, if it belongs to another incarnation.
+    other: Option<(i64, Incarnation)>,
+    unsupported: Option<Stop>,
+}
+
+impl Filter {
+    /// A filter for a read that starts at `offset`.
+    pub(crate) fn new(incarnation: Option<Incarnation>, offset: i64) -> Filter {
+        Filter {
+            own: incarnation.map(|own| (own, headers::key("", own))),
+            absent_from: offset,
+            other: None,
+            unsupported: None,
+        }
+    }
+
+    /// Whether the record belongs to the stream.
+    pub(crate) fn is_own(&mut self, message: &impl Message) -> bool {
+        let has_key = message.key().is_some_and(|key| match &self.own {
+            Some((_, suffix)) => key.ends_with(suffix.as_bytes()),
+            None => headers::is_key(key),
+        });
+        if !has_key {
+            let Some(Envelope { incarnation, .. }) = envelope_of(message) else {
+                return false;
+            };
+            if self
+                .own
+                .as_ref()
+                .is_some_and(|(own, _)| *own != incarnation)
+            {
+                self.other = Some((message.offset(), incarnation));
+                return false;
+            }
+        }
+        self.other = None;
+        self.absent_from = message.offset() + 1;
+        true
+    }
+
+    /// Whether this build knows the record's envelope version. If not, [`Filter::error`] says so.
+    pub(crate) fn is_supported(&mut self, message: &impl Message) -> bool {
+        let mut all = message.headers().into_iter().flat_map(Headers::iter);
+        let header = all.find(|header| header.key == headers::VERSION);
+        let version = Version::of_header(header.and_then(|one| one.value), message.offset());
+        self.unsupported = version.err();
+        self.unsupported.is_none()
+    }
+
+    /// Why reading must stop: an unknown version, or a topic that now holds another incarnation
+    /// and nothing of this one. `ends` gives the topic's first and end offsets.
+    pub(crate) fn error(&mut self, ends: impl FnOnce() -> Option<(i64, i64)>) -> Option<Stop> {
+        if self.unsupported.is_some() {
+            return self.unsupported.take();
+        }
+        let (offset, other) = self.other.take()?;
+        let (own, _) = self.own.as_ref()?;
+        let (first, end) = ends()?;
+        (first >= self.absent_from && offset + 1 >= end).then(|| {
+            let message = format!("the topic holds only records of incarnation {other}");
+            Stop::new(StopKind::Incarnation, message)
+                .detail(format!("The subscriber follows incarnation {own}."))
+                .hint(format!(
+                    "Check \"kafka.topic\". If it is correct: {RECREATE_STREAM}"
+                ))
+        })
+    }
+}
+
+/// The record's envelope, if it has one.
+pub(crate) fn envelope_of(message: &impl Message) -> Option<Envelope> {
+    let (_, datum) = frame::split(message.payload()?).ok()?;
+    envelope::decode(&Bytes::copy_from_slice(datum)).ok()
+}

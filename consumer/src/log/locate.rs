@@ -1,0 +1,81 @@
+//! Finds the offset at which to resume, in the original topic or in a mirror of it.
+//!
+//! In the original topic the position's claim number is an offset, and the search starts there. If
+//! no record confirms that start, the offsets are shifted, and the whole topic is searched by claim
+//! number and LSN. The chain's reader verifies either result.
+
+use std::ops::Range;
+
+use walbraid_schemas::chain::{Position, Side};
+use walbraid_schemas::envelope::NO_CLAIM;
+use walbraid_schemas::{Body, Envelope, Incarnation};
+
+use crate::error::Failure;
+use crate::log::seek::{Search, Seen, Start, Wanted};
+
+/// Whether a record is a link or a heartbeat of the stream.
+pub(crate) fn is_landmark(incarnation: Incarnation, record: &Envelope) -> bool {
+    record.incarnation == incarnation && matches!(record.body, Body::Part(_) | Body::Heartbeat(_))
+}
+
+/// Searches `offsets`. `look` returns the first landmark at or after an offset.
+pub(crate) fn locate(
+    position: &Position,
+    offsets: Range<i64>,
+    hint: Option<i64>,
+    look: impl Fn(i64) -> Result<Option<(i64, Envelope)>, Failure>,
+) -> Result<Start, Failure> {
+    // `older` is the side that the records of older claims count for.
+    let side = |offset, older| {
+        Ok::<_, Failure>(look(offset)?.map(|(offset, record)| {
+            match position.side_by_content(&record) {
+                Side::Unsaid => Seen {
+                    offset,
+                    side: older,
+                },
+                side => Seen { offset, side },
+            }
+        }))
+    };
+    let search = |floor, older| {
+        let mut search = Search::new(floor, offsets.start, offsets.end, hint);
+        loop {
+            match search.wanted() {
+                Wanted::Start(start) => return Ok::<_, Failure>(start),
+                Wanted::Look(offset) => search.seen(side(offset, older)?),
+            }
+        }
+    };
+    let own = position.claim_offset;
+    if own < offsets.end {
+        let start = search(own, Side::After)?;
+        let is_early = |seen: Seen| seen.side == Side::AtOrBefore;
+        if start.offset > own || side(own, Side::After)?.is_some_and(is_early) {
+            return Ok(start);
+        }
+    }
+    if !reaches_claim(own, &offsets, &look)?
+        && let Some(stop) = position.is_beyond(own)
+    {
+        return Err(Failure::Definite(stop));
+    }
+    search(NO_CLAIM, Side::AtOrBefore)
+}
+
+/// False if the topic ends with records of older claims only: every one would be dropped as void.
+fn reaches_claim(
+    own: i64,
+    offsets: &Range<i64>,
+    look: impl Fn(i64) -> Result<Option<(i64, Envelope)>, Failure>,
+) -> Result<bool, Failure> {
+    let mut saw_older = false;
+    let mut distance = 1;
+    while distance <= offsets.end - offsets.start {
+        match look(offsets.end - distance)? {
+            Some((_, record)) if record.claim_offset >= own => return Ok(true),
+            found => saw_older |= found.is_some(),
+        }
+        distance *= 2;
+    }
+    Ok(!saw_older)
+}

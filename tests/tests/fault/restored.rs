@@ -1,0 +1,164 @@
+//! The publisher goes back in time: it is restored from a snapshot, or a standby is promoted.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::stack::{Server, Stack};
+use walbraid_tests::trouble::CARRYING;
+
+/// A stream that has replicated row 1, and a copy of its publisher's data directory.
+struct Snapshot {
+    pipeline: Pipeline,
+    bed: Bed,
+    data: PathBuf,
+}
+
+impl Snapshot {
+    async fn take() -> Snapshot {
+        let bed = Bed::on(Stack::own(18, 18).await)
+            .await
+            .unwatched("the restore would discard the witness's rows");
+        bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+        let mut pipeline = bed.pipeline().await;
+        pipeline.producer().expect(&[CARRYING]);
+        bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
+        pipeline.catch_up().await;
+        let data = PathBuf::from(bed.publisher().await.value("SHOW data_directory").await);
+        bed.stack.stop(Server::Publisher).await;
+        let copy = data.with_extension("copy");
+        assert!(
+            Command::new("cp")
+                .arg("-a")
+                .args([&data, &copy])
+                .status()
+                .unwrap()
+                .success()
+        );
+        bed.stack.start(Server::Publisher).await;
+        Snapshot {
+            pipeline,
+            bed,
+            data,
+        }
+    }
+
+    async fn insert(&self, id: u32) {
+        self.bed
+            .publisher()
+            .await
+            .run(&format!("INSERT INTO t VALUES ({id})"))
+            .await;
+    }
+
+    /// Writes WAL that is not published.
+    async fn pad(&self, rows: u32) {
+        let sql = format!(
+            "CREATE MATERIALIZED VIEW padding AS SELECT generate_series(1, {rows});
+             DROP MATERIALIZED VIEW padding"
+        );
+        self.bed.publisher().await.run(&sql).await;
+    }
+
+    /// Lets heartbeats pass the snapshot.
+    async fn advance(&self) {
+        self.pad(10_000).await;
+        self.pipeline.catch_up().await;
+    }
+
+    async fn restore(&self, promote: bool) {
+        self.bed.stack.kill(Server::Publisher).await;
+        std::fs::remove_dir_all(&self.data).unwrap();
+        std::fs::rename(self.data.with_extension("copy"), &self.data).unwrap();
+        if promote {
+            std::fs::write(self.data.join("standby.signal"), "").unwrap();
+        }
+        self.bed.stack.start(Server::Publisher).await;
+        if promote {
+            assert!(
+                self.bed
+                    .publisher()
+                    .await
+                    .holds("SELECT pg_promote()")
+                    .await
+            );
+        }
+    }
+
+    async fn assert_equal(&mut self) {
+        self.pipeline.catch_up().await;
+        self.bed.assert_equal().await;
+        self.pipeline.terminate().await;
+    }
+}
+
+#[tokio::test]
+async fn transactions_in_wal_that_old_heartbeats_covered_are_applied() {
+    let mut test = Snapshot::take().await;
+    test.advance().await;
+    test.pipeline.producer.take().unwrap().terminate().await;
+    test.restore(false).await;
+    test.insert(2).await;
+    // The position of the old heartbeats does not satisfy `wait`.
+    test.pipeline
+        .run(&["wait", "--timeout", "1"])
+        .await
+        .expect(3);
+    test.pad(40_000).await;
+    test.insert(3).await;
+    test.pipeline.start_producer();
+    test.assert_equal().await;
+}
+
+#[tokio::test]
+async fn a_failover_that_discards_only_heartbeats_needs_no_new_copy() {
+    let mut test = Snapshot::take().await;
+    test.advance().await;
+    test.restore(true).await;
+    test.insert(2).await;
+    test.pipeline.catch_up().await;
+    test.bed.assert_equal().await;
+    test.pipeline.restart_producer().await;
+    test.insert(3).await;
+    test.assert_equal().await;
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_running_producer_stops_until_the_restored_wal_passes_the_topic() {
+        let mut test = Snapshot::take().await;
+        test.advance().await;
+        test.restore(false).await;
+        test.insert(2).await;
+        let message = test.pipeline.producer().stops(30).await;
+        assert!(message.contains("pg_switch_wal"), "{message}");
+        test.bed
+            .publisher()
+            .await
+            .run("SELECT pg_switch_wal()")
+            .await;
+        test.insert(3).await;
+        test.pipeline.start_producer();
+        test.assert_equal().await;
+    }
+
+    #[tokio::test]
+    async fn a_restore_that_discards_a_replicated_transaction_stops_the_consumer() {
+        let mut test = Snapshot::take().await;
+        test.insert(9).await;
+        test.advance().await;
+        test.pipeline.producer.take().unwrap().terminate().await;
+        test.restore(false).await;
+        test.pad(100).await;
+        test.insert(2).await;
+        test.pad(40_000).await;
+        test.insert(3).await;
+        test.pipeline.start_producer();
+        test.pipeline.consumer().stops(28).await;
+        test.pipeline.start_consumer();
+        let message = test.pipeline.consumer().stops(28).await;
+        assert!(message.contains("restored"), "{message}");
+    }
+}
