@@ -14,6 +14,7 @@ async fn work_tables_are_skipped_unless_the_subscriber_has_them() {
     pipeline
         .consumer()
         .expect_in_log("the work table of a maintenance tool");
+    pipeline.catch_up().await;
     let publisher = bed.publisher().await;
     for step in [
         "INSERT INTO ticket SELECT i, 'open' FROM generate_series(1, 50) i",

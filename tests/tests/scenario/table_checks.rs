@@ -42,7 +42,7 @@ async fn domain_defaults_and_triggers_fill_unpublished_columns() {
     let bed = Bed::new().await;
     bed.both(
         "CREATE TABLE a (id serial PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY);
-         CREATE TABLE no_columns ()",
+         CREATE TABLE no_columns (); ALTER TABLE no_columns REPLICA IDENTITY FULL",
     )
     .await;
     let subscriber = bed.subscriber().await;
