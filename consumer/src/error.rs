@@ -11,16 +11,17 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use rdkafka::error::{KafkaError, RDKafkaErrorCode};
-use walbraid_schemas::login::Login;
+use rdkafka::error::KafkaError;
+use walbraid_kafka::error::{classify_call, is_from_registry};
+use walbraid_schemas::backoff::BackOff;
 use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_wire::{Error as WireError, ServerError, ServerRole, SqlState};
 
-/// First pause before a retry.
-const PAUSE_FIRST_MS: u64 = 100;
-
-/// Longest pause before a retry.
-const PAUSE_MAX_MS: u64 = 5_000;
+/// Pauses between retries.
+const BACK_OFF: BackOff = BackOff {
+    first_ms: 100,
+    max_ms: 5_000,
+};
 
 /// Why something did not work.
 #[derive(Debug)]
@@ -158,7 +159,17 @@ impl From<tokio_postgres::Error> for Failure {
 
 impl From<KafkaError> for Failure {
     fn from(error: KafkaError) -> Self {
-        from_kafka(&error)
+        classify_call(&error, None).into()
+    }
+}
+
+impl From<walbraid_kafka::Error> for Failure {
+    fn from(error: walbraid_kafka::Error) -> Self {
+        let cause = match is_from_registry(&error.stop) {
+            true => Cause::Registry,
+            false => Cause::Kafka,
+        };
+        failure_of(error.is_temporary.then_some(cause), error.stop)
     }
 }
 
@@ -217,56 +228,6 @@ pub fn kind_of(state: SqlState) -> StopKind {
     match state.is_transient() {
         true => StopKind::SubscriberError,
         false => state.stop_kind(ServerRole::Subscriber),
-    }
-}
-
-/// The stop behind an error of the Kafka client, where a broker refused the client: its code is
-/// also that of a login which a lost connection cut off, so `words`, the client's own, must say it.
-/// An error alone passes by itself: the client tries again, and says it if that is refused.
-pub(crate) fn refusal(error: &KafkaError, words: &str) -> Option<Stop> {
-    use RDKafkaErrorCode as Code;
-    let login = match error.rdkafka_error_code()? {
-        Code::SSL => Login::Tls,
-        Code::Authentication => Login::User,
-        _ => return None,
-    };
-    login.refused(words)
-}
-
-fn from_kafka(error: &KafkaError) -> Failure {
-    use RDKafkaErrorCode as Code;
-    let message = format!("Kafka: {error}");
-    let Some(code) = error.rdkafka_error_code() else {
-        return match error {
-            KafkaError::ClientConfig(..) | KafkaError::ClientCreation(_) => {
-                Failure::definite(StopKind::Usage, message)
-            }
-            _ => Failure::transient(Cause::Kafka, StopKind::KafkaUnreachable, message),
-        };
-    };
-    if code == Code::SaslAuthenticationFailed
-        && let Some(stop) = Login::User.refused(&message)
-    {
-        return Failure::Definite(stop);
-    }
-    match code {
-        Code::UnknownTopic | Code::UnknownTopicOrPartition | Code::UnknownPartition => {
-            let gone = "the stream's topic, or the lane's partition of it, does not exist";
-            let stop = Stop::new(StopKind::TopicMissing, gone)
-                .detail(format!("{message}."))
-                .hint("Run \"walbraid setup\": it says what is missing.");
-            Failure::Definite(stop)
-        }
-        Code::TopicAuthorizationFailed
-        | Code::GroupAuthorizationFailed
-        | Code::ClusterAuthorizationFailed => {
-            let stop = Stop::new(StopKind::KafkaAuthorization, message);
-            Failure::Definite(stop.hint(
-                "Allow the Kafka user DESCRIBE and READ on the topic, and READ on the consumer \
-                 group.",
-            ))
-        }
-        _ => Failure::transient(Cause::Kafka, StopKind::KafkaUnreachable, message),
     }
 }
 
@@ -336,8 +297,7 @@ impl Retry {
             }
         }
         self.tries = self.tries.saturating_add(1);
-        let pause = PAUSE_FIRST_MS.saturating_mul(1 << self.tries.min(10).saturating_sub(1));
-        Duration::from_millis(pause.min(PAUSE_MAX_MS))
+        BACK_OFF.pause(self.tries)
     }
 
     /// It worked: says so if it had failed before.

@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use walbraid_kafka::error::{classify_call, is_unknown_topic};
 use walbraid_schemas::notice::{Stop, StopKind};
 
 use crate::config::{Config, Options};
@@ -302,7 +303,7 @@ impl Lanes<'_> {
     /// just started may not know it yet. The member may have lost its lanes by that.
     async fn is_hearsay(&self, event: &Membership) -> bool {
         match event {
-            Membership::Trouble(error) if topic::is_unknown(error) => {
+            Membership::Trouble(error) if is_unknown_topic(error) => {
                 let partitions = partitions(&self.config, &self.known.stream.topic).await;
                 matches!(partitions, Ok(1..) | Err(Failure::Transient(_)))
             }
@@ -338,19 +339,13 @@ impl Lanes<'_> {
                     }
                 }
             }
-            Membership::Refused(stop) => return Err(stop),
+            Membership::Refused(stop) => tolerate(stop.into(), trouble)?,
             Membership::Trouble(KafkaError::MessageConsumptionFatal(code)) => {
                 return Err(no_member(code));
             }
             // The next poll tells of it again, as fatal.
             Membership::Trouble(KafkaError::Global(RDKafkaErrorCode::FencedInstanceId)) => {}
-            Membership::Trouble(error) => match Failure::from(error) {
-                Failure::Transient(transient) => {
-                    // librdkafka goes on by itself; only the log has to hear of it.
-                    let _ = trouble.failed(&transient);
-                }
-                other => return Err(other.into_stop()),
-            },
+            Membership::Trouble(error) => tolerate(classify_call(&error, None), trouble)?,
         }
         Ok(())
     }
@@ -439,6 +434,17 @@ impl Lanes<'_> {
             end = end.and(self.ended(ended));
         }
         end
+    }
+}
+
+/// Logs an error that librdkafka retries by itself, and fails on any other.
+fn tolerate(error: walbraid_kafka::Error, trouble: &mut Retry) -> Result<(), Stop> {
+    match error.retrying_login().into() {
+        Failure::Transient(transient) => {
+            trouble.failed(&transient);
+            Ok(())
+        }
+        other => Err(other.into_stop()),
     }
 }
 

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 pub use walbraid_decode::Streaming;
 pub use walbraid_decode::encoder::RECORD_BYTES_MIN;
+pub use walbraid_kafka::registry::RegistryOptions;
 pub use walbraid_schemas::Registry;
 use walbraid_wire::ConnectOptions;
 
@@ -40,6 +41,8 @@ pub struct Config {
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Options {
+    /// Further settings for the schema registry.
+    pub registry: RegistryOptions,
     /// If another producer holds the slot, wait and take over instead of exiting with an error.
     pub standby: bool,
     /// Lets the producer continue after retention has emptied the topic.

@@ -12,7 +12,8 @@
 
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use walbraid_decode::Undecodable;
-use walbraid_schemas::{Login, Stop, StopKind};
+use walbraid_kafka::error::{classify, classify_call, is_from_registry};
+use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::{Error, ServerRole, SqlState};
 
 use crate::hints;
@@ -85,49 +86,38 @@ pub(crate) fn with_words(stop: Stop, error: &Error) -> Stop {
     stop
 }
 
-/// An error of Kafka in `doing` something with `topic`, in the producer that runs.
-pub(crate) fn kafka(code: RDKafkaErrorCode, reason: &str, topic: &str) -> Failure {
-    if let Some(stop) = login(code).and_then(|login| login.refused(reason)) {
-        return Failure::Definite(stop);
-    }
-    let (kind, transient) = kafka_kind(code);
-    let message = match kind {
-        StopKind::TopicMissing => format!("topic \"{topic}\" does not exist"),
-        StopKind::KafkaAuthorization => format!("Kafka refuses topic \"{topic}\": {reason}"),
-        StopKind::RecordTooLarge => format!("a record is too large for topic \"{topic}\""),
-        _ if code == RDKafkaErrorCode::Fatal => format!("the Kafka client failed: {reason}"),
-        StopKind::KafkaUnreachable if is_out_of_reach(code) => {
-            format!("Kafka cannot be reached: {reason}")
+impl From<walbraid_kafka::Error> for Failure {
+    fn from(error: walbraid_kafka::Error) -> Failure {
+        let cause = match is_from_registry(&error.stop) {
+            true => Cause::Registry,
+            false => Cause::Kafka,
+        };
+        match error.is_temporary {
+            true => Failure::Transient {
+                cause,
+                stop: error.stop,
+            },
+            false => Failure::Definite(error.stop),
         }
-        _ => format!("Kafka failed for topic \"{topic}\": {reason}"),
-    };
-    let mut stop = Stop::new(kind, message);
-    stop.hint = kafka_hint(kind, code).map(str::to_owned);
-    match transient {
-        true => Failure::Transient {
-            cause: Cause::Kafka,
-            stop,
-        },
-        false => Failure::Definite(stop),
     }
 }
 
-/// What failed of a login, if one did; whether it was refused its words say.
-fn login(code: RDKafkaErrorCode) -> Option<Login> {
-    use RDKafkaErrorCode as Code;
-    match code {
-        Code::SSL => Some(Login::Tls),
-        Code::Authentication | Code::SaslAuthenticationFailed => Some(Login::User),
-        _ => None,
+/// Makes a refused Kafka or registry login transient.
+pub(crate) fn retrying_login(failure: Failure) -> Failure {
+    match failure {
+        Failure::Definite(stop) => walbraid_kafka::Error::from(stop).retrying_login().into(),
+        other => other,
     }
+}
+
+/// An error that a Kafka client reported.
+pub(crate) fn kafka(code: RDKafkaErrorCode, reason: &str, topic: &str) -> Failure {
+    classify(code, reason, Some(topic)).into()
 }
 
 /// An error of a Kafka client call.
 pub(crate) fn kafka_call(error: &KafkaError, topic: &str) -> Failure {
-    match error.rdkafka_error_code() {
-        Some(code) => kafka(code, &code.to_string(), topic),
-        None => Failure::Definite(Stop::new(StopKind::Usage, format!("Kafka client: {error}"))),
-    }
+    classify_call(error, Some(topic)).into()
 }
 
 /// What is done to a topic as a whole.
@@ -151,76 +141,6 @@ pub(crate) fn topic_refused(code: RDKafkaErrorCode, deed: Deed, topic: &str) -> 
         stop.hint = Some(format!("Allow the Kafka user {right} on the topic."));
     }
     stop
-}
-
-fn kafka_hint(kind: StopKind, code: RDKafkaErrorCode) -> Option<&'static str> {
-    use RDKafkaErrorCode as Code;
-    match (kind, code) {
-        (StopKind::TopicMissing, _) => Some("Run \"walbraid setup\" to make it."),
-        (_, Code::InvalidReplicationFactor) => {
-            Some("Set \"kafka.replication_factor\" to no more than there are brokers.")
-        }
-        (_, Code::PolicyViolation) => Some(
-            "The brokers have a rule for topics. Change \"kafka.replication_factor\" or \
-             \"kafka.retention_ms\", or have the topic made by whoever keeps the rule.",
-        ),
-        (_, Code::TopicDeletionDisabled) => {
-            Some("The brokers have delete.topic.enable = false: remove it where that is allowed.")
-        }
-        (StopKind::KafkaAuthorization, _) => {
-            Some("Allow the Kafka user DESCRIBE, READ and WRITE on the topic.")
-        }
-        (StopKind::RecordTooLarge, _) => {
-            Some("Lower \"producer.record_bytes_max\", or raise the topic's max.message.bytes.")
-        }
-        (_, Code::InvalidTimestamp) => Some(
-            "Compare the clocks of producer and brokers, and raise the topic's \
-             message.timestamp.before.max.ms and message.timestamp.after.max.ms.",
-        ),
-        _ if is_out_of_reach(code) => Some(
-            "Check the addresses in \"kafka.bootstrap.servers\", that a broker runs there, and \
-             \"kafka.security.protocol\".",
-        ),
-        _ => None,
-    }
-}
-
-/// Whether no broker answered, rather than one that did not do what it was asked for.
-fn is_out_of_reach(code: RDKafkaErrorCode) -> bool {
-    use RDKafkaErrorCode as Code;
-    matches!(
-        code,
-        Code::BrokerTransportFailure
-            | Code::AllBrokersDown
-            | Code::Resolve
-            | Code::OperationTimedOut
-            | Code::SSL
-            | Code::Authentication
-    )
-}
-
-/// The kind of a Kafka error, and whether it passes by itself.
-fn kafka_kind(code: RDKafkaErrorCode) -> (StopKind, bool) {
-    use RDKafkaErrorCode as Code;
-    match code {
-        // A client that asks for a partition of a topic that is gone hears of the partition.
-        Code::UnknownTopic | Code::UnknownTopicOrPartition | Code::UnknownPartition => {
-            (StopKind::TopicMissing, false)
-        }
-        Code::TopicAuthorizationFailed | Code::ClusterAuthorizationFailed => {
-            (StopKind::KafkaAuthorization, false)
-        }
-        Code::MessageSizeTooLarge => (StopKind::RecordTooLarge, false),
-        Code::InvalidArgument
-        | Code::InvalidConfig
-        | Code::InvalidTopic
-        | Code::InvalidPartitions
-        | Code::InvalidReplicationFactor
-        | Code::PolicyViolation
-        | Code::TopicDeletionDisabled
-        | Code::NotImplemented => (StopKind::Usage, false),
-        _ => (StopKind::KafkaUnreachable, true),
-    }
 }
 
 /// A failure as a stop, for those who try once.
@@ -350,26 +270,5 @@ mod tests {
         check(kafka_call(&bare, "t"), false);
         let refused = "SASL authentication error: Authentication failed";
         check(kafka(Code::Authentication, refused, "t"), true);
-    }
-
-    #[test]
-    fn kafka_errors_are_sorted_by_what_the_caller_does() {
-        use RDKafkaErrorCode as Code;
-        let check = |code, kind, transient| assert_eq!(kafka_kind(code), (kind, transient));
-        check(
-            Code::BrokerTransportFailure,
-            StopKind::KafkaUnreachable,
-            true,
-        );
-        check(Code::NotEnoughReplicas, StopKind::KafkaUnreachable, true);
-        check(Code::Fatal, StopKind::KafkaUnreachable, true);
-        check(Code::MessageSizeTooLarge, StopKind::RecordTooLarge, false);
-        check(Code::UnknownTopic, StopKind::TopicMissing, false);
-        check(Code::UnknownPartition, StopKind::TopicMissing, false);
-        check(
-            Code::TopicAuthorizationFailed,
-            StopKind::KafkaAuthorization,
-            false,
-        );
     }
 }

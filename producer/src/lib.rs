@@ -29,7 +29,9 @@ mod stream;
 mod writer;
 
 pub use admin::inspect;
-pub use admin::setup::{drop_subjects, first_heartbeat, log_start, reach_registry};
+pub use admin::setup::{
+    drop_subjects, first_heartbeat, first_heartbeat_with_options, log_start, reach_registry,
+};
 pub use compat::*;
 pub use config::{Config, Options};
 pub use finding::{Concern, Finding, Standing};

@@ -1,6 +1,5 @@
 //! Reads and writes the topic, and registers schemas.
 
-pub(crate) mod client_errors;
 pub(crate) mod last_claim;
 pub(crate) mod notice;
 mod owner;

@@ -13,16 +13,17 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::{Assembler, Decoder, Encoder, Protocol};
+use walbraid_schemas::backoff::Attempts;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::claim::recheck;
 use crate::claim::session::{self, Log, Session};
 use crate::claim::steps::{Claimed, Placed, Preflight, Steps};
 use crate::config::{Config, Options};
-use crate::error::Failure;
+use crate::error::{self, Failure};
 use crate::log::topic::Topic;
 use crate::metrics::{Metrics, State};
-use crate::retry::{self, Backoff};
+use crate::retry;
 use crate::source::facts;
 use crate::source::publication;
 use crate::source::slot;
@@ -50,7 +51,7 @@ pub fn run_with_options(
     shutdown: CancellationToken,
 ) -> impl Future<Output = Result<(), Stop>> + Send + use<> {
     let metrics = Metrics::register(registry, &config.stream);
-    let backoff = Backoff::new(config.intervals.retry_backoff_max_ms);
+    let backoff = Attempts::new(config.intervals.retry_backoff_max_ms);
     let mut producer = Producer {
         config,
         options,
@@ -58,6 +59,7 @@ pub fn run_with_options(
         shutdown,
         backoff,
         trouble: None,
+        has_logged_in: false,
         settled: None,
         told_of_two_phase: false,
         told_of_commits: false,
@@ -94,9 +96,11 @@ struct Producer {
     options: Options,
     metrics: Metrics,
     shutdown: CancellationToken,
-    backoff: Backoff,
+    backoff: Attempts,
     /// What was warned of and is not over.
     trouble: Option<String>,
+    /// Kafka and the registry have accepted this process, so a refused login is retried.
+    has_logged_in: bool,
     /// The last claim, if it ended with everything in the log confirmed.
     settled: Option<Settled>,
     told_of_two_phase: bool,
@@ -147,6 +151,7 @@ impl Producer {
             }
             preflight => preflight?,
         };
+        self.has_logged_in = true;
         let mut claimed = None;
         let ended = self.hold_slot(&preflight, &mut claimed).await;
         let ended = self.second_look(Some(&preflight.topic), ended).await;
@@ -172,6 +177,10 @@ impl Producer {
         then: Option<&Topic>,
         ended: Result<T, Failure>,
     ) -> Result<T, Failure> {
+        let ended = match self.has_logged_in {
+            true => ended.map_err(error::retrying_login),
+            false => ended,
+        };
         recheck::take(&self.config, &self.shutdown, then, ended).await
     }
 
@@ -188,7 +197,7 @@ impl Producer {
         if self.config.publisher.may_come_early() {
             spool::probe(&self.config.limits.spool_directory).await?;
         }
-        self.steps().preflight().await
+        self.steps().preflight(&self.options.registry).await
     }
 
     /// Takes the slot, claims the lane, finds the slot's place in the log, and carries from there.
@@ -223,7 +232,7 @@ impl Producer {
                 // A claim that did not live long was no recovery.
                 let limit_ms = self.config.intervals.retry_backoff_max_ms;
                 if since.elapsed() >= Duration::from_millis(limit_ms) {
-                    self.backoff = Backoff::new(limit_ms);
+                    self.backoff = Attempts::new(limit_ms);
                 }
                 ended
             }
@@ -314,6 +323,7 @@ impl Producer {
         self.metrics.set_confirmed(session.confirmed);
         self.metrics.set_state(State::Streaming);
         ClaimedLane::new(LaneStart {
+            record_bytes_max: preflight.topic.record_bytes_max(&self.config.limits),
             terms,
             claim_offset,
             claim_number,

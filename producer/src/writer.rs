@@ -4,3 +4,4 @@ pub(crate) mod confirm;
 pub(crate) mod heartbeat;
 pub(crate) mod lane_writer;
 pub(crate) mod progress;
+mod schema_copies;

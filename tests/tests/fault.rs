@@ -5,6 +5,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+#[path = "fault/hosted_registry.rs"]
+mod hosted_registry;
 #[path = "fault/kafka.rs"]
 mod kafka;
 #[path = "fault/large.rs"]
@@ -21,6 +23,8 @@ mod publisher;
 mod registry;
 #[path = "fault/restored.rs"]
 mod restored;
+#[path = "fault/secured_kafka.rs"]
+mod secured_kafka;
 #[path = "fault/settings.rs"]
 mod settings;
 #[path = "fault/stops.rs"]

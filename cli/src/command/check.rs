@@ -41,7 +41,10 @@ pub(crate) async fn run(config: &Config, options: &args::Check) -> Result<ExitCo
     if config.sides.publisher {
         findings.extend(inspect::spool_finding(&producer).await);
     }
-    findings.push(inspect::registry_finding(&producer).await);
+    findings.push(Finding::of(
+        "registry: connection",
+        config.reach_registry().await.err(),
+    ));
     let set_up = match config.sides.subscriber {
         true => subscriber(config, &mut findings).await,
         false => set_up_by_producer_side(config).await,

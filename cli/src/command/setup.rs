@@ -298,7 +298,15 @@ impl Setup<'_> {
             true => walbraid_producer::log_start(config, incarnation).await?,
             false => {
                 let start = stream.start_lsn;
-                walbraid_producer::first_heartbeat(config, incarnation, timeline, start).await?;
+                let options = &self.config.producer_options;
+                walbraid_producer::first_heartbeat_with_options(
+                    config,
+                    options,
+                    incarnation,
+                    timeline,
+                    start,
+                )
+                .await?;
                 start
             }
         };

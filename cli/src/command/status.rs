@@ -255,10 +255,11 @@ async fn ask_kafka(config: &Config) -> Vec<Result<LaneEnd, Stop>> {
 
 /// Why the registry cannot be used, if it cannot.
 async fn unreachable_registry(config: &Config) -> Option<Stop> {
-    let mut producer = config.producer.clone();
+    let mut config = config.clone();
+    let producer = &mut config.producer;
     let patience_ms = u64::try_from(refusal::PATIENCE.as_millis()).unwrap_or(u64::MAX);
     producer.registry.timeout_ms = producer.registry.timeout_ms.min(patience_ms);
-    walbraid_producer::check::registry(&producer).await
+    config.reach_registry().await.err()
 }
 
 async fn ask_publisher(config: &Config, slot: &str) -> Result<Publisher, Stop> {

@@ -130,7 +130,10 @@ async fn remove_rest(
             Some(publisher) => copied::published(config, publisher).await?,
             None => Vec::new(),
         };
-        let subjects = walbraid_producer::drop_subjects(&producer, &tables).await?;
+        let subjects = config
+            .registry(&stream.topic)?
+            .remove_subjects(&tables)
+            .await?;
         let named = subjects
             .into_iter()
             .map(|name| format!("subject \"{name}\""));

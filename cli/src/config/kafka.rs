@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use rdkafka::ClientConfig;
 use rdkafka::error::KafkaError;
+use walbraid_kafka::client::{SASL_PROPERTIES, validate_sasl};
 
 use super::property::{self, Scope};
 
@@ -30,7 +31,7 @@ const RESET: &str = "An offset that is out of range is looked up by LSN, never g
 const QUEUE: &str = "It is derived from consumer.memory_bytes.";
 const KERBEROS: &str = "GSSAPI";
 const MECHANISMS: &str =
-    "Use PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512: Kerberos (GSSAPI) is not built in.";
+    "Use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER: Kerberos (GSSAPI) is not built in.";
 const MEMBERS: &str = "The consumer group uses static membership and the classic protocol.";
 
 /// The rules beside the producer's own.
@@ -136,6 +137,16 @@ impl Properties {
         })
     }
 
+    /// What is missing or contradictory in the password file and token properties.
+    pub(crate) fn credentials(&self) -> Option<Refusal> {
+        let message = validate_sasl(&self.values).err()?;
+        Some(Refusal {
+            name: "sasl.mechanisms".to_owned(),
+            message,
+            hint: None,
+        })
+    }
+
     /// The value of one property, if it was typed.
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(String::as_str)
@@ -173,6 +184,7 @@ fn refusal(name: &str, value: &str) -> Option<Refusal> {
         return refuse(refusal.message, Some(refusal.reason));
     }
     match rule(name) {
+        Rule::Free if SASL_PROPERTIES.contains(&name) => return None,
         Rule::Free => {}
         Rule::Forced(forced, _) if value == forced => {}
         Rule::Forced(forced, reason) => {

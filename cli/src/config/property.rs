@@ -28,12 +28,17 @@ pub(crate) fn scope(name: &str) -> Option<Scope> {
 pub(crate) fn all() -> impl Iterator<Item = (&'static str, Scope)> {
     [
         (BOTH, Scope::Both),
+        (ADDED, Scope::Both),
         (PRODUCER, Scope::Producer),
         (CONSUMER, Scope::Consumer),
     ]
     .into_iter()
     .flat_map(|(names, scope)| names.split_whitespace().map(move |name| (name, scope)))
 }
+
+/// Properties that walbraid adds to librdkafka's.
+const ADDED: &str =
+    "sasl.oauthbearer.client.secret_file sasl.oauthbearer.token_command sasl.password_file";
 
 /// What every client takes.
 const BOTH: &str = "\
@@ -108,7 +113,11 @@ mod tests {
         };
         assert!(unknown("no.such.property"));
         for (name, _) in all() {
-            assert!(!unknown(name), "{name}");
+            assert_eq!(
+                unknown(name),
+                ADDED.split(' ').any(|added| added == name),
+                "{name}"
+            );
         }
     }
 

@@ -6,14 +6,17 @@
 //! a wrong value returns the kind's empty one, so that the checks after it go on; such a value
 //! never leaves [`validate`].
 
+mod registry;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use walbraid_consumer::config as consumer;
 use walbraid_consumer::config::{Pattern, PatternError};
+use walbraid_kafka::registry::RegistryClient;
 use walbraid_producer::config::{self as producer, RECORD_BYTES_MIN};
-use walbraid_schemas::Registry;
+use walbraid_schemas::Stop;
 use walbraid_wire::{ConnectOptions, Environment};
 
 use super::Violation;
@@ -39,12 +42,30 @@ pub(crate) struct Config {
     pub(crate) sides: Sides,
     /// What the producer is told.
     pub(crate) producer: producer::Config,
+    /// The producer's further settings.
+    pub(crate) producer_options: producer::Options,
     /// What the consumer is told.
     pub(crate) consumer: consumer::Config,
     /// The consumer's further settings.
     pub(crate) consumer_options: consumer::Options,
     /// Where metrics and health are served, if anywhere.
     pub(crate) listen: Option<SocketAddr>,
+}
+
+impl Config {
+    /// A registry client for the subjects of `topic`.
+    pub(crate) fn registry(&self, topic: &str) -> Result<RegistryClient, Stop> {
+        RegistryClient::new(
+            &self.producer.registry,
+            &self.producer_options.registry,
+            topic,
+        )
+    }
+
+    /// Checks that the registry responds and accepts the credentials.
+    pub(crate) async fn reach_registry(&self) -> Result<(), Stop> {
+        Ok(self.registry(&self.producer.kafka.topic)?.reach().await?)
+    }
 }
 
 /// Checks everything; the violations of names come first.
@@ -65,11 +86,14 @@ pub(crate) fn validate(
     let subscriber = check.connect("subscriber.url", surroundings);
     let properties = check.properties();
     let kafka = check.kafka(&properties);
-    let registry = check.registry();
+    let registry = registry::connection(&mut check);
     let (limits, intervals) = (check.limits(), check.intervals());
     let apply = check.apply();
-    let consumer_options = check.consumer_options();
+    let mut consumer_options = check.consumer_options();
     let listen = check.listen();
+    let mut producer_options = producer::Options::default();
+    producer_options.registry = registry::options(&mut check);
+    consumer_options.registry = producer_options.registry.clone();
     check.names();
     check.between_keys();
     let publisher = publisher.map(|connect| check.publisher(connect));
@@ -90,6 +114,7 @@ pub(crate) fn validate(
                 shutdown_timeout_ms,
             },
             consumer_options,
+            producer_options,
             producer: producer::Config {
                 stream: stream.clone(),
                 publisher,
@@ -186,7 +211,7 @@ impl Check {
             );
         }
         let (properties, mut refusals) = Properties::validate(typed);
-        refusals.extend(properties.mechanism());
+        refusals.extend(properties.mechanism().or_else(|| properties.credentials()));
         for kafka::Refusal {
             name,
             message,
@@ -201,33 +226,6 @@ impl Check {
             });
         }
         properties
-    }
-
-    fn registry(&mut self) -> Registry {
-        let urls = self.list("registry.url");
-        if urls
-            .iter()
-            .any(|url| !url.starts_with("http://") && !url.starts_with("https://"))
-        {
-            let message = "key \"registry.url\" must begin with http:// or https://".to_owned();
-            self.refuse(Some("registry.url"), message, None);
-        }
-        let user = self.optional("registry.username");
-        let password = self.optional("registry.password");
-        if user.is_some() != password.is_some() {
-            let message =
-                "\"registry.username\" and \"registry.password\" must be set together".to_owned();
-            self.refuse(None, message, None);
-        }
-        let ca_file = self.optional("registry.ca_file").map(Into::into);
-        let timeout_ms = self.number("registry.timeout_ms");
-        Registry {
-            urls,
-            user,
-            password,
-            ca_file,
-            timeout_ms,
-        }
     }
 
     fn limits(&mut self) -> producer::Limits {

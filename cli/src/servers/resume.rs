@@ -21,7 +21,7 @@ ORDER BY p.end_lsn DESC LIMIT 1";
 
 /// The producer's options, with access to the subscriber's position if `subscriber.url` is set.
 pub(crate) fn producer_options(config: &Config) -> Options {
-    let mut options = Options::default();
+    let mut options = config.producer_options.clone();
     if config.sides.subscriber {
         options.resume = Some(Arc::new(Subscriber(config.clone())));
     }

@@ -1,11 +1,15 @@
 //! Optional consumer settings. Unlike `Config`, this type can gain fields without breaking callers.
 
+use walbraid_kafka::registry::RegistryOptions;
+
 use super::pattern::Pattern;
 
 /// Optional settings of a consumer. Start from [`Options::default`] and set fields.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Options {
+    /// Further settings for the schema registry.
+    pub registry: RegistryOptions,
     /// Published tables whose changes are not applied.
     pub exclude_tables: Vec<Pattern>,
     /// Columns that may round or truncate values without their table being marked out of sync.

@@ -330,6 +330,7 @@ impl RecordMapper {
         outlet: &mut Outlet,
     ) -> Result<Record, Failure> {
         let fetch::Record { offset, payload } = record;
+        self.tables.set_offset(*offset);
         let (id, datum) =
             frame::split(payload).map_err(|error| self.undecodable(*offset, &error))?;
         let datum = payload.slice_ref(datum);

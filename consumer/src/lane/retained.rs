@@ -1,6 +1,7 @@
 //! The state that one epoch of a lane passes to the next.
 
 use walbraid_apply::engine::Engine;
+use walbraid_kafka::topic::SchemaScan;
 
 use crate::config::application_name;
 use crate::error::{Failure, Retry};
@@ -37,8 +38,15 @@ impl Retained {
     /// The state before the first epoch.
     pub(super) fn new(lane: &LaneContext) -> Result<Self, Failure> {
         let config = &lane.config;
+        let topic = &config.kafka.topic;
+        let copies = SchemaScan::new(lane.clients.reader(), topic, lane.partition());
         let mapper = RecordMapper::new(
-            Tables::new(&config.registry, &config.kafka.topic)?,
+            Tables::with_options(
+                &config.registry,
+                &lane.options.registry,
+                topic,
+                Some(copies),
+            )?,
             &config.subscriber,
             application_name(&config.stream, lane.number, "catalogue"),
             &config.kafka.topic,

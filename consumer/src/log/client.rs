@@ -11,15 +11,16 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
 
 use rdkafka::client::ClientContext;
 use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
 use rdkafka::consumer::ConsumerContext;
 use rdkafka::error::KafkaError;
+use walbraid_kafka::client::{self, Verbosity};
+use walbraid_kafka::error::{classify_call, refusal};
 use walbraid_schemas::notice::Stop;
 
-use crate::error::{self, Failure};
+use crate::error::Failure;
 
 /// Properties the consumer sets itself; a configuration that names one is refused.
 pub const FORCED: &[&str] = &[
@@ -102,61 +103,11 @@ impl Clients {
     }
 
     fn shared(&self, config: &mut ClientConfig) {
-        for (key, value) in &self.properties {
-            config.set(key, value);
-        }
-        config.set("group.id", &self.group_id);
-        // librdkafka does not look, unless it is told to, whether a record is what was written.
-        config.set("check.crcs", "true");
-        config.set("enable.auto.commit", "false");
-        config.set("enable.auto.offset.store", "false");
+        client::configure(config, "walbraid-consumer", &self.properties);
+        client::configure_reading(config, &self.group_id);
         config.set("enable.partition.eof", "false");
-        config.set("auto.offset.reset", "error");
-        config.set("allow.auto.create.topics", "false");
-        if !self.properties.contains_key("client.id") {
-            config.set("client.id", "walbraid-consumer");
-        }
         config.set_log_level(RDKafkaLogLevel::Warning);
     }
-}
-
-/// When librdkafka last told of a broker that it lost or does not reach, whichever client it was.
-static LAST_BROKER_FAILURE: Mutex<Option<Instant>> = Mutex::new(None);
-
-/// Broker failures closer together than this are of one outage. librdkafka tells of each try.
-const OUTAGE_QUIET: Duration = Duration::from_secs(120);
-
-/// Passes a librdkafka log line on. Of an outage's lines only the first: it names the address and
-/// the system's reason; that it began and is over is told by `error::Retry`.
-pub(crate) fn log_line(level: RDKafkaLogLevel, facility: &str, message: &str) {
-    // What ends a client is told by whoever makes another, or stops.
-    let is_told = match facility {
-        "FATAL" => true,
-        "FAIL" | "REQTMOUT" => !begins_outage(&LAST_BROKER_FAILURE, Instant::now()),
-        _ => false,
-    };
-    if is_told {
-        tracing::debug!(facility, "librdkafka: {message}");
-        return;
-    }
-    match level {
-        RDKafkaLogLevel::Emerg | RDKafkaLogLevel::Alert | RDKafkaLogLevel::Critical => {
-            tracing::error!(facility, "librdkafka: {message}");
-        }
-        RDKafkaLogLevel::Error | RDKafkaLogLevel::Warning | RDKafkaLogLevel::Notice => {
-            tracing::info!(facility, "librdkafka: {message}");
-        }
-        RDKafkaLogLevel::Info | RDKafkaLogLevel::Debug => {
-            tracing::debug!(facility, "librdkafka: {message}");
-        }
-    }
-}
-
-/// Whether a broker failure at this time is the first for a while; remembers it either way.
-fn begins_outage(last: &Mutex<Option<Instant>>, now: Instant) -> bool {
-    let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
-    let before = last.replace(now);
-    before.is_none_or(|before| now.saturating_duration_since(before) > OUTAGE_QUIET)
 }
 
 /// The reader's context: it listens to the log, and remembers that the client was refused. Calls
@@ -165,9 +116,19 @@ fn begins_outage(last: &Mutex<Option<Instant>>, now: Instant) -> bool {
 pub struct ReaderContext {
     refused: Mutex<Option<Stop>>,
     told_of_foreign: AtomicBool,
+    /// Whether a refused login is a temporary failure.
+    retries_login: bool,
 }
 
 impl ReaderContext {
+    /// The context for a consumer that is past its startup, and so retries a refused login.
+    pub(crate) fn running() -> Self {
+        Self {
+            retries_login: true,
+            ..Self::default()
+        }
+    }
+
     /// Whether the client was refused, and nobody has been told.
     pub(crate) fn is_refused(&self) -> bool {
         self.refusal().is_some()
@@ -176,7 +137,11 @@ impl ReaderContext {
     /// What an error comes to that a call or a poll ended with.
     pub(crate) fn failure(&self, error: KafkaError) -> Failure {
         let refused = self.refusal().take();
-        refused.map_or_else(|| Failure::from(error), Failure::Definite)
+        let error = refused.map_or_else(|| classify_call(&error, None), Into::into);
+        match self.retries_login {
+            true => error.retrying_login().into(),
+            false => error.into(),
+        }
     }
 
     /// Says, once, that there are records of somebody else.
@@ -196,12 +161,11 @@ impl ReaderContext {
 
 impl ClientContext for ReaderContext {
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
-        log_line(level, facility, message);
+        client::log_line(Verbosity::Warnings, level, facility, message);
     }
 
     fn error(&self, error: KafkaError, reason: &str) {
-        tracing::debug!(%error, "librdkafka: {reason}");
-        if let Some(stop) = error::refusal(&error, reason) {
+        if let Some(stop) = refusal(client::on_error(&error, reason), reason) {
             *self.refusal() = Some(stop);
         }
     }
@@ -250,16 +214,6 @@ mod tests {
                 assert!(text.contains(&format!("`{name}`")), "{name}");
             }
         }
-    }
-
-    #[test]
-    fn an_outage_is_told_once_however_often_a_broker_is_tried() {
-        let (last, began) = (Mutex::new(None), Instant::now());
-        let told: Vec<u64> = [0, 1, 30, 60, 179, 300, 301]
-            .into_iter()
-            .filter(|second| begins_outage(&last, began + Duration::from_secs(*second)))
-            .collect();
-        assert_eq!(told, [0, 300]);
     }
 
     #[test]

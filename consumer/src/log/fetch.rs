@@ -10,6 +10,7 @@
 //! What somebody else wrote into the topic is passed over here: Kafka cannot take a single record
 //! away, and nothing is lost with it, since the chain tells what the log lacks.
 
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -21,6 +22,9 @@ use rdkafka::{Offset, TopicPartitionList};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use walbraid_kafka::client;
+use walbraid_kafka::error::is_unknown_topic;
+use walbraid_kafka::topic::{RECHECK_DELAY, UnknownTopicCount, find_twice, watermarks};
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::{Envelope, Incarnation};
 
@@ -29,7 +33,7 @@ use crate::log::client::{Clients, ReaderContext};
 use crate::log::filter::{self, Filter};
 use crate::log::locate;
 use crate::log::seek::Start;
-use crate::log::topic::{self, Hearsay};
+use crate::log::topic;
 
 /// Records handed over at once, at most.
 const BATCH_RECORDS_MAX: usize = 512;
@@ -117,12 +121,28 @@ impl Drop for Run {
 impl Reader {
     /// A client for one partition.
     pub fn open(clients: &Clients, topic: &str, partition: i32) -> Result<Self, Failure> {
-        let consumer = clients
-            .reader()
-            .create_with_context(ReaderContext::default())?;
+        Self::with_context(clients, topic, partition, ReaderContext::default())
+    }
+
+    /// Like [`Self::open`], for a running consumer: a refused login is a transient failure.
+    pub(crate) fn open_running(
+        clients: &Clients,
+        topic: &str,
+        partition: i32,
+    ) -> Result<Self, Failure> {
+        Self::with_context(clients, topic, partition, ReaderContext::running())
+    }
+
+    fn with_context(
+        clients: &Clients,
+        topic: &str,
+        partition: i32,
+        context: ReaderContext,
+    ) -> Result<Self, Failure> {
+        let consumer = client::create(&clients.reader(), context)?;
         let (clients, topic) = (clients.clone(), topic.to_owned());
         Ok(Self {
-            consumer: Arc::new(consumer),
+            consumer,
             clients,
             topic,
             partition,
@@ -184,11 +204,11 @@ impl Reader {
         let _guard = given_up.clone().drop_guard();
         let asked = tokio::task::spawn_blocking(move || {
             let began = Instant::now();
-            let mut hearsay = Hearsay::default();
+            let mut unknown = UnknownTopicCount::default();
             loop {
                 let answer = question(&consumer, Duration::from_millis(PIECE_MS));
-                if hearsay.is_doubted(&answer) && !given_up.is_cancelled() {
-                    std::thread::sleep(topic::ASK_AGAIN);
+                if unknown.needs_recheck(&answer) && !given_up.is_cancelled() {
+                    std::thread::sleep(RECHECK_DELAY);
                     continue;
                 }
                 let again = answer.as_ref().is_err_and(is_unanswered)
@@ -207,13 +227,8 @@ impl Reader {
     /// How many partitions the topic has; 0 when it is said twice that there is no such topic. To
     /// be asked before anything is read.
     pub async fn partitions(&self) -> Result<usize, Failure> {
-        match self.partitions_now().await? {
-            0 => {
-                tokio::time::sleep(topic::ASK_AGAIN).await;
-                self.partitions_now().await
-            }
-            partitions => Ok(partitions),
-        }
+        let find = || async { self.partitions_now().await.map(NonZeroUsize::new) };
+        Ok(find_twice(find).await?.map_or(0, NonZeroUsize::get))
     }
 
     async fn partitions_now(&self) -> Result<usize, Failure> {
@@ -253,8 +268,7 @@ impl Reader {
         end: i64,
         search: impl FnOnce(&Looker) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Failure> {
-        let context = ReaderContext::default();
-        let consumer = self.clients.looker().create_with_context(context)?;
+        let consumer = client::create(&self.clients.looker(), ReaderContext::running())?;
         let given_up = CancellationToken::new();
         let _guard = given_up.clone().drop_guard();
         let looker = Looker {
@@ -274,7 +288,7 @@ impl Reader {
     async fn ends_of(&self, position: &Position) -> Result<(i64, i64), Failure> {
         let mut ends = self.ends().await?;
         if position.is_beyond(ends.1).is_some() {
-            tokio::time::sleep(topic::ASK_AGAIN).await;
+            tokio::time::sleep(RECHECK_DELAY).await;
             ends = self.ends().await?;
         }
         match ends {
@@ -296,28 +310,6 @@ fn listen(consumer: &BaseConsumer<ReaderContext>) {
     while consumer.poll(Duration::from_millis(LISTEN_MS)).is_some() {}
 }
 
-/// The log's ends. That there is no such partition librdkafka also says of itself, while no broker
-/// answers; so a broker is asked.
-fn watermarks(
-    consumer: &BaseConsumer<ReaderContext>,
-    topic: &str,
-    partition: i32,
-    piece: Duration,
-) -> KafkaResult<(i64, i64)> {
-    let answer = consumer.fetch_watermarks(topic, partition, piece);
-    if !answer.as_ref().is_err_and(topic::is_unknown) {
-        return answer;
-    }
-    let metadata = consumer.fetch_metadata(Some(topic), piece)?;
-    let mut partitions = metadata.topics().iter().flat_map(|one| one.partitions());
-    match partitions.any(|one| one.id() == partition) {
-        true => Err(KafkaError::MetadataFetch(
-            RDKafkaErrorCode::LeaderNotAvailable,
-        )),
-        false => answer,
-    }
-}
-
 fn run(
     consumer: &BaseConsumer<ReaderContext>,
     stop: &CancellationToken,
@@ -325,7 +317,7 @@ fn run(
     mut filter: Filter,
     ask: impl Fn() -> KafkaResult<(i64, i64)>,
 ) {
-    let mut hearsay = Hearsay::default();
+    let mut unknown = UnknownTopicCount::default();
     let mut in_trouble_since: Option<Instant> = None;
     // librdkafka says that all brokers are down whenever its last connection closes, also where it
     // opens another at once: it is told when Kafka was asked and did not answer.
@@ -335,7 +327,7 @@ fn run(
         if !batch.is_empty() {
             in_trouble_since = None;
             all_down = None;
-            hearsay = Hearsay::default();
+            unknown = UnknownTopicCount::default();
             if sender.blocking_send(Batch::Records(batch)).is_err() {
                 return;
             }
@@ -356,13 +348,13 @@ fn run(
             if asks {
                 let answer = ask();
                 in_trouble_since = answer.is_err().then(Instant::now);
-                let is_doubted = hearsay.is_doubted(&answer);
+                let is_doubted = unknown.needs_recheck(&answer);
                 let told = match answer {
                     Ok(_) => {
                         all_down = None;
                         Batch::Answered
                     }
-                    Err(error) if topic::is_unknown(&error) && !is_doubted => {
+                    Err(error) if is_unknown_topic(&error) && !is_doubted => {
                         Batch::Trouble(error.into())
                     }
                     Err(_) => match all_down.take() {
@@ -382,7 +374,7 @@ fn run(
             continue;
         }
         let heard = Err::<(), _>(error.clone());
-        if hearsay.is_doubted(&heard) {
+        if unknown.needs_recheck(&heard) {
             continue;
         }
         let out_of_range = is_out_of_range(&error);
@@ -456,7 +448,7 @@ fn is_out_of_range(error: &KafkaError) -> bool {
 
 /// Looks at single records.
 struct Looker {
-    consumer: BaseConsumer<ReaderContext>,
+    consumer: Arc<BaseConsumer<ReaderContext>>,
     topic: String,
     partition: i32,
     end: i64,

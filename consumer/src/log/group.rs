@@ -37,10 +37,12 @@ use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 use rdkafka::{Offset, TopicPartitionList};
 use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
+use walbraid_kafka::client::{self, Verbosity};
+use walbraid_kafka::error::refusal;
 use walbraid_schemas::notice::Stop;
 
-use crate::error::{self, Failure};
-use crate::log::client::{Clients, log_line};
+use crate::error::Failure;
+use crate::log::client::Clients;
 
 /// How long a revocation waits for a lane to be released.
 const RELEASE_WAIT_MS: u64 = 60_000;
@@ -112,11 +114,9 @@ impl Group {
             events,
             in_trouble: AtomicBool::new(false),
         };
-        let consumer: BaseConsumer<MemberContext> = clients
-            .member(instance.as_deref())
-            .create_with_context(context)?;
+        let consumer: Arc<BaseConsumer<MemberContext>> =
+            client::create(&clients.member(instance.as_deref()), context)?;
         consumer.subscribe(&[topic])?;
-        let consumer = Arc::new(consumer);
         let stop = CancellationToken::new();
         let ended = CancellationToken::new();
         std::thread::spawn({
@@ -247,12 +247,11 @@ pub struct MemberContext {
 
 impl ClientContext for MemberContext {
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
-        log_line(level, facility, message);
+        client::log_line(Verbosity::Warnings, level, facility, message);
     }
 
     fn error(&self, error: KafkaError, reason: &str) {
-        tracing::debug!(%error, "librdkafka: {reason}");
-        if let Some(stop) = error::refusal(&error, reason) {
+        if let Some(stop) = refusal(client::on_error(&error, reason), reason) {
             let _ = self.events.send(Membership::Refused(stop));
         }
         self.trouble(error);

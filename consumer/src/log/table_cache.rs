@@ -1,119 +1,95 @@
-//! Tables by schema id: asked of the registry once, kept with a bound, checked by fingerprint.
+//! Resolves schema ids to tables, verifies them by fingerprint, and caches them.
 //!
-//! An id alone says nothing for sure: a registry that lost its data gives ids out again. So each
-//! record names a schema by id and fingerprint, and what the registry answers is believed only if
-//! its fingerprint is that one.
-//!
-//! A registry that is down, slow or answers 5xx is waited out, for ever; no error is kept, and no
-//! more than one request is made for each pause. An id that it does not know is waited for a while
-//! (a follower may lag).
-//!
-//! A registry that lost data gets it anew, under other ids, from a producer that is started after
-//! that. So what an id does not lead to any more is looked for among all that the registry has of
-//! the topic, by what it is; only what is not there either is a stop.
+//! An unreachable registry is retried indefinitely. A registry that lost its data does not know an
+//! id, or has given it to another schema. The fingerprint is then searched for in the topic's
+//! schema copies and in its subjects at the same time; the consumer stops only if both fail.
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use apache_avro::Schema;
-use reqwest::ClientBuilder;
-use schema_registry_converter::async_impl::schema_registry::{
-    SrSettings, get_all_subjects, get_all_versions, get_schema_by_id,
-    get_schema_by_subject_and_version,
-};
-use schema_registry_converter::error::SRCError;
 use tokio_util::sync::CancellationToken;
-use walbraid_schemas::envelope::TableRef;
-use walbraid_schemas::names;
+use walbraid_kafka::registry::{RegistryClient, RegistryOptions};
+use walbraid_kafka::topic::SchemaScan;
+use walbraid_schemas::envelope::{TableRef, Version};
 use walbraid_schemas::notice::{Stop, StopKind};
-use walbraid_schemas::registry::{Addresses, Says};
+use walbraid_schemas::schema_copy::Collector;
 use walbraid_schemas::table::Table;
 
 use crate::config::Registry;
 use crate::error::{Cause, Failure, Retry, Trouble};
 use crate::metrics::LaneMetrics;
 
-/// Tables kept; beyond it all are forgotten and asked for anew.
+/// The cache is emptied when it has this many tables.
 const TABLES_MAX: usize = 10_000;
 
-/// How long an id that the registry does not know is waited for.
-const UNKNOWN_WAIT_MS: u64 = 15_000;
+/// How long an unknown id is retried, since a registry replica may lag.
+const UNKNOWN_WAIT: Duration = Duration::from_secs(15);
 
-/// The converter's settings, one for each address of the registry.
-fn settings(config: &Registry) -> Result<Addresses<SrSettings>, Failure> {
-    let usage = |message: String| Failure::definite(StopKind::Usage, message);
-    let addresses = Addresses::of(config, |url| {
-        let mut builder = SrSettings::new_builder(url.to_owned());
-        if let Some(user) = &config.user {
-            builder.set_basic_authorization(user, config.password.as_deref());
-        }
-        builder.set_timeout(Duration::from_millis(config.timeout_ms));
-        builder
-            .build_with(http(config)?)
-            .map_err(|error| usage(format!("registry client: {}", error.error)))
-    })?;
-    addresses.ok_or_else(|| usage("registry url is not set".to_owned()))
-}
+/// During this time, a login that has never worked counts as a configuration error.
+const STARTUP: Duration = Duration::from_secs(60);
 
-fn http(config: &Registry) -> Result<ClientBuilder, Failure> {
-    let mut client = ClientBuilder::new();
-    if config.is_local() {
-        client = client.no_proxy();
-    }
-    let Some(path) = &config.ca_file else {
-        return Ok(client);
-    };
-    let unreadable = |error: &dyn std::fmt::Display| {
-        let path = path.display();
-        let message = format!("certificates in \"{path}\" cannot be read: {error}");
-        Failure::definite(StopKind::Usage, message)
-    };
-    let pem = std::fs::read(path).map_err(|error| unreadable(&error))?;
-    let certificates =
-        reqwest::Certificate::from_pem_bundle(&pem).map_err(|error| unreadable(&error))?;
-    Ok(certificates
-        .into_iter()
-        .fold(client, ClientBuilder::add_root_certificate))
-}
+const LOST_HINT: &str = "Check that \"registry.url\" and \"registry.context\" are the producer's. \
+                         If the registry lost its data, restore it from a backup. If the table's \
+                         definition is unchanged, you can instead restart the producer, change a \
+                         row of the table, and restart the consumer.";
 
-fn says(error: &SRCError) -> Says {
-    match status(&error.error) {
-        Some(404 | 422) => Says::Unknown,
-        Some(401 | 403) => Says::Refused,
-        _ => Says::Nothing,
-    }
-}
-
-/// The tables of the log, by what names them.
+/// The tables that the topic's records refer to.
 pub struct Tables {
-    addresses: Addresses<SrSettings>,
-    topic: String,
+    registry: RegistryClient,
+    copies: Option<SchemaScan>,
+    /// The offset of the record being resolved; a search of the topic starts there.
+    offset: i64,
     tables: HashMap<TableRef, Arc<Table>>,
-    /// What was found of the topic when an id led to nothing, by fingerprint.
-    found: HashMap<i64, Arc<Table>>,
+    /// What searches have found.
+    recovered: Collector,
     envelopes: Vec<i32>,
     trouble: Trouble,
+    created: Instant,
+    has_logged_in: AtomicBool,
+    has_warned: bool,
 }
 
 impl Tables {
-    /// Nothing is known yet.
+    /// An empty cache that uses only the registry.
     pub fn new(config: &Registry, topic: &str) -> Result<Self, Failure> {
+        Self::with_options(config, &RegistryOptions::default(), topic, None)
+    }
+
+    /// An empty cache that falls back on `copies`.
+    pub(crate) fn with_options(
+        config: &Registry,
+        options: &RegistryOptions,
+        topic: &str,
+        copies: Option<SchemaScan>,
+    ) -> Result<Self, Failure> {
         Ok(Self {
-            addresses: settings(config)?,
-            topic: topic.to_owned(),
+            registry: RegistryClient::new(config, options, topic).map_err(Failure::Definite)?,
+            copies,
+            offset: i64::MAX,
             tables: HashMap::new(),
-            found: HashMap::new(),
+            recovered: Collector::default(),
             envelopes: Vec::new(),
             trouble: Trouble::default(),
+            created: Instant::now(),
+            has_logged_in: AtomicBool::new(false),
+            has_warned: false,
         })
     }
 
-    /// With the place where it is seen that the registry is waited for.
+    /// Reports retries through `trouble`.
     #[must_use]
     pub fn seen(mut self, trouble: Trouble) -> Self {
         self.trouble = trouble;
         self
+    }
+
+    /// Notes which record is being resolved. Stored prepared transactions have no offset.
+    pub(crate) fn set_offset(&mut self, offset: i64) {
+        if offset >= 0 {
+            self.offset = offset;
+        }
     }
 
     /// Whether records framed with this id are known to be envelopes.
@@ -121,20 +97,24 @@ impl Tables {
         self.envelopes.contains(&id)
     }
 
-    /// The table, asked for until the registry answers.
+    /// Resolves a table, retrying temporary failures.
     pub async fn get(
         &mut self,
         wanted: &TableRef,
         shutdown: &CancellationToken,
         metrics: &LaneMetrics,
     ) -> Result<Arc<Table>, Failure> {
-        if let Some(table) = self.tables.get(wanted) {
+        if let Some(table) = self
+            .tables
+            .get(wanted)
+            .or(self.recovered.get(wanted.fingerprint))
+        {
             return Ok(Arc::clone(table));
         }
-        let table = match self.found.get(&wanted.fingerprint) {
-            Some(table) => Arc::clone(table),
-            None => self.read(wanted, shutdown, metrics).await?,
-        };
+        let table = shutdown
+            .run_until_cancelled(self.load(wanted, metrics))
+            .await;
+        let table = table.ok_or(Failure::Shutdown)??;
         if self.tables.len() >= TABLES_MAX {
             self.tables.clear();
         }
@@ -142,36 +122,8 @@ impl Tables {
         Ok(table)
     }
 
-    async fn read(
-        &mut self,
-        wanted: &TableRef,
-        shutdown: &CancellationToken,
-        metrics: &LaneMetrics,
-    ) -> Result<Arc<Table>, Failure> {
-        let id = wanted.schema_id;
-        let gone = match self.ask(id, shutdown, metrics).await {
-            Ok(text) => match Table::from_avro(&text) {
-                // Of the table, not of the text: registries write a schema anew when they give it
-                // back.
-                Ok(table) if table.fingerprint() == wanted.fingerprint => {
-                    return Ok(Arc::new(table));
-                }
-                _ => another_schema(id),
-            },
-            Err(failure) => why_gone(failure)?,
-        };
-        let is_ours = |subject: &str| names::is_table_subject(&self.topic, subject);
-        let texts = self.search(id, is_ours, shutdown, metrics).await?;
-        let tables = texts.iter().filter_map(|text| Table::from_avro(text).ok());
-        self.found = tables
-            .map(|table| (table.fingerprint(), Arc::new(table)))
-            .collect();
-        let found = self.found.get(&wanted.fingerprint);
-        found.cloned().ok_or(Failure::Definite(gone))
-    }
-
-    /// Fails unless records framed with this id are envelopes as this process knows them. One that
-    /// `is_read` already was written with that schema, whatever the id leads to.
+    /// Fails unless records framed with this id are envelopes that this version can read. A record
+    /// that `is_read`, meaning that it was decoded, proves that even if the registry lost the id.
     pub async fn check_envelope(
         &mut self,
         id: i32,
@@ -179,254 +131,164 @@ impl Tables {
         shutdown: &CancellationToken,
         metrics: &LaneMetrics,
     ) -> Result<(), Failure> {
-        let gone = match self.ask(id, shutdown, metrics).await {
-            Ok(text) if is_envelope(&text) => {
-                self.envelopes.push(id);
-                return Ok(());
-            }
-            Ok(_) if is_read => another_schema(id),
-            Ok(_) => {
-                let message =
-                    format!("schema {id} of the registry is not the envelope of this version");
-                let stop = Stop::new(StopKind::RegistryIncompatible, message)
-                    .hint("Use the same version of walbraid on both sides.");
-                return Err(Failure::Definite(stop));
-            }
-            Err(failure) => why_gone(failure)?,
+        let wait = if is_read {
+            Duration::ZERO
+        } else {
+            UNKNOWN_WAIT
         };
-        if !is_read {
-            return Err(Failure::Definite(gone));
-        }
-        let subject = names::envelope_subject(&self.topic);
-        let is_ours = |name: &str| name == subject;
-        let texts = self.search(id, is_ours, shutdown, metrics).await?;
-        if !texts.iter().any(|text| is_envelope(text)) {
-            return Err(Failure::Definite(gone));
+        let schema = shutdown
+            .run_until_cancelled(self.schema(id, wait, metrics))
+            .await;
+        let schema = schema.ok_or(Failure::Shutdown)??;
+        if !is_read && schema.as_deref().and_then(Version::of_schema).is_none() {
+            let message =
+                format!("schema {id} of the registry is not the envelope of this version");
+            let stop = Stop::new(StopKind::RegistryIncompatible, message)
+                .hint("Upgrade the consumer to the producer's version of walbraid.");
+            return Err(Failure::Definite(stop));
         }
         self.envelopes.push(id);
         Ok(())
     }
 
-    async fn ask(
-        &self,
-        id: i32,
-        shutdown: &CancellationToken,
+    async fn load(
+        &mut self,
+        wanted: &TableRef,
         metrics: &LaneMetrics,
-    ) -> Result<String, Failure> {
-        let number = u32::try_from(id).unwrap_or_default();
-        let request = |settings| get_schema_by_id(number, settings);
-        let found = self.until_answered(id, request, shutdown, metrics).await?;
-        Ok(found.schema)
-    }
-
-    /// All schemas of the subjects that are `ours`, in place of the one that this id led to.
-    async fn search(
-        &self,
-        id: i32,
-        ours: impl Fn(&str) -> bool,
-        shutdown: &CancellationToken,
-        metrics: &LaneMetrics,
-    ) -> Result<Vec<String>, Failure> {
-        tracing::info!(
-            id,
-            "the registry lost a schema, which is looked for under other ids"
-        );
-        let all = self
-            .until_answered(id, get_all_subjects, shutdown, metrics)
-            .await?;
-        let subjects: Vec<String> = all.into_iter().filter(|name| ours(name)).collect();
-        let mut texts = Vec::new();
-        for subject in &subjects {
-            let request = |settings| if_known(get_all_versions(settings, subject.clone()));
-            let versions = self.until_answered(id, request, shutdown, metrics).await?;
-            for version in versions.unwrap_or_default() {
-                let request = |settings| {
-                    if_known(get_schema_by_subject_and_version(
-                        settings,
-                        subject,
-                        Some(version),
-                    ))
-                };
-                let found = self.until_answered(id, request, shutdown, metrics).await?;
-                texts.extend(found.map(|found| found.schema));
-                if texts.len() == TABLES_MAX {
-                    return Ok(texts);
-                }
-            }
-        }
-        Ok(texts)
-    }
-
-    async fn until_answered<'a, T, F: Future<Output = Result<T, SRCError>>>(
-        &'a self,
-        id: i32,
-        request: impl Fn(&'a SrSettings) -> F,
-        shutdown: &CancellationToken,
-        metrics: &LaneMetrics,
-    ) -> Result<T, Failure> {
-        let mut retry = Retry::seen("reading a schema from the registry", self.trouble.clone());
-        let started = Instant::now();
-        loop {
-            let asked = tokio::select! {
-                asked = self.addresses.ask(&request, says) => asked,
-                () = shutdown.cancelled() => return Err(Failure::Shutdown),
-            };
-            let failure = match asked {
-                Ok(found) => {
-                    retry.worked();
-                    return Ok(found);
-                }
-                Err(error) => sort(id, &error, started.elapsed()),
-            };
-            let Failure::Transient(transient) = failure else {
-                return Err(failure);
-            };
-            metrics.retried(transient.cause);
-            let pause = retry.failed(&transient);
-            tokio::select! {
-                () = tokio::time::sleep(pause) => {}
-                () = shutdown.cancelled() => return Err(Failure::Shutdown),
-            }
-        }
-    }
-}
-
-/// None where the registry knows nothing of it: some list what was removed.
-async fn if_known<T>(
-    answer: impl Future<Output = Result<T, SRCError>>,
-) -> Result<Option<T>, SRCError> {
-    match answer.await {
-        Err(error) if status(&error.error) == Some(404) => Ok(None),
-        answer => answer.map(Some),
-    }
-}
-
-/// Whether a schema reads as the envelope's, however it is written.
-fn is_envelope(text: &str) -> bool {
-    let form = |text: &str| Some(Schema::parse_str(text).ok()?.canonical_form());
-    let ours = form(walbraid_schemas::envelope::SCHEMA);
-    ours.is_some() && form(text) == ours
-}
-
-/// What helps where the registry does not have what the log was written with.
-const REGISTER_ANEW: &str = "Start the producer anew: it registers what it writes, each table when \
-                             it is changed next. Then start the consumer. What is not written any \
-                             more is only in the registry's data from before it was lost.";
-
-/// Why an id leads to nothing; another failure stays one.
-fn why_gone(failure: Failure) -> Result<Stop, Failure> {
-    match failure {
-        Failure::Definite(stop) if stop.kind == StopKind::RegistryIncompatible => Ok(stop),
-        other => Err(other),
-    }
-}
-
-fn another_schema(id: i32) -> Stop {
-    Stop::new(
-        StopKind::RegistryIncompatible,
-        format!("schema {id} of the registry is not the one that the log was written with"),
-    )
-    .detail("Its fingerprint is another: the registry lost its data and gave the id out again.")
-    .hint(REGISTER_ANEW)
-}
-
-fn sort(id: i32, error: &SRCError, waited: Duration) -> Failure {
-    let message = match &error.cause {
-        Some(cause) => format!("schema {id}: {}: {cause}", error.error),
-        None => format!("schema {id}: {}", error.error),
-    };
-    match status(&error.error) {
-        Some(401 | 403) => {
-            Failure::Definite(Stop::new(StopKind::RegistryUnreachable, message).hint(
-                "Check \"registry.username\" and \"registry.password\", and let that user read \
-                 schemas.",
-            ))
-        }
-        Some(404) if waited < Duration::from_millis(UNKNOWN_WAIT_MS) => {
-            Failure::transient(Cause::Registry, StopKind::RegistryUnreachable, message)
-        }
-        Some(404 | 422) => {
-            let hint = format!(
-                "Is \"registry.url\" the registry that the producer uses, with its path, such as \
-                 /apis/ccompat/v7? If so, it has lost data. {REGISTER_ANEW}"
-            );
-            Failure::Definite(Stop::new(StopKind::RegistryIncompatible, message).hint(hint))
-        }
-        // A proxy that is being mended may answer in the registry's place.
-        None if ["could not parse", "Could not get"]
-            .iter()
-            .any(|words| error.error.starts_with(words)) =>
+    ) -> Result<Arc<Table>, Failure> {
+        if let Some(schema) = self
+            .schema(wanted.schema_id, Duration::ZERO, metrics)
+            .await?
+            && let Ok(table) = Table::from_avro(&schema)
+            && table.fingerprints().contains(&wanted.fingerprint)
         {
-            let message = format!(
-                "schema registry answers what is not of its interface (is a path missing in \
-                 \"registry.url\", such as /apis/ccompat/v7?): {message}"
-            );
-            Failure::transient(Cause::Registry, StopKind::RegistryUnreachable, message)
+            return Ok(Arc::new(table));
         }
-        _ => Failure::transient(Cause::Registry, StopKind::RegistryUnreachable, message),
+        let (found, is_copy) = tokio::select! {
+            Ok(Some(found)) = self.search_topic(wanted, metrics) => (found, true),
+            found = self.search_registry(wanted, metrics) => match found {
+                Ok(found) => (found, false),
+                // The first search was interrupted, or a copy may have been written since.
+                Err(failure) => (self.search_topic(wanted, metrics).await?.ok_or(failure)?, true),
+            },
+        };
+        self.recovered.merge(found);
+        if is_copy && !std::mem::replace(&mut self.has_warned, true) {
+            let id = wanted.schema_id;
+            tracing::warn!("schema {id} is missing from the registry; using its copy in the topic");
+        }
+        self.recovered
+            .get(wanted.fingerprint)
+            .cloned()
+            .ok_or_else(|| lost(wanted))
+    }
+
+    async fn search_topic(
+        &self,
+        wanted: &TableRef,
+        metrics: &LaneMetrics,
+    ) -> Result<Option<Collector>, Failure> {
+        let Some(copies) = &self.copies else {
+            return Ok(None);
+        };
+        let retry = Retry::new("searching the topic for a schema");
+        let found = until_done(retry, metrics, || async {
+            let found = copies.find(wanted.fingerprint, self.offset).await;
+            found.map_err(|error| error.retrying_login().into())
+        });
+        Ok(Some(found.await?).filter(|found| found.get(wanted.fingerprint).is_some()))
+    }
+
+    /// Waits for the id to appear, and then looks for the schema under other ids.
+    async fn search_registry(
+        &self,
+        wanted: &TableRef,
+        metrics: &LaneMetrics,
+    ) -> Result<Collector, Failure> {
+        let mut found = Collector::default();
+        if let Some(schema) = self.schema(wanted.schema_id, UNKNOWN_WAIT, metrics).await? {
+            found.add(&schema);
+        }
+        if found.get(wanted.fingerprint).is_some() {
+            return Ok(found);
+        }
+        let list = || self.request(self.registry.table_subjects());
+        for subject in until_done(self.retry(), metrics, list).await?.names {
+            let read = || self.request(self.registry.schemas_of(&subject));
+            for schema in until_done(self.retry(), metrics, read).await? {
+                found.add(&schema);
+            }
+        }
+        found.get(wanted.fingerprint).ok_or_else(|| lost(wanted))?;
+        Ok(found)
+    }
+
+    /// The schema with this id, or `None` if the id is still unknown after `wait`.
+    async fn schema(
+        &self,
+        id: i32,
+        wait: Duration,
+        metrics: &LaneMetrics,
+    ) -> Result<Option<String>, Failure> {
+        let started = Instant::now();
+        until_done(self.retry(), metrics, || async {
+            match self.request(self.registry.schema(id)).await? {
+                None if started.elapsed() < wait => Err(Failure::transient(
+                    Cause::Registry,
+                    StopKind::RegistryUnreachable,
+                    format!("schema {id} is not in the registry"),
+                )),
+                schema => Ok(schema),
+            }
+        })
+        .await
+    }
+
+    async fn request<T>(
+        &self,
+        response: impl Future<Output = Result<T, walbraid_kafka::Error>>,
+    ) -> Result<T, Failure> {
+        let response = response.await;
+        let is_running = self
+            .has_logged_in
+            .fetch_or(response.is_ok(), Ordering::Relaxed)
+            || self.created.elapsed() > STARTUP;
+        response.map_err(|error| match is_running {
+            true => error.retrying_login().into(),
+            false => error.into(),
+        })
+    }
+
+    fn retry(&self) -> Retry {
+        Retry::seen("reading a schema from the registry", self.trouble.clone())
     }
 }
 
-/// The HTTP status that the converter's message ends with.
-fn status(message: &str) -> Option<u16> {
-    let (_, status) = message.split_once("failed with status ")?;
-    status.get(..3)?.parse().ok()
+async fn until_done<T, F: Future<Output = Result<T, Failure>>>(
+    mut retry: Retry,
+    metrics: &LaneMetrics,
+    attempt: impl Fn() -> F,
+) -> Result<T, Failure> {
+    loop {
+        let transient = match attempt().await {
+            Err(Failure::Transient(transient)) => transient,
+            done => return done.inspect(|_| retry.worked()),
+        };
+        metrics.retried(transient.cause);
+        tokio::time::sleep(retry.failed(&transient)).await;
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn failed(status: &str) -> SRCError {
-        let message = format!("HTTP request to schema registry failed with status {status}");
-        SRCError::new(&message, None, false)
-    }
-
-    #[tokio::test]
-    async fn of_several_addresses_the_one_that_says_most_is_heard() {
-        let config = Registry {
-            urls: vec!["http://a".to_owned(), "http://b".to_owned()],
-            user: None,
-            password: None,
-            ca_file: None,
-            timeout_ms: 1,
-        };
-        let addresses = settings(&config).ok().unwrap();
-        let check = async |answers: [Option<&str>; 2], expected: Option<u16>| {
-            let answers = std::cell::RefCell::new(answers.into_iter());
-            let request = |_| {
-                let answer = answers.borrow_mut().next().flatten();
-                let unsent = || SRCError::new("error sending request", None, true);
-                std::future::ready(Err::<(), _>(answer.map_or_else(unsent, failed)))
-            };
-            let told = addresses.ask(request, says).await.unwrap_err();
-            assert_eq!(status(&told.error), expected);
-        };
-        check([Some("401 Unauthorized"), None], Some(401)).await;
-        check([None, Some("404 Not Found")], None).await;
-        check([Some("404 Not Found"), None], None).await;
-        check([Some("404 Not Found"); 2], Some(404)).await;
-    }
-
-    #[test]
-    fn errors_are_sorted_by_status_and_age() {
-        let answer = |status: &str, waited_ms: u64| {
-            sort(1, &failed(status), Duration::from_millis(waited_ms))
-        };
-        let is_transient = |failure: Failure| matches!(failure, Failure::Transient(_));
-        assert!(is_transient(answer("500 Internal Server Error", 0)));
-        assert!(is_transient(answer("503 Service Unavailable", 1_000_000)));
-        assert!(is_transient(answer("429 Too Many Requests", 0)));
-        assert!(is_transient(answer("404 Not Found", 0)));
-        assert!(!is_transient(answer("404 Not Found", UNKNOWN_WAIT_MS)));
-        assert!(!is_transient(answer("401 Unauthorized", 0)));
-        let refused = SRCError::new("error sending request", None, true);
-        assert!(is_transient(sort(1, &refused, Duration::ZERO)));
-        let page = SRCError::new("could not parse to RawRegisteredSchema", None, false);
-        let Failure::Transient(transient) = sort(1, &page, Duration::ZERO) else {
-            panic!("something else may answer for a while");
-        };
-        let message = transient.stop.message;
-        assert!(message.contains("is a path missing"), "{message}");
-    }
+fn lost(wanted: &TableRef) -> Failure {
+    let TableRef {
+        schema_id,
+        fingerprint,
+    } = wanted;
+    let message = format!("schema {schema_id} is in neither the registry nor the topic");
+    let detail = format!("No schema has the fingerprint {fingerprint}.");
+    Failure::Definite(
+        Stop::new(StopKind::RegistryIncompatible, message)
+            .detail(detail)
+            .hint(LOST_HINT),
+    )
 }

@@ -120,7 +120,7 @@ async fn schemas_that_the_registry_has_under_other_ids_are_found() {
     bed.log.transaction(&[unknown], row(2)).await;
     let stop = consumer.stopped().await;
     assert_eq!(stop.kind, StopKind::RegistryIncompatible, "{stop}");
-    assert!(stop.hint.unwrap().contains("Start the producer anew"));
+    assert!(stop.hint.unwrap().contains("restart the producer"));
     bed.done().await;
 }
 

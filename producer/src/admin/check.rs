@@ -9,11 +9,11 @@ use walbraid_schemas::finding::Finding;
 use walbraid_wire::{Error, Sql};
 
 use crate::admin::catalog;
+use crate::admin::setup::reach_registry;
 use crate::config::Config;
 use crate::error;
 use crate::finding as released;
 use crate::log::reader::LaneReader;
-use crate::log::registry::SchemaRegistry;
 use crate::log::topic;
 use crate::source::connect;
 use crate::source::facts::{self, Facts};
@@ -27,7 +27,7 @@ pub async fn check(config: &Config) -> Vec<released::Finding> {
     let mut findings = publisher_findings(config).await;
     findings.extend(kafka_findings(config).await);
     findings.extend(spool_finding(config).await);
-    findings.push(registry_finding(config).await);
+    findings.push(Finding::of("registry: connection", registry(config).await));
     findings.into_iter().map(Into::into).collect()
 }
 
@@ -38,11 +38,6 @@ pub async fn spool_finding(config: &Config) -> Option<Finding> {
     }
     let probed = spool::probe(&config.limits.spool_directory).await;
     Some(Finding::of("producer: spool directory", probed.err()))
-}
-
-/// Checks the connection to the schema registry.
-pub async fn registry_finding(config: &Config) -> Finding {
-    Finding::of("registry: connection", registry(config).await)
 }
 
 /// Checks the publisher's connections, settings, publications and slot.
@@ -382,10 +377,7 @@ async fn lane_finding(config: &Config) -> Finding {
 
 /// Why the registry cannot be used, if it cannot.
 pub async fn registry(config: &Config) -> Option<Stop> {
-    match SchemaRegistry::new(&config.registry, &config.kafka.topic) {
-        Ok(registry) => registry.reach().await.err().map(error::once),
-        Err(stop) => Some(stop),
-    }
+    reach_registry(config).await.err()
 }
 
 #[cfg(test)]

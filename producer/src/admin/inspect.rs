@@ -4,4 +4,4 @@ pub use super::catalog::{
     committed_lsn, file_nodes, prepared_transactions, published_tables, slot_has_changes,
     wal_position,
 };
-pub use super::check::{kafka_findings, publisher_findings, registry_finding, spool_finding};
+pub use super::check::{kafka_findings, publisher_findings, spool_finding};

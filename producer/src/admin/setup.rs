@@ -6,7 +6,7 @@
 use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::{Envelope, Incarnation, Lsn, Stop, StopKind};
 
-use crate::config::Config;
+use crate::config::{Config, Options, RegistryOptions};
 use crate::error::{self, Failure};
 use crate::hints::BEGIN_ANEW;
 use crate::log::properties;
@@ -26,12 +26,30 @@ pub async fn first_heartbeat(
     timeline: u32,
     consistent_point: Lsn,
 ) -> Result<(), Stop> {
+    first_heartbeat_with_options(
+        config,
+        &Options::default(),
+        incarnation,
+        timeline,
+        consistent_point,
+    )
+    .await
+}
+
+/// Like [`first_heartbeat`], with optional settings.
+pub async fn first_heartbeat_with_options(
+    config: &Config,
+    options: &Options,
+    incarnation: Incarnation,
+    timeline: u32,
+    consistent_point: Lsn,
+) -> Result<(), Stop> {
     let life = Life {
         incarnation,
         timeline,
         options_hash: 0,
     };
-    write(config, life, consistent_point)
+    write(config, options, life, consistent_point)
         .await
         .map_err(error::once)
 }
@@ -69,8 +87,8 @@ async fn first_record(
 
 /// Fails if the registry does not answer as one.
 pub async fn reach_registry(config: &Config) -> Result<(), Stop> {
-    let registry = SchemaRegistry::new(&config.registry, &config.kafka.topic)?;
-    registry.reach().await.map_err(error::once)
+    let registry = SchemaRegistry::new(config, &RegistryOptions::default())?;
+    Ok(registry.client().reach().await?)
 }
 
 /// Removes the topic's subjects from the registry and returns their names. Those of `tables`, each
@@ -79,17 +97,22 @@ pub async fn drop_subjects(
     config: &Config,
     tables: &[(String, String)],
 ) -> Result<Vec<String>, Stop> {
-    let registry = SchemaRegistry::new(&config.registry, &config.kafka.topic)?;
-    registry.remove_subjects(tables).await.map_err(error::once)
+    let registry = SchemaRegistry::new(config, &RegistryOptions::default())?;
+    Ok(registry.client().remove_subjects(tables).await?)
 }
 
-async fn write(config: &Config, life: Life, consistent_point: Lsn) -> Result<(), Failure> {
+async fn write(
+    config: &Config,
+    options: &Options,
+    life: Life,
+    consistent_point: Lsn,
+) -> Result<(), Failure> {
     let Config { kafka, limits, .. } = config;
     let topic = topic::look(kafka).await?;
     if let Some(stop) = topic::unfit(topic.as_ref(), kafka, limits) {
         return Err(stop.into());
     }
-    let registry = SchemaRegistry::new(&config.registry, &kafka.topic)?;
+    let registry = SchemaRegistry::new(config, &options.registry)?;
     let terms = Terms::new(config, life, registry.envelope().await?);
     let record_bytes_max = topic.unwrap_or_default().record_bytes_max(limits);
     let client = properties::producer(kafka, limits, record_bytes_max)?;

@@ -5,6 +5,7 @@
 //! becomes transient, what does not is told in better words. All other ends stay as they are.
 
 use tokio_util::sync::CancellationToken;
+use walbraid_kafka::topic::RECHECK_DELAY;
 use walbraid_schemas::StopKind;
 
 use crate::config::Config;
@@ -27,7 +28,7 @@ pub(crate) async fn take<T>(
     };
     let passes = match (stop.kind, then) {
         (StopKind::TopicMissing, _) => {
-            retry::pause(shutdown, topic::ASK_AGAIN).await?;
+            retry::pause(shutdown, RECHECK_DELAY).await?;
             is_there(config).await
         }
         (StopKind::RecordTooLarge, Some(then)) => takes_less(config, then).await,

@@ -22,6 +22,7 @@ use std::time::{Duration, Instant};
 
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::Streaming;
+use walbraid_schemas::backoff::Attempts;
 use walbraid_schemas::{Claim, Lsn, Stop, StopKind};
 use walbraid_wire::replication::{
     self, OriginFilter, ReplicationOptions, ReplicationReceiver, StatusSender, SystemIdentity,
@@ -35,7 +36,7 @@ use crate::hints;
 use crate::log::last_claim;
 use crate::log::reader::LaneReader;
 use crate::metrics::{Cause, Metrics};
-use crate::retry::{self, Backoff};
+use crate::retry;
 use crate::source::connect::{Timelines, connect, sql, timelines};
 use crate::source::facts::{self, Facts};
 use crate::source::feedback::Status;
@@ -455,7 +456,7 @@ struct SlotWait {
     until: Instant,
     last_reply: Option<(i32, String)>,
     replies: u32,
-    backoff: Backoff,
+    backoff: Attempts,
     began: bool,
 }
 
@@ -470,7 +471,7 @@ impl SlotWait {
             until: Instant::now() + Duration::from_millis(limit_ms),
             last_reply: None,
             replies: 0,
-            backoff: Backoff::new(SLOT_POLL_MAX_MS),
+            backoff: Attempts::new(SLOT_POLL_MAX_MS),
             began: false,
         }
     }

@@ -12,6 +12,7 @@
 use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
+use walbraid_kafka::registry::RegistryOptions;
 use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::{Lsn, Stop, chain};
 
@@ -64,13 +65,13 @@ pub(crate) struct Steps<'a> {
 }
 
 impl Steps<'_> {
-    pub(crate) async fn preflight(&self) -> Result<Preflight, Failure> {
+    pub(crate) async fn preflight(&self, options: &RegistryOptions) -> Result<Preflight, Failure> {
         let kafka = &self.config.kafka;
         let topic = topic::look(kafka).await?;
         if let Some(stop) = topic::unfit(topic.as_ref(), kafka, &self.config.limits) {
             return Err(stop.into());
         }
-        let registry = Arc::new(SchemaRegistry::new(&self.config.registry, &kafka.topic)?);
+        let registry = Arc::new(SchemaRegistry::new(self.config, options)?);
         let envelope_schema_id = registry.envelope().await?;
         let reader = Arc::new(LaneReader::new(kafka)?);
         let mut before =

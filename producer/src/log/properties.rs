@@ -16,8 +16,11 @@
 //!   with the broker's retention.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use rdkafka::ClientConfig;
+use walbraid_kafka::client::{self, LastError, Probe};
+use walbraid_kafka::error::classify_call;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::{Kafka, Limits};
@@ -35,9 +38,6 @@ pub(crate) const RECORD_BYTES_DEFAULT: usize = 900_000;
 /// a pause it is woken for each record: measured at 9 k transactions/s, 47 µs of CPU a transaction
 /// with 0, 37 with 0.5, 26 with 1, 20 with 5.
 const LINGER_MS: &str = "1";
-
-/// Longest pause between two tries to reach a broker, unless the user says otherwise.
-const RECONNECT_MAX_MS: &str = "2000";
 
 struct Forced {
     names: &'static [&'static str],
@@ -265,16 +265,11 @@ pub(crate) fn reader(kafka: &Kafka) -> Result<ClientConfig, Stop> {
     for name in FORCED.iter().flat_map(|f| f.names) {
         config.remove(name);
     }
+    client::configure_reading(&mut config, &format!("walbraid-producer-{}", kafka.topic));
     config
-        .set("group.id", format!("walbraid-producer-{}", kafka.topic))
-        .set("enable.auto.commit", "false")
-        .set("enable.auto.offset.store", "false")
         .set("enable.partition.eof", "true")
-        .set("auto.offset.reset", "error")
         .set("allow.auto.create.topics", "false")
         .set("isolation.level", "read_uncommitted")
-        // librdkafka does not look, unless it is told to, whether a record is what was written.
-        .set("check.crcs", "true")
         .set("fetch.wait.max.ms", "100")
         .set("queued.max.messages.kbytes", "8192");
     Ok(config)
@@ -282,9 +277,13 @@ pub(crate) fn reader(kafka: &Kafka) -> Result<ClientConfig, Stop> {
 
 /// Configuration of a client that asks about the cluster and its topics.
 pub(crate) fn admin(kafka: &Kafka) -> Result<ClientConfig, Stop> {
-    let mut config = base(kafka, CONSUMER_ONLY)?;
-    config.set("allow.auto.create.topics", "false");
-    Ok(config)
+    base(kafka, CONSUMER_ONLY)
+}
+
+/// A client with the [`reader`] configuration.
+pub(crate) fn probe(kafka: &Kafka) -> Result<Arc<Probe>, Stop> {
+    client::create(&reader(kafka)?, LastError::default())
+        .map_err(|error| classify_call(&error, Some(&kafka.topic)).stop)
 }
 
 fn base(kafka: &Kafka, without: &[&str]) -> Result<ClientConfig, Stop> {
@@ -292,13 +291,9 @@ fn base(kafka: &Kafka, without: &[&str]) -> Result<ClientConfig, Stop> {
         return Err(Stop::new(StopKind::Usage, refusal.message).detail(refusal.reason));
     }
     let mut config = ClientConfig::new();
-    config
-        .set("client.id", "walbraid-producer")
-        .set("reconnect.backoff.max.ms", RECONNECT_MAX_MS);
-    for (name, value) in &kafka.properties {
-        if !without.contains(&name.as_str()) {
-            config.set(name, value);
-        }
+    client::configure(&mut config, "walbraid-producer", &kafka.properties);
+    for name in without {
+        config.remove(name);
     }
     Ok(config)
 }

@@ -13,11 +13,12 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use rdkafka::client::ClientContext;
-use rdkafka::config::{ClientConfig, FromClientConfigAndContext, RDKafkaLogLevel};
+use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{DeliveryResult, Message, OwnedHeaders};
 use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer};
 use tokio::sync::mpsc;
+use walbraid_kafka::client::{self, Verbosity};
 
 /// How long a fatal error waits for the report of the record that caused it.
 const FATAL_REPORTS: Duration = Duration::from_secs(1);
@@ -74,7 +75,7 @@ pub(crate) struct Record<'a> {
 
 /// The writing client of one claim.
 pub(crate) struct Writer {
-    producer: ThreadedProducer<Reports>,
+    producer: Arc<ThreadedProducer<Reports>>,
     topic: String,
     lane: i32,
     reports: mpsc::UnboundedReceiver<Report>,
@@ -91,7 +92,7 @@ impl Writer {
             closing: Arc::clone(&closing),
             counted: AtomicI64::new(-1),
         };
-        let producer = ThreadedProducer::from_config_and_context(config, context)?;
+        let producer = client::create(config, context)?;
         Ok(Writer {
             producer,
             topic: topic.to_owned(),
@@ -195,16 +196,14 @@ impl Reports {
 
 impl ClientContext for Reports {
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
-        log_line(level, facility, message);
+        client::log_line(Verbosity::Quiet, level, facility, message);
     }
 
     fn error(&self, error: KafkaError, reason: &str) {
         if self.closing.load(Ordering::Relaxed) {
             return;
         }
-        let code = error
-            .rdkafka_error_code()
-            .unwrap_or(RDKafkaErrorCode::Unknown);
+        let code = client::on_error(&error, reason);
         let reason = reason.to_owned();
         self.pass(match code {
             RDKafkaErrorCode::Fatal => Report::Fatal { code, reason },
@@ -233,14 +232,6 @@ impl ProducerContext for Reports {
                 code => Report::Failed(code.unwrap_or(RDKafkaErrorCode::Unknown)),
             },
         });
-    }
-}
-
-/// librdkafka's own lines: of use to whoever looks into it, never the place where we tell a stop.
-pub(crate) fn log_line(level: RDKafkaLogLevel, facility: &str, message: &str) {
-    match level {
-        RDKafkaLogLevel::Debug => tracing::trace!(target: "librdkafka", "{facility}: {message}"),
-        _ => tracing::debug!(target: "librdkafka", "{facility}: {message}"),
     }
 }
 

@@ -15,15 +15,17 @@ use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 use rdkafka::consumer::Consumer;
-use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{BorrowedMessage, Headers, Message};
 use rdkafka::{Offset, TopicPartitionList};
+use walbraid_kafka::client::{self, Probe};
+use walbraid_kafka::topic::watermarks;
 use walbraid_schemas::{Body, Envelope, Lsn, Stop, StopKind, envelope, frame, headers};
 
 use crate::config::Kafka;
 use crate::error::{self, Failure};
-use crate::log::client_errors::{self, Client};
 use crate::log::owner::Sample;
+use crate::log::properties;
 use crate::log::publish::CLOSE_TIMEOUT;
 
 /// Without a record for so long, the read of a producer has failed.
@@ -41,7 +43,7 @@ const OLDEST_RECORDS: i64 = 8;
 
 /// Reads one lane.
 pub(crate) struct LaneReader {
-    consumer: Arc<Client>,
+    consumer: Arc<Probe>,
     topic: String,
     lane: i32,
     patience: Duration,
@@ -116,7 +118,7 @@ pub async fn inspect_within(kafka: &Kafka, patience: Duration) -> Result<LaneEnd
 impl LaneReader {
     pub(crate) fn new(kafka: &Kafka) -> Result<LaneReader, Failure> {
         Ok(LaneReader {
-            consumer: Arc::new(client_errors::client(kafka)?),
+            consumer: properties::probe(kafka)?,
             topic: kafka.topic.clone(),
             lane: kafka.lane,
             patience: READ_TIMEOUT,
@@ -143,7 +145,7 @@ impl LaneReader {
         let (topic, lane, patience) = (self.topic.clone(), self.lane, self.patience);
         let (low, high) = self
             .blocking(move |consumer, _| {
-                client_errors::ask(consumer, &topic, |consumer| {
+                client::request(consumer, &topic, |consumer| {
                     watermarks(consumer, &topic, lane, patience)
                 })
             })
@@ -238,7 +240,7 @@ impl LaneReader {
     /// Runs a call of librdkafka that blocks; it ends soon after the caller lost interest.
     async fn blocking<T: Send + 'static>(
         &self,
-        call: impl FnOnce(&Client, &AtomicBool) -> T + Send + 'static,
+        call: impl FnOnce(&Probe, &AtomicBool) -> T + Send + 'static,
     ) -> Result<T, Failure> {
         let cancelled = Arc::new(AtomicBool::new(false));
         let guard = CancelOnDrop(Arc::clone(&cancelled));
@@ -254,34 +256,6 @@ impl LaneReader {
     }
 }
 
-/// The log's ends. That there is no such partition librdkafka also says of itself, while the lane
-/// has no leader; so a broker is asked.
-fn watermarks(
-    consumer: &Client,
-    topic: &str,
-    lane: i32,
-    patience: Duration,
-) -> KafkaResult<(i64, i64)> {
-    use RDKafkaErrorCode as Code;
-    let answer = consumer.fetch_watermarks(topic, lane, patience);
-    let code = answer
-        .as_ref()
-        .err()
-        .and_then(KafkaError::rdkafka_error_code);
-    if !matches!(
-        code,
-        Some(Code::UnknownPartition | Code::UnknownTopic | Code::UnknownTopicOrPartition)
-    ) {
-        return answer;
-    }
-    let metadata = consumer.fetch_metadata(Some(topic), patience)?;
-    let mut lanes = metadata.topics().iter().flat_map(|one| one.partitions());
-    match lanes.any(|one| one.id() == lane) {
-        true => Err(KafkaError::MetadataFetch(Code::LeaderNotAvailable)),
-        false => answer,
-    }
-}
-
 struct CancelOnDrop(Arc<AtomicBool>);
 
 impl Drop for CancelOnDrop {
@@ -291,7 +265,7 @@ impl Drop for CancelOnDrop {
 }
 
 struct Read<'a> {
-    consumer: &'a Client,
+    consumer: &'a Probe,
     cancelled: &'a AtomicBool,
     topic: &'a str,
     lane: i32,

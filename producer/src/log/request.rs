@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use walbraid_kafka::topic::UnknownTopicCount;
 use walbraid_schemas::StopKind;
 
 use crate::error::{Failure, once};
@@ -18,16 +19,13 @@ use crate::log::reader::LaneReader;
 /// How long records go unacknowledged before the first question, and the pause before the next one.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// How many answers in a row must say that the topic is gone.
-const BELIEVED: u32 = 2;
-
 type Asked = Pin<Box<dyn Future<Output = Result<bool, Failure>> + Send + Sync>>;
 
 /// The question, and what was answered.
 pub(crate) struct Question {
     due: Instant,
     asked: Option<Asked>,
-    gone: u32,
+    gone: UnknownTopicCount,
 }
 
 impl Default for Question {
@@ -35,7 +33,7 @@ impl Default for Question {
         Question {
             due: Instant::now() + PAUSE,
             asked: None,
-            gone: 0,
+            gone: UnknownTopicCount::default(),
         }
     }
 }
@@ -48,7 +46,7 @@ impl Question {
 
     /// Returns when the topic is gone. Loses nothing when dropped.
     pub(crate) async fn is_gone(&mut self, reader: &Arc<LaneReader>) {
-        while self.gone < BELIEVED {
+        while !self.gone.is_confirmed() {
             let asked = match &mut self.asked {
                 Some(asked) => asked,
                 None => {
@@ -61,17 +59,16 @@ impl Question {
             let answer = asked.await;
             self.asked = None;
             self.due = Instant::now() + PAUSE;
-            self.gone = match answer.map_err(once) {
-                Ok(false) => self.gone + 1,
-                Err(stop) if stop.kind == StopKind::TopicMissing => self.gone + 1,
-                Ok(true) | Err(_) => 0,
-            };
+            self.gone.record(match answer.map_err(once) {
+                Ok(is_there) => !is_there,
+                Err(stop) => stop.kind == StopKind::TopicMissing,
+            });
         }
     }
 }
 
 impl std::fmt::Debug for Question {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Question({} of {BELIEVED} say gone)", self.gone)
+        write!(f, "Question({:?})", self.gone)
     }
 }

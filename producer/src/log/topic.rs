@@ -16,18 +16,17 @@ use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::Consumer;
 use rdkafka::error::RDKafkaErrorCode;
 use walbraid_decode::encoder::RECORD_BYTES_MIN;
+use walbraid_kafka::client::{self, Probe};
+use walbraid_kafka::topic::find_twice;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::{Kafka, Limits};
 use crate::error::{self, Deed, Failure};
 use crate::finding::Finding;
-use crate::log::client_errors::{self, Client};
 use crate::log::properties::{self, FRAMING_BYTES, RECORD_BYTES_DEFAULT};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const SEEN_PAUSE: Duration = Duration::from_millis(50);
-/// How long to wait before a broker that did not know the topic is asked again.
-pub(crate) const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 /// A topic as it stands.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -53,17 +52,7 @@ pub struct Topic {
 /// Looks at the topic of a stream that is set up; none if it is said twice that it does not exist:
 /// a broker that has just started may not know its topics yet.
 pub async fn find(kafka: &Kafka) -> Result<Option<Topic>, Stop> {
-    twice(async || inspect(kafka).await).await
-}
-
-async fn twice<T>(ask: impl AsyncFn() -> Result<Option<T>, Stop>) -> Result<Option<T>, Stop> {
-    match ask().await? {
-        Some(found) => Ok(Some(found)),
-        None => {
-            tokio::time::sleep(ASK_AGAIN).await;
-            ask().await
-        }
-    }
+    find_twice(|| inspect(kafka)).await
 }
 
 /// Looks at a topic that may not have been made yet; none if it does not exist.
@@ -304,7 +293,7 @@ async fn metadata(admin: &Arc<Admin>, kafka: &Kafka) -> Result<Option<Topic>, Fa
     let asked = Arc::clone(admin);
     let name = kafka.topic.clone();
     let answer = tokio::task::spawn_blocking(move || {
-        client_errors::ask(&asked.asked, &name, |client| {
+        client::request(&asked.asked, &name, |client| {
             let metadata = client.fetch_metadata(Some(&name), REQUEST_TIMEOUT)?;
             let found = metadata.topics().iter().find(|topic| topic.name() == name);
             let brokers = metadata.brokers().len();
@@ -339,16 +328,15 @@ async fn metadata(admin: &Arc<Admin>, kafka: &Kafka) -> Result<Option<Topic>, Fa
 
 /// A client that changes topics, and one that is asked about them.
 struct Admin {
-    client: AdminClient<DefaultClientContext>,
-    asked: Client,
+    client: Arc<AdminClient<DefaultClientContext>>,
+    asked: Arc<Probe>,
 }
 
 impl Admin {
     fn new(kafka: &Kafka) -> Result<Admin, Failure> {
-        let client = properties::admin(kafka)?
-            .create()
+        let client = client::create(&properties::admin(kafka)?, DefaultClientContext)
             .map_err(|error| error::kafka_call(&error, &kafka.topic))?;
-        let asked = client_errors::client(kafka)?;
+        let asked = properties::probe(kafka)?;
         Ok(Admin { client, asked })
     }
 
@@ -357,25 +345,6 @@ impl Admin {
         let ended = tokio::task::spawn_blocking(move || std::mem::drop(self)).await;
         if let Err(error) = ended {
             tracing::error!("Kafka client could not be closed: {error}");
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::atomic::{AtomicUsize, Ordering};
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_topic_is_gone_when_it_is_said_twice() {
-        for (known_from, expected) in [(0, Some(0)), (1, Some(1)), (2, None)] {
-            let asked = AtomicUsize::new(0);
-            let answer = twice(async || {
-                let times = asked.fetch_add(1, Ordering::Relaxed);
-                Ok((times >= known_from).then_some(times))
-            });
-            assert_eq!(answer.await, Ok(expected), "{known_from}");
         }
     }
 }

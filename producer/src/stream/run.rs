@@ -148,7 +148,11 @@ impl<'a> Carrier<'a> {
         receiver: &mut ReplicationReceiver,
         status: &mut Status,
     ) -> Result<Ended, Failure> {
-        let ended = self.turns(receiver, status).await;
+        let registry = Arc::clone(&self.registry);
+        let ended = tokio::select! {
+            ended = self.turns(receiver, status) => ended,
+            wiped = registry.watch() => Err(wiped),
+        };
         let ended = match ended {
             Ok(()) => self.wind_down().await.map(|()| self.settled()),
             Err(Failure::Shutdown) => self.wind_down().await.map(|()| Ended::Shutdown),
@@ -366,6 +370,7 @@ impl<'a> Carrier<'a> {
         );
         let table = self.taking_reports(registered).await?;
         self.encoder.register(relation, table);
+        self.lane.add_schema(table, &relation.table);
         self.metrics.schemas.inc();
         Ok(())
     }

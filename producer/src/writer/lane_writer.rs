@@ -14,9 +14,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use rdkafka::error::RDKafkaErrorCode;
+use rdkafka::message::Header;
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::LinkPart;
-use walbraid_schemas::{Body, Change, Envelope, Heartbeat, Lsn, Stop, StopKind, headers};
+use walbraid_schemas::{
+    Body, Change, Envelope, Heartbeat, Lsn, Stop, StopKind, Table, TableRef, headers,
+};
 
 use crate::error::{self, Failure};
 use crate::hints::BEGIN_ANEW;
@@ -30,6 +33,7 @@ use crate::metrics::{Cause, Metrics, State};
 use crate::writer::confirm::Confirmer;
 use crate::writer::heartbeat::{self, Heartbeats};
 use crate::writer::progress::{Progress, Step};
+use crate::writer::schema_copies::SchemaCopies;
 
 /// What a lane begins with, once the claim's place in the log is known.
 pub(crate) struct LaneStart {
@@ -43,6 +47,7 @@ pub(crate) struct LaneStart {
     /// End LSN of the link before the slot's place in the log.
     pub previous_end_lsn: Lsn,
     pub writer: Writer,
+    pub record_bytes_max: usize,
     pub reader: Arc<LaneReader>,
     pub confirmer: Confirmer,
     pub metrics: Metrics,
@@ -66,6 +71,7 @@ pub(crate) struct ClaimedLane {
     heartbeats: Heartbeats,
     started: Instant,
     stall: Stall,
+    copies: SchemaCopies,
     buffer: Vec<u8>,
     /// Held of the message that parts are made of.
     beside_bytes: usize,
@@ -105,6 +111,7 @@ impl ClaimedLane {
             confirmer,
             metrics,
             shutdown,
+            record_bytes_max,
         } = start;
         let heartbeats = Heartbeats::new(
             terms.heartbeat_interval_ms,
@@ -137,6 +144,7 @@ impl ClaimedLane {
                 trouble: None,
                 question: Question::default(),
             },
+            copies: SchemaCopies::new(record_bytes_max, Instant::now()),
             buffer: Vec::new(),
             beside_bytes: 0,
         }
@@ -160,6 +168,11 @@ impl ClaimedLane {
         self.progress.pending() == 0
     }
 
+    /// Notes a registered table, whose schema is copied into the topic when it is used.
+    pub(crate) fn add_schema(&mut self, reference: TableRef, table: &Table) {
+        self.copies.add(reference, table.to_avro_with_defaults());
+    }
+
     /// Writes a part of a link, waiting for room.
     pub(crate) async fn part(&mut self, link_part: LinkPart) -> Result<(), Failure> {
         while !self.has_room() {
@@ -168,6 +181,7 @@ impl ClaimedLane {
         let LinkPart { end_lsn, part } = link_part;
         let (last, rows) = (part.last, row_count(&part.changes));
         let commit_time_us = part.commit_time_us;
+        self.copies.schedule(&part.tables, Instant::now());
         let envelope = self.envelope(end_lsn, Body::Part(part));
         self.send(&envelope, last.then_some(end_lsn)).await?;
         self.metrics.rows.inc_by(rows);
@@ -177,6 +191,9 @@ impl ClaimedLane {
             self.heartbeats.link(end_lsn, self.now_ms());
             self.metrics.transactions.inc();
             self.metrics.set_published(end_lsn);
+            while self.copies.has_queued() {
+                self.heartbeat_in_place().await?;
+            }
         }
         Ok(())
     }
@@ -193,6 +210,7 @@ impl ClaimedLane {
 
     /// Writes a heartbeat.
     pub(crate) async fn heartbeat(&mut self) -> Result<(), Failure> {
+        self.copies.schedule(&[], Instant::now());
         let end_lsn = self.heartbeats.quiet_until();
         let envelope = self.envelope(end_lsn, Body::Heartbeat(Heartbeat {}));
         self.send(&envelope, Some(end_lsn)).await?;
@@ -404,9 +422,17 @@ impl ClaimedLane {
 
     async fn send(&mut self, envelope: &Envelope, covers: Option<Lsn>) -> Result<(), Failure> {
         record::fill(&mut self.buffer, self.terms.envelope_schema_id, envelope)?;
+        let copies = self.copies.take(self.buffer.len());
+        let copied_bytes: usize = copies.iter().map(|(_, value)| value.len()).sum();
         loop {
             let sequence = self.progress.next_sequence();
             let headers = record::headers_of(envelope);
+            let headers = copies.iter().fold(headers, |all, (key, value)| {
+                all.insert(Header {
+                    key,
+                    value: Some(value),
+                })
+            });
             let record = Record {
                 key: self.key.as_bytes(),
                 headers,
@@ -420,8 +446,10 @@ impl ClaimedLane {
                 Err(unsent) => return Err(record::unsent(unsent, &self.terms.topic)),
             }
         }
-        self.progress
-            .sent(covers, self.buffer.len() + RECORD_OVERHEAD_BYTES);
+        self.progress.sent(
+            covers,
+            self.buffer.len() + copied_bytes + RECORD_OVERHEAD_BYTES,
+        );
         if self.stall.waiting_since.is_none() {
             self.stall.waiting_since = Some(Instant::now());
             self.stall.question.put_off();

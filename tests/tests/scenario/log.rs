@@ -78,7 +78,9 @@ async fn an_independent_reader_reads_every_record_and_every_row() {
     for record in &records {
         let key = std::str::from_utf8(record.key().unwrap()).unwrap();
         assert!(key.starts_with(&format!("{}/", bed.name)), "{key}");
-        assert_eq!(record.headers().unwrap().count(), 5);
+        let headers = record.headers().unwrap().iter();
+        let fixed = headers.filter(|header| !header.key.starts_with("walbraid.schema."));
+        assert_eq!(fixed.count(), 5);
     }
     let registry = bed.stack.addresses.registry_url.clone();
     let envelopes = tokio::task::spawn_blocking(move || read_elsewhere(&registry, &records))

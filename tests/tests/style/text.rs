@@ -13,7 +13,8 @@ const LINE_COLUMNS_MAX: usize = 100;
 
 /// Folders with text that we write.
 const FOLDERS: &[&str] = &[
-    "bin", "cli", "compose", "consumer", "docs", "producer", "schemas", "tests", "wire", ".ci",
+    "bin", "cli", "compose", "consumer", "docs", "kafka", "producer", "schemas", "tests", "wire",
+    ".ci",
 ];
 
 /// Words and pieces that must not be in the repository, in two halves so that this file may.

@@ -12,20 +12,32 @@ use walbraid_tests::workspace::root;
 const ARROWS: &[(&str, &[&str])] = &[
     ("walbraid-schemas", &[]),
     ("walbraid-wire", &["walbraid-schemas"]),
+    ("walbraid-kafka", &["walbraid-schemas"]),
     ("walbraid-decode", &["walbraid-schemas"]),
     (
         "walbraid-producer",
-        &["walbraid-decode", "walbraid-schemas", "walbraid-wire"],
+        &[
+            "walbraid-decode",
+            "walbraid-kafka",
+            "walbraid-schemas",
+            "walbraid-wire",
+        ],
     ),
     ("walbraid-apply", &["walbraid-schemas"]),
     (
         "walbraid-consumer",
-        &["walbraid-apply", "walbraid-schemas", "walbraid-wire"],
+        &[
+            "walbraid-apply",
+            "walbraid-kafka",
+            "walbraid-schemas",
+            "walbraid-wire",
+        ],
     ),
     (
         "walbraid",
         &[
             "walbraid-consumer",
+            "walbraid-kafka",
             "walbraid-producer",
             "walbraid-schemas",
             "walbraid-wire",

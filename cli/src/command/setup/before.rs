@@ -26,7 +26,7 @@ impl Setup<'_> {
             Some((found, false)) => found.incarnation,
             None => stream.incarnation,
         };
-        walbraid_producer::reach_registry(&self.config.producer).await?;
+        self.config.reach_registry().await?;
         self.refuse_foreign_topic(incarnation).await
     }
 

@@ -9,6 +9,7 @@
 //! of something, or chose this session as the victim of a deadlock. They are never facts; the unit
 //! runs again after a pause that grows up to a bound. Each is counted by its [`Cause`].
 
+pub use walbraid_schemas::backoff::BackOff;
 use walbraid_schemas::notice::StopKind;
 
 /// Why an attempt is repeated.
@@ -131,25 +132,6 @@ pub fn verdict(sqlstate: &str) -> Verdict {
         Some("22" | "23" | "44" | "54" | "P0") => Definite(StopKind::RowRefused),
         Some("42" | "3F") => Shape,
         _ => Definite(StopKind::SubscriberError),
-    }
-}
-
-/// Pauses between attempts: doubled each time, up to a bound.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BackOff {
-    /// The first pause.
-    pub first_ms: u64,
-    /// No pause is longer.
-    pub max_ms: u64,
-}
-
-impl BackOff {
-    /// The pause after that many failed attempts (at least 1).
-    pub fn pause_ms(self, attempts: u32) -> u64 {
-        let doublings = attempts.saturating_sub(1).min(20);
-        self.first_ms
-            .saturating_mul(1 << doublings)
-            .min(self.max_ms)
     }
 }
 

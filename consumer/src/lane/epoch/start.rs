@@ -186,7 +186,7 @@ async fn open(
     taken: &Taken,
     report: (mpsc::UnboundedSender<Event>, Loss),
 ) -> Result<(Pool, Reader), Failure> {
-    let reader = Reader::open(&lane.clients, &lane.config.kafka.topic, lane.partition())?;
+    let reader = Reader::open_running(&lane.clients, &lane.config.kafka.topic, lane.partition())?;
     let workers = lane.config.apply.workers.initial();
     let config = PoolConfig {
         config: &lane.config,

@@ -69,6 +69,7 @@ fn lane(kafka: &Kafka) -> ClaimedLane {
         stall_warning: Duration::from_secs(3_600),
     };
     ClaimedLane::new(LaneStart {
+        record_bytes_max: 900_000,
         terms,
         claim_offset: -1,
         claim_number: -1,

@@ -1,0 +1,219 @@
+//! A hosted registry, imitated by a mock: logins, rate limits, contexts, fixed rules, data loss.
+
+use serde_json::json;
+use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::config::Config;
+use walbraid_tests::front::Front;
+use walbraid_tests::process::run;
+use walbraid_tests::service::Service;
+use walbraid_tests::trouble::{CARRYING, SCHEMA};
+
+const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY)";
+const RECOVERED: &str = "using its copy in the topic";
+
+async fn hosted() -> (Bed, Service, Config) {
+    let bed = Bed::new().await.unwatched("the tests count subjects");
+    bed.both(TABLE).await;
+    let registry = Service::start("hosted_mock", &[]).await;
+    registry.call(json!(["accept", "Bearer first-token"])).await;
+    let mut config = bed.config();
+    config
+        .text("registry", "url", registry.address("registry"))
+        .text("registry", "ca_file", &registry.path("tls/ca.crt"))
+        .text("registry", "cert_file", &registry.path("tls/client.crt"))
+        .text("registry", "key_file", &registry.path("tls/client.key"));
+    (bed, registry, config)
+}
+
+fn start_producer(pipeline: &mut Pipeline) {
+    pipeline.start_producer();
+    pipeline
+        .producer()
+        .expect_in_log("could not be set to NONE");
+}
+
+async fn start(bed: &Bed, config: &Config) -> Pipeline {
+    let mut pipeline = bed.set_up(config).await;
+    start_producer(&mut pipeline);
+    pipeline.start_consumer();
+    publish(bed, "INSERT INTO t VALUES (1)").await;
+    pipeline.catch_up().await;
+    pipeline
+}
+
+/// Runs `sql` and waits until its changes are in the topic.
+async fn publish(bed: &Bed, sql: &str) {
+    let publisher = bed.publisher().await;
+    publisher.run(sql).await;
+    bed.until_confirmed(&publisher.value("SELECT pg_current_wal_lsn()").await)
+        .await;
+}
+
+#[tokio::test]
+async fn every_command_works_with_oidc_a_context_a_rate_limit_and_fixed_compatibility() {
+    let (bed, registry, mut config) = hosted().await;
+    config
+        .text("registry", "context", "eu")
+        .text("registry", "oidc_token_url", registry.address("token"))
+        .text("registry", "oidc_client_id", "admin")
+        .text("registry", "oidc_client_secret", "wrong")
+        .text("registry", "oidc_scope", "read write");
+    let message = run(&bed.write(&config, "wrong"), &["setup"])
+        .await
+        .stops(24);
+    assert!(message.contains("invalid_client"), "{message}");
+    config.text("registry", "oidc_client_secret", "client-secret");
+    registry.call(json!(["throttle", 2])).await;
+    let mut pipeline = start(&bed, &config).await;
+    bed.both("ALTER TABLE t ADD v text").await;
+    publish(&bed, "INSERT INTO t VALUES (2, 'two')").await;
+    pipeline.catch_up().await;
+    bed.assert_equal().await;
+    pipeline.run(&["check"]).await.expect(0);
+    pipeline.reason_of("running").await;
+    pipeline.terminate().await;
+    let subjects = ["-value", ".public.t"].map(|end| format!(":.eu:{}{end}", bed.topic.name));
+    assert_eq!(registry.call(json!(["subjects"])).await, json!(subjects));
+    bed.both("DROP TABLE t").await;
+    pipeline.run(&["teardown"]).await.expect(0);
+    assert_eq!(registry.call(json!(["subjects"])).await, json!([]));
+}
+
+#[tokio::test]
+async fn running_processes_retry_a_refused_token_and_reread_its_file() {
+    let (bed, registry, mut config) = hosted().await;
+    config.text(
+        "registry",
+        "token_file",
+        &registry.write("token", "first-token"),
+    );
+    let mut pipeline = start(&bed, &config).await;
+    pipeline.consumer().expect(&[SCHEMA]).pause();
+    bed.both("ALTER TABLE t ADD v int").await;
+    publish(&bed, "INSERT INTO t VALUES (2)").await;
+    registry
+        .call(json!(["accept", "Bearer second-token"]))
+        .await;
+    pipeline.consumer().resume();
+    bed.both("ALTER TABLE t ADD w int").await;
+    bed.publisher().await.run("INSERT INTO t VALUES (3)").await;
+    pipeline
+        .producer()
+        .expect(&[CARRYING])
+        .wait_for_log("401 Unauthorized")
+        .await;
+    pipeline.consumer().wait_for_log("401 Unauthorized").await;
+    let checked = pipeline.run(&["check"]).await.expect(24).stdout;
+    assert!(!checked.contains("first-token"), "{checked}");
+    registry.write("token", "second-token");
+    pipeline.catch_up().await;
+    bed.assert_equal().await;
+    pipeline.terminate().await;
+}
+
+/// The backlog has a definition that no longer exists, and a schema that is larger than a record.
+async fn recovers_from_a_wipe(reuse_ids: bool) {
+    let (bed, registry, mut config) = hosted().await;
+    config
+        .text("registry", "token_command", "echo first-token")
+        .set("producer", "record_bytes_max", 16_384);
+    let columns: Vec<String> = (0..200).map(|number| format!("ü{number} int")).collect();
+    bed.both(&format!("CREATE TABLE wide ({})", columns.join(", ")))
+        .await;
+    let mut pipeline = start(&bed, &config).await;
+    pipeline.consumer.take().unwrap().terminate().await;
+    publish(
+        &bed,
+        "INSERT INTO t VALUES (2); INSERT INTO wide VALUES (1)",
+    )
+    .await;
+    bed.both("ALTER TABLE t ADD v int").await;
+    publish(&bed, "INSERT INTO t VALUES (3, 3)").await;
+    pipeline.terminate().await;
+    registry.call(json!(["wipe", reuse_ids])).await;
+    pipeline.start_consumer();
+    pipeline
+        .consumer()
+        .expect(&[SCHEMA])
+        .expect_in_log(RECOVERED)
+        .wait_for_log(RECOVERED)
+        .await;
+    start_producer(&mut pipeline);
+    publish(
+        &bed,
+        "INSERT INTO wide VALUES (2); INSERT INTO t VALUES (4, 4)",
+    )
+    .await;
+    pipeline.catch_up().await;
+    bed.assert_equal().await;
+    pipeline.terminate().await;
+}
+
+#[tokio::test]
+async fn a_backlog_is_applied_after_a_wipe() {
+    recovers_from_a_wipe(false).await;
+}
+
+#[tokio::test]
+async fn a_backlog_is_applied_after_its_ids_were_reused() {
+    recovers_from_a_wipe(true).await;
+}
+
+#[tokio::test]
+async fn a_400_stops_the_producer_and_the_consumer_alike() {
+    let bed = Bed::new().await.unwatched("nothing is applied");
+    bed.both(TABLE).await;
+    let registry = Front::of(&bed.stack.addresses.registry_url).await;
+    let mut pipeline = bed
+        .set_up(bed.config().text("registry", "url", &registry.url))
+        .await;
+    pipeline.start_producer();
+    publish(&bed, "INSERT INTO t VALUES (1)").await;
+    pipeline.terminate().await;
+    registry.refuse("", "/", 400);
+    pipeline.start_consumer();
+    assert!(
+        pipeline
+            .consumer()
+            .stops(25)
+            .await
+            .contains("400 Bad Request")
+    );
+    pipeline.start_producer();
+    assert!(
+        pipeline
+            .producer()
+            .stops(25)
+            .await
+            .contains("400 Bad Request")
+    );
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_running_producer_refills_a_wiped_registry() {
+        let (bed, registry, mut config) = hosted().await;
+        // "u:p" in Base64.
+        registry.call(json!(["accept", "Basic dTpw"])).await;
+        config.text("registry", "username", "u").text(
+            "registry",
+            "password_file",
+            &registry.write("password", "p"),
+        );
+        let mut pipeline = start(&bed, &config).await;
+        let subjects = registry.call(json!(["subjects"])).await;
+        registry.call(json!(["wipe", true])).await;
+        pipeline
+            .producer()
+            .expect(&[CARRYING])
+            .recovers(CARRYING, 1..=1)
+            .await;
+        assert_eq!(registry.call(json!(["subjects"])).await, subjects);
+        publish(&bed, "INSERT INTO t VALUES (2)").await;
+        pipeline.catch_up().await;
+        bed.assert_equal().await;
+        pipeline.terminate().await;
+    }
+}
