@@ -9,19 +9,22 @@ use walbraid_apply::engine::{Config, Engine};
 use walbraid_apply::event::{Event, Record};
 use walbraid_apply::mapping::{MappingError, Target};
 use walbraid_apply::pace::Workers;
-use walbraid_apply::relation::{Relation, RelationKind};
+use walbraid_apply::relation::{
+    Column, IdentityColumn, IndexColumn, Operator, Relation, RelationKind, UniqueIndex,
+};
 use walbraid_apply::rule::BackOff;
 use walbraid_apply::scheduler::InFlightLimits;
 use walbraid_apply::window::GroupLimits;
 use walbraid_schemas::chain::Start;
 use walbraid_schemas::envelope::{Body, LinkKind};
 use walbraid_schemas::notice::{Stop, StopKind};
-use walbraid_schemas::table::{Identity, Table};
+use walbraid_schemas::table::{self, Carrier, Identity, Table};
 
+use crate::driver::Driver;
 use crate::log::Log;
 use crate::random::Random;
 use crate::store::{self, Answer, Questions};
-use crate::subscriber::{Applied, Poison, Subscriber, Worker};
+use crate::subscriber::{Applied, Backend, Poison, Subscriber};
 
 #[derive(Clone, Copy, Debug)]
 pub struct Profile {
@@ -41,7 +44,7 @@ pub struct Consumer {
     log: Log,
     subscriber: Subscriber,
     engine: Engine,
-    workers: Vec<Worker>,
+    workers: Vec<Driver>,
     events: VecDeque<Event>,
     questions: Questions,
     now_ms: u64,
@@ -162,12 +165,7 @@ impl Consumer {
         match self.random.below(14) {
             12..=13 => self.answer(faults),
             0..=3 => self.feed(),
-            4..=6 if !self.is_lost => {
-                let worker = self.random.below(self.workers.len());
-                let events =
-                    self.workers[worker].step(&mut self.subscriber, &mut self.random, faults);
-                self.events.extend(events);
-            }
+            4..=6 if !self.is_lost => self.work(faults),
             7..=8 => {
                 if let Some(event) = self.events.pop_front() {
                     self.tell(event);
@@ -185,6 +183,22 @@ impl Consumer {
             _ if faults => self.misfortune(),
             _ => {}
         }
+    }
+
+    fn work(&mut self, faults: bool) {
+        let mut backend = Backend {
+            subscriber: &mut self.subscriber,
+            counts_matter: self.profile.on_missing_is_error,
+            faults,
+        };
+        let worker = &mut self.workers[self.random.below(self.profile.workers)];
+        for _ in 0..=self.random.below(16) {
+            if worker.can_go_on(false) {
+                self.events
+                    .extend(worker.step(&mut backend, &mut self.random));
+            }
+        }
+        self.seen.extend(worker.seen.drain(..));
     }
 
     fn misfortune(&mut self) {
@@ -323,9 +337,9 @@ impl Consumer {
     }
 
     fn sessions(&mut self) {
-        let counts = self.profile.on_missing_is_error;
+        let peers = Arc::default();
         self.workers = (0..self.profile.workers)
-            .map(|id| Worker::new(id, counts))
+            .map(|id| Driver::new(id, self.config.on_missing, &peers, 0, &mut self.random))
             .collect();
         self.events.clear();
         self.questions.clear();
@@ -461,16 +475,44 @@ fn mapped() -> Target {
     let table = Table {
         schema: "s".to_owned(),
         name: "t".to_owned(),
-        identity: Identity::Nothing,
-        columns: Vec::new(),
+        identity: Identity::Default,
+        columns: vec![table::Column {
+            name: "id".to_owned(),
+            type_name: "pg_catalog.text".to_owned(),
+            type_modifier: -1,
+            key: true,
+            carrier: Carrier::Text,
+        }],
     };
     let relation = Relation {
         oid: 1,
         schema: "s".to_owned(),
         name: "t".to_owned(),
         kind: RelationKind::Table,
-        columns: Vec::new(),
-        primary_key: None,
+        columns: vec![Column {
+            name: "id".to_owned(),
+            type_oid: 25,
+            type_sql: "text".to_owned(),
+            not_null: true,
+            has_default: false,
+            generated: false,
+            identity: IdentityColumn::No,
+            bytea: false,
+            operand_sql: None,
+            collation: None,
+            domain: false,
+            indexed: true,
+            type_modifier: -1,
+            array_oid: Some(1009),
+            equality: Some(Operator::builtin("=")),
+        }],
+        primary_key: Some(UniqueIndex {
+            columns: vec![IndexColumn {
+                column: 0,
+                equality: Operator::builtin("="),
+                collation: None,
+            }],
+        }),
         replica_identity: None,
         triggers: Default::default(),
         wholes: Vec::new(),

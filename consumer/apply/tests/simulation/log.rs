@@ -7,6 +7,8 @@ use walbraid_schemas::envelope::{
 };
 use walbraid_schemas::incarnation::Incarnation;
 use walbraid_schemas::lsn::Lsn;
+use walbraid_schemas::row::{self, Value};
+use walbraid_schemas::table::Carrier;
 
 use crate::random::Random;
 
@@ -248,10 +250,18 @@ fn change(random: &mut Random, place: usize, number: usize) -> Change {
         };
     }
     let padding = random.below(40);
-    let row = format!("{place}/{number}/{}", "x".repeat(padding));
-    Change::Insert {
-        table: 0,
-        new: Bytes::from(row),
+    let id = format!("{place}/{number}/{}", "x".repeat(padding));
+    let mut encoded = Vec::new();
+    row::write(Carrier::Text, Value::Text(&id), &mut encoded).unwrap();
+    let (table, new) = (0, Bytes::from(encoded));
+    // A transaction has one kind of change, so that the worker can batch them.
+    match place % 2 {
+        0 => Change::Insert { table, new },
+        _ => Change::Update {
+            table,
+            old: None,
+            new,
+        },
     }
 }
 

@@ -1,4 +1,4 @@
-//! The engine against a tiny model of Kafka and of the subscriber, with seeded misfortune.
+//! The engine and its workers against a tiny model of Kafka and the subscriber, with seeded faults.
 //!
 //! Each run makes a WAL, a log that producers wrote of it (claims, parts, fragments, runs broken
 //! off by a crash, repeats, zombies), and a subscriber that executes what it is given, refuses some
@@ -15,9 +15,12 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout, unreachable_pub)]
 
 mod consumer;
+mod driver;
 mod log;
 mod parallel;
 mod random;
+mod session;
+mod sink;
 mod store;
 mod subscriber;
 
@@ -82,6 +85,9 @@ const MISFORTUNES: &[&str] = &[
     "an open unit",
     "an extension",
     "an open unit called back",
+    "a cancel request",
+    "a failed batch",
+    "a drain for a Sync",
     "an offset",
     "a seek back",
     "a pause",

@@ -13,6 +13,7 @@
 //! cannot, the run says why: what went wrong was then neither an error, nor a row not found, nor a
 //! lock.
 
+mod backend;
 mod decode;
 mod heap;
 mod history;
@@ -23,7 +24,6 @@ mod schema;
 mod server;
 mod settings;
 mod subscriber;
-mod worker;
 mod world;
 
 use std::collections::BTreeMap;
@@ -147,6 +147,8 @@ fn simulation_of_parallel_apply_with_a_wrong_no_conflict() {
             "not_head",
             "not_found",
             "blocked_head",
+            "a cancel request",
+            "a cancel request during a send",
             "a deadlock in the server",
         ]);
         assert!(!sum.unsaved.is_empty(), "no run says why it was not saved");

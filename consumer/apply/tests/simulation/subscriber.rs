@@ -1,22 +1,13 @@
 //! A subscriber that keeps what it is given, and the workers' sessions on it.
 
-use std::collections::VecDeque;
-use std::sync::Arc;
-
-use bytes::Bytes;
-use walbraid_apply::action::Action;
-use walbraid_apply::coordinator::Commit;
-use walbraid_apply::event::{CommitTag, Event};
-use walbraid_apply::failure::{Failure, Place, ServerFailure};
-use walbraid_apply::missing::{Missing, MissingKind};
-use walbraid_apply::scheduler::WorkerId;
-use walbraid_apply::unit::{Ending, Piece, Unit, UnitId};
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::envelope::Change;
 use walbraid_schemas::lsn::Lsn;
 
 use crate::log::{INCARNATION, START};
 use crate::random::Random;
+use crate::session::{Block, Database, Halt};
+use crate::sink::Write;
 use crate::store::{Before, Store};
 
 /// A transaction as it was committed.
@@ -106,9 +97,10 @@ impl Subscriber {
         self.flushed = kept;
     }
 
-    fn commit(&mut self, block: Block, ending: &Ending) {
+    fn commit(&mut self, block: &Block) {
+        let ending = block.progress.as_ref().expect("COMMIT without progress");
         let before = self.position();
-        let claim = if block.claim_changed || ending.claim_changed {
+        let claim = if block.unit.claim_changed() || ending.claim_changed {
             (ending.position.claim_offset, ending.position.options_hash)
         } else {
             (before.claim_offset, before.options_hash)
@@ -121,8 +113,21 @@ impl Subscriber {
         let call = ending.store.as_ref();
         assert!(call.is_some() || block.records.is_empty());
         let store = call.map(|call| self.store.call(call, &block.records));
+        let mut transactions: Vec<Applied> = block
+            .unit
+            .transactions
+            .iter()
+            .map(|one| Applied {
+                commit_lsn: one.commit_lsn,
+                changes: Vec::new(),
+            })
+            .collect();
+        for write in &block.writes {
+            let changes = &mut transactions[write.place.transaction].changes;
+            changes.push(write.change().clone());
+        }
         self.commits.push(Commitment {
-            transactions: block.transactions,
+            transactions,
             position: ending.position,
             claim,
             store,
@@ -130,288 +135,43 @@ impl Subscriber {
     }
 }
 
-/// A block that is open on a session.
-struct Block {
-    unit: UnitId,
-    run: u64,
-    commit: Commit,
-    claim_changed: bool,
-    transactions: Vec<Applied>,
-    /// To be kept in the store.
-    records: Vec<Bytes>,
-    refused: Option<Failure>,
-    ending: Option<Ending>,
-    counted: bool,
+/// The subscriber as a worker's session sees it.
+pub struct Backend<'a> {
+    pub subscriber: &'a mut Subscriber,
+    pub counts_matter: bool,
+    pub faults: bool,
 }
 
-/// A worker and its session.
-pub struct Worker {
-    id: WorkerId,
-    orders: VecDeque<Action>,
-    block: Option<Block>,
-    swept: Option<u64>,
-    counts_matter: bool,
-}
-
-impl Worker {
-    pub fn new(id: usize, counts_matter: bool) -> Self {
-        Self {
-            id: WorkerId(id),
-            orders: VecDeque::new(),
-            block: None,
-            swept: None,
-            counts_matter,
+impl Backend<'_> {
+    fn fail_once_in(&self, times: usize, random: &mut Random) -> Result<(), Halt> {
+        const TRANSIENT: [&str; 6] = ["40P01", "55P03", "40001", "57014", "53100", "25006"];
+        match self.faults && random.once_in(times) {
+            true => Err(Halt::Error(TRANSIENT[random.below(TRANSIENT.len())])),
+            false => Ok(()),
         }
-    }
-
-    pub fn order(&mut self, action: Action) {
-        self.orders.push_back(action);
-    }
-
-    /// Does the next thing; says what happened.
-    pub fn step(
-        &mut self,
-        subscriber: &mut Subscriber,
-        random: &mut Random,
-        faults: bool,
-    ) -> Vec<Event> {
-        let held = self.block.as_ref().is_some_and(|block| block.counted);
-        let place = if held {
-            // Behind a held COMMIT only that COMMIT may go, or the call back of its unit.
-            let ends =
-                |order: &Action| matches!(order, Action::Commit { .. } | Action::Abandon { .. });
-            self.orders.iter().position(ends)
-        } else {
-            (!self.orders.is_empty()).then_some(0)
-        };
-        let Some(order) = place.and_then(|place| self.orders.remove(place)) else {
-            return Vec::new();
-        };
-        let mut events = Vec::new();
-        match order {
-            Action::Run {
-                run, unit, commit, ..
-            } => {
-                if self.swept.is_none_or(|swept| run > swept) {
-                    self.begin(run, &unit, commit, subscriber);
-                    self.go_on(subscriber, random, faults, &mut events);
-                }
-            }
-            Action::Extend {
-                run,
-                unit,
-                extension,
-                ..
-            } => {
-                let size_bytes = extension.piece.size_bytes();
-                events.push(Event::Consumed { unit, size_bytes });
-                let block = self
-                    .block
-                    .as_mut()
-                    .filter(|block| (block.run, block.unit) == (run, unit));
-                if let Some(block) = block {
-                    let transaction = block.transactions.last_mut().unwrap();
-                    apply(&extension.piece, transaction);
-                    block
-                        .records
-                        .extend(extension.piece.record().map(|one| one.record.clone()));
-                    block.ending = extension.ending;
-                    self.go_on(subscriber, random, faults, &mut events);
-                }
-            }
-            Action::Commit { run, unit, .. } => {
-                let block = self
-                    .block
-                    .take_if(|block| (block.run, block.unit) == (run, unit));
-                if let Some(block) = block {
-                    self.commit(block, subscriber, random, faults, &mut events);
-                }
-            }
-            Action::Abandon { run, unit, .. } => {
-                let block = self
-                    .block
-                    .take_if(|block| (block.run, block.unit) == (run, unit));
-                if block.is_some() {
-                    events.push(Event::Abandoned {
-                        worker: self.id,
-                        run,
-                        unit,
-                    });
-                }
-            }
-            other => panic!("not an order: {other:?}"),
-        }
-        events
-    }
-
-    fn begin(&mut self, run: u64, unit: &Arc<Unit>, commit: Commit, subscriber: &Subscriber) {
-        assert!(self.block.is_none(), "a block in a block");
-        let mut refused = None;
-        let mut transactions = Vec::new();
-        let mut records = Vec::new();
-        for (place, transaction) in unit.transactions.iter().enumerate() {
-            let mut applied = Applied {
-                commit_lsn: transaction.commit_lsn,
-                changes: Vec::new(),
-            };
-            for piece in &transaction.pieces {
-                apply(piece, &mut applied);
-            }
-            transactions.push(applied);
-            let pieces = transaction.pieces.iter();
-            records.extend(pieces.filter_map(|piece| piece.record().map(|one| one.record.clone())));
-            if transaction.is_only_kept() {
-                continue;
-            }
-            match subscriber.poison {
-                Some((xid, Poison::Check)) if xid == transaction.xid => {
-                    refused = refused.or(Some(check_violation(place)));
-                }
-                Some((xid, Poison::Missing)) if xid == transaction.xid && self.counts_matter => {
-                    refused = refused.or(Some(missing(place)));
-                }
-                _ => {}
-            }
-        }
-        self.block = Some(Block {
-            unit: unit.id,
-            run,
-            commit,
-            claim_changed: unit.claim_changed(),
-            transactions,
-            records,
-            refused,
-            ending: unit.ending().cloned(),
-            counted: false,
-        });
-    }
-
-    fn go_on(
-        &mut self,
-        subscriber: &mut Subscriber,
-        random: &mut Random,
-        faults: bool,
-        events: &mut Vec<Event>,
-    ) {
-        let Some(block) = &mut self.block else { return };
-        // A constraint is found as soon as the row comes, a missing row once all counts are there.
-        let known = matches!(block.refused, Some(Failure::Server { .. })) || block.ending.is_some();
-        let refused = if known { block.refused.take() } else { None };
-        let failure = refused
-            .or_else(|| (faults && random.once_in(25)).then(|| server(transient(random), None)));
-        if let Some(failure) = failure {
-            let (run, unit) = (block.run, block.unit);
-            self.block = None;
-            self.swept = Some(run);
-            let failure = Box::new(failure);
-            events.push(Event::Failed {
-                worker: self.id,
-                run,
-                unit,
-                failure,
-            });
-            return;
-        }
-        if block.ending.is_none() {
-            return;
-        }
-        match block.commit {
-            Commit::WhenCounted => {
-                block.counted = true;
-                events.push(Event::Counted {
-                    worker: self.id,
-                    run: block.run,
-                    unit: block.unit,
-                    missing: false,
-                });
-            }
-            Commit::InBurst => {
-                if let Some(block) = self.block.take() {
-                    self.commit(block, subscriber, random, faults, events);
-                }
-            }
-        }
-    }
-
-    fn commit(
-        &mut self,
-        block: Block,
-        subscriber: &mut Subscriber,
-        random: &mut Random,
-        faults: bool,
-        events: &mut Vec<Event>,
-    ) {
-        let (run, unit, worker) = (block.run, block.unit, self.id);
-        if faults && random.once_in(150) {
-            self.swept = Some(run);
-            events.push(Event::Committed {
-                worker,
-                run,
-                unit,
-                tag: CommitTag::RollBack,
-                busy_us: 0,
-            });
-            return;
-        }
-        let ending = block.ending.clone().unwrap();
-        subscriber.commit(block, &ending);
-        events.push(Event::Committed {
-            worker,
-            run,
-            unit,
-            tag: CommitTag::Commit,
-            busy_us: 0,
-        });
     }
 }
 
-fn apply(piece: &Piece, transaction: &mut Applied) {
-    assert!(
-        piece.mapping_error().is_none(),
-        "a piece that cannot be mapped was sent"
-    );
-    transaction.changes.extend(piece.changes().iter().cloned());
-}
-
-fn transient(random: &mut Random) -> &'static str {
-    ["40P01", "55P03", "40001", "57014", "53100", "25006"][random.below(6)]
-}
-
-fn server(sqlstate: &str, place: Option<Place>) -> Failure {
-    let error = ServerFailure {
-        sqlstate: sqlstate.to_owned(),
-        message: "the server's words".to_owned(),
-        ..ServerFailure::default()
-    };
-    Failure::Server {
-        error,
-        place,
-        relation: None,
+impl Database for Backend<'_> {
+    fn change(&mut self, write: &Write, random: &mut Random) -> Result<bool, Halt> {
+        assert!(
+            write.piece.mapping_error().is_none(),
+            "a piece that cannot be mapped was sent"
+        );
+        self.fail_once_in(80, random)?;
+        match self.subscriber.poison.filter(|(xid, _)| *xid == write.xid) {
+            Some((_, Poison::Check)) => Err(Halt::Error("23514")),
+            Some((_, Poison::Missing)) => Ok(!self.counts_matter),
+            None => Ok(true),
+        }
     }
-}
 
-fn check_violation(transaction: usize) -> Failure {
-    server(
-        "23514",
-        Some(Place {
-            transaction,
-            change: 0,
-        }),
-    )
-}
-
-fn missing(transaction: usize) -> Failure {
-    let missing = Missing {
-        kind: MissingKind::Update,
-        relation: "s.t".to_owned(),
-        columns: vec!["id".to_owned()],
-        unique: true,
-    };
-    Failure::Missing {
-        missing,
-        place: Place {
-            transaction,
-            change: 0,
-        },
+    fn commit(&mut self, block: &Block, random: &mut Random) -> Result<bool, Halt> {
+        self.fail_once_in(50, random)?;
+        let commits = !(self.faults && random.once_in(150));
+        if commits {
+            self.subscriber.commit(block);
+        }
+        Ok(commits)
     }
 }

@@ -13,11 +13,13 @@ use walbraid_apply::failure::Failure;
 use walbraid_apply::mapping::Target;
 use walbraid_apply::scheduler::WorkerId;
 use walbraid_apply::unit::UnitId;
+use walbraid_apply::worker::Peers;
 use walbraid_schemas::chain::Start;
 use walbraid_schemas::envelope::Body;
 use walbraid_schemas::notice::Stop;
 
 use super::Profile;
+use super::backend::{Backend, Faults};
 use super::history::History;
 use super::oracle::Oracle;
 use super::reads::Reads;
@@ -25,8 +27,8 @@ use super::schema::{Lie, Schema, TABLES};
 use super::server::Server;
 use super::settings::{config, without_a_row};
 use super::subscriber::Subscriber;
-use super::worker::{Faults, Worker};
-use super::world::Side;
+use super::world::{Op, Side};
+use crate::driver::Driver;
 use crate::random::Random;
 use crate::store::{self, Answer, Questions};
 
@@ -59,7 +61,8 @@ pub struct Run {
     targets: [Vec<Target>; 2],
     subscriber: Subscriber,
     engine: Engine,
-    workers: Vec<Worker>,
+    workers: Vec<Driver>,
+    peers: Arc<Peers>,
     busy_us: u64,
     /// How often each of the turns is taken.
     pace: [usize; TURNS],
@@ -100,12 +103,16 @@ impl Run {
                 start = without_a_row(&mut random, start);
             } else {
                 let link = &history.links[random.below(history.links.len())];
-                poison = Some((link.xid, random.below(link.ops.len().max(1))));
+                let change = random.below(link.ops.len().max(1));
+                // A message has no statement that could be refused.
+                let mut same = history.links.iter().filter(|other| other.xid == link.xid);
+                let is_message = same.any(|link| link.ops.get(change) == Some(&Op::Message));
+                poison = (!is_message).then_some((link.xid, change));
             }
         }
         let order = history.links.iter().map(|link| link.xid).collect();
         let server = Server::new(Arc::clone(&schema), &start);
-        let mut subscriber = Subscriber::new(server, order, strict);
+        let mut subscriber = Subscriber::new(server, order);
         subscriber.poison = poison;
         let targets = |lie: Option<Lie>| -> Vec<Target> {
             let tables = 0..TABLES;
@@ -132,6 +139,7 @@ impl Run {
             subscriber,
             engine,
             workers: Vec::new(),
+            peers: Arc::default(),
             busy_us,
             pace,
             events: VecDeque::new(),
@@ -257,7 +265,7 @@ impl Run {
 
     fn work(&mut self, faults: Faults) -> bool {
         let server = &self.subscriber.server;
-        let can = |worker: &usize| self.workers[*worker].can_go_on(server);
+        let can = |worker: &usize| self.workers[*worker].can_go_on(server.is_waiting(*worker));
         let able: Vec<usize> = (0..self.workers.len()).filter(can).collect();
         if able.is_empty() {
             return false;
@@ -269,8 +277,15 @@ impl Run {
     }
 
     fn let_work(&mut self, worker: usize, faults: Faults) -> Vec<Event> {
-        let worker = &mut self.workers[worker];
-        let events = worker.step(&mut self.subscriber, &mut self.random, faults);
+        let mut backend = Backend {
+            id: worker,
+            subscriber: &mut self.subscriber,
+            faults,
+        };
+        let events = self.workers[worker].step(&mut backend, &mut self.random);
+        while let Some(what) = self.workers[worker].seen.pop() {
+            self.saw(what);
+        }
         if self.subscriber.server.blocks() > 1 {
             self.saw("two target transactions at once");
         }
@@ -317,8 +332,7 @@ impl Run {
                 self.events.push_back(Event::Refused);
             } else {
                 let id = self.workers.len();
-                let worker = Worker::new(id, &mut self.subscriber, self.busy_us);
-                self.workers.push(worker);
+                self.add_worker();
                 self.saw("a session joined");
                 self.events.push_back(Event::Joined {
                     worker: WorkerId(id),
@@ -330,10 +344,12 @@ impl Run {
             return false;
         };
         self.saw("a deadlock in the server");
-        let mut events = Vec::new();
-        let worker = &mut self.workers[victim];
-        worker.fail("40P01", &mut self.subscriber, &mut self.random, &mut events);
-        self.events.extend(events);
+        let mut backend = Backend {
+            id: victim,
+            subscriber: &mut self.subscriber,
+            faults,
+        };
+        self.workers[victim].session.fail("40P01", &mut backend);
         true
     }
 
@@ -389,6 +405,8 @@ impl Run {
             }
             Event::Failed { unit, failure, .. } => match &**failure {
                 Failure::Server { error, .. } => (unit, error.sqlstate.starts_with("23")),
+                // It is run again with a statement for each change.
+                Failure::Batch { .. } => (unit, false),
                 _ => (unit, true),
             },
             _ => return,
@@ -457,17 +475,24 @@ impl Run {
         self.connecting = false;
         let initial = self.config.workers.initial();
         self.workers.clear();
-        for id in 0..initial {
-            let worker = Worker::new(id, &mut self.subscriber, self.busy_us);
-            self.workers.push(worker);
+        self.peers = Arc::default();
+        for _ in 0..initial {
+            self.add_worker();
         }
+    }
+
+    fn add_worker(&mut self) {
+        let (id, on_missing) = (self.workers.len(), self.config.on_missing);
+        self.subscriber.server.open(id);
+        let driver = Driver::new(id, on_missing, &self.peers, self.busy_us, &mut self.random);
+        self.workers.push(driver);
     }
 
     /// Until they are ended, sessions go on with what they were given.
     fn sessions_end(&mut self) {
         for _ in 0..self.random.below(12) {
             let worker = self.random.below(self.workers.len());
-            if self.workers[worker].can_go_on(&self.subscriber.server) {
+            if self.workers[worker].can_go_on(self.subscriber.server.is_waiting(worker)) {
                 self.let_work(worker, Faults(false));
             }
         }

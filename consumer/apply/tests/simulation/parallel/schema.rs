@@ -15,7 +15,7 @@ use walbraid_apply::keys::{
 };
 use walbraid_apply::mapping::{Mapped, Target};
 use walbraid_apply::relation::{
-    Column, IdentityColumn, IndexColumn, Operator, Relation, RelationKind, UniqueIndex,
+    Column, Hindrances, IdentityColumn, IndexColumn, Operator, Relation, RelationKind, UniqueIndex,
 };
 use walbraid_schemas::table::{self, Carrier, Identity, Table};
 
@@ -190,6 +190,11 @@ impl Schema {
             array_oid: None,
             equality: Some(Operator::builtin("=")),
         };
+        // A trigger, including that of a foreign key, stops the worker from reordering changes for
+        // batches. A table under a false OID needs the same: that lie is aimed at the analyzer.
+        let keeps_order = matches!(table, PARENT | CHILD)
+            || (table == STAMPED && self.stamps)
+            || lie == Some(Lie::OtherTable);
         let relation = Relation {
             oid: table_oid(table, lie),
             schema: "s".to_owned(),
@@ -206,7 +211,10 @@ impl Schema {
             replica_identity: None,
             triggers: Default::default(),
             wholes: Vec::new(),
-            hindrances: Default::default(),
+            hindrances: Hindrances {
+                trigger: keeps_order,
+                ..Hindrances::default()
+            },
             rule: None,
             keys: self.keys(table, lie),
         };

@@ -32,11 +32,10 @@ pub struct Subscriber {
     pub applied: usize,
     /// Refused until somebody mends it: a transaction, and which of its changes.
     pub poison: Option<(u32, usize)>,
-    pub strict: bool,
 }
 
 impl Subscriber {
-    pub fn new(server: Server, order: Vec<u32>, strict: bool) -> Self {
+    pub fn new(server: Server, order: Vec<u32>) -> Self {
         Self {
             server,
             commits: Vec::new(),
@@ -45,7 +44,6 @@ impl Subscriber {
             order,
             applied: 0,
             poison: None,
-            strict,
         }
     }
 
