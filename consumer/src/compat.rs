@@ -46,7 +46,9 @@ pub mod holder {
 
 /// Re-exports from `subscriber::origin`.
 pub mod origin {
+    pub use crate::subscriber::flush::flush_wal;
     pub use crate::subscriber::origin::LaneOrigins;
+    pub use crate::subscriber::origin::privileges::OriginPrivileges;
 }
 
 /// Re-exports from `error`.

@@ -3,6 +3,7 @@
 pub(crate) mod catalog;
 pub(crate) mod encoding;
 pub(crate) mod fence;
+pub(crate) mod flush;
 pub(crate) mod holder;
 pub(crate) mod locks;
 pub(crate) mod origin;

@@ -37,5 +37,7 @@ mod subscriber;
 mod topic;
 #[path = "fault/twophase.rs"]
 mod twophase;
+#[path = "fault/without_origins.rs"]
+mod without_origins;
 #[path = "fault/zombies.rs"]
 mod zombies;

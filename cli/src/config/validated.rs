@@ -264,6 +264,7 @@ impl Check {
 
     fn consumer_options(&mut self) -> consumer::Options {
         let mut options = consumer::Options::default();
+        options.require_origins = self.text("publisher.origin") == "none";
         options.exclude_tables = self.patterns("consumer.exclude_tables", Pattern::of_tables);
         options.allow_narrowing = self.patterns("consumer.allow_narrowing", Pattern::of_columns);
         options

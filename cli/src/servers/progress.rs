@@ -4,6 +4,7 @@
 //! is as new as its rows. Both commands that tell where a lane is ask for it here.
 
 use tokio_postgres::types::PgLsn;
+use walbraid_consumer::origin::{OriginPrivileges, flush_wal};
 use walbraid_consumer::stream::{self, Stream};
 use walbraid_schemas::{Lsn, Stop};
 
@@ -14,7 +15,7 @@ SELECT max(p.end_lsn) FROM walbraid.progress p JOIN walbraid.lanes l ON l.id = p
 WHERE l.stream = $1 AND l.lane = $2";
 
 const FLUSH: &str = "
-SELECT pg_catalog.pg_replication_origin_progress(roname, true)
+SELECT max(pg_catalog.pg_replication_origin_progress(roname, true))
 FROM pg_catalog.pg_replication_origin WHERE pg_catalog.starts_with(roname, $1)";
 
 /// End LSN of the newest transaction that a reader of the subscriber sees.
@@ -38,8 +39,18 @@ pub(crate) async fn flushed(subscriber: &Session, stream: &Stream, lane: u32) ->
     let anchor = stream::origins(database, stream, lane).anchor();
     let origins = anchor.trim_end_matches("anchor");
     let applied = applied(subscriber, &stream.name, lane).await.ok()??;
-    // The answer does not matter: to give it, the server flushes every commit of the origin, and
-    // the one that showed us its progress is among them.
-    subscriber.query(FLUSH, &[&origins]).await.ok()?;
+    let privileges = OriginPrivileges::read(subscriber).await.ok()?;
+    if privileges.are_sufficient() {
+        // To answer, the server flushes every commit of these origins. They lag behind if the
+        // consumer's role applies without them.
+        let row = subscriber.query_one(FLUSH, &[&origins]).await.ok()?;
+        if row
+            .get::<_, Option<PgLsn>>(0)
+            .is_some_and(|lsn| Lsn(lsn.into()) >= applied)
+        {
+            return Some(applied);
+        }
+    }
+    flush_wal(subscriber, &stream.name, lane).await.ok()?;
     Some(applied)
 }

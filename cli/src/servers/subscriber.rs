@@ -1,6 +1,7 @@
 //! Runs the consumer's checks of the subscriber, and finds out whether the stream is set up.
 
 use walbraid_consumer::inspect::server;
+use walbraid_consumer::origin::OriginPrivileges;
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::schema;
 use walbraid_consumer::stream::{self, Stream};
@@ -34,11 +35,15 @@ pub(crate) async fn look(
     server::check(session, findings)
         .await
         .or_stop("subscriber")?;
+    let privileges = OriginPrivileges::read(session)
+        .await
+        .or_stop("subscriber")?;
+    findings.push(privileges.finding(config.consumer_options.require_origins));
     let set_up = installed(config, session, findings).await?;
     if matches!(set_up, SetUp::Yes | SetUp::Otherwise) {
         let owner = server::other_owner(session, &config.stream).await;
         findings.extend(owner.map_err(Failure::into_stop)?);
-    } else {
+    } else if privileges.are_sufficient() {
         let origins = server::origins(session, config.consumer.apply.workers.most()).await;
         findings.push(origins.or_stop("subscriber")?);
     }
@@ -55,6 +60,8 @@ pub(crate) async fn refuse_before_setup(session: &Session) -> Result<(), Stop> {
             return Err(stop.clone());
         }
     }
+    let privileges = OriginPrivileges::read(session).await;
+    privileges.or_stop("subscriber")?.warn();
     Ok(())
 }
 

@@ -14,6 +14,9 @@ pub struct Options {
     pub exclude_tables: Vec<Pattern>,
     /// Columns that may round or truncate values without their table being marked out of sync.
     pub allow_narrowing: Vec<Pattern>,
+    /// Stop if the role may not use replication origins, instead of applying without them. Set it
+    /// for two-way replication, in which only origins prevent a loop.
+    pub require_origins: bool,
 }
 
 impl Options {

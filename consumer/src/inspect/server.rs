@@ -8,7 +8,6 @@ use walbraid_schemas::finding::Finding;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::Sql;
 
-use crate::control::schema;
 use crate::error::Failure;
 use crate::subscriber::holder;
 
@@ -32,17 +31,15 @@ pub async fn check(session: &Sql, findings: &mut Vec<Finding>) -> Result<(), Err
     }
     findings.push(writable(session).await?);
     findings.push(replica_role(session).await?);
-    findings.push(functions(session, schema::FUNCTIONS).await?);
     findings.extend(immediate_keys(session).await?);
     Ok(())
 }
 
 /// Checks what `setup` needs, which may run as another role than the consumer.
 pub async fn check_for_setup(session: &Sql) -> Result<Vec<Finding>, Error> {
-    Ok(vec![
-        writable(session).await?,
-        functions(session, schema::SETUP_FUNCTIONS).await?,
-    ])
+    let mut findings = vec![writable(session).await?];
+    findings.extend(missing_schema(session).await?);
+    Ok(findings)
 }
 
 async fn writable(session: &Sql) -> Result<Finding, Error> {
@@ -118,27 +115,6 @@ async fn immediate_keys(session: &Sql) -> Result<Option<Finding>, Error> {
     }))
 }
 
-async fn functions(session: &Sql, needed: &[&str]) -> Result<Finding, Error> {
-    const SUBJECT: &str = "subscriber: replication origin functions";
-    let sql = "SELECT name FROM pg_catalog.unnest($1::text[]) AS f (name)
-               WHERE NOT pg_catalog.has_function_privilege(name, 'EXECUTE')";
-    let rows = session.query(sql, &[&needed]).await?;
-    let missing: Vec<&str> = rows.iter().map(|row| row.get(0)).collect();
-    if missing.is_empty() {
-        return Ok(Finding::good(SUBJECT, ""));
-    }
-    let role = role(session).await?;
-    let message = format!("role {role} may not call {}", missing.join(", "));
-    let hint = format!(
-        "GRANT EXECUTE ON FUNCTION {} TO {role};",
-        missing.join(", ")
-    );
-    Ok(Finding::error(
-        SUBJECT,
-        Stop::new(StopKind::MissingRight, message).hint(hint),
-    ))
-}
-
 /// If the control schema does not exist, reports whether the role can create it.
 pub async fn missing_schema(session: &Sql) -> Result<Option<Finding>, Error> {
     let sql = "SELECT has_database_privilege(current_database(), 'CREATE'),
@@ -155,9 +131,9 @@ pub async fn missing_schema(session: &Sql) -> Result<Option<Finding>, Error> {
     }
     let (role, database): (_, &str) = (role(session).await?, row.get(1));
     let message = format!("role {role} may not create the schema walbraid");
-    let stop = Stop::new(StopKind::MissingRight, message)
-        .hint("Grant the privilege, or run setup as another role with --set subscriber.url=URL.");
     let grant = format!("GRANT CREATE ON DATABASE {database} TO {role}");
+    let hint = format!("{grant}; or run setup as another role with --set subscriber.url=URL.");
+    let stop = Stop::new(StopKind::MissingRight, message).hint(hint);
     Ok(Some(Finding::error(SCHEMA, stop).sql(grant)))
 }
 

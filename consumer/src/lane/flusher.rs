@@ -7,7 +7,7 @@
 //! then rows of `walbraid.progress` are deleted that a durable one has made useless. Every few
 //! seconds, while there is news, goes what `walbraid explain` shows; and it is looked whether
 //! transactions are to be recorded. Markers of prepared transactions go from here too
-//! (`store::watch`).
+//! (`store::watch`). Without origins, `flush_wal` does the flushing.
 //!
 //! The session holds the lane's lock (see `fence`) and writes the row only while the lane is its
 //! owner's. Whatever goes wrong on it ends the lane's run: a session of the lane that is lost may
@@ -39,6 +39,7 @@ use crate::control::state::LaneRow;
 use crate::error::{Cause, Failure, in_time};
 use crate::prepared::store::watch::StoreWatch;
 use crate::subscriber::fence::Ownership;
+use crate::subscriber::flush::flush_wal;
 use crate::worker::loss::Loss;
 
 /// How often the lane's row is written.
@@ -65,8 +66,8 @@ const BREAK_OFF_MS: u64 = 100;
 /// The newest COMMIT that returned.
 #[derive(Clone, Debug)]
 pub(crate) struct Applied {
-    /// The origin it moved.
-    pub(crate) origin: Arc<str>,
+    /// The origin it moved, if origins are used.
+    pub(crate) origin: Option<Arc<str>>,
     /// Where it moved it.
     pub(crate) lsn: Lsn,
 }
@@ -83,6 +84,8 @@ enum Woken {
 /// What the flusher works with.
 pub(crate) struct Flusher {
     pub(crate) sql: Sql,
+    pub(crate) stream: String,
+    pub(crate) lane: u32,
     pub(crate) ownership: Ownership,
     pub(crate) ack: Ack,
     pub(crate) interval: Duration,
@@ -192,8 +195,16 @@ impl Flusher {
         if applied.lsn <= self.flushed {
             return Ok(());
         }
+        let Some(origin) = applied.origin.as_deref() else {
+            in_time(
+                self.answer_limit,
+                flush_wal(&self.sql, &self.stream, self.lane),
+            )
+            .await?;
+            self.flushed = applied.lsn;
+            return Ok(());
+        };
         let ask = "SELECT pg_catalog.pg_replication_origin_progress($1, true)";
-        let origin = &*applied.origin;
         let answer = async { Ok(self.sql.query_one(ask, &[&origin]).await?) };
         let row = in_time(self.answer_limit, answer).await?;
         if let Some(lsn) = row.try_get::<_, Option<PgLsn>>(0)? {

@@ -22,6 +22,8 @@ pub(super) struct Retained {
     pub(super) offset: Option<i64>,
     /// The back-off between epochs that end with a temporary error.
     pub(super) retry: Retry,
+    /// False if the last epoch ran without replication origins, which it has logged.
+    pub(super) uses_origins: bool,
     pub(super) reported: Reported,
 }
 
@@ -58,6 +60,7 @@ impl Retained {
             engine: None,
             mapper: Some(mapper),
             offset: None,
+            uses_origins: true,
             retry: Retry::new("applying the lane"),
             reported: Reported {
                 retries: Default::default(),

@@ -21,6 +21,10 @@
 //! - The anchor is made by `setup` in the same commit as the stream's row and never moves. Where
 //!   the row stands without it, this database is a restored copy of the one that was set up, or was
 //!   upgraded: its rows may be anywhere. That is a named stop, never a start from zero.
+//! - A role without the origin functions (`privileges`) stores the anchor in the lane's row, along
+//!   with the OID of that table, which a restore changes. Either kind of anchor is accepted.
+
+pub(crate) mod privileges;
 
 use std::time::Duration;
 
@@ -28,11 +32,15 @@ use tokio_postgres::Client;
 use uuid::Uuid;
 use walbraid_schemas::notice::{Stop, StopKind};
 
+use self::privileges::OriginPrivileges;
 use crate::error::{Cause, Failure, in_time};
 
 /// How often the drop of an origin is tried that is in use, and the pause between two tries.
 const DROP_TRIES: u32 = 20;
 const DROP_PAUSE_MS: u64 = 20;
+
+/// The value of `walbraid.lanes.anchor` for the anchor named `$1`.
+const ROW_ANCHOR: &str = "$1::text || '_' || tableoid::text";
 
 /// What an origin's name is made of, but for the worker.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -76,14 +84,29 @@ impl LaneOrigins {
 
     /// Makes the anchor; inside the transaction that writes the stream's row.
     pub async fn create_anchor(&self, client: &Client) -> Result<(), Failure> {
-        client.batch_execute(&create_sql(&self.anchor())).await?;
+        let anchor = self.anchor();
+        if OriginPrivileges::read(client).await?.are_sufficient() {
+            return Ok(client.batch_execute(&create_sql(&anchor)).await?);
+        }
+        let sql = format!(
+            "UPDATE walbraid.lanes SET anchor = {ROW_ANCHOR} WHERE stream = $2 AND lane = $3::int8"
+        );
+        let lane = i64::from(self.lane);
+        client
+            .execute(&sql, &[&anchor, &self.stream, &lane])
+            .await?;
         Ok(())
     }
 
     /// Fails unless the anchor is there.
     pub async fn require_anchor(&self, client: &Client) -> Result<(), Failure> {
-        let sql = "SELECT pg_catalog.pg_replication_origin_oid($1) IS NOT NULL";
-        let row = client.query_one(sql, &[&self.anchor()]).await?;
+        // to_jsonb also works before schema version 4, which adds the column.
+        let sql = format!(
+            "SELECT EXISTS (SELECT FROM pg_catalog.pg_replication_origin WHERE roname = $1) \
+                 OR EXISTS (SELECT FROM walbraid.lanes l \
+                            WHERE pg_catalog.to_jsonb(l) ->> 'anchor' = {ROW_ANCHOR})"
+        );
+        let row = client.query_one(&sql, &[&self.anchor()]).await?;
         if row.try_get(0)? {
             Ok(())
         } else {
@@ -92,7 +115,24 @@ impl LaneOrigins {
     }
 
     /// Drops every origin of the lane; inside the transaction that removes the stream's row.
+    /// If the role may not drop them, they are left with a warning.
     pub async fn drop_all(&self, client: &Client) -> Result<u64, Failure> {
+        let may_drop = "SELECT pg_catalog.has_function_privilege(\
+                            'pg_catalog.pg_replication_origin_drop(text)', 'EXECUTE')";
+        if !client
+            .query_one(may_drop, &[])
+            .await?
+            .try_get::<_, bool>(0)?
+        {
+            for origin in self.names(client).await? {
+                tracing::warn!(
+                    origin,
+                    "this role may not drop the replication origin; call \
+                     pg_replication_origin_drop as a superuser"
+                );
+            }
+            return Ok(0);
+        }
         let sql = "SELECT pg_catalog.pg_replication_origin_drop(roname) \
                    FROM pg_catalog.pg_replication_origin \
                    WHERE pg_catalog.starts_with(roname, $1)";
@@ -108,17 +148,20 @@ impl LaneOrigins {
         workers: usize,
         limit: Option<Duration>,
     ) -> Result<(), Failure> {
-        let sql = "SELECT roname FROM pg_catalog.pg_replication_origin \
-                   WHERE pg_catalog.starts_with(roname, $1)";
-        let prefix = self.prefix();
-        let found = async { Ok(client.query(sql, &[&prefix]).await?) };
-        for row in in_time(limit, found).await? {
-            let name: String = row.try_get(0)?;
+        for name in in_time(limit, self.names(client)).await? {
             if self.number(&name).is_some_and(|number| number >= workers) {
                 in_time(limit, drop_unused(client, &name)).await?;
             }
         }
         Ok(())
+    }
+
+    /// The lane's origins that exist.
+    async fn names(&self, client: &Client) -> Result<Vec<String>, Failure> {
+        let sql = "SELECT roname FROM pg_catalog.pg_replication_origin \
+                   WHERE pg_catalog.starts_with(roname, $1)";
+        let rows = client.query(sql, &[&self.prefix()]).await?;
+        rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
     }
 
     /// The worker whose origin has this name.
@@ -133,7 +176,7 @@ impl LaneOrigins {
             format!("progress of stream \"{stream}\" lane {lane} is not known"),
         )
         .detail(format!(
-            "Replication origin \"{}\" does not exist.",
+            "This is not the database that was set up: anchor \"{}\" does not exist.",
             self.anchor()
         ))
         .hint(

@@ -109,8 +109,8 @@ pub(crate) struct Session {
     pub(crate) statement_timeout_ms: u64,
     /// Limit of a wait for a lock; 0 for none.
     pub(crate) lock_timeout_ms: u64,
-    /// The name of its replication origin, with quotes doubled.
-    origin: String,
+    /// The name of its replication origin, with quotes doubled; none if origins are not used.
+    origin: Option<String>,
 }
 
 impl Session {
@@ -118,7 +118,7 @@ impl Session {
     pub(crate) async fn open(
         config: &SessionConfig,
         ownership: &Ownership,
-        origin: &str,
+        origin: Option<&str>,
     ) -> Result<Self, Failure> {
         let name = [("application_name", config.application_name.as_str())];
         let startup = Startup {
@@ -137,11 +137,15 @@ impl Session {
             let _ = connection.close().await;
             return Err(Failure::Fenced);
         }
-        connection.simple_query(&create_sql(origin)).await?;
-        let origin = origin.replace('\'', "''");
-        let take_origin =
-            format!("SELECT pg_catalog.pg_replication_origin_session_setup('{origin}')");
-        take(&mut connection, &take_origin).await?;
+        if let Some(origin) = origin {
+            connection.simple_query(&create_sql(origin)).await?;
+        }
+        let origin = origin.map(|origin| origin.replace('\'', "''"));
+        if let Some(origin) = &origin {
+            let setup =
+                format!("SELECT pg_catalog.pg_replication_origin_session_setup('{origin}')");
+            take(&mut connection, &setup).await?;
+        }
         let version = connection.server_version();
         let encoding = connection.parameter("server_encoding");
         let encoding = encoding.unwrap_or_default().to_owned();
@@ -172,10 +176,13 @@ impl Session {
         );
         sender.parse(PRUNE, "SET LOCAL plan_cache_mode = force_custom_plan", &[]);
         sender.parse(COMMIT, "COMMIT", &[]);
+        let set_origin = match self.origin {
+            Some(_) => " FROM pg_catalog.pg_replication_origin_xact_setup($1, $2)",
+            None => "",
+        };
         let progress = format!(
             "INSERT INTO walbraid.progress (lane_id, end_lsn, claim_offset, options_hash) \
-             SELECT {}, $1, $3, $4 \
-             FROM pg_catalog.pg_replication_origin_xact_setup($1, $2)",
+             SELECT {}, $1, $3, $4{set_origin}",
             ownership.lane_id
         );
         sender.parse(PROGRESS, &progress, &[PG_LSN, TIMESTAMPTZ, INT8, INT8]);
@@ -191,7 +198,10 @@ impl Session {
     /// Ends the open or failed transaction, and closes these prepared statements.
     pub(crate) async fn roll_back(&mut self, statements: &[String]) -> Result<(), Failure> {
         // Without the reset, the session would carry the origin's LSN into its next commit.
-        let reset = "SELECT pg_catalog.pg_replication_origin_xact_reset()";
+        let reset = match self.origin {
+            Some(_) => "SELECT pg_catalog.pg_replication_origin_xact_reset()",
+            None => "",
+        };
         match self.sync().await? {
             TransactionStatus::Idle => self.query(reset).await?,
             _ => self.query(&format!("ROLLBACK; {reset}")).await?,
@@ -215,7 +225,9 @@ impl Session {
 
     /// Lets go of its origin and drops it. All that was committed with it is flushed.
     pub(crate) async fn drop_origin(&mut self) -> Result<(), Failure> {
-        let origin = &self.origin;
+        let Some(origin) = &self.origin else {
+            return Ok(());
+        };
         let drop = format!(
             "SELECT pg_catalog.pg_replication_origin_session_reset(); \
              SELECT pg_catalog.pg_replication_origin_drop('{origin}')"

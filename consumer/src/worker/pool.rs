@@ -40,7 +40,8 @@ pub(crate) struct PoolConfig<'a> {
     pub(crate) config: &'a Config,
     pub(crate) number: u32,
     pub(crate) ownership: Ownership,
-    pub(crate) origins: LaneOrigins,
+    /// None if the role may not use replication origins.
+    pub(crate) origins: Option<LaneOrigins>,
     pub(crate) metrics: &'a LaneMetrics,
 }
 
@@ -55,7 +56,7 @@ struct Plan {
     open_limit: Option<Duration>,
     answer_limit: Option<Duration>,
     ownership: Ownership,
-    origins: LaneOrigins,
+    origins: Option<LaneOrigins>,
     on_missing: OnMissing,
     truncate_cascade: bool,
     metrics: LaneMetrics,
@@ -186,7 +187,7 @@ impl Pool {
             task: tokio::spawn(worker.run()),
         });
         if self.origins.len() == id.0 {
-            self.origins.push(plan.origin(id.0).into());
+            self.origins.extend(plan.origin(id.0).map(Arc::from));
         }
         id
     }
@@ -339,9 +340,9 @@ impl Pool {
 }
 
 impl Plan {
-    fn origin(&self, number: usize) -> String {
-        self.origins
-            .worker(u32::try_from(number).unwrap_or(u32::MAX))
+    fn origin(&self, number: usize) -> Option<String> {
+        let number = u32::try_from(number).unwrap_or(u32::MAX);
+        Some(self.origins.as_ref()?.worker(number))
     }
 
     /// Opens the session of a worker.
@@ -359,7 +360,7 @@ impl Plan {
             lock_timeout_ms: self.lock_timeout_ms,
         };
         let origin = self.origin(number);
-        let opening = Session::open(&config, &self.ownership, &origin);
+        let opening = Session::open(&config, &self.ownership, origin.as_deref());
         in_time(self.open_limit, opening).await
     }
 }

@@ -32,7 +32,7 @@ async fn commands_name_what_is_wrong_by_their_exit_code_and_what_helps() {
             "url",
             &user_of(&bed.subscriber_url, ":s3cret-of-mine"),
             12,
-            "GRANT EXECUTE ON FUNCTION pg_catalog.pg_replication_origin_create(text)",
+            "GRANT CREATE ON DATABASE",
         ),
         (
             "publisher",

@@ -66,9 +66,8 @@ impl<'a> Reporter<'a> {
 
     /// Passes a new applied position to the flusher.
     pub(super) fn applied(&self, lsn: Lsn, pool: &Pool) {
-        if self.flusher.applied.borrow().lsn < lsn
-            && let Some(origin) = pool.origin(self.last_worker)
-        {
+        if self.flusher.applied.borrow().lsn < lsn {
+            let origin = pool.origin(self.last_worker);
             self.flusher.applied.send_replace(Applied { origin, lsn });
         }
     }

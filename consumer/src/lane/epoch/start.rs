@@ -24,13 +24,15 @@ use crate::control::explain::{Explained, Explainer};
 use crate::control::recording;
 use crate::control::state::{LaneRow, LaneState};
 use crate::control::stream;
-use crate::error::Failure;
+use crate::error::{Failure, in_time};
 use crate::lane::context::LaneContext;
 use crate::lane::flusher::{Applied, Flusher};
 use crate::lane::retained::Retained;
 use crate::log::fetch::Reader;
 use crate::prepared::store::watch::StoreWatch;
 use crate::subscriber::fence::{self, LaneKey, Taken};
+use crate::subscriber::origin::LaneOrigins;
+use crate::subscriber::origin::privileges::OriginPrivileges;
 use crate::worker::loss::Loss;
 use crate::worker::pool::{Pool, PoolConfig};
 
@@ -49,8 +51,6 @@ pub(super) async fn take(
     };
     let limit = lane.config.subscriber.answer_limit();
     let taken = fence::take(sql, &origins, &key, lane.owner, last_epoch, limit, stop).await?;
-    let workers = lane.config.apply.workers.initial();
-    origins.drop_beyond(sql, workers, limit).await?;
     let (epoch, position) = (taken.ownership.epoch, taken.applied_lsn);
     tracing::info!(stream = key.stream, lane = key.lane, epoch, %position, "lane taken");
     Ok(taken)
@@ -102,13 +102,16 @@ impl<'a> Epoch<'a> {
     ) -> Result<Self, (Failure, Box<Sql>)> {
         let (tell, events) = mpsc::unbounded_channel();
         let loss = Loss::default();
-        let opened = open(lane, taken, (tell.clone(), loss.clone())).await;
+        let opened = match worker_origins(lane, retained, &sql).await {
+            Ok(origins) => open(lane, taken, origins, (tell.clone(), loss.clone())).await,
+            Err(failure) => Err(failure),
+        };
         let (pool, reader) = match opened {
             Ok(opened) => opened,
             Err(failure) => return Err((failure, Box::new(sql))),
         };
         let first = Applied {
-            origin: pool.origin(WorkerId(0)).unwrap_or_else(|| "".into()),
+            origin: pool.origin(WorkerId(0)),
             lsn: taken.applied_lsn,
         };
         let (applied, applied_seen) = watch::channel(first);
@@ -122,6 +125,8 @@ impl<'a> Epoch<'a> {
             store: StoreWatch::new(offsets.acknowledged(), age_warning, lane.metrics.clone()),
             explainer: Explainer::new(explained_seen, lane.since),
             sql,
+            stream: lane.stream.name.clone(),
+            lane: lane.number,
             ownership: taken.ownership,
             ack: lane.config.apply.ack,
             interval: Duration::from_millis(lane.config.apply.flush_interval_ms),
@@ -180,10 +185,36 @@ impl<'a> Epoch<'a> {
     }
 }
 
+/// The origins for this epoch's workers, after dropping the surplus ones of an earlier epoch.
+/// `None` if the role may not use origins.
+async fn worker_origins(
+    lane: &LaneContext,
+    retained: &mut Retained,
+    sql: &Sql,
+) -> Result<Option<LaneOrigins>, Failure> {
+    let limit = lane.config.subscriber.answer_limit();
+    let privileges = in_time(limit, async { Ok(OriginPrivileges::read(sql).await?) }).await?;
+    if let Some(stop) = privileges.finding(lane.options.require_origins).stop() {
+        return Err(Failure::Definite(stop.clone()));
+    }
+    let used_before = std::mem::replace(&mut retained.uses_origins, privileges.are_sufficient());
+    if !retained.uses_origins {
+        if used_before {
+            privileges.warn();
+        }
+        return Ok(None);
+    }
+    let origins = stream::origins(lane.database_oid, &lane.stream, lane.number);
+    let workers = lane.config.apply.workers.initial();
+    origins.drop_beyond(sql, workers, limit).await?;
+    Ok(Some(origins))
+}
+
 /// Opens the reader, and the sessions of the workers that are there from the start.
 async fn open(
     lane: &LaneContext,
     taken: &Taken,
+    origins: Option<LaneOrigins>,
     report: (mpsc::UnboundedSender<Event>, Loss),
 ) -> Result<(Pool, Reader), Failure> {
     let reader = Reader::open_running(&lane.clients, &lane.config.kafka.topic, lane.partition())?;
@@ -192,7 +223,7 @@ async fn open(
         config: &lane.config,
         number: lane.number,
         ownership: taken.ownership,
-        origins: stream::origins(lane.database_oid, &lane.stream, lane.number),
+        origins,
         metrics: &lane.metrics,
     };
     let pool = Pool::open(config, workers, report).await?;
