@@ -109,6 +109,9 @@ async fn configured(config: &Config, stream: &Stream) -> Stream {
         publisher_database: producer.publisher.connect.database().to_owned(),
         ..stream.clone()
     };
+    if !config.sides.publisher {
+        configured.slot.clone_from(&stream.slot);
+    }
     if let Ok(identity) = session::identify(config).await {
         configured.publisher_system_identifier = identity.system_identifier;
     }

@@ -80,15 +80,14 @@ async fn replica_role(session: &Sql) -> Result<Finding, Error> {
         return Err(error);
     }
     let role = role(session).await?;
-    let hint = match session.server_version().major {
-        ..15 => "On PostgreSQL 14 only a superuser may set it.".to_owned(),
-        _ => format!("GRANT SET ON PARAMETER session_replication_role TO {role};"),
-    };
     let message = format!("role {role} may not set session_replication_role");
-    Ok(Finding::error(
-        SUBJECT,
-        Stop::new(StopKind::MissingRight, message).hint(hint),
-    ))
+    let stop = Stop::new(StopKind::MissingRight, message);
+    if session.server_version().major < 15 {
+        let hint = "On PostgreSQL 14 only a superuser may set it.";
+        return Ok(Finding::error(SUBJECT, stop.hint(hint)));
+    }
+    let grant = format!("GRANT SET ON PARAMETER session_replication_role TO {role}");
+    Ok(Finding::error(SUBJECT, stop.hint(format!("{grant};"))).sql(grant))
 }
 
 /// Foreign keys are checked while changes are applied where somebody wanted that. The publisher may

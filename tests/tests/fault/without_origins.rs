@@ -22,7 +22,11 @@ async fn owner(bed: &Bed) -> (String, Config) {
     bed.subscriber().await.run(&create).await;
     let login = format!("{role}:{role}@");
     let mut config = bed.config();
-    config.text("subscriber", "url", &bed.subscriber_url.replace("postgres@", &login));
+    config.text(
+        "subscriber",
+        "url",
+        &bed.subscriber_url.replace("postgres@", &login),
+    );
     (role, config)
 }
 
@@ -65,8 +69,8 @@ async fn every_command_works_and_check_says_what_is_disabled() {
     // The rollback of a refused row calls no origin function either.
     subscriber.run("INSERT INTO t VALUES (50)").await;
     publisher.run("INSERT INTO t VALUES (50)").await;
-let message = pipeline.consumer().stops(27).await;
-assert!(message.contains("t_pkey"), "{message}");
+    let message = pipeline.consumer().stops(27).await;
+    assert!(message.contains("t_pkey"), "{message}");
     subscriber.run("DELETE FROM t WHERE id = 50").await;
 
     // The same stream starts to use origins once the privileges are there.
