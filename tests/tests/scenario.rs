@@ -8,6 +8,8 @@
 mod advice;
 #[path = "scenario/case.rs"]
 mod case;
+#[path = "scenario/check.rs"]
+mod check;
 #[path = "scenario/commands.rs"]
 mod commands;
 #[path = "scenario/copy.rs"]

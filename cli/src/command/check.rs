@@ -4,6 +4,9 @@
 //! and the checks of the others go on. What `setup` makes is no error while the stream is not set
 //! up, and one from then on. The exit code is that of the first error.
 
+mod access;
+mod backlog;
+
 use std::process::ExitCode;
 
 use serde_json::{Value, json};
@@ -72,9 +75,30 @@ pub(crate) async fn run(config: &Config, options: &args::Check) -> Result<ExitCo
         }
         SetUp::Unknown => findings.iter_mut().for_each(perhaps_made_by_setup),
     }
+    try_kafka(config, set_up, &mut findings).await;
     report(&findings, set_up, options);
     let first = findings.iter().find_map(Finding::stop);
     Ok(first.map_or(ExitCode::SUCCESS, |stop| ExitCode::from(stop.exit_code())))
+}
+
+/// Runs the Kafka checks whose prerequisites have passed.
+async fn try_kafka(config: &Config, set_up: SetUp, findings: &mut Vec<Finding>) {
+    let passed = |subject| {
+        findings
+            .iter()
+            .any(|one| one.subject == subject && one.stop().is_none())
+    };
+    let [has_kafka, has_topic, has_registry] =
+        [KAFKA, "kafka: reading the lane", "registry: connection"].map(passed);
+    if has_topic && config.sides.publisher {
+        findings.push(access::writing(config).await);
+    }
+    if has_kafka && config.sides.subscriber {
+        findings.push(access::group(config).await);
+    }
+    if has_topic && set_up == SetUp::Yes {
+        findings.extend(backlog::check(config, has_registry).await);
+    }
 }
 
 fn omitted(side: &str) -> Finding {

@@ -248,6 +248,6 @@ mod tests {
             Answer::Recording,
             "the consumer began to record lane 0 but did not return the recording",
         );
-        check(Answer::Lost, "the recording of lane 0 was given up");
+        check(Answer::Lost, "the recording of lane 0 was abandoned");
     }
 }

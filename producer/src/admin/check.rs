@@ -4,8 +4,8 @@
 //! nothing: it connects, asks, and reports. A server that cannot be reached is one finding, and the
 //! checks of the other servers go on.
 
-use walbraid_schemas::Stop;
 use walbraid_schemas::finding::Finding;
+use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::{Error, Sql};
 
 use crate::admin::catalog;
@@ -348,6 +348,7 @@ async fn slot_findings(sql: &Sql, facts: &Facts, config: &Config) -> Vec<Finding
 
 /// Checks the connection to Kafka and the topic.
 pub async fn kafka_findings(config: &Config) -> Vec<Finding> {
+    const TOPIC: &str = "kafka: topic";
     let (kafka, limits) = (&config.kafka, &config.limits);
     let found = match topic::inspect(kafka).await {
         Ok(found) => found,
@@ -356,10 +357,24 @@ pub async fn kafka_findings(config: &Config) -> Vec<Finding> {
     let mut findings = vec![Finding::good("kafka: connection", "")];
     let of_topic = topic::findings(found.as_ref(), kafka, limits);
     findings.extend(of_topic.into_iter().map(Finding::from));
-    if found.is_some() {
+    if let Some(found) = found {
+        if found.cleanup_policy.is_none() {
+            findings.retain(|one| one.subject != TOPIC || one.stop().is_some());
+            findings.push(Finding::error(TOPIC, hidden_settings(&kafka.topic)));
+        }
         findings.push(lane_finding(config).await);
     }
     findings
+}
+
+fn hidden_settings(topic: &str) -> Stop {
+    let message = format!("cannot read the configuration of topic \"{topic}\"");
+    Stop::new(StopKind::KafkaAuthorization, message)
+        .detail(
+            "Its cleanup.policy, retention and max.message.bytes were not checked. A compacted \
+             topic loses transactions.",
+        )
+        .hint("Grant the Kafka user DESCRIBE_CONFIGS on the topic.")
 }
 
 /// Reading is a right of its own, which the producer needs to find its place in the log.

@@ -5,3 +5,4 @@ pub use super::catalog::{
     wal_position,
 };
 pub use super::check::{kafka_findings, publisher_findings, spool_finding};
+pub use super::sample::Sample;

@@ -65,7 +65,7 @@ pub async fn log_start(config: &Config, incarnation: Incarnation) -> Result<Lsn,
         _ => {
             let message = format!("topic \"{}\" has lost its first record", config.kafka.topic);
             Err(Stop::new(StopKind::LogTruncated, message)
-                .detail("Only that says where the stream started.")
+                .detail("The stream's start position is stored only in that record.")
                 .hint(BEGIN_ANEW))
         }
     }

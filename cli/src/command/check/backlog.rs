@@ -1,0 +1,95 @@
+//! Checks that the records a consumer has yet to apply still exist and can be decoded.
+
+use walbraid_consumer::policy::Failure;
+use walbraid_consumer::status;
+use walbraid_producer::inspect::Sample;
+use walbraid_producer::slot;
+use walbraid_schemas::finding::Finding;
+use walbraid_schemas::{Lsn, RECREATE_STREAM, Stop, StopKind};
+
+use crate::config::Config;
+use crate::servers::session::{self, OrStop};
+use crate::servers::{progress, unknown_stream};
+
+const RECORDS: &str = "kafka: unapplied records";
+
+/// Checks a stream that is set up and whose topic can be read.
+pub(super) async fn check(config: &Config, has_registry: bool) -> Vec<Finding> {
+    let kafka = &config.producer.kafka;
+    let sample = match Sample::read(kafka).await {
+        Ok(sample) => sample,
+        Err(stop) => return vec![Finding::error(RECORDS, stop)],
+    };
+    let mut findings = Vec::new();
+    // Without the subscriber, every record may be unapplied.
+    let mut applied = Lsn::INVALID;
+    if config.sides.subscriber {
+        match retention(config, &sample).await {
+            Ok((finding, lsn)) => {
+                findings.push(finding);
+                applied = lsn;
+            }
+            Err(stop) => findings.push(Finding::error(RECORDS, stop)),
+        }
+    }
+    if has_registry {
+        let schemas = async {
+            sample
+                .check_schemas(&config.registry(&kafka.topic)?, applied)
+                .await
+        };
+        findings.push(
+            schemas
+                .await
+                .unwrap_or_else(|stop| Finding::error("registry: schemas", stop)),
+        );
+    }
+    findings
+}
+
+/// Compares the start of the topic with the subscriber's position, which it also returns.
+async fn retention(config: &Config, sample: &Sample) -> Result<(Finding, Lsn), Stop> {
+    let (topic, lane) = (
+        &config.producer.kafka.topic,
+        config.producer.kafka.lane.unsigned_abs(),
+    );
+    let subscriber = session::subscriber(config, "walbraid check").await?;
+    let stream = unknown_stream::require(config, &subscriber).await?;
+    let applied = progress::applied(&subscriber, &stream.name, lane).await?;
+    let applied = applied.unwrap_or_default().max(stream.start_lsn);
+    let mut is_complete = sample.reaches_back_to(stream.incarnation, applied);
+    // If the topic is empty, only the slot shows how far its records went.
+    if is_complete.is_none()
+        && let Ok(publisher) = session::primary(config, "walbraid check").await
+    {
+        let slot = slot::inspect(&publisher, &stream.slot)
+            .await
+            .or_stop("publisher")?;
+        let rows = status::read(&subscriber, &stream.name)
+            .await
+            .map_err(Failure::into_stop)?;
+        let row = rows.iter().find(|row| row.lane == lane);
+        let read = row.map_or(applied, |row| row.quiet_until_lsn.max(applied));
+        is_complete = slot
+            .and_then(|slot| slot.confirmed_flush_lsn)
+            .map(|lsn| lsn <= read);
+    }
+    let finding = match is_complete {
+        Some(true) => Finding::good(RECORDS, ""),
+        Some(false) => {
+            let message = format!("topic \"{topic}\" has lost records that were not applied");
+            let stop = Stop::new(StopKind::LogTruncated, message)
+                .detail(format!(
+                    "The subscriber is at {applied}. The next records expired or were deleted."
+                ))
+                .hint(RECREATE_STREAM);
+            Finding::error(RECORDS, stop)
+        }
+        None => Finding::warning(
+            RECORDS,
+            format!("not checked: no record at the start of topic \"{topic}\" has a position"),
+            "Unapplied records may have expired. Check again with access to the publisher.",
+        ),
+    };
+    Ok((finding, applied))
+}

@@ -1,0 +1,148 @@
+//! `check` passes only what it has seen or tried, and its report stays short.
+
+use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::front::Front;
+
+/// A stream whose topic holds two transactions that no consumer has applied.
+async fn backlog(bed: &Bed) -> Pipeline {
+    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let mut pipeline = bed.set_up(&bed.config()).await;
+    let publisher = bed.publisher().await;
+    publisher.run("INSERT INTO t VALUES (1)").await;
+    publisher.run("INSERT INTO t VALUES (2)").await;
+    pipeline.start_producer();
+    bed.until_confirmed(&publisher.value("SELECT pg_current_wal_lsn()").await)
+        .await;
+    pipeline.terminate().await;
+    pipeline
+}
+
+#[tokio::test]
+async fn expired_records_fail_only_if_they_were_not_applied() {
+    let check = async |is_applied, code, level: &str| {
+        let bed = Bed::new().await;
+        let mut pipeline = backlog(&bed).await;
+        let end = bed.topic.end_after(1).await;
+        pipeline.run(&["check"]).await.expect(0);
+        assert_eq!(bed.topic.end_after(1).await, end, "check wrote a record");
+        let line = format!("{level:<7}  kafka: unapplied records");
+        if is_applied {
+            pipeline.start_producer();
+            pipeline.start_consumer();
+            pipeline.catch_up().await;
+            bed.publisher().await.run("INSERT INTO t VALUES (3)").await;
+            pipeline.catch_up().await;
+        }
+        for first in [end - 1, end] {
+            bed.topic.delete_before(first).await;
+            let report = pipeline.run(&["check"]).await.expect(code).stdout;
+            assert!(report.contains(&line), "{report}");
+        }
+    };
+    tokio::join!(check(false, 34, "error"), check(true, 0, "ok"));
+}
+
+#[tokio::test]
+async fn lost_schemas_are_reported() {
+    let bed = Bed::new().await;
+    let pipeline = backlog(&bed).await;
+    let by_id = Front::of(&bed.stack.addresses.registry_url).await;
+    let registry = Front::of(&by_id.url).await;
+    let url = format!("registry.url={}", registry.url);
+    let check = async |code, line: &str| {
+        let report = pipeline
+            .run(&["check", "--set", &url])
+            .await
+            .expect(code)
+            .stdout;
+        assert!(report.contains(line), "{report}");
+    };
+    check(0, "ok       registry: schemas").await;
+    by_id.refuse("GET", "/schemas/ids/", 404);
+    registry.refuse("GET", "/versions/", 404);
+    check(0, "warning  registry: schemas").await;
+    registry.refuse("GET", "/versions", 404);
+    check(25, "The registry has lost its data").await;
+}
+
+#[tokio::test]
+async fn findings_on_many_tables_are_grouped_and_their_sql_fixes_them() {
+    let bed = Bed::new().await;
+    let create = |number| format!("CREATE TABLE \"My app\".\"T;{number}\" (id int);");
+    let tables: String = (0..120).map(create).collect();
+    bed.both(&format!("CREATE SCHEMA \"My app\"; {tables}"))
+        .await;
+    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let role = &bed.name;
+    subscriber
+        .run(&format!("CREATE ROLE {role} LOGIN PASSWORD 'secret'"))
+        .await;
+    let (_, address) = bed.subscriber_url.split_once('@').unwrap();
+    let url = format!("postgres://{role}:secret@{address}");
+    let pipeline = bed.not_set_up(bed.config().text("subscriber", "url", &url));
+    let paste = async |report: &str| {
+        for line in report.lines().map(str::trim) {
+            let line = line.trim_start_matches("HINT:  ");
+            if line.starts_with("GRANT") {
+                subscriber.run(line).await;
+            } else if line.starts_with("ALTER TABLE") {
+                publisher.run(line).await;
+            }
+        }
+    };
+    let report = pipeline.run(&["check"]).await.expect(12).stdout;
+    assert!(report.lines().count() < 70, "{report}");
+    paste(&report).await;
+    let report = pipeline.run(&["check", "--verbose"]).await.expect(0).stdout;
+    assert!(report.contains("have no replica identity"), "{report}");
+    paste(&report).await;
+    let report = pipeline.run(&["check"]).await.expect(0).stdout;
+    assert!(!report.contains("have no replica identity"), "{report}");
+    assert!(report.lines().count() < 40, "{report}");
+    subscriber
+        .run(&format!("DROP OWNED BY {role}; DROP ROLE {role}"))
+        .await;
+}
+
+mod long {
+    use walbraid_tests::bed::Bed;
+    use walbraid_tests::process::run;
+    use walbraid_tests::secured::SecuredKafka;
+    use walbraid_tests::wait::{PATIENCE, until};
+
+    #[tokio::test]
+    async fn each_missing_kafka_acl_fails_the_check() {
+        let (bed, kafka) = tokio::join!(Bed::new(), SecuredKafka::start(1));
+        bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+        let mut config = bed.config();
+        kafka.configure(&mut config, "admin");
+        bed.set_up(&config).await;
+        kafka.configure(&mut config, "alice");
+        let file = bed.write(&config, "alice");
+        let (topic, group) = (&bed.topic.name, &format!("walbraid.{}", bed.name));
+        let problems = [
+            "DESCRIBE_CONFIGS",
+            "lacks WRITE",
+            "lacks READ on consumer group",
+        ];
+        for (resource, name, operation, fixed) in [
+            ("topic", topic, "READ", 0),
+            ("group", group, "DESCRIBE", 0),
+            ("topic", topic, "DESCRIBE_CONFIGS", 1),
+            ("topic", topic, "WRITE", 2),
+            ("group", group, "READ", 3),
+        ] {
+            kafka.allow("alice", resource, name, operation).await;
+            let left = &problems[fixed..];
+            let outcome = until("check reports the missing ACLs", PATIENCE, async || {
+                let outcome = run(&file, &["check"]).await;
+                eprintln!("{}", outcome.stdout);
+                let found = problems
+                    .iter()
+                    .filter(|text| outcome.stdout.contains(**text));
+                found.eq(left).then_some(outcome)
+            });
+            outcome.await.expect(if left.is_empty() { 0 } else { 38 });
+        }
+    }
+}
