@@ -77,6 +77,8 @@ pub(crate) enum Command {
     Dag(Dag),
     /// Waits until the subscriber has caught up with the publisher
     Wait(Wait),
+    /// Clears the out-of-sync marks of tables that you have repaired
+    MarkSynced(MarkSynced),
     /// Removes what setup created; replicated tables are kept
     Teardown(Teardown),
     /// Replicates a sample shop under load, kills the consumer, and compares both sides
@@ -136,6 +138,17 @@ pub(crate) struct Wait {
     /// Exits with code 3 after this many seconds [default: no limit]
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     pub(crate) timeout: Option<Duration>,
+}
+
+/// Options of `mark-synced`.
+#[derive(Debug, Args)]
+pub(crate) struct MarkSynced {
+    /// The tables, as status shows them
+    #[arg(value_name = "SCHEMA.TABLE", required_unless_present = "all")]
+    pub(crate) tables: Vec<String>,
+    /// Clears all marks of the stream
+    #[arg(long, conflicts_with = "tables")]
+    pub(crate) all: bool,
 }
 
 /// Options of `teardown`.

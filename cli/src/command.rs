@@ -3,6 +3,7 @@
 pub(crate) mod check;
 pub(crate) mod dag;
 pub(crate) mod explain;
+pub(crate) mod mark_synced;
 pub(crate) mod run;
 pub(crate) mod setup;
 pub(crate) mod status;

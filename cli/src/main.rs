@@ -22,6 +22,7 @@ use walbraid_schemas::{Stop, StopKind};
 use crate::command::check;
 use crate::command::dag;
 use crate::command::explain;
+use crate::command::mark_synced;
 use crate::command::run;
 use crate::command::setup;
 use crate::command::status;
@@ -80,7 +81,9 @@ fn needs(command: &Command) -> Sides {
     match command {
         Command::Check(_) | Command::Status(_) => Sides::EITHER,
         Command::Produce => Sides::PUBLISHER,
-        Command::Consume | Command::Explain(_) | Command::Dag(_) => Sides::SUBSCRIBER,
+        Command::Consume | Command::Explain(_) | Command::Dag(_) | Command::MarkSynced(_) => {
+            Sides::SUBSCRIBER
+        }
         Command::Wait(options) if options.lsn.is_some() => Sides::SUBSCRIBER,
         Command::Teardown(options) if options.without_slot => Sides::SUBSCRIBER,
         Command::Setup(_) | Command::Wait(_) | Command::Teardown(_) | Command::Demo(_) => {
@@ -100,6 +103,7 @@ async fn run(command: Command, config: config::Config) -> Result<ExitCode, Stop>
         Command::Explain(report) => explain::run(&config, report.json).await,
         Command::Dag(options) => dag::run(&config, &options).await,
         Command::Wait(options) => wait::run(&config, &options).await,
+        Command::MarkSynced(options) => mark_synced::run(&config, &options).await,
         Command::Teardown(options) => teardown::run(&config, &options).await,
         Command::Demo(options) => match options.only {
             Some(part) => demo::run_part(&options, part, &config).await,

@@ -1,6 +1,7 @@
 //! Connections and checks that several commands share.
 
 pub(crate) mod copied;
+pub(crate) mod out_of_sync;
 pub(crate) mod progress;
 pub(crate) mod refusal;
 pub(crate) mod resume;

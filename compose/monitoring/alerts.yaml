@@ -147,3 +147,11 @@ groups:
             Rows to {{ $labels.operation }} were not found on the subscriber of stream
             {{ $labels.stream }}. The consumer's log lists the tables. Compare them with the
             publisher's, and check for other writers.
+      - alert: WalbraidTableOutOfSync
+        expr: max by (stream) (walbraid_consumer_tables_out_of_sync) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            Stream {{ $labels.stream }} has {{ $value }} table(s) out of sync. `walbraid status`
+            lists them with the reasons. Repair them, then run `walbraid mark-synced`.

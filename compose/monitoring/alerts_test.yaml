@@ -102,3 +102,16 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="WalbraidSlow", stream="slow"}', value: 1}
+
+  - name: tables out of sync
+    interval: 1m
+    input_series:
+      - series: walbraid_consumer_tables_out_of_sync{stream="marked"}
+        values: 2x20
+      - series: walbraid_consumer_tables_out_of_sync{stream="repaired"}
+        values: 1x8 0x12
+    promql_expr_test:
+      - expr: count by (alertname, stream) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="WalbraidTableOutOfSync", stream="marked"}', value: 1}

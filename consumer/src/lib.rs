@@ -21,4 +21,5 @@ mod worker;
 
 pub use compat::*;
 pub use config::{Config, Options};
+pub use control::marks;
 pub use pipeline::{run, run_with, run_with_options};

@@ -81,6 +81,7 @@ pub struct Metrics {
     prepared: Family<LaneLabels, Gauge>,
     prepared_bytes: Family<LaneLabels, Gauge>,
     prepared_oldest: Family<LaneLabels, Gauge>,
+    tables_out_of_sync: Family<LaneLabels, Gauge>,
     running: Family<LaneLabels, Gauge>,
     workers: Family<LaneLabels, Gauge>,
     dependence: DependenceFamilies,
@@ -145,6 +146,8 @@ pub struct LaneMetrics {
     pub prepared_oldest: Gauge,
     /// 1 while the lane is applied by this process.
     pub running: Gauge,
+    /// Tables that are marked out of sync.
+    pub tables_out_of_sync: Gauge,
     /// Connections that apply.
     pub workers: Gauge,
     retries: Family<CauseLabels, Counter>,
@@ -184,6 +187,7 @@ impl Metrics {
             prepared_bytes: Family::default(),
             prepared_oldest: Family::default(),
             running: Family::default(),
+            tables_out_of_sync: Family::default(),
             workers: Family::default(),
             dependence: DependenceFamilies::default(),
         };
@@ -263,6 +267,11 @@ impl Metrics {
             "buffer_bytes",
             "Bytes of records read and not yet committed",
             self.buffer_bytes.clone(),
+        );
+        registry.register(
+            "tables_out_of_sync",
+            "Tables that are marked out of sync",
+            self.tables_out_of_sync.clone(),
         );
         registry.register(
             "running",
@@ -360,6 +369,7 @@ impl Metrics {
             prepared: self.prepared.get_or_create_owned(&labels),
             prepared_bytes: self.prepared_bytes.get_or_create_owned(&labels),
             prepared_oldest: self.prepared_oldest.get_or_create_owned(&labels),
+            tables_out_of_sync: self.tables_out_of_sync.get_or_create_owned(&labels),
             running: self.running.get_or_create_owned(&labels),
             workers: self.workers.get_or_create_owned(&labels),
             retries: self.retries.clone(),
@@ -401,6 +411,7 @@ impl LaneMetrics {
             &self.prepared_bytes,
             &self.prepared_oldest,
             &self.running,
+            &self.tables_out_of_sync,
             &self.workers,
         ] {
             gauge.set(0);

@@ -36,3 +36,4 @@ pub use compat::*;
 pub use config::{Config, Options};
 pub use finding::{Concern, Finding, Standing};
 pub use pipeline::{run, run_with_options};
+pub use source::inventory::take_inventory;

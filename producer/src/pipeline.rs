@@ -357,6 +357,7 @@ impl Producer {
         };
         let silence_ms = 2 * session.facts.wal_sender_timeout_ms;
         let course = Course {
+            record_bytes_max: preflight.topic.record_bytes_max(limits),
             confirmed: session.confirmed,
             until: (session.decoding == Decoding::NotYet || session.is_behind)
                 .then_some(session.timelines.wal_end),

@@ -3,6 +3,7 @@
 pub(crate) mod connect;
 pub(crate) mod facts;
 pub(crate) mod feedback;
+pub(crate) mod inventory;
 pub(crate) mod publication;
 pub(crate) mod rolled_back;
 pub(crate) mod slot;

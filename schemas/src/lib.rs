@@ -16,6 +16,7 @@ pub mod fingerprint;
 pub mod frame;
 pub mod headers;
 pub mod incarnation;
+pub mod inventory;
 pub mod login;
 pub mod lsn;
 pub mod names;

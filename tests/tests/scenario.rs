@@ -26,6 +26,8 @@ mod identity;
 mod log;
 #[path = "scenario/names.rs"]
 mod names;
+#[path = "scenario/out_of_sync.rs"]
+mod out_of_sync;
 #[path = "scenario/parallel.rs"]
 mod parallel;
 #[path = "scenario/partition_keys.rs"]

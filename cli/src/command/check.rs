@@ -18,6 +18,7 @@ use crate::args;
 use crate::config::Config;
 use crate::report::finding;
 use crate::report::output::{json as print_json, line};
+use crate::servers::out_of_sync;
 use crate::servers::refusal;
 use crate::servers::resume;
 use crate::servers::same_database;
@@ -152,6 +153,9 @@ async fn subscriber(config: &Config, findings: &mut Vec<Finding>) -> SetUp {
             SetUp::Unknown
         }
     };
+    if set_up == SetUp::Yes {
+        findings.extend(out_of_sync::findings(config, &session).await);
+    }
     // A publisher that is away is reported already.
     if let Ok(publisher) = session::publisher(config, "walbraid check").await {
         if let Err(stop) = same_database::refuse(&publisher, &session).await {

@@ -28,9 +28,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use uuid::Uuid;
+use walbraid_consumer::marks;
 use walbraid_consumer::stream::{self, Announced, Stream};
 use walbraid_consumer::{policy::Failure, schema};
 use walbraid_producer::{lane, publication, publisher, slot, standing, topic};
+use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 use walbraid_wire::replication::SystemIdentity;
 
@@ -38,6 +40,7 @@ use crate::args;
 use crate::config::Config;
 use crate::report::output::line;
 use crate::servers::copied;
+use crate::servers::out_of_sync;
 use crate::servers::resume;
 use crate::servers::session::{self, OrStop, Session};
 use crate::signals::Interrupts;
@@ -170,9 +173,11 @@ impl Setup<'_> {
 
     async fn make(&self, mut stream: Stream, made: &mut Made) -> Result<(), Stop> {
         self.topic(&stream, made).await?;
+        // Taken before the slot exists, so that DDL during the copy is noticed.
+        let inventory = out_of_sync::inventory(self.config).await?;
         let (start_lsn, interrupts) = self.slot(&stream.slot, made).await?;
         stream.start_lsn = start_lsn;
-        let finishing = self.finish(stream, made);
+        let finishing = self.finish(stream, inventory, made);
         match interrupts {
             // Cut off as by a crash: the next run goes on from there.
             Some(mut interrupts) => interrupts.end(finishing).await,
@@ -181,9 +186,16 @@ impl Setup<'_> {
     }
 
     /// What is left to do once the slot stands.
-    async fn finish(&self, mut stream: Stream, made: &mut Made) -> Result<(), Stop> {
+    async fn finish(
+        &self,
+        mut stream: Stream,
+        inventory: Inventory,
+        made: &mut Made,
+    ) -> Result<(), Stop> {
         let config = &self.config.producer;
         stream.start_lsn = self.first_heartbeat(&stream, made).await?;
+        let baseline = marks::set_baseline(self.subscriber, &stream.name, inventory);
+        baseline.await.map_err(Failure::into_stop)?;
         let lanes = config.kafka.partitions.unsigned_abs();
         stream::create(self.subscriber, &stream, lanes)
             .await

@@ -8,6 +8,7 @@
 //! What is read here is judged in `lane`.
 
 mod lane;
+mod out_of_sync;
 mod prepared;
 mod silence;
 
@@ -15,6 +16,7 @@ use std::time::SystemTime;
 
 use serde_json::{Value, json};
 use walbraid_consumer::holder::{self, Holder};
+use walbraid_consumer::marks::{self, Mark};
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::status::{self, LaneStatus, PreparedStatus};
 use walbraid_consumer::stream::Stream;
@@ -53,6 +55,7 @@ struct Subscriber {
     stream: Stream,
     /// The consumers' sessions, of all lanes.
     holders: Vec<Holder>,
+    marks: Vec<Mark>,
     lanes: Vec<(LaneStatus, PreparedStatus)>,
 }
 
@@ -64,17 +67,20 @@ pub(crate) async fn run(config: &Config, json: bool) -> Result<(), Stop> {
         lanes.push(answers.lane(number, end.as_ref()).await);
     }
     let omitted = config.sides.omitted();
+    let marks = answers.subscriber.as_ref().map(|one| &one.marks[..]);
     if json {
         let lanes: Vec<Value> = lanes.iter().map(|lane| lane.json(&config.stream)).collect();
         let away: Vec<&String> = answers.away.iter().map(|stop| &stop.message).collect();
         print_json(&json!({
             "stream": config.stream,
             "lanes": lanes,
+            "out_of_sync": marks.map(out_of_sync::json),
             "away": away,
             "not_configured": omitted.as_slice(),
         }));
     } else {
         lanes.iter().for_each(|lane| lane.print(&config.stream));
+        out_of_sync::print(marks.unwrap_or_default());
         for stop in &answers.away {
             line(format_args!("unavailable: {}", stop.message));
         }
@@ -236,7 +242,9 @@ async fn ask_subscriber(config: &Config) -> Result<Subscriber, Stop> {
         let prepared = status::prepared(&session, &stream.name, row.lane).await;
         lanes.push((row, prepared.map_err(Failure::into_stop)?));
     }
+    let marks = marks::read(&session, &stream.name).await;
     Ok(Subscriber {
+        marks: marks.map_err(Failure::into_stop)?,
         stream,
         holders: holders.map_err(Failure::into_stop)?,
         lanes,

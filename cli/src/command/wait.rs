@@ -24,6 +24,7 @@ use walbraid_schemas::{Body, Lsn, Stop, StopKind};
 use crate::args;
 use crate::config::Config;
 use crate::report::output::line;
+use crate::servers::out_of_sync;
 use crate::servers::progress;
 use crate::servers::refusal;
 use crate::servers::session::{self, OrStop, Session};
@@ -42,6 +43,7 @@ const ROW_AGE_MS: u64 = 1_500;
 /// Runs the command and says what was reached.
 pub(crate) async fn run(config: &Config, options: &args::Wait) -> Result<(), Stop> {
     let reached = wait(config, options.lsn, options.timeout).await?;
+    out_of_sync::warn(config, options.lsn.is_none()).await;
     line(format_args!("flushed {reached}"));
     Ok(())
 }

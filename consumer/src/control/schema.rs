@@ -29,7 +29,7 @@ pub const STEPS: [&str; VERSION as usize] = [
 ];
 
 /// What to do if marks cannot be stored.
-pub(crate) const UPGRADE_HINT: &str = "Run `walbraid setup` as the owner of schema \"walbraid\" to \
+pub const UPGRADE_HINT: &str = "Run `walbraid setup` as the owner of schema \"walbraid\" to \
     upgrade it. The stream can keep running.";
 
 /// Keeps two setups of one database apart ("walb", "inst").

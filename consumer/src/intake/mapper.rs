@@ -19,6 +19,7 @@
 //! time: while it waits for something that a later record needs, and when nothing can follow in the
 //! log any more. So it ends only when it is told to.
 
+mod marking;
 mod outlet;
 pub(crate) mod stored;
 
@@ -40,6 +41,7 @@ use walbraid_schemas::table::Table;
 use walbraid_wire::ConnectOptions;
 
 use crate::config::{Apply, Options, Subscriber};
+use crate::control::marks::Marker;
 use crate::error::{Failure, Retry, Trouble, in_time};
 use crate::intake::relation_cache::Known;
 use crate::intake::skipped::Skipped;
@@ -102,6 +104,7 @@ pub(crate) struct RecordMapper {
     trouble: Trouble,
     rules: TableRules,
     skipped: Skipped,
+    marks: Marker,
     /// Where the lane stood when reading began.
     position: Option<Position>,
 }
@@ -140,6 +143,7 @@ impl RecordMapper {
         topic: &str,
         metrics: LaneMetrics,
         rules: TableRules,
+        marks: Marker,
     ) -> Self {
         let trouble = Trouble::default();
         Self {
@@ -155,6 +159,7 @@ impl RecordMapper {
             trouble,
             rules,
             skipped: Skipped::default(),
+            marks,
             position: None,
         }
     }
@@ -190,6 +195,7 @@ impl RecordMapper {
         stop: CancellationToken,
     ) -> Self {
         self.position = Some(position);
+        self.marks.restart();
         let mut run = Some(run);
         let mut outlet = Outlet::new(resolved, changed, stop);
         // Whatever went wrong was told, or there is nobody to be told.
@@ -230,6 +236,9 @@ impl RecordMapper {
             };
             // The thread that reads ends only when it is told to, or has said why.
             let Some(batch) = batch else { return Ok(()) };
+            while let Some(chunk) = run.as_mut().and_then(fetch::Run::inventory_chunk) {
+                self.marks.receive(&chunk);
+            }
             if self.resolve(batch, questions, outlet).await?
                 && let Some(run) = run.take()
             {
@@ -313,6 +322,10 @@ impl RecordMapper {
         loop {
             let changes = self.known.changes();
             let resolved = self.record_as_known(record, outlet).await?;
+            if self.marks.needs_save() {
+                self.hand_over(outlet).await?;
+                self.save_marks(&outlet.stop).await?;
+            }
             if Instant::now() >= self.look_at {
                 // What is ready does not wait for the answer.
                 self.hand_over(outlet).await?;
@@ -486,6 +499,7 @@ impl RecordMapper {
     /// fails, or is silent, is opened anew by the next look: whatever is known is watched.
     async fn look(&mut self, outlet: &mut Outlet) -> Result<(), Failure> {
         let looked = self.look_now(outlet).await;
+        self.refresh_marks(&outlet.stop).await;
         self.look_at = Instant::now() + Duration::from_millis(LOOK_MS);
         looked
     }

@@ -4,6 +4,7 @@ use walbraid_apply::engine::Engine;
 use walbraid_kafka::topic::SchemaScan;
 
 use crate::config::application_name;
+use crate::control::marks::Marker;
 use crate::error::{Failure, Retry};
 use crate::intake::mapper::{RecordMapper, TableRules};
 use crate::lane::context::LaneContext;
@@ -42,6 +43,8 @@ impl Retained {
         let config = &lane.config;
         let topic = &config.kafka.topic;
         let copies = SchemaScan::new(lane.clients.reader(), topic, lane.partition());
+        let tables_marked = lane.metrics.tables_out_of_sync.clone();
+        let marks = Marker::new(&lane.stream, (*lane.options).clone(), tables_marked);
         let mapper = RecordMapper::new(
             Tables::with_options(
                 &config.registry,
@@ -54,6 +57,7 @@ impl Retained {
             &config.kafka.topic,
             lane.metrics.clone(),
             TableRules::new(&config.apply, &lane.options),
+            marks,
         );
         Ok(Self {
             epoch: 0,

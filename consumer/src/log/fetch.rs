@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
+use rdkafka::message::Headers;
 use rdkafka::message::Message;
 use rdkafka::{Offset, TopicPartitionList};
 use tokio::sync::mpsc;
@@ -26,6 +27,7 @@ use walbraid_kafka::client;
 use walbraid_kafka::error::is_unknown_topic;
 use walbraid_kafka::topic::{RECHECK_DELAY, UnknownTopicCount, find_twice, watermarks};
 use walbraid_schemas::chain::Position;
+use walbraid_schemas::inventory;
 use walbraid_schemas::{Envelope, Incarnation};
 
 use crate::error::Failure;
@@ -40,6 +42,9 @@ const BATCH_RECORDS_MAX: usize = 512;
 
 /// Bytes handed over at once, but for a record that is larger alone.
 const BATCH_BYTES_MAX: usize = 256 * 1024;
+
+/// No heartbeat is longer, so the headers of longer records need not be parsed.
+const HEARTBEAT_BYTES_MAX: usize = 96;
 
 /// Batches on their way.
 const BATCHES_MAX: usize = 4;
@@ -97,11 +102,18 @@ pub struct Reader {
 pub struct Run {
     /// What it reads.
     pub batches: mpsc::Receiver<Batch>,
+    /// Bounded by `batches`, because each chunk counts towards the size of its batch.
+    chunks: mpsc::UnboundedReceiver<Vec<u8>>,
     stop: CancellationToken,
     thread: JoinHandle<()>,
 }
 
 impl Run {
+    /// The next chunk of an inventory. It is available before the batch that contains its record.
+    pub(crate) fn inventory_chunk(&mut self) -> Option<Vec<u8>> {
+        self.chunks.try_recv().ok()
+    }
+
     /// Stops the thread and waits for it.
     pub async fn stop(mut self) {
         self.stop.cancel();
@@ -165,6 +177,7 @@ impl Reader {
         list.add_partition_offset(&self.topic, self.partition, Offset::Offset(offset))?;
         self.consumer.assign(&list)?;
         let (sender, batches) = mpsc::channel(BATCHES_MAX);
+        let (chunk_sender, chunks) = mpsc::unbounded_channel();
         let stop = CancellationToken::new();
         let thread = tokio::task::spawn_blocking({
             let (consumer, stop) = (Arc::clone(&self.consumer), stop.clone());
@@ -174,12 +187,13 @@ impl Reader {
                     let piece = Duration::from_millis(PIECE_MS);
                     watermarks(&consumer, &topic, partition, piece)
                 };
-                run(&consumer, &stop, &sender, filter, ask);
+                run(&consumer, &stop, &sender, &chunk_sender, filter, ask);
                 // An error only says that the client has nothing assigned, which is wanted.
                 let _ = consumer.unassign();
             }
         });
         Ok(Run {
+            chunks,
             batches,
             stop,
             thread,
@@ -314,6 +328,7 @@ fn run(
     consumer: &BaseConsumer<ReaderContext>,
     stop: &CancellationToken,
     sender: &mpsc::Sender<Batch>,
+    chunks: &mpsc::UnboundedSender<Vec<u8>>,
     mut filter: Filter,
     ask: impl Fn() -> KafkaResult<(i64, i64)>,
 ) {
@@ -323,7 +338,7 @@ fn run(
     // opens another at once: it is told when Kafka was asked and did not answer.
     let mut all_down: Option<KafkaError> = None;
     while !stop.is_cancelled() {
-        let (batch, trouble) = poll(consumer, &mut filter);
+        let (batch, trouble) = poll(consumer, chunks, &mut filter);
         if !batch.is_empty() {
             in_trouble_since = None;
             all_down = None;
@@ -389,9 +404,15 @@ fn run(
     }
 }
 
+fn inventory_chunk(message: &impl Message) -> Option<&[u8]> {
+    let mut all = message.headers()?.iter();
+    all.find(|header| header.key == inventory::HEADER)?.value
+}
+
 /// What is there, as far as it fits one batch, and what came in its way.
 fn poll(
     consumer: &BaseConsumer<ReaderContext>,
+    chunks: &mpsc::UnboundedSender<Vec<u8>>,
     filter: &mut Filter,
 ) -> (Vec<Record>, Option<KafkaError>) {
     let (mut batch, mut bytes, mut foreign) = (Vec::new(), 0, 0);
@@ -408,6 +429,12 @@ fn poll(
             Ok(message) => {
                 let payload = Bytes::copy_from_slice(message.payload().unwrap_or_default());
                 bytes += payload.len();
+                if payload.len() <= HEARTBEAT_BYTES_MAX
+                    && let Some(chunk) = inventory_chunk(&message)
+                {
+                    bytes += chunk.len();
+                    let _ = chunks.send(chunk.to_vec());
+                }
                 batch.push(Record {
                     offset: message.offset(),
                     payload,

@@ -24,6 +24,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::{Assembler, Begin, Encoder, Event, LinkPart, Relation};
+use walbraid_schemas::inventory::{Inventory, TableName};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_wire::Error;
 use walbraid_wire::replication::{ReplicationMessage, ReplicationReceiver, XLogData};
@@ -34,6 +35,7 @@ use crate::log::registry::SchemaRegistry;
 use crate::metrics::{Cause, Metrics};
 use crate::retry;
 use crate::source::feedback::{Status, Teller};
+use crate::source::inventory::Watcher;
 use crate::source::publication;
 use crate::stream::spool::Spools;
 use crate::writer::lane_writer::ClaimedLane;
@@ -45,6 +47,8 @@ const MESSAGES_PER_TURN: usize = 256;
 /// What the loop is told.
 #[derive(Debug, Clone)]
 pub(crate) struct Course {
+    /// The size limit of a record.
+    pub record_bytes_max: usize,
     /// Where the slot stood when it was taken: what ends at or below it is in the log.
     pub confirmed: Lsn,
     /// End the claim once everything in the log up to here is confirmed.
@@ -104,6 +108,9 @@ pub(crate) struct Carrier<'a> {
     names: &'a mut Names,
     received: Lsn,
     heard: Instant,
+    watcher: Watcher,
+    /// An inventory that waits for the end of the open transaction.
+    inventory: Option<Arc<Inventory>>,
 }
 
 impl<'a> Carrier<'a> {
@@ -139,6 +146,8 @@ impl<'a> Carrier<'a> {
             parts: Vec::new(),
             names,
             heard: Instant::now(),
+            watcher: Watcher::start(publisher, walsender),
+            inventory: None,
         }
     }
 
@@ -164,6 +173,7 @@ impl<'a> Carrier<'a> {
                 }
             }
         };
+        self.watcher.stop().await;
         self.lane.close().await;
         ended
     }
@@ -182,6 +192,12 @@ impl<'a> Carrier<'a> {
         status: &mut Status,
     ) -> Result<(), Failure> {
         loop {
+            self.watcher.received(self.received);
+            if let Some(inventory) = self.inventory.take_if(|_| self.assembler.is_idle()) {
+                self.lane
+                    .inventory(&inventory, self.course.record_bytes_max)
+                    .await?;
+            }
             let idle = self.assembler.is_idle() && self.lane.is_settled();
             self.teller.tell(self.received);
             let now = Instant::now();
@@ -202,6 +218,9 @@ impl<'a> Carrier<'a> {
                 () = self.shutdown.cancelled() => return Err(Failure::Shutdown),
                 report = self.lane.next_report(), if !self.lane.is_settled() => {
                     self.lane.report(report).await?;
+                }
+                Some(inventory) = self.watcher.next(), if self.inventory.is_none() => {
+                    self.inventory = Some(inventory);
                 }
                 message = receiver.next(), if reading => {
                     let message = message.map_err(|error| error::publisher(&error))?;
@@ -256,7 +275,7 @@ impl<'a> Carrier<'a> {
         self.heard = Instant::now();
         self.message(first).await?;
         for _ in 1..MESSAGES_PER_TURN {
-            if !self.lane.has_room() {
+            if !self.lane.has_room() || self.inventory.is_some() && self.assembler.is_idle() {
                 break;
             }
             let next = receiver
@@ -353,6 +372,8 @@ impl<'a> Carrier<'a> {
 
     /// Registers a shape, for as long as it takes, taking reports meanwhile.
     async fn register(&mut self, relation: &Relation) -> Result<(), Failure> {
+        let name = TableName::new(&relation.table.schema, &relation.table.name);
+        self.watcher.relation(relation.oid, name);
         if self.names.is_taken_over(relation) {
             tracing::warn!(
                 "table {} was replaced on the publisher (dropped and recreated, or renamed); \

@@ -17,6 +17,7 @@ use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::message::Header;
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::LinkPart;
+use walbraid_schemas::inventory::{self, Inventory};
 use walbraid_schemas::{
     Body, Change, Envelope, Heartbeat, Lsn, Stop, StopKind, Table, TableRef, headers,
 };
@@ -206,6 +207,23 @@ impl ClaimedLane {
     /// When the next heartbeat is due, if nothing is pending then.
     pub(crate) fn heartbeat_due(&self) -> Instant {
         self.started + Duration::from_millis(self.heartbeats.due_at_ms())
+    }
+
+    /// Writes an inventory, in the headers of heartbeats that cover no new WAL.
+    pub(crate) async fn inventory(
+        &mut self,
+        inventory: &Inventory,
+        record_bytes_max: usize,
+    ) -> Result<(), Failure> {
+        let incarnation = self.terms.life.incarnation;
+        for chunk in inventory::chunks(inventory, incarnation, record_bytes_max / 2) {
+            while !self.has_room() {
+                self.wait_for_reports().await?;
+            }
+            let envelope = self.envelope(self.heartbeats.covered(), Body::Heartbeat(Heartbeat {}));
+            self.send_with(&envelope, None, Some(chunk)).await?;
+        }
+        Ok(())
     }
 
     /// Writes a heartbeat.
@@ -421,13 +439,26 @@ impl ClaimedLane {
     }
 
     async fn send(&mut self, envelope: &Envelope, covers: Option<Lsn>) -> Result<(), Failure> {
+        self.send_with(envelope, covers, None).await
+    }
+
+    /// Sends a record, with a `chunk` of an inventory if there is one.
+    async fn send_with(
+        &mut self,
+        envelope: &Envelope,
+        covers: Option<Lsn>,
+        chunk: Option<Vec<u8>>,
+    ) -> Result<(), Failure> {
         record::fill(&mut self.buffer, self.terms.envelope_schema_id, envelope)?;
-        let copies = self.copies.take(self.buffer.len());
-        let copied_bytes: usize = copies.iter().map(|(_, value)| value.len()).sum();
+        let extra = match chunk {
+            Some(chunk) => vec![(inventory::HEADER.to_owned(), chunk)],
+            None => self.copies.take(self.buffer.len()),
+        };
+        let extra_bytes: usize = extra.iter().map(|(_, value)| value.len()).sum();
         loop {
             let sequence = self.progress.next_sequence();
             let headers = record::headers_of(envelope);
-            let headers = copies.iter().fold(headers, |all, (key, value)| {
+            let headers = extra.iter().fold(headers, |all, (key, value)| {
                 all.insert(Header {
                     key,
                     value: Some(value),
@@ -448,7 +479,7 @@ impl ClaimedLane {
         }
         self.progress.sent(
             covers,
-            self.buffer.len() + copied_bytes + RECORD_OVERHEAD_BYTES,
+            self.buffer.len() + extra_bytes + RECORD_OVERHEAD_BYTES,
         );
         if self.stall.waiting_since.is_none() {
             self.stall.waiting_since = Some(Instant::now());

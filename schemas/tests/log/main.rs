@@ -5,6 +5,7 @@
 
 mod avro;
 mod chain;
+mod inventory;
 mod lane;
 mod others;
 mod publisher;

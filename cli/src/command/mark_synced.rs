@@ -1,0 +1,44 @@
+//! `walbraid mark-synced`: clears out-of-sync marks after a manual repair. It compares no rows.
+
+use walbraid_consumer::marks::{self, Mark};
+use walbraid_consumer::policy::Failure;
+use walbraid_schemas::{Stop, StopKind};
+
+use crate::args;
+use crate::config::Config;
+use crate::report::output::line;
+use crate::servers::session::{self, OrStop};
+use crate::servers::unknown_stream;
+
+/// Clears the marks of the named tables, or none if one of the tables has no mark.
+pub(crate) async fn run(config: &Config, options: &args::MarkSynced) -> Result<(), Stop> {
+    let subscriber = session::writing_subscriber(config, "walbraid mark-synced").await?;
+    let stream = unknown_stream::require(config, &subscriber).await?.name;
+    let mut marks = marks::read(&subscriber, &stream)
+        .await
+        .map_err(Failure::into_stop)?;
+    let name = |mark: &Mark| mark.table.to_string();
+    let marked: Vec<String> = marks.iter().map(name).collect();
+    if let Some(table) = options.tables.iter().find(|table| !marked.contains(table)) {
+        let message = format!("table {table} is not marked out of sync");
+        let hint = "Give each name as `walbraid status` shows it, including the schema.";
+        return Err(Stop::new(StopKind::Usage, message).hint(hint));
+    }
+    // Without this privilege the DELETE would match no row, and report no error.
+    let privileged = "UPDATE walbraid.lanes SET lane = lane WHERE false";
+    subscriber
+        .execute(privileged, &[])
+        .await
+        .or_stop("subscriber")?;
+    marks.retain(|mark| options.all || options.tables.contains(&name(mark)));
+    if marks.is_empty() {
+        line("no table is marked out of sync");
+    }
+    for mark in &marks {
+        marks::clear(&subscriber, &stream, mark)
+            .await
+            .map_err(Failure::into_stop)?;
+        line(format_args!("cleared {}: {}", mark.table, mark.reason));
+    }
+    Ok(())
+}

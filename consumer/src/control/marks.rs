@@ -1,0 +1,16 @@
+//! Out-of-sync marks: the tables of a stream that may differ from the publisher's, and why.
+//!
+//! A marked table is still replicated. Its marks stay until they are cleared after a repair, or
+//! until the subscriber repeats the DDL that caused them.
+
+mod baseline;
+mod local;
+mod mark;
+mod marker;
+mod store;
+
+pub use super::schema::UPGRADE_HINT;
+pub use baseline::{pending, set_baseline};
+pub use mark::{Mark, REPAIR_HINT};
+pub(crate) use marker::Marker;
+pub use store::{clear, is_available, read};

@@ -1,0 +1,186 @@
+//! The last inventory that a subscriber has seen, and the marks that the next one causes.
+
+use std::collections::{BTreeMap, HashSet};
+
+use serde::{Deserialize, Serialize};
+use tokio_postgres::Client;
+use walbraid_schemas::inventory::{self, Difference, Inventory, Member, Remedy};
+
+use super::local::LocalTables;
+use super::mark::{Condition, Mark};
+use super::store;
+use crate::config::{Options, is_work_table};
+use crate::error::Failure;
+
+/// How many formerly published tables are remembered.
+const RETIRED_MAX: usize = 10_000;
+
+/// The content of a row of `walbraid.inventories`.
+#[derive(Default, Deserialize, Serialize)]
+pub(super) struct Baseline {
+    pub(super) inventory: Inventory,
+    /// For each member's OID, the subscriber's relation that holds its rows.
+    copies: BTreeMap<u32, u32>,
+    /// Formerly published tables, oldest first. A restarted producer may report them as displaced
+    /// again, which must not bring back a cleared mark.
+    retired: Vec<u32>,
+}
+
+/// Records the tables that a new stream starts with.
+pub async fn set_baseline(
+    client: &Client,
+    stream: &str,
+    inventory: Inventory,
+) -> Result<(), Failure> {
+    let mut baseline = Baseline::default();
+    baseline.advance(inventory, &LocalTables::read(client).await?);
+    baseline.save(client, stream).await
+}
+
+/// The marks that the consumer will set when it receives `inventory`.
+pub async fn pending(
+    client: &Client,
+    stream: &str,
+    inventory: &Inventory,
+    options: &Options,
+) -> Result<Vec<Mark>, Failure> {
+    if store::is_available(client).await?
+        && let Some(baseline) = Baseline::load(client, stream).await?
+        && baseline.inventory.taken < inventory.taken
+    {
+        return Ok(baseline.marks(inventory, &LocalTables::read(client).await?, options));
+    }
+    Ok(Vec::new())
+}
+
+impl Baseline {
+    pub(super) async fn load(client: &Client, stream: &str) -> Result<Option<Self>, Failure> {
+        let select = "SELECT baseline FROM walbraid.inventories WHERE stream = $1";
+        let Some(row) = client.query_opt(select, &[&stream]).await? else {
+            return Ok(None);
+        };
+        let baseline = serde_json::from_slice(row.try_get(0)?).inspect_err(|error| {
+            tracing::warn!(stream, %error, "ignoring a damaged row of walbraid.inventories");
+        });
+        Ok(baseline.ok())
+    }
+
+    pub(super) async fn save(&self, client: &Client, stream: &str) -> Result<(), Failure> {
+        let upsert = "INSERT INTO walbraid.inventories_writer (stream, baseline) VALUES ($1, $2)
+                      ON CONFLICT (stream) DO UPDATE SET baseline = excluded.baseline";
+        let json = serde_json::to_vec(self).expect("all map keys are integers");
+        client.execute(upsert, &[&stream, &json]).await?;
+        Ok(())
+    }
+
+    /// The marks for what changed between this baseline and `next`.
+    pub(super) fn marks(
+        &self,
+        next: &Inventory,
+        local: &LocalTables,
+        options: &Options,
+    ) -> Vec<Mark> {
+        let differences = inventory::differences(&self.inventory, next);
+        let mut marks: Vec<Mark> = differences
+            .iter()
+            .filter_map(|one| self.mark(one, local))
+            .collect();
+        let known: HashSet<u32> = self.oids().chain(self.retired.iter().copied()).collect();
+        for (_, table) in next
+            .displaced
+            .iter()
+            .filter(|(oid, _)| !known.contains(oid))
+        {
+            let reason = "on the publisher, it was replaced by another table";
+            marks.push(Mark::new(table.clone(), "replaced", reason));
+        }
+        marks.retain(|mark| {
+            let (schema, name) = (&mark.table.schema, &mark.table.name);
+            let is_skipped = is_work_table(schema, name) && local.oid(&mark.table).is_none();
+            !(is_skipped || options.excludes(schema, name) || local.resolves(mark))
+        });
+        marks
+    }
+
+    fn mark(&self, difference: &Difference<'_>, local: &LocalTables) -> Option<Mark> {
+        let Difference {
+            member,
+            cause,
+            event,
+            remedy,
+            ..
+        } = difference;
+        let (name, target) = (&member.table, member.target().clone());
+        let mut mark = match member.root {
+            Some(_) => {
+                let reason = format!("on the publisher, its partition {name} {event}");
+                Mark::new(target, cause, reason).about(name.to_string())
+            }
+            None => Mark::new(target, cause, format!("on the publisher, it {event}")),
+        };
+        let copy = self.copies.get(&member.oid).copied();
+        mark.until = match remedy {
+            Some(Remedy::Remove) => {
+                // A subscriber without the table has no stale rows.
+                let relation = copy
+                    .or(namesake(member, local))
+                    .or(local.oid(&mark.table))?;
+                Some(Condition {
+                    relation,
+                    belongs: false,
+                })
+            }
+            Some(Remedy::Adopt) => copy.map(|relation| Condition {
+                relation,
+                belongs: true,
+            }),
+            _ => None,
+        };
+        Some(mark)
+    }
+
+    /// Makes `next` the baseline.
+    pub(super) fn advance(&mut self, next: Inventory, local: &LocalTables) {
+        let previous = std::mem::replace(&mut self.inventory, next);
+        let mut known: HashSet<u32> = self.oids().collect();
+        self.copies.retain(|oid, _| known.contains(oid));
+        known.extend(&self.retired);
+        let displaced = self.inventory.displaced.iter().map(|(oid, _)| *oid);
+        let former = previous
+            .members
+            .iter()
+            .map(|member| member.oid)
+            .chain(displaced);
+        self.retired.extend(former.filter(|oid| known.insert(*oid)));
+        self.retired
+            .drain(..self.retired.len().saturating_sub(RETIRED_MAX));
+        self.find_copies(local);
+    }
+
+    /// Updates which local relation holds each member's rows, and returns whether any changed. A
+    /// missing relation is remembered: the subscriber may be the first to drop or rename it.
+    pub(super) fn find_copies(&mut self, local: &LocalTables) -> bool {
+        let mut changed = false;
+        for member in &self.inventory.members {
+            let known = self.copies.get(&member.oid).copied();
+            if let Some(copy) = namesake(member, local)
+                .or(known)
+                .or(local.oid(member.target()))
+            {
+                changed |= self.copies.insert(member.oid, copy) != Some(copy);
+            }
+        }
+        changed
+    }
+
+    fn oids(&self) -> impl Iterator<Item = u32> {
+        self.inventory.members.iter().map(|member| member.oid)
+    }
+}
+
+/// The subscriber's table or partition that has the member's name and receives its changes.
+fn namesake(member: &Member, local: &LocalTables) -> Option<u32> {
+    local
+        .oid(&member.table)
+        .filter(|oid| local.belongs(*oid, member.target()))
+}

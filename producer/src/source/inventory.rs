@@ -1,0 +1,13 @@
+//! Takes inventories of the published tables from the publisher's catalog.
+//!
+//! Nothing is installed on the publisher, and no logical message is trusted. Catalog queries lock
+//! no user table. Only a table that has recently become published or got a new file is examined.
+
+mod catalog;
+mod membership;
+mod probe;
+mod survey;
+mod watcher;
+
+pub use survey::take_inventory;
+pub(crate) use watcher::Watcher;

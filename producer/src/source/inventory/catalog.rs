@@ -1,0 +1,249 @@
+//! One snapshot of the catalog rows that decide which tables are published.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+
+use tokio_postgres::Row;
+use walbraid_schemas::fingerprint;
+use walbraid_schemas::inventory::{self, TableName};
+use walbraid_wire::{Error, Sql};
+
+use crate::config::Publisher;
+
+/// The command that wrote a catalog row. Later commands compare greater.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub(super) struct Stamp {
+    age: Reverse<u32>,
+    pub(super) command: u32,
+    pub(super) xid: u32,
+}
+
+impl Stamp {
+    /// The SQL for the stamp of `row`.
+    fn sql(row: &str) -> String {
+        format!("array[age({row}.xmin), {row}.cmin::text::int8, {row}.xmin::text::int8]")
+    }
+
+    fn read(row: &Row, column: &str) -> Result<Self, Error> {
+        let parts: Vec<Option<i64>> = row.try_get(column)?;
+        // A frozen xid can have a negative age, which becomes a very high one here.
+        let part = |at: usize| parts.get(at).copied().flatten().unwrap_or(-1) as u32;
+        Ok(Self {
+            age: Reverse(part(0)),
+            command: part(1),
+            xid: part(2),
+        })
+    }
+}
+
+/// An ordinary or partitioned table.
+pub(super) struct Table {
+    pub(super) oid: u32,
+    pub(super) name: TableName,
+    pub(super) schema: u32,
+    pub(super) parent: Option<u32>,
+    pub(super) is_leaf: bool,
+    pub(super) is_logged: bool,
+    pub(super) file: u32,
+    /// TRUNCATE resets the row estimate; VACUUM FULL and CLUSTER set it.
+    pub(super) has_estimate: bool,
+    /// It was created with PARTITION OF and has never been detached.
+    pub(super) is_original_partition: bool,
+    pub(super) created: Stamp,
+    pub(super) altered: Stamp,
+    pub(super) attached: Stamp,
+    pub(super) entered_schema: Stamp,
+}
+
+/// A publication with its options.
+pub(super) struct Publication {
+    pub(super) summary: inventory::Publication,
+    pub(super) all_tables: bool,
+    pub(super) via_root: bool,
+    /// One bit for each published operation, and one for generated columns.
+    pub(super) operations: i32,
+    pub(super) tables: HashMap<u32, Listing>,
+    pub(super) schemas: HashMap<u32, Listing>,
+}
+
+/// A table or schema that a publication names.
+pub(super) struct Listing {
+    pub(super) added: Stamp,
+    pub(super) filter: Option<String>,
+    pub(super) columns: Option<String>,
+    /// It is named in an EXCEPT clause.
+    pub(super) is_exception: bool,
+}
+
+/// The snapshot.
+pub(super) struct Catalog {
+    pub(super) taken: (u32, u64, i64),
+    pub(super) publications: Vec<Publication>,
+    pub(super) tables: BTreeMap<u32, Table>,
+    /// The age of the slot's `catalog_xmin`.
+    horizon: Option<i32>,
+}
+
+const POSITION: &str = "
+select ('x' || left(pg_walfile_name(lsn), 8))::bit(32)::int8, (lsn - '0/0')::int8,
+       (extract(epoch from clock_timestamp()) * 1e6)::int8,
+       (select age(catalog_xmin) from pg_replication_slots where slot_name = $1)
+  from pg_current_wal_flush_lsn() lsn";
+
+/// Columns that older servers lack are read through JSON.
+const PUBLICATIONS: &str = "
+select oid, pubname, to_jsonb(p)::text, xmin::text::oid, puballtables, pubviaroot,
+       pubinsert::int4 + 2 * pubupdate::int4 + 4 * pubdelete::int4 + 8 * pubtruncate::int4
+       + 16 * coalesce(to_jsonb(p) ->> 'pubgencols' = 's', false)::int4
+  from pg_publication p where pubname = any ($1) order by oid";
+
+impl Catalog {
+    /// Reads the snapshot. After an error the session must not be used again.
+    pub(super) async fn read(sql: &Sql, settings: &Publisher) -> Result<Self, Error> {
+        sql.batch_execute("begin isolation level repeatable read read only")
+            .await?;
+        let row = sql.query_one(POSITION, &[&settings.slot]).await?;
+        let (timeline, lsn): (i64, i64) = (row.try_get(0)?, row.try_get(1)?);
+        let mut publications = Vec::new();
+        for row in sql.query(PUBLICATIONS, &[&settings.publications]).await? {
+            publications.push(publication(sql, &row).await?);
+        }
+        let tables = tables(sql).await?;
+        sql.batch_execute("commit").await?;
+        Ok(Self {
+            taken: (timeline as u32, lsn as u64, row.try_get(2)?),
+            publications,
+            tables,
+            horizon: row.try_get(3)?,
+        })
+    }
+
+    /// Whether the slot may not have passed this command yet.
+    pub(super) fn is_recent(&self, stamp: Stamp) -> bool {
+        self.horizon
+            .is_some_and(|horizon| i64::from(stamp.age.0) <= horizon.into())
+    }
+}
+
+async fn publication(sql: &Sql, row: &Row) -> Result<Publication, Error> {
+    let mut summary = inventory::Publication::default();
+    summary.oid = row.try_get(0)?;
+    summary.name = row.try_get(1)?;
+    summary.settings = fingerprint::of(row.try_get(2)?);
+    summary.xid = row.try_get(3)?;
+    let tables = "prrelid from pg_publication_rel l where prpubid = $1";
+    let schemas = "pnnspid from pg_publication_namespace l where pnpubid = $1";
+    let (all_tables, via_root, operations) = (row.try_get(4)?, row.try_get(5)?, row.try_get(6)?);
+    let tables = listings(sql, tables, summary.oid).await?;
+    let schemas = match sql.server_version().major {
+        15.. => listings(sql, schemas, summary.oid).await?,
+        _ => HashMap::new(),
+    };
+    Ok(Publication {
+        summary,
+        all_tables,
+        via_root,
+        operations,
+        tables,
+        schemas,
+    })
+}
+
+async fn listings(
+    sql: &Sql,
+    source: &str,
+    publication: u32,
+) -> Result<HashMap<u32, Listing>, Error> {
+    let query = format!(
+        "select {} as added, to_jsonb(l) ->> 'prqual', to_jsonb(l) ->> 'prattrs',
+                to_jsonb(l) ->> 'prexcept' is not distinct from 'true', {source}",
+        Stamp::sql("l")
+    );
+    let listing = |row: &Row| {
+        let listing = Listing {
+            added: Stamp::read(row, "added")?,
+            filter: row.try_get(1)?,
+            columns: row.try_get(2)?,
+            is_exception: row.try_get(3)?,
+        };
+        Ok((row.try_get(4)?, listing))
+    };
+    sql.query(&query, &[&publication])
+        .await?
+        .iter()
+        .map(listing)
+        .collect()
+}
+
+/// No DDL updates the `pg_attribute` row of `ctid`, so its stamp is the table's creation. ATTACH
+/// and DETACH update the rows of all user columns.
+async fn tables(sql: &Sql) -> Result<BTreeMap<u32, Table>, Error> {
+    let [created, altered, attached, entered_schema] = ["a", "c", "i", "d"].map(Stamp::sql);
+    let query = format!(
+        "select c.oid, n.nspname, c.relname, n.oid, i.inhparent, c.relkind = 'r',
+                c.relpersistence = 'p', c.relfilenode, c.reltuples >= 0,
+                c.relispartition and (
+                    select count(*) > 0 from pg_attribute u
+                     where u.attrelid = c.oid and u.attnum > 0
+                       and u.xmin = a.xmin and u.cmin = a.cmin),
+                {created} as created, {altered} as altered, {attached} as attached,
+                {entered_schema} as entered_schema
+           from pg_class c
+           join pg_namespace n on n.oid = c.relnamespace
+           join pg_attribute a on a.attrelid = c.oid and a.attnum = -1
+           left join pg_inherits i
+             on i.inhrelid = c.oid and c.relispartition and not i.inhdetachpending
+           left join lateral (
+                select xmin, cmin from pg_depend
+                 where classid = c.tableoid and objid = c.oid and refclassid = n.tableoid
+                 limit 1) d on true
+          where c.relkind in ('r', 'p') and c.relpersistence <> 't' and c.oid >= 16384
+            and n.nspname <> 'walbraid'"
+    );
+    let table = |row: &Row| {
+        let table = Table {
+            oid: row.try_get(0)?,
+            name: TableName::new(row.try_get::<_, &str>(1)?, row.try_get::<_, &str>(2)?),
+            schema: row.try_get(3)?,
+            parent: row.try_get(4)?,
+            is_leaf: row.try_get(5)?,
+            is_logged: row.try_get(6)?,
+            file: row.try_get(7)?,
+            has_estimate: row.try_get(8)?,
+            is_original_partition: row.try_get(9)?,
+            created: Stamp::read(row, "created")?,
+            altered: Stamp::read(row, "altered")?,
+            attached: Stamp::read(row, "attached")?,
+            entered_schema: Stamp::read(row, "entered_schema")?,
+        };
+        Ok((table.oid, table))
+    };
+    sql.query(&query, &[]).await?.iter().map(table).collect()
+}
+
+/// A cheap value that changes whenever the snapshot would. `None` if this is not the server on
+/// which process `walsender` holds the slot, as can happen during a failover.
+pub(super) async fn version(
+    sql: &Sql,
+    slot: &str,
+    walsender: i32,
+) -> Result<Option<String>, Error> {
+    let mut catalogs = vec![
+        "pg_class where relkind in ('r', 'p') and relpersistence <> 't'",
+        "pg_namespace",
+        "pg_inherits",
+        "pg_publication",
+        "pg_publication_rel",
+    ];
+    if sql.server_version().major >= 15 {
+        catalogs.push("pg_publication_namespace");
+    }
+    let sum = |from| format!("(select sum(hashtextextended(xmin::text, 0)) from {from})");
+    let sums: Vec<String> = catalogs.into_iter().map(sum).collect();
+    let query = format!(
+        "select row({})::text from pg_replication_slots where slot_name = $1 and active_pid = $2",
+        sums.join(", ")
+    );
+    let row = sql.query_opt(&query, &[&slot, &walsender]).await?;
+    Ok(row.map(|row| row.try_get(0)).transpose()?)
+}

@@ -1,0 +1,109 @@
+//! Works out how a table is published, following pgoutput's rules.
+
+use std::collections::BTreeSet;
+use std::iter::successors;
+
+use walbraid_schemas::fingerprint;
+use walbraid_schemas::inventory::Member;
+
+use super::catalog::{Catalog, Publication, Stamp, Table};
+
+/// One reason why a publication covers a table.
+struct Route<'a> {
+    publication: &'a Publication,
+    /// The ancestor that the publication names; 0 is the table itself.
+    level: usize,
+    /// The ancestor under whose name this route publishes changes.
+    target: usize,
+    /// The commands that made the publication cover the ancestor at `level`.
+    stamps: Vec<Stamp>,
+}
+
+/// The inventory's member for `table`, not yet examined, and the command that made it published.
+pub(super) fn of(catalog: &Catalog, table: &Table) -> Option<(Member, Stamp)> {
+    let lineage: Vec<&Table> =
+        successors(Some(table), |child| catalog.tables.get(&child.parent?)).collect();
+    let routes: Vec<Route<'_>> = catalog
+        .publications
+        .iter()
+        .flat_map(|one| routes(one, &lineage))
+        .collect();
+    let target = routes.iter().map(|route| route.target).max()?;
+    let mut member = Member::default();
+    member.oid = table.oid;
+    member.table = table.name.clone();
+    member.root = (target > 0).then(|| lineage[target].name.clone());
+    member.file = table.file;
+    member.definition = definition(&routes, target, lineage[target]);
+    let mut entries = Vec::new();
+    for route in &routes {
+        let partitions = lineage[..route.level.max(target)].iter();
+        let links = route.stamps.iter().copied();
+        if table.is_logged {
+            let all = links
+                .clone()
+                .chain(partitions.clone().map(|one| one.attached));
+            let xids: String = all.map(|stamp| format!("{} ", stamp.xid)).collect();
+            member
+                .routes
+                .push((route.publication.summary.oid, fingerprint::of(&xids)));
+        }
+        let attached = partitions.filter(|one| !one.is_original_partition);
+        entries.push(
+            links
+                .chain(attached.map(|one| one.attached))
+                .fold(table.created, Stamp::max),
+        );
+    }
+    Some((member, entries.into_iter().min()?))
+}
+
+fn routes<'a>(publication: &'a Publication, lineage: &[&Table]) -> Vec<Route<'a>> {
+    let route = |level, top, stamps| Route {
+        publication,
+        level,
+        target: if publication.via_root { top } else { 0 },
+        stamps,
+    };
+    let mut routes = Vec::new();
+    if publication.all_tables {
+        routes.push(route(0, lineage.len() - 1, Vec::new()));
+    }
+    for (level, table) in lineage.iter().enumerate() {
+        match publication.tables.get(&table.oid) {
+            Some(listing) if listing.is_exception => return Vec::new(),
+            Some(listing) => routes.push(route(level, level, vec![listing.added])),
+            None => {}
+        }
+        if let Some(listing) = publication.schemas.get(&table.schema) {
+            routes.push(route(
+                level,
+                level,
+                vec![listing.added, table.entered_schema],
+            ));
+        }
+    }
+    routes
+}
+
+/// Operations and row filters are combined with OR, so one route without a filter disables all.
+fn definition(routes: &[Route<'_>], level: usize, target: &Table) -> i64 {
+    let operations = routes
+        .iter()
+        .fold(0, |all, route| all | route.publication.operations);
+    let listings = routes
+        .iter()
+        .filter(|route| route.target == level)
+        .map(|route| {
+            let Publication {
+                tables, schemas, ..
+            } = route.publication;
+            schemas.get(&target.schema).or(tables.get(&target.oid))
+        });
+    let filters: Option<BTreeSet<&str>> =
+        listings.clone().map(|one| one?.filter.as_deref()).collect();
+    let columns: Option<BTreeSet<&str>> = listings.map(|one| one?.columns.as_deref()).collect();
+    let [filters, columns] =
+        [filters, columns].map(|set| String::from_iter(set.unwrap_or_default()));
+    fingerprint::of(&format!("{operations} {filters} {columns}"))
+}

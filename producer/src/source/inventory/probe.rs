@@ -1,0 +1,65 @@
+//! Examines a table for rows that were written before it became published.
+//!
+//! The inventory is taken some time after the DDL, when a table that was empty may have been
+//! filled. Comparing the rows' `xmin` and `cmin` with the catalog's tells the two cases apart. No
+//! column values are read, but the role needs SELECT on the table.
+
+use walbraid_schemas::inventory::Entry;
+use walbraid_schemas::quote;
+use walbraid_wire::{Error, Sql};
+
+use super::catalog::{Stamp, Table};
+
+/// The number of rows examined. The oldest rows are normally at the start of a table.
+const ROWS_MAX: u32 = 100_000;
+
+pub(super) async fn is_empty(sql: &Sql, table: &Table) -> Result<bool, Error> {
+    let query = "select pg_relation_size($1::oid) is not distinct from 0";
+    Ok(sql.query_one(query, &[&table.oid]).await?.try_get(0)?)
+}
+
+/// What a table that is not empty now contained at `entered`.
+///
+/// If its very first row version is not visible, all earlier rows may have been updated since, or
+/// be uncommitted. Only a table that `is_new` is then assumed to have been empty.
+pub(super) async fn entry(
+    sql: &Sql,
+    table: &Table,
+    entered: Stamp,
+    is_new: bool,
+) -> Result<Entry, Error> {
+    let name = quote::qualified(&table.name.schema, &table.name.name);
+    let Stamp { xid, command, .. } = entered;
+    let query = format!(
+        "select exists (
+                    select from (select xmin, cmin from only {name} limit {ROWS_MAX}) r
+                     where case when xmin = '{xid}'::xid then cmin::text::int8 < {command}
+                                else age(xmin) not between 0 and age('{xid}'::xid) end),
+                exists (select from only {name} where ctid = '(0,1)')"
+    );
+    let row = sql.query_one(&query, &[]).await?;
+    Ok(match (row.try_get(0)?, row.try_get(1)? || is_new) {
+        (true, _) => Entry::WithRows,
+        (false, true) => Entry::FilledLater,
+        (false, false) => Entry::Unknown,
+    })
+}
+
+/// Whether the last ALTER TABLE rewrote the rows without changing a column. VACUUM FULL keeps each
+/// row's `xmin`, and rows that follow a TRUNCATE have a later command.
+pub(super) async fn is_rewritten(sql: &Sql, table: &Table) -> Result<bool, Error> {
+    let name = quote::qualified(&table.name.schema, &table.name.name);
+    let Stamp { xid, command, .. } = table.altered;
+    let query = format!(
+        "select exists (
+             select from (select xmin, cmin from only {name} limit 1) r
+              where xmin = '{xid}'::xid and cmin::text::int8 <= {command})
+            and ($2 or not exists (
+             select from pg_attribute where attrelid = $1 and xmin = '{xid}'::xid))"
+    );
+    let is_new = table.created.xid == xid;
+    Ok(sql
+        .query_one(&query, &[&table.oid, &is_new])
+        .await?
+        .try_get(0)?)
+}

@@ -1,0 +1,125 @@
+//! Builds an inventory from a catalog snapshot, examining only the tables that changed.
+
+use std::collections::HashMap;
+
+use walbraid_schemas::inventory::{Entry, Inventory, Member, Storage};
+use walbraid_wire::{Error, Sql, SqlState};
+
+use super::catalog::{Catalog, Stamp, Table};
+use super::{membership, probe};
+use crate::config::Publisher;
+use crate::source::connect;
+
+/// A probe must see all rows, from the start of the table, and must not queue for a lock.
+const SETTINGS: &str = "set lock_timeout = 50; set row_security = off; \
+    set synchronize_seqscans = off; set jit = off; set max_parallel_workers_per_gather = 0";
+
+/// The tables that the stream publishes now.
+pub async fn take_inventory(settings: &Publisher) -> Result<Inventory, Error> {
+    let sql = open(settings).await?;
+    let survey = take(&sql, settings, None).await?;
+    sql.close().await?;
+    Ok(survey.inventory)
+}
+
+pub(super) async fn open(settings: &Publisher) -> Result<Sql, Error> {
+    let sql = connect::sql(settings).await?;
+    sql.batch_execute(SETTINGS).await?;
+    Ok(sql)
+}
+
+/// An inventory, and whether it is worth taking again.
+pub(super) struct Survey {
+    pub(super) inventory: Inventory,
+    /// A table could not be examined because it was locked, renamed or dropped.
+    pub(super) was_disturbed: bool,
+}
+
+/// Takes an inventory, reusing the results in `previous` for tables that have not changed.
+pub(super) async fn take(
+    sql: &Sql,
+    settings: &Publisher,
+    previous: Option<&Inventory>,
+) -> Result<Survey, Error> {
+    let catalog = Catalog::read(sql, settings).await?;
+    let known = previous.iter().flat_map(|inventory| &inventory.members);
+    let known: HashMap<u32, &Member> = known.map(|member| (member.oid, member)).collect();
+    let mut inventory = Inventory::default();
+    inventory.taken = catalog.taken;
+    inventory
+        .publications
+        .extend(catalog.publications.iter().map(|one| one.summary.clone()));
+    let mut was_disturbed = false;
+    for table in catalog.tables.values().filter(|table| table.is_leaf) {
+        let Some((mut member, entered)) = membership::of(&catalog, table) else {
+            continue;
+        };
+        if entered == table.created {
+            member.entry = Entry::Created;
+        }
+        let has_new_file = table.file != table.oid;
+        if has_new_file && member.root.is_some() && !table.has_estimate {
+            member.storage = Storage::Truncated;
+        }
+        // An earlier producer has reported what happened before the slot's horizon.
+        let is_news = |stamp| table.is_logged && (previous.is_some() || catalog.is_recent(stamp));
+        let mut doubts = Doubts {
+            entered: (member.entry == Entry::Unknown && is_news(entered)).then_some(entered),
+            file: has_new_file && is_news(table.altered),
+            is_new: catalog.is_recent(table.created),
+        };
+        let known = known
+            .get(&table.oid)
+            .filter(|known| known.routes == member.routes);
+        if let Some(known) = known {
+            doubts.entered = None;
+            if known.file == member.file {
+                doubts.file = false;
+                member.storage = known.storage;
+            }
+        }
+        if let Err(error) = examine(sql, table, doubts, &mut member).await {
+            match error.sqlstate() {
+                Some(SqlState::INSUFFICIENT_PRIVILEGE) => {}
+                Some(SqlState::LOCK_NOT_AVAILABLE | SqlState::UNDEFINED_TABLE) => {
+                    was_disturbed = true
+                }
+                _ => return Err(error),
+            }
+        }
+        member.entry = known.map_or(member.entry, |known| known.entry);
+        inventory.members.push(member);
+    }
+    Ok(Survey {
+        inventory,
+        was_disturbed,
+    })
+}
+
+/// What the catalog does not tell about a table.
+struct Doubts {
+    /// Whether it had rows at this command.
+    entered: Option<Stamp>,
+    /// Why it has a new file.
+    file: bool,
+    is_new: bool,
+}
+
+async fn examine(
+    sql: &Sql,
+    table: &Table,
+    doubts: Doubts,
+    member: &mut Member,
+) -> Result<(), Error> {
+    if (doubts.entered.is_some() || doubts.file) && probe::is_empty(sql, table).await? {
+        member.entry = Entry::Empty;
+        return Ok(());
+    }
+    if let Some(entered) = doubts.entered {
+        member.entry = probe::entry(sql, table, entered, doubts.is_new).await?;
+    }
+    if doubts.file && probe::is_rewritten(sql, table).await? {
+        member.storage = Storage::Rewritten;
+    }
+    Ok(())
+}

@@ -1,0 +1,217 @@
+//! A task that takes an inventory when a claim starts and whenever the published tables change.
+//!
+//! Replication never waits for it. It polls only while the publisher writes WAL, and otherwise
+//! holds no connection. A failed poll is repeated; the next inventory includes what it missed.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use walbraid_schemas::Lsn;
+use walbraid_schemas::inventory::{Inventory, Member, Storage, TableName};
+use walbraid_wire::{Error, Sql};
+
+use super::{catalog, survey};
+use crate::config::Publisher;
+
+/// The bounds of the pause between polls.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// The pause grows with the number of published tables, which limits the cost of polling.
+const PAUSE_PER_TABLE: Duration = Duration::from_millis(1);
+
+/// How long polling continues after the last WAL. A commit is decoded before it becomes visible.
+const LINGER: Duration = Duration::from_secs(3);
+
+/// The longest time without a poll, the time limit of one, and how long polls may fail unreported.
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// How often an inventory is put off because a table could not be examined.
+const POSTPONEMENTS_MAX: u32 = 5;
+
+/// The handle of the task. Dropping it cancels the task.
+pub(crate) struct Watcher {
+    inventories: mpsc::Receiver<Arc<Inventory>>,
+    relations: mpsc::UnboundedSender<(u32, TableName)>,
+    received: Arc<AtomicU64>,
+    task: JoinSet<()>,
+}
+
+impl Watcher {
+    /// Watches the server on which process `walsender` holds the slot.
+    pub(crate) fn start(settings: &Publisher, walsender: i32) -> Self {
+        let (output, inventories) = mpsc::channel(2);
+        let (relations, input) = mpsc::unbounded_channel();
+        let received = Arc::default();
+        let poller = Poller {
+            settings: settings.clone(),
+            walsender,
+            session: None,
+            version: None,
+            latest: None,
+            sent: None,
+            input,
+            relations: BTreeSet::new(),
+            postponements: 0,
+        };
+        let mut task = JoinSet::new();
+        task.spawn(poller.run(Arc::clone(&received), output));
+        Self {
+            inventories,
+            relations,
+            received,
+            task,
+        }
+    }
+
+    /// Notes how far the walsender has read.
+    pub(crate) fn received(&self, lsn: Lsn) {
+        self.received.store(lsn.0, Ordering::Relaxed);
+    }
+
+    /// Notes a table whose changes are being sent. It may be gone before the next poll.
+    pub(crate) fn relation(&self, oid: u32, name: TableName) {
+        let _ = self.relations.send((oid, name));
+    }
+
+    /// The next inventory to write. Cancel-safe.
+    pub(crate) async fn next(&mut self) -> Option<Arc<Inventory>> {
+        self.inventories.recv().await
+    }
+
+    /// Cancels and awaits the task.
+    pub(crate) async fn stop(mut self) {
+        self.task.shutdown().await;
+    }
+}
+
+struct Poller {
+    settings: Publisher,
+    walsender: i32,
+    session: Option<Sql>,
+    /// The catalog version of `latest`.
+    version: Option<String>,
+    latest: Option<Arc<Inventory>>,
+    sent: Option<Arc<Inventory>>,
+    input: mpsc::UnboundedReceiver<(u32, TableName)>,
+    /// Tables seen in the stream that are not in `latest`.
+    relations: BTreeSet<(u32, TableName)>,
+    postponements: u32,
+}
+
+impl Poller {
+    async fn run(mut self, received: Arc<AtomicU64>, output: mpsc::Sender<Arc<Inventory>>) {
+        let (mut lsn, mut active_at, mut polled_at) = (0, Instant::now(), Instant::now());
+        let (mut failing_since, mut warned) = (None, false);
+        loop {
+            let now = received.load(Ordering::Relaxed);
+            if std::mem::replace(&mut lsn, now) != now || self.version.is_none() {
+                active_at = Instant::now();
+            }
+            if polled_at < active_at + LINGER || polled_at.elapsed() >= LIMIT {
+                polled_at = Instant::now();
+                let error = match tokio::time::timeout(LIMIT, self.poll()).await {
+                    Ok(result) => result.err().map(|error| error.to_string()),
+                    Err(_) => Some("the publisher did not respond".to_owned()),
+                };
+                if let Some(error) = error {
+                    self.version = None;
+                    tracing::debug!(error, "could not list the published tables");
+                    let is_lasting = failing_since.get_or_insert(polled_at).elapsed() >= LIMIT;
+                    if is_lasting && !std::mem::replace(&mut warned, true) {
+                        tracing::warn!(error, "cannot track the published tables; retrying");
+                    }
+                } else {
+                    (failing_since, warned) = (None, false);
+                    self.send(&output).await;
+                }
+            } else if let Some(sql) = self.session.take() {
+                let _ = tokio::time::timeout(PAUSE_MIN, sql.close()).await;
+            }
+            let tables = self
+                .latest
+                .as_ref()
+                .map_or(0, |latest| latest.members.len());
+            tokio::time::sleep((PAUSE_PER_TABLE * tables as u32).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+        }
+    }
+
+    async fn poll(&mut self) -> Result<(), Error> {
+        while let Ok((oid, name)) = self.input.try_recv() {
+            let members = self
+                .latest
+                .as_ref()
+                .map_or(&[][..], |latest| &latest.members);
+            if members
+                .binary_search_by_key(&oid, |member| member.oid)
+                .is_err()
+            {
+                self.relations.insert((oid, name));
+            }
+        }
+        let sql = match self.session.take() {
+            Some(sql) => sql,
+            None => survey::open(&self.settings).await?,
+        };
+        let version = catalog::version(&sql, &self.settings.slot, self.walsender).await?;
+        if version.is_none() {
+            return Err(Error::Closed { source: None });
+        }
+        if version != self.version || !self.relations.is_empty() {
+            let mut survey = survey::take(&sql, &self.settings, self.latest.as_deref()).await?;
+            if survey.was_disturbed && self.postponements < POSTPONEMENTS_MAX {
+                self.postponements += 1;
+                self.version = None;
+            } else {
+                survey.inventory.displaced = self.displaced(&survey.inventory);
+                self.latest = Some(Arc::new(survey.inventory));
+                (self.version, self.postponements) = (version, 0);
+            }
+        }
+        self.session = Some(sql);
+        Ok(())
+    }
+
+    fn displaced(&mut self, inventory: &Inventory) -> Vec<(u32, TableName)> {
+        let own_name = inventory
+            .members
+            .iter()
+            .filter(|member| member.root.is_none());
+        let oids: HashMap<_, _> = own_name.map(|member| (&member.table, member.oid)).collect();
+        let seen = std::mem::take(&mut self.relations).into_iter();
+        seen.filter(|(oid, name)| oids.get(name).is_some_and(|now| now != oid))
+            .collect()
+    }
+
+    /// Sends the latest inventory if it is news. The previous one is repeated first, for a consumer
+    /// that has no baseline because it was upgraded after the producer.
+    async fn send(&mut self, output: &mpsc::Sender<Arc<Inventory>>) {
+        let Some(latest) = &self.latest else { return };
+        if self.sent.as_ref().is_none_or(|sent| is_news(sent, latest)) {
+            let previous = self.sent.replace(Arc::clone(latest));
+            for inventory in previous.into_iter().chain([Arc::clone(latest)]) {
+                let _ = output.send(inventory).await;
+            }
+        }
+    }
+}
+
+/// TRUNCATE and VACUUM FULL of an ordinary table are not worth an inventory.
+fn is_news(sent: &Inventory, latest: &Inventory) -> bool {
+    let significant = |member: &Member| {
+        let mut member = member.clone();
+        if member.root.is_none() && member.storage == Storage::Other {
+            member.file = 0;
+        }
+        member
+    };
+    let [before, after] = [sent, latest].map(|one| one.members.iter().map(significant));
+    sent.taken != latest.taken
+        && (sent.publications != latest.publications
+            || !latest.displaced.is_empty()
+            || before.ne(after))
+}

@@ -1,0 +1,136 @@
+//! The inventory: which tables a stream publishes, identified by OID.
+//!
+//! DDL can move rows into or out of the published set without writing WAL for them. The producer
+//! therefore reads the publisher's catalog and writes an inventory to the topic ([`chunks`]). Each
+//! subscriber keeps the last one it has seen and looks for [`differences`] from the next. An
+//! inventory is complete, so the producer keeps no state and a missed one loses nothing lasting.
+
+mod chunk;
+mod difference;
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+pub use chunk::{HEADER, Reassembler, chunks};
+pub use difference::{Difference, Remedy, differences};
+
+/// A schema-qualified table name, unquoted.
+#[derive(Clone, Debug, Default, Deserialize, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize)]
+#[non_exhaustive]
+pub struct TableName {
+    /// The schema.
+    pub schema: String,
+    /// The name within the schema.
+    pub name: String,
+}
+
+impl TableName {
+    /// The table `name` in `schema`.
+    pub fn new(schema: impl Into<String>, name: impl Into<String>) -> Self {
+        Self {
+            schema: schema.into(),
+            name: name.into(),
+        }
+    }
+}
+
+impl fmt::Display for TableName {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}.{}", self.schema, self.name)
+    }
+}
+
+/// The published tables in one snapshot of the publisher's catalog.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct Inventory {
+    /// Orders inventories: the publisher's timeline, WAL position, and clock in microseconds.
+    pub taken: (u32, u64, i64),
+    /// The stream's publications.
+    pub publications: Vec<Publication>,
+    /// The tables and leaf partitions that the publications cover, ordered by OID.
+    pub members: Vec<Member>,
+    /// Tables whose changes the producer has sent under a name that another table has now.
+    pub displaced: Vec<(u32, TableName)>,
+}
+
+/// A publication.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct Publication {
+    /// Its OID.
+    pub oid: u32,
+    /// Its name.
+    pub name: String,
+    /// A hash of its name, owner and options.
+    pub settings: i64,
+    /// The transaction that last wrote those.
+    pub xid: u32,
+}
+
+/// A table or leaf partition that a publication covers.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct Member {
+    /// Its OID.
+    pub oid: u32,
+    /// Its own name.
+    pub table: TableName,
+    /// The partitioned table under whose name its changes are published.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub root: Option<TableName>,
+    /// Each way in which it is published: a publication's OID and a hash of the catalog row
+    /// versions that connect the table to it. A route found in two inventories existed throughout.
+    /// An unlogged table has none.
+    pub routes: Vec<(u32, i64)>,
+    /// A hash of the published operations, row filters and column lists.
+    pub definition: i64,
+    /// What it contained when it became published.
+    pub entry: Entry,
+    /// Its file node.
+    pub file: u32,
+    /// What created that file.
+    pub storage: Storage,
+}
+
+impl Member {
+    /// The name under which its changes are published.
+    pub fn target(&self) -> &TableName {
+        self.root.as_ref().unwrap_or(&self.table)
+    }
+}
+
+/// What a table contained when it became published.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Entry {
+    /// The publication has covered it since it was created.
+    Created,
+    /// It was still empty when it was examined.
+    Empty,
+    /// All of its rows were written afterwards.
+    FilledLater,
+    /// It has rows from before.
+    WithRows,
+    /// It was not examined, or the result was inconclusive.
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+/// What created a table's current file.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Storage {
+    /// An ALTER TABLE that rewrote the rows and changed no column, as SET LOGGED does.
+    Rewritten,
+    /// TRUNCATE. Reported only for a partition that is published under its root's name.
+    Truncated,
+    /// Anything else.
+    #[default]
+    #[serde(other)]
+    Other,
+}

@@ -1,0 +1,82 @@
+//! Splits an inventory into Kafka header values, and reassembles it.
+//!
+//! A value is the line `<incarnation> <fingerprint> <index> <count>` and a piece of the JSON text.
+//! Chunks may be repeated, or interleaved with those of a superseded producer.
+
+use std::collections::VecDeque;
+
+use super::Inventory;
+use crate::{Incarnation, fingerprint};
+
+/// The header of a heartbeat that carries a chunk.
+pub const HEADER: &str = "walbraid.inventory";
+
+/// Incomplete inventories kept at one time.
+const PARTIAL_MAX: usize = 4;
+
+/// The size limit of an inventory, enough for several hundred thousand tables.
+const BYTES_MAX: usize = 128 << 20;
+
+/// The header values for `inventory`, each with at most `piece_bytes` of its text.
+pub fn chunks(inventory: &Inventory, incarnation: Incarnation, piece_bytes: usize) -> Vec<Vec<u8>> {
+    let text = serde_json::to_string(inventory).expect("an inventory contains no map");
+    let id = fingerprint::of(&text);
+    let pieces = text.as_bytes().chunks(piece_bytes.max(1));
+    let count = pieces.len();
+    let chunk = |(index, piece)| {
+        let head = format!("{incarnation} {id} {index} {count}\n");
+        [head.as_bytes(), piece].concat()
+    };
+    pieces.enumerate().map(chunk).collect()
+}
+
+/// Collects chunks until an inventory is complete.
+#[derive(Debug, Default)]
+pub struct Reassembler {
+    partial: VecDeque<Partial>,
+}
+
+#[derive(Debug)]
+struct Partial {
+    id: i64,
+    next: usize,
+    text: Vec<u8>,
+}
+
+impl Reassembler {
+    /// Returns the inventory that `chunk` completes. Ignores damaged chunks and those of another
+    /// incarnation, because anyone may write to a topic.
+    pub fn push(&mut self, incarnation: Incarnation, chunk: &[u8]) -> Option<Inventory> {
+        let mut lines = chunk.splitn(2, |byte| *byte == b'\n');
+        let mut head = str::from_utf8(lines.next()?).ok()?.split(' ');
+        let piece = lines.next()?;
+        if head.next()?.parse::<Incarnation>().ok()? != incarnation {
+            return None;
+        }
+        let id: i64 = head.next()?.parse().ok()?;
+        let index: usize = head.next()?.parse().ok()?;
+        let count: usize = head.next()?.parse().ok()?;
+        if index == 0 && self.partial.iter().all(|partial| partial.id != id) {
+            self.partial.push_front(Partial {
+                id,
+                next: 0,
+                text: Vec::new(),
+            });
+            self.partial.truncate(PARTIAL_MAX);
+        }
+        let at = self.partial.iter().position(|partial| partial.id == id)?;
+        let partial = self.partial.get_mut(at)?;
+        if partial.next != index || partial.text.len() + piece.len() > BYTES_MAX {
+            return None;
+        }
+        partial.text.extend_from_slice(piece);
+        partial.next += 1;
+        if partial.next < count {
+            return None;
+        }
+        let text = String::from_utf8(self.partial.remove(at)?.text).ok()?;
+        serde_json::from_str(&text)
+            .ok()
+            .filter(|_| fingerprint::of(&text) == id)
+    }
+}

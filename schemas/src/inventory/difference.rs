@@ -1,0 +1,193 @@
+//! Finds the tables whose published rows changed between two inventories without being replicated.
+
+use std::collections::{HashMap, HashSet};
+
+use super::{Entry, Inventory, Member, Publication, Storage, TableName};
+
+/// A change on the publisher that may have left a subscriber's table out of sync.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Difference<'a> {
+    /// The table or partition that changed. Its target is the affected table.
+    pub member: &'a Member,
+    /// The stable name of the kind of change.
+    pub cause: &'static str,
+    /// What happened to the member, as the predicate of a sentence.
+    pub event: String,
+    /// The DDL on the subscriber that has the same effect, if there is any.
+    pub remedy: Option<Remedy>,
+}
+
+/// What the subscriber must do with its own copy of a member to match the publisher.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub enum Remedy {
+    /// Drop, detach or rename it, so that it is no longer part of the affected table.
+    Remove,
+    /// Attach or rename it, so that it becomes part of the affected table.
+    Adopt,
+}
+
+/// The differences between `old` and the later inventory `new`.
+pub fn differences<'a>(old: &'a Inventory, new: &'a Inventory) -> Vec<Difference<'a>> {
+    let by_oid = |inventory: &'a Inventory| -> HashMap<u32, &'a Member> {
+        inventory
+            .members
+            .iter()
+            .map(|member| (member.oid, member))
+            .collect()
+    };
+    let (before, after) = (by_oid(old), by_oid(new));
+    let names: HashSet<&TableName> = new.members.iter().map(|member| &member.table).collect();
+    let kept_file = |now: &&Member| before.get(&now.oid).is_some_and(|was| was.file == now.file);
+    let mut comparison = Comparison {
+        old: &old.publications,
+        new: &new.publications,
+        not_truncated: new
+            .members
+            .iter()
+            .filter(kept_file)
+            .map(Member::target)
+            .collect(),
+        found: Vec::new(),
+    };
+    for was in old.members.iter().filter(|was| !was.routes.is_empty()) {
+        let (cause, event) = match after.get(&was.oid) {
+            Some(now) if !now.routes.is_empty() => {
+                comparison.stayed(was, now);
+                continue;
+            }
+            Some(_) => ("removed", "was made unlogged"),
+            None if names.contains(&was.table) => ("replaced", "was replaced by another table"),
+            None => (
+                "removed",
+                "was dropped, detached or removed from the publication",
+            ),
+        };
+        comparison.add(was, cause, event, Some(Remedy::Remove));
+    }
+    for now in new.members.iter().filter(|now| !now.routes.is_empty()) {
+        match before.get(&now.oid) {
+            None => comparison.entered(now),
+            Some(was) if was.routes.is_empty() && now.entry != Entry::Empty => {
+                comparison.add(
+                    now,
+                    "added",
+                    "may have had rows when it was made logged",
+                    None,
+                );
+            }
+            Some(_) => {}
+        }
+    }
+    comparison.found
+}
+
+const REWRITTEN: &str = "was rewritten and may have been unlogged for a time";
+
+struct Comparison<'a> {
+    old: &'a [Publication],
+    new: &'a [Publication],
+    /// Targets that were not truncated as a whole.
+    not_truncated: HashSet<&'a TableName>,
+    found: Vec<Difference<'a>>,
+}
+
+impl<'a> Comparison<'a> {
+    fn add(
+        &mut self,
+        member: &'a Member,
+        cause: &'static str,
+        event: &str,
+        remedy: Option<Remedy>,
+    ) {
+        self.found.push(Difference {
+            member,
+            cause,
+            event: event.to_owned(),
+            remedy,
+        });
+    }
+
+    fn entered(&mut self, now: &'a Member) {
+        // The stream has no earlier changes from a publication that it did not read then.
+        let was_read = now
+            .routes
+            .iter()
+            .any(|(oid, _)| find(self.old, *oid).is_some());
+        let event = match now.entry {
+            Entry::Empty => return,
+            Entry::WithRows => "already had rows when it became published",
+            _ if now.storage == Storage::Rewritten => REWRITTEN,
+            Entry::Created | Entry::FilledLater if was_read => return,
+            _ => "may have had rows when it became published",
+        };
+        self.add(now, "added", event, None);
+    }
+
+    fn stayed(&mut self, was: &'a Member, now: &'a Member) {
+        let has_moved = was.target() != now.target();
+        if has_moved {
+            self.moved(was, now);
+        }
+        if was.definition != now.definition {
+            let event = "got a different row filter, column list or publish option";
+            self.add(now, "redefined", event, None);
+        } else if !has_moved && !self.is_continuous(was, now) {
+            let event = "may have been unpublished, or published differently, for a time";
+            self.add(now, "interrupted", event, None);
+        }
+        match now.storage {
+            _ if was.file == now.file => {}
+            Storage::Rewritten => self.add(now, "interrupted", REWRITTEN, None),
+            Storage::Truncated if self.not_truncated.contains(now.target()) => {
+                self.add(
+                    now,
+                    "truncated",
+                    "was truncated separately from its root",
+                    None,
+                );
+            }
+            Storage::Truncated | Storage::Other => {}
+        }
+    }
+
+    fn moved(&mut self, was: &'a Member, now: &'a Member) {
+        let is_attached = was.root.is_none() && now.root.is_some();
+        if !is_attached || was.table != now.table {
+            let event = format!("is now published as {}", now.target());
+            self.add(was, "removed", &event, Some(Remedy::Remove));
+        }
+        if !(is_attached && matches!(now.entry, Entry::Empty | Entry::FilledLater)) {
+            let event = format!("was previously published as {}", was.target());
+            self.add(now, "moved", &event, Some(Remedy::Adopt));
+        }
+    }
+
+    /// Whether the table was published all the time between the two inventories.
+    fn is_continuous(&self, was: &Member, now: &Member) -> bool {
+        now.routes.iter().any(
+            |route| match (find(self.old, route.0), find(self.new, route.0)) {
+                (Some(old), Some(new)) => {
+                    let was_changed_back = old.settings == new.settings && old.xid != new.xid;
+                    was.routes.contains(route) && !was_changed_back
+                }
+                // The stream was switched to another publication, as opposed to a recreated one.
+                (None, Some(new)) => {
+                    self.old.iter().all(|old| old.name != new.name)
+                        && was
+                            .routes
+                            .iter()
+                            .any(|(oid, _)| find(self.new, *oid).is_none())
+                }
+                (_, None) => false,
+            },
+        )
+    }
+}
+
+fn find(publications: &[Publication], oid: u32) -> Option<&Publication> {
+    publications
+        .iter()
+        .find(|publication| publication.oid == oid)
+}

@@ -1,0 +1,340 @@
+//! Tables are marked out of sync when rows enter or leave the published set without WAL.
+
+#[path = "out_of_sync/cases.rs"]
+mod cases;
+
+use std::collections::BTreeSet;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+
+use serde_json::Value;
+use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::config::Config;
+use walbraid_tests::stack::Stack;
+use walbraid_tests::wait::{PATIENCE, until};
+
+use self::cases::{CASES, Case};
+
+const MARKED: &str = "is out of sync";
+
+/// The stored marks, each as `schema.table:cause`.
+async fn marks(pipeline: &Pipeline) -> BTreeSet<String> {
+    let status = pipeline.run(&["status", "--json"]).await;
+    let status: Value = serde_json::from_str(&status.stdout).unwrap();
+    let text = |mark: &Value| {
+        let [table, cause] = ["table", "cause"].map(|key| mark[key].as_str().unwrap());
+        format!("{table}:{cause}")
+    };
+    status["out_of_sync"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(text)
+        .collect()
+}
+
+async fn until_marks(pipeline: &Pipeline, expected: &[&str]) {
+    until(
+        &format!("the marks are {expected:?}"),
+        PATIENCE,
+        async || marks(pipeline).await.iter().eq(expected).then_some(()),
+    )
+    .await;
+}
+
+fn start(pipeline: &mut Pipeline) {
+    pipeline.start_producer();
+    pipeline.producer().expect_in_log("table ");
+    pipeline.start_consumer();
+    pipeline.consumer().expect_in_log(MARKED);
+}
+
+/// Runs all cases, and returns the marks found and the marks expected.
+async fn run_cases(is_running: bool) -> [BTreeSet<String>; 2] {
+    let bed = Bed::new().await;
+    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    publisher.run(cases::PUBLICATIONS).await;
+    for Case { name, before, .. } in CASES {
+        let tables = format!(
+            "CREATE SCHEMA {name}; SET search_path = {name}; {}",
+            cases::TABLES
+        );
+        publisher.run(&tables).await;
+        publisher.run(&before.replace('@', name)).await;
+        subscriber
+            .run(&format!("{tables}; {}", cases::SUBSCRIBER))
+            .await;
+    }
+    let names = "SELECT string_agg(pubname, ', ') FROM pg_publication";
+    let mut config = bed.config();
+    config.text("publisher", "publication", &publisher.value(names).await);
+    let mut pipeline = bed.set_up(&config).await;
+    if is_running {
+        start(&mut pipeline);
+        pipeline.catch_up().await;
+    }
+    let mut expected = BTreeSet::new();
+    for Case {
+        name, steps, marks, ..
+    } in CASES
+    {
+        publisher.run(&format!("SET search_path = {name}")).await;
+        for step in *steps {
+            publisher.run(&step.replace('@', name)).await;
+        }
+        expected.extend(
+            marks
+                .split_whitespace()
+                .map(|mark| format!("{name}.{mark}")),
+        );
+    }
+    if !is_running {
+        start(&mut pipeline);
+    }
+    pipeline.catch_up().await;
+    // Once this is marked, the consumer has seen an inventory that follows all cases.
+    publisher
+        .run("ALTER PUBLICATION listed ADD TABLE added.b")
+        .await;
+    expected.insert("added.b:added".to_owned());
+    pipeline
+        .consumer()
+        .wait_for_log("table added.b is out of sync")
+        .await;
+    let found = marks(&pipeline).await;
+    pipeline.terminate().await;
+    [found, expected]
+}
+
+fn assert_same([found, expected]: [BTreeSet<String>; 2]) {
+    let (extra, missing) = (&found - &expected, &expected - &found);
+    assert!(found == expected, "extra {extra:?}, missing {missing:?}");
+}
+
+#[tokio::test]
+async fn ddl_before_the_first_producer_marks_exactly_the_affected_tables() {
+    assert_same(run_cases(false).await);
+}
+
+#[tokio::test]
+async fn ddl_in_a_running_stream_marks_exactly_the_affected_tables() {
+    // The cause depends on the step after which the producer polls.
+    let table = |mark: &String| mark.split(':').next().unwrap().to_owned();
+    assert_same(
+        run_cases(true)
+            .await
+            .map(|marks| marks.iter().map(table).collect()),
+    );
+}
+
+const ADD_INVOICE: &str = "ALTER PUBLICATION everything ADD TABLE invoice";
+
+/// Creates a published table, and an unpublished one that has rows.
+async fn invoices(bed: &Bed) -> Config {
+    bed.both("CREATE TABLE customer (id int); CREATE TABLE invoice (id int)")
+        .await;
+    let publish = "DROP PUBLICATION everything; CREATE PUBLICATION everything FOR TABLE customer;
+                   INSERT INTO invoice SELECT generate_series(1, 30)";
+    bed.publisher().await.run(publish).await;
+    bed.config()
+}
+
+async fn until_metric(address: SocketAddr, expected: &str) {
+    until(
+        "the metric counts the marked tables",
+        PATIENCE,
+        async || {
+            let (mut socket, mut text) = (TcpStream::connect(address).ok()?, String::new());
+            socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").ok()?;
+            socket.read_to_string(&mut text).ok()?;
+            let name = "walbraid_consumer_tables_out_of_sync{";
+            let line = text.lines().find(|line| line.starts_with(name))?;
+            (line.rsplit(' ').next() == Some(expected)).then_some(())
+        },
+    )
+    .await;
+}
+
+async fn report_and_clear(bed: Bed) {
+    let mut config = invoices(&bed).await;
+    let address = TcpListener::bind("127.0.0.1:0")
+        .unwrap()
+        .local_addr()
+        .unwrap();
+    let mut pipeline = bed.set_up(&config).await;
+    start(&mut pipeline);
+    pipeline.catch_up().await;
+    bed.publisher().await.run(ADD_INVOICE).await;
+    bed.publisher()
+        .await
+        .run("INSERT INTO invoice VALUES (31)")
+        .await;
+    let words = "table public.invoice is out of sync";
+    let waited = pipeline.run(&["wait"]).await.expect(0).stderr;
+    assert!(waited.contains(words), "{waited}");
+    pipeline.consumer().wait_for_log(words).await;
+    pipeline.terminate().await;
+
+    pipeline.start_producer();
+    config.text("metrics", "listen", &address.to_string());
+    pipeline.config = bed.write(&config, "metrics");
+    pipeline.start_consumer();
+    pipeline
+        .consumer()
+        .expect_in_log(MARKED)
+        .wait_for_log(words)
+        .await;
+    until_metric(address, "1").await;
+    for command in ["status", "check"] {
+        let report = pipeline.run(&[command]).await.stdout;
+        assert!(report.contains(words), "{report}");
+    }
+    pipeline
+        .run(&["mark-synced", "public.invoice", "public.typo"])
+        .await
+        .expect(2);
+    until_marks(&pipeline, &["public.invoice:added"]).await;
+    bed.subscriber()
+        .await
+        .run("INSERT INTO invoice SELECT generate_series(1, 30)")
+        .await;
+    pipeline
+        .run(&["mark-synced", "public.invoice"])
+        .await
+        .expect(0);
+    until_metric(address, "0").await;
+
+    // Reading the same inventories again does not bring the mark back.
+    pipeline.restart_consumer().await;
+    bed.publisher()
+        .await
+        .run("INSERT INTO invoice VALUES (32)")
+        .await;
+    pipeline.catch_up().await;
+    assert_eq!(marks(&pipeline).await, BTreeSet::new());
+    bed.assert_equal().await;
+    pipeline.terminate().await;
+}
+
+#[tokio::test]
+async fn a_mark_is_reported_everywhere_until_it_is_cleared() {
+    report_and_clear(Bed::new().await).await;
+}
+
+#[tokio::test]
+async fn the_same_ddl_on_the_subscriber_clears_the_mark() {
+    let bed = Bed::new().await;
+    bed.both(cases::TABLES).await;
+    let publisher = bed.publisher().await;
+    publisher
+        .run("ALTER PUBLICATION everything SET (publish_via_partition_root)")
+        .await;
+    let mut pipeline = bed.set_up(&bed.config()).await;
+    start(&mut pipeline);
+    bed.both("CREATE TABLE new (id int)").await;
+    publisher.run("INSERT INTO new VALUES (1)").await;
+    let ddl = r#"ALTER TABLE a RENAME TO "ü'x"; DROP TABLE ten;
+                 ALTER TABLE root ATTACH PARTITION b DEFAULT"#;
+    publisher.run(ddl).await;
+    let expected = [
+        "public.a:removed",
+        "public.root:moved",
+        "public.root:removed",
+        "public.ü'x:moved",
+    ];
+    until_marks(&pipeline, &expected).await;
+    bed.subscriber().await.run(ddl).await;
+    until_marks(&pipeline, &[]).await;
+    pipeline.catch_up().await;
+    bed.assert_equal().await;
+    pipeline.terminate().await;
+}
+
+const TO_VERSION_3: &str = "
+    DROP TABLE walbraid.out_of_sync, walbraid.inventories CASCADE;
+    ALTER TABLE walbraid.lanes DROP anchor;
+    UPDATE walbraid.version SET version = 3";
+
+/// Starts a stream that has no baseline, and adds a table with rows.
+async fn add_after_upgrade(bed: &Bed, pipeline: &mut Pipeline) {
+    use rdkafka::message::{Headers, Message, OwnedMessage};
+    start(pipeline);
+    let is_inventory = |record: &OwnedMessage| {
+        let mut headers = record.headers().unwrap().iter();
+        headers.any(|header| header.key == "walbraid.inventory")
+    };
+    until("the first inventory is written", PATIENCE, async || {
+        bed.topic.records().await.into_iter().find(is_inventory)
+    })
+    .await;
+    bed.publisher().await.run(ADD_INVOICE).await;
+    pipeline.consumer().wait_for_log(MARKED).await;
+}
+
+#[tokio::test]
+async fn a_consumer_upgrades_a_schema_that_it_owns() {
+    let bed = Bed::new().await;
+    let mut pipeline = bed.set_up(&invoices(&bed).await).await;
+    bed.subscriber().await.run(TO_VERSION_3).await;
+    add_after_upgrade(&bed, &mut pipeline).await;
+    until_marks(&pipeline, &["public.invoice:added"]).await;
+    pipeline.terminate().await;
+}
+
+#[tokio::test]
+async fn a_consumer_that_cannot_upgrade_the_schema_runs_and_stores_its_marks_later() {
+    let bed = Bed::new().await;
+    let mut config = invoices(&bed).await;
+    let owner = bed.set_up(&config).await;
+    let (subscriber, role) = (bed.subscriber().await, &bed.name);
+    let grants = format!(
+        "{TO_VERSION_3}; CREATE ROLE {role} LOGIN PASSWORD 'test';
+         GRANT USAGE ON SCHEMA walbraid TO {role};
+         GRANT ALL ON ALL TABLES IN SCHEMA walbraid, public TO {role};
+         GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA walbraid, pg_catalog TO {role};
+         GRANT SET ON PARAMETER session_replication_role TO {role}"
+    );
+    subscriber.run(&grants).await;
+    let mut pipeline = bed.not_set_up(&config);
+    let (_, server) = bed.subscriber_url.split_once('@').unwrap();
+    config.text(
+        "subscriber",
+        "url",
+        &format!("postgresql://{role}:test@{server}"),
+    );
+    pipeline.config = bed.write(&config, "unprivileged");
+    add_after_upgrade(&bed, &mut pipeline).await;
+    let words = "cannot store out-of-sync marks";
+    pipeline.consumer().expect_in_log(words);
+    bed.publisher()
+        .await
+        .run("INSERT INTO customer VALUES (1)")
+        .await;
+    pipeline.catch_up().await;
+    assert_eq!(subscriber.value("SELECT count(*) FROM customer").await, "1");
+    let report = pipeline.run(&["check"]).await.stdout;
+    assert!(report.contains(words), "{report}");
+
+    owner.run(&["setup"]).await.expect(0);
+    until_marks(&pipeline, &["public.invoice:added"]).await;
+    pipeline.terminate().await;
+
+    // A role that may only read cannot clear marks.
+    subscriber
+        .run(&format!("REVOKE UPDATE ON walbraid.lanes FROM {role}"))
+        .await;
+    assert_ne!(pipeline.run(&["mark-synced", "--all"]).await.code, 0);
+    assert_eq!(marks(&pipeline).await.len(), 1);
+    subscriber
+        .run(&format!("DROP OWNED BY {role}; DROP ROLE {role}"))
+        .await;
+}
+
+mod long {
+    use super::{Bed, Stack, report_and_clear};
+
+    #[tokio::test]
+    async fn tables_are_tracked_on_the_oldest_servers() {
+        report_and_clear(Bed::on(Stack::own(14, 14).await).await).await;
+    }
+}
