@@ -270,7 +270,7 @@ impl Process {
     fn unexpected(&self) -> Vec<String> {
         let is_expected = |line: &str| {
             // What a process says of the tables that it finds is no trouble of its own.
-            line.contains(" WARN walbraid::early: ")
+            line.contains(" WARN walbraid::command::run::early: ")
                 || self.expected.iter().any(|text| line.contains(text))
                 || self.troubles.iter().any(|trouble| trouble.begins(line))
         };
