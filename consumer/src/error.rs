@@ -192,7 +192,7 @@ pub(crate) async fn in_time<T>(
         Ok(answer) => answer,
         Err(_) => {
             let (seconds, kind) = (limit.as_secs_f64(), StopKind::ServerUnreachable);
-            let message = format!("subscriber did not answer for {seconds} s");
+            let message = format!("subscriber did not respond for {seconds} s");
             Err(Failure::transient(Cause::Connection, kind, message))
         }
     }

@@ -69,7 +69,7 @@ pub async fn run_with_options(
     let Some(known) = prepare(&config, &shutdown).await? else {
         return Ok(());
     };
-    let mut trouble = Retry::new("being a member of the consumer group");
+    let mut trouble = Retry::new("consumer group membership");
     loop {
         let (tell, events) = mpsc::unbounded_channel();
         let group = Group::join(&clients(&config), &config.kafka.topic, tell);
@@ -93,7 +93,7 @@ pub async fn run_with_options(
         }
         match (left?, finished?) {
             (Left::Asked, ()) => return Ok(()),
-            (Left::Rejoin, ()) => tracing::info!("joins the consumer group anew"),
+            (Left::Rejoin, ()) => tracing::info!("rejoining the consumer group"),
         }
     }
 }
@@ -116,7 +116,7 @@ struct Known {
 
 /// Waits for servers that are out of reach; `None` if `shutdown` came first.
 async fn prepare(config: &Config, shutdown: &CancellationToken) -> Result<Option<Known>, Stop> {
-    let mut retry = Retry::new("reading what is set up");
+    let mut retry = Retry::new("reading the stream's setup");
     loop {
         let known = tokio::select! {
             known = look(config) => known,
@@ -201,14 +201,14 @@ impl Standby {
     fn tell(&mut self, stream: &str) {
         tracing::info!(
             stream,
-            "this consumer stands by: it waits for a lane to be assigned"
+            "this consumer is a standby: waiting for a lane to be assigned"
         );
         *self = Self::Told;
     }
 
     fn works(&mut self, stream: &str) {
         if matches!(self, Self::Told) {
-            tracing::info!(stream, "this consumer stands by no longer: it takes over");
+            tracing::info!(stream, "this standby consumer is taking over");
         }
         *self = Self::Works;
     }
@@ -268,7 +268,7 @@ impl Lanes<'_> {
                     standby.tell(&self.config.stream);
                 }
                 () = self.group.ended() => {
-                    let message = "the thread of the consumer group's member ended";
+                    let message = "the consumer group thread exited";
                     return Err(Stop::new(StopKind::Internal, message));
                 }
                 Some(event) = events.recv() => {
@@ -329,7 +329,7 @@ impl Lanes<'_> {
                 lost,
                 released,
             } => {
-                tracing::info!(?partitions, lost, "lanes are given up");
+                tracing::info!(?partitions, lost, "releasing lanes");
                 self.lost |= lost;
                 for partition in partitions {
                     if let Some(lane) = self.running.get_mut(&partition) {
@@ -375,7 +375,7 @@ impl Lanes<'_> {
                     partition,
                     lanes,
                     "topic \"{name}\" has more partitions than the stream has lanes; the others \
-                     are left alone"
+                     are ignored"
                 );
             }
             return Ok(());
@@ -451,7 +451,7 @@ fn tolerate(error: walbraid_kafka::Error, trouble: &mut Retry) -> Result<(), Sto
 fn no_member(code: RDKafkaErrorCode) -> Stop {
     let stop = Stop::new(
         StopKind::LaneOwnedElsewhere,
-        format!("this consumer is no member of its group any more: {code}"),
+        format!("this consumer is no longer a member of its group: {code}"),
     );
-    stop.hint("Another consumer runs under the same group.instance.id: give each its own.")
+    stop.hint("Another consumer uses the same group.instance.id. Give each its own.")
 }

@@ -79,7 +79,7 @@ fn words(error: &Error) -> String {
 
 /// Adds the server's own words to a stop of ours.
 pub(crate) fn with_words(stop: Stop, error: &Error) -> Stop {
-    let detail = format!("The server says: {}", words(error));
+    let detail = format!("The server reported: {}", words(error));
     let hint = error.hint().map(str::to_owned);
     let mut stop = stop.detail(detail);
     stop.hint = stop.hint.or(hint);
@@ -138,7 +138,7 @@ pub(crate) fn topic_refused(code: RDKafkaErrorCode, deed: Deed, topic: &str) -> 
     let mut stop = once(kafka(code, "", topic));
     stop.message = format!("topic \"{topic}\" could not be {done}: {code}");
     if stop.kind == StopKind::KafkaAuthorization {
-        stop.hint = Some(format!("Allow the Kafka user {right} on the topic."));
+        stop.hint = Some(format!("Grant the Kafka user {right} on the topic."));
     }
     stop
 }

@@ -35,13 +35,13 @@ pub const SLOT_IN_USE: Trouble = Trouble {
 };
 
 /// Consumer: a server that is needed at the start.
-pub const START: Trouble = retried("reading what is set up");
+pub const START: Trouble = retried("reading the stream's setup");
 
 /// Consumer: the log cannot be read.
 pub const LOG: Trouble = retried("reading from Kafka");
 
 /// Consumer: the group does not answer.
-pub const GROUP: Trouble = retried("being a member of the consumer group");
+pub const GROUP: Trouble = retried("consumer group membership");
 
 /// Consumer: the registry does not answer.
 pub const SCHEMA: Trouble = retried("reading a schema from the registry");
@@ -55,8 +55,8 @@ pub const CATALOGUE: Trouble = retried("reading the subscriber's catalog");
 /// Consumer: the oldest transaction does not go through.
 pub const TARGET: Trouble = Trouble {
     what: "",
-    begins: "a target transaction is tried again: ",
-    is_over: "a target transaction went through at last",
+    begins: "retrying a target transaction: ",
+    is_over: "a target transaction succeeded after retries",
 };
 
 const fn retried(what: &'static str) -> Trouble {

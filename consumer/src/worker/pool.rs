@@ -205,7 +205,7 @@ impl Pool {
         {
             let _ = member.orders.send(Message::Leave);
             self.leaving.push(member.task);
-            tracing::debug!(lane = self.plan.lane, worker = worker.0, "worker leaves");
+            tracing::debug!(lane = self.plan.lane, worker = worker.0, "releasing worker");
         }
     }
 
@@ -221,10 +221,10 @@ impl Pool {
         } = failure.into_stop();
         let is_known = kind == StopKind::ServerUnreachable;
         if self.short_of.replace(kind) == Some(kind) || is_known {
-            tracing::debug!(lane, "no further worker can join: {message}");
+            tracing::debug!(lane, "cannot add a worker: {message}");
         } else {
             let hint = hint.unwrap_or_default();
-            tracing::warn!(lane, hint, "no further worker can join: {message}");
+            tracing::warn!(lane, hint, "cannot add a worker: {message}");
         }
     }
 
@@ -348,7 +348,7 @@ impl Plan {
     /// Opens the session of a worker.
     async fn session(self, number: usize) -> Result<Session, Failure> {
         if number >= self.most {
-            let message = "connections of the subscriber were short at the start".to_owned();
+            let message = "the subscriber had too few free connections at startup".to_owned();
             let kind = StopKind::SubscriberError;
             return Err(Failure::transient(Cause::Resources, kind, message));
         }

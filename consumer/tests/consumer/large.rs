@@ -18,7 +18,7 @@ async fn the_lane_says_how_far_a_large_transaction_is_before_its_end_is_there() 
         lane.state == "running"
             && reason.starts_with(&said)
             && reason.contains(" is being applied: 3000 changes, ")
-            && reason.ends_with(" MB, all that the log holds of it so far")
+            && reason.ends_with(" MB, all that is in the topic so far")
     })
     .await;
     assert_eq!(bed.value("SELECT count(*) FROM n").await, "0");

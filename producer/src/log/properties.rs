@@ -63,37 +63,37 @@ const FORCED: &[Forced] = &[
         names: &["enable.gapless.guarantee"],
         value: "true",
         same: &[],
-        reason: "Without it records behind a failed one are appended: a hole in the log.",
+        reason: "Without it records after a failed one are appended, leaving a gap.",
     },
     Forced {
         names: &["message.timeout.ms", "delivery.timeout.ms"],
         value: "0",
         same: &[],
-        reason: "With a time-out a record is given up and the next appended: a hole in the log.",
+        reason: "A record that timed out would leave a gap in the topic.",
     },
     Forced {
         names: &["retries", "message.send.max.retries"],
         value: "2147483647",
         same: &[],
-        reason: "A record that is given up is a hole in the log.",
+        reason: "An abandoned record would leave a gap in the topic.",
     },
     Forced {
         names: &["queuing.strategy"],
         value: "fifo",
         same: &[],
-        reason: "The log is in commit order.",
+        reason: "Records must stay in commit order.",
     },
     Forced {
         names: &["delivery.report.only.error"],
         value: "false",
         same: &[],
-        reason: "Delivery reports are what confirms WAL to the publisher.",
+        reason: "The producer needs delivery reports to confirm WAL to the publisher.",
     },
     Forced {
         names: &["allow.auto.create.topics"],
         value: "false",
         same: &[],
-        reason: "A topic made by accident has the broker's retention; \"walbraid setup\" makes it.",
+        reason: "An auto-created topic has the broker's default retention; use \"walbraid setup\".",
     },
 ];
 
@@ -105,11 +105,11 @@ const DERIVED: &[(&[&str], &str)] = &[
     ),
     (
         &["message.max.bytes", "batch.size"],
-        "The size of records follows from the topic: set \"producer.record_bytes_max\".",
+        "The record size is derived from the topic: set \"producer.record_bytes_max\".",
     ),
     (
         &["transactional.id"],
-        "The log needs no Kafka transactions: its chain tells what is whole and whose it is.",
+        "The LSN chain in the topic makes Kafka transactions unnecessary.",
     ),
 ];
 

@@ -250,7 +250,7 @@ impl LaneReader {
         result.map_err(|error| {
             Failure::Definite(Stop::new(
                 StopKind::Internal,
-                format!("read of the lane: {error}"),
+                format!("could not read the topic: {error}"),
             ))
         })
     }

@@ -129,7 +129,7 @@ pub fn unfit(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Option<St
                 StopKind::TopicMissing,
                 format!("topic \"{name}\" does not exist"),
             )
-            .hint("Run \"walbraid setup\" to make it."),
+            .hint("Run \"walbraid setup\" to create it."),
         );
     };
     if topic.partitions < kafka.partitions {

@@ -95,7 +95,7 @@ struct Stall {
 fn gone_back(topic: &str, expected: i64, found: i64) -> Stop {
     let message = format!("offsets of topic \"{topic}\" go back from {expected} to {found}");
     Stop::new(StopKind::LogTruncated, message)
-        .detail("The topic was made anew, or Kafka lost records that it had acknowledged.")
+        .detail("The topic was recreated, or Kafka lost records that it had acknowledged.")
         .hint(BEGIN_ANEW)
 }
 
@@ -525,7 +525,7 @@ impl ClaimedLane {
             .trouble
             .as_deref()
             // Of a broker that refuses a record for want of copies in sync the client says nothing.
-            .unwrap_or("no error was reported, perhaps too few copies are in sync");
+            .unwrap_or("no error was reported, perhaps too few replicas are in sync");
         tracing::warn!(
             "Kafka does not acknowledge records ({trouble}); {} are pending, trying until it does",
             self.progress.pending()

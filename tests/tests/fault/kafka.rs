@@ -184,11 +184,11 @@ async fn a_member_replaced_in_an_outage_joins_anew_and_one_replaced_without_stop
     publisher.run("INSERT INTO t VALUES (1)").await;
     pipeline.catch_up().await;
     bed.stack.stop(Server::Kafka).await;
-    let trouble = "being a member of the consumer group failed";
+    let trouble = "consumer group membership failed";
     pipeline.consumer().wait_for_log(trouble).await;
     bed.stack.start(Server::Kafka).await;
     let _other = bed.topic.join(&group, NAME).await;
-    let anew = "joins the consumer group anew";
+    let anew = "rejoining the consumer group";
     pipeline.consumer().wait_for_log(anew).await;
     // The group may be back before it refuses the member.
     pipeline.consumer().recovers(GROUP, 1..=2).await;

@@ -204,9 +204,7 @@ async fn a_start_with_too_few_origins_goes_on_with_those_that_there_are() {
 
     leave_origins(&subscriber, 3).await;
     pipeline.start_consumer();
-    pipeline
-        .consumer()
-        .expect_in_log("no further worker can join");
+    pipeline.consumer().expect_in_log("cannot add a worker");
     pipeline.catch_up().await;
     bed.assert_equal().await;
     let workers = format!(

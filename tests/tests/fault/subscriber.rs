@@ -172,7 +172,7 @@ async fn a_row_locked_by_somebody_else_is_waited_for() {
         .run("BEGIN; SELECT FROM t WHERE id = 1 FOR UPDATE")
         .await;
     publisher.run("UPDATE t SET v = 1").await;
-    let again = "a target transaction is tried again";
+    let again = "retrying a target transaction";
     pipeline.consumer().wait_for_log(again).await;
     holder.run("COMMIT").await;
     pipeline.catch_up().await;

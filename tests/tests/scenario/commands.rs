@@ -176,7 +176,7 @@ async fn teardown_removes_subjects_that_the_registry_does_not_list() {
         let subject = format!("removed subject \"{}{subject}\"", bed.topic.name);
         assert!(removed.stdout.contains(&subject), "{removed:?}");
     }
-    let cut = "lists 1000 subjects and no more";
+    let cut = "lists only 1000 subjects";
     assert!(removed.stderr.contains(cut), "{removed:?}");
 }
 

@@ -133,11 +133,11 @@ impl TakeOver {
     /// In words, for the log.
     pub fn reason(self) -> &'static str {
         match self {
-            Self::SessionLost => "a session of the lane was lost",
+            Self::SessionLost => "a connection to the subscriber was lost",
             Self::OutcomeUnknown => "the outcome of a commit is unknown",
             Self::ShapeChanged => "the subscriber's tables may have changed",
-            Self::StoreInDoubt => "the store does not know a prepared transaction",
-            Self::ReadAgain => "a large transaction is read from the log again",
+            Self::StoreInDoubt => "a prepared transaction is missing from the store",
+            Self::ReadAgain => "a large transaction must be reread from the topic",
         }
     }
 }

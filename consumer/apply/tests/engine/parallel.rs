@@ -372,7 +372,7 @@ fn a_take_over_asks_for_no_session_of_the_tenure_that_ends() {
     let worker = WorkerId(0);
     are(
         &pool.step(Event::SessionLost { worker }),
-        &["a session of the lane was lost"],
+        &["a connection to the subscriber was lost"],
     );
 }
 
@@ -384,7 +384,7 @@ fn a_lost_session_takes_the_lane_over() {
     let worker = WorkerId(1);
     are(
         &pool.step(Event::SessionLost { worker }),
-        &["a session of the lane was lost"],
+        &["a connection to the subscriber was lost"],
     );
 }
 
@@ -462,7 +462,7 @@ fn a_large_transaction_that_is_called_back_is_read_from_the_log_again() {
         &pool.fails(1, "40P01"),
         &[
             "call back 2",
-            "a large transaction is read from the log again",
+            "a large transaction must be reread from the topic",
         ],
     );
 }

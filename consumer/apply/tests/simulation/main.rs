@@ -96,12 +96,12 @@ const MISFORTUNES: &[&str] = &[
     "a report",
     "row-refused",
     "subscriber-shape",
-    "a session of the lane was lost",
+    "a connection to the subscriber was lost",
     "the outcome of a commit is unknown",
     "the subscriber's tables may have changed",
-    "a large transaction is read from the log again",
+    "a large transaction must be reread from the topic",
     "a prepared transaction from the store",
-    "the store does not know a prepared transaction",
+    "a prepared transaction is missing from the store",
 ];
 
 #[test]

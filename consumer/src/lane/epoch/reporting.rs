@@ -228,9 +228,9 @@ fn progress(large: &Large, end_offset: Option<i64>) -> String {
     let of = match (whole, large.percent()) {
         (Some(whole), Some(percent)) => format!(" of {} ({percent} %)", told(whole)),
         _ => match end_offset.and_then(|end| large.percent_at_least(end)) {
-            Some(100) => ", all that the log holds of it so far".to_owned(),
-            Some(percent) => format!(", at least {percent} % of what the log holds of it"),
-            None => "; its end is not read so far".to_owned(),
+            Some(100) => ", all that is in the topic so far".to_owned(),
+            Some(percent) => format!(", at least {percent} % of what is in the topic"),
+            None => "; its end has not been read yet".to_owned(),
         },
     };
     format!("{name}, is being {done}: {}{of}", told(sent))
@@ -247,7 +247,7 @@ pub(super) fn log_report(report: &Report) {
         } => {
             let cause = cause.name();
             tracing::warn!(
-                cause, xid, %commit_lsn, pause_ms, "a target transaction is tried again: {message}"
+                cause, xid, %commit_lsn, pause_ms, "retrying a target transaction: {message}"
             );
         }
         Report::Singly {
@@ -257,7 +257,7 @@ pub(super) fn log_report(report: &Report) {
         } => {
             tracing::info!(
                 xid, %commit_lsn,
-                "a target transaction runs again with a statement for each change: {message}"
+                "retrying a batch with a statement for each change: {message}"
             );
         }
         Report::NothingPrepared {
@@ -280,7 +280,7 @@ pub(super) fn log_report(report: &Report) {
                 cause,
                 attempts,
                 for_ms,
-                "a target transaction went through at last"
+                "a target transaction succeeded after retries"
             );
         }
     }
