@@ -9,34 +9,22 @@ fastavro comes from an environment of its own, made once beside the build.
 """
 
 import base64
-import fcntl
 import io
 import json
-import os
-import subprocess
 import sys
 import urllib.request
 from pathlib import Path
 
-LIBRARY = "fastavro==1.13.1"
 # CRC-64-AVRO: the value of an empty text, which is also the polynomial.
 EMPTY = 0xC15D213AA4D7A795
 
 
 def with_library():
     """Starts this script again in an environment that has the library."""
-    environment = Path(__file__).resolve().parents[2] / "target" / "python"
-    python = environment / "bin" / "python"
-    with environment.with_suffix(".lock").open("w") as lock:
-        # Tests run side by side; the first makes it, the others wait.
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not (environment / "complete").exists():
-            subprocess.run([sys.executable, "-m", "venv", "--clear", environment], check=True,
-                           stdout=sys.stderr)
-            subprocess.run([python, "-m", "pip", "install", "--quiet", LIBRARY], check=True,
-                           stdout=sys.stderr)
-            (environment / "complete").touch()
-    os.execv(python, [python, *sys.argv])
+    sys.dont_write_bytecode = True
+    sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+    from stack import tools
+    tools.execute("avro", sys.argv)
 
 
 try:

@@ -70,7 +70,7 @@ fn texts() -> Vec<(String, String)> {
     files().into_iter().filter_map(read).collect()
 }
 
-fn rust() -> Vec<(String, String)> {
+pub(crate) fn rust() -> Vec<(String, String)> {
     let is_rust = |path: &str| Path::new(path).extension().is_some_and(|kind| kind == "rs");
     texts()
         .into_iter()
@@ -79,7 +79,7 @@ fn rust() -> Vec<(String, String)> {
 }
 
 /// Fails with all findings at once.
-fn check(what: &str, findings: &[String]) {
+pub(crate) fn check(what: &str, findings: &[String]) {
     assert!(findings.is_empty(), "{what}:\n{}", findings.join("\n"));
 }
 

@@ -2,6 +2,9 @@
 //!
 //! A new arrow is a change of the design: it is made in docs/ARCHITECTURE.md and here.
 
+#[path = "walls/folders.rs"]
+mod folders;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 

@@ -1,0 +1,164 @@
+//! Imports between the folders of a crate go one way: from a higher layer to a lower one.
+//!
+//! Folders in one layer do not import each other. Nothing imports `compat` or a re-export of the
+//! crate root, since those would hide where an item lives.
+
+use std::collections::BTreeMap;
+
+use crate::text::{check, rust};
+
+/// Each module whose children are layered, and its layers from the bottom.
+const LAYERS: &[(&str, &str)] = &[
+    (
+        "wire/src",
+        "error < options < net < protocol < session < sql replication",
+    ),
+    ("kafka/src", "error http < auth < client registry < topic"),
+    (
+        "producer/decode/src",
+        "pgoutput < error < decoder < assembler < encoder",
+    ),
+    (
+        "producer/src",
+        "hints < config finding < metrics < error < retry < source < log < claim writer < stream \
+         < admin pipeline",
+    ),
+    (
+        "consumer/apply/src",
+        "text < table < sql keyplan < mapping < transaction < change dependency schedule \
+         < protocol < old_values worker < engine",
+    ),
+    (
+        "consumer/src",
+        "config error < metrics < subscriber log < control < prepared < intake worker inspect \
+         < lane < pipeline",
+    ),
+    (
+        "cli/src",
+        "args config signals < report < servers < command < demo",
+    ),
+    (
+        "cli/src/command",
+        "check dag explain run setup status teardown wait",
+    ),
+];
+
+/// Splits source code into words and single punctuation marks, without comments and unit tests.
+fn tokens(source: &str) -> Vec<&str> {
+    let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap();
+    let is_word = |letter: char| letter.is_alphanumeric() || letter == '_';
+    let mut tokens = Vec::new();
+    for mut rest in code.lines().map(str::trim) {
+        while let Some(first) = rest.chars().next().filter(|_| !rest.starts_with("// ")) {
+            if rest.starts_with("//!") {
+                break;
+            }
+            let word = rest.find(|letter| !is_word(letter)).unwrap_or(rest.len());
+            let (token, after) = rest.split_at(word.max(first.len_utf8()));
+            tokens.push(token);
+            rest = after.trim_start();
+        }
+    }
+    tokens
+}
+
+/// Reads one path or `use` tree, adds its absolute paths to `found`, and returns the rest.
+fn read_tree<'t, 's>(
+    mut tokens: &'t [&'s str],
+    mut path: Vec<&'s str>,
+    found: &mut Vec<Vec<&'s str>>,
+) -> &'t [&'s str] {
+    match tokens[0] {
+        "{" => {
+            while tokens[0] != "}" && tokens[1] != "}" {
+                tokens = read_tree(&tokens[1..], path.clone(), found);
+            }
+            return &tokens[if tokens[0] == "}" { 1 } else { 2 }..];
+        }
+        "crate" => path.clear(),
+        "super" => drop(path.pop()),
+        name => path.push(name),
+    }
+    match &tokens[1..] {
+        [":", ":", rest @ ..] => read_tree(rest, path, found),
+        ["as", _, rest @ ..] | rest => {
+            found.push(path);
+            rest
+        }
+    }
+}
+
+/// The paths from the crate root that `module` names through `crate::` or `super::`.
+fn imports<'s>(module: &[&'s str], source: &'s str) -> Vec<Vec<&'s str>> {
+    let (tokens, mut found) = (tokens(source), Vec::new());
+    let mut rest = tokens.as_slice();
+    while !rest.is_empty() {
+        rest = match rest {
+            ["crate" | "super", ":", ":", ..] => read_tree(rest, module.to_vec(), &mut found),
+            _ => &rest[1..],
+        };
+    }
+    found
+}
+
+fn violations((parent, layers): (&str, &str), file: &str, source: &str) -> Vec<String> {
+    if !file.starts_with(&format!("{parent}/")) {
+        return Vec::new();
+    }
+    let ranks: BTreeMap<&str, usize> = (layers.split('<').enumerate())
+        .flat_map(|(rank, names)| names.split_whitespace().map(move |name| (name, rank)))
+        .collect();
+    let depth = parent.split_once("src").unwrap().1.matches('/').count();
+    let module = file.split_once("src/").unwrap().1.trim_end_matches(".rs");
+    let module: Vec<&str> = module.split('/').filter(|name| *name != "mod").collect();
+    let own = module[depth];
+    if ["lib", "main", "compat"].contains(&own) || module.contains(&"tests") {
+        return Vec::new();
+    }
+    let Some(own_rank) = ranks.get(own) else {
+        return vec![format!("{file}: {own} is in no layer")];
+    };
+    let is_allowed = |name: &str| name == own || ranks.get(name).is_some_and(|r| r < own_rank);
+    imports(&module, source)
+        .into_iter()
+        .filter(|path| path.len() > depth && path[..depth] == module[..depth])
+        .filter(|path| !is_allowed(path[depth]))
+        .map(|path| format!("{file}: {}", path.join("::")))
+        .collect()
+}
+
+#[test]
+fn folders_import_only_from_lower_layers() {
+    let (files, mut findings) = (rust(), Vec::new());
+    for &layers in LAYERS {
+        assert!(
+            files.iter().any(|(file, _)| file.starts_with(layers.0)),
+            "{layers:?}"
+        );
+        for (file, source) in &files {
+            findings.extend(violations(layers, file, source));
+        }
+    }
+    check("imports that go up or sideways", &findings);
+}
+
+#[test]
+fn every_form_of_a_wrong_import_is_found() {
+    for (source, count) in [
+        ("use crate::low::A; use super::B; use crate::own::C;", 0),
+        ("/// See [`crate::high`].", 0),
+        ("use crate::high::A;", 1),
+        ("use crate::peer;", 1),
+        ("use crate::ReExported;", 1),
+        ("use super::super::high::A;", 1),
+        ("use crate::{\nlow::{A as B, C},\nhigh::D,\npeer,\n};", 2),
+        ("fn f() { crate::high::g::<u8>() }", 1),
+    ] {
+        let found = violations(
+            ("x/src", "low < own peer < high"),
+            "x/src/own/file.rs",
+            source,
+        );
+        assert_eq!(found.len(), count, "{source}: {found:?}");
+    }
+}
