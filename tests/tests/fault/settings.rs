@@ -39,14 +39,14 @@ async fn commands_name_what_is_wrong_by_their_exit_code_and_what_helps() {
             "url",
             &no_database(&bed.publisher_url),
             2,
-            "Create the database, or name another one in \"publisher.url\"",
+            "Create the database, or specify another one in \"publisher.url\"",
         ),
         (
             "subscriber",
             "url",
             &no_database(&bed.subscriber_url),
             2,
-            "Create the database, or name another one in \"subscriber.url\"",
+            "Create the database, or specify another one in \"subscriber.url\"",
         ),
         (
             "publisher",
