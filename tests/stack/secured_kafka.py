@@ -1,8 +1,8 @@
 """A Kafka cluster with TLS, SASL and ACLs: python3 -m stack.secured_kafka DIRECTORY BROKERS.
 
-Clients log in by SCRAM-SHA-512, or by OAUTHBEARER with unsigned JWTs, and must log in again every
-few seconds. `admin` is a superuser. A plaintext listener serves the brokers and the test itself.
-Failure detection keeps Kafka's default timeouts.
+Clients log in by SCRAM-SHA-512, or by OAUTHBEARER with unsigned JWTs. `admin` is a superuser. A
+plaintext listener serves the brokers and the test itself. A single broker demands a new login every
+few seconds. Several brokers keep Kafka's default timeouts, so that a failover takes its real time.
 """
 
 import hashlib
@@ -47,7 +47,7 @@ offsets.topic.replication.factor={brokers}
 group.initial.rebalance.delay.ms=0
 ssl.keystore.type=PEM
 ssl.keystore.location={keystore}
-connections.max.reauth.ms=4000
+connections.max.reauth.ms={session_ms}
 sasl.enabled.mechanisms=SCRAM-SHA-512,OAUTHBEARER
 listener.name.secured.scram-sha-512.sasl.jaas.config=\
 org.apache.kafka.common.security.scram.ScramLoginModule required;
@@ -88,7 +88,7 @@ class Cluster:
         properties = PROPERTIES.format(
             number=number, voters=voters, listeners=listeners, data=node.home / "kafka",
             controller=node.ports["kafka_controller"], keystore=self.keystore, brokers=brokers,
-            majority=brokers // 2 + 1)
+            majority=brokers // 2 + 1, session_ms=4000 if brokers == 1 else 0)
         return kafka.launch(node, "kafka", properties, "walbraid-secured-testA")
 
     def start(self) -> None:

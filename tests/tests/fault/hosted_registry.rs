@@ -5,6 +5,7 @@ use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;
 use walbraid_tests::front::Front;
 use walbraid_tests::process::run;
+use walbraid_tests::registry::set_compatibility;
 use walbraid_tests::service::Service;
 use walbraid_tests::trouble::{CARRYING, SCHEMA};
 
@@ -118,8 +119,11 @@ async fn recovers_from_a_wipe(reuse_ids: bool) {
         .text("registry", "token_command", "echo first-token")
         .set("producer", "record_bytes_max", 16_384);
     let columns: Vec<String> = (0..200).map(|number| format!("ü{number} int")).collect();
-    bed.both(&format!("CREATE TABLE wide ({})", columns.join(", ")))
-        .await;
+    bed.both(&format!(
+        "CREATE TABLE wide (id int PRIMARY KEY, {})",
+        columns.join(", ")
+    ))
+    .await;
     let mut pipeline = start(&bed, &config).await;
     pipeline.consumer.take().unwrap().terminate().await;
     publish(
@@ -187,6 +191,46 @@ async fn a_400_stops_the_producer_and_the_consumer_alike() {
             .await
             .contains("400 Bad Request")
     );
+}
+
+#[tokio::test]
+async fn a_real_registry_regards_added_and_dropped_columns_as_compatible() {
+    let bed = Bed::new().await.watched();
+    bed.both(TABLE).await;
+    let url = &bed.stack.addresses.registry_url;
+    let registry = Front::of(url).await;
+    registry.refuse("PUT", "/config/", 403);
+    let mut pipeline = start(&bed, bed.config().text("registry", "url", &registry.url)).await;
+    set_compatibility(
+        url,
+        &format!("{}.public.t", bed.topic.name),
+        "FULL_TRANSITIVE",
+    )
+    .await;
+    for change in ["ADD v int, ADD w text", "DROP v"] {
+        bed.both(&format!("ALTER TABLE t {change}")).await;
+        publish(&bed, "INSERT INTO t SELECT max(id) + 1 FROM t").await;
+        pipeline.catch_up().await;
+    }
+    bed.assert_equal().await;
+    pipeline.terminate().await;
+}
+
+#[tokio::test]
+async fn contradictory_login_settings_are_reported_without_their_values() {
+    let bed = Bed::new().await.unwatched("nothing runs");
+    let mut config = bed.config();
+    for key in ["token", "token_command", "key_file", "headers"] {
+        config.text("registry", key, "hunter2");
+    }
+    let message = run(&bed.write(&config, "invalid"), &["setup"])
+        .await
+        .expect(2)
+        .stderr;
+    for part in ["only one of", "registry.cert_file", "Name: value"] {
+        assert!(message.contains(part), "{message}");
+    }
+    assert!(!message.contains("hunter2"), "{message}");
 }
 
 mod long {
