@@ -19,6 +19,8 @@ use crate::config::Config;
 use crate::servers::session::{self, OrStop, Session};
 
 const ROWS_MAX: i64 = 100_000;
+/// How many differing tables get a warning of their own.
+const NAMED_MAX: usize = 10;
 
 /// Warns of each such table.
 pub(crate) async fn warn(
@@ -36,7 +38,7 @@ pub(crate) async fn warn(
         .batch_execute(SEE_ALL)
         .await
         .or_stop("subscriber")?;
-    let (mut differ, mut uncounted) = (false, Vec::new());
+    let (mut differ, mut uncounted) = (0, Vec::new());
     for table in published(config, publisher).await? {
         if config.consumer_options.excludes(&table.0, &table.1) {
             continue;
@@ -44,7 +46,10 @@ pub(crate) async fn warn(
         let name = qualified(&table);
         match (rows(publisher, &name).await, rows(subscriber, &name).await) {
             (Ok(left), Ok(right)) if left > 0 && left != right => {
-                differ = true;
+                differ += 1;
+                if differ > NAMED_MAX {
+                    continue;
+                }
                 tracing::warn!(
                     "table {name} has {left} rows on the publisher and {right} on the \
                      subscriber; nothing is copied: only changes after the slot's creation are \
@@ -58,7 +63,10 @@ pub(crate) async fn warn(
             (_, Err(error)) => uncounted.push((name, session::stop("subscriber", &error.into()))),
         }
     }
-    if differ {
+    if let more @ 1.. = differ.saturating_sub(NAMED_MAX) {
+        tracing::warn!("the row counts of {more} more tables differ");
+    }
+    if differ > 0 {
         tracing::warn!(
             "to copy existing rows, run \"walbraid teardown\", empty the subscriber's tables, \
              then run \"walbraid setup\" with --copy"
