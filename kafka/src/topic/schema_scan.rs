@@ -95,7 +95,7 @@ impl SchemaScan {
             match probe.poll(if is_done { Duration::ZERO } else { POLL }) {
                 Some(Ok(record)) => {
                     last_record = Instant::now();
-                    // rdkafka panics on a header name that is not UTF-8, as a stray record may have.
+                    // A stray record's header name may not be UTF-8, which makes rdkafka panic.
                     let is_ours = record.key().is_some_and(headers::is_key);
                     for header in record
                         .headers()
