@@ -176,7 +176,7 @@ async fn teardown_removes_subjects_that_the_registry_does_not_list() {
         let subject = format!("removed subject \"{}{subject}\"", bed.topic.name);
         assert!(removed.stdout.contains(&subject), "{removed:?}");
     }
-    let cut = "lists only 1000 subjects";
+    let cut = "lists only some of its subjects";
     assert!(removed.stderr.contains(cut), "{removed:?}");
 }
 
@@ -256,13 +256,16 @@ async fn check_names_sequences_that_lag_behind_and_what_moves_them() {
     publisher.run("TRUNCATE d RESTART IDENTITY").await;
     pipeline.catch_up().await;
     let checked = pipeline.run(&["check"]).await.expect(0).stdout;
-    let names = "lag behind the rows: public.a_id_seq of public.a.id, public.b_id_seq of \
+    let names = "lag behind the rows (5): public.a_id_seq of public.a.id, public.b_id_seq of \
                  public.b.id, public.\"Free\" of public.c.id, public.n of public.e.id, \
                  public.f_id_seq of public.f.id\n";
     assert!(checked.contains(names), "{checked}");
-    let (_, remedy) = checked.split_once("run there: ").unwrap();
+    let remedy: String = checked
+        .lines()
+        .filter(|line| line.contains("SELECT setval"))
+        .collect();
     let subscriber = bed.subscriber().await;
-    subscriber.run(remedy.lines().next().unwrap()).await;
+    subscriber.run(&remedy).await;
     let checked = pipeline.run(&["check"]).await.expect(0).stdout;
     assert!(!checked.contains("sequences"), "{checked}");
     // The cut-over: each side would go on alike.
