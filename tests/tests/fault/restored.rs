@@ -118,9 +118,20 @@ async fn a_failover_that_discards_only_heartbeats_needs_no_new_copy() {
     test.insert(2).await;
     test.pipeline.catch_up().await;
     test.bed.assert_equal().await;
+
+    // Once the topic is on the new timeline, a producer does not need its history.
+    let publisher = test.bed.publisher().await;
+    let lsn = publisher.value("SELECT pg_current_wal_lsn()").await;
+    test.bed.until_confirmed(&lsn).await;
+    publisher
+        .run("ALTER ROLE CURRENT_USER SET log_replication_commands = on")
+        .await;
     test.pipeline.restart_producer().await;
     test.insert(3).await;
     test.assert_equal().await;
+    let log = std::fs::read_to_string(test.data.join("../../publisher.log")).unwrap();
+    assert!(log.contains("command: IDENTIFY_SYSTEM"), "{log}");
+    assert!(!log.contains("command: TIMELINE_HISTORY"), "{log}");
 }
 
 mod long {
