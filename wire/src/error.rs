@@ -18,6 +18,9 @@ use crate::error::sqlstate::SqlState;
 /// What is said of a password that is asked for and not known.
 pub(crate) const NO_PASSWORD: &str = "the server asks for a password and none was given";
 
+/// The message for a session that does not keep its backend or its settings.
+pub(crate) const POOLED: &str = "the server is reached through a pooler that shares sessions";
+
 /// An error of this crate.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]

@@ -5,6 +5,7 @@ pub(crate) mod conninfo;
 pub(crate) mod environment;
 pub(crate) mod given;
 pub(crate) mod passfile;
+pub(crate) mod rotation;
 pub(crate) mod service;
 pub(crate) mod session_target;
 pub(crate) mod tls_options;

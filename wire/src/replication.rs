@@ -112,6 +112,15 @@ impl Connection {
         })
     }
 
+    /// Makes a slot a failover slot (PostgreSQL 17 and newer). Waits while the slot is in use.
+    pub async fn enable_slot_failover(&mut self, name: &str) -> Result<(), Error> {
+        let command = format!(
+            "ALTER_REPLICATION_SLOT {} (FAILOVER true)",
+            identifier(name)
+        );
+        self.simple_query(&command).await.map(|_| ())
+    }
+
     /// Has the server look, while it waits, whether its client is still there. Without that the
     /// walsender of a client that was killed holds its half-made slot until the last open
     /// transaction has ended, and then leaves it behind (tried on 14 to 18).

@@ -4,4 +4,5 @@ pub(crate) mod authentication;
 pub(crate) mod cancel;
 pub(crate) mod connect;
 pub(crate) mod connection;
+mod settings;
 pub(crate) mod startup;

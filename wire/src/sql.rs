@@ -33,6 +33,7 @@ pub struct Sql {
     task: Option<JoinHandle<Result<(), Error>>>,
     version: ServerVersion,
     encoding: String,
+    pid: i32,
     cancel: CancelToken,
 }
 
@@ -83,6 +84,7 @@ impl Connection {
             task: Some(task),
             version,
             encoding,
+            pid,
             cancel,
         })
     }
@@ -99,9 +101,9 @@ impl Sql {
         &self.encoding
     }
 
-    /// Process id of the backend.
+    /// The backend's process ID, as `pg_backend_pid()` reports it.
     pub fn backend_pid(&self) -> i32 {
-        self.cancel.process_id()
+        self.pid
     }
 
     /// What cancels the statement that runs on this session, from anywhere.

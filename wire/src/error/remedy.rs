@@ -10,7 +10,7 @@
 
 use crate::error::server_error::ServerError;
 use crate::error::sqlstate::SqlState;
-use crate::error::{Error, NO_PASSWORD};
+use crate::error::{Error, NO_PASSWORD, POOLED};
 
 /// The server's function that looks the role up.
 const ROLE_LOOKUP: &str = "InitializeSessionUserId";
@@ -77,7 +77,9 @@ fn refused(error: &ServerError, side: &str) -> Option<String> {
             format!("Create the database, or specify another one in \"{side}.url\".")
         }
         // A server knows the settings of its sessions.
-        SqlState::PROTOCOL_VIOLATION if error.message.contains("startup parameter") => {
+        SqlState::PROTOCOL_VIOLATION
+            if error.message.contains("startup parameter") || error.message == POOLED =>
+        {
             no_pooler(side)
         }
         _ => return None,

@@ -15,6 +15,7 @@ use crate::error::Error;
 use crate::options::environment::Environment;
 use crate::options::given::Given;
 use crate::options::passfile::{self, Wanted};
+use crate::options::rotation::Rotation;
 use crate::options::session_target::SessionTarget;
 use crate::options::tls_options::TlsOptions;
 
@@ -87,8 +88,9 @@ pub struct ConnectOptions {
     pub(crate) hosts: Vec<Host>,
     pub(crate) user: String,
     pub(crate) database: String,
-    password: Option<String>,
-    passfile: Option<PathBuf>,
+    pub(super) password: Option<String>,
+    pub(super) passfile: Option<PathBuf>,
+    pub(crate) rotation: Option<Rotation>,
     pub(crate) application_name: Option<String>,
     pub(crate) options: Option<String>,
     pub(crate) connect_timeout: Option<Duration>,
@@ -130,6 +132,7 @@ impl ConnectOptions {
             options: given.take("options"),
             connect_timeout: connect_timeout(&mut given)?,
             connect_limit: None,
+            rotation: None,
             target: given.one_of("target_session_attrs", SessionTarget::WORDS)?,
             shuffle_hosts: given.one_of(
                 "load_balance_hosts",

@@ -18,10 +18,14 @@ use crate::net::link::open;
 use crate::net::socket::{self, Address};
 use crate::net::tls;
 use crate::options::connect_options::{ConnectOptions, Host};
+use crate::options::rotation::Rotation;
 use crate::options::session_target::SessionTarget;
 use crate::options::tls_options::SslMode;
 use crate::session::connection::Connection;
-use crate::session::startup::Startup;
+use crate::session::startup::{Replication, Startup};
+
+/// How long the second connection that tests for a transaction pooler may take.
+const POOLER_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Connection {
     /// Connects, encrypts, authenticates, and waits until the server is ready.
@@ -29,8 +33,30 @@ impl Connection {
         options: &ConnectOptions,
         startup: &Startup<'_>,
     ) -> Result<Connection, Error> {
-        connect(options, startup).await
+        // Boxed, so that the futures of all callers stay small.
+        match &options.rotation {
+            None => Box::pin(connect(options, startup)).await,
+            Some(rotation) => Box::pin(connect_rotating(options, startup, rotation)).await,
+        }
     }
+}
+
+/// Connects with the newest credentials, and rereads them if the server refuses the login.
+async fn connect_rotating(
+    options: &ConnectOptions,
+    startup: &Startup<'_>,
+    rotation: &Rotation,
+) -> Result<Connection, Error> {
+    let mut options = options.clone();
+    rotation.update(&mut options);
+    let mut result = connect(&options, startup).await;
+    if matches!(result, Err(Error::Authentication { .. })) {
+        rotation.reread(&options);
+        if rotation.update(&mut options) {
+            result = connect(&options, startup).await;
+        }
+    }
+    rotation.classify(result)
 }
 
 /// Tries all that the options name until one session stands.
@@ -161,12 +187,40 @@ impl Attempt<'_> {
         }
     }
 
+    async fn start(&self, encrypt: bool) -> Result<Connection, Error> {
+        let receive_buffer_bytes = self.startup.receive_buffer_bytes;
+        let link = open(self.options, &self.endpoint, encrypt, receive_buffer_bytes).await?;
+        Connection::start(link, self.options, self.startup).await
+    }
+
+    /// Makes sure that the startup parameters are in effect.
+    async fn pin(&self, connection: &mut Connection, encrypt: bool) -> Result<(), Error> {
+        let Startup {
+            replication,
+            parameters,
+            ..
+        } = *self.startup;
+        if parameters.is_empty() || replication == Replication::Physical {
+            return Ok(());
+        }
+        // Test first: on a shared backend the settings would leak to the pooler's other clients.
+        if replication == Replication::None && connection.is_proxied() {
+            let probe = tokio::time::timeout(POOLER_PROBE_TIMEOUT, self.start(encrypt)).await;
+            let mut other_pid = None;
+            if let Ok(Ok(other)) = probe {
+                other_pid = Some(other.backend_pid());
+                other.close().await?;
+            }
+            connection.require_dedicated(other_pid).await?;
+        }
+        connection.pin_settings(parameters).await
+    }
+
     async fn session(&self, encrypt: bool, target: SessionTarget) -> Result<Connection, Error> {
         let limit = self.limit.unwrap_or(Duration::MAX);
         let steps = async {
-            let receive_buffer_bytes = self.startup.receive_buffer_bytes;
-            let link = open(self.options, &self.endpoint, encrypt, receive_buffer_bytes).await?;
-            let mut connection = Connection::start(link, self.options, self.startup).await?;
+            let mut connection = self.start(encrypt).await?;
+            self.pin(&mut connection, encrypt).await?;
             let state = connection.state(target).await?;
             Ok::<_, Error>((connection, state))
         };

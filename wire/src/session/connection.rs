@@ -15,7 +15,7 @@ use crate::protocol::message::BackendMessage;
 use crate::protocol::receiver::Receiver;
 use crate::protocol::sender::Sender;
 use crate::session::cancel::CancelToken;
-use crate::session::startup::{self, Startup};
+use crate::session::startup::{self, Replication, Startup};
 
 /// A session.
 pub struct Connection {
@@ -24,6 +24,7 @@ pub struct Connection {
     pub(crate) socket: std::os::fd::OwnedFd,
     pub(crate) parameters: BTreeMap<String, String>,
     version: ServerVersion,
+    pid: i32,
     cancel: CancelToken,
 }
 
@@ -74,14 +75,25 @@ impl Connection {
         let version = ServerVersion::parse(version)?;
         let (read, write) = started.transport.split();
         let (process_id, secret_key) = (started.process_id, started.secret_key);
-        Ok(Connection {
+        let mut connection = Connection {
+            pid: process_id,
             receiver: Receiver::new(read, started.buffer),
             sender: Sender::new(write),
             socket,
             parameters: started.parameters,
             version,
             cancel: CancelToken::new(options.clone(), endpoint, process_id, secret_key),
-        })
+        };
+        // A physical walsender accepts no SQL.
+        if startup.replication != Replication::Physical {
+            connection.pid = connection.query_pid().await?;
+        }
+        Ok(connection)
+    }
+
+    /// Whether a proxy replaced BackendKeyData.
+    pub(crate) fn is_proxied(&self) -> bool {
+        self.pid != self.cancel.process_id()
     }
 
     /// What the server says of itself; asked for only where somebody wants to know.
@@ -114,9 +126,9 @@ impl Connection {
         self.parameters.get(name).map(String::as_str)
     }
 
-    /// Process id of the backend.
+    /// The backend's process ID, as `pg_backend_pid()` reports it.
     pub fn backend_pid(&self) -> i32 {
-        self.cancel.process_id()
+        self.pid
     }
 
     /// What cancels the statement that runs on this session, from anywhere.
