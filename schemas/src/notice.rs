@@ -14,8 +14,8 @@ use std::fmt;
 /// The hint for a stream that cannot continue. Only `setup --copy` copies at the new slot's
 /// snapshot, so no other order of steps is safe while the publisher accepts writes.
 pub const RECREATE_STREAM: &str = "Recreate the stream: run \"walbraid teardown\", empty the \
-    subscriber's tables, and run \"walbraid setup\" with --copy. Do not copy the tables before \
-    setup: changes committed in between would be lost.";
+    replicated tables on the subscriber, then run \"walbraid setup --copy\". Do not copy the \
+    tables before setup: changes committed in between would be lost.";
 
 macro_rules! stop_kinds {
     ($($(#[$doc:meta])* $variant:ident = $code:literal, $name:literal;)*) => {

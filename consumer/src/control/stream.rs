@@ -11,6 +11,7 @@
 use tokio_postgres::Client;
 use tokio_postgres::types::{Oid, PgLsn};
 use uuid::Uuid;
+use walbraid_schemas::RECREATE_STREAM;
 use walbraid_schemas::incarnation::Incarnation;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::notice::{Stop, StopKind};
@@ -20,9 +21,8 @@ use crate::error::Failure;
 use crate::subscriber::origin::LaneOrigins;
 
 /// What helps where a stream is configured otherwise than it was set up.
-const PUT_BACK: &str = "Restore the previous setting. To recreate the stream instead, run \
-     \"walbraid teardown\" with the previous configuration, empty the replicated tables on the \
-     subscriber, then run \"walbraid setup --copy\".";
+const PUT_BACK: &str = "Restore the previous setting. A change requires a new stream, and \
+    teardown must run with the previous configuration.";
 
 /// A stream as the subscriber knows it.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -215,7 +215,8 @@ impl Stream {
         .collect();
         let (first, others) = differences.split_first()?;
         let message = format!("stream \"{}\" reads {first}", self.name);
-        let mut stop = Stop::new(StopKind::Usage, message).hint(PUT_BACK);
+        let mut stop =
+            Stop::new(StopKind::Usage, message).hint(format!("{PUT_BACK} {RECREATE_STREAM}"));
         if !others.is_empty() {
             stop.detail = Some(format!("It also reads {}.", others.join("; ")));
         }

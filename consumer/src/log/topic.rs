@@ -1,6 +1,7 @@
 //! The topic, as far as a consumer looks at it: one partition a lane. What else it has is left
 //! alone.
 
+use walbraid_schemas::RECREATE_STREAM;
 use walbraid_schemas::notice::{Stop, StopKind};
 
 use crate::error::Failure;
@@ -24,11 +25,7 @@ pub(crate) fn check_partitions(
     } else {
         Stop::new(StopKind::TopicMismatch, message)
             .detail("Each lane is one partition, and Kafka orders records only within a partition.")
-            .hint(
-                "Give the stream its own topic. Recreate the stream: run \"walbraid \
-                 teardown\", empty the replicated tables on the subscriber, then run \"walbraid \
-                 setup --copy\".",
-            )
+            .hint(format!("Give the stream its own topic. {RECREATE_STREAM}"))
     };
     Err(Failure::Definite(stop))
 }
@@ -41,8 +38,5 @@ pub(crate) fn emptied(topic: &str) -> Stop {
             "Setup writes the first record, so the topic has been recreated. Unapplied \
              transactions are lost.",
         )
-        .hint(
-            "Run \"walbraid teardown\", bring the subscriber's tables up to date, and run \
-             \"walbraid setup\" again.",
-        )
+        .hint(RECREATE_STREAM)
 }

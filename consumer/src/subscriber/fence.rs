@@ -45,6 +45,7 @@ use tokio_postgres::Client;
 use tokio_postgres::types::PgLsn;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
+use walbraid_schemas::RECREATE_STREAM;
 use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::notice::{Stop, StopKind};
@@ -275,11 +276,9 @@ fn went_back(row: &LaneKey<'_>, applied_lsn: Lsn, flushed_lsn: Lsn) -> Stop {
     .detail(format!(
         "walbraid.progress is at {applied_lsn}, but {flushed_lsn} was flushed here."
     ))
-    .hint(
-        "Rows of walbraid.progress were removed. Recreate the stream: run \"walbraid \
-         teardown\", empty the replicated tables on the subscriber, then run \"walbraid setup \
-         --copy\".",
-    )
+    .hint(format!(
+        "Rows of walbraid.progress were removed. {RECREATE_STREAM}"
+    ))
 }
 
 /// Makes what was read durable: the previous owner's newest commits may not have been flushed. A

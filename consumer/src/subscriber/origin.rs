@@ -30,6 +30,7 @@ use std::time::Duration;
 
 use tokio_postgres::Client;
 use uuid::Uuid;
+use walbraid_schemas::RECREATE_STREAM;
 use walbraid_schemas::notice::{Stop, StopKind};
 
 use self::privileges::OriginPrivileges;
@@ -179,11 +180,9 @@ impl LaneOrigins {
             "This is not the database that was set up: anchor \"{}\" does not exist.",
             self.anchor()
         ))
-        .hint(
-            "Replication origins are lost by dump and restore and by pg_upgrade. Recreate the \
-             stream: run \"walbraid teardown\", empty the replicated tables on the subscriber, \
-             then run \"walbraid setup --copy\".",
-        )
+        .hint(format!(
+            "Replication origins are lost by dump and restore and by pg_upgrade. {RECREATE_STREAM}"
+        ))
     }
 }
 

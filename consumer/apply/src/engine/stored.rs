@@ -18,6 +18,7 @@
 
 use std::sync::Arc;
 
+use walbraid_schemas::RECREATE_STREAM;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::notice::{Stop, StopKind};
 
@@ -140,11 +141,12 @@ impl Engine {
             return;
         }
         let message = format!("COMMIT PREPARED {gid:?} whose PREPARE TRANSACTION was never seen");
-        let stop = Stop::new(StopKind::Prepared, message).detail(found).hint(
-            "The store was modified externally, or the topic no longer contains the PREPARE. \
-             Recreate the stream: run \"walbraid teardown\", empty the replicated tables on the \
-             subscriber, then run \"walbraid setup --copy\".",
-        );
+        let stop = Stop::new(StopKind::Prepared, message)
+            .detail(found)
+            .hint(format!(
+                "The store was modified externally, or the topic no longer contains the PREPARE. \
+             {RECREATE_STREAM}"
+            ));
         let stop = locate(stop, &self.config.stream, transaction);
         self.log_stop.get_or_insert(stop);
     }

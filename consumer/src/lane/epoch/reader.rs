@@ -82,7 +82,7 @@ impl LogReader {
         let message = format!("the log does not reach back to {end_lsn}, where the lane stands");
         Stop::new(StopKind::LogTruncated, message)
             .detail("What the log begins with cannot be joined to what is applied.")
-            .hint("Bring the subscriber's tables up to date, and set the stream up anew.")
+            .hint(walbraid_schemas::RECREATE_STREAM)
     }
 
     /// Starts the mapper task at `offset`.
