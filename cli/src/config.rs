@@ -20,7 +20,7 @@ mod value;
 use std::fmt;
 use std::path::Path;
 
-use walbraid_wire::Environment;
+use walbraid_wire::{ConnectOptions, Environment};
 
 pub(crate) use sides::Sides;
 pub(crate) use validated::Config;
@@ -112,6 +112,26 @@ pub(crate) fn load(path: &Path, arguments: &[String], needs: Sides) -> Result<Co
         &Environment::of_process(),
         needs,
     )
+}
+
+/// Makes a long-running process reread the PostgreSQL credentials after a refused login.
+pub(crate) fn rotate_credentials(config: &mut Config, path: &Path, arguments: &[String]) {
+    let servers: [fn(&mut Config) -> &mut ConnectOptions; 2] = [
+        |config| &mut config.producer.publisher.connect,
+        |config| &mut config.consumer.subscriber.connect,
+    ];
+    for server in servers {
+        let (path, arguments, sides) = (path.to_owned(), arguments.to_vec(), config.sides);
+        let options = server(config);
+        *options = options.clone().with_credential_rotation(move || {
+            // A pipe cannot be read twice.
+            let mut current = path
+                .is_file()
+                .then(|| load(&path, &arguments, sides))?
+                .ok()?;
+            Some(server(&mut current).clone())
+        });
+    }
 }
 
 /// Variables of this process that would override a file, or be refused beside it.

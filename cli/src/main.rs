@@ -66,7 +66,12 @@ fn execute(
             .block_on(demo::run(&options))
             .map(|()| ExitCode::SUCCESS),
         command => match config::load(&shared.file(), &shared.settings, needs(&command)) {
-            Ok(config) => return end(format, runtime.block_on(run(command, config))),
+            Ok(mut config) => {
+                if matches!(command, Command::Produce | Command::Consume) {
+                    config::rotate_credentials(&mut config, &shared.file(), &shared.settings);
+                }
+                return end(format, runtime.block_on(run(command, config)));
+            }
             Err(invalid) => {
                 log::invalid(format, &invalid);
                 return ExitCode::from(StopKind::Usage.exit_code());

@@ -32,16 +32,19 @@ pub(crate) enum State {
     Waiting,
     /// Ended.
     Stopped,
+    /// Waiting for another producer to release the slot.
+    Standby,
 }
 
 impl State {
-    const ALL: [State; 6] = [
+    const ALL: [State; 7] = [
         State::Connecting,
         State::Claiming,
         State::Streaming,
         State::Stalled,
         State::Waiting,
         State::Stopped,
+        State::Standby,
     ];
 }
 

@@ -27,6 +27,7 @@ use crate::retry;
 use crate::source::facts;
 use crate::source::publication;
 use crate::source::slot;
+use crate::source::standby;
 use crate::source::two_phase::{self, Decoding, Settled};
 use crate::stream::run::{Carrier, CarrierStart, Course, Ended, Names};
 use crate::stream::spool::{self, Spools};
@@ -111,11 +112,21 @@ struct Producer {
 impl Producer {
     async fn claim_after_claim(&mut self) -> Result<(), Stop> {
         loop {
-            match self.one_claim().await {
+            let ended = match self.one_claim().await {
+                Err(Failure::Definite(stop))
+                    if self.options.standby && stop.kind == StopKind::SlotInUse =>
+                {
+                    let free = standby::until_free(&self.config, &self.metrics, stop);
+                    match self.steps().until_shutdown(free).await {
+                        Ok(()) => continue,
+                        Err(failure) => Err(failure),
+                    }
+                }
+                ended => ended,
+            };
+            match ended {
                 Ok(Ended::Settled(_)) => continue,
                 Ok(Ended::Shutdown) | Err(Failure::Shutdown) => return Ok(()),
-                Err(Failure::Definite(stop))
-                    if self.options.standby && stop.kind == StopKind::SlotInUse => {}
                 Err(Failure::Definite(stop)) => return Err(stop),
                 Err(Failure::Transient { cause, stop }) => {
                     self.metrics.retry(cause);

@@ -2,9 +2,11 @@
 
 pub(crate) mod connect;
 pub(crate) mod facts;
+pub(crate) mod failover;
 pub(crate) mod feedback;
 pub(crate) mod inventory;
 pub(crate) mod publication;
 pub(crate) mod rolled_back;
 pub(crate) mod slot;
+pub(crate) mod standby;
 pub(crate) mod two_phase;

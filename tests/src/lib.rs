@@ -19,6 +19,7 @@ mod bytes;
 pub mod config;
 pub mod disk;
 pub mod front;
+pub mod gateway;
 pub mod login;
 pub mod oracle;
 pub mod process;

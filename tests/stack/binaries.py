@@ -15,7 +15,8 @@ from pathlib import Path
 from . import layout, packages
 from .report import Failure, say
 
-POSTGRES = {14: "14.20.0", 15: "15.15.0", 16: "16.11.0", 17: "17.7.0", 18: "18.1.0"}
+POSTGRES = {14: "14.20.0", 15: "15.15.0", 16: "16.11.0", 17: "17.7.0", 18: "18.1.0", 19: "19.0.0"}
+DEFAULT_POSTGRES = 18
 KAFKA = "4.4.0"
 LOG4J = "2.25.2"
 REGISTRY = "2.6.13.Final"
@@ -36,7 +37,7 @@ def registry():
 
 def everything():
     """Fetches all of it before it is asked for, the servers of most tests first."""
-    postgres(max(POSTGRES))
+    postgres(DEFAULT_POSTGRES)
     kafka()
     registry()
     for major in POSTGRES:

@@ -5,6 +5,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+#[path = "fault/connections.rs"]
+mod connections;
 #[path = "fault/hosted_registry.rs"]
 mod hosted_registry;
 #[path = "fault/kafka.rs"]
@@ -27,6 +29,8 @@ mod restored;
 mod secured_kafka;
 #[path = "fault/settings.rs"]
 mod settings;
+#[path = "fault/standby.rs"]
+mod standby;
 #[path = "fault/stops.rs"]
 mod stops;
 #[path = "fault/streamed.rs"]

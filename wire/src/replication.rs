@@ -8,6 +8,7 @@ mod receiver;
 mod status;
 
 use walbraid_schemas::Lsn;
+use walbraid_schemas::quote::identifier;
 
 use crate::error::Error;
 use crate::protocol::message::BackendMessage;
@@ -16,8 +17,6 @@ use crate::session::connection::{Connection, TextRow};
 pub use options::{OriginFilter, ReplicationOptions, SlotOptions, Snapshot, Streaming};
 pub use receiver::{Keepalive, ReplicationMessage, ReplicationReceiver, XLogData};
 pub use status::StatusSender;
-
-use options::identifier;
 
 /// How often a server that waits looks for its client.
 const CLIENT_CHECK_MS: u32 = 1_000;

@@ -354,6 +354,18 @@ impl Setup<'_> {
         if let Some(stop) = standing::look_with_options(&self.config.producer, &options).await? {
             return Err(stop);
         }
+        let settings = &self.config.producer.publisher;
+        let enabled = walbraid_producer::enable_failover(self.publisher, settings).await;
+        if enabled.or_stop("publisher")? {
+            made.say(
+                true,
+                &format!("failover option of slot \"{}\"", stream.slot),
+            );
+        }
+        let warnings = walbraid_producer::failover_findings(self.publisher, settings).await;
+        for warning in warnings.or_stop("publisher")? {
+            line(format_args!("{}", warning.text().trim_end()));
+        }
         let Stream {
             name,
             start_lsn,

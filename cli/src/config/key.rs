@@ -204,6 +204,7 @@ pub(crate) const KEYS: &[Key] = &[
         Default("60000"),
         "ms",
     ),
+    key("producer.standby", Flag, Default("true"), ""),
     key(
         "producer.stall_warning_ms",
         int(100, DAY_MS),

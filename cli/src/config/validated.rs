@@ -92,6 +92,7 @@ pub(crate) fn validate(
     let mut consumer_options = check.consumer_options();
     let listen = check.listen();
     let mut producer_options = producer::Options::default();
+    producer_options.standby = check.flag("producer.standby");
     producer_options.registry = registry::options(&mut check);
     consumer_options.registry = producer_options.registry.clone();
     check.names();

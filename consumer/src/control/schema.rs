@@ -179,11 +179,21 @@ pub const FUNCTIONS: &[&str] = &[
     "pg_catalog.pg_replication_origin_xact_reset()",
 ];
 
+/// [`FUNCTIONS`] with the signatures that they have in a major version.
+pub(crate) fn functions(major: u32) -> Vec<&'static str> {
+    let signature = |function: &'static str| match major >= 19 && function.contains("session_setup")
+    {
+        true => "pg_catalog.pg_replication_origin_session_setup(text, integer)",
+        false => function,
+    };
+    FUNCTIONS.iter().copied().map(signature).collect()
+}
+
 /// The SQL that gives a role what consuming takes, but for the rights on the user's tables. From
 /// 15 on a plain role is enough; on 14 it must be a superuser.
 pub fn rights_sql(role: &str, server_version: u32) -> Vec<String> {
     let role = quote::identifier(role);
-    let mut statements: Vec<String> = FUNCTIONS
+    let mut statements: Vec<String> = functions(server_version / 10_000)
         .iter()
         .map(|function| format!("GRANT EXECUTE ON FUNCTION {function} TO {role};"))
         .collect();

@@ -53,7 +53,8 @@ impl Clients {
         let mut config = ClientConfig::new();
         config
             .set("session.timeout.ms", "10000")
-            .set("heartbeat.interval.ms", "2000");
+            // A standby learns from a heartbeat response that a lane is free.
+            .set("heartbeat.interval.ms", "300");
         config.set("partition.assignment.strategy", "cooperative-sticky");
         if let Some(id) = instance_id {
             config.set("group.instance.id", id);

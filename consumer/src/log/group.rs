@@ -21,7 +21,8 @@
 //! other member on the host has: the system gives the name of a socket once, whoever asks, and has
 //! it back after a crash. (A file would be another one for each user, or for each service that has
 //! a directory for temporary files of its own.) Where there are no such names, or none is free,
-//! membership is not static.
+//! membership is not static. On a clean shutdown the member leaves the group all the same, so that
+//! a standby does not have to wait for the session timeout.
 
 use std::os::unix::net::UnixDatagram;
 use std::sync::Arc;
@@ -113,6 +114,7 @@ impl Group {
         let context = MemberContext {
             events,
             in_trouble: AtomicBool::new(false),
+            leaves: AtomicBool::new(false),
         };
         let consumer: Arc<BaseConsumer<MemberContext>> =
             client::create(&clients.member(instance.as_deref()), context)?;
@@ -124,6 +126,9 @@ impl Group {
             let (topic, ends) = (topic.to_owned(), ended.clone().drop_guard());
             move || {
                 poll(&consumer, &topic, &stop);
+                if consumer.context().leaves.load(Ordering::Relaxed) {
+                    unsubscribe(&consumer);
+                }
                 drop(consumer);
                 // Its number is free for another member, and whoever waits goes on.
                 drop((place, ends));
@@ -181,6 +186,7 @@ impl Group {
             ended,
             ..
         } = self;
+        consumer.context().leaves.store(true, Ordering::Relaxed);
         drop((consumer, stop));
         if tokio::time::timeout(limit, ended.cancelled())
             .await
@@ -212,6 +218,21 @@ pub fn is_given_up(error: &KafkaError) -> bool {
     )
 }
 
+/// Leaves the group. librdkafka sends a static member's LeaveGroup only after an unsubscription has
+/// revoked its partitions, and never once the client is closing.
+fn unsubscribe(consumer: &BaseConsumer<MemberContext>) {
+    consumer.unsubscribe();
+    let deadline = Instant::now() + Duration::from_millis(ASK_MS);
+    loop {
+        let is_assigned = consumer.assignment().is_ok_and(|list| list.count() > 0);
+        // The last poll gives the revocation time to complete.
+        let _ = consumer.poll(Duration::from_millis(POLL_MS));
+        if !is_assigned || Instant::now() >= deadline {
+            return;
+        }
+    }
+}
+
 /// Polls until it is told to stop and nobody else uses the client.
 fn poll(consumer: &Arc<BaseConsumer<MemberContext>>, topic: &str, stop: &CancellationToken) {
     let context = consumer.context();
@@ -219,6 +240,8 @@ fn poll(consumer: &Arc<BaseConsumer<MemberContext>>, topic: &str, stop: &Cancell
     let mut asked = Instant::now();
     let mut has_answered = false;
     while !stop.is_cancelled() || Arc::strong_count(consumer) > 1 {
+        // Wakes librdkafka's main thread, which otherwise sends at most one heartbeat a second.
+        let _ = consumer.subscription();
         // A record can only have been fetched before the pause; it is not ours to read.
         if let Some(Err(error)) = consumer.poll(Duration::from_millis(POLL_MS)) {
             context.trouble(error);
@@ -243,6 +266,8 @@ fn poll(consumer: &Arc<BaseConsumer<MemberContext>>, topic: &str, stop: &Cancell
 pub struct MemberContext {
     events: mpsc::UnboundedSender<Membership>,
     in_trouble: AtomicBool,
+    /// Whether to leave the group before the client closes.
+    leaves: AtomicBool,
 }
 
 impl ClientContext for MemberContext {

@@ -287,19 +287,15 @@ const SEEN: &str = "SELECT current_setting('session_replication_role'), \
 
 /// Pins the settings, sees that they hold, and gives the session's role.
 async fn pin(connection: &mut Connection, config: &SessionConfig) -> Result<String, Failure> {
-    let mut sql = String::new();
-    for (name, value) in TEXT_SETTINGS.iter().chain(APPLY_SETTINGS) {
-        sql.push_str(&format!("SET {name} = '{value}';"));
-    }
+    let statement_timeout = config.statement_timeout_ms.to_string();
+    let lock_timeout = config.lock_timeout_ms.to_string();
+    let mut settings = [TEXT_SETTINGS, APPLY_SETTINGS].concat();
+    settings.push(("statement_timeout", &statement_timeout));
+    settings.push(("lock_timeout", &lock_timeout));
     if connection.server_version().major >= 17 {
-        sql.push_str("SET transaction_timeout = 0;");
+        settings.push(("transaction_timeout", "0"));
     }
-    sql.push_str(&format!(
-        "SET statement_timeout = {};",
-        config.statement_timeout_ms
-    ));
-    sql.push_str(&format!("SET lock_timeout = {};", config.lock_timeout_ms));
-    connection.simple_query(&sql).await?;
+    connection.pin_settings(&settings).await?;
     // A query of its own: several statements in one are one transaction, which would still be what
     // it was when it began, read-only by default.
     let rows = connection.simple_query(SEEN).await?;

@@ -17,6 +17,7 @@ use crate::log::reader::LaneReader;
 use crate::log::topic;
 use crate::source::connect;
 use crate::source::facts::{self, Facts};
+use crate::source::failover;
 use crate::source::publication;
 use crate::source::slot;
 use crate::source::two_phase;
@@ -61,6 +62,13 @@ pub async fn publisher_findings(config: &Config) -> Vec<Finding> {
             findings.extend(settings(&facts, config));
             findings.extend(publication_findings(&sql, &facts, config).await);
             findings.extend(slot_findings(&sql, &facts, config).await);
+            match failover::failover_findings(&sql, &config.publisher).await {
+                Ok(warnings) => findings.extend(warnings),
+                Err(error) => {
+                    let stop = error::stop(&error, "publisher");
+                    findings.push(Finding::error("publisher: failover", stop));
+                }
+            }
         }
         Err(error) => {
             let stop = error::stop(&error, "publisher");

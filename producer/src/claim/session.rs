@@ -39,6 +39,7 @@ use crate::metrics::{Cause, Metrics};
 use crate::retry;
 use crate::source::connect::{Timelines, connect, sql, timelines};
 use crate::source::facts::{self, Facts};
+use crate::source::failover;
 use crate::source::feedback::Status;
 use crate::source::publication;
 use crate::source::slot::{self, Slot};
@@ -302,6 +303,7 @@ impl Opening<'_> {
         told: &Asked,
     ) -> Result<(Started, SystemIdentity, Timelines), Error> {
         let publisher = &self.config.publisher;
+        failover::enable_failover(self.sql, publisher).await?;
         let receive_buffer_bytes = Some(self.config.limits.receive_buffer_bytes);
         let mut connection = connect(publisher, receive_buffer_bytes).await?;
         let set = format!("SET wal_sender_timeout = {}", facts.wal_sender_timeout_ms);

@@ -290,7 +290,9 @@ pub fn unfit(facts: &Facts) -> Option<Stop> {
                 .hint(format!("Versions from {VERSION_MIN} on are supported.")),
         );
     }
-    if facts.wal_level != "logical" {
+    // PostgreSQL 19 raises the effective level by itself while a logical slot exists.
+    let decodes_on_demand = facts.wal_level == "replica" && facts.major() >= 19;
+    if facts.wal_level != "logical" && !decodes_on_demand {
         let message = format!("publisher has wal_level \"{}\"", facts.wal_level);
         return Some(
             Stop::new(StopKind::WalLevel, message)

@@ -1,6 +1,7 @@
 //! Why a reader does not go on, and how it says so.
 
 use super::Position;
+use crate::notice::RECREATE_STREAM;
 use crate::{Envelope, Incarnation, Lsn, Part, Stop, StopKind};
 
 /// A reader does not go on.
@@ -37,7 +38,7 @@ pub(super) fn claim_number_too_low(offset: i64, newest: i64) -> Refusal {
             format!("record at offset {offset} starts a claim with a number below {newest}"),
         )
         .detail("A producer of an earlier release wrote to a mirror of the topic.")
-        .hint(crate::RECREATE_STREAM),
+        .hint(RECREATE_STREAM),
     )
 }
 
@@ -73,7 +74,9 @@ pub(super) fn own_claim_missing(position: &Position) -> Stop {
         ),
     )
     .detail("The topic was created anew, or it is another one.")
-    .hint("Copy the tables anew, or give the lane back the topic it had.")
+    .hint(format!(
+        "Use the original topic if it still exists. {RECREATE_STREAM}"
+    ))
 }
 
 pub(super) fn other_incarnation(offset: i64, found: Incarnation, position: &Position) -> Refusal {
@@ -86,7 +89,9 @@ pub(super) fn other_incarnation(offset: i64, found: Incarnation, position: &Posi
             "The subscriber stands at {} of incarnation {}.",
             position.end_lsn, position.incarnation
         ))
-        .hint("The slot was created anew: changes in between may be lost. Copy the tables anew."),
+        .hint(format!(
+            "The slot was recreated, so changes may be missing. {RECREATE_STREAM}"
+        )),
     )
 }
 
@@ -97,7 +102,7 @@ pub(super) fn other_start(found: Lsn, start: Lsn) -> Refusal {
             format!("the lane's log starts at {found}, not at {start}"),
         )
         .detail("The log and the subscriber were set up for different slots.")
-        .hint("Run teardown and setup."),
+        .hint(RECREATE_STREAM),
     )
 }
 
@@ -114,7 +119,9 @@ pub(super) fn truncated(offset: i64, record: &Envelope, position: &Position) -> 
             "Its first record goes on from {}; what lies between may be lost.",
             record.previous_end_lsn
         ))
-        .hint("Copy the tables anew, and keep the topic's retention above the lag."),
+        .hint(format!(
+            "Keep the topic's retention longer than the lag. {RECREATE_STREAM}"
+        )),
     )
 }
 

@@ -73,7 +73,7 @@ async fn a_stand_by_that_the_slot_waits_for_is_waited_for() {
     bed.stack.configure_publisher(&[(waits, stand_by)]).await;
     let publisher = bed.publisher().await;
     publisher.run("INSERT INTO t VALUES (1)").await;
-    pipeline.producer().wait_for_log(waits).await;
+    pipeline.producer().wait_for_log(stand_by).await;
     publisher.run(&format!("ALTER SYSTEM RESET {waits}")).await;
     publisher.run("SELECT pg_reload_conf()").await;
     pipeline.catch_up().await;

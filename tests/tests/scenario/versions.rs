@@ -44,12 +44,12 @@ async fn check(publisher: u32, subscriber: u32) {
 
 #[tokio::test]
 async fn from_the_oldest_to_the_newest() {
-    check(14, 18).await;
+    check(14, 19).await;
 }
 
 #[tokio::test]
 async fn from_the_newest_to_the_oldest() {
-    check(18, 14).await;
+    check(19, 14).await;
 }
 
 #[tokio::test]
@@ -57,4 +57,27 @@ async fn between_versions_in_the_middle() {
     check(15, 17).await;
     check(16, 15).await;
     check(17, 16).await;
+    check(14, 18).await;
+    check(18, 14).await;
+}
+
+#[tokio::test]
+async fn version_19_replicates_with_wal_level_replica() {
+    let stack = Stack::own(19, 19).await;
+    stack.configure_publisher(&[("wal_level", "replica")]).await;
+    let bed = Bed::on(stack).await;
+    bed.both(bank::SCHEMA).await;
+    bed.not_set_up(&bed.config())
+        .run(&["check"])
+        .await
+        .expect(0);
+    let mut pipeline = bed.pipeline().await;
+    bank::open(&bed.publisher().await).await;
+    bank::load(&bed.publisher_url, 19, 2, 50).await;
+    pipeline.catch_up().await;
+    bed.assert_equal().await;
+    pipeline.run(&["check"]).await.expect(0);
+    pipeline.terminate().await;
+    bed.publisher().await.until_free(&bed.name).await;
+    pipeline.run(&["teardown"]).await.expect(0);
 }

@@ -15,8 +15,8 @@ use crate::bases::{BASES, BUILT, Base, EXTENSIONS, OWN};
 use crate::kind::quoted;
 
 /// The version of the shared stack.
-const NEWEST: u32 = 18;
-const OLDER: [u32; 4] = [14, 15, 16, 17];
+const SHARED: u32 = 18;
+const OTHERS: [u32; 5] = [14, 19, 15, 16, 17];
 
 /// Columns of an index, less the number of the row: PostgreSQL allows 32.
 const KEY_COLUMNS: usize = 31;
@@ -188,23 +188,23 @@ async fn check(bed: &Bed, pairing: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_type_under_every_operation_and_identity_between_versions() {
     let all = std::env::var_os("WALBRAID_ALL_VERSIONS").is_some();
-    let older = if all { &OLDER[..] } else { &OLDER[..1] };
-    let newest = Stack::shared().await;
+    let others = if all { &OTHERS[..] } else { &OTHERS[..2] };
+    let shared = Stack::shared().await;
     let mut stacks = Vec::new();
-    for &version in older {
+    for &version in others {
         stacks.push(Stack::own(version, version).await);
     }
-    let versions = older
+    let versions = others
         .iter()
         .copied()
         .zip(&stacks)
-        .chain([(NEWEST, &newest)]);
+        .chain([(SHARED, &shared)]);
     for (from, publisher) in versions.clone() {
         for (to, subscriber) in versions.clone() {
-            if !all && from != NEWEST && to != NEWEST {
+            if !all && from != SHARED && to != SHARED {
                 continue;
             }
-            let bed = Bed::on(newest.between(publisher, subscriber)).await;
+            let bed = Bed::on(shared.between(publisher, subscriber)).await;
             check(&bed, &format!("{from} to {to}")).await;
         }
     }

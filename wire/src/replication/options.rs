@@ -5,6 +5,7 @@
 //! grammar, which knows double-quoted identifiers and single-quoted strings without escapes.
 
 use walbraid_schemas::Lsn;
+use walbraid_schemas::quote::identifier;
 
 use crate::error::Error;
 use crate::error::server_version::ServerVersion;
@@ -237,11 +238,6 @@ impl SlotOptions {
         }
         Ok(format!("{head} ({options})"))
     }
-}
-
-/// `"name"`.
-pub(crate) fn identifier(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 /// `'text'`.

@@ -1,0 +1,54 @@
+//! Waits while another producer holds the slot.
+//!
+//! A standby uses one ordinary session and no walsender, and writes nothing. The slot is the lock:
+//! of several standbys that see it free, only one can start replication.
+
+use std::time::Duration;
+
+use walbraid_schemas::Stop;
+use walbraid_wire::Error;
+
+use crate::config::Config;
+use crate::error::{self, Failure};
+use crate::metrics::{Metrics, State};
+use crate::source::{connect, slot};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Returns when the slot is free. Fails with `in_use` if a different program holds it.
+pub(crate) async fn until_free(
+    config: &Config,
+    metrics: &Metrics,
+    in_use: Stop,
+) -> Result<(), Failure> {
+    let failed = |error: Error| error::publisher(&error);
+    let (publisher, name) = (&config.publisher, &config.publisher.slot);
+    let sql = connect::sql(publisher).await.map_err(failed)?;
+    let timeout = Duration::from_millis(config.intervals.receive_timeout_ms);
+    let holder = || async {
+        let answer = tokio::time::timeout(timeout, slot::holder(&sql, name)).await;
+        answer.unwrap_or_else(|late| {
+            Err(Error::Closed {
+                source: Some(late.into()),
+            })
+        })
+    };
+    if let Some(holder) = holder().await.map_err(failed)? {
+        // A custom application_name gives no way to recognize other producers.
+        let is_default = |application: &str| application.starts_with("walbraid");
+        let is_foreign = holder.application.is_some_and(|other| !is_default(&other));
+        if is_foreign && is_default(publisher.connect.application_name()) {
+            return Err(in_use.into());
+        }
+        metrics.set_state(State::Standby);
+        tracing::info!(
+            pid = holder.pid,
+            "this producer stands by: another producer holds slot \"{name}\""
+        );
+    }
+    while holder().await.map_err(failed)?.is_some() {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    tracing::info!("slot \"{name}\" is free; this producer takes over");
+    sql.close().await.map_err(failed)
+}

@@ -1,0 +1,129 @@
+//! Proxies that alter the startup exchange, and passwords that change while the stream runs.
+
+use std::os::unix::fs::PermissionsExt;
+
+use walbraid_tests::bed::Bed;
+use walbraid_tests::gateway::Gateway;
+use walbraid_tests::trouble::{CARRYING, CATALOGUE, LANE, SLOT_IN_USE, TARGET};
+use walbraid_tests::wait::{PATIENCE, until};
+
+const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, d date, i interval, f float8, s text)";
+
+#[tokio::test]
+async fn values_survive_a_proxy_that_drops_parameters_and_replaces_the_pid() {
+    let bed = Bed::new().await;
+    bed.both(TABLE).await;
+    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let alter = |setting| format!("ALTER DATABASE {} SET {setting}", bed.name);
+    for setting in [
+        "DateStyle = 'SQL, DMY'",
+        "IntervalStyle = sql_standard",
+        "extra_float_digits = -5",
+        "client_encoding = LATIN1",
+    ] {
+        publisher.run(&alter(setting)).await;
+    }
+    subscriber.run(&alter("client_encoding = LATIN1")).await;
+    let source = Gateway::to(&bed.publisher_url, None).await;
+    let target = Gateway::to(&bed.subscriber_url, None).await;
+    let mut config = bed.config();
+    config
+        .text("publisher", "url", &source.url)
+        .text("subscriber", "url", &target.url);
+    let mut pipeline = bed.pipeline_with(&config).await;
+    let row = "(1, '2026-03-04', '-1 day -2 hours', pi(), 'café')";
+    publisher.run(&format!("INSERT INTO t VALUES {row}")).await;
+    pipeline.catch_up().await;
+    assert!(
+        subscriber
+            .holds(&format!("SELECT t = {row}::t FROM t"))
+            .await
+    );
+    pipeline.run(&["check"]).await.expect(0);
+    pipeline.terminate().await;
+}
+
+#[tokio::test]
+async fn sessions_that_lose_their_settings_or_share_a_backend_are_refused() {
+    let bed = Bed::new().await;
+    bed.both(TABLE).await;
+    let pipeline = bed.set_up(&bed.config()).await;
+    for (rewrite, detail) in [
+        ((", false)", ", true)"), "after it was set to"),
+        (("pg_catalog.pg_backend_pid()", "7"), "is not dedicated"),
+    ] {
+        let gateway = Gateway::to(&bed.subscriber_url, Some(rewrite)).await;
+        let url = format!("subscriber.url={}", gateway.url);
+        let message = pipeline.run(&["consume", "--set", &url]).await.stops(41);
+        assert!(
+            message.contains("pooler") && message.contains(detail),
+            "{message}"
+        );
+    }
+}
+
+/// The producer's password is in the configuration file, the consumer's in a password file.
+#[tokio::test]
+async fn running_processes_retry_a_refused_login_and_reread_the_password() {
+    let bed = Bed::new().await;
+    let role = &bed.name;
+    bed.both(TABLE).await;
+    bed.both(&format!(
+        "CREATE ROLE {role} SUPERUSER LOGIN PASSWORD 'first-secret'"
+    ))
+    .await;
+    let mut pipeline = bed.set_up(&bed.config()).await;
+    let passfile = pipeline.config.with_file_name("passfile");
+    let store = |password: &str| {
+        std::fs::write(&passfile, format!("*:*:*:*:{password}\n")).unwrap();
+        std::fs::set_permissions(&passfile, PermissionsExt::from_mode(0o600)).unwrap();
+        let [source, target] =
+            [&bed.publisher_url, &bed.subscriber_url].map(|url| url.split_once('@').unwrap().1);
+        let source = format!("postgres://{role}:{password}@{source}");
+        let target = format!("postgres://{role}@{target}?passfile={}", passfile.display());
+        let mut config = bed.config();
+        config
+            .text("publisher", "url", &source)
+            .text("subscriber", "url", &target);
+        bed.write(&config, "walbraid");
+    };
+    store("wrong");
+    pipeline.run(&["consume"]).await.stops(11);
+    pipeline.run(&["produce"]).await.stops(11);
+
+    store("first-secret");
+    pipeline.start_producer();
+    pipeline.start_consumer();
+    pipeline.producer().expect(&[CARRYING, SLOT_IN_USE]);
+    pipeline.consumer().expect(&[LANE, CATALOGUE, TARGET]);
+    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    publisher.run("INSERT INTO t VALUES (1)").await;
+    until("the first row arrives", PATIENCE, async || {
+        subscriber
+            .holds("SELECT count(*) = 1 FROM t")
+            .await
+            .then_some(())
+    })
+    .await;
+
+    let refused = "password authentication failed";
+    pipeline.producer().expect_in_log(refused);
+    pipeline.consumer().expect_in_log(refused);
+    bed.both(&format!("ALTER ROLE {role} PASSWORD 'second-secret'"))
+        .await;
+    bed.both(&format!(
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{role}'"
+    ))
+    .await;
+    publisher.run("INSERT INTO t VALUES (2)").await;
+    pipeline.producer().wait_for_log(refused).await;
+    pipeline.consumer().wait_for_log(refused).await;
+
+    store("second-secret");
+    pipeline.catch_up().await;
+    bed.assert_equal().await;
+    assert_eq!(pipeline.producer().count_in_log("-secret"), 0);
+    assert_eq!(pipeline.consumer().count_in_log("-secret"), 0);
+    pipeline.terminate().await;
+    bed.both(&format!("DROP ROLE {role}")).await;
+}
