@@ -36,5 +36,5 @@ pub use compat::*;
 pub use config::{Config, Options};
 pub use finding::{Concern, Finding, Standing};
 pub use pipeline::{run, run_with_options};
-pub use source::inventory::take_inventory;
 pub use source::failover::{enable_failover, failover_findings};
+pub use source::inventory::take_inventory;

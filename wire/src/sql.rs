@@ -101,7 +101,8 @@ impl Sql {
         &self.encoding
     }
 
-    /// The backend's process ID, as `pg_backend_pid()` reports it.
+    /// The backend's process ID: from `pg_backend_pid()` if the session was opened with settings,
+    /// otherwise from BackendKeyData.
     pub fn backend_pid(&self) -> i32 {
         self.pid
     }

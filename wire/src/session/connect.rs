@@ -200,7 +200,7 @@ impl Attempt<'_> {
             parameters,
             ..
         } = *self.startup;
-        if parameters.is_empty() || replication == Replication::Physical {
+        if !self.startup.is_verified() {
             return Ok(());
         }
         // Test first: on a shared backend the settings would leak to the pooler's other clients.

@@ -15,7 +15,7 @@ use crate::protocol::message::BackendMessage;
 use crate::protocol::receiver::Receiver;
 use crate::protocol::sender::Sender;
 use crate::session::cancel::CancelToken;
-use crate::session::startup::{self, Replication, Startup};
+use crate::session::startup::{self, Startup};
 
 /// A session.
 pub struct Connection {
@@ -84,8 +84,7 @@ impl Connection {
             version,
             cancel: CancelToken::new(options.clone(), endpoint, process_id, secret_key),
         };
-        // A physical walsender accepts no SQL.
-        if startup.replication != Replication::Physical {
+        if startup.is_verified() {
             connection.pid = connection.query_pid().await?;
         }
         Ok(connection)
@@ -126,7 +125,8 @@ impl Connection {
         self.parameters.get(name).map(String::as_str)
     }
 
-    /// The backend's process ID, as `pg_backend_pid()` reports it.
+    /// The backend's process ID: from `pg_backend_pid()` if the session was opened with settings,
+    /// otherwise from BackendKeyData.
     pub fn backend_pid(&self) -> i32 {
         self.pid
     }

@@ -46,6 +46,14 @@ pub struct Startup<'a> {
     pub receive_buffer_bytes: Option<usize>,
 }
 
+impl Startup<'_> {
+    /// Whether the settings and the process ID are verified in SQL. A session without parameters
+    /// sends no query of its own, and a physical walsender accepts none.
+    pub(crate) fn is_verified(&self) -> bool {
+        !self.parameters.is_empty() && self.replication != Replication::Physical
+    }
+}
+
 /// A session that stands.
 pub(crate) struct Started {
     pub transport: Transport,

@@ -239,7 +239,7 @@ async fn what_cannot_be_encoded_spoils_the_sender() {
         let error = within(sender.send()).await.unwrap_err();
         assert_eq!(
             error.to_string(),
-            "protocol error: a name or a statement holds a zero byte"
+            "protocol error: a name or a statement contains a zero byte"
         );
     }
     drop_table(&table).await;

@@ -288,12 +288,12 @@ async fn servers_that_do_not_keep_to_the_protocol() {
     check(b"R\0\0\0\x08\0\0\0\0S\0\0\0\x20se", closed).await;
     check(
         b"HTTP/1.1 400 Bad Request\r\n",
-        "protocol error: message 'H' of impossible length 1414811695",
+        "protocol error: message 'H' has invalid length 1414811695",
     )
     .await;
     check(
         b"R\x01\0\0\0",
-        "protocol error: message of 16777212 bytes from 127.0.0.1:PORT before the session stands",
+        "protocol error: message of 16777212 bytes from 127.0.0.1:PORT during startup",
     )
     .await;
     check(
@@ -303,14 +303,14 @@ async fn servers_that_do_not_keep_to_the_protocol() {
     .await;
     check(
         b"R\0\0\0\x03",
-        "protocol error: message 'R' of impossible length 3",
+        "protocol error: message 'R' has invalid length 3",
     )
     .await;
     // SASL begun, then "ok" without the server's proof.
     check(
         b"R\0\0\0\x17\0\0\0\x0aSCRAM-SHA-256\0\0R\0\0\0\x08\0\0\0\0",
-        "authentication failed at server 127.0.0.1:PORT: the server ends SCRAM without proving \
-         itself",
+        "authentication failed at server 127.0.0.1:PORT: the server ended SCRAM without sending \
+         its signature",
     )
     .await;
     check(

@@ -209,7 +209,7 @@ async fn channel_binding() {
     assert!(
         error
             .to_string()
-            .ends_with("the server authenticated us without it"),
+            .ends_with("the server authenticated the client without it"),
         "{error}"
     );
 }
