@@ -55,6 +55,16 @@ pub struct Inventory {
     pub displaced: Vec<(u32, TableName)>,
 }
 
+impl Inventory {
+    /// Whether all these publications exist. If one was renamed or dropped, the producer stops and
+    /// the inventory says nothing about its tables.
+    pub fn has_publications(&self, names: &[String]) -> bool {
+        names
+            .iter()
+            .all(|name| self.publications.iter().any(|one| one.name == *name))
+    }
+}
+
 /// A publication.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[non_exhaustive]
@@ -129,6 +139,8 @@ pub enum Storage {
     Rewritten,
     /// TRUNCATE. Reported only for a partition that is published under its root's name.
     Truncated,
+    /// A command that left the table empty. Rows were written afterwards.
+    Refilled,
     /// Anything else.
     #[default]
     #[serde(other)]

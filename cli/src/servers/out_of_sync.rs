@@ -101,6 +101,8 @@ async fn collect(
     if !marks::is_available(subscriber).await? {
         return Ok(None);
     }
+    let publications = &config.producer.publisher.publications;
+    let inventory = inventory.filter(|now| now.has_publications(publications));
     let (stream, deadline) = (&config.stream, Instant::now() + patience);
     loop {
         let mut pending = match &inventory {

@@ -67,9 +67,10 @@ pub fn differences<'a>(old: &'a Inventory, new: &'a Inventory) -> Vec<Difference
         comparison.add(was, cause, event, Some(Remedy::Remove));
     }
     for now in new.members.iter().filter(|now| !now.routes.is_empty()) {
+        let was_empty = now.entry == Entry::Empty || now.storage == Storage::Refilled;
         match before.get(&now.oid) {
             None => comparison.entered(now),
-            Some(was) if was.routes.is_empty() && now.entry != Entry::Empty => {
+            Some(was) if was.routes.is_empty() && !was_empty => {
                 comparison.add(
                     now,
                     "added",
@@ -148,7 +149,7 @@ impl<'a> Comparison<'a> {
                     None,
                 );
             }
-            Storage::Truncated | Storage::Other => {}
+            Storage::Truncated | Storage::Refilled | Storage::Other => {}
         }
     }
 

@@ -116,6 +116,8 @@ async fn what_was_renamed_on_the_publisher_is_to_be_renamed_and_not_made() {
             "If the table was renamed or moved",
         ),
     ] {
+        // A table is marked until the subscriber has repeated the DDL.
+        pipeline.consumer().expect_in_log("is out of sync");
         publisher.run(rename).await;
         publisher
             .run(&format!(
@@ -126,6 +128,7 @@ async fn what_was_renamed_on_the_publisher_is_to_be_renamed_and_not_made() {
         assert!(message.contains(&format!("HINT:  {hint}")), "{message}");
         bed.subscriber().await.run(rename).await;
         pipeline.start_consumer();
+        pipeline.consumer().expect_in_log("is out of sync");
         pipeline.catch_up().await;
         bed.assert_equal().await;
     }

@@ -80,6 +80,7 @@ async fn an_independent_reader_reads_every_record_and_every_row() {
         assert!(key.starts_with(&format!("{}/", bed.name)), "{key}");
         let headers = record.headers().unwrap().iter();
         let fixed = headers.filter(|header| !header.key.starts_with("walbraid.schema."));
+        let fixed = fixed.filter(|header| header.key != "walbraid.inventory");
         assert_eq!(fixed.count(), 5);
     }
     let registry = bed.stack.addresses.registry_url.clone();

@@ -15,6 +15,7 @@ use walbraid_tests::wait::{PATIENCE, until};
 
 use self::cases::{CASES, Case};
 
+const REPLACED: &str = "was replaced";
 const MARKED: &str = "is out of sync";
 
 /// The stored marks, each as `schema.table:cause`.
@@ -44,7 +45,7 @@ async fn until_marks(pipeline: &Pipeline, expected: &[&str]) {
 
 fn start(pipeline: &mut Pipeline) {
     pipeline.start_producer();
-    pipeline.producer().expect_in_log("table ");
+    pipeline.producer().expect_in_log(REPLACED);
     pipeline.start_consumer();
     pipeline.consumer().expect_in_log(MARKED);
 }
@@ -248,6 +249,47 @@ async fn the_same_ddl_on_the_subscriber_clears_the_mark() {
     pipeline.catch_up().await;
     bed.assert_equal().await;
     pipeline.terminate().await;
+}
+
+#[tokio::test]
+async fn a_producer_without_select_notices_ddl_from_while_it_was_down() {
+    let bed = Bed::new().await;
+    bed.both(cases::TABLES).await;
+    let mut config = invoices(&bed).await;
+    let (publisher, role) = (bed.publisher().await, &bed.name);
+    publisher
+        .run(&format!(
+            "CREATE ROLE {role} LOGIN REPLICATION PASSWORD 'test'"
+        ))
+        .await;
+    publisher
+        .run("ALTER PUBLICATION everything ADD TABLE root")
+        .await;
+    let (_, server) = bed.publisher_url.split_once('@').unwrap();
+    config.text(
+        "publisher",
+        "url",
+        &format!("postgresql://{role}:test@{server}"),
+    );
+    config.set("consumer", "exclude_tables", r#"["public.a"]"#);
+    let mut pipeline = bed.pipeline_with(&config).await;
+    pipeline.catch_up().await;
+    pipeline.terminate().await;
+
+    bed.both("CREATE TABLE new PARTITION OF root DEFAULT").await;
+    publisher
+        .run(&format!("INSERT INTO root VALUES (30); {ADD_INVOICE}, a"))
+        .await;
+    let report = pipeline.run(&["check"]).await.stdout;
+    assert!(report.contains("public.invoice is out of sync"), "{report}");
+    start(&mut pipeline);
+    pipeline.consumer().wait_for_log(MARKED).await;
+    assert_eq!(
+        Vec::from_iter(marks(&pipeline).await),
+        ["public.invoice:added"]
+    );
+    pipeline.terminate().await;
+    publisher.run(&format!("DROP ROLE {role}")).await;
 }
 
 const TO_VERSION_3: &str = "

@@ -119,7 +119,15 @@ async fn partitions_come_and_go_while_they_are_published_by_leaf() {
 async fn partitions_come_and_go_while_they_are_published_by_root() {
     let bed = Bed::new().await;
     bed.publisher().await.run(UNDER_THE_ROOT).await;
-    check(&bed, ALIKE).await;
+    make(&bed, ALIKE).await;
+    let mut pipeline = bed.pipeline().await;
+    // The producer does not poll after every ATTACH and DETACH.
+    pipeline
+        .consumer()
+        .expect_in_log("table public.ev is out of sync");
+    work(&bed, &pipeline, ALIKE).await;
+    bed.assert_equal().await;
+    pipeline.terminate().await;
 }
 
 #[tokio::test]

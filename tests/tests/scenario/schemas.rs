@@ -22,6 +22,8 @@ async fn a_table_changes_in_any_way_whatever_compatibility_its_subject_had() {
         let registry = &bed.stack.addresses.registry_url;
         let subject = format!("{}.public.t", bed.topic.name);
         let mut pipeline = bed.pipeline().await;
+        // A table is marked until the subscriber has repeated the DDL.
+        pipeline.consumer().expect_in_log("is out of sync");
         pipeline
             .producer()
             .expect_in_log("table public.t was replaced");

@@ -236,6 +236,8 @@ async fn random_schemas_with_random_values_and_statements() {
     let bed = Bed::new().await;
     bed.both(&format!("{EXTENSIONS}; {COLLATION}")).await;
     let mut pipeline = bed.pipeline().await;
+    // A table is marked until the subscriber has repeated the DDL.
+    pipeline.consumer().expect_in_log("is out of sync");
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     let mut tally = Tally::default();
     let began = std::time::Instant::now();

@@ -118,13 +118,15 @@ impl Baseline {
             }
             None => Mark::new(target, cause, format!("on the publisher, it {event}")),
         };
-        let copy = self.copies.get(&member.oid).copied();
+        // The subscriber may have created its copy after the baseline was taken.
+        let copy = self.copies.get(&member.oid).copied().or_else(|| {
+            let members = &self.inventory.members;
+            namesake(members.iter().find(|was| was.oid == member.oid)?, local)
+        });
         mark.until = match remedy {
             Some(Remedy::Remove) => {
                 // A subscriber without the table has no stale rows.
-                let relation = copy
-                    .or(namesake(member, local))
-                    .or(local.oid(&mark.table))?;
+                let relation = copy.or(local.oid(&mark.table))?;
                 Some(Condition {
                     relation,
                     belongs: false,

@@ -4,7 +4,7 @@
 //! filled. Comparing the rows' `xmin` and `cmin` with the catalog's tells the two cases apart. No
 //! column values are read, but the role needs SELECT on the table.
 
-use walbraid_schemas::inventory::Entry;
+use walbraid_schemas::inventory::{Entry, Storage};
 use walbraid_schemas::quote;
 use walbraid_wire::{Error, Sql};
 
@@ -45,21 +45,25 @@ pub(super) async fn entry(
     })
 }
 
-/// Whether the last ALTER TABLE rewrote the rows without changing a column. VACUUM FULL keeps each
-/// row's `xmin`, and rows that follow a TRUNCATE have a later command.
-pub(super) async fn is_rewritten(sql: &Sql, table: &Table) -> Result<bool, Error> {
+/// What created the file of a table that is not empty. ALTER TABLE gives the rows its own xid,
+/// VACUUM FULL keeps each row's `xmin`, and rows that follow a TRUNCATE have a later command. A
+/// rewrite is not reported if a change to a column can explain it.
+pub(super) async fn storage(sql: &Sql, table: &Table) -> Result<Storage, Error> {
     let name = quote::qualified(&table.name.schema, &table.name.name);
     let Stamp { xid, command, .. } = table.altered;
+    let since = format!("age(xmin) between 0 and age('{xid}'::xid)");
     let query = format!(
-        "select exists (
-             select from (select xmin, cmin from only {name} limit 1) r
-              where xmin = '{xid}'::xid and cmin::text::int8 <= {command})
-            and ($2 or not exists (
-             select from pg_attribute where attrelid = $1 and xmin = '{xid}'::xid))"
+        "select xmin = '{xid}'::xid and cmin::text::int8 <= {command}, ctid = '(0,1)' and {since},
+                exists (select from pg_attribute where attrelid = $1 and {since})
+           from only {name} limit 1"
     );
-    let is_new = table.created.xid == xid;
-    Ok(sql
-        .query_one(&query, &[&table.oid, &is_new])
-        .await?
-        .try_get(0)?)
+    let Some(row) = sql.query_opt(&query, &[&table.oid]).await? else {
+        return Ok(Storage::Other);
+    };
+    let column_changed = row.try_get(2)? && table.created.xid != xid;
+    Ok(match (row.try_get(0)?, row.try_get(1)?) {
+        (true, _) if !column_changed => Storage::Rewritten,
+        (false, true) => Storage::Refilled,
+        _ => Storage::Other,
+    })
 }

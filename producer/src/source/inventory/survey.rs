@@ -118,8 +118,11 @@ async fn examine(
     if let Some(entered) = doubts.entered {
         member.entry = probe::entry(sql, table, entered, doubts.is_new).await?;
     }
-    if doubts.file && probe::is_rewritten(sql, table).await? {
-        member.storage = Storage::Rewritten;
+    if doubts.file {
+        let storage = probe::storage(sql, table).await?;
+        if storage == Storage::Rewritten || member.storage != Storage::Truncated {
+            member.storage = storage;
+        }
     }
     Ok(())
 }

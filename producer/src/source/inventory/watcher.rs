@@ -163,7 +163,12 @@ impl Poller {
         }
         if version != self.version || !self.relations.is_empty() {
             let mut survey = survey::take(&sql, &self.settings, self.latest.as_deref()).await?;
-            if survey.was_disturbed && self.postponements < POSTPONEMENTS_MAX {
+            if !survey
+                .inventory
+                .has_publications(&self.settings.publications)
+            {
+                self.version = version;
+            } else if survey.was_disturbed && self.postponements < POSTPONEMENTS_MAX {
                 self.postponements += 1;
                 self.version = None;
             } else {
@@ -204,7 +209,8 @@ impl Poller {
 fn is_news(sent: &Inventory, latest: &Inventory) -> bool {
     let significant = |member: &Member| {
         let mut member = member.clone();
-        if member.root.is_none() && member.storage == Storage::Other {
+        if member.root.is_none() && member.storage != Storage::Rewritten {
+            member.storage = Storage::Other;
             member.file = 0;
         }
         member

@@ -295,6 +295,7 @@ pub(super) const CASES: &[Case] = &[
         before: "ALTER PUBLICATION schemas ADD TABLES IN SCHEMA @",
         steps: &[
             "ALTER TABLE a ALTER id TYPE bigint",
+            "ALTER TABLE a ALTER id SET DEFAULT 0",
             "GRANT SELECT ON b TO PUBLIC",
         ],
         marks: "",
@@ -303,6 +304,13 @@ pub(super) const CASES: &[Case] = &[
         name: "published_twice",
         before: "ALTER PUBLICATION schemas ADD TABLES IN SCHEMA @",
         steps: &["ALTER PUBLICATION listed ADD TABLE a"],
+        marks: "",
+    },
+    Case {
+        name: "logged_empty",
+        before: "ALTER PUBLICATION schemas ADD TABLES IN SCHEMA @;
+         CREATE UNLOGGED TABLE new (id int)",
+        steps: &["ALTER TABLE new SET LOGGED", "INSERT INTO new VALUES (2)"],
         marks: "",
     },
 ];
