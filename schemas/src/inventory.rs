@@ -47,6 +47,8 @@ impl fmt::Display for TableName {
 pub struct Inventory {
     /// Orders inventories: the publisher's timeline, WAL position, and clock in microseconds.
     pub taken: (u32, u64, i64),
+    /// The highest OID of any table, published or not. A table with a higher one is newer.
+    pub last_oid: u32,
     /// The stream's publications.
     pub publications: Vec<Publication>,
     /// The tables and leaf partitions that the publications cover, ordered by OID.
@@ -122,6 +124,8 @@ pub enum Entry {
     Empty,
     /// All of its rows were written afterwards.
     FilledLater,
+    /// The same, but some were updated or deleted, so they could have existed before.
+    ModifiedLater,
     /// It has rows from before.
     WithRows,
     /// It was not examined, or the result was inconclusive.

@@ -69,7 +69,7 @@ pub fn differences<'a>(old: &'a Inventory, new: &'a Inventory) -> Vec<Difference
     for now in new.members.iter().filter(|now| !now.routes.is_empty()) {
         let was_empty = now.entry == Entry::Empty || now.storage == Storage::Refilled;
         match before.get(&now.oid) {
-            None => comparison.entered(now),
+            None => comparison.entered(now, now.oid > old.last_oid),
             Some(was) if was.routes.is_empty() && !was_empty => {
                 comparison.add(
                     now,
@@ -110,7 +110,7 @@ impl<'a> Comparison<'a> {
         });
     }
 
-    fn entered(&mut self, now: &'a Member) {
+    fn entered(&mut self, now: &'a Member, is_new: bool) {
         // The stream has no earlier changes from a publication that it did not read then.
         let was_read = now
             .routes
@@ -121,6 +121,7 @@ impl<'a> Comparison<'a> {
             Entry::WithRows => "already had rows when it became published",
             _ if now.storage == Storage::Rewritten => REWRITTEN,
             Entry::Created | Entry::FilledLater if was_read => return,
+            Entry::ModifiedLater if was_read && is_new => return,
             _ => "may have had rows when it became published",
         };
         self.add(now, "added", event, None);

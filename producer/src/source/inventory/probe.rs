@@ -21,7 +21,7 @@ pub(super) async fn is_empty(sql: &Sql, table: &Table) -> Result<bool, Error> {
 /// What a table that is not empty now contained at `entered`.
 ///
 /// If its very first row version is not visible, all earlier rows may have been updated since, or
-/// be uncommitted. Only a table that `is_new` is then assumed to have been empty.
+/// be uncommitted. Only a table that `is_new` can then be assumed to have been empty.
 pub(super) async fn entry(
     sql: &Sql,
     table: &Table,
@@ -38,9 +38,10 @@ pub(super) async fn entry(
                 exists (select from only {name} where ctid = '(0,1)')"
     );
     let row = sql.query_one(&query, &[]).await?;
-    Ok(match (row.try_get(0)?, row.try_get(1)? || is_new) {
+    Ok(match (row.try_get(0)?, row.try_get(1)?) {
         (true, _) => Entry::WithRows,
         (false, true) => Entry::FilledLater,
+        (false, false) if is_new => Entry::ModifiedLater,
         (false, false) => Entry::Unknown,
     })
 }

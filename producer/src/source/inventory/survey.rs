@@ -46,6 +46,7 @@ pub(super) async fn take(
     let known: HashMap<u32, &Member> = known.map(|member| (member.oid, member)).collect();
     let mut inventory = Inventory::default();
     inventory.taken = catalog.taken;
+    inventory.last_oid = catalog.tables.last_key_value().map_or(0, |(oid, _)| *oid);
     inventory
         .publications
         .extend(catalog.publications.iter().map(|one| one.summary.clone()));
@@ -66,7 +67,8 @@ pub(super) async fn take(
         let mut doubts = Doubts {
             entered: (member.entry == Entry::Unknown && is_news(entered)).then_some(entered),
             file: has_new_file && is_news(table.altered),
-            is_new: catalog.is_recent(table.created),
+            is_new: catalog.is_recent(table.created)
+                && previous.is_none_or(|previous| table.oid > previous.last_oid),
         };
         let known = known
             .get(&table.oid)
