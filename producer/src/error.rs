@@ -132,7 +132,7 @@ pub(crate) enum Deed {
 /// A topic that Kafka did not make, or not remove.
 pub(crate) fn topic_refused(code: RDKafkaErrorCode, deed: Deed, topic: &str) -> Stop {
     let (done, right) = match deed {
-        Deed::Make => ("made", "CREATE"),
+        Deed::Make => ("created", "CREATE"),
         Deed::Remove => ("removed", "DELETE"),
     };
     let mut stop = once(kafka(code, "", topic));

@@ -147,7 +147,7 @@ impl Producer {
     /// The trouble is over: the next one is a new one.
     fn is_well(&mut self) {
         if let Some(trouble) = self.trouble.take() {
-            tracing::info!("went on after trouble: {trouble}");
+            tracing::info!("recovered from: {trouble}");
         }
     }
 
@@ -224,7 +224,7 @@ impl Producer {
         self.tell_of_commits(&session);
         if session.is_behind {
             tracing::info!(
-                "slot \"{}\" is far behind: large transactions come whole up to {}, then in blocks",
+                "slot \"{}\" is far behind: streaming of large transactions is off up to {}",
                 self.config.publisher.slot,
                 session.timelines.wal_end
             );
@@ -260,7 +260,7 @@ impl Producer {
             let advanced = slot::advance(&self.config.publisher, confirmed).await;
             if let Err(error) = advanced {
                 tracing::warn!(
-                    "slot could not be moved to {confirmed}, up to which the log has all: {error}"
+                    "could not advance the slot to the topic's position {confirmed}: {error}"
                 );
             }
         }
@@ -302,7 +302,7 @@ impl Producer {
             }
             Decoding::AtCommit => {}
             Decoding::NotYet => tracing::info!(
-                "slot \"{slot}\" will decode at PREPARE once the log is confirmed up to {}",
+                "slot \"{slot}\" will decode at PREPARE once it is confirmed up to {}",
                 session.timelines.wal_end
             ),
             Decoding::Switching => tracing::info!(
@@ -314,7 +314,7 @@ impl Producer {
                 if !std::mem::replace(&mut self.told_of_two_phase, true) {
                     tracing::warn!(
                         "slot \"{slot}\" decodes at PREPARE, though \"publisher.two_phase\" is \
-                         false; it is read as it is"
+                         false; the setting is ignored"
                     );
                 }
             }

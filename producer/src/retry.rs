@@ -29,7 +29,7 @@ pub(crate) async fn until_done<T, F: Future<Output = Result<T, Failure>>>(
             Err(Failure::Transient { cause, stop }) => (cause, stop),
             Ok(done) => {
                 if let Some(trouble) = trouble {
-                    tracing::info!("went on after trouble: {trouble}");
+                    tracing::info!("recovered from: {trouble}");
                 }
                 return Ok(done);
             }

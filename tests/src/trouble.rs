@@ -17,7 +17,7 @@ pub struct Trouble {
 pub const CARRYING: Trouble = Trouble {
     what: "",
     begins: "; trying again until it works",
-    is_over: "went on after trouble: ",
+    is_over: "recovered from: ",
 };
 
 /// Producer: Kafka takes no records, or not the claim.
@@ -30,7 +30,7 @@ pub const ACKNOWLEDGEMENT: Trouble = Trouble {
 /// Producer: the slot is held, by another or by a walsender of its own that is left over.
 pub const SLOT_IN_USE: Trouble = Trouble {
     what: "",
-    begins: "is in use; waiting until its walsender is gone",
+    begins: "is in use; waiting until its walsender exits",
     is_over: "is free",
 };
 

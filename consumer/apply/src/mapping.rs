@@ -109,10 +109,10 @@ impl MappingError {
         let hint = match self {
             Self::SchemaUnavailable(stop) => return Stop::clone(stop),
             Self::RelationMissing { .. } => {
-                "If the table was renamed or moved to another schema on the publisher, do the same \
-                 here: its rows are in the old one. If that was done already, the log still has \
-                 changes from before: undo it here, and do it again once they are applied. \
-                 Otherwise create it on the subscriber, or list it in consumer.exclude_tables."
+                "If the table was renamed or moved to another schema on the publisher, do the \
+                 same on the subscriber. If you already did, undo that until the older changes \
+                 in the topic are applied. Otherwise create it on the subscriber, or list it in \
+                 consumer.exclude_tables."
             }
             Self::NotATable { .. } => "Changes are applied to tables and partitioned tables only.",
             Self::ColumnsMissing { .. } => {

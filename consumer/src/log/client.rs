@@ -149,8 +149,8 @@ impl ReaderContext {
     pub(crate) fn passes_over(&self, topic: &str, offset: i64) {
         if !self.told_of_foreign.swap(true, Ordering::Relaxed) {
             tracing::warn!(
-                "somebody else writes into topic \"{topic}\": record {offset}, and what else is \
-                 not of walbraid, is passed over"
+                "another application writes to topic \"{topic}\": skipping record {offset} and \
+                 any other foreign records"
             );
         }
     }

@@ -315,7 +315,8 @@ fn judge(seen: &[&str], pid: &str) -> Result<String, Failure> {
             let message = "the subscriber is reached through a pooler";
             let stop = Stop::new(StopKind::SubscriberError, message)
                 .detail(format!(
-                    "The connection was told of process {pid}, and process {served_by} serves it."
+                    "The connection reported process {pid} at startup, but process {served_by} \
+                     serves it."
                 ))
                 .hint(no_pooler("subscriber"));
             Err(Failure::Definite(stop))
@@ -333,10 +334,10 @@ fn judge(seen: &[&str], pid: &str) -> Result<String, Failure> {
         _ => {
             let stop = Stop::new(
                 StopKind::SubscriberError,
-                "settings of the apply session do not hold on the subscriber",
+                "settings of the apply session did not take effect on the subscriber",
             )
             .detail(format!(
-                "session_replication_role and synchronous_commit read {}.",
+                "session_replication_role and synchronous_commit are {}.",
                 seen.get(..2).unwrap_or(seen).join(" and ")
             ))
             .hint(no_pooler("subscriber"));
@@ -356,7 +357,7 @@ mod tests {
             assert_eq!(judged.as_deref().map_err(String::as_str), expected);
         };
         let pooled = "the subscriber is reached through a pooler";
-        let lost = "settings of the apply session do not hold on the subscriber";
+        let lost = "settings of the apply session did not take effect on the subscriber";
         check(&["replica", "off", "off", "role", "7"], Ok("role"));
         check(&["replica", "off", "off", "role", "8"], Err(pooled));
         check(

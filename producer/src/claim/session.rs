@@ -345,7 +345,7 @@ impl Opening<'_> {
             return Err(slot::in_use(name, holder.as_ref()).into());
         }
         if !std::mem::replace(&mut wait.began, true) {
-            tracing::warn!("slot \"{name}\" is in use; waiting until its walsender is gone");
+            tracing::warn!("slot \"{name}\" is in use; waiting until its walsender exits");
         }
         retry::pause(self.shutdown, wait.backoff.pause(rand::random())).await
     }
@@ -371,7 +371,7 @@ impl Opening<'_> {
             }) if full && used >= allowed => {
                 let stop = Stop::new(
                     StopKind::NoFreeSlotOrWalsender,
-                    format!("publisher has no free walsender of {allowed}"),
+                    format!("publisher has no free walsender (max_wal_senders = {allowed})"),
                 );
                 error::with_words(stop, &error)
                     .hint(hints::FREE_A_WALSENDER)

@@ -287,7 +287,7 @@ pub fn unfit(facts: &Facts) -> Option<Stop> {
         );
         return Some(
             Stop::new(StopKind::Usage, message)
-                .hint(format!("Versions from {VERSION_MIN} on are supported.")),
+                .hint(format!("PostgreSQL {VERSION_MIN} or newer is required.")),
         );
     }
     // PostgreSQL 19 raises the effective level by itself while a logical slot exists.

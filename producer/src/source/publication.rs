@@ -117,10 +117,10 @@ pub(crate) async fn explain_missed(publisher: &config::Publisher, stop: Stop) ->
     };
     match found.await {
         Ok(found) if unpublished(names, &found).is_none() => stop
-            .detail("It exists now, and did not at the WAL that is read next.")
+            .detail("The publication exists now, but did not exist at the slot's WAL position.")
             .hint(format!(
-                "If it was added to \"publisher.publication\", run with the former ones until \
-                 \"walbraid wait\" returns, then with all. If it was dropped and created again: \
+                "If it was added to \"publisher.publication\", run with the previous list until \
+                 \"walbraid wait\" returns, then add it. If it was dropped and recreated: \
                  {BEGIN_ANEW}"
             )),
         // The server's own hint is to create it.

@@ -275,7 +275,7 @@ async fn a_topic_with_more_copies_than_brokers_is_refused_by_the_key_that_asks_f
     let stop = topic::create(&kafka).await.unwrap_err();
     assert_eq!(stop.kind, StopKind::Usage, "{stop}");
     assert!(
-        stop.message.contains("_copied\" could not be made"),
+        stop.message.contains("_copied\" could not be created"),
         "{stop}"
     );
     assert!(stop.hint.unwrap().contains("kafka.replication_factor"));

@@ -17,7 +17,7 @@ fn refuse(kind: StopKind, message: String) -> Refusal {
 }
 
 pub(super) fn out_of_order(offset: i64, last_offset: i64) -> Refusal {
-    let message = format!("record at offset {offset} was offered behind offset {last_offset}");
+    let message = format!("record at offset {offset} was read after offset {last_offset}");
     refuse(StopKind::Internal, message)
 }
 
@@ -25,9 +25,9 @@ pub(super) fn impossible_claim(offset: i64, claim_offset: i64) -> Refusal {
     Refusal::Stop(
         Stop::new(
             StopKind::ChainBreak,
-            format!("record at offset {offset} names a claim at offset {claim_offset}"),
+            format!("record at offset {offset} refers to a claim at offset {claim_offset}"),
         )
-        .detail("There is no such claim before it in the log."),
+        .detail("No such claim precedes it in the topic."),
     )
 }
 
@@ -46,9 +46,9 @@ pub(super) fn other_options(offset: i64, claim_offset: i64) -> Refusal {
     Refusal::Stop(
         Stop::new(
             StopKind::ChainBreak,
-            format!("record at offset {offset} has other options than its claim"),
+            format!("record at offset {offset} has different options than its claim"),
         )
-        .detail(format!("Its claim stands at offset {claim_offset}.")),
+        .detail(format!("Its claim is at offset {claim_offset}.")),
     )
 }
 
@@ -73,7 +73,7 @@ pub(super) fn own_claim_missing(position: &Position) -> Stop {
             position.claim_offset, position.end_lsn
         ),
     )
-    .detail("The topic was created anew, or it is another one.")
+    .detail("The topic was recreated, or it is a different topic.")
     .hint(format!(
         "Use the original topic if it still exists. {RECREATE_STREAM}"
     ))
@@ -86,7 +86,7 @@ pub(super) fn other_incarnation(offset: i64, found: Incarnation, position: &Posi
             format!("the lane continues with incarnation {found} of the stream at offset {offset}"),
         )
         .detail(format!(
-            "The subscriber stands at {} of incarnation {}.",
+            "The subscriber is at {} of incarnation {}.",
             position.end_lsn, position.incarnation
         ))
         .hint(format!(
@@ -99,9 +99,9 @@ pub(super) fn other_start(found: Lsn, start: Lsn) -> Refusal {
     Refusal::Stop(
         Stop::new(
             StopKind::ChainBreak,
-            format!("the lane's log starts at {found}, not at {start}"),
+            format!("the topic starts at {found}, not at {start}"),
         )
-        .detail("The log and the subscriber were set up for different slots.")
+        .detail("The topic and the subscriber were set up for different slots.")
         .hint(RECREATE_STREAM),
     )
 }
@@ -111,12 +111,12 @@ pub(super) fn truncated(offset: i64, record: &Envelope, position: &Position) -> 
         Stop::new(
             StopKind::LogTruncated,
             format!(
-                "the log starts at offset {offset}, behind the subscriber's position {}",
+                "the topic starts at offset {offset}, after the subscriber's position {}",
                 position.end_lsn
             ),
         )
         .detail(format!(
-            "Its first record goes on from {}; what lies between may be lost.",
+            "Its first record continues from {}; transactions in between may be lost.",
             record.previous_end_lsn
         ))
         .hint(format!(
@@ -132,8 +132,8 @@ pub(super) fn claim_above(offset: i64, confirmed: Lsn, covered: Lsn) -> Refusal 
             format!("the chain breaks at offset {offset}: from {covered} to {confirmed}"),
         )
         .detail(format!(
-            "A producer claims the lane with a slot confirmed up to {confirmed}, but the log \
-             holds nothing between {covered} and that LSN."
+            "A producer claimed the lane with a slot confirmed up to {confirmed}, but the topic \
+             has nothing between {covered} and that LSN."
         ))
         .hint("Kafka lost acknowledged records, or the slot was advanced by someone else."),
     )
@@ -149,7 +149,7 @@ pub(super) fn gap(offset: i64, record: &Envelope, covered: Lsn) -> Refusal {
             ),
         )
         .detail(format!(
-            "The record follows a link that ends at {}, but the log was read up to {covered}.",
+            "The record follows a link that ends at {}, but the topic was read up to {covered}.",
             record.previous_end_lsn
         ))
         .hint("Kafka lost acknowledged records."),
@@ -181,7 +181,7 @@ pub(super) fn diverged(offset: i64, record: &Envelope, position: &Position) -> R
             ),
         )
         .detail(format!(
-            "It speaks of {} to {}, with the same options, and does not know that link.",
+            "The record covers {} to {} with the same options, but omits that link.",
             record.previous_end_lsn, record.end_lsn
         ))
         .hint("The publisher's WAL is not the one that was read: was it restored from a backup?"),

@@ -82,7 +82,7 @@ async fn a_publisher_without_logical_wal_a_free_slot_or_a_free_walsender_is_refu
     frozen.pause();
     pipeline.start_producer();
     pipeline.producer().expect(&[SLOT_IN_USE]);
-    let waits = "is in use; waiting until its walsender is gone";
+    let waits = "is in use; waiting until its walsender exits";
     pipeline.producer().wait_for_log(waits).await;
     frozen.kill().await;
     publisher.run("INSERT INTO t VALUES (2)").await;

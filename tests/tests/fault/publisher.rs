@@ -216,7 +216,11 @@ async fn a_publication_dropped_under_the_producer_stops_it_by_name() {
         .await;
     pipeline.start_producer();
     let message = pipeline.producer().stops(15).await;
-    let parts = [PUBLICATION, "DETAIL:  It exists now", "walbraid teardown"];
+    let parts = [
+        PUBLICATION,
+        "DETAIL:  The publication exists now",
+        "walbraid teardown",
+    ];
     for part in parts {
         assert!(message.contains(part), "{part} is not in: {message}");
     }
@@ -269,7 +273,7 @@ async fn a_publication_that_is_newer_than_the_wal_that_is_read_is_added_once_tha
     pipeline.config.clone_from(&both);
     pipeline.start_producer();
     let message = pipeline.producer().stops(15).await;
-    let hint = "run with the former ones until";
+    let hint = "run with the previous list until";
     assert!(message.contains(hint), "{message}");
 
     pipeline.config = former;

@@ -185,7 +185,7 @@ async fn publications_that_contradict_each_other_are_refused_before_there_is_a_s
     for part in ["public.t", "the same column list", "walbraid wait"] {
         assert!(message.contains(part), "{part} is not in: {message}");
     }
-    assert!(!message.contains("It exists now"), "{message}");
+    assert!(!message.contains("The publication exists now"), "{message}");
 
     publisher.run("ALTER PUBLICATION part SET TABLE t").await;
     let both = pipeline.config.clone();

@@ -30,7 +30,7 @@ impl ServerVersion {
         match major {
             Some(major) => Ok(ServerVersion { major, minor }),
             None => Err(Error::Protocol(
-                "the server does not tell its version".to_owned(),
+                "the server did not report its version".to_owned(),
             )),
         }
     }

@@ -79,9 +79,15 @@ impl LogReader {
     /// The error for a partition that no longer contains the applied position.
     pub(super) fn truncated(&self) -> Stop {
         let end_lsn = self.position.end_lsn;
-        let message = format!("the log does not reach back to {end_lsn}, where the lane stands");
+        let message = format!(
+            "the topic does not reach back to the subscriber's position \
+             {end_lsn}"
+        );
         Stop::new(StopKind::LogTruncated, message)
-            .detail("What the log begins with cannot be joined to what is applied.")
+            .detail(
+                "There is a gap between the last applied transaction and the topic's first \
+                 record.",
+            )
             .hint(walbraid_schemas::RECREATE_STREAM)
     }
 
