@@ -74,7 +74,7 @@ impl Published {
             .query(COLUMNS, &[&publications, &OWN_SCHEMA])
             .await?;
         let oids = rows.iter().filter_map(|row| row.get("atttypid")).collect();
-        let types = ValueTypes::read(publisher, oids).await?;
+        let types = ValueTypes::read_once(publisher, oids).await?;
         let oid = |row: &Row| row.get::<_, Oid>("oid");
         let mut tables = Vec::new();
         for rows in rows.chunk_by(|one, other| oid(one) == oid(other)) {

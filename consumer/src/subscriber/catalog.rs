@@ -335,6 +335,7 @@ SELECT EXISTS (
     "))"
 );
 
+/// 403 and 405 are the fixed OIDs of the btree and hash access methods.
 const COLUMNS: &str = "
 WITH RECURSIVE attribute AS (
     SELECT a.* FROM pg_catalog.pg_attribute a
@@ -357,16 +358,15 @@ WITH RECURSIVE attribute AS (
         WHERE r.rngtypid = t.oid OR r.rngmultitypid = t.oid
     ) below
 ), class AS MATERIALIZED (
-    SELECT c.oid, m.amname, c.opcintype, i.typispreferred, o.oprname, n.nspname
+    SELECT c.oid, c.opcmethod, c.opcintype, i.typispreferred, o.oprname, n.nspname
     FROM pg_catalog.pg_opclass c
-    JOIN pg_catalog.pg_am m ON m.oid = c.opcmethod AND m.amname IN ('btree', 'hash')
     JOIN pg_catalog.pg_type i ON i.oid = c.opcintype
     JOIN pg_catalog.pg_amop x ON x.amopfamily = c.opcfamily
         AND x.amoplefttype = c.opcintype AND x.amoprighttype = c.opcintype
-        AND x.amopstrategy = CASE m.amname WHEN 'btree' THEN 3 ELSE 1 END
+        AND x.amopstrategy = CASE c.opcmethod WHEN 403 THEN 3 ELSE 1 END
     JOIN pg_catalog.pg_operator o ON o.oid = x.amopopr
     JOIN pg_catalog.pg_namespace n ON n.oid = o.oprnamespace
-    WHERE c.opcdefault
+    WHERE c.opcdefault AND c.opcmethod IN (403, 405)
 ), leaf AS (
     SELECT p.root, p.type, p.domains_only, op.oprname, op.nspname
     FROM part p
@@ -384,7 +384,7 @@ WITH RECURSIVE attribute AS (
             OR EXISTS (SELECT FROM pg_catalog.pg_cast k
                        WHERE k.castsource = t.oid AND k.casttarget = c.opcintype
                          AND k.castmethod = 'b' AND k.castcontext = 'i')
-        ORDER BY c.amname, c.opcintype <> t.oid, NOT c.typispreferred, c.oid
+        ORDER BY c.opcmethod, c.opcintype <> t.oid, NOT c.typispreferred, c.oid
         LIMIT 1
     ) op ON true
 ), equality AS (

@@ -344,7 +344,9 @@ async fn rows_are_found_where_the_subscriber_rounds() {
                 .await;
         }
     }
-    let mut pipeline = bed.pipeline().await;
+    let mut pipeline = bed
+        .pipeline_with(bed.config().text("consumer", "allow_narrowing", "*"))
+        .await;
     for (number, (_, _, [first, second])) in KEYS.iter().enumerate() {
         for table in [format!("k{number}"), format!("f{number}")] {
             publisher

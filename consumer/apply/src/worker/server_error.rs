@@ -138,8 +138,8 @@ fn alike(place: Place, mapped: &Mapped) -> Failure {
     let columns = columns.collect::<Vec<_>>().join(", ");
     let relation = relation.sql();
     let hint = "Remove the rows that did not come from the publisher. If all of them did, the \
-         key has generated columns that are not published: set REPLICA IDENTITY FULL on the \
-         publisher's table for future changes.";
+         key has generated columns that are not published, or is unique only within a partition: \
+         set REPLICA IDENTITY FULL on the publisher's table and its partitions for future changes.";
     Failure::Server {
         error: ServerFailure {
             // invalid_column_reference, as the server itself says where no unique index fits.

@@ -3,8 +3,11 @@
 use std::collections::HashMap;
 
 use tokio_postgres::types::{Oid, Type};
-use tokio_postgres::{Client, Error};
+use tokio_postgres::{Client, Error, Row};
 use walbraid_apply::mapping::ValueType;
+
+use super::session::Session;
+use crate::error::Failure;
 
 /// The types that each type is built from, recursively. `kind` is `typtype`, or `a` for an array.
 const PARTS: &str = "
@@ -33,13 +36,22 @@ pub(crate) struct ValueTypes(HashMap<Oid, (String, Vec<(Oid, i32)>)>);
 
 impl ValueTypes {
     /// Reads the definitions of `types`. Built-in types need no query.
-    pub(crate) async fn read(client: &Client, mut types: Vec<Oid>) -> Result<Self, Error> {
+    pub(crate) async fn read(session: &Session, mut types: Vec<Oid>) -> Result<Self, Failure> {
         types.retain(|oid| Type::from_oid(*oid).is_none());
-        let mut known = Self::default();
         if types.is_empty() {
-            return Ok(known);
+            return Ok(Self::default());
         }
-        for row in client.query(PARTS, &[&types]).await? {
+        Ok(Self::from_rows(&session.query(PARTS, &[&types]).await?)?)
+    }
+
+    /// The same on a connection that does not keep prepared statements.
+    pub(crate) async fn read_once(client: &Client, types: Vec<Oid>) -> Result<Self, Error> {
+        Self::from_rows(&client.query(PARTS, &[&types]).await?)
+    }
+
+    fn from_rows(rows: &[Row]) -> Result<Self, Error> {
+        let mut known = Self::default();
+        for row in rows {
             let (kind, parts) = known.0.entry(row.try_get(0)?).or_default();
             *kind = row.try_get(1)?;
             parts.push((row.try_get(2)?, row.try_get(3)?));
