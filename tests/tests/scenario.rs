@@ -26,6 +26,8 @@ mod identity;
 mod log;
 #[path = "scenario/names.rs"]
 mod names;
+#[path = "scenario/narrowing.rs"]
+mod narrowing;
 #[path = "scenario/out_of_sync.rs"]
 mod out_of_sync;
 #[path = "scenario/parallel.rs"]

@@ -43,6 +43,7 @@ use walbraid_wire::ConnectOptions;
 use crate::config::{Apply, Options, Subscriber};
 use crate::control::marks::Marker;
 use crate::error::{Failure, Retry, Trouble, in_time};
+use crate::intake::narrowing::Detector;
 use crate::intake::relation_cache::Known;
 use crate::intake::skipped::Skipped;
 use crate::log::fetch::{self, Batch};
@@ -104,6 +105,7 @@ pub(crate) struct RecordMapper {
     trouble: Trouble,
     rules: TableRules,
     skipped: Skipped,
+    narrowing: Detector,
     marks: Marker,
     /// Where the lane stood when reading began.
     position: Option<Position>,
@@ -159,6 +161,7 @@ impl RecordMapper {
             trouble,
             rules,
             skipped: Skipped::default(),
+            narrowing: Detector::default(),
             marks,
             position: None,
         }
@@ -382,6 +385,7 @@ impl RecordMapper {
                     None => self.target(table, outlet).await?,
                 });
             }
+            self.mark_narrowed(part, &targets);
         }
         Ok(Record {
             offset: *offset,

@@ -140,7 +140,7 @@ async fn invoices(bed: &Bed) -> Config {
     bed.config()
 }
 
-async fn until_metric(address: SocketAddr, expected: &str) {
+pub(crate) async fn until_metric(address: SocketAddr, expected: &str) {
     until(
         "the metric counts the marked tables",
         PATIENCE,

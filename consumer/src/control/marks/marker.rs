@@ -28,6 +28,9 @@ const LIST_INTERVAL: Duration = Duration::from_secs(60);
 /// The same while DDL on the subscriber could clear a mark.
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(3);
 
+/// The cause of a mark for a column that changed a value.
+const NARROWED: &str = "narrowed";
+
 /// The marks of one stream.
 pub(crate) struct Marker {
     stream: String,
@@ -75,6 +78,16 @@ impl Marker {
         self.needs_save = true;
     }
 
+    /// Queues a mark for a column that changed a value. Every record may repeat it, so a mark that
+    /// is known already waits for the next periodic save.
+    pub(crate) fn mark_narrowed(&mut self, table: TableName, column: &str, reason: String) {
+        let mark = Mark::new(table, NARROWED, reason).about(column);
+        let is_new = self.reported.iter().all(|known| known.key() != mark.key());
+        let needs_save = self.needs_save || is_new;
+        self.mark(mark);
+        self.needs_save = needs_save;
+    }
+
     /// Queues the removal of a mark, which need not exist.
     pub(crate) fn unmark(&mut self, table: TableName, cause: &str, subject: &str) {
         let mark = Mark::new(table, cause, "").about(subject);
@@ -111,6 +124,21 @@ impl Marker {
             self.baseline = Baseline::load(sql, &self.stream)
                 .await?
                 .or(self.baseline.take());
+            for Mark {
+                table,
+                cause,
+                subject,
+                ..
+            } in store::select(sql, &self.stream).await?
+            {
+                if cause == NARROWED
+                    && self
+                        .options
+                        .allows_narrowing(&table.schema, &table.name, &subject)
+                {
+                    self.unmark(table, &cause, &subject);
+                }
+            }
             self.is_loaded = true;
         }
         let interval = match self.reported.iter().any(|mark| mark.until.is_some()) {

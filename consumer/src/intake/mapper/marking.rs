@@ -1,11 +1,24 @@
 //! Saves out-of-sync marks on the mapper's catalog session.
 
 use tokio_util::sync::CancellationToken;
+use walbraid_apply::mapping::Target;
+use walbraid_schemas::envelope::Part;
+use walbraid_schemas::inventory::TableName;
 
 use super::RecordMapper;
 use crate::error::{Failure, Retry, in_time};
 
 impl RecordMapper {
+    /// Queues a mark for each column that would change a value of `part`.
+    pub(super) fn mark_narrowed(&mut self, part: &Part, targets: &[Target]) {
+        for narrowed in self.narrowing.check(part, targets) {
+            let table = narrowed.mapped.table();
+            let name = TableName::new(table.schema.as_str(), table.name.as_str());
+            self.marks
+                .mark_narrowed(name, narrowed.column(), narrowed.reason());
+        }
+    }
+
     /// Saves the queued marks, waiting for a subscriber that is unreachable.
     pub(super) async fn save_marks(&mut self, stop: &CancellationToken) -> Result<(), Failure> {
         let mut retry = Retry::seen("saving out-of-sync marks", self.trouble.clone());
