@@ -4,7 +4,7 @@
 //! For the others each value decides. Types alone would raise false alarms, because the topic
 //! describes a domain over `numeric(10,2)` as plain `numeric`.
 //!
-//! A value that the subscriber rejects is not narrowed: it stops the stream with the server's error.
+//! A value that the subscriber rejects is not narrowed: it stops the stream with an error.
 
 mod decimal;
 mod elements;

@@ -101,7 +101,10 @@ impl Piece {
 }
 
 fn drop_excluded(changes: &mut Vec<Change>, targets: &[Target]) {
-    let is_applied = |table: &u32| !matches!(targets.get(*table as usize), Some(Ok(mapped)) if mapped.is_excluded());
+    let is_applied = |table: &u32| match targets.get(*table as usize) {
+        Some(Ok(mapped)) => !mapped.is_excluded(),
+        _ => true,
+    };
     changes.retain_mut(|change| match change {
         Change::Insert { table, .. }
         | Change::Update { table, .. }
