@@ -79,7 +79,7 @@ async fn forward(
             (b'Q', Some((old, new))) => {
                 body = String::from_utf8_lossy(&body)
                     .replace(old, new)
-                    .into_bytes()
+                    .into_bytes();
             }
             _ => {}
         }

@@ -11,7 +11,7 @@ const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, d date, i interval, f f
 
 #[tokio::test]
 async fn values_survive_a_proxy_that_drops_parameters_and_replaces_the_pid() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.watched();
     bed.both(TABLE).await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     let alter = |setting| format!("ALTER DATABASE {} SET {setting}", bed.name);
@@ -45,7 +45,7 @@ async fn values_survive_a_proxy_that_drops_parameters_and_replaces_the_pid() {
 
 #[tokio::test]
 async fn sessions_that_lose_their_settings_or_share_a_backend_are_refused() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.unwatched("nothing is applied");
     bed.both(TABLE).await;
     let pipeline = bed.set_up(&bed.config()).await;
     for (rewrite, detail) in [
@@ -65,7 +65,7 @@ async fn sessions_that_lose_their_settings_or_share_a_backend_are_refused() {
 /// The producer's password is in the configuration file, the consumer's in a password file.
 #[tokio::test]
 async fn running_processes_retry_a_refused_login_and_reread_the_password() {
-    let bed = Bed::new().await;
+    let bed = Bed::new().await.watched();
     let role = &bed.name;
     bed.both(TABLE).await;
     bed.both(&format!(

@@ -84,7 +84,7 @@ impl ServerError {
             (SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, ServerRole::Publisher)
                 if self.severity == Severity::Warning =>
             {
-                stop.kind = StopKind::Publication
+                stop.kind = StopKind::Publication;
             }
             (_, ServerRole::Publisher) if self.is_row_too_long() => {
                 let message = format!(

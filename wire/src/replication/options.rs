@@ -359,7 +359,7 @@ mod tests {
         check(
             |options| (options.protocol_version, options.streaming) = (1, Streaming::On),
             18,
-            "streaming needs proto_version 2 or newer, 1 is asked for",
+            "streaming needs proto_version 2 or newer, but 1 was requested",
         );
     }
 

@@ -155,8 +155,8 @@ fn what_is_no_message() {
         b"d\xff\xff\xff\xff",
         "message 'd' has invalid length 4294967295",
     );
-    check(b"?\0\0\0\x05x", "message '?' of 1 bytes cannot be read");
-    check(b"Z\0\0\0\x05x", "message 'Z' of 1 bytes cannot be read");
-    check(b"C\0\0\0\x06ab", "message 'C' of 2 bytes cannot be read");
-    check(b"E\0\0\0\x06Mx", "message 'E' of 2 bytes cannot be read");
+    check(b"?\0\0\0\x05x", "message '?' of 1 bytes is malformed");
+    check(b"Z\0\0\0\x05x", "message 'Z' of 1 bytes is malformed");
+    check(b"C\0\0\0\x06ab", "message 'C' of 2 bytes is malformed");
+    check(b"E\0\0\0\x06Mx", "message 'E' of 2 bytes is malformed");
 }
