@@ -131,7 +131,7 @@ pub async fn missing_schema(session: &Sql) -> Result<Option<Finding>, Error> {
     let (role, database): (_, &str) = (role(session).await?, row.get(1));
     let message = format!("role {role} may not create the schema walbraid");
     let grant = format!("GRANT CREATE ON DATABASE {database} TO {role}");
-    let hint = format!("{grant}; or run setup as another role with --set subscriber.url=URL.");
+    let hint = format!("Run setup as another role with --set subscriber.url=URL, or {grant};");
     let stop = Stop::new(StopKind::MissingRight, message).hint(hint);
     Ok(Some(Finding::error(SCHEMA, stop).sql(grant)))
 }

@@ -120,8 +120,9 @@ async fn two_way_replication_and_a_restored_copy_are_refused() {
 /// The WAL writer is so slow that only the consumer's own flush can save the row.
 #[tokio::test]
 async fn what_is_reported_as_flushed_survives_a_crash() {
-    let bed = Bed::on(Stack::own(18, 18).await).await;
-    let bed = bed.unwatched("the role owns one table");
+    let bed = Bed::on(Stack::own(18, 18).await)
+        .await
+        .unwatched("the role owns one table");
     let (_, config) = owner(&bed).await;
     let subscriber = bed.subscriber().await;
     for lazy in ["wal_writer_delay = '10s'", "wal_writer_flush_after = '1GB'"] {

@@ -42,7 +42,7 @@ impl StoreWriter {
                 out.expecting(Step::Control).store(request);
             }
             StoreAct::Commit | StoreAct::Rollback { .. } => {
-                self.remove(request, Step::Control, out)
+                self.remove(request, Step::Control, out);
             }
         }
     }
