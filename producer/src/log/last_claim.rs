@@ -189,9 +189,8 @@ pub(crate) fn other_source(
 ) -> Option<Stop> {
     if written_by != system_identifier {
         let message = format!(
-            "the topic was written from the server with system identifier {}, but this server \
-             has {system_identifier}",
-            written_by
+            "the topic was written from the server with system identifier {written_by}, but this \
+             server has {system_identifier}"
         );
         return Some(
             Stop::new(StopKind::Timeline, message)
@@ -204,8 +203,8 @@ pub(crate) fn other_source(
     }
     if written_from != slot {
         let message = format!(
-            "the topic was written from slot \"{}\", but the configuration specifies \"{slot}\"",
-            written_from
+            "the topic was written from slot \"{written_from}\", but the configuration \
+             specifies \"{slot}\""
         );
         return Some(
             Stop::new(StopKind::Usage, message)
