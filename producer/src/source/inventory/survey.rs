@@ -84,7 +84,7 @@ pub(super) async fn take(
             match error.sqlstate() {
                 Some(SqlState::INSUFFICIENT_PRIVILEGE) => {}
                 Some(SqlState::LOCK_NOT_AVAILABLE | SqlState::UNDEFINED_TABLE) => {
-                    was_disturbed = true
+                    was_disturbed = true;
                 }
                 _ => return Err(error),
             }
