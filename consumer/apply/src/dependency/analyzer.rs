@@ -1,10 +1,11 @@
 //! The conflict hash and the dependency analyzer.
 //!
-//! A conflict key is what two units may not touch at the same time ([`crate::dependency::footprint`] finds a
-//! transaction's). The hash knows, of each key, the last unfinished unit that wrote it and those
-//! that share it since; a unit that touches the key depends on those that its way of touching does
-//! not go together with. Entries go when their unit commits, so the hash holds no more than what is
-//! unfinished, and the dependency frontier is the same hash carried on and on.
+//! A conflict key is what two units may not touch at the same time
+//! ([`crate::dependency::footprint`] finds a transaction's). The hash knows, of each key, the last
+//! unfinished unit that wrote it and those that share it since; a unit that touches the key depends
+//! on those that its way of touching does not go together with. Entries go when their unit commits,
+//! so the hash holds no more than what is unfinished, and the dependency frontier is the same hash
+//! carried on and on.
 //!
 //! | touches | waits for | is waited for by |
 //! |---|---|---|

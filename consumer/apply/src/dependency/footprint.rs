@@ -1,11 +1,12 @@
 //! What a transaction touches: its conflict keys, and how it uses each.
 //!
 //! A key is a number of 64 bits; equal keys may be the same thing, different keys are not. Keys are
-//! made from the subscriber's catalogue ([`crate::table::keys`]) and the values of a change, in a form in
-//! which values that are equal to the database are alike.
+//! made from the subscriber's catalogue ([`crate::table::keys`]) and the values of a change, in a
+//! form in which values that are equal to the database are alike.
 //!
 //! Owned here: which keys there are and how they are used. Not owned: who waits for whom because
-//! of it ([`crate::dependency::analyzer`]), and the old values that the wire does not carry ([`OldValues`]).
+//! of it ([`crate::dependency::analyzer`]), and the old values that the wire does not carry
+//! ([`OldValues`]).
 //!
 //! It is always right to hash more values alike, to say that a whole table is touched, or that
 //! nothing can be said ([`Scope::Lane`]): each of them only makes units wait.

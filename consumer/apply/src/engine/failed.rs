@@ -16,10 +16,10 @@
 //!    again first, once.
 //! 6. It is a stop.
 //!
-//! That tables have changed may also be told ([`crate::protocol::event::Event::TablesChanged`]) before
-//! anything goes wrong, and perhaps nothing would: values would be cut to what a column was. So
-//! what waits is read from the log again, once what was sent before is through; and so is what was
-//! sent, should it have to be sent again.
+//! That tables have changed may also be told ([`crate::protocol::event::Event::TablesChanged`])
+//! before anything goes wrong, and perhaps nothing would: values would be cut to what a column was.
+//! So what waits is read from the log again, once what was sent before is through; and so is what
+//! was sent, should it have to be sent again.
 
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
 //! How many workers there are: who joins, and who leaves.
 //!
-//! As many work as pay ([`crate::schedule::pace`]), which is measured at commits. While a large transaction
-//! runs nothing commits, so nothing is measured: then two work, if others stand behind it. How many
-//! pay is no more than an upper bound: where transactions depend on each other some of those that
-//! are there have nothing to do, and no other is asked for.
+//! As many work as pay ([`crate::schedule::pace`]), which is measured at commits. While a large
+//! transaction runs nothing commits, so nothing is measured: then two work, if others stand behind
+//! it. How many pay is no more than an upper bound: where transactions depend on each other some of
+//! those that are there have nothing to do, and no other is asked for.
 //!
 //! A worker costs the subscriber a session and a replication origin, of which a server lets few be
 //! in use, for all streams together. So one that had nothing to do for a while leaves, the last

@@ -7,8 +7,8 @@
 //! types otherwise: booleans, networks).
 //!
 //! The keys pass a LIMIT that leaves out nothing, for the reason that batches have one
-//! (`crate::change::batch`): each is looked up by the index, also in partitions that had few rows when the
-//! statement was planned.
+//! (`crate::change::batch`): each is looked up by the index, also in partitions that had few rows
+//! when the statement was planned.
 
 use std::fmt::Write;
 

@@ -66,8 +66,8 @@ pub enum Event {
         /// How long the connection was busy with the unit's statements, microseconds.
         busy_us: u64,
     },
-    /// All statements of a unit run as [`crate::schedule::commit_order::Commit::WhenCounted`] are through, and
-    /// the counts are right or what was missing may be skipped, if it is a fact.
+    /// All statements of a unit run as [`crate::schedule::commit_order::Commit::WhenCounted`] are
+    /// through, and the counts are right or what was missing may be skipped, if it is a fact.
     Counted {
         /// Which worker.
         worker: WorkerId,

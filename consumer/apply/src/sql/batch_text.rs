@@ -1,8 +1,8 @@
 //! The SQL of batches.
 //!
-//! Names are qualified and quoted as in [`crate::sql::statement`]. Of a join each parameter is an array
-//! of the column's type, named by its oid, so that an element is read as a parameter of that type
-//! would be. Their order is that of the parameters of one row.
+//! Names are qualified and quoted as in [`crate::sql::statement`]. Of a join each parameter is an
+//! array of the column's type, named by its oid, so that an element is read as a parameter of that
+//! type would be. Their order is that of the parameters of one row.
 //!
 //! The arrays are read through a LIMIT that leaves out nothing. The server cannot know what it
 //! comes to, and expects one row: so it looks each up by the index, however few rows the table had

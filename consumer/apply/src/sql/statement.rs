@@ -8,10 +8,10 @@
 //!
 //! All names are qualified and quoted, operators too. Parameters are typed by the subscriber's
 //! column, so that the server infers nothing. Their order is the contract with
-//! [`crate::change::binding`]: the sent columns of the new row that the statement assigns or compares (a
-//! generated column), in the publisher's order, then the lookup's columns in its own order where
-//! they come from the old row. Where no key finds the row, the lookup's are those of another
-//! statement ([`crate::sql::locator`]).
+//! [`crate::change::binding`]: the sent columns of the new row that the statement assigns or
+//! compares (a generated column), in the publisher's order, then the lookup's columns in its own
+//! order where they come from the old row. Where no key finds the row, the lookup's are those of
+//! another statement ([`crate::sql::locator`]).
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};

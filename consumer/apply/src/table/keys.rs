@@ -1,8 +1,8 @@
 //! What conflict keys rest on, as the subscriber's catalogue has it.
 //!
-//! Owned here: the shape only, as in [`crate::table::relation`]. The shell fills it; the plan of a mapped
-//! table ([`crate::dependency::footprint`]) is made of it. A catalogue that was not read ([`Keys::default`])
-//! makes the table serial.
+//! Owned here: the shape only, as in [`crate::table::relation`]. The shell fills it; the plan of a
+//! mapped table ([`crate::dependency::footprint`]) is made of it. A catalogue that was not read
+//! ([`Keys::default`]) makes the table serial.
 //!
 //! Partitions are folded: what stands here of a partition is named by the topmost table and the
 //! topmost index it belongs to, so that a change that comes by the root and one that comes by the

@@ -1,8 +1,8 @@
 //! How an epoch begins: the lane is taken, sessions are opened, what runs is started.
 //!
 //! Sessions are opened before any worker starts, so that an epoch either stands or leaves nothing
-//! behind but the epoch number it raised. One is enough: those that the subscriber has no origins for
-//! join later.
+//! behind but the epoch number it raised. One is enough: those that the subscriber has no origins
+//! for join later.
 
 use std::time::{Duration, Instant, SystemTime};
 

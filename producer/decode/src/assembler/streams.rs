@@ -15,8 +15,9 @@
 //! A rollback may be told of a transaction of which no block came (seen on 18, for one that had
 //! ended before it was decoded): there is nothing to take back.
 //!
-//! And one may not be told (see [`crate::assembler::event::Sealed::rolled_back`]). What is kept of such a
-//! subtransaction cannot be cut off when its transaction is complete, as valid rows may lie behind.
+//! And one may not be told (see [`crate::assembler::event::Sealed::rolled_back`]). What is kept of
+//! such a subtransaction cannot be cut off when its transaction is complete, as valid rows may lie
+//! behind.
 //!
 //! Bound: one entry of a few bytes for each subtransaction that has a change and was not rolled
 //! back.

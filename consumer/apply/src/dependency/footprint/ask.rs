@@ -1,8 +1,9 @@
 //! What is asked of the subscriber where old values are not on the wire, and what its answer says.
 //!
-//! A row is named by the hash of its key, as everywhere here ([`crate::keyplan::old::OldValues`]), and read by
-//! the text of its key. What comes back is text too, written by the subscriber under the settings
-//! that the log's text has, and hashed as the log's values are: the same value is the same number.
+//! A row is named by the hash of its key, as everywhere here ([`crate::keyplan::old::OldValues`]),
+//! and read by the text of its key. What comes back is text too, written by the subscriber under
+//! the settings that the log's text has, and hashed as the log's values are: the same value is the
+//! same number.
 
 use walbraid_schemas::envelope::Change;
 use walbraid_schemas::row::{Reader, Value};
