@@ -192,11 +192,7 @@ async fn drain(
 
 /// Removes what a demo made, this one or one before.
 async fn clean(config: &Config) -> Result<(), Stop> {
-    let options = args::Teardown {
-        without_slot: false,
-        yes: true,
-    };
-    teardown::remove(config, &options).await?;
+    teardown::remove(config, false, teardown::OnLoss::Ignore).await?;
     shop::close(config).await
 }
 

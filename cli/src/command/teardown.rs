@@ -27,9 +27,24 @@ use crate::servers::copied;
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::unknown_stream;
 
+/// What to do about unapplied transactions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OnLoss {
+    /// Ask at a terminal, and warn elsewhere.
+    Ask,
+    Warn,
+    /// Do not look for them: the caller drops the tables too.
+    Ignore,
+}
+
 /// Removes the stream and says what was removed.
 pub(crate) async fn run(config: &Config, options: &Teardown) -> Result<(), Stop> {
-    let removed = remove(config, options).await?;
+    let on_loss = if options.yes {
+        OnLoss::Warn
+    } else {
+        OnLoss::Ask
+    };
+    let removed = remove(config, options.without_slot, on_loss).await?;
     removed
         .iter()
         .for_each(|what| line(format_args!("removed {what}")));
@@ -43,7 +58,11 @@ pub(crate) async fn run(config: &Config, options: &Teardown) -> Result<(), Stop>
 }
 
 /// Removes the stream, or all but its slot if `without_slot`. Returns what was removed, in order.
-pub(crate) async fn remove(config: &Config, options: &Teardown) -> Result<Vec<String>, Stop> {
+pub(crate) async fn remove(
+    config: &Config,
+    without_slot: bool,
+    on_loss: OnLoss,
+) -> Result<Vec<String>, Stop> {
     let subscriber = session::writing_subscriber(config, "walbraid teardown").await?;
     let mut removed = Vec::new();
     let installed = schema::version(&subscriber)
@@ -57,14 +76,14 @@ pub(crate) async fn remove(config: &Config, options: &Teardown) -> Result<Vec<St
         .await
         .map_err(Failure::into_stop)?;
     if let Some((stream, ready)) = found {
-        let publisher = match options.without_slot {
+        let publisher = match without_slot {
             true => None,
             false => Some(idle_publisher(config, &stream).await?),
         };
         refuse_consumed(&subscriber, &stream).await?;
-        if ready {
+        if ready && on_loss != OnLoss::Ignore {
             let losses = unapplied::find(config, publisher.as_ref(), &subscriber, &stream).await?;
-            unapplied::confirm(&stream.name, &losses, options.yes).await?;
+            unapplied::confirm(&stream.name, &losses, on_loss == OnLoss::Warn).await?;
             // A consumer may have started while the question was open.
             refuse_consumed(&subscriber, &stream).await?;
         }

@@ -82,7 +82,6 @@ async fn findings_on_many_tables_are_grouped_and_their_sql_fixes_them() {
     let pipeline = bed.not_set_up(bed.config().text("subscriber", "url", &url));
     let paste = async |report: &str| {
         for line in report.lines().map(str::trim) {
-            let line = line.trim_start_matches("HINT:  ");
             if line.starts_with("GRANT") {
                 subscriber.run(line).await;
             } else if line.starts_with("ALTER TABLE") {
