@@ -488,7 +488,7 @@ impl RecordMapper {
             let name = format!("{}.{}", table.schema, table.name);
             relation.keys.declared_safe = self.rules.parallel_safe.contains(&name);
             let oid = relation.oid;
-            let mut seen = catalog::fingerprints(session, &[oid]).await?;
+            let mut seen = session.fingerprints(&[oid]).await?;
             // One that has none is read anew by the first look.
             watch = Some((oid, seen.remove(&oid).unwrap_or_default()));
         }
@@ -520,7 +520,7 @@ impl RecordMapper {
                 Some(session) => session,
                 None => self.open().await?,
             };
-            let seen = catalog::fingerprints(&session, &watched).await?;
+            let seen = session.fingerprints(&watched).await?;
             Ok((session, seen))
         };
         let answer = tokio::select! {

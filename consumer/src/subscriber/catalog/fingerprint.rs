@@ -3,9 +3,10 @@
 
 use std::collections::HashMap;
 
-use tokio_postgres::Client;
 use tokio_postgres::types::Oid;
+use tokio_postgres::{Client, Row};
 
+use super::session::Session;
 use crate::error::Failure;
 
 /// The fingerprint of each of these relations, as far as its columns, what fires or is checked, and
@@ -30,7 +31,25 @@ pub async fn fingerprints(
     client: &Client,
     relations: &[Oid],
 ) -> Result<HashMap<Oid, String>, Failure> {
-    let rows = client.query(FINGERPRINTS, &[&relations]).await?;
+    by_relation(&client.query(FINGERPRINTS, &[&relations]).await?)
+}
+
+impl Session {
+    /// Like [`fingerprints`]. For a few relations, planning costs more than execution, so the plan
+    /// is kept. For many, it is made each time and follows the size of the catalog.
+    pub(crate) async fn fingerprints(
+        &self,
+        relations: &[Oid],
+    ) -> Result<HashMap<Oid, String>, Failure> {
+        const KEPT_PLAN_RELATIONS_MAX: usize = 64;
+        if relations.len() > KEPT_PLAN_RELATIONS_MAX {
+            return fingerprints(self, relations).await;
+        }
+        by_relation(&self.query(FINGERPRINTS, &[&relations]).await?)
+    }
+}
+
+fn by_relation(rows: &[Row]) -> Result<HashMap<Oid, String>, Failure> {
     rows.iter()
         .map(|row| Ok((row.try_get(0)?, row.try_get(1)?)))
         .collect()
