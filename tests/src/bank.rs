@@ -24,9 +24,9 @@ pub const SCHEMA: &str = "
 pub const INVARIANT: &str = "
     SELECT coalesce(sum(balance), 0) = 1000 * count(*) AND NOT EXISTS (
         SELECT FROM account a
-        WHERE balance <> 1000
-            + coalesce((SELECT sum(amount) FROM transfer WHERE target = a.id), 0)
-            - coalesce((SELECT sum(amount) FROM transfer WHERE source = a.id), 0))
+        LEFT JOIN (SELECT target, sum(amount) FROM transfer GROUP BY 1) credit ON target = a.id
+        LEFT JOIN (SELECT source, sum(amount) FROM transfer GROUP BY 1) debit ON source = a.id
+        WHERE balance <> 1000 + coalesce(credit.sum, 0) - coalesce(debit.sum, 0))
     FROM account";
 
 const ACCOUNTS: i32 = 20;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
 
 use crate::session::Session;
 
@@ -61,11 +62,14 @@ async fn ask(
 ) -> Vec<String> {
     let mut broken = Vec::new();
     while !stopping.load(Ordering::Relaxed) {
+        let began = Instant::now();
         let value = session.value(&sql).await;
         if value != "t" {
             broken.push(value);
         }
         polls.fetch_add(1, Ordering::Relaxed);
+        // Without a pause, this loop takes a whole core from the processes under test.
+        sleep(began.elapsed()).await;
     }
     broken
 }
