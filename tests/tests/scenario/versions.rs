@@ -13,10 +13,7 @@ async fn check(publisher: u32, subscriber: u32) {
     .await;
     let mut pipeline = bed.pipeline().await;
     let found = crate::table_checks::problems(&pipeline, 0).await;
-    assert!(
-        format!("{found:?}").contains("no index of table"),
-        "{found:?}"
-    );
+    assert!(found.is_empty(), "{found:?}");
     let session = bed.publisher().await;
     bank::open(&session).await;
     bank::load(&bed.publisher_url, rand::random(), 2, 100).await;
