@@ -16,6 +16,8 @@ float8 | float4 | 0.5 | 16777217
 int8 | float8 | 9007199254740992 | 9007199254740993
 numeric | float4 | 0.1 | 0.123456789
 int | oid | 1 | -1
+text | numeric | 0.5 | 007
+text | numeric(5,1) | -0.5 | 0.55
 text | int | 7 | 007
 timestamp | date | 2025-03-01 | 2025-03-01 17:45
 timestamptz | timestamptz(0) | infinity | 2025-12-31 23:59:59.7

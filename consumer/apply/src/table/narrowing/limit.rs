@@ -21,6 +21,8 @@ pub(super) enum Limit {
     Float4OfFloat8,
     /// Drops the leading zeros, plus sign and spaces of a string.
     Integer,
+    /// Drops the leading zeros and plus sign of a string, and rounds it if there is a scale.
+    Numeric(Option<i32>),
     /// `oid` wraps negative numbers around.
     Unsigned,
     Temporal(Fields),
@@ -48,6 +50,7 @@ impl Limit {
             _ => false,
         };
         match (from, to) {
+            ("text" | "varchar", "numeric") => Some(Self::Numeric(scale(target))),
             (_, "numeric" | "money") => {
                 let kept = scale(target)?;
                 scale(source)
@@ -92,6 +95,12 @@ impl Limit {
                 .trim()
                 .parse::<i64>()
                 .is_ok_and(|kept| kept.to_string() != text),
+            Self::Numeric(scale) => {
+                let digits = text.trim_start_matches('-').as_bytes();
+                let has_prefix = matches!(digits, [b'0' | b'+', b'0'..=b'9', ..]);
+                has_prefix && text.parse::<f64>().is_ok()
+                    || scale.is_some_and(|kept| Self::Scale(kept).changes(text))
+            }
             Self::Unsigned => text.parse::<i32>().is_ok_and(i32::is_negative),
             Self::Temporal(kept) => !kept.holds(Fields::of_value(text)),
             Self::Characters(max) => {
