@@ -1,7 +1,7 @@
 //! A published table as the log knows it: what its Avro schema says.
 //!
 //! Owns the description ([`Table`]) and its Avro form ([`Table::to_avro`],
-//! [`Table::from_avro`], in [`avro`]). A table's schema is registered under a subject of its own
+//! [`Table::from_avro`], in `avro`). A table's schema is registered under a subject of its own
 //! ([`crate::names`]); a new shape is a new version of it.
 //!
 //! Invariants: `to_avro` is canonical (the same table gives the same text, byte by byte), and

@@ -1,7 +1,7 @@
 //! PostgreSQL's text form of the types that travel typed.
 //!
 //! Both directions, under the session settings that walbraid pins (`extra_float_digits = 3`,
-//! `bytea_output = hex`): what comes out of [`write`] is read by PostgreSQL as the same value,
+//! `bytea_output = hex`): what comes out of [`write()`] is read by PostgreSQL as the same value,
 //! floats to the bit (a NaN's payload excepted; PostgreSQL's text has none).
 //!
 //! Parsing is strict: a form that PostgreSQL does not write is refused, it is never guessed at.

@@ -13,7 +13,7 @@
 //!
 //! **What the engine promises.** At any time the committed units are a prefix of the log. An offset
 //! to commit never passes the first record of anything that is not durable. A failure is a stop
-//! only if it is a fact ([`crate::schedule::retry_rule`]), and everything before it is committed by
+//! only if it is a fact (`schedule::retry_rule`), and everything before it is committed by
 //! then.
 //!
 //! **Memory.** What is read and not yet committed is bounded by `buffer_bytes_max`, above which

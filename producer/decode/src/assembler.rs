@@ -10,9 +10,9 @@
 //! link even then.
 //!
 //! What arrives before it is known to hold is the caller's to keep: the blocks of streamed
-//! transactions ([`streamed`]), and a transaction that was prepared before the slot decoded at
-//! PREPARE ([`two_phase`]). When such a one is complete it is
-//! [`Sealed`](crate::assembler::event::Sealed), and what was kept is given back ([`sealed`]) and
+//! transactions (`streamed`), and a transaction that was prepared before the slot decoded at
+//! PREPARE (`two_phase`). When such a one is complete it is
+//! [`Sealed`](crate::assembler::event::Sealed), and what was kept is given back (`sealed`) and
 //! becomes the very events that a plain one would have.
 //!
 //! A publisher may itself be a subscriber of walbraid, and publish all its tables. What such a one

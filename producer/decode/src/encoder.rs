@@ -1,7 +1,7 @@
 //! Events to the parts of the log.
 //!
 //! Owns: what a link and a change of the log are made of. How a row becomes bytes is
-//! [`crate::encoder::rows`]'s, where a part ends is [`crate::encoder::run`]'s.
+//! `encoder::rows`'s, where a part ends is `encoder::run`'s.
 //!
 //! One encoder serves one replication stream, as a decoder does: the numbers of shapes are the
 //! decoder's. Every shape that an [`Event::Relation`] announces is registered

@@ -71,7 +71,7 @@ pub enum Action {
         /// Which worker.
         worker: WorkerId,
     },
-    /// Read rows of a table of the subscriber with [`crate::old_values::query`], in a snapshot that
+    /// Read rows of a table of the subscriber with `old_values::query`, in a snapshot that
     /// sees every COMMIT that was reported; answer with `OldValues`.
     ReadOldValues {
         /// Number of the read.

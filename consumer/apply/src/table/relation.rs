@@ -154,7 +154,7 @@ pub struct Triggers {
     pub follows: bool,
 }
 
-/// A table above a partition, for TRUNCATE ([`crate::change::truncate`]).
+/// A table above a partition, for TRUNCATE (`change::truncate`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Whole {
     /// `pg_class.oid`.

@@ -275,7 +275,7 @@ impl Unit {
     }
 
     /// The mapping error that applying it meets, if it meets one: a transaction that has one stands
-    /// alone in its unit ([`crate::transaction::window`]).
+    /// alone in its unit (`transaction::window`).
     pub fn mapping_error(&self) -> Option<&Arc<MappingError>> {
         self.transactions.first()?.mapping_error()
     }

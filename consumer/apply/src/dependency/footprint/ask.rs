@@ -115,7 +115,7 @@ impl Plan {
 }
 
 /// What a row of the subscriber holds in the indexes whose old values are asked for. `texts` are
-/// those of the columns of [`crate::old_values::query`], NULL is none. None if one of them is not
+/// those of the columns of `old_values::query`, NULL is none. None if one of them is not
 /// known here.
 pub fn old_row(mapped: &Mapped, texts: &[Option<&str>]) -> Option<Box<[Option<u64>]>> {
     let plan = mapped.conflict();
