@@ -25,6 +25,7 @@ use crate::log::topic::Topic;
 use crate::metrics::{Metrics, State};
 use crate::retry;
 use crate::source::facts;
+use crate::source::failover;
 use crate::source::publication;
 use crate::source::slot;
 use crate::source::standby;
@@ -64,6 +65,7 @@ pub fn run_with_options(
         settled: None,
         told_of_two_phase: false,
         told_of_commits: false,
+        checked_failover: false,
         names: Names::default(),
     };
     on_worker(async move {
@@ -106,6 +108,7 @@ struct Producer {
     settled: Option<Settled>,
     told_of_two_phase: bool,
     told_of_commits: bool,
+    checked_failover: bool,
     names: Names,
 }
 
@@ -222,6 +225,12 @@ impl Producer {
         let mut session = self.steps().until_shutdown(opening).await?;
         self.tell_of_two_phase(&session);
         self.tell_of_commits(&session);
+        if self.config.publisher.failover && !self.checked_failover {
+            // A check that fails is repeated at the next claim.
+            let check = failover::log_warnings(&self.config.publisher);
+            let checked = self.shutdown.run_until_cancelled(check).await;
+            self.checked_failover = matches!(checked, Some(Ok(())));
+        }
         if session.is_behind {
             tracing::info!(
                 "slot \"{}\" is far behind: streaming of large transactions is off up to {}",

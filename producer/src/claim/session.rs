@@ -303,7 +303,9 @@ impl Opening<'_> {
         told: &Asked,
     ) -> Result<(Started, SystemIdentity, Timelines), Error> {
         let publisher = &self.config.publisher;
-        failover::enable_failover(self.sql, publisher).await?;
+        if failover::enable_failover(self.sql, publisher).await? {
+            tracing::info!("enabled failover on slot \"{}\"", publisher.slot);
+        }
         let receive_buffer_bytes = Some(self.config.limits.receive_buffer_bytes);
         let mut connection = connect(publisher, receive_buffer_bytes).await?;
         let set = format!("SET wal_sender_timeout = {}", facts.wal_sender_timeout_ms);

@@ -84,6 +84,16 @@ pub async fn failover_findings(sql: &Sql, publisher: &Publisher) -> Result<Vec<F
     Ok(findings)
 }
 
+/// Logs the warnings of [`failover_findings`].
+pub(crate) async fn log_warnings(publisher: &Publisher) -> Result<(), Error> {
+    let sql = connect::sql(publisher).await?;
+    for warning in failover_findings(&sql, publisher).await? {
+        let (message, _, hint) = warning.parts();
+        tracing::warn!("{message}. {}", hint.unwrap_or_default());
+    }
+    sql.close().await
+}
+
 /// The slot, if it should be a failover slot and is not.
 async fn without_failover(sql: &Sql, publisher: &Publisher) -> Result<Option<Slot>, Error> {
     if !publisher.failover {

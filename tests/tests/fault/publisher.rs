@@ -67,6 +67,8 @@ async fn a_stand_by_that_the_slot_waits_for_is_waited_for() {
     let mut pipeline = bed.pipeline_with(&config).await;
     let waits = "synchronized_standby_slots";
     pipeline.producer().expect(&[CARRYING]).expect_in_log(waits);
+    // The warning that the setting is empty.
+    pipeline.producer().wait_for_log(waits).await;
     let stand_by = "stand_by_that_is_away";
     let make = format!("SELECT pg_create_physical_replication_slot('{stand_by}')");
     bed.publisher().await.run(&make).await;

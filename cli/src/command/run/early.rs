@@ -28,17 +28,6 @@ const PATIENCE_MS: u64 = 5_000;
 pub(crate) async fn of_publisher(config: &Config) {
     in_a_moment(async {
         let publisher = reached(session::publisher(config, "walbraid produce")).await?;
-        // Enable it first, so that only the problems that remain are reported.
-        let settings = &config.producer.publisher;
-        let enabled = walbraid_producer::enable_failover(&publisher, settings).await;
-        if enabled.or_stop("publisher")? {
-            tracing::info!("enabled failover on slot \"{}\"", settings.slot);
-        }
-        let warnings = walbraid_producer::failover_findings(&publisher, settings).await;
-        for warning in warnings.or_stop("publisher")? {
-            let (message, _, hint) = warning.parts();
-            tracing::warn!("{message}. {}", hint.unwrap_or_default());
-        }
         let names = &config.producer.publisher.publications;
         let tables = publication::unidentified(&publisher, names).await;
         let tables = tables.or_stop("publisher")?;
