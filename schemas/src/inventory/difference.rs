@@ -142,7 +142,9 @@ impl<'a> Comparison<'a> {
         match now.storage {
             _ if was.file == now.file => {}
             Storage::Rewritten => self.add(now, "interrupted", REWRITTEN, None),
-            Storage::Truncated if self.not_truncated.contains(now.target()) => {
+            Storage::Truncated | Storage::Refilled
+                if now.root.is_some() && self.not_truncated.contains(now.target()) =>
+            {
                 self.add(
                     now,
                     "truncated",

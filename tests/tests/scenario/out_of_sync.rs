@@ -292,6 +292,20 @@ async fn a_producer_without_select_notices_ddl_from_while_it_was_down() {
     publisher.run(&format!("DROP ROLE {role}")).await;
 }
 
+#[tokio::test]
+async fn a_mark_follows_its_table_to_a_new_name() {
+    let bed = Bed::new().await;
+    let mut pipeline = bed.set_up(&invoices(&bed).await).await;
+    start(&mut pipeline);
+    bed.publisher().await.run(ADD_INVOICE).await;
+    until_marks(&pipeline, &["public.invoice:added"]).await;
+    let rename = "ALTER TABLE invoice RENAME TO bill";
+    bed.subscriber().await.run(rename).await;
+    bed.publisher().await.run(rename).await;
+    until_marks(&pipeline, &["public.bill:added"]).await;
+    pipeline.terminate().await;
+}
+
 const TO_VERSION_3: &str = "
     DROP TABLE walbraid.out_of_sync, walbraid.inventories CASCADE;
     ALTER TABLE walbraid.lanes DROP anchor;

@@ -74,6 +74,7 @@ impl Marker {
     /// Queues a mark.
     pub(crate) fn mark(&mut self, mark: Mark) {
         self.to_add.retain(|queued| queued.key() != mark.key());
+        self.to_remove.retain(|queued| queued.key() != mark.key());
         self.to_add.push(mark);
         self.needs_save = true;
     }
@@ -183,7 +184,8 @@ impl Marker {
                 Some(baseline) => baseline.marks(&next, local, &self.options),
                 None => Vec::new(),
             };
-            for mark in found {
+            let carried = self.follow_renames(&marks, &next, local);
+            for mark in found.into_iter().chain(carried) {
                 marks.push(mark.clone());
                 self.mark(mark);
             }
@@ -191,6 +193,38 @@ impl Marker {
             self.baseline.get_or_insert_default().advance(next, local);
             self.baseline_changed = true;
         }
+    }
+
+    /// Returns copies of `marks` for tables that are now published under another name. The original
+    /// is removed if the subscriber no longer has the old name.
+    fn follow_renames(
+        &mut self,
+        marks: &[Mark],
+        next: &Inventory,
+        local: &LocalTables,
+    ) -> Vec<Mark> {
+        let mut renames: HashSet<(TableName, TableName)> = HashSet::new();
+        for was in self.baseline.iter().flat_map(|one| &one.inventory.members) {
+            if let Ok(at) = next.members.binary_search_by_key(&was.oid, |now| now.oid)
+                && next.members[at].target() != was.target()
+            {
+                renames.insert((was.target().clone(), next.members[at].target().clone()));
+            }
+        }
+        let mut carried = Vec::new();
+        for (old, new) in renames {
+            for mark in marks.iter().filter(|mark| mark.table == old) {
+                carried.push(Mark {
+                    table: new.clone(),
+                    until: mark.until.filter(|until| until.belongs),
+                    ..mark.clone()
+                });
+                if local.oid(&old).is_none() {
+                    self.unmark(old.clone(), &mark.cause, &mark.subject);
+                }
+            }
+        }
+        carried
     }
 
     /// If a name is published again, new rows join the stale ones. Dropping the subscriber's table
@@ -213,13 +247,13 @@ impl Marker {
     }
 
     async fn write(&mut self, sql: &Sql) -> Result<(), Failure> {
-        while let Some(mark) = self.to_remove.last() {
-            store::clear(sql, &self.stream, mark).await?;
-            self.to_remove.pop();
-        }
         while let Some(mark) = self.to_add.last() {
             store::insert(sql, &self.stream, mark).await?;
             self.to_add.pop();
+        }
+        while let Some(mark) = self.to_remove.last() {
+            store::clear(sql, &self.stream, mark).await?;
+            self.to_remove.pop();
         }
         if self.baseline_changed
             && let Some(baseline) = &self.baseline

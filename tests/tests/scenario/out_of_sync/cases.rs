@@ -313,4 +313,11 @@ pub(super) const CASES: &[Case] = &[
         steps: &["ALTER TABLE new SET LOGGED", "INSERT INTO new VALUES (2)"],
         marks: "",
     },
+    Case {
+        name: "refilled_partition",
+        before: "ALTER PUBLICATION listed ADD TABLE root;
+         CREATE TABLE rest PARTITION OF root DEFAULT",
+        steps: &["TRUNCATE rest; INSERT INTO root VALUES (30); ANALYZE rest"],
+        marks: "root:truncated",
+    },
 ];
