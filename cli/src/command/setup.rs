@@ -131,7 +131,7 @@ impl Setup<'_> {
             Ready(stream) => self.look(&stream, made).await,
             Unfinished(stream) => {
                 let outcome = self.make(stream, made).await;
-                outcome.map_err(|stop| made.left(stop))?;
+                outcome.map_err(|stop| made.left(stop, self.copy.is_some()))?;
                 match self.copy {
                     // The publisher may have been written to since.
                     Some(_) => Ok(()),
@@ -380,10 +380,6 @@ impl Setup<'_> {
     }
 }
 
-/// How it goes on after a set-up that did not finish.
-const UNFINISHED: &str = "run \"walbraid setup\" again to continue, or \"walbraid teardown\" to \
-                          remove the stream.";
-
 /// What was made, and whether anything was.
 struct Made {
     nothing: bool,
@@ -409,7 +405,12 @@ impl Made {
     }
 
     /// A stop while the stream is being made says what stays, and how it is taken away.
-    fn left(&self, mut stop: Stop) -> Stop {
+    fn left(&self, mut stop: Stop, copies: bool) -> Stop {
+        let flag = if copies && !self.slot_stands {
+            " with --copy"
+        } else {
+            ""
+        };
         let stays = match self.slot_stands {
             true => "The slot remains and retains WAL on the publisher",
             false => "The objects created so far remain",
@@ -417,7 +418,10 @@ impl Made {
         let hint = stop
             .hint
             .map_or_else(String::new, |hint| format!("{hint} "));
-        stop.hint = Some(format!("{hint}{stays}: {UNFINISHED}"));
+        stop.hint = Some(format!(
+            "{hint}{stays}: run \"walbraid setup\" again{flag} to continue, or \
+             \"walbraid teardown\" to remove the stream."
+        ));
         stop
     }
 }

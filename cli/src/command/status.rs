@@ -113,11 +113,13 @@ impl<'a> Answers<'a> {
     async fn ask(config: &'a Config) -> Result<Self, Stop> {
         let sides = config.sides;
         let mut slot = config.producer.publisher.slot.clone();
-        let (subscriber, mut publisher, ends, registry_away) = tokio::join!(
-            promptly("subscriber", sides.subscriber, ask_subscriber(config)),
-            promptly("publisher", sides.publisher, ask_publisher(config, &slot)),
+        // Creating the Kafka and HTTP clients blocks. They come first, so that this time does not
+        // count against the databases' timeouts.
+        let (ends, registry_away, subscriber, mut publisher) = tokio::join!(
             ask_kafka(config),
             unreachable_registry(config),
+            promptly("subscriber", sides.subscriber, ask_subscriber(config)),
+            promptly("publisher", sides.publisher, ask_publisher(config, &slot)),
         );
         match &subscriber {
             Err(stop) if stop.kind == StopKind::NotSetUp => return Err(stop.clone()),

@@ -486,7 +486,10 @@ impl Check {
             (None, Presence::Optional) => return None,
             (None, Presence::Required) if self.sides.omits(name) => return None,
             (None, Presence::Required) => {
-                self.refuse(None, format!("key \"{name}\" is missing"), None);
+                let hint = (name == "publisher.url" && self.given("subscriber.url")).then_some(
+                    "This command needs the publisher; \"wait --lsn\" and \"status\" do not.",
+                );
+                self.refuse(None, format!("key \"{name}\" is missing"), hint);
                 return None;
             }
         };

@@ -310,9 +310,12 @@ impl Lane {
             text.lines().for_each(|text| line(format_args!("  {text}")));
         }
         let lsn = |lsn: Option<Lsn>| lsn.map_or_else(|| "unknown".to_owned(), |l| l.to_string());
-        let known = |value: Option<u64>| {
-            value.map_or_else(|| "unknown".to_owned(), |value| value.to_string())
-        };
+        let known = |value: Option<String>| value.unwrap_or_else(|| "unknown".to_owned());
+        let lag = self.lag_bytes().map(|bytes| match self.lag_ms() {
+            Some(ms) => format!("{ms} ms, {bytes} bytes"),
+            None => format!("{bytes} bytes"),
+        });
+        let applied = self.known(format!("{} applied", row.transactions_applied));
         for (name, value) in [
             ("publisher", lsn(self.publisher.map(|(lsn, _)| lsn))),
             ("published", lsn(self.published_lsn)),
@@ -320,21 +323,8 @@ impl Lane {
             ("applied", lsn(self.known(row.applied_lsn))),
             ("flushed", lsn(self.known(row.flushed_lsn))),
             ("quiet until", lsn(self.known(row.quiet_until_lsn))),
-            (
-                "lag",
-                format!(
-                    "{} ms, {} bytes",
-                    known(self.lag_ms()),
-                    known(self.lag_bytes())
-                ),
-            ),
-            (
-                "transactions",
-                format!(
-                    "{} applied",
-                    known(self.known(row.transactions_applied.unsigned_abs()))
-                ),
-            ),
+            ("lag", known(lag)),
+            ("transactions", known(applied)),
             (
                 "consumer",
                 self.member()
