@@ -86,6 +86,10 @@ impl Types {
         if ["pg_catalog.\"char\"", "pg_catalog._char"].contains(&name) {
             return bytes;
         }
+        // PostgreSQL 19 pads an LSN's text with zeros. Its bytes are unchanged.
+        if ["pg_catalog.pg_lsn", "pg_catalog._pg_lsn"].contains(&name) {
+            return bytes;
+        }
         format!("{bytes} || ' ' || left(concat({value}), {SHOWN})")
     }
 

@@ -202,6 +202,8 @@ async fn a_zombie_of_one_stream_does_no_harm_to_its_neighbours() {
         .text("kafka", "group.id", &second.name)
         .text("subscriber", "url", &second.subscriber_url);
     let mut same_name = second.pipeline_with(&same_name).await;
+    // The next setup recreates the witness's tables, which this stream reports as replaced.
+    same_name.consumer().expect_in_log("table witness.");
     let mut pipeline = bed.pipeline_with(&config(&bed, "8")).await;
     let mut beside = config(&neighbour, "8");
     beside.text("subscriber", "url", &bed.subscriber_url);
