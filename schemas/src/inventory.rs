@@ -102,6 +102,9 @@ pub struct Member {
     pub entry: Entry,
     /// Its file node.
     pub file: u32,
+    /// For [`Storage::Truncated`], the transaction that last altered the table; otherwise 0.
+    #[serde(default)]
+    pub truncated_by: u32,
     /// What created that file.
     pub storage: Storage,
 }
@@ -145,6 +148,8 @@ pub enum Storage {
     Truncated,
     /// A command that left the table empty. Rows were written afterwards.
     Refilled,
+    /// A command that left the table empty, as it still is.
+    Emptied,
     /// Anything else.
     #[default]
     #[serde(other)]

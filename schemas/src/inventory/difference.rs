@@ -51,6 +51,15 @@ pub fn differences<'a>(old: &'a Inventory, new: &'a Inventory) -> Vec<Difference
             .collect(),
         found: Vec::new(),
     };
+    // A TRUNCATE of the root gives all partitions their new files in one transaction.
+    let mut truncations = HashMap::new();
+    for now in &new.members {
+        if now.storage == Storage::Truncated
+            && *truncations.entry(now.target()).or_insert(now.truncated_by) != now.truncated_by
+        {
+            comparison.not_truncated.insert(now.target());
+        }
+    }
     for was in old.members.iter().filter(|was| !was.routes.is_empty()) {
         let (cause, event) = match after.get(&was.oid) {
             Some(now) if !now.routes.is_empty() => {
@@ -142,17 +151,17 @@ impl<'a> Comparison<'a> {
         match now.storage {
             _ if was.file == now.file => {}
             Storage::Rewritten => self.add(now, "interrupted", REWRITTEN, None),
-            Storage::Truncated | Storage::Refilled
+            Storage::Truncated | Storage::Refilled | Storage::Emptied
                 if now.root.is_some() && self.not_truncated.contains(now.target()) =>
             {
                 self.add(
                     now,
                     "truncated",
-                    "was truncated separately from its root",
+                    "may have been truncated separately from its root",
                     None,
                 );
             }
-            Storage::Truncated | Storage::Refilled | Storage::Other => {}
+            Storage::Truncated | Storage::Refilled | Storage::Emptied | Storage::Other => {}
         }
     }
 

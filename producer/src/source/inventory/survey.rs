@@ -61,6 +61,7 @@ pub(super) async fn take(
         let has_new_file = table.file != table.oid;
         if has_new_file && member.root.is_some() && !table.has_estimate {
             member.storage = Storage::Truncated;
+            member.truncated_by = table.altered.xid;
         }
         // An earlier producer has reported what happened before the slot's horizon.
         let is_news = |stamp| table.is_logged && (previous.is_some() || catalog.is_recent(stamp));
@@ -78,6 +79,7 @@ pub(super) async fn take(
             if known.file == member.file {
                 doubts.file = false;
                 member.storage = known.storage;
+                member.truncated_by = known.truncated_by;
             }
         }
         if let Err(error) = examine(sql, table, doubts, &mut member).await {
@@ -115,6 +117,9 @@ async fn examine(
 ) -> Result<(), Error> {
     if (doubts.entered.is_some() || doubts.file) && probe::is_empty(sql, table).await? {
         member.entry = Entry::Empty;
+        if doubts.file && member.storage == Storage::Other {
+            member.storage = Storage::Emptied;
+        }
         return Ok(());
     }
     if let Some(entered) = doubts.entered {

@@ -320,4 +320,20 @@ pub(super) const CASES: &[Case] = &[
         steps: &["TRUNCATE rest; INSERT INTO root VALUES (30); ANALYZE rest"],
         marks: "root:truncated",
     },
+    Case {
+        name: "truncated_and_vacuumed",
+        before: "ALTER PUBLICATION listed ADD TABLE root",
+        steps: &["TRUNCATE ten", "VACUUM ten"],
+        marks: "root:truncated",
+    },
+    Case {
+        name: "truncated_after_root",
+        before: "ALTER PUBLICATION listed ADD TABLE root",
+        steps: &[
+            "TRUNCATE root",
+            "INSERT INTO root VALUES (10)",
+            "TRUNCATE ten",
+        ],
+        marks: "root:truncated",
+    },
 ];
