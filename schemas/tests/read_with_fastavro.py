@@ -171,6 +171,7 @@ class Chain:
         self.claim, self.options, self.confirmed = -1, None, None
         self.view_changed = True
         self.parts = []
+        self.timeline = None
 
     def offer(self, offset, record):
         writer = offset if record.kind == "Claim" else record.claim_offset
@@ -179,6 +180,9 @@ class Chain:
         if record.incarnation != self.incarnation:
             raise Break("another incarnation")
         if record.kind == "Claim":
+            if self.timeline not in (None, record.timeline):
+                raise Break("another timeline: heartbeats may cover discarded WAL")
+            self.timeline = record.timeline
             if record.body["confirmed_lsn"] > self.covered:
                 raise Break("a claim above the covered LSN")
             self.claim, self.options = offset, record.options_hash
