@@ -89,7 +89,9 @@ class Cluster:
             number=number, voters=voters, listeners=listeners, data=node.home / "kafka",
             controller=node.ports["kafka_controller"], keystore=self.keystore, brokers=brokers,
             majority=brokers // 2 + 1, session_ms=4000 if brokers == 1 else 0)
-        return kafka.launch(node, "kafka", properties, "walbraid-secured-testA")
+        process: subprocess.Popen[bytes] = kafka.launch(
+            node, "kafka", properties, "walbraid-secured-testA")
+        return process
 
     def start(self) -> None:
         launched = [self.launch(number) for number in range(len(self.nodes))]
