@@ -26,6 +26,8 @@ use crate::finding::Finding;
 use crate::log::properties::{self, FRAMING_BYTES, RECORD_BYTES_DEFAULT};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a broker may take to learn that a topic was created or deleted.
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(30);
 const SEEN_PAUSE: Duration = Duration::from_millis(50);
 
 /// A topic as it stands.
@@ -206,7 +208,7 @@ pub async fn create(kafka: &Kafka) -> Result<bool, Stop> {
 /// Waits until the broker that is asked for the topic knows that it was made, or removed: for
 /// moments after it was it may not. What it still does not know then is for the next who asks.
 async fn listed(admin: &Arc<Admin>, kafka: &Kafka, made: bool) -> Result<(), Failure> {
-    let end = Instant::now() + REQUEST_TIMEOUT;
+    let end = Instant::now() + PROPAGATION_TIMEOUT;
     while metadata(admin, kafka).await?.is_some() != made && Instant::now() < end {
         tokio::time::sleep(SEEN_PAUSE).await;
     }
