@@ -166,15 +166,15 @@ def _forget_zombie(stack, name):
 
     PostgreSQL takes a zombie for a running postmaster and would refuse to start.
     """
-    lock = _data(stack, name) / "postmaster.pid"
-    try:
-        pid = int(lock.read_text(encoding="ascii").split()[0])
-    except (OSError, ValueError, IndexError):
-        return
-    if processes.zombie(pid):
-        lock.unlink()
-        socket_lock = stack.home / "sockets" / f".s.PGSQL.{stack.ports[name]}.lock"
-        socket_lock.unlink(missing_ok=True)
+    socket_lock = stack.home / "sockets" / f".s.PGSQL.{stack.ports[name]}.lock"
+    # A data directory restored from a copy has no lock file, so each file is read separately.
+    for lock in (_data(stack, name) / "postmaster.pid", socket_lock):
+        try:
+            pid = int(lock.read_text(encoding="ascii").split()[0])
+        except (OSError, ValueError, IndexError):
+            continue
+        if processes.zombie(pid):
+            lock.unlink()
 
 
 def _settings(stack, name):
