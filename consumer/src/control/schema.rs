@@ -25,7 +25,13 @@ pub const STEPS: [&str; VERSION as usize] = [
     include_str!("schema/version_1.sql"),
     include_str!("schema/version_2.sql"),
     include_str!("schema/version_3.sql"),
-    include_str!("schema/version_4.sql"),
+    concat!(
+        include_str!("schema/version_4/marks.sql"),
+        include_str!("schema/version_4/lanes.sql"),
+        include_str!("schema/version_4/table_sync.sql"),
+        include_str!("schema/version_4/conflicts.sql"),
+        include_str!("schema/version_4/finish.sql"),
+    ),
 ];
 
 /// What to do if marks cannot be stored.

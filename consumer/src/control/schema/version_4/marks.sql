@@ -1,4 +1,4 @@
--- The walbraid schema of a subscriber: from version 3 to version 4.
+-- Version 4: out-of-sync marks.
 
 ALTER TABLE walbraid.lanes ADD COLUMN anchor text;
 
@@ -41,25 +41,3 @@ CREATE VIEW walbraid.inventories_writer WITH (security_barrier) AS
     WHERE pg_catalog.has_table_privilege('walbraid.lanes', 'UPDATE') WITH CHECK OPTION;
 GRANT SELECT, INSERT, UPDATE, DELETE
     ON walbraid.out_of_sync_writer, walbraid.inventories_writer TO PUBLIC;
-
--- The new objects get the owner and the readers of the existing ones.
-DO $$
-DECLARE
-    item text;
-BEGIN
-    FOR item IN
-        SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END
-        FROM pg_class c, aclexplode(c.relacl) a
-        WHERE c.oid = 'walbraid.lanes'::regclass AND a.privilege_type = 'SELECT'
-    LOOP
-        EXECUTE format('GRANT SELECT ON walbraid.out_of_sync, walbraid.inventories TO %s', item);
-    END LOOP;
-    FOREACH item IN ARRAY '{out_of_sync,inventories,out_of_sync_writer,inventories_writer}'::text[]
-    LOOP
-        EXECUTE format('ALTER TABLE walbraid.%I OWNER TO %s', item,
-            (SELECT relowner::regrole FROM pg_class WHERE oid = 'walbraid.lanes'::regclass));
-    END LOOP;
-END
-$$;
-
-UPDATE walbraid.version SET version = 4, installed = now();
