@@ -1,6 +1,8 @@
 //! Formats output, logs and findings.
 
+pub(crate) mod bar;
 pub(crate) mod finding;
 pub(crate) mod log;
 pub(crate) mod output;
+pub(crate) mod prompt;
 pub(crate) mod time;

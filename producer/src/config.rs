@@ -15,6 +15,7 @@ pub use walbraid_decode::Streaming;
 pub use walbraid_decode::encoder::RECORD_BYTES_MIN;
 pub use walbraid_kafka::registry::RegistryOptions;
 pub use walbraid_schemas::Registry;
+use walbraid_schemas::SnapshotSettings;
 use walbraid_wire::ConnectOptions;
 
 pub use self::resume::{ResumePoint, ResumeSource};
@@ -43,6 +44,8 @@ pub struct Config {
 pub struct Options {
     /// Further settings for the schema registry.
     pub registry: RegistryOptions,
+    /// How tables are copied.
+    pub snapshot: SnapshotSettings,
     /// If another producer holds the slot, wait and take over instead of exiting with an error.
     pub standby: bool,
     /// Lets the producer continue after retention has emptied the topic.

@@ -25,6 +25,7 @@ pub mod quote;
 pub mod registry;
 pub mod row;
 pub mod schema_copy;
+pub mod snapshot_settings;
 pub mod table;
 pub mod text;
 
@@ -40,4 +41,5 @@ pub use lsn::Lsn;
 pub use notice::{Notice, RECREATE_STREAM, Stop, StopKind};
 pub use registry::Registry;
 pub use row::Value;
+pub use snapshot_settings::SnapshotSettings;
 pub use table::{Carrier, Column, Identity, Table};

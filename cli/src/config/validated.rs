@@ -7,6 +7,7 @@
 //! never leaves [`validate`].
 
 mod registry;
+mod snapshot;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -90,8 +91,10 @@ pub(crate) fn validate(
     let (limits, intervals) = (check.limits(), check.intervals());
     let apply = check.apply();
     let mut consumer_options = check.consumer_options();
+    consumer_options.snapshot = snapshot::settings(&mut check);
     let listen = check.listen();
     let mut producer_options = producer::Options::default();
+    producer_options.snapshot = consumer_options.snapshot.clone();
     producer_options.standby = check.flag("producer.standby");
     producer_options.registry = registry::options(&mut check);
     consumer_options.registry = producer_options.registry.clone();

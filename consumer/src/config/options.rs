@@ -1,6 +1,7 @@
 //! Optional consumer settings. Unlike `Config`, this type can gain fields without breaking callers.
 
 use walbraid_kafka::registry::RegistryOptions;
+use walbraid_schemas::SnapshotSettings;
 
 use super::pattern::Pattern;
 
@@ -10,6 +11,8 @@ use super::pattern::Pattern;
 pub struct Options {
     /// Further settings for the schema registry.
     pub registry: RegistryOptions,
+    /// How tables are copied.
+    pub snapshot: SnapshotSettings,
     /// Published tables whose changes are not applied.
     pub exclude_tables: Vec<Pattern>,
     /// Columns that may round or truncate values without their table being marked out of sync.

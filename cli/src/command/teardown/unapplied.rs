@@ -4,8 +4,6 @@
 //! cannot be inspected counts as a possible loss. At a terminal the user must confirm; elsewhere
 //! the command warns and continues, so that scripts keep working.
 
-use std::io::{self, IsTerminal, Write};
-
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::status;
 use walbraid_consumer::stream::Stream;
@@ -13,6 +11,7 @@ use walbraid_producer::{inspect, lane, slot};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::config::Config;
+use crate::report::prompt;
 use crate::servers::session::{OrStop, Session};
 use crate::servers::{progress, refusal};
 
@@ -112,22 +111,17 @@ pub(super) async fn confirm(stream: &str, losses: &[String], yes: bool) -> Resul
         return Ok(());
     }
     let losses = losses.join("; ");
-    if yes || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+    if yes || !prompt::is_interactive() {
         tracing::warn!("{losses}; after teardown they will never be applied");
         return Ok(());
     }
     let question = format!(
         "WARNING:  {losses}\nAfter teardown they will never be applied.\n\
-         Remove stream \"{stream}\" anyway? [y/N] "
+         Remove stream \"{stream}\" anyway?"
     );
-    let answer = tokio::task::spawn_blocking(move || {
-        io::stderr().write_all(question.as_bytes()).ok()?;
-        io::stdin().lines().next()?.ok()
-    });
-    let answer = answer.await.ok().flatten().unwrap_or_default();
-    match answer.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(Stop::new(StopKind::Usage, "teardown canceled; nothing was removed").hint(
+    match prompt::ask(&question).await {
+        true => Ok(()),
+        false => Err(Stop::new(StopKind::Usage, "teardown canceled; nothing was removed").hint(
             "To apply the transactions first, run the producer and the consumer until \"walbraid \
              wait\" returns.",
         )),
