@@ -3,6 +3,8 @@
 //! `--config`, `--set` and `--log-format` hold for every command and may stand before or after it.
 //! A usage error ends with exit code 2, as a configuration error does.
 
+pub(crate) mod install;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -61,6 +63,8 @@ pub(crate) enum LogFormat {
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Writes a configuration file and prints the SQL that grants the privileges
+    Init(install::Init),
     /// Creates the replication slot, the topic and the walbraid schema; safe to rerun
     Setup(Setup),
     /// Checks connections, privileges and settings without changing anything
@@ -69,6 +73,8 @@ pub(crate) enum Command {
     Produce,
     /// Applies transactions from Kafka to the subscriber until stopped
     Consume,
+    /// Runs the producer and the consumer in one process
+    Run,
     /// Shows the stream's state, positions and lag
     Status(Report),
     /// Shows, per table, why transactions waited or ran serially, and how to fix it
@@ -83,6 +89,10 @@ pub(crate) enum Command {
     Teardown(Teardown),
     /// Replicates a sample shop under load, kills the consumer, and compares both sides
     Demo(Demo),
+    /// Prints a shell completion script
+    Completions(install::Completions),
+    /// Writes the man pages
+    Man(install::Man),
 }
 
 /// How a report is printed.

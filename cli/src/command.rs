@@ -3,6 +3,8 @@
 pub(crate) mod check;
 pub(crate) mod dag;
 pub(crate) mod explain;
+pub(crate) mod generate;
+pub(crate) mod init;
 pub(crate) mod mark_synced;
 pub(crate) mod run;
 pub(crate) mod setup;

@@ -22,6 +22,8 @@ use walbraid_schemas::{Stop, StopKind};
 use crate::command::check;
 use crate::command::dag;
 use crate::command::explain;
+use crate::command::generate;
+use crate::command::init;
 use crate::command::mark_synced;
 use crate::command::run;
 use crate::command::setup;
@@ -65,9 +67,15 @@ fn execute(
         Command::Demo(options) if options.only.is_none() => runtime
             .block_on(demo::run(&options))
             .map(|()| ExitCode::SUCCESS),
+        Command::Init(options) => init::run(&shared.file(), &options).map(|()| ExitCode::SUCCESS),
+        Command::Completions(options) => {
+            generate::completions(options.shell);
+            Ok(ExitCode::SUCCESS)
+        }
+        Command::Man(options) => generate::man(&options.directory).map(|()| ExitCode::SUCCESS),
         command => match config::load(&shared.file(), &shared.settings, needs(&command)) {
             Ok(mut config) => {
-                if matches!(command, Command::Produce | Command::Consume) {
+                if matches!(command, Command::Produce | Command::Consume | Command::Run) {
                     config::rotate_credentials(&mut config, &shared.file(), &shared.settings);
                 }
                 return end(format, runtime.block_on(run(command, config)));
@@ -85,6 +93,8 @@ fn execute(
 fn needs(command: &Command) -> Sides {
     match command {
         Command::Check(_) | Command::Status(_) => Sides::EITHER,
+        Command::Init(_) | Command::Completions(_) | Command::Man(_) => Sides::EITHER,
+        Command::Run => Sides::BOTH,
         Command::Produce => Sides::PUBLISHER,
         Command::Consume | Command::Explain(_) | Command::Dag(_) | Command::MarkSynced(_) => {
             Sides::SUBSCRIBER
@@ -102,6 +112,10 @@ async fn run(command: Command, config: config::Config) -> Result<ExitCode, Stop>
         // Its errors are in its report already.
         Command::Check(options) => return check::run(&config, &options).await,
         Command::Setup(options) => setup::run(&config, &options).await,
+        Command::Init(_) | Command::Completions(_) | Command::Man(_) => {
+            unreachable!("these commands read no configuration")
+        }
+        Command::Run => run::both(config).await,
         Command::Produce => run::produce(config).await,
         Command::Consume => run::consume(config).await,
         Command::Status(report) => status::run(&config, report.json).await,

@@ -2,6 +2,7 @@
 
 pub(crate) mod bar;
 pub(crate) mod finding;
+pub(crate) mod last_error;
 pub(crate) mod log;
 pub(crate) mod output;
 pub(crate) mod prompt;

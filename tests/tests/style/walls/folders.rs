@@ -39,7 +39,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "cli/src/command",
-        "check dag explain mark_synced run setup status teardown wait",
+        "check dag explain generate init mark_synced run setup status teardown wait",
     ),
 ];
 
