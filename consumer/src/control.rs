@@ -9,3 +9,4 @@ pub(crate) mod schema;
 pub(crate) mod state;
 pub(crate) mod status;
 pub(crate) mod stream;
+pub mod table_sync;

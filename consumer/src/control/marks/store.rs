@@ -58,8 +58,10 @@ pub(super) async fn insert(sql: &Sql, stream: &str, mark: &Mark) -> Result<(), F
         INSERT INTO walbraid.out_of_sync_writer AS m
             (stream, table_schema, table_name, cause, subject, reason, relation, belongs)
         VALUES ($1, $2, $3, $4, $5, $6, $7, $8)
-        ON CONFLICT (stream, table_schema, table_name, cause, subject) DO UPDATE SET relation = NULL
-        WHERE m.relation IS DISTINCT FROM excluded.relation";
+        ON CONFLICT (stream, table_schema, table_name, cause, subject) DO UPDATE
+        SET relation = CASE WHEN m.relation = excluded.relation THEN m.relation END,
+            repairing = false
+        WHERE m.repairing OR m.relation IS DISTINCT FROM excluded.relation";
     let [schema, name, cause, subject] = key(sql, mark);
     let reason = legible(sql.server_encoding(), mark.reason.clone());
     let (relation, belongs) = mark
