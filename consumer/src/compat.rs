@@ -113,7 +113,7 @@ pub mod state {
 /// Re-exports from `control::status`.
 pub mod status {
     pub use crate::control::status::{
-        LaneStatus, PreparedStatus, PreparedTransaction, prepared, read,
+        LaneStatus, PreparedStatus, PreparedTransaction, prepared, reached, read,
     };
 }
 

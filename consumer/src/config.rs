@@ -4,9 +4,11 @@
 //! transaction may take half before it is applied while it arrives, and a quarter for what
 //! librdkafka holds.
 
+mod lanes;
 mod options;
 mod pattern;
 
+pub use self::lanes::{Bundle, LaneOrder};
 pub use self::options::Options;
 pub use self::pattern::{Pattern, PatternError, is_work_table};
 

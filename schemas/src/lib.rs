@@ -19,6 +19,7 @@ pub mod incarnation;
 pub mod inventory;
 pub mod login;
 pub mod lsn;
+pub mod merge;
 pub mod names;
 pub mod notice;
 pub mod quote;

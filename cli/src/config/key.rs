@@ -88,6 +88,7 @@ pub(crate) const SECTIONS: &[&str] = &[
     "snapshot",
     "producer",
     "consumer",
+    "lanes",
     "metrics",
 ];
 
@@ -335,6 +336,12 @@ pub(crate) const KEYS: &[Key] = &[
         int(0, HOUR_MS),
         Default("5000"),
         "ms",
+    ),
+    key(
+        "lanes.order",
+        Choice(&["total", "dependency"]),
+        Default("total"),
+        "",
     ),
     key("metrics.listen", Text, Optional, ""),
 ];

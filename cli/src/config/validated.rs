@@ -269,6 +269,9 @@ impl Check {
     fn consumer_options(&mut self) -> consumer::Options {
         let mut options = consumer::Options::default();
         options.require_origins = self.text("publisher.origin") == "none";
+        let order = consumer::LaneOrder::from_name(&self.text("lanes.order"));
+        options.lane_order = order.unwrap_or_default();
+        options.workers_total = Some(self.workers_total());
         options.exclude_tables = self.patterns("consumer.exclude_tables", Pattern::of_tables);
         options.allow_narrowing = self.patterns("consumer.allow_narrowing", Pattern::of_columns);
         options

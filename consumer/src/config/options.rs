@@ -3,6 +3,7 @@
 use walbraid_kafka::registry::RegistryOptions;
 use walbraid_schemas::SnapshotSettings;
 
+use super::lanes::LaneOrder;
 use super::pattern::Pattern;
 
 /// Optional settings of a consumer. Start from [`Options::default`] and set fields.
@@ -13,6 +14,10 @@ pub struct Options {
     pub registry: RegistryOptions,
     /// How tables are copied.
     pub snapshot: SnapshotSettings,
+    /// The order across lanes, if the stream has several.
+    pub lane_order: LaneOrder,
+    /// The workers of all lanes of this process. If unset: 8, or those of one lane if that is more.
+    pub workers_total: Option<usize>,
     /// Published tables whose changes are not applied.
     pub exclude_tables: Vec<Pattern>,
     /// Columns that may round or truncate values without their table being marked out of sync.

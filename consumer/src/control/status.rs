@@ -74,6 +74,13 @@ pub async fn read(client: &Client, stream: &str) -> Result<Vec<LaneStatus>, Fail
         .collect()
 }
 
+/// Every transaction that ends at or below the result is durable on the subscriber, in all lanes.
+pub async fn reached(client: &Client, stream: &str) -> Result<Lsn, Failure> {
+    let lanes = read(client, stream).await?;
+    let lowest = lanes.iter().map(LaneStatus::reached_lsn).min();
+    Ok(lowest.unwrap_or(Lsn::INVALID))
+}
+
 /// Prepared transactions of a lane that are neither committed nor rolled back.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PreparedStatus {

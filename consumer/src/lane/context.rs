@@ -7,7 +7,7 @@ use std::time::{Instant, SystemTime};
 use uuid::Uuid;
 use walbraid_schemas::notice::Stop;
 
-use crate::config::{Config, Options};
+use crate::config::{Bundle, Config, Options};
 use crate::control::stream::Stream;
 use crate::log::client::Clients;
 use crate::log::group::Group;
@@ -19,7 +19,9 @@ pub(crate) struct LaneContext {
     pub(crate) options: Arc<Options>,
     pub(crate) stream: Stream,
     pub(crate) database_oid: u32,
+    /// The lowest lane of the bundle.
     pub(crate) number: u32,
+    pub(crate) bundle: Bundle,
     pub(crate) clients: Clients,
     pub(crate) group: Arc<Group>,
     pub(crate) metrics: LaneMetrics,
@@ -54,6 +56,11 @@ impl LaneContext {
             stream: stream.clone(),
             database_oid,
             number,
+            bundle: Bundle {
+                lanes: vec![number],
+                lane_count: 1,
+                order: options.lane_order,
+            },
             clients: clients(config),
             group: Arc::clone(group),
             metrics,
@@ -73,7 +80,7 @@ impl LaneContext {
 
     /// The partition.
     pub(crate) fn partition(&self) -> i32 {
-        i32::try_from(self.number).unwrap_or(i32::MAX)
+        i32::try_from(self.bundle.first()).unwrap_or(i32::MAX)
     }
 }
 
