@@ -26,6 +26,7 @@ pub mod quote;
 pub mod registry;
 pub mod row;
 pub mod schema_copy;
+pub mod snapshot;
 pub mod snapshot_settings;
 pub mod table;
 pub mod text;

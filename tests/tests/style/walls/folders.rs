@@ -13,7 +13,10 @@ const LAYERS: &[(&str, &str)] = &[
         "wire/src",
         "error < options < net < protocol < session < sql replication",
     ),
-    ("kafka/src", "error http < auth < client registry < topic"),
+    (
+        "kafka/src",
+        "error http < auth < client registry < topic snapshot",
+    ),
     (
         "producer/decode/src",
         "pgoutput < error < decoder < assembler < encoder",
@@ -21,7 +24,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "producer/src",
         "hints < config finding < metrics < error < retry < source < log < claim writer < stream \
-         < admin pipeline",
+         < snapshot < admin pipeline",
     ),
     (
         "consumer/apply/src",
