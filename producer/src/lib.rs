@@ -24,6 +24,7 @@ mod log;
 mod metrics;
 mod pipeline;
 mod retry;
+mod snapshot;
 mod source;
 mod stream;
 mod writer;

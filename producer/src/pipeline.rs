@@ -24,6 +24,7 @@ use crate::error::{self, Failure};
 use crate::log::topic::Topic;
 use crate::metrics::{Metrics, State};
 use crate::retry;
+use crate::snapshot::Copier;
 use crate::source::facts;
 use crate::source::failover;
 use crate::source::publication;
@@ -60,6 +61,7 @@ pub fn run_with_options(
         metrics,
         shutdown,
         backoff,
+        copier: Copier::default(),
         trouble: None,
         has_logged_in: false,
         settled: None,
@@ -100,6 +102,7 @@ struct Producer {
     metrics: Metrics,
     shutdown: CancellationToken,
     backoff: Attempts,
+    copier: Copier,
     /// What was warned of and is not over.
     trouble: Option<String>,
     /// Kafka and the registry have accepted this process, so a refused login is retried.
@@ -119,6 +122,7 @@ impl Producer {
                 Err(Failure::Definite(stop))
                     if self.options.standby && stop.kind == StopKind::SlotInUse =>
                 {
+                    self.copier = Copier::default();
                     let free = standby::until_free(&self.config, &self.metrics, stop);
                     match self.steps().until_shutdown(free).await {
                         Ok(()) => continue,
@@ -242,6 +246,8 @@ impl Producer {
             Ok(placed) => {
                 let lane = self.lane(preflight, &session, placed);
                 self.is_well();
+                let copier = std::mem::take(&mut self.copier);
+                self.copier = copier.serving(&self.steps(), preflight, &session);
                 let since = Instant::now();
                 let mut names = std::mem::take(&mut self.names);
                 let carrier = self.carrier(preflight, &session, lane, &mut names);
