@@ -11,5 +11,6 @@ mod others;
 mod publisher;
 mod random;
 mod samples;
+mod snapshot;
 mod versions;
 mod writer;
