@@ -17,6 +17,7 @@ pub mod frame;
 pub mod headers;
 pub mod incarnation;
 pub mod inventory;
+pub mod lanes;
 pub mod login;
 pub mod lsn;
 pub mod merge;

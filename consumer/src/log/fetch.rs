@@ -44,7 +44,7 @@ const BATCH_RECORDS_MAX: usize = 512;
 const BATCH_BYTES_MAX: usize = 256 * 1024;
 
 /// No heartbeat is longer, so the headers of longer records need not be parsed.
-const HEARTBEAT_BYTES_MAX: usize = 96;
+const HEARTBEAT_BYTES_MAX: usize = 176;
 
 /// Batches on their way.
 const BATCHES_MAX: usize = 4;

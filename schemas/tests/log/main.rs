@@ -7,6 +7,7 @@ mod avro;
 mod chain;
 mod inventory;
 mod lane;
+mod lane_info;
 mod others;
 mod publisher;
 mod random;
