@@ -182,6 +182,15 @@ pub(crate) struct Demo {
     /// Transactions per second
     #[arg(long, value_name = "N", default_value_t = 300, value_parser = number(1))]
     pub(crate) rate: u64,
+    /// Kafka partitions; several are applied in dependency order
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = at_most(64))]
+    pub(crate) partitions: u64,
+    /// Consumer processes, which share the partitions
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = at_most(16))]
+    pub(crate) consumers: u64,
+    /// Writes the same rows on both servers and replicates in both directions
+    #[arg(long, conflicts_with_all = ["only", "keep"])]
+    pub(crate) two_way: bool,
     /// Runs one part of the demo on the configured stream, without a producer or a consumer
     #[arg(long, value_enum, value_name = "PART")]
     pub(crate) only: Option<Part>,
@@ -218,6 +227,8 @@ fn at_most(most: usize) -> RangedU64ValueParser {
 pub(crate) enum Part {
     /// Creates the shop's tables on both sides, and the publication
     Shop,
+    /// Does the same, and inserts the first rows on the publisher
+    Stock,
     /// Stocks the shop, runs the load, and compares both sides
     Load,
     /// Removes the shop's tables from both sides, and the publication
