@@ -22,6 +22,8 @@ mod dependence;
 mod exclusion;
 #[path = "scenario/identity.rs"]
 mod identity;
+#[path = "scenario/installation.rs"]
+mod installation;
 #[path = "scenario/log.rs"]
 mod log;
 #[path = "scenario/names.rs"]
@@ -54,6 +56,8 @@ mod shape;
 mod split;
 #[path = "scenario/statements.rs"]
 mod statements;
+#[path = "scenario/status_page.rs"]
+mod status_page;
 #[path = "scenario/subscriber.rs"]
 mod subscriber;
 #[path = "scenario/table_checks.rs"]
