@@ -76,7 +76,7 @@ pub(crate) enum Command {
     /// Runs the producer and the consumer in one process
     Run,
     /// Shows the stream's state, positions and lag
-    Status(Report),
+    Status(Status),
     /// Shows, per table, why transactions waited or ran serially, and how to fix it
     Explain(Report),
     /// Records the next transactions and shows their dependencies and workers
@@ -101,6 +101,21 @@ pub(crate) struct Report {
     /// Prints JSON
     #[arg(long)]
     pub(crate) json: bool,
+}
+
+/// Options of `status`.
+#[derive(Debug, Args)]
+pub(crate) struct Status {
+    /// Prints JSON
+    #[arg(long)]
+    pub(crate) json: bool,
+    /// Repeats the report at this interval until interrupted [default: 2]
+    #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "2")]
+    #[arg(value_parser = seconds)]
+    pub(crate) watch: Option<Duration>,
+    /// Exits with code 4 if a lane is stopped or down
+    #[arg(long)]
+    pub(crate) check: bool,
 }
 
 /// Options of `check`.

@@ -118,7 +118,7 @@ async fn run(command: Command, config: config::Config) -> Result<ExitCode, Stop>
         Command::Run => run::both(config).await,
         Command::Produce => run::produce(config).await,
         Command::Consume => run::consume(config).await,
-        Command::Status(report) => status::run(&config, report.json).await,
+        Command::Status(options) => status::run(&config, &options).await,
         Command::Explain(report) => explain::run(&config, report.json).await,
         Command::Dag(options) => dag::run(&config, &options).await,
         Command::Wait(options) => wait::run(&config, &options).await,

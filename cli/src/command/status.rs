@@ -8,6 +8,7 @@
 //! What is read here is judged in `lane`.
 
 mod lane;
+mod monitor;
 mod out_of_sync;
 mod prepared;
 mod silence;
@@ -25,6 +26,7 @@ use walbraid_producer::lane::{LaneEnd, inspect_within};
 use walbraid_producer::slot::{self, Slot};
 use walbraid_schemas::{Body, Lsn, Stop, StopKind};
 
+use crate::args::Status;
 use crate::config::Config;
 use crate::report::output::{json as print_json, line};
 use crate::servers::progress;
@@ -59,8 +61,18 @@ struct Subscriber {
     lanes: Vec<(LaneStatus, PreparedStatus)>,
 }
 
+/// Prints the status once, or repeatedly with `--watch`.
+pub(crate) async fn run(config: &Config, options: &Status) -> Result<(), Stop> {
+    match options.watch {
+        Some(interval) => {
+            monitor::watch(options, interval, async || report(config, options).await).await
+        }
+        None => report(config, options).await,
+    }
+}
+
 /// Prints the status. A configured server that does not answer leaves gaps and fails the command.
-pub(crate) async fn run(config: &Config, json: bool) -> Result<(), Stop> {
+async fn report(config: &Config, options: &Status) -> Result<(), Stop> {
     let answers = Answers::ask(config).await?;
     let mut lanes = Vec::new();
     for (number, end) in (0..).zip(&answers.ends) {
@@ -68,7 +80,8 @@ pub(crate) async fn run(config: &Config, json: bool) -> Result<(), Stop> {
     }
     let omitted = config.sides.omitted();
     let marks = answers.subscriber.as_ref().map(|one| &one.marks[..]);
-    if json {
+    monitor::begin_report(options);
+    if options.json {
         let lanes: Vec<Value> = lanes.iter().map(|lane| lane.json(&config.stream)).collect();
         let away: Vec<&String> = answers.away.iter().map(|stop| &stop.message).collect();
         print_json(&json!({
@@ -90,7 +103,8 @@ pub(crate) async fn run(config: &Config, json: bool) -> Result<(), Stop> {
             ));
         }
     }
-    answers.away.into_iter().next().map_or(Ok(()), Err)
+    answers.away.into_iter().next().map_or(Ok(()), Err)?;
+    monitor::check(options, &lanes)
 }
 
 /// The answers of all servers. A server that is not configured or not reachable has none.
