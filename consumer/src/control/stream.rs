@@ -22,7 +22,7 @@ use crate::subscriber::origin::LaneOrigins;
 
 /// What helps where a stream is configured otherwise than it was set up.
 const PUT_BACK: &str = "Restore the previous setting. A change requires a new stream, and \
-    teardown must run with the previous configuration.";
+    \"walbraid teardown\" must run with the previous configuration.";
 
 /// A stream as the subscriber knows it.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -215,8 +215,11 @@ impl Stream {
         .collect();
         let (first, others) = differences.split_first()?;
         let message = format!("stream \"{}\" reads {first}", self.name);
-        let mut stop =
-            Stop::new(StopKind::Usage, message).hint(format!("{PUT_BACK} {RECREATE_STREAM}"));
+        let hint = match self.topic == configured.topic && self.slot == configured.slot {
+            true => format!("Check \"publisher.url\". If it is correct: {RECREATE_STREAM}"),
+            false => PUT_BACK.to_owned(),
+        };
+        let mut stop = Stop::new(StopKind::Usage, message).hint(hint);
         if !others.is_empty() {
             stop.detail = Some(format!("It also reads {}.", others.join("; ")));
         }

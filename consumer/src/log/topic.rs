@@ -21,11 +21,11 @@ pub(crate) fn check_partitions(
         format!("topic \"{topic}\" has {partitions} partitions, the stream was set up with {lanes}")
     };
     let stop = if partitions == 0 {
-        Stop::new(StopKind::TopicMissing, message).hint("Run walbraid setup.")
+        Stop::new(StopKind::TopicMissing, message).hint(RECREATE_STREAM)
     } else {
         Stop::new(StopKind::TopicMismatch, message)
             .detail("Each lane is one partition, and Kafka orders records only within a partition.")
-            .hint(format!("Give the stream its own topic. {RECREATE_STREAM}"))
+            .hint(format!("Add the missing partitions. {RECREATE_STREAM}"))
     };
     Err(Failure::Definite(stop))
 }

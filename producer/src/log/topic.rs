@@ -18,6 +18,7 @@ use rdkafka::error::RDKafkaErrorCode;
 use walbraid_decode::encoder::RECORD_BYTES_MIN;
 use walbraid_kafka::client::{self, Probe};
 use walbraid_kafka::topic::find_twice;
+use walbraid_schemas::notice::SET_UP_OR_RESYNC;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::{Kafka, Limits};
@@ -131,7 +132,7 @@ pub fn unfit(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Option<St
                 StopKind::TopicMissing,
                 format!("topic \"{name}\" does not exist"),
             )
-            .hint("Run \"walbraid setup\" to create it."),
+            .hint(SET_UP_OR_RESYNC),
         );
     };
     if topic.partitions < kafka.partitions {
