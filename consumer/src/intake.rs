@@ -1,6 +1,6 @@
 //! Maps fetched records to the subscriber's tables.
 
 pub(crate) mod mapper;
-mod narrowing;
+pub(crate) mod narrowing;
 pub(crate) mod relation_cache;
 mod skipped;

@@ -12,6 +12,7 @@ mod error;
 pub mod inspect;
 mod intake;
 mod lane;
+mod loader;
 mod log;
 pub mod metrics;
 pub mod pipeline;

@@ -3,6 +3,7 @@
 //! Counters and gauges are atomics that their users hold; nothing here decides anything. All carry
 //! the stream and, where one has several, the lane.
 
+pub(crate) mod copies;
 mod dependence;
 
 use std::sync::atomic::{AtomicI64, AtomicU64};
@@ -16,6 +17,7 @@ use prometheus_client::registry::Registry;
 
 use walbraid_apply::engine::Extent;
 
+use self::copies::CopyMetrics;
 use self::dependence::DependenceFamilies;
 pub use self::dependence::DependenceMetrics;
 use crate::error::Cause;
@@ -82,6 +84,7 @@ pub struct Metrics {
     prepared_bytes: Family<LaneLabels, Gauge>,
     prepared_oldest: Family<LaneLabels, Gauge>,
     tables_out_of_sync: Family<LaneLabels, Gauge>,
+    copies: CopyMetrics,
     running: Family<LaneLabels, Gauge>,
     workers: Family<LaneLabels, Gauge>,
     dependence: DependenceFamilies,
@@ -150,6 +153,7 @@ pub struct LaneMetrics {
     pub tables_out_of_sync: Gauge,
     /// Connections that apply.
     pub workers: Gauge,
+    pub(crate) copies: CopyMetrics,
     retries: Family<CauseLabels, Counter>,
     dependence: DependenceFamilies,
     labels: LaneLabels,
@@ -186,6 +190,7 @@ impl Metrics {
             prepared: Family::default(),
             prepared_bytes: Family::default(),
             prepared_oldest: Family::default(),
+            copies: CopyMetrics::default(),
             running: Family::default(),
             tables_out_of_sync: Family::default(),
             workers: Family::default(),
@@ -194,6 +199,7 @@ impl Metrics {
         let registry = registry.sub_registry_with_prefix("walbraid_consumer");
         metrics.register(registry);
         metrics.register_old_values(registry);
+        metrics.copies.register(registry);
         metrics.register_prepared(registry);
         metrics.dependence.register(registry);
         metrics
@@ -370,6 +376,7 @@ impl Metrics {
             prepared_bytes: self.prepared_bytes.get_or_create_owned(&labels),
             prepared_oldest: self.prepared_oldest.get_or_create_owned(&labels),
             tables_out_of_sync: self.tables_out_of_sync.get_or_create_owned(&labels),
+            copies: self.copies.clone(),
             running: self.running.get_or_create_owned(&labels),
             workers: self.workers.get_or_create_owned(&labels),
             retries: self.retries.clone(),

@@ -31,4 +31,7 @@ mod text;
 mod transaction;
 pub mod worker;
 
+pub use change::copy_filter::CopyFilter;
+pub use change::truncate::truncate_or_delete;
 pub use compat::*;
+pub use transaction::parked::unpack as unpack_parked;

@@ -8,6 +8,8 @@
 //! transaction that needs it and becomes a stop only when that transaction is the oldest one that
 //! is not committed: what stands before it must still arrive.
 
+pub(crate) mod parking;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -41,6 +43,7 @@ pub struct Mapped {
     batch: Batch,
     narrowings: Vec<(usize, Narrowing)>,
     excluded: bool,
+    parking: Option<parking::Parking>,
     omits_nulls: bool,
 }
 
@@ -215,6 +218,7 @@ impl Mapped {
             batch: Batch::new(allowed),
             narrowings: Vec::new(),
             excluded: false,
+            parking: None,
             omits_nulls: false,
         }
     }

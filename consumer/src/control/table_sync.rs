@@ -4,9 +4,11 @@
 //! producer for a copy and loads it. None of these functions opens a transaction.
 
 mod deferred;
+pub(crate) mod gate;
 mod progress;
 mod request;
 
 pub use deferred::{Deferred, defer, deferred};
+pub(crate) use progress::table_name;
 pub use progress::{Progress, State, read};
 pub use request::{Reason, due, is_copied_automatically, request, reset};

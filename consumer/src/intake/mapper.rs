@@ -42,6 +42,7 @@ use walbraid_wire::ConnectOptions;
 
 use crate::config::{Apply, Options, Subscriber};
 use crate::control::marks::Marker;
+use crate::control::table_sync::gate::ParkedTables;
 use crate::error::{Failure, Retry, Trouble, in_time};
 use crate::intake::narrowing::Detector;
 use crate::intake::relation_cache::Known;
@@ -105,6 +106,7 @@ pub(crate) struct RecordMapper {
     trouble: Trouble,
     rules: TableRules,
     skipped: Skipped,
+    parked: ParkedTables,
     narrowing: Detector,
     marks: Marker,
     /// Where the lane stood when reading began.
@@ -161,6 +163,7 @@ impl RecordMapper {
             trouble,
             rules,
             skipped: Skipped::default(),
+            parked: ParkedTables::default(),
             narrowing: Detector::default(),
             marks,
             position: None,
@@ -178,6 +181,12 @@ impl RecordMapper {
     /// Where it is seen what the record mapper waits for.
     pub(crate) fn trouble(&self) -> Trouble {
         self.trouble.clone()
+    }
+
+    /// Sets the tables whose changes the next epoch parks.
+    pub(crate) fn set_parked(&mut self, parked: ParkedTables) {
+        self.known.forget_parked(&parked);
+        self.parked = parked;
     }
 
     /// Forgets what was read from the subscriber's catalogue.
@@ -459,7 +468,13 @@ impl RecordMapper {
             Some(session) => session,
             None => self.open().await?,
         };
-        let read = self.read_watched(&session, table).await?;
+        let read = match self.parked.map(&session, table).await? {
+            Some(mapped) => Read {
+                target: Ok(Arc::new(mapped)),
+                watch: None,
+            },
+            None => self.read_watched(&session, table).await?,
+        };
         self.session = Some(session);
         Ok(read)
     }

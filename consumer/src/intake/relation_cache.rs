@@ -12,6 +12,7 @@ use walbraid_apply::mapping::Target;
 use walbraid_schemas::envelope::TableRef;
 
 use crate::config::Options;
+use crate::control::table_sync::gate::ParkedTables;
 
 /// Tables kept; beyond it all are forgotten and read anew.
 const TABLES_MAX: usize = 10_000;
@@ -99,6 +100,14 @@ impl Known {
                 options.excludes(&mapped.table().schema, &mapped.table().name)
             }
             _ => true,
+        });
+    }
+
+    /// Forgets the tables whose mapping can depend on which tables are parked.
+    pub(crate) fn forget_parked(&mut self, parked: &ParkedTables) {
+        self.places.retain(|_, place| match &place.target {
+            Ok(mapped) => !mapped.is_parking() && parked.id(mapped.table()).is_none(),
+            Err(_) => false,
         });
     }
 

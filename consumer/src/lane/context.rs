@@ -4,11 +4,13 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::{Instant, SystemTime};
 
+use tokio::sync::Notify;
 use uuid::Uuid;
 use walbraid_schemas::notice::Stop;
 
 use crate::config::{Bundle, Config, Options};
 use crate::control::stream::Stream;
+use crate::loader::LoaderContext;
 use crate::log::client::Clients;
 use crate::log::group::Group;
 use crate::metrics::LaneMetrics;
@@ -29,6 +31,8 @@ pub(crate) struct LaneContext {
     pub(crate) member: String,
     /// This lane's random owner id.
     pub(crate) owner: Uuid,
+    /// Wakes the loader of table copies, which runs beside lane 0.
+    pub(crate) wake_loader: Arc<Notify>,
     /// The origin of the engine's clock.
     born: Instant,
     /// The same instant in wall-clock time.
@@ -66,10 +70,23 @@ impl LaneContext {
             metrics,
             member: member_name(),
             owner: Uuid::new_v4(),
+            wake_loader: Arc::default(),
             born: Instant::now(),
             since: SystemTime::now(),
             given_up: Arc::default(),
             member_stop: Arc::default(),
+        }
+    }
+
+    /// The context of the loader that runs beside this lane.
+    pub(crate) fn loader(&self) -> LoaderContext {
+        LoaderContext {
+            config: Arc::clone(&self.config),
+            options: Arc::clone(&self.options),
+            stream: self.stream.clone(),
+            database_oid: self.database_oid,
+            owner: self.owner,
+            metrics: self.metrics.copies.clone(),
         }
     }
 

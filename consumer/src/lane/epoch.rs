@@ -36,6 +36,7 @@ use self::offsets::OffsetCommitter;
 use self::reader::LogReader;
 use self::reporting::{Reporter, STATUS_MS};
 use crate::config::application_name;
+use crate::control::table_sync::gate;
 use crate::error::{Failure, in_time};
 use crate::intake::mapper::Resolved;
 use crate::intake::mapper::stored::Question;
@@ -54,6 +55,8 @@ const GOOD_MS: u64 = 2_000;
 pub(crate) enum EpochEnd {
     /// It was told to.
     Finished,
+    /// The set of parked tables is about to change.
+    Paused,
     /// The lane is to be taken anew, for a reason that is no trouble.
     Again(&'static str),
     /// The lane is to be taken anew, because its sessions are lost or in doubt.
@@ -76,6 +79,11 @@ pub(super) async fn run(
         sql = connect => sql?,
         () = stop.cancelled() => return Err(Failure::Shutdown),
     };
+    let entered = stop.run_until_cancelled(gate::enter(&sql, &lane.stream.name, limit));
+    let parked = entered.await.ok_or(Failure::Shutdown)??;
+    if let Some(mapper) = &mut retained.mapper {
+        mapper.set_parked(parked);
+    }
     // Whoever holds the lane's row or its lock may take long to end. An epoch that was raised by a
     // take-over that is given up says nothing.
     let taken = tokio::select! {
@@ -119,6 +127,7 @@ enum Woken {
     Joined(Result<WorkerId, Failure>),
     Resolved(Result<Resolved, Failure>),
     Time,
+    Pause,
     Stop,
 }
 
@@ -138,6 +147,7 @@ struct Epoch<'a> {
     reader: LogReader,
     offsets: OffsetCommitter<'a>,
     reporter: Reporter<'a>,
+    pause: CancellationToken,
     seek_back: bool,
     forget_relations: bool,
     end: Option<EpochEnd>,
@@ -194,6 +204,7 @@ impl Epoch<'_> {
             }
             match self.wait(stop).await {
                 Woken::Stop => return Ok(EpochEnd::Finished),
+                Woken::Pause => return Ok(EpochEnd::Paused),
                 Woken::Event(event) => {
                     self.step(event);
                     while self.end.is_none()
@@ -223,6 +234,7 @@ impl Epoch<'_> {
         tokio::select! {
             biased;
             () = stop.cancelled() => Woken::Stop,
+            () = self.pause.cancelled() => Woken::Pause,
             Some(event) = self.events.recv() => Woken::Event(event),
             joined = self.pool.joined() => Woken::Joined(joined),
             resolved = self.reader.next() => Woken::Resolved(resolved),

@@ -36,6 +36,7 @@ use crate::config::Ack;
 use crate::control::explain::Explainer;
 use crate::control::recording::requests::Desk;
 use crate::control::state::LaneRow;
+use crate::control::table_sync::gate::GateWatch;
 use crate::error::{Cause, Failure, in_time};
 use crate::prepared::store::watch::StoreWatch;
 use crate::subscriber::fence::Ownership;
@@ -76,6 +77,7 @@ pub(crate) struct Applied {
 enum Woken {
     Applied,
     Recorder,
+    Gate,
     Time,
     /// The lane's run has ended.
     End,
@@ -98,6 +100,7 @@ pub(crate) struct Flusher {
     pub(crate) row: watch::Receiver<LaneRow>,
     pub(crate) explainer: Explainer,
     pub(crate) desk: Desk,
+    pub(crate) gate: GateWatch,
     pub(crate) store: StoreWatch,
     pub(crate) events: mpsc::UnboundedSender<Event>,
     pub(crate) loss: Loss,
@@ -129,6 +132,7 @@ impl Flusher {
             let woken = tokio::select! {
                 changed = self.applied.changed() => changed.map_or(Woken::End, |()| Woken::Applied),
                 () = self.desk.said() => Woken::Recorder,
+                () = tokio::time::sleep_until(self.gate.due_at) => Woken::Gate,
                 _ = rows.tick() => Woken::Time,
             };
             match woken {
@@ -151,6 +155,12 @@ impl Flusher {
                     };
                 }
                 Woken::Recorder => self.tell_recording().await?,
+                Woken::Gate => {
+                    let polled = self.gate.poll(&self.sql, &self.stream);
+                    if in_time(self.answer_limit, polled).await? {
+                        self.write_row().await?;
+                    }
+                }
                 Woken::Time => {
                     if !answered {
                         answered = self.acknowledge().await?;

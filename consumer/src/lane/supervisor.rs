@@ -5,8 +5,10 @@
 //! one, the group is asked whether this member still has the lane: a zombie whose sessions the new
 //! owner terminated must not terminate the new owner's sessions.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use walbraid_schemas::notice::{Stop, StopKind};
 
@@ -14,6 +16,7 @@ use crate::error::{Cause, Failure, Transient};
 use crate::lane::context::LaneContext;
 use crate::lane::epoch::{self, EpochEnd};
 use crate::lane::retained::Retained;
+use crate::loader;
 use crate::log::group::is_given_up;
 
 /// How long the group's answer is waited for.
@@ -37,7 +40,18 @@ impl Lane {
 
     /// Lives until `stop`, or until a person must act.
     pub(crate) async fn run(mut self, stop: CancellationToken) -> Result<(), Stop> {
-        let end = self.epochs(stop).await;
+        let mut tasks = JoinSet::new();
+        if self.context.number == 0 {
+            let wake = Arc::clone(&self.context.wake_loader);
+            tasks.spawn(loader::run(self.context.loader(), wake));
+        }
+        let end = tokio::select! {
+            end = self.epochs(stop) => end,
+            Some(Err(error)) = tasks.join_next() => {
+                Err(Stop::new(StopKind::Internal, format!("the table loader failed: {error}")))
+            }
+        };
+        tasks.shutdown().await;
         if let Some(mapper) = self.retained.mapper.take() {
             mapper.close().await;
         }
@@ -59,6 +73,7 @@ impl Lane {
                     );
                     continue;
                 }
+                Ok(EpochEnd::Paused) => continue,
                 Ok(EpochEnd::SessionLost(reason)) => again(&reason),
                 Err(Failure::Fenced) => again("another consumer took the lane"),
                 Err(Failure::Transient(transient)) => transient,

@@ -73,6 +73,11 @@ impl LaneOrigins {
         format!("{}{worker}", self.prefix())
     }
 
+    /// The name of the origin under which table copies are loaded.
+    pub(crate) fn loader(&self) -> String {
+        format!("{}copy", self.prefix())
+    }
+
     fn prefix(&self) -> String {
         let Self {
             database_oid,

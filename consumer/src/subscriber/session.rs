@@ -39,7 +39,7 @@ pub(crate) const TEXT_SETTINGS: &[(&str, &str)] = &[
 ];
 
 /// How a statement behaves in an apply session.
-const APPLY_SETTINGS: &[(&str, &str)] = &[
+pub(crate) const APPLY_SETTINGS: &[(&str, &str)] = &[
     ("session_replication_role", "replica"),
     ("synchronous_commit", "off"),
     ("search_path", "pg_catalog"),

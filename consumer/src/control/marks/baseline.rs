@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use serde::{Deserialize, Serialize};
 use tokio_postgres::Client;
+use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::{self, Difference, Inventory, Member, Remedy};
 
 use super::local::LocalTables;
@@ -99,6 +100,9 @@ impl Baseline {
             let is_skipped = is_work_table(schema, name) && local.oid(&mark.table).is_none();
             !(is_skipped || options.excludes(schema, name) || local.resolves(mark))
         });
+        for mark in &mut marks {
+            mark.seen_lsn = Some(Lsn(next.taken.1));
+        }
         marks
     }
 

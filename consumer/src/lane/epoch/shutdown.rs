@@ -37,6 +37,7 @@ impl Epoch<'_> {
         let forget_relations = self.forget_relations || is_lost(&end);
         let state = match &end {
             Ok(EpochEnd::Finished) => Some(self.given_back()),
+            Ok(EpochEnd::Paused) => Some(LaneState::Running),
             Ok(EpochEnd::Stopped(stop)) | Err(Failure::Definite(stop)) => {
                 Some(LaneState::Stopped(stop.clone()))
             }

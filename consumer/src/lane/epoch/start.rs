@@ -24,6 +24,7 @@ use crate::control::explain::{Explained, Explainer};
 use crate::control::recording;
 use crate::control::state::{LaneRow, LaneState};
 use crate::control::stream;
+use crate::control::table_sync::gate::GateWatch;
 use crate::error::{Failure, in_time};
 use crate::lane::context::LaneContext;
 use crate::lane::flusher::{Applied, Flusher};
@@ -122,6 +123,7 @@ impl<'a> Epoch<'a> {
         let (recorder, desk) = recording::requests::open();
         let flusher = Flusher {
             desk,
+            gate: GateWatch::new(&lane.options, &lane.wake_loader),
             store: StoreWatch::new(offsets.acknowledged(), age_warning, lane.metrics.clone()),
             explainer: Explainer::new(explained_seen, lane.since),
             sql,
@@ -174,6 +176,7 @@ impl<'a> Epoch<'a> {
             pool,
             events,
             loss,
+            pause: flusher.gate.pause.clone(),
             flusher: tokio::spawn(flusher.run()),
             reader,
             offsets,

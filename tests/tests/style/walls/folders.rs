@@ -34,7 +34,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "consumer/src",
         "config error < metrics < subscriber log < control < prepared < intake worker inspect \
-         < lane < pipeline",
+         < loader < lane < pipeline",
     ),
     (
         "cli/src",

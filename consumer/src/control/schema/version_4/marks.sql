@@ -16,12 +16,15 @@ CREATE TABLE walbraid.out_of_sync (
     since        timestamptz NOT NULL DEFAULT now(),
     relation     oid,
     belongs      boolean,
+    seen_lsn     pg_lsn,
     repairing    boolean     NOT NULL DEFAULT false,
     PRIMARY KEY (stream, table_schema, table_name, cause, subject)
 );
 
 COMMENT ON COLUMN walbraid.out_of_sync.subject IS
     'the column or partition concerned; empty for the whole table';
+COMMENT ON COLUMN walbraid.out_of_sync.seen_lsn IS
+    'a copy whose snapshot is later than this publisher LSN clears the mark';
 COMMENT ON COLUMN walbraid.out_of_sync.repairing IS
     'a copy was requested after the cause last occurred, and will clear the mark';
 COMMENT ON COLUMN walbraid.out_of_sync.relation IS
