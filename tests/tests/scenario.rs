@@ -64,6 +64,8 @@ mod status_page;
 mod subscriber;
 #[path = "scenario/table_checks.rs"]
 mod table_checks;
+#[path = "scenario/table_sync.rs"]
+mod table_sync;
 #[path = "scenario/tables.rs"]
 mod tables;
 #[path = "scenario/transactions.rs"]
