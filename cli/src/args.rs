@@ -83,6 +83,8 @@ pub(crate) enum Command {
     Dag(Dag),
     /// Waits until the subscriber has caught up with the publisher
     Wait(Wait),
+    /// Requests a new copy of tables; --all also recovers from a lost slot or topic
+    Resync(Resync),
     /// Clears the out-of-sync marks of tables that you have repaired
     MarkSynced(MarkSynced),
     /// Removes what setup created; replicated tables are kept
@@ -135,6 +137,23 @@ pub(crate) struct Setup {
     /// Runs COMMAND in a shell to copy existing rows; $SNAPSHOT names the slot's snapshot
     #[arg(long, value_name = "COMMAND")]
     pub(crate) copy: Option<String>,
+    /// Creates the published tables that the subscriber lacks, using pg_dump
+    #[arg(long)]
+    pub(crate) create_schema: bool,
+}
+
+/// Options of `resync`.
+#[derive(Debug, Args)]
+pub(crate) struct Resync {
+    /// The tables, as SCHEMA.TABLE; the schema is optional if the name is unique
+    #[arg(value_name = "TABLE", required_unless_present = "all")]
+    pub(crate) tables: Vec<String>,
+    /// Copies every replicated table
+    #[arg(long, conflicts_with = "tables")]
+    pub(crate) all: bool,
+    /// Replaces the subscriber's rows without asking for confirmation
+    #[arg(long, short)]
+    pub(crate) yes: bool,
 }
 
 /// Options of `dag`.
@@ -183,6 +202,9 @@ pub(crate) struct Teardown {
     /// another major version
     #[arg(long)]
     pub(crate) without_slot: bool,
+    /// Removes the slot and the topics even if other subscribers still use them
+    #[arg(long)]
+    pub(crate) all_subscribers: bool,
     /// Deletes transactions that have not been applied without asking for confirmation
     #[arg(long, short)]
     pub(crate) yes: bool,

@@ -6,6 +6,7 @@ pub(crate) mod explain;
 pub(crate) mod generate;
 pub(crate) mod init;
 pub(crate) mod mark_synced;
+pub(crate) mod resync;
 pub(crate) mod run;
 pub(crate) mod setup;
 pub(crate) mod status;

@@ -25,6 +25,7 @@ use crate::command::explain;
 use crate::command::generate;
 use crate::command::init;
 use crate::command::mark_synced;
+use crate::command::resync;
 use crate::command::run;
 use crate::command::setup;
 use crate::command::status;
@@ -99,6 +100,7 @@ fn needs(command: &Command) -> Sides {
         Command::Consume | Command::Explain(_) | Command::Dag(_) | Command::MarkSynced(_) => {
             Sides::SUBSCRIBER
         }
+        Command::Resync(_) => Sides::SUBSCRIBER,
         Command::Wait(options) if options.lsn.is_some() => Sides::SUBSCRIBER,
         Command::Teardown(options) if options.without_slot => Sides::SUBSCRIBER,
         Command::Setup(_) | Command::Wait(_) | Command::Teardown(_) | Command::Demo(_) => {
@@ -122,6 +124,7 @@ async fn run(command: Command, config: config::Config) -> Result<ExitCode, Stop>
         Command::Explain(report) => explain::run(&config, report.json).await,
         Command::Dag(options) => dag::run(&config, &options).await,
         Command::Wait(options) => wait::run(&config, &options).await,
+        Command::Resync(options) => resync::run(&config, &options).await,
         Command::MarkSynced(options) => mark_synced::run(&config, &options).await,
         Command::Teardown(options) => teardown::run(&config, &options).await,
         Command::Demo(options) => match options.only {

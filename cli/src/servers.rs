@@ -1,6 +1,9 @@
 //! Connections and checks that several commands share.
 
 pub(crate) mod copied;
+pub(crate) mod copy_progress;
+pub(crate) mod copy_targets;
+pub(crate) mod fan_out;
 pub(crate) mod out_of_sync;
 pub(crate) mod progress;
 pub(crate) mod refusal;

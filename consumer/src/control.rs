@@ -1,6 +1,7 @@
 //! The `walbraid` schema on the subscriber: streams, lane status and diagnostics.
 
 pub(crate) mod explain;
+pub mod fan_out;
 pub mod marks;
 pub(crate) mod reason;
 pub(crate) mod recording;

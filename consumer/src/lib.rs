@@ -22,6 +22,7 @@ mod worker;
 
 pub use compat::*;
 pub use config::{Config, Options};
+pub use control::fan_out;
 pub use control::marks;
 pub use control::table_sync;
 pub use pipeline::{run, run_with, run_with_options};

@@ -5,11 +5,13 @@
 mod chunk_reader;
 mod clients;
 mod control;
+mod roster;
 mod topics;
 mod writer;
 
 pub use chunk_reader::{ChunkReader, Fetched};
 pub use control::Control;
+pub use roster::{Roster, Subscriber};
 pub use topics::{SideTopics, TopicWatch};
 pub use walbraid_schemas::snapshot::Chunk;
 pub use writer::{Receipt, VALUE_BYTES_MAX, Writer};

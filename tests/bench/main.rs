@@ -28,6 +28,7 @@ mod restarts;
 mod row;
 mod shares;
 mod small;
+mod snapshot;
 mod summary;
 
 use std::process::ExitCode;
@@ -60,6 +61,15 @@ async fn main() -> ExitCode {
         Some("resolver") => resolver::run(number(1).unwrap_or(3)).await,
         Some("restarts") => restarts::run(number(1).unwrap_or(100)).await,
         Some("shares") => shares::run().await,
+        Some("snapshot") => {
+            let part = arguments.get(1).map_or("both", String::as_str);
+            let (rounds, percent) = (number(2).unwrap_or(1), number(3).unwrap_or(100));
+            let Some(passed) = snapshot::run(part, rounds, percent).await else {
+                eprintln!("the part must be both, large, many, memory, lag or kills");
+                return ExitCode::from(2);
+            };
+            passed
+        }
         _ => {
             eprintln!("no such benchmark; bin/bench without a word lists them");
             return ExitCode::from(2);

@@ -16,12 +16,18 @@ mod commands;
 mod copier;
 #[path = "scenario/copy.rs"]
 mod copy;
+#[path = "scenario/copy_commands.rs"]
+mod copy_commands;
+#[path = "scenario/create_schema.rs"]
+mod create_schema;
 #[path = "scenario/demo.rs"]
 mod demo;
 #[path = "scenario/dependence.rs"]
 mod dependence;
 #[path = "scenario/exclusion.rs"]
 mod exclusion;
+#[path = "scenario/fan_out.rs"]
+mod fan_out;
 #[path = "scenario/identity.rs"]
 mod identity;
 #[path = "scenario/installation.rs"]

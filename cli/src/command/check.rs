@@ -6,6 +6,7 @@
 
 mod access;
 mod backlog;
+mod copies;
 
 use std::process::ExitCode;
 
@@ -18,6 +19,7 @@ use crate::args;
 use crate::config::Config;
 use crate::report::finding;
 use crate::report::output::{json as print_json, line};
+use crate::servers::fan_out;
 use crate::servers::out_of_sync;
 use crate::servers::refusal;
 use crate::servers::resume;
@@ -26,7 +28,6 @@ use crate::servers::session::{self, OrStop};
 use crate::servers::subscriber;
 use crate::servers::subscriber::SetUp;
 use crate::servers::tables;
-use crate::servers::unknown_stream;
 
 /// What is said of Kafka itself, whatever the topic.
 const KAFKA: &str = "kafka: connection";
@@ -97,6 +98,7 @@ async fn try_kafka(config: &Config, set_up: SetUp, findings: &mut Vec<Finding>) 
     if has_kafka && config.sides.subscriber {
         findings.push(access::group(config).await);
     }
+    copies::check(config, set_up, has_kafka, findings).await;
     if has_topic && set_up == SetUp::Yes {
         findings.extend(backlog::check(config, has_registry).await);
     }
@@ -193,7 +195,8 @@ async fn lost_slot(config: &Config) -> Option<Finding> {
 /// Where slot and log meet, unless a producer has seen to that already.
 async fn standing(config: &Config) -> Finding {
     const SUBJECT: &str = "publisher: slot in the log";
-    match standing::look_with_options(&config.producer, &resume::producer_options(config)).await {
+    let producer = fan_out::producer_config(config).await;
+    match standing::look_with_options(&producer, &resume::producer_options(config)).await {
         Ok(stop) => Finding::of(SUBJECT, stop),
         Err(cause) => unchecked(SUBJECT, &cause),
     }
@@ -205,8 +208,15 @@ async fn foreign_slot(config: &Config) -> Option<Finding> {
     let name = &config.producer.publisher.slot;
     let slot = slot::inspect(&publisher, name).await.ok()??;
     let subscriber = session::subscriber(config, "walbraid check").await.ok()?;
-    let stop = unknown_stream::foreign_slot(config, &subscriber, &slot).await;
-    Some(Finding::error("publisher: slot", stop))
+    Some(
+        match fan_out::joinable(config, &subscriber, &slot, None).await {
+            Ok(_) => Finding::good(
+                "publisher: slot",
+                "serves another subscriber; walbraid setup joins it",
+            ),
+            Err(stop) => Finding::error("publisher: slot", stop),
+        },
+    )
 }
 
 /// More partitions than lanes are borne by a stream that is set up; a new one is refused there.

@@ -7,6 +7,7 @@
 //!
 //! What is read here is judged in `lane`.
 
+mod copies;
 mod lane;
 mod monitor;
 mod out_of_sync;
@@ -29,6 +30,7 @@ use walbraid_schemas::{Body, Lsn, Stop, StopKind};
 use crate::args::Status;
 use crate::config::Config;
 use crate::report::output::{json as print_json, line};
+use crate::servers::copy_progress::CopyProgress;
 use crate::servers::progress;
 use crate::servers::refusal;
 use crate::servers::session::{self, OrStop};
@@ -58,6 +60,7 @@ struct Subscriber {
     /// The consumers' sessions, of all lanes.
     holders: Vec<Holder>,
     marks: Vec<Mark>,
+    copies: CopyProgress,
     lanes: Vec<(LaneStatus, PreparedStatus)>,
 }
 
@@ -80,6 +83,7 @@ async fn report(config: &Config, options: &Status) -> Result<(), Stop> {
     }
     let omitted = config.sides.omitted();
     let marks = answers.subscriber.as_ref().map(|one| &one.marks[..]);
+    let copies = answers.subscriber.as_ref().map(|one| &one.copies);
     monitor::begin_report(options);
     if options.json {
         let lanes: Vec<Value> = lanes.iter().map(|lane| lane.json(&config.stream)).collect();
@@ -88,11 +92,16 @@ async fn report(config: &Config, options: &Status) -> Result<(), Stop> {
             "stream": config.stream,
             "lanes": lanes,
             "out_of_sync": marks.map(out_of_sync::json),
+            "tables": copies.map(copies::tables_json),
+            "deferred_statements": copies.map(copies::statements_json),
             "away": away,
             "not_configured": omitted.as_slice(),
         }));
     } else {
         lanes.iter().for_each(|lane| lane.print(&config.stream));
+        if let Some(progress) = copies {
+            copies::print(progress);
+        }
         out_of_sync::print(marks.unwrap_or_default());
         for stop in &answers.away {
             line(format_args!("unavailable: {}", stop.message));
@@ -260,6 +269,7 @@ async fn ask_subscriber(config: &Config) -> Result<Subscriber, Stop> {
     }
     let marks = marks::read(&session, &stream.name).await;
     Ok(Subscriber {
+        copies: CopyProgress::read(&session, &stream.name).await?,
         marks: marks.map_err(Failure::into_stop)?,
         stream,
         holders: holders.map_err(Failure::into_stop)?,

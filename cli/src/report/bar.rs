@@ -1,5 +1,4 @@
 //! A progress bar on standard error. It draws nothing unless standard error is a terminal.
-#![allow(dead_code)]
 
 use std::io::{self, IsTerminal};
 

@@ -21,7 +21,6 @@ pub(crate) async fn ask(question: &str) -> bool {
 }
 
 /// Fails unless `--yes` was given or a user at a terminal accepts the consequence of the action.
-#[allow(dead_code)]
 pub(crate) async fn confirm(action: &str, consequence: &str, yes: bool) -> Result<(), Stop> {
     if yes {
         return Ok(());

@@ -29,6 +29,7 @@ pub const STEPS: [&str; VERSION as usize] = [
         include_str!("schema/version_4/marks.sql"),
         include_str!("schema/version_4/lanes.sql"),
         include_str!("schema/version_4/table_sync.sql"),
+        include_str!("schema/version_4/fan_out.sql"),
         include_str!("schema/version_4/conflicts.sql"),
         include_str!("schema/version_4/finish.sql"),
     ),

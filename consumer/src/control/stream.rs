@@ -83,7 +83,10 @@ async fn expect_own_slot(client: &Client, stream: &Stream) -> Result<(), Failure
     ))))
 }
 
-async fn announce_in_transaction(client: &Client, stream: &Stream) -> Result<Announced, Failure> {
+pub(super) async fn announce_in_transaction(
+    client: &Client,
+    stream: &Stream,
+) -> Result<Announced, Failure> {
     expect_own_slot(client, stream).await?;
     let insert = "INSERT INTO walbraid.streams (stream, incarnation, state, \
                       publisher_system_identifier, publisher_database, slot, topic, start_lsn) \
@@ -130,7 +133,7 @@ pub async fn create(client: &Client, stream: &Stream, lanes: u32) -> Result<(), 
     finish(client, outcome).await
 }
 
-async fn create_in_transaction(
+pub(super) async fn create_in_transaction(
     client: &Client,
     stream: &Stream,
     lanes: u32,

@@ -36,6 +36,7 @@ use self::offsets::OffsetCommitter;
 use self::reader::LogReader;
 use self::reporting::{Reporter, STATUS_MS};
 use crate::config::application_name;
+use crate::control::fan_out::waive_earlier_prepare;
 use crate::control::table_sync::gate;
 use crate::error::{Failure, in_time};
 use crate::intake::mapper::Resolved;
@@ -256,7 +257,8 @@ impl Epoch<'_> {
     fn take_in(&mut self, resolved: Resolved) -> Result<(), Failure> {
         match resolved {
             Resolved::Records(records) => {
-                for record in records {
+                for mut record in records {
+                    waive_earlier_prepare(&mut record.envelope, self.lane.stream.start_lsn);
                     self.step(Event::Record(Box::new(record)));
                     if self.end.is_some() || self.seek_back {
                         break;

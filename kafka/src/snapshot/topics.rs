@@ -35,7 +35,7 @@ const IGNORED_PROPERTIES: [&str; 12] = [
     "statistics.",
 ];
 
-type Admin = Client<AdminClient<LastError>>;
+pub(super) type Admin = Client<AdminClient<LastError>>;
 
 /// The control topic and the snapshot topic that belong to a main topic.
 #[derive(Clone)]
@@ -214,12 +214,12 @@ impl TopicWatch {
     }
 }
 
-fn options() -> AdminOptions {
+pub(super) fn options() -> AdminOptions {
     AdminOptions::new().operation_timeout(Some(REQUEST_TIMEOUT))
 }
 
 /// `Usage` is an invalid name: the main topic's name can be too long for a suffix.
-fn visible<T>(response: Result<T, Error>) -> Result<bool, Error> {
+pub(super) fn visible<T>(response: Result<T, Error>) -> Result<bool, Error> {
     use StopKind::{KafkaAuthorization, TopicMissing, Usage};
     match response {
         Ok(_) => Ok(true),
@@ -230,7 +230,11 @@ fn visible<T>(response: Result<T, Error>) -> Result<bool, Error> {
     }
 }
 
-async fn until_propagated(admin: &Admin, topic: &str, exists: bool) -> Result<(), Error> {
+pub(super) async fn until_propagated(
+    admin: &Admin,
+    topic: &str,
+    exists: bool,
+) -> Result<(), Error> {
     let deadline = Instant::now() + PROPAGATION_TIMEOUT;
     loop {
         match visible(admin.replicas(topic).await) {

@@ -46,12 +46,17 @@ impl Writer {
 
     /// Control messages may repeat, so one request at a time is enough to keep them in order.
     pub(super) fn for_control(topics: &SideTopics) -> Result<Self, Error> {
+        Self::for_topic(topics, topics.control())
+    }
+
+    /// The same for another topic whose records may repeat.
+    pub(super) fn for_topic(topics: &SideTopics, topic: &str) -> Result<Self, Error> {
         let mut config = topics.config();
         config
             .set("enable.idempotence", "false")
             .set("max.in.flight", "1")
             .set("message.timeout.ms", "60000");
-        Self::new(config, topics.control(), VALUE_BYTES_MAX)
+        Self::new(config, topic, VALUE_BYTES_MAX)
     }
 
     fn new(mut config: ClientConfig, topic: &str, value_bytes_max: usize) -> Result<Self, Error> {

@@ -71,7 +71,7 @@ pub async fn log_start(config: &Config, incarnation: Incarnation) -> Result<Lsn,
     }
 }
 
-async fn first_record(
+pub(super) async fn first_record(
     reader: &LaneReader,
     incarnation: Incarnation,
 ) -> Result<Option<Envelope>, Failure> {

@@ -42,7 +42,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "cli/src/command",
-        "check dag explain generate init mark_synced run setup status teardown wait",
+        "check dag explain generate init mark_synced resync run setup status teardown wait",
     ),
 ];
 
