@@ -13,7 +13,8 @@ pub mod client {
 /// Re-exports from `control::explain`.
 pub mod explain {
     pub use crate::control::explain::{
-        Counted, Explained, LaneExplained, Serial, TableExplained, Transactions, Wait, read,
+        Counted, CrossLaneWait, Explained, LaneCounts, LaneExplained, LaneShare, Routed, Serial,
+        TableExplained, Transactions, Wait, read, read_shares,
     };
 }
 

@@ -74,13 +74,16 @@ for (const section of document.querySelectorAll('section')) {
 ";
 
 /// The page.
-pub(super) fn page(stream: &str, lanes: &[Recorded]) -> String {
+pub(super) fn page(stream: &str, lanes: &[Recorded], notes: &[String]) -> String {
     let name = escape(stream);
     let mut page = format!(
         "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n\
          <title>{name}: transactions</title>\n<style>{STYLE}</style>\n\
          <h1>Stream {name}</h1>\n"
     );
+    for note in notes {
+        let _ = writeln!(page, "<p>{}</p>", escape(note));
+    }
     for Recorded { lane, recording } in lanes {
         let _ = write!(page, "<section>\n<h2>Lane {lane}</h2>\n");
         section(recording, &mut page);
@@ -280,7 +283,7 @@ mod tests {
 
     #[test]
     fn the_page_needs_nothing_else() {
-        let page = page("shop", &[recorded()]);
+        let page = page("shop", &[recorded()], &[]);
         for outside in ["http", "//", "src=", "href=", "url(", "@import", "<link"] {
             assert!(!page.contains(outside), "{outside} is in the page");
         }
@@ -300,7 +303,7 @@ mod tests {
                 attempt.cause = Some(evil.to_owned());
             }
         }
-        let page = page(evil, &[recorded]);
+        let page = page(evil, &[recorded], &[evil.to_owned()]);
         assert!(!page.contains("<script>alert"), "a name is not escaped");
         assert!(page.contains("&lt;script&gt;alert(&quot;&amp;&#39;&quot;)&lt;/script&gt;"));
         assert_eq!(page.matches("<script>").count(), 1);
@@ -308,7 +311,7 @@ mod tests {
 
     #[test]
     fn every_attempt_has_a_bar_and_every_known_edge_a_line() {
-        let page = page("shop", &[recorded()]);
+        let page = page("shop", &[recorded()], &[]);
         assert_eq!(page.matches("<g data-unit=").count(), 4);
         assert_eq!(page.matches("<path class=\"edge\"").count(), 1);
         assert!(page.contains("data-from=\"1\" data-to=\"2\""));
@@ -318,14 +321,14 @@ mod tests {
 
     #[test]
     fn edges_are_arrows_in_front_of_the_bars_and_the_axis_has_several_labels() {
-        let page = page("shop", &[recorded()]);
+        let page = page("shop", &[recorded()], &[]);
         assert!(page.find(ARROWHEAD).unwrap() > page.rfind("<rect").unwrap());
         assert!((4..=11).contains(&page.matches(" ms</text>").count()));
     }
 
     #[test]
     fn a_page_of_an_idle_lane_says_so() {
-        let page = page("shop", &[idle()]);
+        let page = page("shop", &[idle()], &[]);
         assert!(page.contains("<p>nothing happened for 10000 ms; the lane is idle.</p>"));
         assert!(!page.contains("<svg"));
     }

@@ -98,6 +98,9 @@ impl Engine {
             }
             _ if !fallen.is_fact => {
                 self.count_retry(Cause::NotHead);
+                if fallen.is_unsettled {
+                    self.defer_head(actions);
+                }
                 self.read_again_if(read_again, actions);
             }
             _ if self.applies_singly(&fallen, failure, actions) => {

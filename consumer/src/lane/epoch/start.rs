@@ -20,7 +20,7 @@ use super::offsets::OffsetCommitter;
 use super::reader::LogReader;
 use super::reporting::{FlusherInputs, Reporter};
 use super::shutdown::LAST_MS;
-use crate::control::explain::{Explained, Explainer};
+use crate::control::explain::{Explainer, Statistics};
 use crate::control::recording;
 use crate::control::state::{LaneRow, LaneState};
 use crate::control::stream;
@@ -119,7 +119,7 @@ impl<'a> Epoch<'a> {
         let offsets = OffsetCommitter::new(lane);
         let age_warning = Duration::from_millis(lane.config.apply.prepared_age_warning_ms);
         let (row, row_seen) = watch::channel(new_row(lane, taken));
-        let (explained, explained_seen) = watch::channel(Explained::default());
+        let (explained, explained_seen) = watch::channel(Statistics::default());
         let (recorder, desk) = recording::requests::open();
         let flusher = Flusher {
             desk,
