@@ -2,6 +2,7 @@
 
 pub(crate) mod explain;
 pub mod fan_out;
+pub(crate) mod layout;
 pub mod marks;
 pub(crate) mod reason;
 pub(crate) mod recording;

@@ -66,7 +66,7 @@ struct Head<T> {
 struct Input<T> {
     reader: Reader,
     head: Option<Head<T>>,
-    /// The timeline of the last heartbeat that extended the input.
+    /// The timeline of the last record that extended the input.
     timeline: u32,
     notice: Option<Notice>,
 }
@@ -100,6 +100,8 @@ pub struct Merge<T> {
     open: Option<usize>,
     /// Whether the last record that left was a notice.
     shows_notice: bool,
+    /// Whether a heartbeat must leave even if it covers nothing new.
+    is_heartbeat_due: bool,
 }
 
 impl<T> Merge<T> {
@@ -123,6 +125,7 @@ impl<T> Merge<T> {
             covered: start.end_lsn,
             open: None,
             shows_notice: false,
+            is_heartbeat_due: false,
         }
     }
 
@@ -134,6 +137,16 @@ impl<T> Merge<T> {
     /// Whether the input has room for a record.
     pub fn wants(&self, input: usize) -> bool {
         self.inputs[input].head.is_none()
+    }
+
+    /// The end of the last link or heartbeat that the input has accepted.
+    pub fn read_until(&self, input: usize) -> Lsn {
+        self.inputs[input].reader.quiet_until()
+    }
+
+    /// Requests a heartbeat even if it covers nothing new, for a caller that attaches data to it.
+    pub fn repeat_heartbeat(&mut self) {
+        self.is_heartbeat_due = true;
     }
 
     /// Takes an input's next record. `wal_previous` is the end of the preceding link in any lane,
@@ -155,9 +168,7 @@ impl<T> Merge<T> {
             self.void(input);
         }
         let lane = &mut self.inputs[input];
-        if matches!(envelope.body, Body::Heartbeat(_))
-            && envelope.end_lsn == lane.reader.quiet_until()
-        {
+        if step.verdict == Verdict::Part || envelope.end_lsn == lane.reader.quiet_until() {
             lane.timeline = lane.timeline.max(envelope.timeline);
         }
         let (commit_lsn, position) = match (step.verdict, &envelope.body) {
@@ -218,9 +229,13 @@ impl<T> Merge<T> {
             merged.source = Some(source);
             return Some(merged);
         }
+        let timeline = self.inputs.iter().map(|input| input.timeline).min()?;
+        self.is_heartbeat_due |= timeline > self.timeline;
+        self.timeline = self.timeline.max(timeline);
         let covered = self.inputs.iter().map(|input| input.covered(self.timeline));
-        let covered = covered.min()?;
-        if self.open.is_none() && covered > self.covered {
+        let covered = covered.min()?.max(self.end);
+        if self.open.is_none() && (covered > self.covered || self.is_heartbeat_due) {
+            self.is_heartbeat_due = false;
             self.covered = covered;
             return Some(self.emit(self.end, covered, Body::Heartbeat(Heartbeat {})));
         }

@@ -160,11 +160,8 @@ pub(super) async fn create_in_transaction(
         let number = i32::try_from(lane).unwrap_or(i32::MAX);
         let insert = "INSERT INTO walbraid.lanes (stream, lane) VALUES ($1, $2)";
         client.execute(insert, &[&stream.name, &number]).await?;
-        origins(database, stream, lane)
-            .create_anchor(client)
-            .await?;
     }
-    Ok(())
+    origins(database, stream, 0).create_anchor(client).await
 }
 
 /// The stream of that name, if it is ready.

@@ -34,7 +34,7 @@ use tokio_util::sync::CancellationToken;
 use walbraid_apply::event::{Record, Stored};
 use walbraid_apply::mapping::{Target, ValueType};
 use walbraid_schemas::chain::Position;
-use walbraid_schemas::envelope::{self, Body, Envelope, LinkKind, TableRef};
+use walbraid_schemas::envelope::{Body, Envelope, LinkKind, TableRef};
 use walbraid_schemas::frame;
 use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_schemas::table::Table;
@@ -111,6 +111,7 @@ pub(crate) struct RecordMapper {
     marks: Marker,
     /// Where the lane stood when reading began.
     position: Option<Position>,
+    decoded: fetch::merged::Decoded,
 }
 
 /// The settings that affect how tables are mapped.
@@ -130,10 +131,10 @@ struct Read {
 
 impl TableRules {
     /// What the configuration asks for.
-    pub(crate) fn new(apply: &Apply, options: &Arc<Options>) -> Self {
+    pub(crate) fn new(apply: &Apply, options: &Arc<Options>, has_peers: bool) -> Self {
         Self {
             options: Arc::clone(options),
-            with_keys: apply.workers.most() > 1,
+            with_keys: apply.workers.most() > 1 || has_peers,
             parallel_safe: apply.parallel_safe.clone(),
         }
     }
@@ -167,6 +168,7 @@ impl RecordMapper {
             narrowing: Detector::default(),
             marks,
             position: None,
+            decoded: Default::default(),
         }
     }
 
@@ -248,6 +250,10 @@ impl RecordMapper {
             };
             // The thread that reads ends only when it is told to, or has said why.
             let Some(batch) = batch else { return Ok(()) };
+            self.decoded = run
+                .as_mut()
+                .map(|run| run.decoded(&batch))
+                .unwrap_or_default();
             while let Some(chunk) = run.as_mut().and_then(fetch::Run::inventory_chunk) {
                 self.marks.receive(&chunk);
             }
@@ -359,7 +365,7 @@ impl RecordMapper {
         let (id, datum) =
             frame::split(payload).map_err(|error| self.undecodable(*offset, &error))?;
         let datum = payload.slice_ref(datum);
-        let decoded = envelope::decode(&datum);
+        let decoded = self.decoded.envelope(*offset, &datum)?;
         let needs_schemas =
             !matches!(&decoded, Ok(envelope) if !self.may_be_applied(*offset, envelope));
         if needs_schemas && !self.tables.is_envelope(id) {

@@ -8,12 +8,22 @@ use tokio::sync::Notify;
 use uuid::Uuid;
 use walbraid_schemas::notice::Stop;
 
-use crate::config::{Bundle, Config, Options};
+use crate::config::{Bundle, Config, Options, Workers};
 use crate::control::stream::Stream;
 use crate::loader::LoaderContext;
 use crate::log::client::Clients;
 use crate::log::group::Group;
-use crate::metrics::LaneMetrics;
+use crate::metrics::{LaneMetrics, Metrics};
+
+/// A bundle and its part of the member's resources.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(crate) struct Share {
+    pub(crate) bundle: Bundle,
+    pub(crate) workers: Workers,
+    pub(crate) memory_bytes: usize,
+    /// Whether the bundle holds lanes that failed or were blocked in other bundles.
+    pub(crate) is_isolated: bool,
+}
 
 /// What stays the same while a lane is assigned to this process.
 pub(crate) struct LaneContext {
@@ -24,9 +34,13 @@ pub(crate) struct LaneContext {
     /// The lowest lane of the bundle.
     pub(crate) number: u32,
     pub(crate) bundle: Bundle,
+    pub(crate) is_isolated: bool,
     pub(crate) clients: Clients,
     pub(crate) group: Arc<Group>,
+    /// The engine's metrics, labeled with the first lane.
     pub(crate) metrics: LaneMetrics,
+    /// Each lane of the bundle with its own metrics.
+    pub(crate) lane_metrics: Vec<(u32, LaneMetrics)>,
     /// Host and process id, for the lane's row.
     pub(crate) member: String,
     /// This lane's random owner id.
@@ -50,21 +64,36 @@ impl LaneContext {
         options: &Arc<Options>,
         stream: &Stream,
         database_oid: u32,
-        number: u32,
+        share: &Share,
         group: &Arc<Group>,
-        metrics: LaneMetrics,
+        all_metrics: &Metrics,
     ) -> Self {
+        let (bundle, number) = (&share.bundle, share.bundle.first());
+        let mut own = Config::clone(config);
+        (own.apply.workers, own.apply.memory_bytes) = (share.workers, share.memory_bytes);
+        let config = &Arc::new(own);
+        let mut metrics = all_metrics.lane(number);
+        if bundle.lane_count > 1 {
+            // The ledger reports these for each lane.
+            (
+                metrics.transactions,
+                metrics.applied_lsn,
+                metrics.flushed_lsn,
+            ) = Default::default();
+        }
+        let lane_metrics = bundle
+            .lanes
+            .iter()
+            .map(|&lane| (lane, all_metrics.lane(lane)));
         Self {
             config: Arc::clone(config),
             options: Arc::clone(options),
             stream: stream.clone(),
             database_oid,
             number,
-            bundle: Bundle {
-                lanes: vec![number],
-                lane_count: 1,
-                order: options.lane_order,
-            },
+            bundle: bundle.clone(),
+            is_isolated: share.is_isolated,
+            lane_metrics: lane_metrics.collect(),
             clients: clients(config),
             group: Arc::clone(group),
             metrics,
@@ -95,7 +124,23 @@ impl LaneContext {
         u64::try_from(self.born.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// The partition.
+    /// Sets the `running` gauge of every lane.
+    pub(crate) fn set_running(&self, is_running: bool) {
+        for (_, metrics) in &self.lane_metrics {
+            metrics.running.set(i64::from(is_running));
+        }
+    }
+
+    /// The partitions of the bundle.
+    pub(crate) fn partitions(&self) -> Vec<i32> {
+        self.bundle
+            .lanes
+            .iter()
+            .map(|lane| lane.cast_signed())
+            .collect()
+    }
+
+    /// The first partition.
     pub(crate) fn partition(&self) -> i32 {
         i32::try_from(self.bundle.first()).unwrap_or(i32::MAX)
     }

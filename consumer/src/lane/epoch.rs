@@ -18,14 +18,16 @@ mod reader;
 mod reporting;
 mod shutdown;
 mod start;
+mod takeover;
 
+use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use walbraid_apply::action::{Action, TakeOver};
-use walbraid_apply::engine::Engine;
+use walbraid_apply::engine::{Engine, Status};
 use walbraid_apply::event::Event;
 use walbraid_apply::scheduler::WorkerId;
 use walbraid_apply::worker::Order;
@@ -42,7 +44,9 @@ use crate::error::{Failure, in_time};
 use crate::intake::mapper::Resolved;
 use crate::intake::mapper::stored::Question;
 use crate::lane::context::LaneContext;
+use crate::lane::isolation::{self, BlockWatch, Replan};
 use crate::lane::retained::Retained;
+use crate::log::fetch::merged;
 use crate::log::seek::Start;
 use crate::subscriber::side_session;
 use crate::worker::loss::{Loss, Lost};
@@ -50,6 +54,9 @@ use crate::worker::pool::Pool;
 
 /// How long an epoch has to read and apply to count as a success.
 const GOOD_MS: u64 = 2_000;
+
+/// How often a bundle waits for other engines to free a replication origin: about 10 s in all.
+pub(super) const ORIGIN_SHORTAGES_MAX: u32 = 7;
 
 /// How an epoch ends.
 #[derive(Debug)]
@@ -62,6 +69,10 @@ pub(crate) enum EpochEnd {
     Again(&'static str),
     /// The lane is to be taken anew, because its sessions are lost or in doubt.
     SessionLost(String),
+    /// The log must be read again with a new merge.
+    Reload,
+    /// The bundle ends, and the member plans its bundles again.
+    Replan(Replan),
     /// A person must act.
     Stopped(Stop),
 }
@@ -88,17 +99,17 @@ pub(super) async fn run(
     // Whoever holds the lane's row or its lock may take long to end. An epoch that was raised by a
     // take-over that is given up says nothing.
     let taken = tokio::select! {
-        taken = start::take(lane, retained.epoch, &sql, stop) => taken,
+        taken = takeover::take(lane, retained, &sql, stop) => taken,
         () = stop.cancelled() => return Err(Failure::Shutdown),
     };
     let taken = match taken {
-        Ok(taken) => taken,
+        Ok(ControlFlow::Continue(taken)) => taken,
+        Ok(ControlFlow::Break(layout)) => return Ok(EpochEnd::Replan(Replan::Layout(layout))),
         Err(failure) => {
             start::tell_row(lane, &failure, sql).await;
             return Err(failure);
         }
     };
-    retained.epoch = taken.ownership.epoch;
     // Sessions are opened one after the other, each of which may wait for a lock.
     let started = tokio::select! {
         started = Epoch::start(lane, retained, sql, &taken) => started,
@@ -135,8 +146,9 @@ enum Woken {
 struct Epoch<'a> {
     lane: &'a LaneContext,
     retained: &'a mut Retained,
-    /// The lane row's id.
+    /// The row id of lane 0.
     lane_id: i32,
+    blocked: BlockWatch,
     began: Instant,
     engine: Engine,
     actions: Vec<Action>,
@@ -157,7 +169,14 @@ struct Epoch<'a> {
 impl Epoch<'_> {
     /// Starts reading at the applied position.
     async fn seek(&mut self) -> Result<(), Failure> {
-        let hint = self.offsets.fetch().await;
+        let hints = self.offsets.fetch().await;
+        if let Some(ledger) = self.reader.ledger.clone() {
+            let lane_count = self.lane.bundle.lane_count;
+            let offset = self.reader.start_merged(ledger, &hints, lane_count).await?;
+            self.retained.offset = self.retained.offset.or(offset);
+            return Ok(());
+        }
+        let hint = hints.first().map(|(_, offset)| *offset);
         let start = self.reader.seek(hint).await?;
         self.read_from(start)
     }
@@ -259,6 +278,9 @@ impl Epoch<'_> {
             Resolved::Records(records) => {
                 for mut record in records {
                     waive_earlier_prepare(&mut record.envelope, self.lane.stream.start_lsn);
+                    if let Some(info) = self.reader.lane_info(record.offset) {
+                        self.engine.announce(&record, info);
+                    }
                     self.step(Event::Record(Box::new(record)));
                     if self.end.is_some() || self.seek_back {
                         break;
@@ -302,10 +324,45 @@ impl Epoch<'_> {
                 self.retained.retry.worked();
             }
             self.watch_tasks();
+            self.watch_bundle(&status);
         }
         if let Some(offset) = self.offsets.commit_if_due() {
             self.retained.offset = Some(offset);
         }
+    }
+
+    /// Notices a lane that blocks the rest of its bundle, and a failed one that works again.
+    fn watch_bundle(&mut self, status: &Status) {
+        let Some(ledger) = &self.reader.ledger else {
+            return;
+        };
+        if self
+            .retained
+            .failure
+            .take_if(|_| ledger.has_advanced())
+            .is_some()
+        {
+            tracing::info!(lane = self.lane.number, "the stopped lane has resumed");
+            self.lane.set_running(true);
+        }
+        if let Some(replan) = self.blocked.check(self.lane, ledger, status) {
+            self.end.get_or_insert(EpochEnd::Replan(replan));
+        }
+    }
+
+    /// How the epoch ends after its engine stopped.
+    fn stopped(&mut self, stop: Stop) -> EpochEnd {
+        let ledger = self.reader.ledger.as_ref();
+        if stop == merged::reload() {
+            self.retained.is_merged = true;
+            self.retained.wider = ledger.and_then(|ledger| ledger.wider());
+            return EpochEnd::Reload;
+        }
+        let applied = self.engine.status().applied_lsn;
+        ledger
+            .filter(|_| isolation::is_confined(self.lane, &stop))
+            .and_then(|ledger| isolation::isolate(self.lane, ledger, applied))
+            .map_or(EpochEnd::Stopped(stop), EpochEnd::Replan)
     }
 
     /// A worker and the flusher end with a report, or it was a panic: then nobody reports.
@@ -396,7 +453,7 @@ impl Epoch<'_> {
                 });
             }
             Action::Report(report) => reporting::log_report(&report),
-            Action::Stop(stop) => self.end = Some(EpochEnd::Stopped(*stop)),
+            Action::Stop(stop) => self.end = Some(self.stopped(*stop)),
         }
     }
 

@@ -36,8 +36,10 @@ use crate::config::Ack;
 use crate::control::explain::Explainer;
 use crate::control::recording::requests::Desk;
 use crate::control::state::LaneRow;
+use crate::control::status;
 use crate::control::table_sync::gate::GateWatch;
 use crate::error::{Cause, Failure, in_time};
+use crate::lane::rows::BundleRows;
 use crate::prepared::store::watch::StoreWatch;
 use crate::subscriber::fence::Ownership;
 use crate::subscriber::flush::flush_wal;
@@ -89,6 +91,8 @@ pub(crate) struct Flusher {
     pub(crate) stream: String,
     pub(crate) lane: u32,
     pub(crate) ownership: Ownership,
+    /// Set in a merged bundle.
+    pub(crate) bundle: Option<BundleRows>,
     pub(crate) ack: Ack,
     pub(crate) interval: Duration,
     /// How long the subscriber may leave a question without an answer.
@@ -167,10 +171,7 @@ impl Flusher {
                     }
                     self.write_row().await?;
                     self.sweep().await?;
-                    let lane_id = self.ownership.lane_id;
-                    let row = self.row.borrow().clone();
-                    let watched = self.store.tick(&self.sql, lane_id, self.flushed, &row);
-                    in_time(self.answer_limit, watched).await?;
+                    in_time(self.answer_limit, self.watch_store()).await?;
                     if self.explainer.is_due() {
                         self.explain().await?;
                     }
@@ -181,6 +182,25 @@ impl Flusher {
                     in_time(self.answer_limit, look).await?;
                 }
             }
+        }
+    }
+
+    /// Maintains the stream's store of prepared transactions, which belongs to lane 0.
+    async fn watch_store(&mut self) -> Result<(), Failure> {
+        let flushed = match self.bundle {
+            _ if self.lane > 0 => return Ok(()),
+            Some(_) => status::reached(&self.sql, &self.stream).await?,
+            None => self.flushed,
+        };
+        let (lane_id, row) = (self.ownership.lane_id, self.row.borrow().clone());
+        self.store.tick(&self.sql, lane_id, flushed, &row).await
+    }
+
+    /// Lets the offsets of a merged bundle follow the flush.
+    fn release_offsets(&self) {
+        if let Some(bundle) = &self.bundle {
+            bundle.ledger.flushed(self.flushed);
+            bundle.ledger.acknowledge();
         }
     }
 
@@ -197,6 +217,7 @@ impl Flusher {
         if self.ack == Ack::Replicated && !self.wait_for_standbys().await? {
             return Ok(false);
         }
+        self.release_offsets();
         let _ = self.events.send(Event::Flushed { lsn: self.flushed });
         Ok(true)
     }
@@ -284,10 +305,15 @@ impl Flusher {
         }
         let sql = "DELETE FROM walbraid.progress WHERE ctid = ANY (ARRAY (
                 SELECT ctid FROM walbraid.progress
-                WHERE lane_id = $1 AND end_lsn < $2 LIMIT $3))
-             AND lane_id = $1 AND end_lsn < $2";
-        let (flushed, lane_id) = (self.flushed, self.ownership.lane_id);
-        let below = PgLsn::from(flushed.0);
+                WHERE end_lsn < ($2::pg_lsn[])[array_position($1::int4[], lane_id)] LIMIT $3))
+             AND end_lsn < ($2::pg_lsn[])[array_position($1::int4[], lane_id)]";
+        let flushed = self.flushed;
+        let (lane_id, below): (Vec<i32>, Vec<PgLsn>) = match &self.bundle {
+            Some(bundle) => (bundle.ledger.lanes().iter())
+                .map(|lane| (lane.lane_id, PgLsn::from(lane.position.end_lsn.0)))
+                .unzip(),
+            None => (vec![self.ownership.lane_id], vec![PgLsn::from(flushed.0)]),
+        };
         for _ in 0..SWEEP_PIECES {
             let rows = SWEEP_ROWS;
             let answer = async { Ok(self.sql.execute(sql, &[&lane_id, &below, &rows]).await?) };
@@ -323,9 +349,15 @@ impl Flusher {
         let applied = self.applied.borrow().clone();
         if self.ack == Ack::Applied {
             self.flush(&applied).await?;
+            self.release_offsets();
         }
         let row = self.row.borrow().clone();
-        let written = row.write(&self.sql, &self.ownership, self.flushed);
+        let written = async {
+            match &self.bundle {
+                Some(bundle) => bundle.write(&self.sql, &row, self.flushed).await,
+                None => row.write(&self.sql, &self.ownership, self.flushed).await,
+            }
+        };
         match in_time(self.answer_limit, written).await {
             // The worker holds the row for the moment of a commit: it is written next time.
             Err(Failure::Transient(busy)) if busy.cause == Cause::Lock => Ok(()),

@@ -18,6 +18,7 @@ use walbraid_schemas::notice::StopKind;
 use walbraid_wire::{BackendMessage, Command, SqlState};
 
 use crate::error::{Failure, in_time};
+use crate::log::ledger::Ledger;
 use crate::metrics::LaneMetrics;
 use crate::subscriber::session::Session;
 use crate::worker::loss::Loss;
@@ -31,7 +32,8 @@ const STALL_MS: u64 = 20;
 pub(crate) struct WorkerConfig {
     pub(crate) id: WorkerId,
     pub(crate) stream: String,
-    /// The lane row's id.
+    pub(crate) ledger: Option<Ledger>,
+    /// The row id of lane 0.
     pub(crate) lane_id: i32,
     pub(crate) on_missing: OnMissing,
     pub(crate) truncate_cascade: bool,
@@ -78,7 +80,8 @@ impl Driver {
         };
         Self {
             worker: Worker::new(settings, Arc::clone(&config.peers)),
-            sink: SessionSink::new(session, reporter, config.lane_id),
+            sink: SessionSink::new(session, reporter, config.lane_id)
+                .with_ledger(config.ledger.clone()),
             config,
             inbox,
             started: Instant::now(),

@@ -7,19 +7,18 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use tokio::sync::{mpsc, watch};
-use tokio_util::sync::CancellationToken;
 use walbraid_apply::engine::Engine;
 use walbraid_apply::event::Event;
 use walbraid_apply::scheduler::WorkerId;
-use walbraid_schemas::chain::Position;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Sql;
 
-use super::Epoch;
 use super::offsets::OffsetCommitter;
 use super::reader::LogReader;
 use super::reporting::{FlusherInputs, Reporter};
 use super::shutdown::LAST_MS;
+use super::takeover::{Owned, position};
+use super::{Epoch, ORIGIN_SHORTAGES_MAX};
 use crate::control::explain::{Explainer, Statistics};
 use crate::control::recording;
 use crate::control::state::{LaneRow, LaneState};
@@ -28,41 +27,28 @@ use crate::control::table_sync::gate::GateWatch;
 use crate::error::{Failure, in_time};
 use crate::lane::context::LaneContext;
 use crate::lane::flusher::{Applied, Flusher};
+use crate::lane::isolation::BlockWatch;
 use crate::lane::retained::Retained;
+use crate::lane::rows::BundleRows;
 use crate::log::fetch::Reader;
 use crate::prepared::store::watch::StoreWatch;
-use crate::subscriber::fence::{self, LaneKey, Taken};
+use crate::subscriber::fence::Taken;
 use crate::subscriber::origin::LaneOrigins;
 use crate::subscriber::origin::privileges::OriginPrivileges;
 use crate::worker::loss::Loss;
-use crate::worker::pool::{Pool, PoolConfig};
-
-/// Takes the lane over.
-pub(super) async fn take(
-    lane: &LaneContext,
-    last_epoch: i64,
-    sql: &Sql,
-    stop: &CancellationToken,
-) -> Result<Taken, Failure> {
-    let origins = stream::origins(lane.database_oid, &lane.stream, lane.number);
-    let key = LaneKey {
-        stream: &lane.stream.name,
-        lane: lane.number,
-        start_lsn: lane.stream.start_lsn,
-    };
-    let limit = lane.config.subscriber.answer_limit();
-    let taken = fence::take(sql, &origins, &key, lane.owner, last_epoch, limit, stop).await?;
-    let (epoch, position) = (taken.ownership.epoch, taken.applied_lsn);
-    tracing::info!(stream = key.stream, lane = key.lane, epoch, %position, "lane taken");
-    Ok(taken)
-}
+use crate::worker::pool::{BundleConfig, Pool, PoolConfig};
 
 /// Leaves word in the lane's row why it was not taken, or could not be applied. What else the row
 /// says stays: by that the next one who takes the lane sees what was lost.
 pub(super) async fn tell_row(lane: &LaneContext, failure: &Failure, sql: Sql) {
     let told = async {
         if let Failure::Definite(stop) = failure {
-            let state = LaneState::Stopped(stop.clone());
+            let state = match failure.is_for_want_of_origins() && lane.bundle.has_peers() {
+                true => LaneState::Retrying {
+                    reason: stop.message.clone(),
+                },
+                false => LaneState::Stopped(stop.clone()),
+            };
             state.write(&sql, lane.owner, &lane.member).await?;
         }
         Ok::<_, Failure>(sql.close().await?)
@@ -84,27 +70,19 @@ fn new_row(lane: &LaneContext, taken: &Taken) -> LaneRow {
     }
 }
 
-fn position(lane: &LaneContext, taken: &Taken) -> Position {
-    Position {
-        incarnation: lane.stream.incarnation,
-        end_lsn: taken.applied_lsn,
-        claim_offset: taken.claim_offset,
-        options_hash: taken.options_hash,
-    }
-}
-
 impl<'a> Epoch<'a> {
     /// Starts the workers and the flusher. On failure the side session is given back.
     pub(super) async fn start(
         lane: &'a LaneContext,
         retained: &'a mut Retained,
         sql: Sql,
-        taken: &Taken,
+        owned: &Owned,
     ) -> Result<Self, (Failure, Box<Sql>)> {
+        let (taken, ledger) = (&owned.taken, &owned.ledger);
         let (tell, events) = mpsc::unbounded_channel();
         let loss = Loss::default();
         let opened = match worker_origins(lane, retained, &sql).await {
-            Ok(origins) => open(lane, taken, origins, (tell.clone(), loss.clone())).await,
+            Ok(origins) => open(lane, owned, origins, (tell.clone(), loss.clone())).await,
             Err(failure) => Err(failure),
         };
         let (pool, reader) = match opened {
@@ -116,7 +94,7 @@ impl<'a> Epoch<'a> {
             lsn: taken.applied_lsn,
         };
         let (applied, applied_seen) = watch::channel(first);
-        let offsets = OffsetCommitter::new(lane);
+        let offsets = OffsetCommitter::new(lane, ledger.clone());
         let age_warning = Duration::from_millis(lane.config.apply.prepared_age_warning_ms);
         let (row, row_seen) = watch::channel(new_row(lane, taken));
         let (explained, explained_seen) = watch::channel(Statistics::default());
@@ -130,6 +108,7 @@ impl<'a> Epoch<'a> {
             stream: lane.stream.name.clone(),
             lane: lane.number,
             ownership: taken.ownership,
+            bundle: bundle_rows(lane, retained, owned),
             ack: lane.config.apply.ack,
             interval: Duration::from_millis(lane.config.apply.flush_interval_ms),
             answer_limit: lane.config.subscriber.answer_limit(),
@@ -142,33 +121,19 @@ impl<'a> Epoch<'a> {
             swept_at: Instant::now(),
         };
         let position = position(lane, taken);
-        let mut engine = match retained.engine.take() {
-            Some(mut engine) => {
-                engine.resume(position);
-                engine
-            }
-            None => Engine::new(lane.config.engine(), position),
-        };
-        if pool.len() < lane.config.apply.workers.initial() {
-            engine.begin_with(lane.now_ms(), pool.len());
-        }
-        let reported = &mut retained.reported;
-        reported
-            .transactions_before
-            .get_or_insert(taken.transactions_applied);
-        lane.metrics.running.set(1);
-        reported.unknown_old_values = engine.status().old_values.unknown;
+        let engine = resume_engine(lane, retained, taken, &pool);
         let inputs = FlusherInputs {
             applied,
             row,
             explained,
             recorder,
         };
-        let reader = LogReader::new(reader, position, retained.mapper.take());
+        let reader = LogReader::new(reader, position, ledger.clone(), retained.mapper.take());
         Ok(Self {
             lane,
             retained,
-            lane_id: taken.ownership.lane_id,
+            lane_id: owned.leader_id,
+            blocked: BlockWatch::new(),
             began: Instant::now(),
             engine,
             actions: Vec::new(),
@@ -186,6 +151,41 @@ impl<'a> Epoch<'a> {
             end: None,
         })
     }
+}
+
+/// The bundle's engine, at the position that was found at the takeover.
+fn resume_engine(
+    lane: &LaneContext,
+    retained: &mut Retained,
+    taken: &Taken,
+    pool: &Pool,
+) -> Engine {
+    let position = position(lane, taken);
+    let mut engine = match retained.engine.take() {
+        Some(mut engine) => {
+            engine.resume(position);
+            engine
+        }
+        None => Engine::new(lane.config.engine(), position),
+    };
+    if pool.len() < lane.config.apply.workers.initial() {
+        engine.begin_with(lane.now_ms(), pool.len());
+    }
+    let reported = &mut retained.reported;
+    reported
+        .transactions_before
+        .get_or_insert(taken.transactions_applied);
+    lane.set_running(retained.failure.is_none());
+    reported.unknown_old_values = engine.status().old_values.unknown;
+    engine
+}
+
+fn bundle_rows(lane: &LaneContext, retained: &Retained, owned: &Owned) -> Option<BundleRows> {
+    Some(BundleRows {
+        ledger: owned.ledger.clone()?,
+        owner: lane.owner,
+        failure: retained.failure.clone(),
+    })
 }
 
 /// The origins for this epoch's workers, after dropping the surplus ones of an earlier epoch.
@@ -207,7 +207,20 @@ async fn worker_origins(
         }
         return Ok(None);
     }
-    let origins = stream::origins(lane.database_oid, &lane.stream, lane.number);
+    if retained.origin_shortages >= ORIGIN_SHORTAGES_MAX && !lane.options.require_origins {
+        tracing::warn!(
+            lane = lane.number,
+            hint = "Run fewer members, or raise max_active_replication_origins \
+                    (max_replication_slots before PostgreSQL 18) on the subscriber.",
+            "no replication origin is free: applying this lane without one"
+        );
+        return Ok(None);
+    }
+    let origins = stream::origins(lane.database_oid, &lane.stream, 0);
+    if lane.bundle.has_peers() {
+        // Other engines may be using any of them.
+        return Ok(Some(origins));
+    }
     let workers = lane.config.apply.workers.initial();
     origins.drop_beyond(sql, workers, limit).await?;
     Ok(Some(origins))
@@ -216,16 +229,26 @@ async fn worker_origins(
 /// Opens the reader, and the sessions of the workers that are there from the start.
 async fn open(
     lane: &LaneContext,
-    taken: &Taken,
+    owned: &Owned,
     origins: Option<LaneOrigins>,
     report: (mpsc::UnboundedSender<Event>, Loss),
 ) -> Result<(Pool, Reader), Failure> {
-    let reader = Reader::open_running(&lane.clients, &lane.config.kafka.topic, lane.partition())?;
+    let topic = &lane.config.kafka.topic;
+    let reader = match owned.ledger {
+        Some(_) => Reader::open_merged(&lane.clients, topic, &lane.bundle.lanes)?,
+        None => Reader::open_running(&lane.clients, topic, lane.partition())?,
+    };
     let workers = lane.config.apply.workers.initial();
     let config = PoolConfig {
         config: &lane.config,
         number: lane.number,
-        ownership: taken.ownership,
+        ownership: owned.taken.ownership,
+        bundle: BundleConfig {
+            leader_id: owned.leader_id,
+            others: owned.others.clone(),
+            ledger: owned.ledger.clone(),
+            has_peers: lane.bundle.has_peers(),
+        },
         origins,
         metrics: &lane.metrics,
     };
