@@ -318,14 +318,18 @@ impl<'a> Coordinator<'a> {
         let budget = PAUSE_BUDGET.pause(self.failed_pauses + 1);
         let limit = self.context.answer_limit();
         let paused = handover::run(&session, self.context, &mut tables, budget);
-        match in_time(limit.map(|limit| limit + gate::PAUSE_MAX), paused).await {
+        match in_time(limit.map(|limit| limit + 4 * budget), paused).await {
             Ok(()) => {
                 self.sessions.release(Some(session));
                 self.failed_pauses = 0;
             }
             Err(failure) => {
                 let error = failure.into_stop().message;
-                tracing::info!(error, "postponing the pause of the lanes for a table copy");
+                let message = "postponing the pause of the lanes for a table copy";
+                match self.failed_pauses {
+                    0..3 => tracing::info!(error, "{message}"),
+                    _ => tracing::warn!(error, "{message}"),
+                }
                 for table in tables {
                     table.caught_up_at = None;
                 }

@@ -58,7 +58,7 @@ pub(super) async fn run(
     budget: Duration,
 ) -> Result<(), Failure> {
     session.batch_execute(replay::BEGIN).await?;
-    gate::pause(session, &context.stream.name, context.owner).await?;
+    gate::pause(session, &context.stream.name, context.owner, 3 * budget).await?;
     let drained = tokio::time::timeout(budget, drain(session, context, tables)).await;
     drained.map_err(|_| {
         let message = format!("the last parked changes took over {} s", budget.as_secs());

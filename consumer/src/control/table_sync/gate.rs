@@ -34,11 +34,8 @@ use crate::subscriber::fence::LOCK_CLASS;
 /// The first half of the gate's lock ("walg").
 const GATE_CLASS: i32 = 0x7761_6c67;
 
-/// How long the loader waits for the lanes to stop, in milliseconds.
-const CLOSE_MS: u64 = 3_000;
-
 /// How long a pause may last before the loader counts as frozen.
-pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(15);
+const PAUSE_MAX: Duration = Duration::from_secs(15);
 
 /// How often an epoch checks the gate while no table is being copied, and while one is.
 pub(crate) const IDLE_POLL: Duration = Duration::from_secs(1);
@@ -94,21 +91,21 @@ pub(crate) async fn enter(
 ) -> Result<ParkedTables, Failure> {
     let key = lock_key(stream);
     let lock = format!("SELECT pg_advisory_lock_shared({GATE_CLASS}, {key})");
-    let terminate = format!(
-        "SELECT pg_terminate_backend(pid) FROM {} AND granted AND mode = 'ExclusiveLock'",
-        lock_requests(GATE_CLASS, key)
+    let requests = lock_requests(GATE_CLASS, key);
+    let holder = format!(
+        "SELECT CASE WHEN $1 THEN pg_terminate_backend(pid) END
+         FROM {requests} AND granted AND mode = 'ExclusiveLock'"
     );
-    let since = Instant::now();
+    let mut since = Instant::now();
     loop {
-        let attempt = async {
-            if since.elapsed() >= PAUSE_MAX {
-                sql.batch_execute(&terminate).await?;
-            }
-            Ok(sql.batch_execute(&lock).await?)
-        };
-        match in_time(limit, attempt).await {
+        match in_time(limit, async { Ok(sql.batch_execute(&lock).await?) }).await {
             Err(Failure::Transient(wait)) if wait.cause == Cause::Lock => {}
             locked => break locked?,
+        }
+        let is_frozen = since.elapsed() >= PAUSE_MAX;
+        let holders = async { Ok(sql.execute(&holder, &[&is_frozen]).await?) };
+        if in_time(limit, holders).await? == 0 {
+            since = Instant::now();
         }
     }
     in_time(limit, read_parked(sql, stream)).await
@@ -127,11 +124,16 @@ async fn read_parked(sql: &Sql, stream: &str) -> Result<ParkedTables, Failure> {
 }
 
 /// Stops all lanes until the caller's transaction ends. `owner` must own lane 0. Afterwards, the
-/// lanes park every table that is not ready.
-pub(crate) async fn pause(sql: &Sql, stream: &str, owner: Uuid) -> Result<(), Failure> {
-    let key = lock_key(stream);
+/// lanes park every table that is not ready. Fails if they do not stop within `wait`.
+pub(crate) async fn pause(
+    sql: &Sql,
+    stream: &str,
+    owner: Uuid,
+    wait: Duration,
+) -> Result<(), Failure> {
+    let (key, wait_ms) = (lock_key(stream), wait.as_millis());
     sql.batch_execute(&format!(
-        "SET LOCAL lock_timeout = {CLOSE_MS}; SELECT pg_advisory_xact_lock({GATE_CLASS}, {key})"
+        "SET LOCAL lock_timeout = {wait_ms}; SELECT pg_advisory_xact_lock({GATE_CLASS}, {key})"
     ))
     .await?;
     require_owner(sql, stream, owner).await?;
@@ -144,9 +146,7 @@ pub(crate) async fn pause(sql: &Sql, stream: &str, owner: Uuid) -> Result<(), Fa
                   WHERE stream = $1"
         ),
         "UPDATE walbraid.lanes SET epoch = epoch + 1 WHERE stream = $1",
-        "UPDATE walbraid.table_sync_writer SET parked = true, relation = (
-             SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-             WHERE n.nspname = table_schema::name AND c.relname = table_name::name)
+        "UPDATE walbraid.table_sync_writer SET parked = true
          WHERE stream = $1 AND state <> 'ready' AND NOT parked",
     ] {
         sql.execute(statement, &[&stream]).await?;

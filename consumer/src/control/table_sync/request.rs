@@ -41,15 +41,22 @@ impl Reason {
     }
 }
 
-/// The copy will repair the marks that exist now, because its snapshot is taken later.
+/// The copy will repair the marks that exist now, because its snapshot is taken later. No lane
+/// runs while a stream is being created, so its tables count as parked at once.
 const REQUEST: &str = "
 WITH requested AS (
-    INSERT INTO walbraid.table_sync_writer AS t (stream, table_schema, table_name, reason)
-    SELECT DISTINCT $1::text, s, n, $4::text FROM unnest($2::text[], $3::text[]) AS u (s, n)
+    INSERT INTO walbraid.table_sync_writer AS t
+        (stream, table_schema, table_name, reason, parked, relation)
+    SELECT DISTINCT $1::text, s, n, $4::text,
+        EXISTS (SELECT FROM walbraid.streams WHERE stream = $1 AND state = 'creating'),
+        (SELECT c.oid FROM pg_class c JOIN pg_namespace ns ON ns.oid = c.relnamespace
+         WHERE ns.nspname = s::name AND c.relname = n::name)
+    FROM unnest($2::text[], $3::text[]) AS u (s, n)
     ON CONFLICT (stream, table_schema, table_name) DO UPDATE
     SET reason = excluded.reason, state = 'pending', request = excluded.request, copy = NULL,
         snapshot_lsn = NULL, rows = 0, bytes = 0, rows_total = NULL, requested_at = now(),
-        started_at = NULL, finished_at = NULL, error = NULL, failures = 0
+        started_at = NULL, finished_at = NULL, error = NULL, failures = 0,
+        relation = excluded.relation
     WHERE excluded.reason = 'resync' OR excluded.reason = 'out_of_sync' AND t.state = 'ready'
     RETURNING stream, table_schema, table_name)
 UPDATE walbraid.out_of_sync_writer SET repairing = true

@@ -33,7 +33,7 @@ COMMENT ON COLUMN walbraid.table_sync.parked IS
 COMMENT ON COLUMN walbraid.table_sync.partial IS
     'the rows in the table come from a first copy, and a restarted copy may delete them';
 COMMENT ON COLUMN walbraid.table_sync.relation IS
-    'the local table when parking began, to follow a rename';
+    'the local table when the copy was requested, to follow a rename';
 
 -- The chunks of the current copy that have been loaded or staged.
 CREATE TABLE walbraid.copy_chunks (
