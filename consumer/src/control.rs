@@ -6,6 +6,7 @@ pub(crate) mod layout;
 pub mod marks;
 pub(crate) mod reason;
 pub(crate) mod recording;
+pub mod recovery;
 pub(crate) mod renamed;
 pub(crate) mod schema;
 pub(crate) mod state;

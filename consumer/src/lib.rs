@@ -24,5 +24,6 @@ pub use compat::*;
 pub use config::{Config, Options};
 pub use control::fan_out;
 pub use control::marks;
+pub use control::recovery as stream_recovery;
 pub use control::table_sync;
 pub use pipeline::{run, run_with, run_with_options};

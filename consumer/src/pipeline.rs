@@ -26,6 +26,7 @@ use walbraid_schemas::notice::{Stop, StopKind};
 use self::assignment::Assignment;
 use crate::config::{Config, Options};
 use crate::control::layout::{self, Layout};
+use crate::control::recovery::Generation;
 use crate::control::renamed;
 use crate::control::schema;
 use crate::control::stream::{self, Stream};
@@ -72,9 +73,29 @@ pub async fn run_with_options(
     shutdown: CancellationToken,
 ) -> Result<(), Stop> {
     let (config, options) = (Arc::new(config), Arc::new(options));
-    let Some(known) = prepare(&config, &shutdown).await? else {
-        return Ok(());
-    };
+    while let Some(known) = prepare(&config, &shutdown).await? {
+        let generation = known.generation;
+        let (shared, options) = (Arc::clone(&config), Arc::clone(&options));
+        let Err(stop) = consume(shared, options, known, &metrics, &shutdown).await else {
+            break;
+        };
+        let is_replaced = shutdown.run_until_cancelled(generation.is_replaced(&config));
+        if !matches!(is_replaced.await, Some(Ok(true))) {
+            return Err(stop);
+        }
+        tracing::info!("\"walbraid resync --all\" restarted the stream; following it");
+    }
+    Ok(())
+}
+
+/// Applies the stream as it was read at the start.
+async fn consume(
+    config: Arc<Config>,
+    options: Arc<Options>,
+    known: Known,
+    metrics: &Metrics,
+    shutdown: &CancellationToken,
+) -> Result<(), Stop> {
     let mut layout = known.layout;
     let mut trouble = Retry::new("consumer group membership");
     loop {
@@ -84,7 +105,7 @@ pub async fn run_with_options(
             config: Arc::clone(&config),
             options: Arc::clone(&options),
             known: &known,
-            metrics: &metrics,
+            metrics,
             group: Arc::new(group.map_err(Failure::into_stop)?),
             assignment: Assignment::new(layout),
             watch: JoinSet::new(),
@@ -96,7 +117,7 @@ pub async fn run_with_options(
             has_others: false,
             tasks: JoinSet::new(),
         };
-        let left = lanes.follow(events, &mut trouble, &shutdown).await;
+        let left = lanes.follow(events, &mut trouble, shutdown).await;
         let finished = lanes.finish().await;
         layout = Layout {
             has_new_lanes: false,
@@ -124,6 +145,7 @@ enum Left {
 
 /// What a consumer knows of its stream.
 struct Known {
+    generation: Generation,
     stream: Stream,
     database_oid: u32,
     layout: Layout,
@@ -169,12 +191,14 @@ async fn read(config: &Config) -> Result<Known, Failure> {
     let sql = side_session::open(&config.subscriber.side(), &name).await?;
     schema::require(&sql).await?;
     schema::try_upgrade(&sql).await?;
+    let generation = Generation::read(&sql, &config.stream).await?;
     let stream = stream::require(&sql, &config.stream).await?;
     let layout = layout::read(&sql, &config.stream).await?;
     let database_oid = stream::database_oid(&sql).await?;
     // Nothing was asked that could fail at its end.
     let _ = sql.close().await;
     Ok(Known {
+        generation,
         stream,
         database_oid,
         layout,

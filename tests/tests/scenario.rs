@@ -50,6 +50,8 @@ mod partitions;
 mod pipeline;
 #[path = "scenario/publications.rs"]
 mod publications;
+#[path = "scenario/recovery.rs"]
+mod recovery;
 #[path = "scenario/refused.rs"]
 mod refused;
 #[path = "scenario/schemas.rs"]

@@ -12,7 +12,7 @@ use crate::report::output::line;
 use crate::report::prompt;
 use crate::servers::copy_targets::{self, count, list};
 use crate::servers::session::{self, OrStop, Session};
-use crate::servers::unknown_stream;
+use crate::servers::{recovery, unknown_stream};
 
 const APPLICATION: &str = "walbraid resync";
 
@@ -22,12 +22,19 @@ pub(crate) async fn run(config: &Config, options: &args::Resync) -> Result<(), S
     let stream = unknown_stream::require(config, &subscriber).await?;
     let tables = tables(config, options, &subscriber).await?;
     copy_targets::require_existing(&subscriber, &tables).await?;
-    let consequence = format!(
+    let recovery = match options.all {
+        true => recovery::diagnose(config, &subscriber, &stream).await?,
+        false => None,
+    };
+    let mut consequence = format!(
         "A new copy replaces all rows of {} on the subscriber: {}. Changes made only on the \
          subscriber are lost.",
         count(tables.len()),
         list(&tables)
     );
+    if let Some(recovery) = &recovery {
+        consequence = format!("{} {consequence}", recovery.consequence(&stream));
+    }
     prompt::confirm("resync", &consequence, options.yes).await?;
     if !marks::is_available(&subscriber)
         .await
@@ -37,16 +44,10 @@ pub(crate) async fn run(config: &Config, options: &args::Resync) -> Result<(), S
         upgraded.map_err(|failure| failure.into_stop().hint(marks::UPGRADE_HINT))?;
     }
     copy_targets::create_side_topics(config).await?;
-    subscriber
-        .batch_execute("BEGIN; SET LOCAL synchronous_commit = on")
-        .await
-        .or_stop("subscriber")?;
-    let requested = table_sync::request(&subscriber, &stream.name, &tables, Reason::Resync).await;
-    requested.map_err(Failure::into_stop)?;
-    subscriber
-        .batch_execute("COMMIT")
-        .await
-        .or_stop("subscriber")?;
+    match recovery {
+        Some(recovery) => recovery.run(config, &subscriber, &stream).await?,
+        None => request(&subscriber, &stream.name, &tables).await?,
+    }
     line(format_args!(
         "requested a copy of {}: {}",
         count(tables.len()),
@@ -54,6 +55,19 @@ pub(crate) async fn run(config: &Config, options: &args::Resync) -> Result<(), S
     ));
     line("the producer and the consumer make the copy; \"walbraid wait\" shows its progress");
     Ok(())
+}
+
+async fn request(subscriber: &Session, stream: &str, tables: &[TableName]) -> Result<(), Stop> {
+    subscriber
+        .batch_execute("BEGIN; SET LOCAL synchronous_commit = on")
+        .await
+        .or_stop("subscriber")?;
+    let requested = table_sync::request(subscriber, stream, tables, Reason::Resync).await;
+    requested.map_err(Failure::into_stop)?;
+    subscriber
+        .batch_execute("COMMIT")
+        .await
+        .or_stop("subscriber")
 }
 
 /// The tables to copy. Without `publisher.url`, names are looked up in the producer's last report.

@@ -39,6 +39,7 @@ use self::reader::LogReader;
 use self::reporting::{Reporter, STATUS_MS};
 use crate::config::application_name;
 use crate::control::fan_out::waive_earlier_prepare;
+use crate::control::recovery::require_current;
 use crate::control::table_sync::gate;
 use crate::error::{Failure, in_time};
 use crate::intake::mapper::Resolved;
@@ -91,6 +92,8 @@ pub(super) async fn run(
         sql = connect => sql?,
         () = stop.cancelled() => return Err(Failure::Shutdown),
     };
+    let is_current = stop.run_until_cancelled(require_current(&sql, &lane.stream, limit));
+    is_current.await.ok_or(Failure::Shutdown)??;
     let entered = stop.run_until_cancelled(gate::enter(&sql, &lane.stream.name, limit));
     let parked = entered.await.ok_or(Failure::Shutdown)??;
     if let Some(mapper) = &mut retained.mapper {
