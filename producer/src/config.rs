@@ -6,6 +6,7 @@
 //! librdkafka properties pass through; what would break a guarantee is refused in `kafka`.
 
 mod resume;
+mod routing;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,8 +20,9 @@ use walbraid_schemas::SnapshotSettings;
 use walbraid_wire::ConnectOptions;
 
 pub use self::resume::{ResumePoint, ResumeSource};
+pub use self::routing::Routing;
 
-/// Everything one producer is told: one stream, one slot, one lane.
+/// Everything one producer is told: one stream and one slot.
 #[derive(Debug, Clone)]
 pub struct Config {
     /// The stream's name.
@@ -50,6 +52,8 @@ pub struct Options {
     pub standby: bool,
     /// Lets the producer continue after retention has emptied the topic.
     pub resume: Option<Arc<dyn ResumeSource>>,
+    /// Writes all of [`Kafka::partitions`] as lanes, instead of only [`Kafka::lane`].
+    pub routing: Option<Routing>,
 }
 
 /// The publisher and what is read there.

@@ -3,6 +3,7 @@
 //! Owns the metrics and their names (`walbraid_producer_…`). They are set where the pipeline acts,
 //! never read by it.
 
+pub(crate) mod lanes;
 pub(crate) mod latency;
 mod snapshot;
 
@@ -102,6 +103,7 @@ pub(crate) struct Metrics {
     pub(crate) spool_memory_bytes: LsnGauge,
     pub(crate) spool_disk_bytes: LsnGauge,
     pub(crate) snapshot: snapshot::SnapshotMetrics,
+    pub(crate) lanes: lanes::LaneMetrics,
     received_lsn: LsnGauge,
     published_lsn: LsnGauge,
     confirmed_lsn: LsnGauge,
@@ -199,6 +201,7 @@ impl Metrics {
         registry.register("retries", "Retries after temporary failures", retries);
         let state = metrics.state.clone();
         registry.register("state", "1 for the producer's current state", state);
+        metrics.lanes.register(registry);
         metrics.snapshot.register(registry);
         metrics.set_state(State::Connecting);
         metrics

@@ -350,6 +350,14 @@ impl Setup<'_> {
     /// Looks whether everything of a stream that is ready is there.
     async fn look(&self, stream: &Stream, made: &mut Made) -> Result<(), Stop> {
         let (kafka, limits) = (&self.config.producer.kafka, &self.config.producer.limits);
+        let (producer, options) = (&self.config.producer, &self.config.producer_options);
+        if lane::add_lanes(producer, options, stream.incarnation).await? {
+            let (lanes, name) = (kafka.partitions, &kafka.topic);
+            made.say(
+                true,
+                &format!("partitions for {lanes} lanes in topic \"{name}\""),
+            );
+        }
         let topic = topic::find(kafka).await?;
         if let Some(stop) = topic::unfit(topic.as_ref(), kafka, limits) {
             // A log that is gone cannot be made again: what was in it and not applied is lost.

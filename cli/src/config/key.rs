@@ -119,7 +119,7 @@ pub(crate) const KEYS: &[Key] = &[
         "ms",
     ),
     key("kafka.topic", Text, Required, ""),
-    key("kafka.partitions", int(1, 1), Default("1"), "partitions"),
+    key("kafka.partitions", int(1, 64), Default("1"), "partitions"),
     key(
         "kafka.replication_factor",
         int(-1, 32_767),
@@ -337,6 +337,8 @@ pub(crate) const KEYS: &[Key] = &[
         Default("5000"),
         "ms",
     ),
+    key("lanes.key", Text, Optional, ""),
+    key("lanes.table_keys", List, Optional, ""),
     key(
         "lanes.order",
         Choice(&["total", "dependency"]),

@@ -7,6 +7,7 @@
 //! never leaves [`validate`].
 
 mod registry;
+mod routing;
 mod snapshot;
 
 use std::collections::BTreeMap;
@@ -95,6 +96,7 @@ pub(crate) fn validate(
     let listen = check.listen();
     let mut producer_options = producer::Options::default();
     producer_options.snapshot = consumer_options.snapshot.clone();
+    producer_options.routing = Some(routing::options(&mut check));
     producer_options.standby = check.flag("producer.standby");
     producer_options.registry = registry::options(&mut check);
     consumer_options.registry = producer_options.registry.clone();

@@ -90,6 +90,8 @@ pub(crate) struct Log<'a> {
     pub claim: Option<&'a Claim>,
     /// How far it reaches, if the claim before this one ended with all of it confirmed.
     pub settled: Option<Lsn>,
+    /// The claim uses earlier publications, which may have been dropped since.
+    pub is_draining: bool,
 }
 
 /// Takes the slot.
@@ -231,7 +233,9 @@ impl Opening<'_> {
         let found = publication::existing(self.sql, &facts, names)
             .await
             .map_err(failed)?;
-        if let Some(stop) = publication::unpublished(names, &found) {
+        if let Some(stop) = publication::unpublished(names, &found)
+            && !self.log.is_draining
+        {
             return Err(stop.into());
         }
         if facts.wal_sender_timeout_ms == 0 {

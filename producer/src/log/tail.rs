@@ -41,8 +41,8 @@ use crate::log::reader::{Found, LaneReader};
 use crate::source::connect::Timelines;
 
 /// Records in the first window of the walk, few as they may be large, and how windows grow.
-const WINDOW_RECORDS: i64 = 32;
-const WINDOW_GROWTH: i64 = 8;
+pub(super) const WINDOW_RECORDS: i64 = 32;
+pub(super) const WINDOW_GROWTH: i64 = 8;
 
 /// What the walk saw.
 #[derive(Debug, Clone)]

@@ -19,7 +19,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "producer/decode/src",
-        "pgoutput < error < decoder < assembler < encoder",
+        "pgoutput < error < decoder < assembler < encoder < route",
     ),
     (
         "producer/src",
