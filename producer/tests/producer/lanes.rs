@@ -20,7 +20,7 @@ async fn dependencies_follow_the_publishers_keys() {
     let tables = "
         CREATE TABLE parent (tenant int, id bigint PRIMARY KEY) PARTITION BY HASH (id);
         CREATE TABLE leaf PARTITION OF parent FOR VALUES WITH (MODULUS 1, REMAINDER 0);
-        CREATE TABLE child (tenant int, id int PRIMARY KEY, parent int REFERENCES parent, name text);
+        CREATE TABLE child (tenant int, id int PRIMARY KEY, up int REFERENCES parent, name text);
         ALTER TABLE child REPLICA IDENTITY FULL";
     let stream = Stream::new(4, tables).await;
     let (publisher, producer) = (stream.place.publisher().await, stream.run().await);

@@ -196,7 +196,7 @@ fn values_keep_their_lanes_and_spread_evenly() {
     let lanes = ["7", "255", "256", "1000000", "-1", "acme", "public.orders"];
     assert_eq!(
         lanes.map(|text| lane_of_value(text.as_bytes(), 64)),
-        [7, 63, 0, 0, 0, 0, 0]
+        [7, 63, 56, 20, 31, 33, 40]
     );
     for (first, stride, most) in [(1, 1, 16), (100_001, 1, 17), (1_000, 1_000, 26)] {
         let mut counts = [0; 4];
