@@ -3,6 +3,7 @@
 //! `--config`, `--set` and `--log-format` hold for every command and may stand before or after it.
 //! A usage error ends with exit code 2, as a configuration error does.
 
+mod conflicts;
 pub(crate) mod install;
 
 use std::path::PathBuf;
@@ -12,6 +13,8 @@ use clap::builder::RangedU64ValueParser;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use walbraid_consumer::recording::TRANSACTIONS_MAX;
 use walbraid_schemas::Lsn;
+
+pub(crate) use self::conflicts::{Conflicts, Skip};
 
 /// Replicates PostgreSQL to PostgreSQL through Kafka: each transaction whole, exactly once and in
 /// commit order.
@@ -81,6 +84,10 @@ pub(crate) enum Command {
     Explain(Report),
     /// Records the next transactions and shows their dependencies and workers
     Dag(Dag),
+    /// Lists apply conflicts with both row versions and their resolution
+    Conflicts(Conflicts),
+    /// Skips the transaction that stopped the stream, and keeps its changes for inspection
+    Skip(Skip),
     /// Waits until the subscriber has caught up with the publisher
     Wait(Wait),
     /// Requests a new copy of tables; --all also recovers from a lost slot or topic

@@ -1,6 +1,7 @@
 //! The subcommands. No command imports another.
 
 pub(crate) mod check;
+pub(crate) mod conflicts;
 pub(crate) mod dag;
 pub(crate) mod explain;
 pub(crate) mod generate;
@@ -9,6 +10,7 @@ pub(crate) mod mark_synced;
 pub(crate) mod resync;
 pub(crate) mod run;
 pub(crate) mod setup;
+pub(crate) mod skip;
 pub(crate) mod status;
 pub(crate) mod teardown;
 pub(crate) mod wait;

@@ -101,6 +101,7 @@ fn needs(command: &Command) -> Sides {
             Sides::SUBSCRIBER
         }
         Command::Resync(_) => Sides::SUBSCRIBER,
+        Command::Conflicts(_) | Command::Skip(_) => Sides::SUBSCRIBER,
         Command::Wait(options) if options.lsn.is_some() => Sides::SUBSCRIBER,
         Command::Teardown(options) if options.without_slot => Sides::SUBSCRIBER,
         Command::Setup(_) | Command::Wait(_) | Command::Teardown(_) | Command::Demo(_) => {
@@ -122,6 +123,8 @@ async fn run(command: Command, config: config::Config) -> Result<ExitCode, Stop>
         Command::Consume => run::consume(config).await,
         Command::Status(options) => status::run(&config, &options).await,
         Command::Explain(report) => explain::run(&config, report.json).await,
+        Command::Conflicts(options) => command::conflicts::run(&config, &options).await,
+        Command::Skip(options) => command::skip::run(&config, options.lsn).await,
         Command::Dag(options) => dag::run(&config, &options).await,
         Command::Wait(options) => wait::run(&config, &options).await,
         Command::Resync(options) => resync::run(&config, &options).await,

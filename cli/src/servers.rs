@@ -1,5 +1,6 @@
 //! Connections and checks that several commands share.
 
+pub(crate) mod conflicts;
 pub(crate) mod copied;
 pub(crate) mod copy_progress;
 pub(crate) mod copy_targets;

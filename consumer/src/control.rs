@@ -1,5 +1,6 @@
 //! The `walbraid` schema on the subscriber: streams, lane status and diagnostics.
 
+pub mod conflicts;
 pub(crate) mod explain;
 pub mod fan_out;
 pub(crate) mod layout;

@@ -4,6 +4,7 @@
 //! consumer will do. Sessions must have `search_path` set to `pg_catalog`.
 
 mod access;
+pub mod conflicts;
 mod definition;
 mod indexes;
 mod published;

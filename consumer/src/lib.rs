@@ -22,6 +22,7 @@ mod worker;
 
 pub use compat::*;
 pub use config::{Config, Options};
+pub use control::conflicts;
 pub use control::fan_out;
 pub use control::marks;
 pub use control::recovery as stream_recovery;

@@ -3,6 +3,7 @@
 //! Counters and gauges are atomics that their users hold; nothing here decides anything. All carry
 //! the stream and, where one has several, the lane.
 
+mod conflicts;
 pub(crate) mod copies;
 mod dependence;
 
@@ -17,6 +18,7 @@ use prometheus_client::registry::Registry;
 
 use walbraid_apply::engine::Extent;
 
+use self::conflicts::ConflictFamilies;
 use self::copies::CopyMetrics;
 use self::dependence::DependenceFamilies;
 pub use self::dependence::DependenceMetrics;
@@ -65,6 +67,7 @@ pub struct Metrics {
     latency: Family<LaneLabels, Histogram, fn() -> Histogram>,
     rows: Family<OperationLabels, Counter>,
     missing: Family<OperationLabels, Counter>,
+    conflicts: ConflictFamilies,
     batched_rows: Family<LaneLabels, Counter>,
     retries: Family<CauseLabels, Counter>,
     lag_ms: Family<LaneLabels, Gauge>,
@@ -154,6 +157,7 @@ pub struct LaneMetrics {
     /// Connections that apply.
     pub workers: Gauge,
     pub(crate) copies: CopyMetrics,
+    conflicts: ConflictFamilies,
     retries: Family<CauseLabels, Counter>,
     dependence: DependenceFamilies,
     labels: LaneLabels,
@@ -172,6 +176,7 @@ impl Metrics {
             latency: Family::new_with_constructor(seconds),
             rows: Family::default(),
             missing: Family::default(),
+            conflicts: ConflictFamilies::default(),
             batched_rows: Family::default(),
             retries: Family::default(),
             lag_ms: Family::default(),
@@ -198,6 +203,7 @@ impl Metrics {
         };
         let registry = registry.sub_registry_with_prefix("walbraid_consumer");
         metrics.register(registry);
+        metrics.conflicts.register(registry);
         metrics.register_old_values(registry);
         metrics.copies.register(registry);
         metrics.register_prepared(registry);
@@ -379,6 +385,7 @@ impl Metrics {
             copies: self.copies.clone(),
             running: self.running.get_or_create_owned(&labels),
             workers: self.workers.get_or_create_owned(&labels),
+            conflicts: self.conflicts.clone(),
             retries: self.retries.clone(),
             dependence: self.dependence.clone(),
             labels,

@@ -67,11 +67,15 @@ pub async fn run_with(
 
 /// Like [`run_with`], with optional settings.
 pub async fn run_with_options(
-    config: Config,
+    mut config: Config,
     options: Options,
     metrics: Metrics,
     shutdown: CancellationToken,
 ) -> Result<(), Stop> {
+    if options.conflicts.any(|rules| rules.compares_times()) {
+        // Each row must carry the commit time of its own transaction.
+        config.apply.group_transactions_max = 1;
+    }
     let (config, options) = (Arc::new(config), Arc::new(options));
     while let Some(known) = prepare(&config, &shutdown).await? {
         let generation = known.generation;

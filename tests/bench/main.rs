@@ -23,6 +23,7 @@ mod machine;
 mod memory;
 mod native;
 mod parallel;
+mod resolution;
 mod resolver;
 mod restarts;
 mod row;
@@ -58,6 +59,13 @@ async fn main() -> ExitCode {
         Some("latency") => latency::run(number(1).unwrap_or(3)).await,
         Some("memory") => memory::run(u64::from(number(1).unwrap_or(1_000_000))).await,
         Some("parallel") => parallel::run(number(1).unwrap_or(3)).await,
+        Some("resolution") => {
+            resolution::run(
+                number(1).unwrap_or(3),
+                u64::from(number(2).unwrap_or(20_000)),
+            )
+            .await
+        }
         Some("resolver") => resolver::run(number(1).unwrap_or(3)).await,
         Some("restarts") => restarts::run(number(1).unwrap_or(100)).await,
         Some("shares") => shares::run().await,

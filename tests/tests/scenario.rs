@@ -12,6 +12,8 @@ mod case;
 mod check;
 #[path = "scenario/commands.rs"]
 mod commands;
+#[path = "scenario/conflicts.rs"]
+mod conflicts;
 #[path = "scenario/copier.rs"]
 mod copier;
 #[path = "scenario/copy.rs"]

@@ -11,6 +11,7 @@ mod copies;
 use std::process::ExitCode;
 
 use serde_json::{Value, json};
+use walbraid_consumer::inspect::conflicts::is_two_way;
 use walbraid_producer::{inspect, lane, slot, standing, topic};
 use walbraid_schemas::finding::{Finding, Standing};
 use walbraid_schemas::{Stop, StopKind};
@@ -19,6 +20,7 @@ use crate::args;
 use crate::config::Config;
 use crate::report::finding;
 use crate::report::output::{json as print_json, line};
+use crate::servers::conflicts;
 use crate::servers::fan_out;
 use crate::servers::out_of_sync;
 use crate::servers::refusal;
@@ -158,6 +160,7 @@ async fn subscriber(config: &Config, findings: &mut Vec<Finding>) -> SetUp {
     if set_up == SetUp::Yes {
         findings.extend(out_of_sync::findings(config, &session).await);
     }
+    findings.extend(conflicts::findings(config, &session).await);
     // A publisher that is away is reported already.
     if let Ok(publisher) = session::publisher(config, "walbraid check").await {
         if let Err(stop) = same_database::refuse(&publisher, &session).await {
@@ -168,7 +171,7 @@ async fn subscriber(config: &Config, findings: &mut Vec<Finding>) -> SetUp {
             Err(stop) => findings.push(Finding::error("subscriber: tables", stop)),
         }
         // Before a stream is there, nobody switches to its subscriber.
-        if set_up == SetUp::Yes {
+        if set_up == SetUp::Yes && !is_two_way(&config.consumer_options) {
             match tables::sequences(config, &publisher, &session).await {
                 Ok(lagging) => findings.extend(lagging),
                 Err(stop) => findings.push(Finding::error("subscriber: sequences", stop)),

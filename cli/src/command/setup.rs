@@ -44,6 +44,7 @@ use self::create_schema::Plan;
 use crate::args;
 use crate::config::Config;
 use crate::report::output::line;
+use crate::servers::conflicts;
 use crate::servers::copied;
 use crate::servers::fan_out;
 use crate::servers::out_of_sync;
@@ -59,6 +60,7 @@ pub(crate) async fn run(config: &Config, options: &args::Setup) -> Result<(), St
     let publisher = session::publisher(config, "walbraid setup").await?;
     let identity = fit(config, &publisher).await?;
     let subscriber = session::writing_subscriber(config, "walbraid setup").await?;
+    conflicts::refuse_before_setup(config, &subscriber).await?;
     let setup = Setup {
         config,
         copy: options.copy.as_deref(),
@@ -79,6 +81,9 @@ pub(crate) async fn run(config: &Config, options: &args::Setup) -> Result<(), St
                 .await?
         }
         None => setup.run(stream, plan.as_ref(), &mut made).await?,
+    }
+    if conflicts::track_deletes(config, &subscriber).await? {
+        made.say(true, "triggers that track deletes on the subscriber");
     }
     if made.nothing {
         line("the stream is already set up");
@@ -215,6 +220,10 @@ impl Setup<'_> {
         let config = &self.config.producer;
         stream.start_lsn = self.first_heartbeat(&stream, made).await?;
         self.request_copies(&inventory, made).await?;
+        if self.copy.is_some() {
+            let marked = walbraid_consumer::conflicts::mark_copied(self.subscriber, &stream.name);
+            marked.await.map_err(Failure::into_stop)?;
+        }
         let baseline = marks::set_baseline(self.subscriber, &stream.name, inventory);
         baseline.await.map_err(Failure::into_stop)?;
         let lanes = config.kafka.partitions.unsigned_abs();

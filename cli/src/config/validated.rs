@@ -6,6 +6,7 @@
 //! a wrong value returns the kind's empty one, so that the checks after it go on; such a value
 //! never leaves [`validate`].
 
+mod conflicts;
 mod registry;
 mod routing;
 mod snapshot;
@@ -270,6 +271,7 @@ impl Check {
 
     fn consumer_options(&mut self) -> consumer::Options {
         let mut options = consumer::Options::default();
+        options.conflicts = conflicts::settings(self);
         options.require_origins = self.text("publisher.origin") == "none";
         let order = consumer::LaneOrder::from_name(&self.text("lanes.order"));
         options.lane_order = order.unwrap_or_default();

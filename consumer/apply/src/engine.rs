@@ -25,6 +25,7 @@
 mod blocked_head;
 mod counters;
 mod entry;
+mod examination;
 mod extent;
 mod failed;
 mod forming;

@@ -24,6 +24,7 @@ mod keyplan;
 pub mod mapping;
 mod old_values;
 mod protocol;
+pub mod resolution;
 mod schedule;
 mod sql;
 mod table;

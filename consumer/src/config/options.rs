@@ -3,6 +3,7 @@
 use walbraid_kafka::registry::RegistryOptions;
 use walbraid_schemas::SnapshotSettings;
 
+use super::conflicts::Conflicts;
 use super::lanes::LaneOrder;
 use super::pattern::Pattern;
 
@@ -12,6 +13,8 @@ use super::pattern::Pattern;
 pub struct Options {
     /// Further settings for the schema registry.
     pub registry: RegistryOptions,
+    /// Detection and resolution of apply conflicts.
+    pub conflicts: Conflicts,
     /// How tables are copied.
     pub snapshot: SnapshotSettings,
     /// The order across lanes, if the stream has several.
@@ -28,6 +31,11 @@ pub struct Options {
 }
 
 impl Options {
+    /// Whether changes must be applied under replication origins.
+    pub fn needs_origins(&self) -> bool {
+        self.require_origins || self.conflicts.reads_origins()
+    }
+
     /// Whether the table matches `exclude_tables`.
     pub fn excludes(&self, schema: &str, table: &str) -> bool {
         let mut patterns = self.exclude_tables.iter();

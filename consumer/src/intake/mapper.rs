@@ -19,6 +19,7 @@
 //! time: while it waits for something that a later record needs, and when nothing can follow in the
 //! log any more. So it ends only when it is told to.
 
+mod conflicts;
 mod marking;
 mod outlet;
 pub(crate) mod stored;
@@ -107,6 +108,7 @@ pub(crate) struct RecordMapper {
     rules: TableRules,
     skipped: Skipped,
     parked: ParkedTables,
+    detection: Option<conflicts::Detection>,
     narrowing: Detector,
     marks: Marker,
     /// Where the lane stood when reading began.
@@ -165,6 +167,7 @@ impl RecordMapper {
             rules,
             skipped: Skipped::default(),
             parked: ParkedTables::default(),
+            detection: None,
             narrowing: Detector::default(),
             marks,
             position: None,
@@ -400,6 +403,9 @@ impl RecordMapper {
                     None => self.target(table, outlet).await?,
                 });
             }
+            if let Some(stream) = self.skipped_in(part) {
+                Box::pin(self.divert(&stream, part, &mut targets, outlet)).await?;
+            }
             self.mark_narrowed(part, &targets);
         }
         Ok(Record {
@@ -516,6 +522,7 @@ impl RecordMapper {
         let types: Vec<_> = table.columns.iter().map(ValueType::published).collect();
         let options = &self.rules.options;
         let target = target::map(session, options, table, &types, found.map(Arc::new)).await?;
+        self.add_handling(session, &target).await?;
         session.batch_execute("COMMIT").await?;
         Ok(Read { target, watch })
     }

@@ -399,6 +399,9 @@ impl Epoch<'_> {
                 commit,
                 singly,
             } => {
+                if let Some(commit_lsn) = self.engine.examines(&unit) {
+                    self.pool.examine_until(worker, commit_lsn);
+                }
                 self.pool.order(
                     worker,
                     Order::Run {

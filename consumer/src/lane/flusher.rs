@@ -33,6 +33,7 @@ use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Sql;
 
 use crate::config::Ack;
+use crate::control::conflicts::Keeper;
 use crate::control::explain::Explainer;
 use crate::control::recording::requests::Desk;
 use crate::control::state::LaneRow;
@@ -103,6 +104,7 @@ pub(crate) struct Flusher {
     pub(crate) applied: watch::Receiver<Applied>,
     pub(crate) row: watch::Receiver<LaneRow>,
     pub(crate) explainer: Explainer,
+    pub(crate) conflicts: Keeper,
     pub(crate) desk: Desk,
     pub(crate) gate: GateWatch,
     pub(crate) store: StoreWatch,
@@ -139,6 +141,7 @@ impl Flusher {
                 () = tokio::time::sleep_until(self.gate.due_at) => Woken::Gate,
                 _ = rows.tick() => Woken::Time,
             };
+            in_time(self.answer_limit, self.conflicts.record(&self.sql)).await?;
             match woken {
                 Woken::Applied => {
                     if let Some(rest) = self.interval.checked_sub(last.elapsed()) {
@@ -148,6 +151,8 @@ impl Flusher {
                     last = Instant::now();
                 }
                 Woken::End => {
+                    let state = self.row.borrow().state.clone();
+                    in_time(self.answer_limit, self.conflicts.finish(&self.sql, &state)).await?;
                     self.acknowledge().await?;
                     self.write_row().await?;
                     if self.desk.has_news() {
@@ -172,6 +177,7 @@ impl Flusher {
                     self.write_row().await?;
                     self.sweep().await?;
                     in_time(self.answer_limit, self.watch_store()).await?;
+                    in_time(self.answer_limit, self.conflicts.tick(&self.sql)).await?;
                     if self.explainer.is_due() {
                         self.explain().await?;
                     }

@@ -57,7 +57,7 @@ pub(super) struct Sessions {
 
 impl Sessions {
     pub(super) fn new(context: &LoaderContext) -> Self {
-        let needs_origin = context.options.require_origins;
+        let needs_origin = context.options.needs_origins();
         let origins = stream::origins(context.database_oid, &context.stream, 0);
         Self {
             idle: Vec::new(),

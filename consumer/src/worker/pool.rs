@@ -17,10 +17,12 @@ use walbraid_apply::mapping::Mapped;
 use walbraid_apply::resolver::ReadId;
 use walbraid_apply::scheduler::WorkerId;
 use walbraid_apply::worker::{Order, Peers};
+use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_wire::ConnectOptions;
 
 use crate::config::{Config, application_name};
+use crate::control::conflicts::Inbox;
 use crate::error::{Cause, Failure, in_time};
 use crate::log::ledger::Ledger;
 use crate::metrics::LaneMetrics;
@@ -57,6 +59,9 @@ pub(crate) struct PoolConfig<'a> {
     /// None if the role may not use replication origins.
     pub(crate) origins: Option<LaneOrigins>,
     pub(crate) metrics: &'a LaneMetrics,
+    pub(crate) conflicts: Inbox,
+    /// Workers that leave keep their origins, by which rows are attributed to this stream.
+    pub(crate) keeps_origins: bool,
 }
 
 /// What every worker of a lane is made with.
@@ -75,6 +80,8 @@ struct Plan {
     on_missing: OnMissing,
     truncate_cascade: bool,
     metrics: LaneMetrics,
+    conflicts: Inbox,
+    keeps_origins: bool,
     peers: Arc<Peers>,
     /// How many there are connections for, where they were short.
     most: usize,
@@ -133,6 +140,8 @@ impl Pool {
                 on_missing: lane.config.apply.on_missing,
                 truncate_cascade: lane.config.apply.truncate_cascade,
                 metrics: lane.metrics.clone(),
+                conflicts: lane.conflicts,
+                keeps_origins: lane.keeps_origins,
                 peers: Arc::default(),
                 most: usize::MAX,
             },
@@ -193,6 +202,7 @@ impl Pool {
             truncate_cascade: plan.truncate_cascade,
             answer_limit: plan.answer_limit,
             metrics: plan.metrics.clone(),
+            conflicts: plan.conflicts.clone(),
             loss: self.loss.clone(),
             peers: Arc::clone(&plan.peers),
         };
@@ -219,7 +229,9 @@ impl Pool {
         if number == Some(worker.0)
             && let Some(member) = self.members.pop()
         {
-            let _ = member.orders.send(Message::Leave);
+            if !self.plan.keeps_origins {
+                let _ = member.orders.send(Message::Leave);
+            }
             self.leaving.push(member.task);
             tracing::debug!(lane = self.plan.lane, worker = worker.0, "releasing worker");
         }
@@ -285,6 +297,13 @@ impl Pool {
         // A worker that is gone has reported its session lost, or the epoch is ending.
         if let Some(member) = self.members.get(worker.0) {
             let _ = member.orders.send(Message::Order(order));
+        }
+    }
+
+    /// Makes a worker resolve the unique violations of units up to this commit LSN.
+    pub(crate) fn examine_until(&self, worker: WorkerId, commit_lsn: Lsn) {
+        if let Some(member) = self.members.get(worker.0) {
+            let _ = member.orders.send(Message::ExamineUntil(commit_lsn));
         }
     }
 

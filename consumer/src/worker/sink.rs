@@ -9,8 +9,9 @@ use walbraid_apply::event::Event;
 use walbraid_apply::failure::Place;
 use walbraid_apply::statement::Statement;
 use walbraid_apply::unit::{Ending, UnitId};
-use walbraid_apply::worker::{Prepared, Sink, StoreRequest, Summary};
+use walbraid_apply::worker::{MissingRow, Prepared, Sink, StoreRequest, Summary};
 use walbraid_schemas::chain::Position;
+use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Format;
 
 use crate::log::ledger::Ledger;
@@ -230,6 +231,15 @@ impl Sink for SessionSink {
 
     fn is_full(&self) -> bool {
         self.session.sender.pending_bytes() >= BURST_BYTES
+    }
+
+    fn unresolved(&mut self, row: &MissingRow) {
+        let inbox = &self.reporter.conflicts.inbox;
+        inbox.unresolved(row.commit_lsn, row.conflict, row.record.clone());
+    }
+
+    fn feedback(&mut self, commit_lsn: Lsn, content: &[u8]) {
+        self.reporter.conflicts.inbox.feedback(commit_lsn, content);
     }
 
     fn event(&mut self, event: Event) {

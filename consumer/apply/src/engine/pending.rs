@@ -77,6 +77,8 @@ pub(super) struct Pending {
     pub(super) recorder: Recorder,
     pub(super) next_id: u64,
     pub(super) footprint: Footprint,
+    /// Transactions up to this commit LSN run with conflict detection; `None` disables that.
+    pub(super) examine_until: Option<Lsn>,
     pub(super) resolver: Resolver,
     /// The rows of a unit larger than this are not looked at.
     pub(super) unit_bytes_max: usize,
@@ -100,6 +102,7 @@ impl Pending {
             recorder: Recorder::default(),
             next_id: 0,
             footprint: Footprint::default(),
+            examine_until: None,
             unit_bytes_max: config.in_flight.bytes_max,
             singly_until: Lsn(0),
         }

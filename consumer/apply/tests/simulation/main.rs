@@ -17,6 +17,7 @@
 mod consumer;
 mod driver;
 mod log;
+mod mesh;
 mod parallel;
 mod random;
 mod session;

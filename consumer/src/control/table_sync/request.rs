@@ -96,6 +96,7 @@ pub fn is_copied_automatically(mark: &Mark, options: &Options) -> bool {
     is_repairable
         && options.snapshot.initial
         && !options.require_origins
+        && options.conflicts.feedback_slots.is_empty()
         && !options.excludes(&mark.table.schema, &mark.table.name)
 }
 

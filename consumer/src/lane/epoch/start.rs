@@ -19,6 +19,7 @@ use super::reporting::{FlusherInputs, Reporter};
 use super::shutdown::LAST_MS;
 use super::takeover::{Owned, position};
 use super::{Epoch, ORIGIN_SHORTAGES_MAX};
+use crate::control::conflicts::{Keeper, requested_skips};
 use crate::control::explain::{Explainer, Statistics};
 use crate::control::recording;
 use crate::control::state::{LaneRow, LaneState};
@@ -81,11 +82,8 @@ impl<'a> Epoch<'a> {
         let (taken, ledger) = (&owned.taken, &owned.ledger);
         let (tell, events) = mpsc::unbounded_channel();
         let loss = Loss::default();
-        let opened = match worker_origins(lane, retained, &sql).await {
-            Ok(origins) => open(lane, owned, origins, (tell.clone(), loss.clone())).await,
-            Err(failure) => Err(failure),
-        };
-        let (pool, reader) = match opened {
+        let opened = open(lane, retained, &sql, owned, (tell.clone(), loss.clone())).await;
+        let (pool, reader, conflicts) = match opened {
             Ok(opened) => opened,
             Err(failure) => return Err((failure, Box::new(sql))),
         };
@@ -101,6 +99,7 @@ impl<'a> Epoch<'a> {
         let (recorder, desk) = recording::requests::open();
         let flusher = Flusher {
             desk,
+            conflicts,
             gate: GateWatch::new(&lane.options, &lane.wake_loader),
             store: StoreWatch::new(offsets.acknowledged(), age_warning, lane.metrics.clone()),
             explainer: Explainer::new(explained_seen, lane.since),
@@ -121,7 +120,10 @@ impl<'a> Epoch<'a> {
             swept_at: Instant::now(),
         };
         let position = position(lane, taken);
-        let engine = resume_engine(lane, retained, taken, &pool);
+        let mut engine = resume_engine(lane, retained, taken, &pool);
+        if flusher.conflicts.is_available {
+            engine.detect_conflicts();
+        }
         let inputs = FlusherInputs {
             applied,
             row,
@@ -188,6 +190,24 @@ fn bundle_rows(lane: &LaneContext, retained: &Retained, owned: &Owned) -> Option
     })
 }
 
+/// Prepares the subscriber and the mapper for conflict handling.
+async fn start_conflicts(
+    lane: &LaneContext,
+    retained: &mut Retained,
+    sql: &Sql,
+) -> Result<Keeper, Failure> {
+    let (config, limit) = (&lane.config, lane.config.subscriber.answer_limit());
+    let keeper = Keeper::start(sql, config, &lane.options, lane.number, &lane.metrics);
+    let keeper = in_time(limit, keeper).await?;
+    if keeper.is_available
+        && let Some(mapper) = &mut retained.mapper
+    {
+        let skips = in_time(limit, requested_skips(sql, &config.stream)).await?;
+        mapper.detect_conflicts(config.clone(), skips);
+    }
+    Ok(keeper)
+}
+
 /// The origins for this epoch's workers, after dropping the surplus ones of an earlier epoch.
 /// `None` if the role may not use origins.
 async fn worker_origins(
@@ -197,7 +217,7 @@ async fn worker_origins(
 ) -> Result<Option<LaneOrigins>, Failure> {
     let limit = lane.config.subscriber.answer_limit();
     let privileges = in_time(limit, async { Ok(OriginPrivileges::read(sql).await?) }).await?;
-    if let Some(stop) = privileges.finding(lane.options.require_origins).stop() {
+    if let Some(stop) = privileges.finding(lane.options.needs_origins()).stop() {
         return Err(Failure::Definite(stop.clone()));
     }
     let used_before = std::mem::replace(&mut retained.uses_origins, privileges.are_sufficient());
@@ -207,7 +227,7 @@ async fn worker_origins(
         }
         return Ok(None);
     }
-    if retained.origin_shortages >= ORIGIN_SHORTAGES_MAX && !lane.options.require_origins {
+    if retained.origin_shortages >= ORIGIN_SHORTAGES_MAX && !lane.options.needs_origins() {
         tracing::warn!(
             lane = lane.number,
             hint = "Run fewer members, or raise max_active_replication_origins \
@@ -217,8 +237,8 @@ async fn worker_origins(
         return Ok(None);
     }
     let origins = stream::origins(lane.database_oid, &lane.stream, 0);
-    if lane.bundle.has_peers() {
-        // Other engines may be using any of them.
+    if lane.bundle.has_peers() || lane.options.conflicts.reads_origins() {
+        // Other engines may be using any of them, or rows refer to them.
         return Ok(Some(origins));
     }
     let workers = lane.config.apply.workers.initial();
@@ -229,10 +249,13 @@ async fn worker_origins(
 /// Opens the reader, and the sessions of the workers that are there from the start.
 async fn open(
     lane: &LaneContext,
+    retained: &mut Retained,
+    sql: &Sql,
     owned: &Owned,
-    origins: Option<LaneOrigins>,
     report: (mpsc::UnboundedSender<Event>, Loss),
-) -> Result<(Pool, Reader), Failure> {
+) -> Result<(Pool, Reader, Keeper), Failure> {
+    let origins = worker_origins(lane, retained, sql).await?;
+    let conflicts = start_conflicts(lane, retained, sql).await?;
     let topic = &lane.config.kafka.topic;
     let reader = match owned.ledger {
         Some(_) => Reader::open_merged(&lane.clients, topic, &lane.bundle.lanes)?,
@@ -251,7 +274,9 @@ async fn open(
         },
         origins,
         metrics: &lane.metrics,
+        conflicts: conflicts.inbox.clone(),
+        keeps_origins: lane.options.conflicts.reads_origins(),
     };
     let pool = Pool::open(config, workers, report).await?;
-    Ok((pool, reader))
+    Ok((pool, reader, conflicts))
 }

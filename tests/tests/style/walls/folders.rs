@@ -28,8 +28,8 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "consumer/apply/src",
-        "text < table < sql keyplan < mapping < transaction < change dependency schedule \
-         < protocol < old_values worker < engine",
+        "text resolution < table < sql keyplan < mapping < transaction \
+         < change dependency schedule < protocol < old_values worker < engine",
     ),
     (
         "consumer/src",
@@ -42,7 +42,8 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "cli/src/command",
-        "check dag explain generate init mark_synced resync run setup status teardown wait",
+        "check conflicts dag explain generate init mark_synced resync run setup skip \
+         status teardown wait",
     ),
 ];
 
