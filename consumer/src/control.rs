@@ -14,3 +14,4 @@ pub(crate) mod state;
 pub(crate) mod status;
 pub(crate) mod stream;
 pub mod table_sync;
+pub(crate) mod watermarks;

@@ -4,6 +4,7 @@ pub(crate) mod context;
 mod epoch;
 mod flusher;
 pub(crate) mod isolation;
+pub(crate) mod peers;
 mod retained;
 mod rows;
 pub(crate) mod supervisor;

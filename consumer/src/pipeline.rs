@@ -33,6 +33,7 @@ use crate::control::stream::{self, Stream};
 use crate::error::{Failure, Retry, in_time};
 use crate::lane::context::{LaneContext, Share, clients};
 use crate::lane::isolation::Replan;
+use crate::lane::peers::SharedExchange;
 use crate::lane::supervisor::Lane;
 use crate::log::fetch::Reader;
 use crate::log::group::{Group, Membership};
@@ -112,6 +113,7 @@ async fn consume(
             metrics,
             group: Arc::new(group.map_err(Failure::into_stop)?),
             assignment: Assignment::new(layout),
+            exchange: SharedExchange::default(),
             watch: JoinSet::new(),
             must_rejoin: false,
             running: HashMap::new(),
@@ -277,6 +279,7 @@ struct Lanes<'a> {
     metrics: &'a Metrics,
     group: Arc<Group>,
     assignment: Assignment,
+    exchange: SharedExchange,
     /// Watches the layout while the member has partitions but nothing to apply.
     watch: JoinSet<(Layout, bool)>,
     must_rejoin: bool,
@@ -489,7 +492,7 @@ impl Lanes<'_> {
         for &lane in &share.bundle.lanes {
             tracing::info!(stream = stream.name, lane, "lane assigned");
         }
-        let context = LaneContext::new(
+        let mut context = LaneContext::new(
             &self.config,
             &self.options,
             stream,
@@ -498,6 +501,7 @@ impl Lanes<'_> {
             &self.group,
             self.metrics,
         );
+        context.exchange = self.exchange.clone();
         self.lives += 1;
         let life = self.lives;
         let stop = CancellationToken::new();

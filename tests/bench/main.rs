@@ -18,6 +18,7 @@ mod conflicts;
 mod distance;
 mod drain;
 mod identity;
+mod lanes;
 mod latency;
 mod machine;
 mod memory;
@@ -56,6 +57,9 @@ async fn main() -> ExitCode {
         Some("distance") => distance::run(number(1).unwrap_or(3)).await,
         Some("drain") => drain::run(number(1).unwrap_or(3)).await,
         Some("identity") => identity::run(number(1).unwrap_or(3)).await,
+        Some("lanes") => {
+            lanes::run(number(1).unwrap_or(3), u64::from(number(2).unwrap_or(100))).await
+        }
         Some("latency") => latency::run(number(1).unwrap_or(3)).await,
         Some("memory") => memory::run(u64::from(number(1).unwrap_or(1_000_000))).await,
         Some("parallel") => parallel::run(number(1).unwrap_or(3)).await,

@@ -26,6 +26,8 @@ mod create_schema;
 mod demo;
 #[path = "scenario/dependence.rs"]
 mod dependence;
+#[path = "scenario/dependency_order.rs"]
+mod dependency_order;
 #[path = "scenario/exclusion.rs"]
 mod exclusion;
 #[path = "scenario/fan_out.rs"]

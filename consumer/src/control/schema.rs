@@ -28,6 +28,7 @@ pub const STEPS: [&str; VERSION as usize] = [
     concat!(
         include_str!("schema/version_4/marks.sql"),
         include_str!("schema/version_4/lanes.sql"),
+        include_str!("schema/version_4/watermarks.sql"),
         include_str!("schema/version_4/table_sync.sql"),
         include_str!("schema/version_4/fan_out.sql"),
         include_str!("schema/version_4/conflicts.sql"),

@@ -10,6 +10,7 @@ use walbraid_schemas::notice::Stop;
 
 use crate::config::{Bundle, Config, Options, Workers};
 use crate::control::stream::Stream;
+use crate::lane::peers::SharedExchange;
 use crate::loader::LoaderContext;
 use crate::log::client::Clients;
 use crate::log::group::Group;
@@ -35,6 +36,8 @@ pub(crate) struct LaneContext {
     pub(crate) number: u32,
     pub(crate) bundle: Bundle,
     pub(crate) is_isolated: bool,
+    /// Shared by all bundles of the process.
+    pub(crate) exchange: SharedExchange,
     pub(crate) clients: Clients,
     pub(crate) group: Arc<Group>,
     /// The engine's metrics, labeled with the first lane.
@@ -94,6 +97,7 @@ impl LaneContext {
             bundle: bundle.clone(),
             is_isolated: share.is_isolated,
             lane_metrics: lane_metrics.collect(),
+            exchange: SharedExchange::default(),
             clients: clients(config),
             group: Arc::clone(group),
             metrics,

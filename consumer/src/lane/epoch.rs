@@ -46,6 +46,7 @@ use crate::intake::mapper::Resolved;
 use crate::intake::mapper::stored::Question;
 use crate::lane::context::LaneContext;
 use crate::lane::isolation::{self, BlockWatch, Replan};
+use crate::lane::peers::Peers;
 use crate::lane::retained::Retained;
 use crate::log::fetch::merged;
 use crate::log::seek::Start;
@@ -157,6 +158,7 @@ struct Epoch<'a> {
     actions: Vec<Action>,
     wake_at_ms: Option<u64>,
     pool: Pool,
+    peers: Peers,
     events: mpsc::UnboundedReceiver<Event>,
     loss: Loss,
     flusher: JoinHandle<()>,
@@ -170,8 +172,9 @@ struct Epoch<'a> {
 }
 
 impl Epoch<'_> {
-    /// Starts reading at the applied position.
+    /// Connects to the other engines, and starts reading at the applied position.
     async fn seek(&mut self) -> Result<(), Failure> {
+        self.peers.attach(self.lane, &mut self.engine).await?;
         let hints = self.offsets.fetch().await;
         if let Some(ledger) = self.reader.ledger.clone() {
             let lane_count = self.lane.bundle.lane_count;
@@ -245,6 +248,7 @@ impl Epoch<'_> {
                     }
                 }
             }
+            self.peers.publish(&self.engine);
             self.report();
         }
     }
@@ -259,6 +263,7 @@ impl Epoch<'_> {
             () = stop.cancelled() => Woken::Stop,
             () = self.pause.cancelled() => Woken::Pause,
             Some(event) = self.events.recv() => Woken::Event(event),
+            () = self.peers.advanced() => Woken::Event(Event::Tick),
             joined = self.pool.joined() => Woken::Joined(joined),
             resolved = self.reader.next() => Woken::Resolved(resolved),
             () = tokio::time::sleep(Duration::from_millis(pause)) => Woken::Time,
@@ -383,6 +388,7 @@ impl Epoch<'_> {
             self.reporter.committed(*worker);
         }
         let mut actions = std::mem::take(&mut self.actions);
+        self.peers.inform(&mut self.engine);
         self.engine.step(self.lane.now_ms(), event, &mut actions);
         for action in actions.drain(..) {
             self.act(action);

@@ -93,6 +93,7 @@ impl Epoch<'_> {
             );
         }
         self.drain_events();
+        self.peers.finish(&self.engine).await;
         let state = match self.broken() {
             Some(stop) => LaneState::Stopped(stop),
             None => state,

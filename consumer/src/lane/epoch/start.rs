@@ -29,6 +29,7 @@ use crate::error::{Failure, in_time};
 use crate::lane::context::LaneContext;
 use crate::lane::flusher::{Applied, Flusher};
 use crate::lane::isolation::BlockWatch;
+use crate::lane::peers::Peers;
 use crate::lane::retained::Retained;
 use crate::lane::rows::BundleRows;
 use crate::log::fetch::Reader;
@@ -87,6 +88,7 @@ impl<'a> Epoch<'a> {
             Ok(opened) => opened,
             Err(failure) => return Err((failure, Box::new(sql))),
         };
+        let peers = Peers::new((tell.clone(), loss.clone()));
         let first = Applied {
             origin: pool.origin(WorkerId(0)),
             lsn: taken.applied_lsn,
@@ -141,6 +143,7 @@ impl<'a> Epoch<'a> {
             actions: Vec::new(),
             wake_at_ms: None,
             pool,
+            peers,
             events,
             loss,
             pause: flusher.gate.pause.clone(),
