@@ -133,7 +133,10 @@ impl<'a> Coordinator<'a> {
             if let Ok(Done::Chunk | Done::Completed) = result {
                 retry.worked();
             }
-            self.sessions.release(Some(session));
+            match result {
+                Ok(_) => self.sessions.release(session),
+                Err(_) => self.sessions.discard(session, &self.sql).await?,
+            }
             in_time(limit, self.job_ended(request, result)).await?;
         }
     }
@@ -147,7 +150,7 @@ impl<'a> Coordinator<'a> {
         .await?;
         if let Some(session) = self.sessions.take(context).await? {
             ddl::run(&session, &context.stream.name, None).await?;
-            self.sessions.release(Some(session));
+            self.sessions.release(session);
         }
         self.sessions.close().await;
         Ok(self.sql.close().await?)
@@ -245,7 +248,7 @@ impl<'a> Coordinator<'a> {
                 return self.pause(session).await;
             };
             let Some((request, job)) = next else {
-                self.sessions.release(Some(session));
+                self.sessions.release(session);
                 break;
             };
             let table = self
@@ -320,7 +323,7 @@ impl<'a> Coordinator<'a> {
         let paused = handover::run(&session, self.context, &mut tables, budget);
         match in_time(limit.map(|limit| limit + 4 * budget), paused).await {
             Ok(()) => {
-                self.sessions.release(Some(session));
+                self.sessions.release(session);
                 self.failed_pauses = 0;
             }
             Err(failure) => {
@@ -333,12 +336,7 @@ impl<'a> Coordinator<'a> {
                 for table in tables {
                     table.caught_up_at = None;
                 }
-                let terminate = format!(
-                    "SELECT pg_terminate_backend({}, 5000)",
-                    session.backend_pid()
-                );
-                self.sql.batch_execute(&terminate).await?;
-                self.sessions.release(None);
+                self.sessions.discard(session, &self.sql).await?;
                 self.failed_pauses += 1;
             }
         }

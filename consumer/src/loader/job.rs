@@ -33,21 +33,9 @@ pub(super) enum Done {
 }
 
 impl Job {
-    /// Runs the step. Unless the error is temporary, the session remains usable.
+    /// Runs the step. After an error the session must be discarded: a COPY that is refused at its
+    /// start leaves the client out of step with the server.
     pub(super) async fn run(
-        self,
-        session: &Session,
-        context: &LoaderContext,
-        row: &SyncRow,
-    ) -> Result<Done, Failure> {
-        let result = self.attempt(session, context, row).await;
-        if let Err(Failure::Definite(_) | Failure::Fenced) = result {
-            session.batch_execute("ROLLBACK").await?;
-        }
-        result
-    }
-
-    async fn attempt(
         self,
         session: &Session,
         context: &LoaderContext,

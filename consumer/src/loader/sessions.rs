@@ -51,6 +51,7 @@ pub(super) struct Sessions {
     idle: Vec<Session>,
     busy: usize,
     limit: usize,
+    key: i32,
     /// Only one session can use an origin, and the origin must outlive the rows that carry it.
     origin: Option<String>,
 }
@@ -62,6 +63,7 @@ impl Sessions {
         Self {
             idle: Vec::new(),
             busy: 0,
+            key: lock_key(&context.stream.name),
             limit: if needs_origin {
                 1
             } else {
@@ -92,10 +94,20 @@ impl Sessions {
         Ok(self.idle.pop().inspect(|_| self.busy += 1))
     }
 
-    /// Returns a taken session, or `None` in place of one that has ended.
-    pub(super) fn release(&mut self, session: Option<Session>) {
+    /// Returns a taken session.
+    pub(super) fn release(&mut self, session: Session) {
         self.busy -= 1;
-        self.idle.extend(session);
+        self.idle.push(session);
+    }
+
+    /// Terminates a taken session, which rolls it back, and waits until its origin is free.
+    pub(super) async fn discard(&mut self, session: Session, control: &Sql) -> Result<(), Failure> {
+        self.busy -= 1;
+        let wait_ms = if self.origin.is_some() { 5_000 } else { 0 };
+        let (holders, pid) = (lock_requests(LOADER_CLASS, self.key), session.backend_pid());
+        let terminate =
+            format!("SELECT pg_terminate_backend(pid, {wait_ms}) FROM {holders} AND pid = {pid}");
+        Ok(control.batch_execute(&terminate).await?)
     }
 
     pub(super) async fn close(self) {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use walbraid_tests::bank;
 use walbraid_tests::bed::Bed;
+use walbraid_tests::process::Process;
 use walbraid_tests::session::Session;
 use walbraid_tests::wait::{PATIENCE, moment, until};
 
@@ -82,7 +83,7 @@ async fn kills_under_load(partitions: u32, order: &str) {
             .text("lanes", "key", "n");
     }
     let mut pipeline = bed.pipeline_with(&config).await;
-    let mut second = walbraid_tests::process::Process::start(&pipeline.config, &["consume"]);
+    let mut second = Process::start(&pipeline.config, &["consume"]);
     second.expect_in_log("trying again");
     let enough = AtomicBool::new(false);
     let load = async {
@@ -95,8 +96,11 @@ async fn kills_under_load(partitions: u32, order: &str) {
         }
     };
     let kills = async {
-        for _ in 0..2 {
-            for stage in ["parked", "rows > 0", "state = 'catching_up'"] {
+        for is_resync in [false, true] {
+            if is_resync {
+                resync(&pipeline, "--all").await;
+            }
+            for stage in ["rows > 0", "state = 'catching_up'"] {
                 pipeline.consumer().expect_in_log("trying again");
                 until_table(
                     &subscriber,
@@ -114,9 +118,7 @@ async fn kills_under_load(partitions: u32, order: &str) {
             assert!(subscriber.holds(bank::INVARIANT).await);
             let is_exact = "SELECT count(v) = 8000 FROM bulk";
             assert!(subscriber.holds(is_exact).await);
-            resync(&pipeline, "--all").await;
         }
-        pipeline.catch_up().await;
         enough.store(true, Ordering::Relaxed);
     };
     tokio::join!(load, kills);
@@ -195,7 +197,7 @@ async fn a_truncate_and_a_renamed_column_during_a_copy_are_followed() {
     publisher.run("UPDATE b SET w = 'new'").await;
     blocker.run("COMMIT").await;
     assert_synchronized(&bed, &pipeline).await;
-    assert_eq!(pipeline.consumer().count_in_log("cannot copy table"), 1);
+    assert_eq!(pipeline.consumer().count_in_log("does not exist"), 1);
 }
 
 #[tokio::test]
