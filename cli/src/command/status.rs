@@ -17,11 +17,12 @@ mod silence;
 use std::time::SystemTime;
 
 use serde_json::{Value, json};
-use walbraid_consumer::holder::{self, Holder};
+use walbraid_consumer::holder::Holder;
 use walbraid_consumer::marks::{self, Mark};
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::status::{self, LaneStatus, PreparedStatus};
 use walbraid_consumer::stream::Stream;
+use walbraid_consumer::table_sync::settled_holders;
 use walbraid_producer::inspect;
 use walbraid_producer::lane::{LaneEnd, inspect_within};
 use walbraid_producer::slot::{self, Slot};
@@ -257,7 +258,7 @@ async fn promptly<T>(
 async fn ask_subscriber(config: &Config) -> Result<Subscriber, Stop> {
     let session = session::subscriber(config, "walbraid status").await?;
     let stream = unknown_stream::require(config, &session).await?;
-    let holders = holder::holders(&session, &stream.name).await;
+    let holders = settled_holders(&session, &stream.name).await;
     let rows = status::read(&session, &stream.name).await;
     let mut lanes = Vec::new();
     for mut row in rows.map_err(Failure::into_stop)? {

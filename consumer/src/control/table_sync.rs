@@ -5,10 +5,12 @@
 
 mod deferred;
 pub(crate) mod gate;
+mod holders;
 mod progress;
 mod request;
 
 pub use deferred::{Deferred, defer, deferred};
+pub use holders::settled_holders;
 pub(crate) use progress::table_name;
 pub use progress::{Progress, State, read};
 pub use request::{Reason, due, is_copied_automatically, request, reset};

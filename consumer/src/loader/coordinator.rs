@@ -22,9 +22,10 @@ use crate::control::table_sync::{State, gate};
 use crate::error::{Failure, Retry, in_time};
 use crate::subscriber::catalog::Session;
 
-/// The shortest time between two reads of the stored state, and what each table adds to it.
-const TICK: Duration = Duration::from_millis(100);
-const TICK_PER_TABLE: Duration = Duration::from_micros(200);
+/// The time between two reads of the stored state. No step starts during a read, so the time grows
+/// with the duration of the last one.
+const TICK_MIN: Duration = Duration::from_millis(100);
+const TICK_MAX: Duration = Duration::from_secs(2);
 
 /// How often marks are checked and the metrics updated.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(1);
@@ -108,12 +109,14 @@ impl<'a> Coordinator<'a> {
                     expects_repairs = in_time(limit, self.survey()).await?;
                     survey_at = Instant::now() + SURVEY_INTERVAL;
                 }
+                let began = Instant::now();
                 let has_work = in_time(limit, self.refresh()).await?;
+                let tick = (10 * began.elapsed()).clamp(TICK_MIN, TICK_MAX);
                 self.exchange().await?;
                 if !has_work && !expects_repairs {
                     return self.finish().await;
                 }
-                tick_at = Instant::now() + TICK + TICK_PER_TABLE * self.tables.len() as u32;
+                tick_at = Instant::now() + tick;
             }
             self.schedule().await?;
             let received = async {

@@ -129,7 +129,7 @@ impl Feed {
         }
     }
 
-    /// The step that stores the held chunk, once its table has begun that copy.
+    /// The step that stores the held chunk, or that begins its copy.
     pub(super) async fn next_job(
         &mut self,
         tables: &mut Tables,
@@ -163,7 +163,7 @@ impl Feed {
         };
         let Some(load) = table.load.as_mut().filter(|load| load.copy == copy) else {
             self.held = Some(chunk);
-            return Ok(None);
+            return Ok(table.begin().map(|job| (request, job)));
         };
         if !load.chunks.insert(number) {
             return Ok(None);

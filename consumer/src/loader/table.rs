@@ -92,6 +92,12 @@ impl SyncTable {
         )
     }
 
+    /// The step that begins the offered copy, unless an earlier step is still running.
+    pub(super) fn begin(&self) -> Option<Job> {
+        let offered = self.offered.as_ref().filter(|_| self.running == 0)?;
+        Some(Job::Begin(offered.clone()))
+    }
+
     /// The next step other than a chunk.
     pub(super) fn next_job(&mut self, reached: Lsn) -> Option<Job> {
         if self.running > 0 || self.is_obsolete {
@@ -99,7 +105,7 @@ impl SyncTable {
         }
         if self.row.state < State::CatchingUp {
             if self.current_load().is_none() {
-                return self.offered.clone().map(Job::Begin);
+                return self.begin();
             }
             // Replaced rows are visible at once, and must not be ahead of the other tables.
             let is_due =

@@ -69,6 +69,11 @@ async fn kills_under_load_lose_and_duplicate_nothing() {
     kills_under_load(1, "total").await;
 }
 
+#[tokio::test]
+async fn kills_are_also_harmless_with_lanes_in_two_processes() {
+    kills_under_load(3, "dependency").await;
+}
+
 async fn kills_under_load(partitions: u32, order: &str) {
     let bed = Bed::new().await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
