@@ -127,7 +127,8 @@ impl SyncTable {
     pub(super) fn finish(&mut self, done: Done) {
         match done {
             Done::Begun(load, lsn) => {
-                tracing::info!(reason = self.row.reason.name(), snapshot = %lsn, "copying table {}", self.row.name);
+                let reason = self.row.reason.name();
+                tracing::info!(reason, snapshot = %lsn, "copying table {}", self.row.name);
                 self.row.state = State::Copying;
                 self.row.is_partial = !self.row.is_staged();
                 self.row.copy = Some(Uuid::from_bytes(load.copy.0));
