@@ -114,7 +114,7 @@ pub mod state {
 /// Re-exports from `control::status`.
 pub mod status {
     pub use crate::control::status::{
-        LaneStatus, PreparedStatus, PreparedTransaction, prepared, reached, read,
+        LaneStatus, PreparedStatus, PreparedTransaction, order, prepared, reached, read,
     };
 }
 

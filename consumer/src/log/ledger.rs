@@ -21,7 +21,9 @@ pub(crate) struct LaneProgress {
     /// The id of the lane's row.
     pub(crate) lane_id: i32,
     pub(crate) position: Position,
-    /// The offset of that link's last record, if it was applied in this epoch.
+    /// At the takeover, the lane was known to have no further link up to here.
+    pub(crate) quiet_until: Lsn,
+    /// The offset of the record at `position`, if it was applied in this epoch.
     pub(crate) offset: Option<i64>,
     pub(crate) commit_time_us: Option<i64>,
     pub(crate) transactions: i64,

@@ -8,6 +8,7 @@ use walbraid_schemas::merge;
 use walbraid_wire::Sql;
 
 use crate::control::layout::{self, Layout};
+use crate::control::status::{self, LaneStatus};
 use crate::control::stream;
 use crate::error::{Failure, in_time};
 use crate::lane::context::LaneContext;
@@ -53,7 +54,9 @@ pub(super) async fn take(
         all.push(take_lane(lane, number, retained.epoch, sql, stop).await?);
     }
     retained.epoch = all.iter().map(|one| one.ownership.epoch).fold(0, i64::max);
+    let mut rows = Vec::new();
     if retained.is_merged {
+        rows = in_time(limit, status::read(sql, &lane.stream.name)).await?;
         let start = merge::start_of(all.iter().map(|one| position(lane, one)));
         taken.applied_lsn = start.end_lsn;
         (taken.claim_offset, taken.options_hash) = (start.claim_offset, start.options_hash);
@@ -62,7 +65,7 @@ pub(super) async fn take(
         taken,
         others: all.iter().skip(1).map(|one| one.ownership).collect(),
         leader_id: layout.leader_id,
-        ledger: retained.is_merged.then(|| ledger(lane, &all)),
+        ledger: retained.is_merged.then(|| ledger(lane, &all, &rows)),
     }))
 }
 
@@ -110,12 +113,14 @@ pub(super) fn position(lane: &LaneContext, taken: &Taken) -> Position {
     }
 }
 
-fn ledger(lane: &LaneContext, all: &[Taken]) -> Ledger {
+fn ledger(lane: &LaneContext, all: &[Taken], rows: &[LaneStatus]) -> Ledger {
     let lanes = all.iter().zip(&lane.lane_metrics);
     let progress = lanes.map(|(taken, (number, metrics))| LaneProgress {
         number: *number,
         lane_id: taken.ownership.lane_id,
         position: position(lane, taken),
+        quiet_until: (rows.iter().find(|row| row.lane == *number))
+            .map_or(taken.applied_lsn, |row| row.quiet_until_lsn),
         offset: None,
         commit_time_us: None,
         transactions: taken.transactions_applied,

@@ -21,7 +21,7 @@ use walbraid_schemas::chain::{self, Position};
 use walbraid_schemas::envelope::{self, DecodeError};
 use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::merge::{Merge, Refused};
-use walbraid_schemas::{Body, Envelope, Stop, StopKind, frame};
+use walbraid_schemas::{Body, Envelope, Lsn, Stop, StopKind, frame};
 
 use super::{
     BATCH_BYTES_MAX, BATCH_RECORDS_MAX, BATCHES_MAX, Batch, HEARTBEAT_BYTES_MAX, PIECE_MS, POLL_MS,
@@ -32,10 +32,13 @@ use crate::log::client::{Clients, ReaderContext};
 use crate::log::filter::Filter;
 use crate::log::ledger::Ledger;
 use crate::log::seek::{Fallback, Start};
-use crate::log::topic;
+use crate::log::{locate, topic};
 
 /// How many lanes are searched at a time. Each search has its own client.
 const SEEKS_MAX: usize = 8;
+
+/// Fewer heartbeats than this are read instead of skipped.
+const SKIP_RECORDS_MIN: i64 = 512;
 
 const TIMEOUT: Duration = Duration::from_millis(PIECE_MS);
 
@@ -80,6 +83,8 @@ pub(crate) struct LaneStart {
     pub(crate) partition: i32,
     pub(crate) position: Position,
     pub(crate) start: Start,
+    /// Heartbeats were skipped as if they had expired, so an error calls for reading them.
+    has_skipped: bool,
 }
 
 impl Reader {
@@ -114,16 +119,40 @@ impl Reader {
                 topic: self.topic.clone(),
                 partition,
             };
-            seeks.push(async move {
-                let start = reader.seek(position, hint).await?;
-                Ok::<_, Failure>(LaneStart {
-                    partition,
-                    position,
-                    start,
-                })
-            });
+            let quiet_until = lane.quiet_until;
+            seeks.push(reader.seek_lane(position, quiet_until, hint));
         }
         stream::iter(seeks).buffered(SEEKS_MAX).try_collect().await
+    }
+
+    async fn seek_lane(
+        self,
+        position: Position,
+        quiet_until: Lsn,
+        hint: Option<i64>,
+    ) -> Result<LaneStart, Failure> {
+        let (beginning, end) = self.ends_of(&position).await?;
+        let search = self.with_looker(end, move |looker| {
+            let look = |offset| looker.look(position.incarnation, offset);
+            let start = locate::locate(&position, beginning..end, hint, look)?;
+            let rest = start.offset + SKIP_RECORDS_MIN..end;
+            let skipped = locate::last_idle_heartbeat(&position, quiet_until, rest, look)?;
+            Ok(LaneStart {
+                partition: looker.partition,
+                position,
+                start: skipped.map_or(start, |offset| Start {
+                    offset,
+                    is_beginning: true,
+                }),
+                has_skipped: skipped.is_some(),
+            })
+        });
+        let found = search.await?;
+        if found.has_skipped {
+            let (lane, offset) = (self.partition, found.start.offset);
+            tracing::info!(lane, offset, "skipping the heartbeats of an idle lane");
+        }
+        Ok(found)
     }
 
     /// Starts the thread that merges. `lane_count` is the number of lanes that the subscriber has.
@@ -332,6 +361,9 @@ impl Merger {
                 Ok(()) => {}
                 Err(Refused::SeekBack) => self.inputs[number].must_seek_back = true,
                 Err(Refused::Reordered) => self.stop = Some(reload()),
+                Err(Refused::Stop(_)) if self.inputs[number].lane.has_skipped => {
+                    self.inputs[number].must_seek_back = true;
+                }
                 Err(Refused::Stop(stop)) => self.fail(number, stop),
             }
         }
@@ -388,6 +420,7 @@ impl Merger {
             .seek(&self.topic, partition, offset, TIMEOUT)?;
         input.filter = Filter::new(Some(position.incarnation), start.offset);
         (input.fallback, input.must_seek_back) = (fallback, false);
+        input.lane.has_skipped = false;
         self.merge.restart(number, place(start));
         Ok(())
     }
