@@ -38,6 +38,8 @@ mod identity;
 mod installation;
 #[path = "scenario/log.rs"]
 mod log;
+#[path = "scenario/members.rs"]
+mod members;
 #[path = "scenario/names.rs"]
 mod names;
 #[path = "scenario/narrowing.rs"]

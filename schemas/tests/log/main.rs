@@ -8,6 +8,7 @@ mod chain;
 mod inventory;
 mod lane;
 mod lane_info;
+mod merge;
 mod others;
 mod publisher;
 mod random;

@@ -1,0 +1,237 @@
+//! Members that die, freeze or disagree; lanes that fail, are added, or outnumber the workers.
+
+use std::time::Duration;
+
+use walbraid_tests::process::Process;
+use walbraid_tests::wait::{PATIENCE, moment, until};
+use walbraid_tests::watch::Watch;
+
+use super::tenants::{DEPENDENCY, IS_PREFIX, TOTAL, Tenants, one_logs};
+
+/// Kills members and the producer, then freezes a member until the group has replaced it.
+async fn kill_and_freeze(mut stream: Tenants, order: &str) -> (Tenants, Vec<Process>) {
+    let settings = [order, "consumer.memory_bytes=8388608"];
+    let load = stream.load();
+    let mut members = vec![stream.member(&settings), stream.member(&settings)];
+    for round in 0..6 {
+        let seen = stream.subscriber.value("SELECT count(*) FROM entry").await;
+        stream
+            .until(&format!("SELECT count(*) > {seen} FROM entry"))
+            .await;
+        let large = format!(
+            "INSERT INTO note SELECT {round} + i % 2 * 101, i, repeat('x', 1000)
+             FROM generate_series(0, 2999) i"
+        );
+        stream
+            .publisher
+            .run(if round == 3 { "TRUNCATE note" } else { &large })
+            .await;
+        moment(Duration::from_millis(rand::random_range(0..600))).await;
+        members.remove(0).kill().await;
+        members.push(stream.member(&settings));
+        if round % 2 == 1 {
+            stream.pipeline.restart_producer().await;
+        }
+        assert!(
+            stream
+                .subscriber
+                .holds("SELECT count(*) % 3000 = 0 FROM note")
+                .await
+        );
+    }
+    stream.pipeline.catch_up().await;
+    let leader = "SELECT member FROM walbraid.lanes WHERE lane = 0";
+    let leader = stream.subscriber.value(leader).await;
+    members.sort_by_key(|member| !leader.ends_with(&format!(":{}", member.pid())));
+    members[0].expect_in_log("WARN").pause();
+    stream.until_applied_by(&[&members[1]]).await;
+    members[0].resume();
+    stream.pipeline.catch_up().await;
+    load.stop().await;
+    stream.pipeline.catch_up().await;
+    (stream, members)
+}
+
+#[tokio::test]
+async fn total_order_shows_a_prefix_under_kills() {
+    let stream = Tenants::start(4).await;
+    let prefix = Watch::start(&stream.bed.subscriber_url, IS_PREFIX).await;
+    let (stream, members) = kill_and_freeze(stream, TOTAL).await;
+    prefix.finish().await;
+    stream.finish(members).await;
+}
+
+#[tokio::test]
+async fn dependency_order_stays_consistent_under_kills() {
+    let (stream, members) = kill_and_freeze(Tenants::start(4).await, DEPENDENCY).await;
+    stream.finish(members).await;
+}
+
+async fn prepare(stream: &Tenants, id: u32) -> String {
+    let gid = format!("'{} note {id}'", stream.bed.name);
+    let sql = format!("BEGIN; INSERT INTO note VALUES ({id}, 0); PREPARE TRANSACTION {gid}");
+    stream.publisher.run(&sql).await;
+    format!("COMMIT PREPARED {gid}")
+}
+
+#[tokio::test]
+async fn the_order_switches_after_a_crash_with_uneven_lanes_and_pending_prepares() {
+    let stream = Tenants::start(4).await;
+    let group = format!("walbraid.{}", stream.bed.name);
+    let member = stream.member(&[DEPENDENCY, "consumer.lock_timeout_ms=0"]);
+    stream.publisher.run("CALL move(1, 1)").await;
+    let commit = prepare(&stream, 1).await;
+    stream.publisher.run("CALL move(0, 0)").await;
+    stream.pipeline.catch_up().await;
+
+    let blocker = stream.bed.subscriber().await;
+    blocker
+        .run("BEGIN; SELECT FROM account WHERE tenant = 0 FOR UPDATE")
+        .await;
+    let unapplied = stream.bed.topic.end_after(1).await;
+    for tenant in [0, 1, 2, 3].repeat(5) {
+        stream
+            .publisher
+            .run(&format!("CALL move({tenant}, {tenant})"))
+            .await;
+    }
+    stream.until("SELECT count(*) = 2 * 17 FROM entry").await;
+    stream
+        .pipeline
+        .run(&["wait", "--timeout", "2"])
+        .await
+        .expect(3);
+    let committed = async || stream.bed.topic.committed(&group).await;
+    assert!(until("an offset is committed", PATIENCE, committed).await < unapplied);
+    member.kill().await;
+    blocker.run("ROLLBACK").await;
+
+    stream.publisher.run(&commit).await;
+    let commit = prepare(&stream, 2).await;
+    let member = stream.member(&[TOTAL]);
+    stream.pipeline.catch_up().await;
+    stream.bed.assert_equal().await;
+    let advanced = async || committed().await.filter(|offset| *offset >= unapplied);
+    until("the offset follows", PATIENCE, advanced).await;
+    member.kill().await;
+
+    stream.publisher.run(&commit).await;
+    let member = stream.member(&[DEPENDENCY]);
+    stream
+        .until("SELECT count(*) = 0 FROM walbraid.prepared")
+        .await;
+    stream.finish([member]).await;
+}
+
+#[tokio::test]
+async fn members_that_disagree_follow_the_one_with_partition_zero() {
+    let stream = Tenants::start(4).await;
+    let load = stream.load();
+    let mut members = Vec::new();
+    for order in [TOTAL, DEPENDENCY] {
+        let mut member = stream.member(&[order]);
+        member.expect_in_log("following that member");
+        members.push(member);
+        stream.pipeline.catch_up().await;
+    }
+    one_logs(&members, "partition 0").await;
+    stream.pipeline.catch_up().await;
+    members.remove(0).terminate().await;
+    stream.until_applied_by(&[&members[0]]).await;
+    members.push(stream.member(&[TOTAL]));
+    members[1].expect_in_log("following that member");
+    one_logs(&members, "following that member").await;
+    load.stop().await;
+    stream.finish(members).await;
+}
+
+#[tokio::test]
+async fn a_failed_or_blocked_lane_does_not_hold_up_lanes_that_share_its_engine() {
+    let stream = Tenants::start(4).await;
+    let mut member = stream.member(&[DEPENDENCY, "consumer.workers_total=2"]);
+    member.expect_in_log("other lanes continue");
+    member.expect_in_log("retrying a target transaction");
+    let write = async |tenants: &[(u32, u32)]| {
+        for (a, b) in tenants {
+            stream.publisher.run(&format!("CALL move({a}, {b})")).await;
+        }
+    };
+    write(&[(0, 0)]).await;
+    stream.pipeline.catch_up().await;
+    stream
+        .subscriber
+        .run("ALTER TABLE entry ADD CONSTRAINT no CHECK (n <> 2)")
+        .await;
+    write(&[(1, 1), (3, 3), (2, 2), (3, 1)]).await;
+    stream
+        .until("SELECT array_agg(DISTINCT n) = '{1,3,4}' FROM entry")
+        .await;
+    stream
+        .until("SELECT state = 'stopped' FROM walbraid.lanes WHERE lane = 1")
+        .await;
+    let lanes = stream.status().await;
+    assert_eq!(lanes[1]["stop"], "row-refused");
+    assert_eq!(lanes[2]["state"], "running");
+    stream
+        .pipeline
+        .run(&["wait", "--timeout", "1"])
+        .await
+        .expect(4);
+    stream
+        .subscriber
+        .run("ALTER TABLE entry DROP CONSTRAINT no")
+        .await;
+    stream.until("SELECT count(*) = 2 * 5 FROM entry").await;
+
+    let blocker = stream.bed.subscriber().await;
+    blocker
+        .run("BEGIN; SELECT FROM account WHERE tenant = 0 FOR UPDATE")
+        .await;
+    write(&[(0, 0), (2, 2)]).await;
+    stream
+        .until("SELECT max(n) = 7 AND count(*) = 2 * 6 FROM entry")
+        .await;
+    blocker.run("ROLLBACK").await;
+    stream.finish([member]).await;
+}
+
+#[tokio::test]
+async fn lanes_are_added_under_load_until_they_outnumber_workers_and_origins() {
+    let mut stream = Tenants::start(1).await;
+    let settings = [DEPENDENCY, "consumer.workers_total=2"];
+    let mut members = [stream.member(&settings), stream.member(&settings)];
+    for member in &mut members {
+        member.expect_in_log("more partitions than");
+    }
+    let load = stream.load();
+    for lanes in [3, 64] {
+        stream.pipeline.catch_up().await;
+        let setting = format!("kafka.partitions={lanes}");
+        stream.pipeline.producer.take().unwrap().terminate().await;
+        let producer = Process::start(&stream.pipeline.config, &["produce", "--set", &setting]);
+        stream.pipeline.producer = Some(producer);
+        let used = "count(*) FILTER (WHERE transactions_applied > 0)";
+        stream
+            .until(&format!("SELECT {used} = {lanes} FROM walbraid.lanes"))
+            .await;
+        stream.until_applied_by(&[&members[0], &members[1]]).await;
+    }
+    load.stop().await;
+    assert_eq!(stream.status().await.len(), 64);
+    stream
+        .until(
+            "SELECT count(*) FILTER (WHERE application_name ~ ' worker ') = 4 AND count(*) <= 25
+         FROM pg_stat_activity WHERE datname = current_database()",
+        )
+        .await;
+    let origins = "SELECT count(*) FROM pg_replication_origin WHERE roname ~ current_database()";
+    assert!(
+        stream
+            .subscriber
+            .holds(&format!("SELECT ({origins}) <= 10"))
+            .await
+    );
+    let (pipeline, bed) = stream.finish(members).await;
+    pipeline.run(&["teardown"]).await.expect(0);
+    assert_eq!(bed.subscriber().await.value(origins).await, "0");
+}
