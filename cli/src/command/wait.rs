@@ -179,7 +179,9 @@ impl<'a> Waiting<'a> {
                         Instant::now() < old_stops_end
                             && (row.is_of_producer() || old_stops.contains(&(row.lane, row.since)))
                     };
-                    let mut rows = lanes.iter().map(|(row, _)| row);
+                    // A lane that stopped after the position does not hold up the other lanes.
+                    let awaited = lanes.iter().filter(|(_, at)| is_reached || !counts(at));
+                    let mut rows = awaited.map(|(row, _)| row);
                     if let Some(stop) =
                         rows.find_map(|row| self.stopped(row).filter(|_| !is_old(row)))
                     {
@@ -214,12 +216,15 @@ impl<'a> Waiting<'a> {
             return Err(Stop::new(StopKind::NotSetUp, message).hint("Run walbraid setup."));
         }
         let mut lanes = Vec::with_capacity(rows.len());
+        // Once one lane is behind, asking for the others' newest progress changes nothing.
+        let mut is_behind = false;
         for row in rows {
             let mut reached = row.reached_lsn();
-            if reached < self.lsn {
+            if reached < self.lsn && !is_behind {
                 let flushed = progress::flushed(subscriber, &self.stream, row.lane).await;
                 reached = reached.max(flushed.unwrap_or_default());
             }
+            is_behind |= reached < self.lsn;
             lanes.push((row, reached));
         }
         Ok(lanes)

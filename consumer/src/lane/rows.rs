@@ -41,7 +41,6 @@ impl BundleRows {
     ) -> Result<(), Failure> {
         self.ledger.flushed(flushed);
         let lanes = self.ledger.lanes();
-        update_metrics(&lanes);
         let has_applied = self.ledger.has_advanced();
         let (state, since) = match &self.failure {
             Some(stop) if !has_applied && !matches!(row.state, LaneState::Stopped(_)) => {
@@ -53,6 +52,7 @@ impl BundleRows {
         let reason = state.reason().map(|reason| reason.text()).or(large);
         let quiet = row.quiet_until_lsn.filter(|_| flushed >= row.applied_lsn);
         let reached = self.ledger.oldest_pending().max(quiet).unwrap_or(flushed);
+        update_metrics(&lanes, reached);
         let written = sql
             .execute(
                 UPDATE,
@@ -84,11 +84,16 @@ fn column<T>(lanes: &[LaneProgress], value: fn(&LaneProgress) -> T) -> Vec<T> {
     lanes.iter().map(value).collect()
 }
 
-/// The engine reports its lag under the bundle's first lane. The other lanes share that lag.
-fn update_metrics(lanes: &[LaneProgress]) {
+/// The engine reports its lag under the bundle's first lane. The other lanes share that lag. The
+/// positions include heartbeats, or an idle lane would seem to fall behind.
+fn update_metrics(lanes: &[LaneProgress], reached: Lsn) {
     for lane in lanes {
-        lane.metrics.applied_lsn.set(lane.position.end_lsn.0);
-        lane.metrics.flushed_lsn.set(lane.position.end_lsn.0);
+        lane.metrics
+            .applied_lsn
+            .set(lane.position.end_lsn.max(reached).0);
+        lane.metrics
+            .flushed_lsn
+            .set(lane.position.end_lsn.max(reached).0);
     }
     if let Some((first, others)) = lanes.split_first() {
         for lane in others {

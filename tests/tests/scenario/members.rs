@@ -36,9 +36,10 @@ async fn total_order_merges_all_lanes_and_a_second_member_says_why_it_is_idle() 
     assert_eq!(lanes.len(), 4);
     for lane in &lanes {
         assert_eq!(lane["state"], "running", "{lane}");
-        assert_eq!(lane["order"], "total");
         assert_eq!(lane["consumer"], lanes[0]["consumer"]);
     }
+    let status = stream.pipeline.run(&["status"]).await.expect(0).stdout;
+    assert!(status.contains("4 lanes in total order"), "{status}");
     prefix.finish().await;
     stream.finish(members).await;
 }

@@ -2,9 +2,11 @@
 
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::status;
+use walbraid_producer::config::Kafka;
 use walbraid_producer::inspect::Sample;
+use walbraid_producer::lane::layout;
 use walbraid_producer::slot;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::finding::{Finding, Standing};
 use walbraid_schemas::{Lsn, RECREATE_STREAM, Stop, StopKind};
 
 use crate::config::Config;
@@ -15,7 +17,52 @@ const RECORDS: &str = "kafka: unapplied records";
 
 /// Checks a stream that is set up and whose topic can be read.
 pub(super) async fn check(config: &Config, has_registry: bool) -> Vec<Finding> {
-    let kafka = &config.producer.kafka;
+    let mut kafka = config.producer.kafka.clone();
+    let mut findings = check_lane(config, &kafka, has_registry).await;
+    match lane_count(config).await {
+        Ok(count) => {
+            for lane in 1..count {
+                kafka.lane = lane.cast_signed();
+                for finding in check_lane(config, &kafka, has_registry).await {
+                    keep_worst(&mut findings, finding);
+                }
+            }
+        }
+        Err(stop) => keep_worst(&mut findings, Finding::error(RECORDS, stop)),
+    }
+    findings
+}
+
+/// The lanes that have a position on the subscriber or, without it, those in the topic.
+async fn lane_count(config: &Config) -> Result<u32, Stop> {
+    if !config.sides.subscriber {
+        return Ok(layout(&config.producer.kafka)
+            .await?
+            .map_or(1, |layout| layout.lanes));
+    }
+    let subscriber = session::subscriber(config, "walbraid check").await?;
+    let rows = status::read(&subscriber, &config.stream).await;
+    Ok(rows.map_err(Failure::into_stop)?.len() as u32)
+}
+
+/// Keeps one finding for each subject, however many lanes there are.
+fn keep_worst(findings: &mut Vec<Finding>, next: Finding) {
+    let severity = |finding: &Finding| match finding.standing {
+        Standing::Good(_) => 0,
+        Standing::Warning { .. } => 1,
+        Standing::Error(_) => 2,
+    };
+    match findings
+        .iter_mut()
+        .find(|known| known.subject == next.subject)
+    {
+        Some(known) if severity(known) < severity(&next) => *known = next,
+        Some(_) => {}
+        None => findings.push(next),
+    }
+}
+
+async fn check_lane(config: &Config, kafka: &Kafka, has_registry: bool) -> Vec<Finding> {
     let sample = match Sample::read(kafka).await {
         Ok(sample) => sample,
         Err(stop) => return vec![Finding::error(RECORDS, stop)],
@@ -24,7 +71,7 @@ pub(super) async fn check(config: &Config, has_registry: bool) -> Vec<Finding> {
     // Without the subscriber, every record may be unapplied.
     let mut applied = Lsn::INVALID;
     if config.sides.subscriber {
-        match retention(config, &sample).await {
+        match retention(config, kafka, &sample).await {
             Ok((finding, lsn)) => {
                 findings.push(finding);
                 applied = lsn;
@@ -48,15 +95,16 @@ pub(super) async fn check(config: &Config, has_registry: bool) -> Vec<Finding> {
 }
 
 /// Compares the start of the topic with the subscriber's position, which it also returns.
-async fn retention(config: &Config, sample: &Sample) -> Result<(Finding, Lsn), Stop> {
-    let (topic, lane) = (
-        &config.producer.kafka.topic,
-        config.producer.kafka.lane.unsigned_abs(),
-    );
+async fn retention(
+    config: &Config,
+    kafka: &Kafka,
+    sample: &Sample,
+) -> Result<(Finding, Lsn), Stop> {
+    let (topic, lane) = (&kafka.topic, kafka.lane.unsigned_abs());
     let subscriber = session::subscriber(config, "walbraid check").await?;
     let stream = unknown_stream::require(config, &subscriber).await?;
     let applied = progress::applied(&subscriber, &stream.name, lane).await?;
-    let applied = applied.unwrap_or_default().max(stream.start_lsn);
+    let applied = applied.unwrap_or(stream.start_lsn);
     let mut is_complete = sample.reaches_back_to(stream.incarnation, applied);
     // If the topic is empty, only the slot shows how far its records went.
     if is_complete.is_none()

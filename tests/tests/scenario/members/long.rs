@@ -235,3 +235,22 @@ async fn lanes_are_added_under_load_until_they_outnumber_workers_and_origins() {
     pipeline.run(&["teardown"]).await.expect(0);
     assert_eq!(bed.subscriber().await.value(origins).await, "0");
 }
+
+#[tokio::test]
+async fn a_restart_skips_the_heartbeats_of_an_idle_lane_but_not_its_next_transaction() {
+    let stream = Tenants::start(2).await;
+    let member = stream.member(&[]);
+    stream.publisher.run("CALL move(0, 0)").await;
+    stream.publisher.run("CALL move(1, 1)").await;
+    // Each TRUNCATE puts a heartbeat into the other lane.
+    let truncates = "DO $$ BEGIN FOR i IN 1..700 LOOP TRUNCATE note; COMMIT; END LOOP; END $$";
+    stream.publisher.run(truncates).await;
+    stream.pipeline.catch_up().await;
+    member.terminate().await;
+    stream.publisher.run("CALL move(0, 0)").await;
+    stream.publisher.run("CALL move(1, 1)").await;
+    let member = stream.member(&[]);
+    member.wait_for_log("skipping the heartbeats").await;
+    stream.pipeline.run(&["check"]).await.expect(0);
+    stream.finish([member]).await;
+}
