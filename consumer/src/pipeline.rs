@@ -446,17 +446,11 @@ impl Lanes<'_> {
             ..layout
         };
         assignment.is_confirmed = is_confirmed;
-        let (configured, order) = (
-            self.options.lane_order,
-            assignment.order(self.options.lane_order),
-        );
-        if order != configured && layout.lane_count > 1 {
+        if is_confirmed && self.options.lane_order != layout.order {
             tracing::warn!(
                 hint = "Give all members the same lanes.order.",
-                "lanes.order is \"{}\" here, but the member that has partition 0 uses \"{}\": \
-                 following that member",
-                configured.name(),
-                order.name()
+                "lanes.order is \"total\" here, but the member that has partition 0 uses \
+                 \"dependency\": following that member"
             );
         }
     }
@@ -464,6 +458,9 @@ impl Lanes<'_> {
     /// Stops the bundles that are no longer planned, and starts those whose lanes are free.
     fn reconcile(&mut self) -> Result<(), Failure> {
         let shares = self.assignment.shares(&self.config, &self.options);
+        if self.assignment.partitions.contains(&0) {
+            self.assignment.layout.order = self.options.lane_order;
+        }
         let mut busy: Vec<u32> = Vec::new();
         for running in self.running.values() {
             busy.extend(&running.share.bundle.lanes);

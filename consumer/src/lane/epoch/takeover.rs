@@ -1,6 +1,7 @@
 //! Takes over all lanes of a bundle, after checking that the bundle still fits the stream.
 
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 use walbraid_schemas::chain::Position;
@@ -15,6 +16,9 @@ use crate::lane::context::LaneContext;
 use crate::lane::retained::Retained;
 use crate::log::ledger::{LaneProgress, Ledger};
 use crate::subscriber::fence::{self, LaneKey, Ownership, Taken};
+
+/// The pause before a bundle ends to be planned again. Lane 0 may be about to store its order.
+const REPLAN_DELAY: Duration = Duration::from_millis(100);
 
 /// A bundle whose lanes this process owns.
 pub(super) struct Owned {
@@ -39,6 +43,7 @@ pub(super) async fn take(
     let layout = in_time(limit, read_layout(lane, retained, sql)).await?;
     let is_overruled = !bundle.is_leader() && layout.order != bundle.order;
     if layout.lane_count != bundle.lane_count || is_overruled {
+        tokio::time::sleep(REPLAN_DELAY).await;
         return Ok(ControlFlow::Break(layout));
     }
     let mut taken = take_lane(lane, lane.number, retained.epoch, sql, stop).await?;

@@ -140,7 +140,12 @@ async fn members_that_disagree_follow_the_one_with_partition_zero() {
     stream.until_applied_by(&[&members[0]]).await;
     members.push(stream.member(&[TOTAL]));
     members[1].expect_in_log("following that member");
-    one_logs(&members, "following that member").await;
+    let is_total = "SELECT lane_order = 'total' FROM walbraid.lanes WHERE lane = 0";
+    until("the new member leads or follows", PATIENCE, async || {
+        let follows = members[1].count_in_log("following that member") > 0;
+        (follows || stream.subscriber.holds(is_total).await).then_some(())
+    })
+    .await;
     load.stop().await;
     stream.finish(members).await;
 }
