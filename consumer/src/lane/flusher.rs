@@ -36,7 +36,7 @@ use crate::config::Ack;
 use crate::control::conflicts::Keeper;
 use crate::control::explain::Explainer;
 use crate::control::recording::requests::Desk;
-use crate::control::state::LaneRow;
+use crate::control::state::{LaneRow, LaneState};
 use crate::control::status;
 use crate::control::table_sync::gate::GateWatch;
 use crate::error::{Cause, Failure, in_time};
@@ -151,8 +151,7 @@ impl Flusher {
                     last = Instant::now();
                 }
                 Woken::End => {
-                    let state = self.row.borrow().state.clone();
-                    in_time(self.answer_limit, self.conflicts.finish(&self.sql, &state)).await?;
+                    in_time(self.answer_limit, self.record_failure()).await?;
                     self.acknowledge().await?;
                     self.write_row().await?;
                     if self.desk.has_news() {
@@ -189,6 +188,18 @@ impl Flusher {
                 }
             }
         }
+    }
+
+    /// Records the transaction that stopped the engine, under its own lane.
+    async fn record_failure(&mut self) -> Result<(), Failure> {
+        let (row, bundle) = (self.row.borrow().clone(), self.bundle.as_ref());
+        let lane = bundle.and_then(|bundle| bundle.ledger.lane_after(row.applied_lsn));
+        let retried = bundle.and_then(|bundle| bundle.failure.clone());
+        let is_retry = retried.is_some_and(|stop| row.state == LaneState::Stopped(stop));
+        let lane = lane.unwrap_or(self.lane);
+        self.conflicts
+            .finish(&self.sql, &row.state, lane, is_retry)
+            .await
     }
 
     /// Maintains the stream's store of prepared transactions, which belongs to lane 0.

@@ -114,8 +114,14 @@ impl Keeper {
         self.tolerate(pruned.map(drop))
     }
 
-    /// If a transaction has stopped the lane, records it and its conflict.
-    pub(crate) async fn finish(&mut self, sql: &Sql, state: &LaneState) -> Result<(), Failure> {
+    /// If a transaction has stopped `lane`, records it and, unless this was a retry, its conflict.
+    pub(crate) async fn finish(
+        &mut self,
+        sql: &Sql,
+        state: &LaneState,
+        lane: u32,
+        is_retry: bool,
+    ) -> Result<(), Failure> {
         let LaneState::Stopped(stop) = state else {
             return Ok(());
         };
@@ -124,10 +130,11 @@ impl Keeper {
         };
         let skip = Skip { xid, commit_lsn };
         let offered = skip
-            .offer(sql, &self.config.stream, self.lane, &stop.message)
+            .offer(sql, &self.config.stream, lane, &stop.message)
             .await;
         self.tolerate(offered)?;
-        let Some((conflict, record)) = self.inbox.take_unresolved(commit_lsn) else {
+        let Some((conflict, record)) = self.inbox.take_unresolved(commit_lsn).filter(|_| !is_retry)
+        else {
             return Ok(());
         };
         self.metrics.conflicts(conflict).inc();

@@ -201,6 +201,53 @@ async fn a_failed_or_blocked_lane_does_not_hold_up_lanes_that_share_its_engine()
 }
 
 #[tokio::test]
+async fn a_conflict_in_a_lane_that_is_behind_can_be_skipped_in_either_order() {
+    let stream = Tenants::start(2).await;
+    stream
+        .subscriber
+        .run("INSERT INTO note VALUES (1, 1), (1, 2)")
+        .await;
+    for row in ["0, 0", "1, 1", "1, 2", "0, 1"] {
+        stream
+            .publisher
+            .run(&format!("INSERT INTO note VALUES ({row})"))
+            .await;
+    }
+    let skip = async |failures: u32| {
+        let from = "FROM walbraid.failed_transactions";
+        stream
+            .until(&format!("SELECT count(*) = {failures} {from}"))
+            .await;
+        let lsn = stream
+            .subscriber
+            .value(&format!("SELECT max(commit_lsn) {from}"))
+            .await;
+        stream
+            .pipeline
+            .run(&["skip", "--lsn", &lsn])
+            .await
+            .expect(0);
+    };
+    let mut member = stream.member(&[DEPENDENCY]);
+    member
+        .expect_in_log("other lanes continue")
+        .expect_in_log("skip");
+    skip(1).await;
+    stream
+        .until("SELECT count(*) = 2 FROM walbraid.failed_transactions")
+        .await;
+    stream.until("SELECT count(*) = 4 FROM note").await;
+    member.terminate().await;
+    let mut member = stream.member(&[TOTAL]);
+    assert_ne!(member.expect_in_log("ERROR").end().await, 0);
+    skip(2).await;
+    let mut member = stream.member(&[TOTAL]);
+    member.expect_in_log("skip");
+    stream.until_applied_by(&[&member]).await;
+    stream.finish([member]).await;
+}
+
+#[tokio::test]
 async fn lanes_are_added_under_load_until_they_outnumber_workers_and_origins() {
     let mut stream = Tenants::start(1).await;
     let settings = [DEPENDENCY, "consumer.workers_total=2"];
