@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
+use walbraid_tests::bank;
+use walbraid_tests::bed::Bed;
 use walbraid_tests::process::Process;
+use walbraid_tests::stack::{Server, Stack};
 use walbraid_tests::wait::{PATIENCE, moment, until};
 use walbraid_tests::watch::Watch;
 
@@ -305,4 +308,50 @@ async fn a_restart_skips_the_heartbeats_of_an_idle_lane_but_not_its_next_transac
     member.wait_for_log("skipping the heartbeats").await;
     stream.pipeline.run(&["check"]).await.expect(0);
     stream.finish([member]).await;
+}
+
+#[tokio::test]
+async fn sixteen_lanes_survive_crashes_of_a_subscriber_with_default_limits() {
+    let bed = Bed::on(Stack::own(18, 18).await).await;
+    bed.both(bank::SCHEMA).await;
+    for setting in [
+        "max_active_replication_origins = 10",
+        "max_connections = 100",
+        "wal_writer_delay = '10s'",
+    ] {
+        bed.subscriber()
+            .await
+            .run(&format!("ALTER SYSTEM SET {setting}"))
+            .await;
+    }
+    bed.stack.stop(Server::Subscriber).await;
+    bed.stack.start(Server::Subscriber).await;
+    let mut config = bed.config();
+    config
+        .set("kafka", "partitions", 16)
+        .text("lanes", "key", "id")
+        .set("consumer", "workers", 4)
+        // A crash then takes back commits that have returned.
+        .set("consumer", "flush_interval_ms", 2000);
+    let mut pipeline = bed.set_up(&config).await;
+    pipeline.start_producer();
+    bank::open(&bed.publisher().await).await;
+    for order in [TOTAL, DEPENDENCY] {
+        let start = |()| Process::start(&pipeline.config, &["consume", "--set", order]);
+        let members = [(); 2].map(start);
+        pipeline.catch_up().await;
+        bank::load(&bed.publisher_url, rand::random(), 1, 300).await;
+        bed.stack.kill(Server::Subscriber).await;
+        bed.stack.start(Server::Subscriber).await;
+        let watch = Watch::start(&bed.subscriber_url, bank::INVARIANT).await;
+        pipeline.catch_up().await;
+        watch.finish().await;
+        bed.assert_equal().await;
+        for mut member in members {
+            assert_eq!(member.count_in_log("no replication origin is free"), 0);
+            member.expect_in_log("WARN");
+            member.terminate().await;
+        }
+    }
+    pipeline.terminate().await;
 }
