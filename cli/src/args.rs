@@ -4,6 +4,7 @@
 //! A usage error ends with exit code 2, as a configuration error does.
 
 mod conflicts;
+pub(crate) mod diagnosis;
 pub(crate) mod install;
 
 use std::path::PathBuf;
@@ -88,6 +89,8 @@ pub(crate) enum Command {
     Conflicts(Conflicts),
     /// Skips the transaction that stopped the stream, and keeps its changes for inspection
     Skip(Skip),
+    /// Lists what holds back vacuum, WAL or locks on each server, and how to fix it
+    Doctor(diagnosis::Doctor),
     /// Waits until the subscriber has caught up with the publisher
     Wait(Wait),
     /// Requests a new copy of tables; --all also recovers from a lost slot or topic

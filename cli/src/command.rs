@@ -3,6 +3,7 @@
 pub(crate) mod check;
 pub(crate) mod conflicts;
 pub(crate) mod dag;
+pub(crate) mod doctor;
 pub(crate) mod explain;
 pub(crate) mod generate;
 pub(crate) mod init;

@@ -21,6 +21,7 @@ use walbraid_schemas::{Stop, StopKind};
 
 use crate::command::check;
 use crate::command::dag;
+use crate::command::doctor;
 use crate::command::explain;
 use crate::command::generate;
 use crate::command::init;
@@ -64,6 +65,11 @@ fn execute(
     shared: &args::Shared,
     format: args::LogFormat,
 ) -> ExitCode {
+    if let Command::Doctor(options) = &command
+        && let Some(url) = &options.url
+    {
+        return end(format, runtime.block_on(doctor::run_on(url, options)));
+    }
     let result = match command {
         Command::Demo(options) if options.only.is_none() => runtime
             .block_on(demo::run(&options))
@@ -96,6 +102,7 @@ fn needs(command: &Command) -> Sides {
         Command::Check(_) | Command::Status(_) => Sides::EITHER,
         Command::Init(_) | Command::Completions(_) | Command::Man(_) => Sides::EITHER,
         Command::Run => Sides::BOTH,
+        Command::Doctor(_) => Sides::EITHER,
         Command::Produce => Sides::PUBLISHER,
         Command::Consume | Command::Explain(_) | Command::Dag(_) | Command::MarkSynced(_) => {
             Sides::SUBSCRIBER
@@ -126,6 +133,7 @@ async fn run(command: Command, config: config::Config) -> Result<ExitCode, Stop>
         Command::Conflicts(options) => command::conflicts::run(&config, &options).await,
         Command::Skip(options) => command::skip::run(&config, options.lsn).await,
         Command::Dag(options) => dag::run(&config, &options).await,
+        Command::Doctor(options) => return doctor::run(&config, &options).await,
         Command::Wait(options) => wait::run(&config, &options).await,
         Command::Resync(options) => resync::run(&config, &options).await,
         Command::MarkSynced(options) => mark_synced::run(&config, &options).await,

@@ -7,3 +7,4 @@ pub(crate) mod log;
 pub(crate) mod output;
 pub(crate) mod prompt;
 pub(crate) mod time;
+pub(crate) mod verdict;

@@ -28,6 +28,8 @@ mod demo;
 mod dependence;
 #[path = "scenario/dependency_order.rs"]
 mod dependency_order;
+#[path = "scenario/doctor.rs"]
+mod doctor;
 #[path = "scenario/exclusion.rs"]
 mod exclusion;
 #[path = "scenario/fan_out.rs"]

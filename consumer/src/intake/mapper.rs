@@ -45,6 +45,7 @@ use crate::config::{Apply, Options, Subscriber};
 use crate::control::marks::Marker;
 use crate::control::table_sync::gate::ParkedTables;
 use crate::error::{Failure, Retry, Trouble, in_time};
+use crate::intake::index_watch::IndexWatch;
 use crate::intake::narrowing::Detector;
 use crate::intake::relation_cache::Known;
 use crate::intake::skipped::Skipped;
@@ -109,6 +110,7 @@ pub(crate) struct RecordMapper {
     skipped: Skipped,
     parked: ParkedTables,
     detection: Option<conflicts::Detection>,
+    indexes: IndexWatch,
     narrowing: Detector,
     marks: Marker,
     /// Where the lane stood when reading began.
@@ -168,6 +170,7 @@ impl RecordMapper {
             skipped: Skipped::default(),
             parked: ParkedTables::default(),
             detection: None,
+            indexes: IndexWatch::default(),
             narrowing: Detector::default(),
             marks,
             position: None,
@@ -542,17 +545,18 @@ impl RecordMapper {
         if watched.is_empty() {
             return Ok(());
         }
-        let session = self.session.take();
+        let (session, limit) = (self.session.take(), self.answer_limit);
         let answer = async {
             let session = match session {
                 Some(session) => session,
                 None => self.open().await?,
             };
             let seen = session.fingerprints(&watched).await?;
+            self.indexes.check(&session, &self.known).await;
             Ok((session, seen))
         };
         let answer = tokio::select! {
-            answer = in_time(self.answer_limit, answer) => answer,
+            answer = in_time(limit, answer) => answer,
             () = outlet.stop.cancelled() => return Err(Failure::Shutdown),
         };
         match answer {

@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 
 use tokio_postgres::types::Oid;
-use walbraid_apply::mapping::Target;
+use walbraid_apply::mapping::{Mapped, Target};
 use walbraid_schemas::envelope::TableRef;
 
 use crate::config::Options;
@@ -64,6 +64,13 @@ impl Known {
         }
         self.places.insert(table, Place { target, relation });
         has_changed
+    }
+
+    /// The tables that are mapped to a relation.
+    pub(crate) fn mapped(&self) -> impl Iterator<Item = &Mapped> {
+        self.places
+            .values()
+            .filter_map(|place| place.target.as_deref().ok())
     }
 
     /// The relations that are watched.
