@@ -91,6 +91,12 @@ pub(crate) enum Command {
     Skip(Skip),
     /// Lists what holds back vacuum, WAL or locks on each server, and how to fix it
     Doctor(diagnosis::Doctor),
+    /// Compares the tables of both servers at the same LSN, while writes continue
+    Verify(diagnosis::Verify),
+    /// Prints the topic's transactions with table and column names
+    Tail(diagnosis::Tail),
+    /// Drains the stream, sets the sequences, and says whether it is safe to switch
+    Cutover(diagnosis::Cutover),
     /// Waits until the subscriber has caught up with the publisher
     Wait(Wait),
     /// Requests a new copy of tables; --all also recovers from a lost slot or topic

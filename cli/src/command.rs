@@ -1,7 +1,8 @@
-//! The subcommands. No command imports another.
+//! The subcommands. Only `cutover`, which runs `wait` and `verify`, imports other commands.
 
 pub(crate) mod check;
 pub(crate) mod conflicts;
+pub(crate) mod cutover;
 pub(crate) mod dag;
 pub(crate) mod doctor;
 pub(crate) mod explain;
@@ -13,5 +14,7 @@ pub(crate) mod run;
 pub(crate) mod setup;
 pub(crate) mod skip;
 pub(crate) mod status;
+pub(crate) mod tail;
 pub(crate) mod teardown;
+pub(crate) mod verify;
 pub(crate) mod wait;

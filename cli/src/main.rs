@@ -20,6 +20,7 @@ use clap::Parser;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::command::check;
+use crate::command::cutover;
 use crate::command::dag;
 use crate::command::doctor;
 use crate::command::explain;
@@ -30,7 +31,9 @@ use crate::command::resync;
 use crate::command::run;
 use crate::command::setup;
 use crate::command::status;
+use crate::command::tail;
 use crate::command::teardown;
+use crate::command::verify;
 use crate::command::wait;
 use crate::config::Sides;
 use crate::report::log;
@@ -102,6 +105,8 @@ fn needs(command: &Command) -> Sides {
         Command::Check(_) | Command::Status(_) => Sides::EITHER,
         Command::Init(_) | Command::Completions(_) | Command::Man(_) => Sides::EITHER,
         Command::Run => Sides::BOTH,
+        Command::Verify(_) | Command::Cutover(_) => Sides::BOTH,
+        Command::Tail(_) => Sides::NEITHER,
         Command::Doctor(_) => Sides::EITHER,
         Command::Produce => Sides::PUBLISHER,
         Command::Consume | Command::Explain(_) | Command::Dag(_) | Command::MarkSynced(_) => {
@@ -133,6 +138,9 @@ async fn run(command: Command, config: config::Config) -> Result<ExitCode, Stop>
         Command::Conflicts(options) => command::conflicts::run(&config, &options).await,
         Command::Skip(options) => command::skip::run(&config, options.lsn).await,
         Command::Dag(options) => dag::run(&config, &options).await,
+        Command::Verify(options) => return verify::run(&config, &options).await,
+        Command::Cutover(options) => return cutover::run(&config, &options).await,
+        Command::Tail(options) => tail::run(&config, &options).await,
         Command::Doctor(options) => return doctor::run(&config, &options).await,
         Command::Wait(options) => wait::run(&config, &options).await,
         Command::Resync(options) => resync::run(&config, &options).await,

@@ -3,6 +3,7 @@
 pub mod conflicts;
 pub(crate) mod explain;
 pub mod fan_out;
+pub mod hold;
 pub(crate) mod layout;
 pub mod marks;
 pub(crate) mod reason;

@@ -11,5 +11,6 @@ mod published;
 pub mod sequences;
 pub mod server;
 pub mod tables;
+pub mod tail;
 
 pub use published::Published;

@@ -24,6 +24,7 @@ pub use compat::*;
 pub use config::{Config, Options};
 pub use control::conflicts;
 pub use control::fan_out;
+pub use control::hold;
 pub use control::marks;
 pub use control::recovery as stream_recovery;
 pub use control::table_sync;

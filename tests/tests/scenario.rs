@@ -84,11 +84,15 @@ mod table_checks;
 mod table_sync;
 #[path = "scenario/tables.rs"]
 mod tables;
+#[path = "scenario/tail.rs"]
+mod tail;
 #[path = "scenario/transactions.rs"]
 mod transactions;
 #[path = "scenario/truncate.rs"]
 mod truncate;
 #[path = "scenario/values.rs"]
 mod values;
+#[path = "scenario/verify.rs"]
+mod verify;
 #[path = "scenario/versions.rs"]
 mod versions;

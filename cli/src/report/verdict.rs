@@ -9,6 +9,8 @@ use std::process::ExitCode;
 pub(crate) enum Verdict {
     Warning = 5,
     Critical = 6,
+    Different = 7,
+    Unsafe = 8,
 }
 
 impl From<Verdict> for ExitCode {

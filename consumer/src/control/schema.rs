@@ -27,6 +27,7 @@ pub const STEPS: [&str; VERSION as usize] = [
     include_str!("schema/version_3.sql"),
     concat!(
         include_str!("schema/version_4/marks.sql"),
+        include_str!("schema/version_4/holds.sql"),
         include_str!("schema/version_4/lanes.sql"),
         include_str!("schema/version_4/watermarks.sql"),
         include_str!("schema/version_4/table_sync.sql"),

@@ -20,6 +20,7 @@
 //! log any more. So it ends only when it is told to.
 
 mod conflicts;
+mod holding;
 mod marking;
 mod outlet;
 pub(crate) mod stored;
@@ -42,6 +43,7 @@ use walbraid_schemas::table::Table;
 use walbraid_wire::ConnectOptions;
 
 use crate::config::{Apply, Options, Subscriber};
+use crate::control::hold::gate::Gate;
 use crate::control::marks::Marker;
 use crate::control::table_sync::gate::ParkedTables;
 use crate::error::{Failure, Retry, Trouble, in_time};
@@ -100,8 +102,10 @@ pub(crate) struct RecordMapper {
     /// How long the subscriber may leave a question without an answer.
     answer_limit: Option<Duration>,
     session: Option<catalog::Session>,
-    /// When the catalogue is looked at next.
+    /// When the gate is polled next, and when the catalog is read along with it.
     look_at: Instant,
+    catalog_at: Instant,
+    gate: Gate,
     topic: String,
     metrics: LaneMetrics,
     /// What is waited for.
@@ -163,6 +167,8 @@ impl RecordMapper {
             answer_limit: subscriber.answer_limit(),
             session: None,
             look_at: Instant::now(),
+            catalog_at: Instant::now(),
+            gate: Gate::default(),
             topic: topic.to_owned(),
             metrics,
             trouble,
@@ -215,6 +221,7 @@ impl RecordMapper {
         stop: CancellationToken,
     ) -> Self {
         self.position = Some(position);
+        self.gate.restart(position.end_lsn);
         self.marks.restart();
         let mut run = Some(run);
         let mut outlet = Outlet::new(resolved, changed, stop);
@@ -356,7 +363,10 @@ impl RecordMapper {
                 self.look(outlet).await?;
             }
             if self.known.changes() == changes {
-                return Ok(resolved);
+                if self.gate.admits(&resolved.envelope) {
+                    return Ok(resolved);
+                }
+                Box::pin(self.hold(outlet)).await?;
             }
         }
     }
@@ -533,9 +543,12 @@ impl RecordMapper {
     /// Asks whether tables are other than they were read, and tells the lane of it. A session that
     /// fails, or is silent, is opened anew by the next look: whatever is known is watched.
     async fn look(&mut self, outlet: &mut Outlet) -> Result<(), Failure> {
+        if !self.poll_gate(&outlet.stop).await {
+            return Ok(());
+        }
         let looked = self.look_now(outlet).await;
         self.refresh_marks(&outlet.stop).await;
-        self.look_at = Instant::now() + Duration::from_millis(LOOK_MS);
+        self.schedule_look();
         looked
     }
 

@@ -6,6 +6,7 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::lanes::Layout;
 
 use crate::config::application_name;
+use crate::control::hold::gate::Gate;
 use crate::control::marks::Marker;
 use crate::error::{Failure, Retry};
 use crate::intake::mapper::{RecordMapper, TableRules};
@@ -74,7 +75,7 @@ impl Retained {
         Ok(Self {
             epoch: 0,
             engine: None,
-            mapper: Some(mapper),
+            mapper: Some(mapper.with_gate(Gate::new(&config.stream, &lane.bundle.lanes))),
             offset: None,
             uses_origins: true,
             origin_shortages: 0,

@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::Serialize;
 
+use crate::report::output::printable;
+
 /// How urgent a finding is. A note does not affect the exit code.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -83,13 +85,13 @@ impl fmt::Display for Finding {
             Level::Warning => "warning",
             Level::Critical => "critical",
         };
-        writeln!(f, "{level:<8} {}", self.message)?;
+        writeln!(f, "{level:<8} {}", printable(&self.message))?;
         let cause = self.caused_by.join("; ");
         let lines = (self.cost.iter().map(|cost| ("COST:  ", cost)))
             .chain([("CAUSE: ", &cause), ("HINT:  ", &self.hint)])
             .chain(self.sql.iter().map(|sql| ("", sql)));
         for (label, text) in lines.filter(|(_, text)| !text.is_empty()) {
-            writeln!(f, "         {label}{text}")?;
+            writeln!(f, "         {label}{}", printable(text))?;
         }
         Ok(())
     }

@@ -45,6 +45,8 @@ const LAYERS: &[(&str, &str)] = &[
         "check conflicts dag explain generate init mark_synced resync run setup skip \
          status teardown wait",
         "check dag doctor explain generate init mark_synced resync run setup status teardown wait",
+        "check dag doctor explain generate init mark_synced resync run setup status \
+         tail teardown verify wait < cutover",
     ),
 ];
 
