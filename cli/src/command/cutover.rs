@@ -1,4 +1,4 @@
-//! `walbraid cutover`: drains the stream, sets the sequences, and says whether it is safe to switch.
+//! `walbraid cutover`: drains the stream, sets the sequences, and says whether switching is safe.
 //!
 //! The command never changes the publisher. It checks for writes again after every slow step.
 

@@ -17,8 +17,8 @@ use crate::args::diagnosis::Doctor;
 pub(super) const OLD_TRANSACTIONS: i32 = 5_000_000;
 const LOCKS_LISTED_MAX: usize = 5;
 
-pub(super) const FEEDBACK_HINT: &str = "Run walbraid doctor --url on the standby and end its oldest \
-    transaction, or set hot_standby_feedback = off there.";
+pub(super) const FEEDBACK_HINT: &str = "Run walbraid doctor --url on the standby and end its \
+    oldest transaction, or set hot_standby_feedback = off there.";
 
 /// Something that holds back xmin, catalog_xmin, WAL or a lock.
 #[derive(Default)]

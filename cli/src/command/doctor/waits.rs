@@ -51,7 +51,9 @@ pub(super) async fn read(
                     .pid
                     .is_some_and(|pid| blockers.contains(&pid)),
             };
-            if blocks {
+            // Slot creation waits for one writer at a time, but in the end for all of them.
+            let is_next = finding.kind == "blocked_slot_creation" && holder.xid_age.is_some();
+            if blocks || is_next {
                 finding.attribute_to(&mut holder.finding);
             }
         }

@@ -34,7 +34,8 @@ FROM pg_current_snapshot() s";
 const CONSUMED: &str = "
 SELECT bool_and(stop_kind IS NULL AND id::oid IN (
     SELECT objid FROM pg_locks JOIN pg_database d ON d.oid = database
-    WHERE locktype = 'advisory' AND classid = $2::int4::oid AND datname = current_database())) IS TRUE
+    WHERE locktype = 'advisory' AND classid = $2::int4::oid AND datname = current_database())
+) IS TRUE
 FROM walbraid.lanes WHERE stream = $1";
 
 /// Control statements commit at once, whatever the defaults and the standbys.
@@ -194,7 +195,9 @@ impl<'a> Pair<'a> {
             .ok_or(LOCKED)?;
         self.publisher.begin(None).await?;
         let progress = self.progress(self.subscriber.main()).await?;
-        match at_rest::is_drained(self.config, &self.source, &progress).await? {
+        match at_rest::is_drained(self.config, &self.source, self.subscriber.main(), &progress)
+            .await?
+        {
             true => Ok(progress),
             false => Err(Abort::Retry(
                 "The stream is stopped and may have unapplied transactions.",

@@ -13,10 +13,16 @@ use crate::servers::session::{OrStop, Session};
 
 const POLL: Duration = Duration::from_millis(50);
 
+/// The slot shows no rows for the COMMIT PREPARED of these transactions.
+const PREPARED: &str = "
+SELECT FROM walbraid.prepared p JOIN walbraid.lanes l ON l.id = p.lane_id
+WHERE l.stream = $1 AND p.commit_end_lsn IS NULL";
+
 /// Whether neither the slot nor the topic has a transaction after `progress`.
 pub(super) async fn is_drained(
     config: &Config,
     publisher: &Session,
+    subscriber: &Session,
     progress: &Progress,
 ) -> Result<bool, Stop> {
     let settings = &config.producer.publisher;
@@ -42,9 +48,13 @@ pub(super) async fn is_drained(
             Some(slot) if slot.confirmed_flush_lsn >= Some(wal_end) => break,
             Some(slot) if slot.active_pid.is_none() && is_flushed => {
                 let applied = progress.values().min().copied().unwrap_or_default();
+                let prepared = subscriber
+                    .execute(PREPARED, &[&config.stream])
+                    .await
+                    .or_stop("subscriber")?;
                 // This fails if a producer has just taken the slot.
                 match inspect::slot_has_changes(publisher, settings, applied).await {
-                    Ok(Some(false)) => break,
+                    Ok(Some(false)) if prepared == 0 => break,
                     _ => return Ok(false),
                 }
             }
