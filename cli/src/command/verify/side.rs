@@ -35,6 +35,8 @@ const SETTINGS: &[(&str, &str)] = &[
     ("row_security", "off"),
     ("jit", "off"),
     ("work_mem", "32MB"),
+    // The planner expects a group for each key, and would sort the rows into their buckets.
+    ("enable_sort", "off"),
     ("max_parallel_workers_per_gather", "0"),
     ("statement_timeout", "0"),
     ("lock_timeout", "30s"),
