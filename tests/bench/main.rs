@@ -32,6 +32,7 @@ mod shares;
 mod small;
 mod snapshot;
 mod summary;
+mod verify;
 
 use std::process::ExitCode;
 
@@ -72,6 +73,7 @@ async fn main() -> ExitCode {
         }
         Some("resolver") => resolver::run(number(1).unwrap_or(3)).await,
         Some("restarts") => restarts::run(number(1).unwrap_or(100)).await,
+        Some("verify") => verify::run(number(1).unwrap_or(50)).await,
         Some("shares") => shares::run().await,
         Some("snapshot") => {
             let part = arguments.get(1).map_or("both", String::as_str);

@@ -11,6 +11,7 @@ mod outcome;
 mod plan;
 mod repair;
 mod side;
+mod snapshot;
 
 use std::process::ExitCode;
 

@@ -1,8 +1,8 @@
 //! Pauses apply at the point where the subscriber matches a snapshot of the publisher.
 //!
 //! A requester and the consumers share one row of `walbraid.holds`. The requester moves through
-//! the [`Phase`]s, and each engine's gate answers. The point is defined by transaction IDs, not by
-//! a temporary slot, whose creation would wait for every open transaction.
+//! the [`Phase`]s, and each engine's gate answers. The point is defined by transaction IDs, or by
+//! an LSN alone if the snapshot is a replication slot's.
 //!
 //! 1. Transactions can become visible in another order than they commit, so a snapshot may match
 //!    no point of the stream. The gates detect this, and the requester takes another snapshot.
@@ -45,8 +45,8 @@ pub struct Request {
     pub id: u32,
     /// The current phase.
     pub phase: Phase,
-    /// The snapshot's xmax.
-    pub xmax: u32,
+    /// The snapshot's xmax, or `None` if it sees exactly the commits before `wal_end`.
+    pub xmax: Option<u32>,
     /// The transactions below `xmax` that were in progress.
     pub in_progress: Vec<u32>,
     /// The end of the publisher's WAL after the snapshot was taken.

@@ -84,6 +84,8 @@ pub(crate) enum Resolved {
     Stop(Stop),
     /// Tables of the subscriber are not what the records before this were mapped to.
     TablesChanged,
+    /// The next link, which commits at this LSN, is held back.
+    Withheld(walbraid_schemas::Lsn),
     /// What the store has of a prepared transaction that was asked for.
     Stored {
         /// Number of the question.
@@ -366,7 +368,7 @@ impl RecordMapper {
                 if self.gate.admits(&resolved.envelope) {
                     return Ok(resolved);
                 }
-                Box::pin(self.hold(outlet)).await?;
+                Box::pin(self.hold(&resolved.envelope, outlet)).await?;
             }
         }
     }

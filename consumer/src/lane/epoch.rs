@@ -297,6 +297,7 @@ impl Epoch<'_> {
             }
             Resolved::Stored { read, stored } => self.step(Event::Stored { read, stored }),
             Resolved::Answered => {}
+            Resolved::Withheld(commit_lsn) => self.engine.withhold(commit_lsn),
             Resolved::TablesChanged => self.step(Event::TablesChanged),
             Resolved::OutOfRange => {
                 tracing::info!(

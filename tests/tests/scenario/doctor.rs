@@ -138,7 +138,7 @@ mod long {
             standby(&admin, "SLOT replica", xmin).await,
         ];
         for sql in [
-            "UPDATE t SET v = id",
+            "UPDATE t SET v = v",
             "CREATE INDEX hidden ON t (id)",
             "VACUUM t",
         ] {

@@ -85,7 +85,12 @@ mod long {
             let session = bed.publisher().await;
             while !is_done.get() {
                 let id = rand::random_range(1..=20);
-                session.run(&format!("UPDATE hot{table} SET n = n + 1 WHERE id = {id}; INSERT INTO history VALUES ({id})")).await;
+                session
+                    .run(&format!(
+                        "UPDATE hot{table} SET n = n + 1 WHERE id = {id};
+                         INSERT INTO history VALUES ({id})"
+                    ))
+                    .await;
                 moment(Duration::from_millis(10)).await;
             }
         };
@@ -180,9 +185,10 @@ mod long {
     async fn filters_types_collations_and_a_truncate_cause_no_false_alarm() {
         let bed = Bed::new().await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
-        publisher.run(
-            "CREATE TABLE t (k text COLLATE \"C\" PRIMARY KEY, i int, n numeric(6, 2), f real, j json,
-                             c char(3), b bool, at timestamp, secret text);
+        publisher
+            .run(
+                "CREATE TABLE t (k text COLLATE \"C\" PRIMARY KEY, i int, n numeric(6, 2), f real,
+                                 j json, c char(3), b bool, at timestamp, secret text);
              CREATE TABLE parted (id int PRIMARY KEY, pad text) PARTITION BY RANGE (id);
              CREATE TABLE low PARTITION OF parted FOR VALUES FROM (0) TO (1000);
              CREATE TABLE high PARTITION OF parted DEFAULT;
@@ -191,7 +197,8 @@ mod long {
              CREATE PUBLICATION everything FOR TABLE parted, zapped,
                  t (k, i, n, f, j, c, b, at) WHERE (k <> 'x') WITH (publish_via_partition_root);
              CREATE PUBLICATION inserts FOR TABLE archive WITH (publish = 'insert')",
-        ).await;
+            )
+            .await;
         subscriber
             .run(&format!(
                 "CREATE COLLATION folded (provider = icu, locale = '@colStrength=secondary',
@@ -208,11 +215,14 @@ mod long {
         config.set("publisher", "publication", r#"["everything", "inserts"]"#);
         let mut pipeline = bed.pipeline_with(&config).await;
         pipeline.consumer().expect_in_log("out of sync");
-        publisher.run(
-            "INSERT INTO t SELECT unnest('{a,B,ä,x}'::text[]), 1, 1.5, 0.1, '[1,2]', 'c', true, now();
+        publisher
+            .run(
+                "INSERT INTO t SELECT unnest('{a,B,ä,x}'::text[]),
+                                      1, 1.5, 0.1, '[1,2]', 'c', true, now();
              INSERT INTO parted SELECT generate_series(1, 3000), repeat('x', 500);
              INSERT INTO zapped VALUES (1)",
-        ).await;
+            )
+            .await;
         pipeline.catch_up().await;
         let truncate = async {
             let reading = "SELECT EXISTS (SELECT FROM pg_stat_activity
@@ -299,6 +309,36 @@ mod long {
             .expect(0)
             .stdout;
         assert!(printed.contains("\nprepare ") && printed.contains("\ncommit_prepared "));
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn commits_that_become_visible_out_of_order_are_aligned() {
+        let bed = Bed::on(Stack::own(14, 19).await).await;
+        bed.both("CREATE TABLE t (id int)").await;
+        let mut pipeline = bed.pipeline().await;
+        let write = async |settings: &str, statement: &str| {
+            let session = bed.publisher().await;
+            session.run(settings).await;
+            loop {
+                session.run(statement).await;
+            }
+        };
+        let (slow, insert) = (
+            "SET commit_delay = 30000; SET commit_siblings = 0",
+            "INSERT INTO t VALUES (1)",
+        );
+        let paced = "INSERT INTO t SELECT 2 FROM pg_sleep(0.002)";
+        let runs = async {
+            for _ in 0..3 {
+                verify(&pipeline, &[], 0).await;
+            }
+        };
+        tokio::select! {
+            () = runs => {}
+            () = write(slow, insert) => {}
+            () = write("SET synchronous_commit = off", paced) => {}
+        }
         pipeline.terminate().await;
     }
 

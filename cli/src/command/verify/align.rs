@@ -9,11 +9,11 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use walbraid_consumer::hold::{self, Answer, Phase, Progress, Request};
 use walbraid_consumer::marks::UPGRADE_HINT;
-use walbraid_producer::{inspect, slot};
+use walbraid_producer::slot;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
-use super::at_rest;
 use super::side::{Meter, Side};
+use super::{at_rest, snapshot};
 use crate::args::diagnosis::Verify;
 use crate::config::Config;
 use crate::servers::session::{self, OrStop, Session};
@@ -25,10 +25,6 @@ const SILENCE: Duration = Duration::from_secs(5);
 /// How long a stream that is not running gets to start.
 const STARTUP: Duration = Duration::from_secs(20);
 const RETRY_MAX: Duration = Duration::from_secs(1);
-
-const SNAPSHOT: &str = "
-SELECT pg_snapshot_xmax(s)::xid::text::oid, ARRAY(SELECT pg_snapshot_xip(s)::xid::text::oid)
-FROM pg_current_snapshot() s";
 
 /// Whether every lane has a consumer, which holds the lane's advisory lock.
 const CONSUMED: &str = "
@@ -55,7 +51,10 @@ impl From<Stop> for Abort {
 }
 
 const EXPIRED: Abort = Abort::Retry("The consumer would have been paused for too long.");
-const INEXACT: Abort = Abort::Retry("Transactions became visible out of commit order.");
+const INEXACT: Abort = Abort::Retry(
+    "Transactions became visible out of commit order. That needs a free replication slot and no \
+     long transaction on the publisher; see walbraid doctor.",
+);
 const LOCKED: Abort = Abort::Retry("Another session has locked the table on the subscriber.");
 
 /// All sessions of a run.
@@ -68,6 +67,8 @@ pub(super) struct Pair<'a> {
     /// Sessions outside the snapshots, on the publisher and on the subscriber.
     source: Session,
     control: Session,
+    /// The last snapshot was an ordinary one that matched no LSN.
+    needs_slot: Cell<bool>,
 }
 
 impl<'a> Pair<'a> {
@@ -107,6 +108,7 @@ impl<'a> Pair<'a> {
             meter,
             source,
             control,
+            needs_slot: Cell::new(false),
         })
     }
 
@@ -228,18 +230,15 @@ impl<'a> Pair<'a> {
         request.phase = Phase::Pause;
         self.until(request, |_, _| true, |_, _| true).await?;
 
-        self.publisher.begin(None).await?;
-        let snapshot = self
-            .publisher
-            .main()
-            .query_one(SNAPSHOT, &[])
-            .await
-            .or_stop("publisher")?;
-        let wal_end = inspect::committed_lsn(&self.source)
-            .await
-            .or_stop("publisher")?;
-        (request.xmax, request.in_progress) = (snapshot.get(0), snapshot.get(1));
-        (request.phase, request.wal_end) = (Phase::Advance, wal_end);
+        let connect = &self.config.producer.publisher.connect;
+        if !self.needs_slot.take() {
+            snapshot::ordinary(&self.publisher, &self.source, request).await?;
+        } else if let Err(stop) = snapshot::of_slot(&self.publisher, connect, request).await {
+            tracing::debug!(error = stop.message, "could not create a temporary slot");
+            return Err(INEXACT);
+        }
+        request.phase = Phase::Advance;
+        let wal_end = request.wal_end;
         self.until(
             request,
             |gate, now| {
@@ -284,6 +283,7 @@ impl<'a> Pair<'a> {
                 .await;
             let gates = gates.or_stop("subscriber")?.ok_or(EXPIRED)?;
             if gates.iter().any(|gate| gate.has_failed) {
+                self.needs_slot.set(request.xmax.is_some());
                 return Err(INEXACT);
             }
             let now = self.progress(&self.control).await?;

@@ -58,9 +58,15 @@ impl Outcome {
             counts: [extra, changed, missing],
             ..
         } = self.comparison;
-        let listed = self.comparison.differences.iter().take(options.max_keys).map(|row| {
-            json!({ "kind": row.kind.name(), "rows": row.count, "key": Map::from_iter(self.key(row)) })
-        });
+        let listed = self
+            .comparison
+            .differences
+            .iter()
+            .take(options.max_keys)
+            .map(|row| {
+                let key = Map::from_iter(self.key(row));
+                json!({ "kind": row.kind.name(), "rows": row.count, "key": key })
+            });
         json!({
             "table": self.name,
             "status": self.status,

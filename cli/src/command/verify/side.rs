@@ -98,6 +98,15 @@ impl Side {
         }
     }
 
+    /// Like [`Side::begin`], with an exported snapshot.
+    pub(super) async fn import(&self, snapshot: &str) -> Result<(), Stop> {
+        let begin = format!(
+            "{BEGIN}; SET TRANSACTION SNAPSHOT {}",
+            quote::literal(snapshot)
+        );
+        self.main().batch_execute(&begin).await.or_stop(self.name)
+    }
+
     /// Gives the snapshot to all sessions.
     pub(super) async fn share(&self) -> Result<(), Stop> {
         let row = self

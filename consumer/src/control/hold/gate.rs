@@ -137,7 +137,10 @@ impl Gate {
 }
 
 fn hides(snapshot: &Request, xid: u32) -> bool {
-    xid.wrapping_sub(snapshot.xmax) < AHEAD_MAX || snapshot.in_progress.contains(&xid)
+    snapshot
+        .xmax
+        .is_some_and(|xmax| xid.wrapping_sub(xmax) < AHEAD_MAX)
+        || snapshot.in_progress.contains(&xid)
 }
 
 /// Whether applying the part's link can change what a reader of the tables sees.
@@ -159,7 +162,7 @@ mod tests {
             gate.follow(Some(Request {
                 id: 1,
                 phase,
-                xmax: 10,
+                xmax: Some(10),
                 in_progress,
                 wal_end,
             }));

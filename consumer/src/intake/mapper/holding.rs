@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use walbraid_schemas::{Body, Envelope};
 
 use super::outlet::Outlet;
-use super::{LOOK_MS, RecordMapper};
+use super::{LOOK_MS, RecordMapper, Resolved};
 use crate::control::hold::gate::Gate;
 use crate::error::{Failure, in_time};
 
@@ -19,7 +20,15 @@ impl RecordMapper {
     }
 
     /// Lets the engine finish what was admitted, and waits until the next poll is due.
-    pub(super) async fn hold(&mut self, outlet: &mut Outlet) -> Result<(), Failure> {
+    pub(super) async fn hold(
+        &mut self,
+        next: &Envelope,
+        outlet: &mut Outlet,
+    ) -> Result<(), Failure> {
+        if let Body::Part(part) = &next.body {
+            // Other lanes may wait for this one to reach an LSN before the held link.
+            outlet.queue(Resolved::Withheld(part.commit_lsn));
+        }
         self.hand_over(outlet).await?;
         let poll = tokio::time::sleep_until(self.look_at);
         outlet

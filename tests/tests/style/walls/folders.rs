@@ -42,10 +42,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "cli/src/command",
-        "check conflicts dag explain generate init mark_synced resync run setup skip \
-         status teardown wait",
-        "check dag doctor explain generate init mark_synced resync run setup status teardown wait",
-        "check dag doctor explain generate init mark_synced resync run setup status \
+        "check conflicts dag doctor explain generate init mark_synced resync run setup skip status \
          tail teardown verify wait < cutover",
     ),
 ];
