@@ -4,12 +4,10 @@
 //! No row values: the server's DETAIL is left out where it quotes rows or keys, and so is the value
 //! that a data exception quotes in the message itself.
 
-use walbraid_schemas::envelope::LinkKind;
 use walbraid_schemas::notice::{Stop, StopKind};
 
 use crate::change::binding::BuildError;
 use crate::change::missing::Missing;
-use crate::resolution::offer_skip;
 use crate::text::quote;
 use crate::transaction::unit::Transaction;
 
@@ -303,15 +301,7 @@ pub(crate) fn locate(stop: Stop, stream: &str, transaction: &Transaction) -> Sto
         transaction.name(),
         stop.message
     );
-    let has_rows = matches!(
-        transaction.kind,
-        LinkKind::Transaction | LinkKind::CommitPrepared
-    );
-    let stop = Stop { message, ..stop };
-    match has_rows && stop.kind != StopKind::Prepared {
-        true => offer_skip(stop, transaction.xid, transaction.commit_lsn),
-        false => stop,
-    }
+    Stop { message, ..stop }
 }
 
 #[cfg(test)]

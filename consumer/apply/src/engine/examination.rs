@@ -1,15 +1,19 @@
-//! Reruns a unit with conflict detection after it has violated a unique index.
+//! Reruns a unit with conflict detection after it has violated a unique index, and offers to skip
+//! the transaction that stops the lane.
 
+use walbraid_schemas::envelope::LinkKind;
 use walbraid_schemas::lsn::Lsn;
+use walbraid_schemas::notice::{Stop, StopKind};
 
 use super::Engine;
 use crate::change::failure::Failure;
-use crate::transaction::unit::Unit;
+use crate::resolution::offer_skip;
+use crate::transaction::unit::{Transaction, Unit};
 
 const UNIQUE_VIOLATION: &str = "23505";
 
 impl Engine {
-    /// Enables the reruns. The caller must then pass [`Engine::examines`] on to its workers.
+    /// Enables both. The caller must then pass [`Engine::examines`] on to its workers.
     pub fn detect_conflicts(&mut self) {
         self.pending.examine_until.get_or_insert(Lsn(0));
     }
@@ -20,6 +24,17 @@ impl Engine {
         self.pending
             .examine_until
             .filter(|until| first.commit_lsn <= *until)
+    }
+
+    pub(super) fn with_skip_hint(&self, stop: Stop, transaction: &Transaction) -> Stop {
+        let has_rows = matches!(
+            transaction.kind,
+            LinkKind::Transaction | LinkKind::CommitPrepared
+        );
+        match self.pending.examine_until.is_some() && has_rows && stop.kind != StopKind::Prepared {
+            true => offer_skip(stop, transaction.xid, transaction.commit_lsn),
+            false => stop,
+        }
     }
 
     /// Turns detection on for the unit's next attempt, and returns whether that changes anything.

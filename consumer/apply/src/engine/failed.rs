@@ -226,7 +226,10 @@ impl Engine {
         let Some(transaction) = fallen.unit.transactions.first() else {
             return;
         };
-        let stop = failure.stop(kind, &self.config.stream, transaction);
+        let stop = self.with_skip_hint(
+            failure.stop(kind, &self.config.stream, transaction),
+            transaction,
+        );
         self.stop(stop, actions);
     }
 
@@ -246,7 +249,10 @@ impl Engine {
             .head()
             .and_then(|(unit, _)| unit.transactions.first())
         {
-            Some(transaction) => locate(error.stop(), &self.config.stream, transaction),
+            Some(transaction) => self.with_skip_hint(
+                locate(error.stop(), &self.config.stream, transaction),
+                transaction,
+            ),
             None => error.stop(),
         };
         self.stop(stop, actions);

@@ -285,6 +285,20 @@ async fn what_cannot_converge_fails_check_and_stops_the_stream() {
     .await;
     pipeline.catch_up().await;
     assert_eq!(rows(&subscriber, "t").await, "(2,7) (5,6)");
+    let tie = subscriber
+        .value("SELECT pg_xact_commit_timestamp(xmin) FROM t WHERE id = 2")
+        .await;
+    let at_tie = format!("SELECT pg_replication_origin_xact_setup('0/1', '{tie}')");
+    publisher
+        .run(&format!("{at_tie}; UPDATE t SET v = 9 WHERE id = 2"))
+        .await;
+    pipeline.catch_up().await;
+    let node = "SELECT system_identifier FROM pg_control_system()";
+    let publisher_wins = publisher.value(node).await > subscriber.value(node).await;
+    assert_eq!(
+        subscriber.holds("SELECT v = 9 FROM t WHERE id = 2").await,
+        publisher_wins
+    );
     publisher
         .run(&format!(
             "SELECT pg_replication_origin_session_reset(); {}",
@@ -322,4 +336,102 @@ async fn check_and_setup_require_commit_timestamps() {
             .contains(error)
     );
     assert!(pipeline.run(&["setup"]).await.stops(41).contains(error));
+}
+
+#[tokio::test]
+async fn a_stopped_lane_resumes_after_skip() {
+    let bed = Bed::new().await;
+    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    subscriber.run("INSERT INTO t VALUES (3)").await;
+    let mut config = bed.config();
+    config
+        .set("kafka", "partitions", 3)
+        .text("lanes", "order", "dependency")
+        .text("lanes", "key", "id");
+    let mut pipeline = bed.pipeline_with(&config).await;
+    pipeline.consumer().expect_in_log("conflict=insert_exists");
+    for id in 1..10 {
+        publisher.run(&format!("INSERT INTO t VALUES ({id})")).await;
+    }
+    pipeline
+        .consumer()
+        .wait_for_log("walbraid skip --lsn")
+        .await;
+    let records = recorded(&pipeline).await;
+    let lsn = records[0]["remote_commit_lsn"].as_str().unwrap();
+    pipeline.run(&["skip", "--lsn", lsn]).await.expect(0);
+    until_holds(
+        &subscriber,
+        "SELECT count(*) = 1 FROM walbraid.skipped_changes",
+    )
+    .await;
+    until_holds(&subscriber, "SELECT count(*) = 9 FROM t").await;
+    assert_eq!(
+        brief(&recorded(&pipeline).await),
+        ["t insert_exists stopped"]
+    );
+    pipeline.terminate().await;
+}
+
+/// The copy commits after the update that follows its snapshot, and must not win against it.
+#[tokio::test]
+async fn copied_rows_lose_and_any_role_leaves_tombstones() {
+    let bed = Bed::new().await;
+    bed.both(
+        "CREATE TABLE t (id int PRIMARY KEY, v int) PARTITION BY LIST (id);
+         CREATE TABLE leaf PARTITION OF t DEFAULT; GRANT ALL ON t TO PUBLIC",
+    )
+    .await;
+    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let load = "INSERT INTO t VALUES (1, 1), (2, 1)";
+    publisher
+        .run("ALTER PUBLICATION everything SET (publish_via_partition_root)")
+        .await;
+    publisher.run(load).await;
+    let mut config = bed.config();
+    config.text("conflicts", "policy", "last_update_wins");
+    let mut pipeline = bed.not_set_up(&config);
+    let gate = pipeline.config.with_extension("copied");
+    let copy = format!(
+        "touch {0}; while [ -e {0} ]; do sleep 0.1; done",
+        gate.display()
+    );
+    let setup = ["setup", "--copy", copy.as_str()];
+    let copying = async {
+        until("the copy runs", PATIENCE, async || {
+            gate.exists().then_some(())
+        })
+        .await;
+        publisher.run("UPDATE t SET v = 2").await;
+        subscriber.run(load).await;
+        std::fs::remove_file(&gate).unwrap();
+    };
+    tokio::join!(pipeline.run(&setup), copying).0.expect(0);
+    subscriber
+        .run(
+            "ALTER TABLE t RENAME id TO renamed;
+             SET ROLE pg_monitor; DELETE FROM t WHERE renamed = 2; RESET ROLE;
+             ALTER TABLE t RENAME renamed TO id",
+        )
+        .await;
+    pipeline.start_producer();
+    pipeline.start_consumer();
+    pipeline.catch_up().await;
+    assert_eq!(rows(&subscriber, "t").await, "(1,2)");
+    assert_eq!(
+        brief(&recorded(&pipeline).await),
+        ["t update_deleted skipped"]
+    );
+    subscriber
+        .run("GRANT USAGE ON SCHEMA walbraid TO pg_monitor; SET ROLE pg_monitor")
+        .await;
+    assert!(
+        subscriber
+            .try_rows("TABLE walbraid.conflicts")
+            .await
+            .is_err()
+    );
+    assert_eq!(rows(&subscriber, "walbraid.conflicts_writer").await, "");
+    pipeline.terminate().await;
 }

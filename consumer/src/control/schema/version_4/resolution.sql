@@ -190,7 +190,8 @@ RETURNS TABLE (covered text, condition text) LANGUAGE sql STABLE AS $$
                 || CASE to_jsonb(i) ->> 'indnullsnotdistinct'
                    WHEN 'true' THEN ' OR (%1$s) IS NULL AND (SELECT %1$s FROM candidate) IS NULL)'
                    ELSE ')' END,
-            pg_get_indexdef(i.indexrelid, n + 1, false),
+            -- CASE yields the base type of a domain, which the enum operators need.
+            'CASE WHEN true THEN ' || pg_get_indexdef(i.indexrelid, n + 1, false) || ' END',
             'COLLATE ' || nullif(i.indcollation[n], 0)::regcollation::text,
             o.oprnamespace::regnamespace, o.oprname), ' AND ') AS terms
         FROM generate_series(0, i.indnkeyatts - 1) n, pg_operator o
