@@ -62,6 +62,8 @@ mod publications;
 mod recovery;
 #[path = "scenario/refused.rs"]
 mod refused;
+#[path = "scenario/routing.rs"]
+mod routing;
 #[path = "scenario/schemas.rs"]
 mod schemas;
 #[path = "scenario/scripts.rs"]

@@ -7,6 +7,7 @@
 mod access;
 mod backlog;
 mod copies;
+mod routing;
 
 use std::process::ExitCode;
 
@@ -43,6 +44,7 @@ pub(crate) async fn run(config: &Config, options: &args::Check) -> Result<ExitCo
     let mut findings = Vec::new();
     if config.sides.publisher {
         findings.extend(inspect::publisher_findings(&producer).await);
+        findings.extend(routing::findings(config).await);
     }
     findings.extend(inspect::kafka_findings(&producer).await);
     if config.sides.publisher {

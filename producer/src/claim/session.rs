@@ -395,7 +395,12 @@ impl Opening<'_> {
             Ok::<_, Error>((slot, facts::wal_end(self.sql).await?))
         };
         let (slot, wal_end) = asked.await.map_err(|error| error::publisher(&error))?;
-        let held = slot.filter(|slot| slot.active_pid == Some(pid));
+        // A draining walsender may already have failed at a dropped publication. What it sent
+        // before that is still needed to close the lanes.
+        let held = slot.filter(|slot| {
+            slot.active_pid
+                .map_or(self.log.is_draining, |own| own == pid)
+        });
         match held.and_then(|slot| Some((slot.confirmed_flush_lsn?, slot))) {
             Some((confirmed, slot)) => Ok((slot, confirmed, wal_end)),
             None => Err(self.slot_taken()),

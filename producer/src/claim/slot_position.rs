@@ -154,7 +154,7 @@ impl SlotPosition<'_> {
     }
 
     /// Finds the slot in every lane of `layout`. `None` stands for a lane that the layout added,
-    /// and that its producer did not live to start.
+    /// and that has no start heartbeat yet.
     pub(crate) async fn locate_lanes(
         &self,
         reader: &LaneReader,
@@ -170,7 +170,7 @@ impl SlotPosition<'_> {
             let reader = survey.reader(reader, lane);
             let offsets = reader.offsets().await?;
             let is_empty = survey.newest(lane).is_none();
-            if is_empty && lane > 0 && offsets.start == 0 && self.confirmed == layout.since_lsn {
+            if is_empty && lane > 0 && layout.epoch > 0 && self.confirmed == layout.since_lsn {
                 locations.push(None);
                 continue;
             }

@@ -1,11 +1,10 @@
 //! Checks that the records a consumer has yet to apply still exist and can be decoded.
 
+use futures_util::{StreamExt, stream};
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::status;
-use walbraid_producer::config::Kafka;
 use walbraid_producer::inspect::Sample;
-use walbraid_producer::lane::layout;
-use walbraid_producer::slot;
+use walbraid_producer::{lane, slot};
 use walbraid_schemas::finding::{Finding, Standing};
 use walbraid_schemas::{Lsn, RECREATE_STREAM, Stop, StopKind};
 
@@ -15,54 +14,54 @@ use crate::servers::{progress, unknown_stream};
 
 const RECORDS: &str = "kafka: unapplied records";
 
+/// Each takes a Kafka client and a session.
+const LANES_AT_ONCE: usize = 4;
+
 /// Checks a stream that is set up and whose topic can be read.
 pub(super) async fn check(config: &Config, has_registry: bool) -> Vec<Finding> {
-    let mut kafka = config.producer.kafka.clone();
-    let mut findings = check_lane(config, &kafka, has_registry).await;
-    match lane_count(config).await {
-        Ok(count) => {
-            for lane in 1..count {
-                kafka.lane = lane.cast_signed();
-                for finding in check_lane(config, &kafka, has_registry).await {
-                    keep_worst(&mut findings, finding);
-                }
-            }
+    let lanes = match lane_count(config).await {
+        Ok(lanes) => lanes.max(1),
+        Err(stop) => return vec![Finding::error(RECORDS, stop)],
+    };
+    let checks = stream::iter(0..lanes as i32).map(|lane| {
+        let mut config = config.clone();
+        config.producer.kafka.lane = lane;
+        async move { check_lane(&config, has_registry).await }
+    });
+    // Only the worst finding of each subject is kept.
+    let severity = |one: &Finding| {
+        (
+            one.stop().is_some(),
+            !matches!(one.standing, Standing::Good(_)),
+        )
+    };
+    let mut findings: Vec<Finding> = Vec::new();
+    for finding in checks.buffered(LANES_AT_ONCE).concat().await {
+        match findings
+            .iter_mut()
+            .find(|one| one.subject == finding.subject)
+        {
+            Some(known) if severity(known) < severity(&finding) => *known = finding,
+            Some(_) => {}
+            None => findings.push(finding),
         }
-        Err(stop) => keep_worst(&mut findings, Finding::error(RECORDS, stop)),
     }
     findings
 }
 
-/// The lanes that have a position on the subscriber or, without it, those in the topic.
-async fn lane_count(config: &Config) -> Result<u32, Stop> {
+/// The lanes in which the subscriber has a position; without a subscriber, those in the topic.
+async fn lane_count(config: &Config) -> Result<usize, Stop> {
     if !config.sides.subscriber {
-        return Ok(layout(&config.producer.kafka)
-            .await?
-            .map_or(1, |layout| layout.lanes));
+        let layout = lane::layout(&config.producer.kafka).await?;
+        return Ok(layout.map_or(1, |layout| layout.lanes as usize));
     }
     let subscriber = session::subscriber(config, "walbraid check").await?;
     let rows = status::read(&subscriber, &config.stream).await;
-    Ok(rows.map_err(Failure::into_stop)?.len() as u32)
+    Ok(rows.map_err(Failure::into_stop)?.len())
 }
 
-/// Keeps one finding for each subject, however many lanes there are.
-fn keep_worst(findings: &mut Vec<Finding>, next: Finding) {
-    let severity = |finding: &Finding| match finding.standing {
-        Standing::Good(_) => 0,
-        Standing::Warning { .. } => 1,
-        Standing::Error(_) => 2,
-    };
-    match findings
-        .iter_mut()
-        .find(|known| known.subject == next.subject)
-    {
-        Some(known) if severity(known) < severity(&next) => *known = next,
-        Some(_) => {}
-        None => findings.push(next),
-    }
-}
-
-async fn check_lane(config: &Config, kafka: &Kafka, has_registry: bool) -> Vec<Finding> {
+async fn check_lane(config: &Config, has_registry: bool) -> Vec<Finding> {
+    let kafka = &config.producer.kafka;
     let sample = match Sample::read(kafka).await {
         Ok(sample) => sample,
         Err(stop) => return vec![Finding::error(RECORDS, stop)],
@@ -71,7 +70,7 @@ async fn check_lane(config: &Config, kafka: &Kafka, has_registry: bool) -> Vec<F
     // Without the subscriber, every record may be unapplied.
     let mut applied = Lsn::INVALID;
     if config.sides.subscriber {
-        match retention(config, kafka, &sample).await {
+        match retention(config, &sample).await {
             Ok((finding, lsn)) => {
                 findings.push(finding);
                 applied = lsn;
@@ -95,12 +94,11 @@ async fn check_lane(config: &Config, kafka: &Kafka, has_registry: bool) -> Vec<F
 }
 
 /// Compares the start of the topic with the subscriber's position, which it also returns.
-async fn retention(
-    config: &Config,
-    kafka: &Kafka,
-    sample: &Sample,
-) -> Result<(Finding, Lsn), Stop> {
-    let (topic, lane) = (&kafka.topic, kafka.lane.unsigned_abs());
+async fn retention(config: &Config, sample: &Sample) -> Result<(Finding, Lsn), Stop> {
+    let (topic, lane) = (
+        &config.producer.kafka.topic,
+        config.producer.kafka.lane.unsigned_abs(),
+    );
     let subscriber = session::subscriber(config, "walbraid check").await?;
     let stream = unknown_stream::require(config, &subscriber).await?;
     let applied = progress::applied(&subscriber, &stream.name, lane).await?;
@@ -125,7 +123,8 @@ async fn retention(
     let finding = match is_complete {
         Some(true) => Finding::good(RECORDS, ""),
         Some(false) => {
-            let message = format!("topic \"{topic}\" has lost records that were not applied");
+            let message =
+                format!("topic \"{topic}\" has lost records that were not applied in lane {lane}");
             let stop = Stop::new(StopKind::LogTruncated, message)
                 .detail(format!(
                     "The subscriber is at {applied}. The next records expired or were deleted."
