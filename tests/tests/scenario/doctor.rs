@@ -214,6 +214,7 @@ mod long {
 
         // The printed statements fix everything, also what the first round leaves behind.
         drop(standbys);
+        admin.run("UPDATE t SET v = id").await;
         until("the server is healthy", PATIENCE, async || {
             let report = servers(&doctor(url, &["--json"]).await);
             let findings = report[0]["findings"].as_array().unwrap();

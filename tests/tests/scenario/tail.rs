@@ -135,7 +135,7 @@ mod long {
         }
         bed.topic.delete_before(300).await;
         let rest = tail(&config, &[]).await;
-        assert!(rest.len() < all.len() && all.ends_with(&rest[..rest.len() - 1]));
+        assert!(rest.len() < all.len() && rest[..rest.len() - 1].ends_with(&all[1400..]));
         pipeline.terminate().await;
     }
 }

@@ -91,7 +91,7 @@ mod long {
                          INSERT INTO history VALUES ({id})"
                     ))
                     .await;
-                moment(Duration::from_millis(10)).await;
+                moment(Duration::from_millis(50)).await;
             }
         };
         let work = async {
