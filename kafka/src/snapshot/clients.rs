@@ -1,6 +1,5 @@
 //! Creates the clients of the side topics, and keeps their blocking calls off the runtime.
 
-use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,20 +9,16 @@ use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use walbraid_schemas::{Stop, StopKind};
 
+pub(super) use crate::client::Client;
 use crate::client::{self, Handle, LastError};
 use crate::error::{Error, classify_call};
 
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A client that is destroyed on a blocking thread, because that takes 100 ms or more.
-pub(super) struct Client<T: Handle>(Option<Arc<T>>);
-
 impl<T: Handle + FromClientConfigAndContext<LastError>> Client<T> {
     pub(super) fn new(config: &ClientConfig) -> Result<Self, Error> {
-        let client = client::create(config, LastError::default());
-        Ok(Self(Some(
-            client.map_err(|error| classify_call(&error, None))?,
-        )))
+        let client = client::create::<_, T>(config, LastError::default());
+        Ok(client.map_err(|error| classify_call(&error, None))?.into())
     }
 
     /// Runs a blocking request about `topic`.
@@ -57,23 +52,6 @@ impl<T: Handle + FromClientConfigAndContext<LastError>> Client<T> {
             }
         })
         .await
-    }
-}
-
-impl<T: Handle> Deref for Client<T> {
-    type Target = Arc<T>;
-
-    fn deref(&self) -> &Arc<T> {
-        self.0.as_ref().expect("only drop takes the client")
-    }
-}
-
-impl<T: Handle> Drop for Client<T> {
-    fn drop(&mut self) {
-        let client = self.0.take();
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn_blocking(move || drop(client));
-        }
     }
 }
 

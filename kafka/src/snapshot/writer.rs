@@ -10,7 +10,7 @@ use rdkafka::producer::{DeliveryFuture, FutureProducer, FutureRecord, Producer};
 
 use super::clients::{Client, REQUEST_TIMEOUT, classify};
 use super::topics::SideTopics;
-use crate::client::LastError;
+use crate::client::{LastError, prompt_producer_id};
 use crate::error::Error;
 
 /// The largest record value.
@@ -41,7 +41,9 @@ impl Writer {
         config
             .set("enable.idempotence", "true")
             .set("message.timeout.ms", "300000");
-        Self::new(config, topics.snapshot(), value_bytes_max)
+        let writer = Self::new(config, topics.snapshot(), value_bytes_max)?;
+        prompt_producer_id(&*writer.client, topics.snapshot());
+        Ok(writer)
     }
 
     /// Control messages may repeat, so one request at a time is enough to keep them in order.

@@ -97,7 +97,8 @@ impl Writer {
             counted: AtomicI64::new(-1),
             first_partition: lane,
         };
-        let producer = client::create(config, context)?;
+        let producer: Arc<ThreadedProducer<Reports>> = client::create(config, context)?;
+        client::prompt_producer_id(&producer, topic);
         Ok(Writer {
             producer,
             topic: topic.to_owned(),

@@ -19,7 +19,7 @@ use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{BorrowedMessage, Headers, Message};
 use rdkafka::{Offset, TopicPartitionList};
-use walbraid_kafka::client::{self, Probe};
+use walbraid_kafka::client::{self, Client, Probe};
 use walbraid_kafka::topic::watermarks;
 use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::{Body, Envelope, Lsn, Stop, StopKind, envelope, frame, headers};
@@ -45,7 +45,7 @@ const OLDEST_RECORDS: i64 = 8;
 
 /// Reads one lane.
 pub(crate) struct LaneReader {
-    consumer: Arc<Probe>,
+    consumer: Client<Probe>,
     topic: String,
     lane: i32,
     patience: Duration,
@@ -137,7 +137,7 @@ pub async fn inspect_within(kafka: &Kafka, patience: Duration) -> Result<LaneEnd
 impl LaneReader {
     pub(crate) fn new(kafka: &Kafka) -> Result<LaneReader, Failure> {
         Ok(LaneReader {
-            consumer: properties::probe(kafka)?,
+            consumer: properties::probe(kafka)?.into(),
             topic: kafka.topic.clone(),
             lane: kafka.lane,
             patience: READ_TIMEOUT,
@@ -155,7 +155,7 @@ impl LaneReader {
     /// A reader of another partition that shares this one's client.
     pub(crate) fn for_lane(&self, lane: u32, window: Option<Arc<Window>>) -> LaneReader {
         LaneReader {
-            consumer: Arc::clone(&self.consumer),
+            consumer: Arc::clone(&self.consumer).into(),
             topic: self.topic.clone(),
             lane: lane.cast_signed(),
             patience: self.patience,

@@ -18,7 +18,7 @@ use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::Consumer;
 use rdkafka::error::RDKafkaErrorCode;
 use walbraid_decode::encoder::RECORD_BYTES_MIN;
-use walbraid_kafka::client::{self, Probe};
+use walbraid_kafka::client::{self, Client, Probe};
 use walbraid_kafka::topic::find_twice;
 use walbraid_schemas::notice::SET_UP_OR_RESYNC;
 use walbraid_schemas::{Stop, StopKind};
@@ -82,7 +82,6 @@ pub(crate) async fn look(kafka: &Kafka) -> Result<Option<Topic>, Failure> {
         // A user that may not describe the topic's settings can still write to it.
         Err(error) => tracing::debug!("settings of topic {} unknown: {error}", kafka.topic),
     }
-    admin.close().await;
     Ok(Some(topic))
 }
 
@@ -207,16 +206,14 @@ pub async fn create(kafka: &Kafka) -> Result<bool, Stop> {
     let options = AdminOptions::new().operation_timeout(Some(REQUEST_TIMEOUT));
     let results = admin.client.create_topics([&topic], &options).await;
     let created = results.map_err(|error| error::once(error::kafka_call(&error, &kafka.topic)))?;
-    let made = match created.into_iter().next() {
+    match created.into_iter().next() {
         Some(Err((_, RDKafkaErrorCode::TopicAlreadyExists))) => Ok(false),
         Some(Err((name, code))) => Err(error::topic_refused(code, Deed::Make, &name)),
         Some(Ok(_)) | None => listed(&admin, kafka, true)
             .await
             .map_err(error::once)
             .map(|()| true),
-    };
-    admin.close().await;
-    made
+    }
 }
 
 /// Waits until the broker that is asked for the topic knows that it was made, or removed: for
@@ -251,7 +248,6 @@ pub(crate) async fn add_partitions(kafka: &Kafka) -> Result<(), Failure> {
     while metadata(&admin, kafka).await?.is_none_or(is_short) && Instant::now() < end {
         tokio::time::sleep(SEEN_PAUSE).await;
     }
-    admin.close().await;
     Ok(())
 }
 
@@ -261,16 +257,14 @@ pub async fn drop(kafka: &Kafka) -> Result<bool, Stop> {
     let options = AdminOptions::new().operation_timeout(Some(REQUEST_TIMEOUT));
     let results = admin.client.delete_topics(&[&kafka.topic], &options).await;
     let deleted = results.map_err(|error| error::once(error::kafka_call(&error, &kafka.topic)))?;
-    let removed = match deleted.into_iter().next() {
+    match deleted.into_iter().next() {
         Some(Err((_, RDKafkaErrorCode::UnknownTopicOrPartition))) | None => Ok(false),
         Some(Err((name, code))) => Err(error::topic_refused(code, Deed::Remove, &name)),
         Some(Ok(_)) => {
             let gone = listed(&admin, kafka, false).await;
             gone.map_err(error::once).map(|()| true)
         }
-    };
-    admin.close().await;
-    removed
+    }
 }
 
 /// What is to be said about the topic before a producer runs.
@@ -380,23 +374,19 @@ async fn metadata(admin: &Arc<Admin>, kafka: &Kafka) -> Result<Option<Topic>, Fa
 
 /// A client that changes topics, and one that is asked about them.
 struct Admin {
-    client: Arc<AdminClient<DefaultClientContext>>,
-    asked: Arc<Probe>,
+    client: Client<AdminClient<DefaultClientContext>>,
+    asked: Client<Probe>,
 }
 
 impl Admin {
     fn new(kafka: &Kafka) -> Result<Admin, Failure> {
-        let client = client::create(&properties::admin(kafka)?, DefaultClientContext)
-            .map_err(|error| error::kafka_call(&error, &kafka.topic))?;
+        let client: Arc<AdminClient<_>> =
+            client::create(&properties::admin(kafka)?, DefaultClientContext)
+                .map_err(|error| error::kafka_call(&error, &kafka.topic))?;
         let asked = properties::probe(kafka)?;
-        Ok(Admin { client, asked })
-    }
-
-    /// Ends the clients' threads elsewhere than on the runtime's own.
-    async fn close(self: Arc<Self>) {
-        let ended = tokio::task::spawn_blocking(move || std::mem::drop(self)).await;
-        if let Err(error) = ended {
-            tracing::error!("Kafka client could not be closed: {error}");
-        }
+        Ok(Admin {
+            client: client.into(),
+            asked: asked.into(),
+        })
     }
 }

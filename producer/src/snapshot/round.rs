@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use walbraid_kafka::snapshot::Writer;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::snapshot::{Id, Manifest, Message, TableCopy};
+use walbraid_wire::Connection;
 
 use super::export::Export;
 use super::reader::{Attempt, Output, Reader, Work};
@@ -77,17 +78,9 @@ impl Round {
         let offsets: Vec<i64> = writer.offsets().await?.iter().map(|one| one.end).collect();
         let export = Export::create(context).await?;
         let work = Work::new(self.plan(&export).await?, writer, offsets.len());
-        let mut sessions = Vec::new();
-        for _ in 0..context.workers.min(work.ranges.len()) {
-            match export.import(&context.publisher).await {
-                Ok(session) => sessions.push(session),
-                Err(error) if sessions.is_empty() => return Err(error.into()),
-                Err(error) => {
-                    tracing::info!("copying with only {} sessions: {error}", sessions.len());
-                    break;
-                }
-            }
-        }
+        let sessions = self
+            .connect(&export, context.workers.min(work.ranges.len()))
+            .await?;
         let lsn = export.lsn;
         export.release().await?;
         match &work.attempts[..] {
@@ -130,6 +123,25 @@ impl Round {
             }
         }
         Ok(attempts)
+    }
+
+    /// Under a connection limit, fewer sessions than `count` are enough.
+    async fn connect(&self, export: &Export, count: usize) -> Result<Vec<Connection>, Setback> {
+        let (mut imports, mut sessions) = (Vec::new(), Vec::new());
+        imports.resize_with(count, || export.import(&self.context.publisher));
+        let results = join_all(imports).await;
+        sessions.extend(results.into_iter().flatten());
+        if sessions.len() < count {
+            // Simultaneous logins can all be refused at the limit.
+            if sessions.is_empty() {
+                sessions.push(export.import(&self.context.publisher).await?);
+            }
+            tracing::info!(
+                "the publisher accepted {} of {count} sessions",
+                sessions.len()
+            );
+        }
+        Ok(sessions)
     }
 
     async fn announce(&self, work: &Work, lsn: Lsn, offsets: &[i64]) -> Result<(), Setback> {
