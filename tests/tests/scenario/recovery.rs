@@ -62,6 +62,7 @@ async fn a_lost_slot_is_replaced_under_a_running_consumer() {
 mod long {
     use walbraid_tests::bed::PUBLICATION;
     use walbraid_tests::oracle;
+    use walbraid_tests::secured::SecuredKafka;
     use walbraid_tests::stack::Stack;
 
     use super::*;
@@ -161,6 +162,81 @@ mod long {
         pipeline.terminate().await;
         publisher.until_free(&bed.name).await;
         pipeline.run(&["teardown", "--yes"]).await.expect(0);
+    }
+
+    #[tokio::test]
+    async fn only_a_copy_needs_the_acls_of_the_side_topics() {
+        let (kafka, bed) = (SecuredKafka::start(1).await, Bed::new().await);
+        bed.both(TABLES).await;
+        let mut config = bed.config();
+        kafka.configure(&mut config, "admin");
+        let (mut pipeline, admin) = (bed.set_up(&config).await, bed.write(&config, "admin"));
+        let allow = async |suffix: &str, operations: &[&str]| {
+            for operation in operations {
+                kafka
+                    .allow(
+                        "alice",
+                        "topic",
+                        &format!("{}{suffix}", bed.topic.name),
+                        operation,
+                    )
+                    .await;
+            }
+        };
+        allow("", &["READ", "WRITE"]).await;
+        kafka
+            .allow("alice", "group", &format!("walbraid.{}", bed.name), "READ")
+            .await;
+        kafka.configure(&mut config, "alice");
+        config.write(&pipeline.config);
+        pipeline.start_producer();
+        pipeline.start_consumer();
+        converges(&bed, &pipeline).await;
+        let refused = pipeline.run(RESYNC).await.stops(38);
+        assert!(refused.contains("CREATE"), "{refused}");
+
+        allow(".control", &["READ", "WRITE"]).await;
+        allow(".snapshot", &["READ", "WRITE"]).await;
+        bed.subscriber().await.run("DELETE FROM keyless").await;
+        walbraid_tests::process::run(&admin, RESYNC).await.expect(0);
+        pipeline.restart_producer().await;
+        converges(&bed, &pipeline).await;
+        let warning = "needs DELETE on the snapshot topic";
+        pipeline
+            .producer()
+            .expect_in_log(warning)
+            .wait_for_log(warning)
+            .await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn chunks_that_expire_before_they_are_loaded_are_copied_again() {
+        let bed = Bed::new().await;
+        bed.both(TABLES).await;
+        bed.publisher().await.run(CHANGE).await;
+        let mut pipeline = bed
+            .set_up(bed.config().text("snapshot", "mode", "initial"))
+            .await;
+        let [mut control, mut snapshot] = [bed.topic.clone(), bed.topic.clone()];
+        control.name += ".control";
+        snapshot.name += ".snapshot";
+        pipeline.start_consumer();
+        control.end_after(2).await;
+        pipeline.terminate().await;
+        pipeline.start_producer();
+        // Each table has a request, a start and a manifest.
+        control.end_after(6).await;
+        snapshot.delete_before(snapshot.end_after(2).await).await;
+        pipeline.start_consumer();
+        let warning = "chunks of the copy have expired";
+        pipeline
+            .consumer()
+            .expect_in_log(warning)
+            .wait_for_log(warning)
+            .await;
+        converges(&bed, &pipeline).await;
+        pipeline.terminate().await;
     }
 
     /// A prepared transaction blocks slot creation on the whole server, so this test has its own.

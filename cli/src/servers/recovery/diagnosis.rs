@@ -10,7 +10,7 @@ use walbraid_consumer::stream::Stream;
 use walbraid_consumer::{holder, status};
 use walbraid_producer::lane::{self, Found};
 use walbraid_producer::slot::{self, Slot};
-use walbraid_producer::{join, publication, publisher, standing, topic};
+use walbraid_producer::{inspect, join, publication, publisher, standing, topic};
 use walbraid_schemas::{Body, Stop, StopKind, headers};
 
 use super::{APPLICATION, Recovery, Start};
@@ -20,6 +20,7 @@ use crate::servers::{fan_out, resume, same_database};
 
 /// How long a running producer may take to write a heartbeat, or to fail at it.
 const PRODUCER_PATIENCE: Duration = Duration::from_secs(60);
+const CATCH_UP: Duration = Duration::from_secs(10);
 const PRODUCER_POLL: Duration = Duration::from_millis(500);
 
 /// The recovery that the stream needs. `None` if requesting the copies is enough.
@@ -56,17 +57,26 @@ pub(crate) async fn diagnose(
         stream,
         system_identifier,
     };
-    let deadline = Instant::now() + PRODUCER_PATIENCE;
+    let (wal_end, _) = inspect::wal_position(&publisher)
+        .await
+        .or_stop("publisher")?;
+    let began = Instant::now();
     loop {
         let slot = slot::inspect(&publisher, &stream.slot)
             .await
             .or_stop("publisher")?;
         let recovery = examination.run(slot.as_ref()).await?;
         let is_held = slot.is_some_and(|slot| slot.active_pid.is_some());
-        if !is_held || !matches!(recovery, Some(Recovery::Recreate { .. })) {
+        let may_improve = match &recovery {
+            Some(Recovery::Recreate { .. }) => true,
+            // The slot trails the topic, so it may not have passed a recent break yet.
+            Some(Recovery::Rejoin(start)) => start.lsn < wal_end && began.elapsed() < CATCH_UP,
+            None => false,
+        };
+        if !(is_held && may_improve) {
             return Ok(recovery);
         }
-        if Instant::now() > deadline {
+        if began.elapsed() > PRODUCER_PATIENCE {
             let holder = slot::holder(&publisher, &stream.slot).await;
             return Err(slot::in_use(
                 &stream.slot,
