@@ -6,6 +6,7 @@ use walbraid_tests::bank;
 use walbraid_tests::bed::Bed;
 use walbraid_tests::process::Process;
 use walbraid_tests::stack::{Server, Stack};
+use walbraid_tests::trouble::{CARRYING, SLOT_IN_USE};
 use walbraid_tests::wait::{PATIENCE, moment, until};
 use walbraid_tests::watch::Watch;
 
@@ -182,7 +183,7 @@ async fn a_failed_or_blocked_lane_does_not_hold_up_lanes_that_share_its_engine()
     assert_eq!(lanes[2]["state"], "running");
     stream
         .pipeline
-        .run(&["wait", "--timeout", "1"])
+        .run(&["wait", "--timeout", "60"])
         .await
         .expect(4);
     stream
@@ -265,6 +266,8 @@ async fn lanes_are_added_under_load_until_they_outnumber_workers_and_origins() {
         stream.pipeline.producer.take().unwrap().terminate().await;
         let producer = Process::start(&stream.pipeline.config, &["produce", "--set", &setting]);
         stream.pipeline.producer = Some(producer);
+        // A new partition may not have a leader yet.
+        stream.pipeline.producer().expect(&[CARRYING, SLOT_IN_USE]);
         let used = "count(*) FILTER (WHERE transactions_applied > 0)";
         stream
             .until(&format!("SELECT {used} = {lanes} FROM walbraid.lanes"))

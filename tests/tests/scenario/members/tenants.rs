@@ -97,16 +97,30 @@ impl Tenants {
     }
 
     /// Writes to 64 tenants. Some transactions cross tenants, and some are prepared first.
+    /// The load pauses while the subscriber is far behind, so that a slow machine catches up.
     pub(super) fn load(&self) -> Load {
         let (url, gid) = (self.bed.publisher_url.clone(), self.bed.name.clone());
+        let subscriber_url = self.bed.subscriber_url.clone();
         let (stop, mut stopped) = oneshot::channel();
         let task = tokio::spawn(async move {
             let session = Session::open(&url).await;
-            for n in (0_u64..).take_while(|_| stopped.try_recv().is_err()) {
+            let subscriber = Session::open(&subscriber_url).await;
+            let mut n = 0_u64;
+            while stopped.try_recv().is_err() {
+                let is_behind = format!("SELECT count(*) / 2 + 100 < {n} FROM entry");
+                if n.is_multiple_of(20) && subscriber.holds(&is_behind).await {
+                    moment(Duration::from_millis(50)).await;
+                    continue;
+                }
+                n += 1;
                 let a = n * 37 % 64;
-                let b = if n % 5 == 0 { (n + 1) * 37 % 64 } else { a };
+                let b = if n.is_multiple_of(5) {
+                    (n + 1) * 37 % 64
+                } else {
+                    a
+                };
                 let call = format!("CALL move({a}, {b})");
-                if n % 17 == 0 {
+                if n.is_multiple_of(17) {
                     let gid = format!("'{gid} {}'", n % 7);
                     session
                         .run(&format!("BEGIN; {call}; PREPARE TRANSACTION {gid}"))
