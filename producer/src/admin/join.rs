@@ -51,6 +51,17 @@ pub async fn topic_owner(
     owner.map_err(error::once)
 }
 
+/// The publications of the last producer, if the topic still holds its claim.
+pub async fn publications(config: &Config) -> Result<Option<Vec<String>>, Stop> {
+    let reader = LaneReader::new(&config.kafka).map_err(error::once)?;
+    let before = last_claim::read(&reader, config, None).await;
+    reader.close().await;
+    Ok(before
+        .map_err(error::once)?
+        .claim
+        .map(|claim| claim.publications))
+}
+
 /// The start LSN of a new subscriber, and the position of each lane that exists at that LSN.
 ///
 /// `confirmed` is the slot's confirmed LSN, up to which all lanes are complete. Without it, the

@@ -84,6 +84,8 @@ mod long {
             assert!(again.contains("already set up"), "{again}");
             pipeline.start_producer();
             pipeline.start_consumer();
+            pipeline.producer().expect_in_log("no replica identity");
+            pipeline.consumer().expect_in_log("no usable index");
             pipeline.catch_up().await;
             bed.assert_equal().await;
             assert_same_definitions(&bed).await;
@@ -98,7 +100,10 @@ mod long {
                 .await;
             create(&pg_dump, &pipeline).await.expect(0);
             pipeline.start_consumer();
-            pipeline.consumer().expect_in_log("out of sync");
+            pipeline
+                .consumer()
+                .expect_in_log("out of sync")
+                .expect_in_log("no usable index");
             pipeline.catch_up().await;
             bed.assert_equal().await;
             assert_same_definitions(&bed).await;

@@ -130,7 +130,18 @@ mod long {
 
         first.producer.take().unwrap().terminate().await;
         publisher.until_free(&bed.name).await;
-        for command in ["setup", "setup", "check"] {
+        publisher.run("CREATE PUBLICATION part FOR TABLE t").await;
+        let joined = second
+            .pipeline
+            .run(&["setup", "--set", "publisher.publication=part"])
+            .await;
+        assert!(
+            joined
+                .expect(0)
+                .stderr
+                .contains("differs from the producer's")
+        );
+        for command in ["setup", "check"] {
             second.pipeline.run(&[command]).await.expect(0);
         }
         assert!(

@@ -3,10 +3,12 @@
 //! The subscriber stores its id, then enters the roster, and becomes ready last. A run that is
 //! interrupted can therefore be repeated or torn down.
 
+use std::collections::BTreeSet;
+
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::stream::Stream;
 use walbraid_consumer::{fan_out as local, marks};
-use walbraid_producer::slot;
+use walbraid_producer::{join, slot};
 use walbraid_schemas::{Stop, StopKind};
 
 use super::create_schema::Plan;
@@ -44,7 +46,24 @@ impl Setup<'_> {
                 "To join it with a fresh copy, omit --copy and set snapshot.mode = \"initial\".",
             ));
         }
+        self.compare_publications(&joinable).await?;
         Ok(Some(joinable))
+    }
+
+    async fn compare_publications(&self, joinable: &Joinable) -> Result<(), Stop> {
+        let mut producer = self.config.producer.clone();
+        producer.stream.clone_from(&joinable.producer_stream);
+        let configured = BTreeSet::from_iter(&producer.publisher.publications);
+        if let Some(written) = join::publications(&producer).await?
+            && BTreeSet::from_iter(&written) != configured
+        {
+            tracing::warn!(
+                "\"publisher.publication\" differs from the producer's ({}), which decides what \
+                 the topic holds; select this subscriber's tables with \"consumer.exclude_tables\"",
+                written.join(", ")
+            );
+        }
+        Ok(())
     }
 
     pub(super) async fn join(

@@ -49,7 +49,7 @@ CREATE TABLE events_odd PARTITION OF events_new FOR VALUES WITH (MODULUS 2, REMA
 CREATE INDEX ON events (customer);
 CREATE TRIGGER touch AFTER UPDATE ON events FOR EACH ROW EXECUTE FUNCTION lib.touch();
 CREATE TABLE notes (event int REFERENCES events, body text);
-ALTER TABLE notes REPLICA IDENTITY FULL, ADD CHECK (body <> '') NOT VALID;
+ALTER TABLE notes REPLICA IDENTITY FULL;
 CREATE TABLE long_notes (more text) INHERITS (notes);
 CREATE VIEW private.names AS SELECT name FROM customers;
 
@@ -63,5 +63,6 @@ FROM generate_series(1, 100) i;
 INSERT INTO "Odd ""one""; --"."Or'ders" (mail) SELECT mail FROM customers;
 UPDATE customers SET best_order = id;
 INSERT INTO events SELECT id, id FROM customers;
-INSERT INTO notes VALUES (1, 'a');
+INSERT INTO notes VALUES (1, '');
 INSERT INTO long_notes VALUES (2, 'b', 'c');
+ALTER TABLE notes ADD CHECK (body <> '') NOT VALID;

@@ -236,6 +236,12 @@ impl<'a> Planner<'a> {
                     );
                 }
                 ("FK CONSTRAINT", _) => last.push(step(&entry.sql, Timing::Now)),
+                // Existing rows may violate such a constraint.
+                ("CHECK CONSTRAINT" | "CONSTRAINT", _)
+                    if self.defers && entry.sql.trim_end().ends_with(" NOT VALID;") =>
+                {
+                    last.push(step(&entry.sql, Timing::AfterAllLoads));
+                }
                 ("INDEX" | "CONSTRAINT", Some(part)) => {
                     let timing = self.index_timing(part);
                     attachments
