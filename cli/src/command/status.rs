@@ -230,10 +230,21 @@ impl<'a> Answers<'a> {
             _ => self.refusal(kafka_away).await,
         };
         let found = subscriber.and_then(|one| one.lanes.iter().find(|(row, _)| row.lane == number));
+        // An added lane has no row until the consumer reaches its start. Until then it is as far
+        // as lane 0.
+        let unregistered = || match first {
+            Some(first) => LaneStatus {
+                lane: number,
+                transactions_applied: 0,
+                ..first.row.clone()
+            },
+            None => lane::unknown_row(number),
+        };
         let (row, prepared) = found
             .cloned()
-            .unwrap_or_else(|| (lane::unknown_row(number), PreparedStatus::default()));
-        let is_held = |one: &Subscriber| one.holders.iter().any(|one| one.lane == number).into();
+            .unwrap_or_else(|| (unregistered(), PreparedStatus::default()));
+        let held = found.map_or(0, |_| number);
+        let is_held = |one: &Subscriber| one.holders.iter().any(|one| one.lane == held).into();
         let away = kafka_away.or(self.registry_away.as_ref());
         Lane {
             consumer: subscriber.map_or(Runs::Unknown, is_held),

@@ -295,6 +295,34 @@ async fn lanes_are_added_under_load_until_they_outnumber_workers_and_origins() {
 }
 
 #[tokio::test]
+async fn lanes_added_while_no_consumer_runs_appear_in_status_and_keep_total_order() {
+    let mut stream = Tenants::start(1).await;
+    stream.pipeline.producer().expect(&[CARRYING, SLOT_IN_USE]);
+    let prefix = Watch::start(&stream.bed.subscriber_url, IS_PREFIX).await;
+    stream.publisher.run("CALL move(1, 2)").await;
+    stream
+        .pipeline
+        .run(&["setup", "--set", "kafka.partitions=3"])
+        .await
+        .expect(0);
+    stream
+        .pipeline
+        .producer()
+        .wait_for_log("claimed 3 lanes")
+        .await;
+    let load = stream.load();
+    let lanes = stream.status().await;
+    assert_eq!(lanes[2]["applied_lsn"], lanes[0]["applied_lsn"]);
+    let mut member = stream.member(&[]);
+    member.expect_in_log("more partitions than");
+    stream.until("SELECT count(*) > 50 FROM entry").await;
+    load.stop().await;
+    stream.pipeline.catch_up().await;
+    prefix.finish().await;
+    stream.finish([member]).await;
+}
+
+#[tokio::test]
 async fn a_restart_skips_the_heartbeats_of_an_idle_lane_but_not_its_next_transaction() {
     let stream = Tenants::start(2).await;
     let member = stream.member(&[]);
