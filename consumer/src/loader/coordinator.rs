@@ -133,12 +133,15 @@ impl<'a> Coordinator<'a> {
             let (request, session, result) = ended.map_err(|error| {
                 Failure::definite(StopKind::Internal, format!("a copy task failed: {error}"))
             })?;
-            if let Ok(Done::Chunk | Done::Completed) = result {
+            if let Ok(Done::Chunk { .. } | Done::Completed) = result {
                 retry.worked();
             }
             match result {
+                // A client keeps buffers as large as its largest message.
+                Ok(Done::Chunk { was_large: true }) | Err(_) => {
+                    self.sessions.discard(session, &self.sql).await?;
+                }
                 Ok(_) => self.sessions.release(session),
-                Err(_) => self.sessions.discard(session, &self.sql).await?,
             }
             in_time(limit, self.job_ended(request, result)).await?;
         }

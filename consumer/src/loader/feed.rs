@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use tokio::sync::Semaphore;
 use walbraid_kafka::snapshot::{ChunkReader, Control, Fetched, SideTopics};
 use walbraid_schemas::StopKind;
 use walbraid_schemas::snapshot::{Chunk, ChunkHeader, CopyFailure, Id, Message};
@@ -10,6 +11,9 @@ use super::context::LoaderContext;
 use super::job::Job;
 use super::table::{SyncTable, Tables};
 use crate::error::Failure;
+
+/// Only a single large row makes a chunk exceed this size.
+const LARGE_CHUNK_BYTES: usize = 4 << 20;
 
 /// The Kafka clients of a loader.
 pub(super) struct Feed {
@@ -20,6 +24,8 @@ pub(super) struct Feed {
     reader: Option<ChunkReader>,
     /// The chunk that waits for a session.
     held: Option<Chunk>,
+    /// Bounds memory: no chunk is read while a large one is being stored.
+    large: Arc<Semaphore>,
 }
 
 impl Feed {
@@ -40,6 +46,7 @@ impl Feed {
             subscriber: context.config.group_id(),
             reader: None,
             held: None,
+            large: Arc::new(Semaphore::new(1)),
         })
     }
 
@@ -114,8 +121,9 @@ impl Feed {
                 table.needs_copy() && load.is_none_or(|load| !load.chunks.contains(&header.number))
             })
         };
+        let has_room = self.held.is_none() && self.large.available_permits() > 0;
         loop {
-            let Some(reader) = self.reader.as_mut().filter(|_| self.held.is_none()) else {
+            let Some(reader) = self.reader.as_mut().filter(|_| has_room) else {
                 self.control.changed().await?;
                 continue;
             };
@@ -165,11 +173,20 @@ impl Feed {
             self.held = Some(chunk);
             return Ok(table.begin().map(|job| (request, job)));
         };
+        let is_large = chunk.data.len() > LARGE_CHUNK_BYTES;
+        let permit = is_large.then(|| Arc::clone(&self.large).try_acquire_owned());
+        let Ok(permit) = permit.transpose() else {
+            self.held = Some(chunk);
+            return Ok(None);
+        };
         if !load.chunks.insert(number) {
             return Ok(None);
         }
         load.checksum ^= checksum;
-        Ok(Some((request, Job::Chunk(Arc::clone(&load.plan), chunk))))
+        Ok(Some((
+            request,
+            Job::Chunk(Arc::clone(&load.plan), chunk, permit),
+        )))
     }
 
     /// Why the producer cannot copy the table.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use tokio::sync::OwnedSemaphorePermit;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::snapshot::{Chunk, TableCopy};
 
@@ -17,7 +18,8 @@ use crate::subscriber::catalog::Session;
 /// A step. Only chunks of the same table run concurrently.
 pub(super) enum Job {
     Begin(TableCopy),
-    Chunk(Arc<Plan>, Chunk),
+    /// A large chunk has a permit.
+    Chunk(Arc<Plan>, Chunk, Option<OwnedSemaphorePermit>),
     Complete(Load),
     BuildIndexes,
     CatchUp(Replay, Lsn),
@@ -26,7 +28,7 @@ pub(super) enum Job {
 /// The result of a step that committed.
 pub(super) enum Done {
     Begun(Load, Lsn),
-    Chunk,
+    Chunk { was_large: bool },
     Completed,
     IndexesBuilt,
     Replayed { replay: Replay, has_caught_up: bool },
@@ -45,9 +47,11 @@ impl Job {
             Self::Begin(copy) => {
                 Done::Begun(load::begin(session, context, row, &copy).await?, copy.lsn)
             }
-            Self::Chunk(plan, chunk) => {
+            Self::Chunk(plan, chunk, permit) => {
                 load::chunk(session, context, row, &plan, chunk).await?;
-                Done::Chunk
+                Done::Chunk {
+                    was_large: permit.is_some(),
+                }
             }
             Self::Complete(loaded) => {
                 load::complete(session, context, row, &loaded).await?;

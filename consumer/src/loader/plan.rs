@@ -22,6 +22,9 @@ use crate::intake::narrowing::Narrowed;
 use crate::subscriber::catalog::{self, Session};
 use crate::subscriber::target;
 
+/// The largest CopyData message. The client copies each one into its send buffer.
+const COPY_DATA_BYTES: usize = 1 << 20;
+
 /// The columns of a table that take a value of their own type unchanged.
 const PLAIN_COLUMNS: &str = "
 SELECT a.attname, t.typnamespace::regnamespace::text || '.' || t.typname, a.atttypmod,
@@ -116,7 +119,10 @@ impl Plan {
         }
         let copy = format!("COPY {name} ({}) FROM STDIN", self.columns.join(", "));
         let mut sink = pin!(session.copy_in::<_, Bytes>(&copy).await.map_err(redact)?);
-        sink.send(rows).await.map_err(redact)?;
+        while !rows.is_empty() {
+            let piece = rows.split_to(rows.len().min(COPY_DATA_BYTES));
+            sink.send(piece).await.map_err(redact)?;
+        }
         sink.finish().await.map(drop).map_err(redact)
     }
 

@@ -135,7 +135,7 @@ impl SyncTable {
                 self.row.snapshot_lsn = Some(lsn);
                 self.load = Some(load);
             }
-            Done::Chunk => {}
+            Done::Chunk { .. } => {}
             Done::Completed => self.row.state = State::CatchingUp,
             Done::IndexesBuilt => self.row.has_ddl = false,
             Done::Replayed {
