@@ -11,7 +11,7 @@ async fn the_configuration_and_grants_of_init_are_enough_to_replicate() {
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     let name = &bed.name;
     bed.both(&format!(
-        "CREATE USER {name}; CREATE TABLE t (id int PRIMARY KEY)"
+        "CREATE USER {name} IN ROLE auth_trust; CREATE TABLE t (id int PRIMARY KEY)"
     ))
     .await;
     publisher.run("INSERT INTO t VALUES (1)").await;
