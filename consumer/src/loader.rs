@@ -55,7 +55,7 @@ pub(crate) async fn run(context: LoaderContext, wake: Arc<Notify>) -> Infallible
             Ok(()) => retry.worked(),
             Err(Failure::Fenced | Failure::Shutdown) => {}
             Err(Failure::Transient(transient)) => {
-                tokio::time::sleep(retry.failed(&transient)).await
+                tokio::time::sleep(retry.failed(&transient)).await;
             }
             Err(Failure::Definite(stop)) => {
                 tracing::error!(hint = stop.hint, "cannot copy tables: {}", stop.message);

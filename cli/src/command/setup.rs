@@ -78,7 +78,7 @@ pub(crate) async fn run(config: &Config, options: &args::Setup) -> Result<(), St
         Some(joinable) => {
             setup
                 .join(stream, &joinable, plan.as_ref(), &mut made)
-                .await?
+                .await?;
         }
         None => setup.run(stream, plan.as_ref(), &mut made).await?,
     }

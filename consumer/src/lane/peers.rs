@@ -142,7 +142,7 @@ impl Peers {
         {
             return attached.known.mark_changed();
         }
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }
 
     /// Passes new progress of the lanes to the engine.

@@ -105,7 +105,7 @@ impl Feed {
         }
         match start {
             Some(start) if self.reader.is_none() => {
-                self.reader = Some(ChunkReader::open(&self.topics, &start).await?)
+                self.reader = Some(ChunkReader::open(&self.topics, &start).await?);
             }
             Some(_) => {}
             None => (self.reader, self.held) = (None, None),

@@ -85,7 +85,7 @@ impl Roster {
                 }
                 Ok(Err(KafkaError::PartitionEOF(_))) => return Ok(latest.into_values().collect()),
                 Ok(Err(error)) => {
-                    check_read_error(&error, &self.name).map_err(|_| self.error(&error))?
+                    check_read_error(&error, &self.name).map_err(|_| self.error(&error))?;
                 }
                 Err(_) => {
                     let late = KafkaError::MessageConsumption(Code::OperationTimedOut);

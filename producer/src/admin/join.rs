@@ -93,7 +93,7 @@ pub async fn start_positions(
         reader.close().await;
         match found.map_err(error::once)? {
             Some(position) if position.end_lsn <= *start.get_or_insert(position.end_lsn) => {
-                positions.push(position)
+                positions.push(position);
             }
             None if offsets.map_err(error::once)?.start > 0 => {
                 return Err(truncated(kafka, confirmed));

@@ -195,7 +195,7 @@ impl Round {
                     metrics.bytes.inc_by(bytes as u64);
                 }
                 Output::RangeEnd(Err(setback)) => {
-                    self.report(job, |job| Event::Failed(job, setback))
+                    self.report(job, |job| Event::Failed(job, setback));
                 }
                 Output::RangeEnd(Ok(())) if *ranges_left > 1 => *ranges_left -= 1,
                 Output::RangeEnd(Ok(())) => {

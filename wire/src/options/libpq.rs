@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn the_password_goes_into_the_environment() {
-        let parse = |text: &str| ConnectOptions::parse(text, &Environment::empty()).unwrap();
+        let parse = |text: &str| ConnectOptions::parse(text, &Environment::empty()).expect("valid");
         let given = parse("postgres://me:secret@a:1,b:2/it%27s%20%5C?sslmode=require");
         let (text, variables) = given.for_libpq("");
         assert!(!text.contains("secret"), "{text}");

@@ -202,7 +202,7 @@ pub(super) async fn read(pair: &Pair<'_>) -> Result<Vec<Outcome>, Stop> {
         ) {
             Err(stop) => outcome.fail(stop),
             Ok(plan) if published.is_mirrored() || !patterns.is_empty() => {
-                outcome.plan = Some(plan)
+                outcome.plan = Some(plan);
             }
             Ok(_) => outcome.status = Status::Skipped,
         }

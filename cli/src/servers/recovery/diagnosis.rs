@@ -111,7 +111,7 @@ impl Examination<'_> {
         let key = newest.as_ref().and_then(|newest| newest.key.as_deref());
         match key.and_then(|key| headers::parse_key(key.as_bytes())) {
             Some((name, incarnation)) if incarnation == self.stream.incarnation => {
-                name.clone_into(&mut producer.stream)
+                name.clone_into(&mut producer.stream);
             }
             Some((name, _)) if name != producer.stream => {
                 let message = format!("topic \"{}\" belongs to stream \"{name}\"", kafka.topic);

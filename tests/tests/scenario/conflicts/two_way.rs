@@ -211,7 +211,7 @@ mod long {
                 Ok(_) => {
                     session
                         .run(&format!("COMMIT PREPARED '{gid} {seed}'"))
-                        .await
+                        .await;
                 }
                 Err(_) => session.run("ROLLBACK").await,
             }

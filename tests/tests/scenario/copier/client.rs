@@ -106,10 +106,10 @@ impl Client {
             let (copy, is_ours) = (&message["copy"], message["request"] == self.request);
             match message["type"].as_str().unwrap() {
                 "start" if is_ours && copy["definition"]["name"] == table => {
-                    history.copies.push(copy.clone())
+                    history.copies.push(copy.clone());
                 }
                 "fail" if is_ours && message["table"]["name"] == table => {
-                    history.failure = message["failure"].clone()
+                    history.failure = message["failure"].clone();
                 }
                 "finish"
                     if history
@@ -117,7 +117,7 @@ impl Client {
                         .last()
                         .is_some_and(|last| last["id"] == *copy) =>
                 {
-                    history.manifest = message["manifest"].clone()
+                    history.manifest = message["manifest"].clone();
                 }
                 _ => {}
             }

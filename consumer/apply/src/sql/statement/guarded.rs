@@ -265,10 +265,11 @@ impl Guarded<'_> {
         };
         let may_diverge =
             !self.shape.absent.is_empty() || self.shape.verb != Verb::Insert && self.is_keyless();
+        let breaks_convergence = self.handling.rules.is_convergent() && may_diverge;
         is_simple
             && !self.shape.is_direct
             && !hindrances.trigger
-            && !(self.handling.rules.is_convergent() && may_diverge)
+            && !breaks_convergence
             && self.map.columns().iter().all(|column| column.writable)
     }
 

@@ -177,7 +177,7 @@ impl Wal {
             router.push(&Event::Change(Change {
                 lsn: Lsn::INVALID,
                 kind,
-            }))
+            }));
         };
         let is_full = |table: &usize| self.schema.tables[*table].full;
         match op {
