@@ -13,8 +13,7 @@ pub mod client {
 /// Re-exports from `control::explain`.
 pub mod explain {
     pub use crate::control::explain::{
-        Counted, CrossLaneWait, Explained, LaneCounts, LaneExplained, LaneShare, Routed, Serial,
-        TableExplained, Transactions, Wait, read, read_shares,
+        Counted, Explained, LaneExplained, Serial, TableExplained, Transactions, Wait, read,
     };
 }
 
@@ -114,7 +113,7 @@ pub mod state {
 /// Re-exports from `control::status`.
 pub mod status {
     pub use crate::control::status::{
-        LaneStatus, PreparedStatus, PreparedTransaction, order, prepared, reached, read,
+        LaneStatus, PreparedStatus, PreparedTransaction, prepared, read,
     };
 }
 

@@ -1,6 +1,5 @@
 //! Apply workers and their pool.
 
-mod conflicts;
 mod driver;
 pub(crate) mod loss;
 pub(crate) mod old_values;

@@ -10,7 +10,6 @@ pub mod client;
 pub mod error;
 mod http;
 pub mod registry;
-pub mod snapshot;
 pub mod topic;
 
 pub use error::Error;

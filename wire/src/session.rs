@@ -4,6 +4,5 @@ pub(crate) mod authentication;
 pub(crate) mod cancel;
 pub(crate) mod connect;
 pub(crate) mod connection;
-pub(crate) mod copy_out;
 mod settings;
 pub(crate) mod startup;

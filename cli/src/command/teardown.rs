@@ -10,7 +10,6 @@
 //! one. Where the stream's own is gone, or was upgraded, a person says so, and nothing is asked of
 //! the publisher: a slot of that name may be another's.
 
-mod shared;
 mod unapplied;
 
 use walbraid_consumer::holder::{self, Holder};
@@ -21,7 +20,6 @@ use walbraid_producer::config::Kafka;
 use walbraid_producer::{lane, slot, topic};
 use walbraid_schemas::{Stop, StopKind};
 
-use self::shared::Sharing;
 use crate::args::Teardown;
 use crate::config::Config;
 use crate::report::output::line;
@@ -46,13 +44,7 @@ pub(crate) async fn run(config: &Config, options: &Teardown) -> Result<(), Stop>
     } else {
         OnLoss::Ask
     };
-    let removed = remove_from(
-        config,
-        options.without_slot,
-        options.all_subscribers,
-        on_loss,
-    )
-    .await?;
+    let removed = remove(config, options.without_slot, on_loss).await?;
     removed
         .iter()
         .for_each(|what| line(format_args!("removed {what}")));
@@ -71,16 +63,6 @@ pub(crate) async fn remove(
     without_slot: bool,
     on_loss: OnLoss,
 ) -> Result<Vec<String>, Stop> {
-    remove_from(config, without_slot, false, on_loss).await
-}
-
-/// Keeps the slot and the topics for other subscribers, unless `all_subscribers` is set.
-async fn remove_from(
-    config: &Config,
-    without_slot: bool,
-    all_subscribers: bool,
-    on_loss: OnLoss,
-) -> Result<Vec<String>, Stop> {
     let subscriber = session::writing_subscriber(config, "walbraid teardown").await?;
     let mut removed = Vec::new();
     let installed = schema::version(&subscriber)
@@ -94,15 +76,9 @@ async fn remove_from(
         .await
         .map_err(Failure::into_stop)?;
     if let Some((stream, ready)) = found {
-        let mut sharing = Sharing::read(config, &subscriber, &stream, all_subscribers).await?;
-        let connect = async || match without_slot {
-            true => Ok(None),
-            false => idle_publisher(config, &stream).await.map(Some),
-        };
-        let publisher = if sharing.is_last() {
-            connect().await?
-        } else {
-            None
+        let publisher = match without_slot {
+            true => None,
+            false => Some(idle_publisher(config, &stream).await?),
         };
         refuse_consumed(&subscriber, &stream).await?;
         if ready && on_loss != OnLoss::Ignore {
@@ -111,29 +87,25 @@ async fn remove_from(
             // A consumer may have started while the question was open.
             refuse_consumed(&subscriber, &stream).await?;
         }
-        if !sharing.is_last() {
-            sharing.leave(&subscriber, &stream).await?;
+        match &publisher {
+            Some(publisher) => {
+                if slot::drop(publisher, &stream.slot)
+                    .await
+                    .or_stop("publisher")?
+                {
+                    removed.push(format!("slot \"{}\"", stream.slot));
+                }
+            }
+            None => warn_of_slot(&stream),
         }
-        if sharing.is_last() {
-            let publisher = connect().await?;
-            remove_shared(
-                config,
-                publisher.as_ref(),
-                &subscriber,
-                (&stream, ready),
-                &sharing,
-                &mut removed,
-            )
-            .await?;
-        } else {
-            line(sharing.kept(&stream));
-        }
-        if stream::remove(&subscriber, &stream.name)
-            .await
-            .map_err(Failure::into_stop)?
-        {
-            removed.push(format!("stream \"{}\" with its origins", stream.name));
-        }
+        remove_rest(
+            config,
+            publisher.as_ref(),
+            &subscriber,
+            (&stream, ready),
+            &mut removed,
+        )
+        .await?;
     } else if let Some(hint) = unknown_stream::suggestion(config, &subscriber).await {
         tracing::warn!("{hint}");
     }
@@ -159,32 +131,18 @@ async fn idle_publisher(config: &Config, stream: &Stream) -> Result<Session, Sto
     Ok(publisher)
 }
 
-/// Removes the slot, the subjects and the topics.
-async fn remove_shared(
+async fn remove_rest(
     config: &Config,
     publisher: Option<&Session>,
     subscriber: &Session,
     (stream, ready): (&Stream, bool),
-    sharing: &Sharing,
     removed: &mut Vec<String>,
 ) -> Result<(), Stop> {
-    match publisher {
-        Some(publisher) => {
-            if slot::drop(publisher, &stream.slot)
-                .await
-                .or_stop("publisher")?
-            {
-                removed.push(format!("slot \"{}\"", stream.slot));
-            }
-        }
-        None => warn_of_slot(stream),
-    }
     let mut producer = config.producer.clone();
     producer.kafka.topic.clone_from(&stream.topic);
     let made = stream::made_topic(subscriber, &stream.name)
         .await
         .map_err(Failure::into_stop)?;
-    let made = made || sharing.inherits_topic();
     let whose = whose_log(&producer.kafka, stream).await?;
     if subjects_are_ours(whose, made, ready) {
         let tables = match publisher {
@@ -203,8 +161,11 @@ async fn remove_shared(
     if made && whose != Log::Foreign && topic::drop(&producer.kafka).await? {
         removed.push(format!("topic \"{}\"", stream.topic));
     }
-    if whose != Log::Foreign {
-        removed.extend(sharing.remove_side_topics(subscriber, stream).await?);
+    if stream::remove(subscriber, &stream.name)
+        .await
+        .map_err(Failure::into_stop)?
+    {
+        removed.push(format!("stream \"{}\" with its origins", stream.name));
     }
     Ok(())
 }

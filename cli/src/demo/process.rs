@@ -18,59 +18,51 @@ use crate::config;
 const END_TIMEOUT_MS: u64 = 15_000;
 const TAIL_LINES: usize = 6;
 
-/// The processes of one stream.
+/// Both of them.
 pub(super) struct Pipeline {
     /// The producer.
     pub(super) producer: Process,
-    /// The consumers; at least one.
-    pub(super) consumers: Vec<Process>,
+    /// The consumer.
+    pub(super) consumer: Process,
 }
 
 impl Pipeline {
-    /// Prepares the processes, with their files in `directory`.
-    pub(super) fn new(directory: &Path, consumers: u64) -> Self {
-        let consumer = |number| {
-            let mut process = Process::new("consume", directory, &[]);
-            if number > 1 {
-                process.log = directory.join(format!("consume-{number}.log"));
-            }
-            process
-        };
+    /// Both, not started, with their files in a directory.
+    pub(super) fn new(directory: &Path) -> Self {
         Self {
             producer: Process::new("produce", directory, &["metrics.listen=127.0.0.1:0"]),
-            consumers: (1..=consumers).map(consumer).collect(),
+            consumer: Process::new("consume", directory, &[]),
         }
     }
 
-    /// Starts all processes.
+    /// Starts both.
     pub(super) fn start(&mut self) -> Result<(), Stop> {
         self.producer.start()?;
-        self.consumers.iter_mut().try_for_each(Process::start)
+        self.consumer.start()
     }
 
     /// Fails if one ended by itself.
     pub(super) fn check(&mut self) -> Result<(), Stop> {
         self.producer.check()?;
-        self.consumers.iter_mut().try_for_each(Process::check)
+        self.consumer.check()
     }
 
-    /// Stops all processes.
+    /// Asks both to end.
     pub(super) async fn end(&mut self) {
-        futures_util::future::join_all(self.consumers.iter_mut().map(Process::end)).await;
+        self.consumer.end().await;
         self.producer.end().await;
     }
 
-    /// Leaves the processes running when the demo ends. Returns their ids.
+    /// Leaves both running when the demo ends. Returns their process ids.
     pub(super) fn leave(self) -> Vec<u32> {
-        [self.producer]
+        [self.producer, self.consumer]
             .iter()
-            .chain(&self.consumers)
             .filter_map(Process::pid)
             .collect()
     }
 }
 
-/// A producer or a consumer.
+/// One of the two.
 pub(super) struct Process {
     role: &'static str,
     config: PathBuf,

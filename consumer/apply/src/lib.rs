@@ -24,7 +24,6 @@ mod keyplan;
 pub mod mapping;
 mod old_values;
 mod protocol;
-pub mod resolution;
 mod schedule;
 mod sql;
 mod table;
@@ -32,7 +31,4 @@ mod text;
 mod transaction;
 pub mod worker;
 
-pub use change::copy_filter::CopyFilter;
-pub use change::truncate::truncate_or_delete;
 pub use compat::*;
-pub use transaction::parked::unpack as unpack_parked;

@@ -23,15 +23,7 @@ pub(crate) struct Narrowed<'a> {
     certain: bool,
 }
 
-impl<'a> Narrowed<'a> {
-    pub(crate) fn new(mapped: &'a Mapped, place: usize) -> Self {
-        Self {
-            mapped,
-            place,
-            certain: true,
-        }
-    }
-
+impl Narrowed<'_> {
     pub(crate) fn column(&self) -> &str {
         &self.mapped.table().columns[self.place].name
     }

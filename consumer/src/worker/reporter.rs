@@ -6,7 +6,6 @@ use walbraid_apply::worker::{SourceCommit, Summary};
 
 use crate::control::state::unix_us;
 use crate::metrics::LaneMetrics;
-use crate::worker::conflicts::ConflictReporter;
 
 /// The destinations of one worker's reports.
 pub(super) struct Reporter {
@@ -14,7 +13,6 @@ pub(super) struct Reporter {
     /// The subscriber's `server_version_num`, which decides the wording of conflicts.
     pub(super) server_version: u32,
     pub(super) metrics: LaneMetrics,
-    pub(super) conflicts: ConflictReporter,
     pub(super) events: mpsc::UnboundedSender<Event>,
 }
 
@@ -24,8 +22,7 @@ impl Reporter {
         let _ = self.events.send(event);
     }
 
-    pub(super) fn applied(&mut self, summary: &Summary) {
-        self.conflicts.applied(summary, &self.stream, &self.metrics);
+    pub(super) fn applied(&self, summary: &Summary) {
         self.count(summary);
         self.warn(summary);
     }

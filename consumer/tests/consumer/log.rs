@@ -196,13 +196,8 @@ impl Log {
             Some(_) => LinkKind::RollbackPrepared,
             None => LinkKind::CommitPrepared,
         };
-        self.end(
-            kind,
-            gid,
-            xid,
-            rolled_back.unwrap_or(crate::bed::AFTER_START),
-        )
-        .await
+        self.end(kind, gid, xid, rolled_back.unwrap_or(Lsn(1)))
+            .await
     }
 
     /// The end of a prepared transaction, whose writer saw the PREPARE end there, or none.

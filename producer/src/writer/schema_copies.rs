@@ -4,7 +4,6 @@
 //! used during an interval are copied again at its end.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use walbraid_decode::encoder::RECORD_BYTES_MIN;
@@ -29,7 +28,7 @@ pub(crate) struct SchemaCopies {
 }
 
 struct Schema {
-    text: Arc<str>,
+    text: String,
     is_copied: bool,
     is_used: bool,
 }
@@ -45,7 +44,7 @@ impl SchemaCopies {
     }
 
     /// Adds a schema that later records may use.
-    pub(crate) fn add(&mut self, table: TableRef, text: Arc<str>) {
+    pub(crate) fn add(&mut self, table: TableRef, text: String) {
         let schema = Schema {
             text,
             is_copied: false,
@@ -107,7 +106,7 @@ mod tests {
             },
         );
         let mut copies = SchemaCopies::new(RECORD_BYTES_MIN, start);
-        copies.add(table, "x".repeat(PIECE_BYTES).into());
+        copies.add(table, "x".repeat(PIECE_BYTES));
         let mut record = |tables: &[TableRef], intervals: u32, payload_bytes| {
             copies.schedule(tables, start + INTERVAL * intervals);
             copies.take(payload_bytes).len()

@@ -9,7 +9,6 @@
 mod carry;
 mod faults;
 mod foreign;
-mod lanes;
 mod place;
 mod restart;
 mod stops;

@@ -85,8 +85,6 @@ pub(crate) struct AllowedMethods {
 /// A connection string, read and judged.
 #[derive(Clone)]
 pub struct ConnectOptions {
-    /// The parameters of the connection string itself.
-    pub(super) written: Vec<(String, String)>,
     pub(crate) hosts: Vec<Host>,
     pub(crate) user: String,
     pub(crate) database: String,
@@ -123,7 +121,6 @@ impl ConnectOptions {
         };
         let passfile = given.take("passfile").map(PathBuf::from);
         let options = ConnectOptions {
-            written: given.settings.clone(),
             hosts: hosts(&mut given)?,
             database: given.take("dbname").unwrap_or_else(|| user.clone()),
             user,

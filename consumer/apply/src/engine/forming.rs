@@ -47,10 +47,7 @@ impl Pending {
         if window.is_empty() || self.units.back().is_some_and(Entry::is_open) {
             return false;
         }
-        let released = self.lanes.held_from();
-        let released = released.map_or(usize::MAX, |held| window.count_before(held));
-        self.resolver.look_ahead(released);
-        let ready = self.ready(now_ms, window, actions).min(released);
+        let ready = self.ready(now_ms, window, actions);
         let room = self.scheduler.room(self.units.len());
         // With several workers, one that depends on nothing is looked for among those ahead.
         let ahead = match self.scheduler.effective() {
@@ -58,7 +55,7 @@ impl Pending {
             _ => usize::MAX,
         };
         let waiting = self.units.len() - self.in_flight();
-        if room == 0 || released == 0 || waiting >= ahead {
+        if room == 0 || waiting >= ahead {
             return false;
         }
         if ready == 0 {
@@ -94,7 +91,6 @@ impl Pending {
         }
         self.recorder
             .formed(unit, looked_at.then_some(dependence), &predecessors);
-        self.recorder.crosses_lanes(unit, &self.lanes);
         entry
     }
 

@@ -2,7 +2,6 @@
 
 #![allow(clippy::unwrap_used)]
 
-mod cross_lane;
 mod lane;
 mod large;
 mod parallel;

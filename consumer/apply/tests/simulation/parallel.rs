@@ -14,17 +14,17 @@
 //! lock.
 
 mod backend;
-pub mod decode;
+mod decode;
 mod heap;
-pub mod history;
+mod history;
 mod oracle;
 mod reads;
 mod run;
-pub mod schema;
+mod schema;
 mod server;
-pub mod settings;
+mod settings;
 mod subscriber;
-pub mod world;
+mod world;
 
 use std::collections::BTreeMap;
 

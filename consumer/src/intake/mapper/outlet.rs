@@ -84,7 +84,7 @@ impl Outlet {
         self.flush().await
     }
 
-    pub(super) fn queue(&mut self, one: Resolved) {
+    fn queue(&mut self, one: Resolved) {
         self.close();
         self.waiting.push_back(one);
     }

@@ -9,6 +9,5 @@ mod encoder;
 mod golden;
 mod kept;
 mod round_trip;
-mod route;
 mod second;
 mod stream;

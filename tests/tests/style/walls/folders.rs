@@ -13,28 +13,25 @@ const LAYERS: &[(&str, &str)] = &[
         "wire/src",
         "error < options < net < protocol < session < sql replication",
     ),
-    (
-        "kafka/src",
-        "error http < auth < client registry < topic snapshot",
-    ),
+    ("kafka/src", "error http < auth < client registry < topic"),
     (
         "producer/decode/src",
-        "pgoutput < error < decoder < assembler < encoder < route",
+        "pgoutput < error < decoder < assembler < encoder",
     ),
     (
         "producer/src",
         "hints < config finding < metrics < error < retry < source < log < claim writer < stream \
-         < snapshot < admin pipeline",
+         < admin pipeline",
     ),
     (
         "consumer/apply/src",
-        "text resolution < table < sql keyplan < mapping < transaction \
-         < change dependency schedule < protocol < old_values worker < engine",
+        "text < table < sql keyplan < mapping < transaction < change dependency schedule \
+         < protocol < old_values worker < engine",
     ),
     (
         "consumer/src",
         "config error < metrics < subscriber log < control < prepared < intake worker inspect \
-         < loader < lane < pipeline",
+         < lane < pipeline",
     ),
     (
         "cli/src",
@@ -42,8 +39,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "cli/src/command",
-        "check conflicts dag doctor explain generate init mark_synced resync run setup skip status \
-         tail teardown verify wait < cutover",
+        "check dag explain mark_synced run setup status teardown wait",
     ),
 ];
 
