@@ -7,8 +7,7 @@ RUN apt-get update && \
     rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked --package walbraid --bin walbraid && \
-    strip --strip-debug target/release/walbraid
+RUN cargo build --release --locked --package walbraid --bin walbraid
 
 FROM debian:bookworm-slim
 RUN apt-get update && \

@@ -1,7 +1,8 @@
 # The whole pipeline in containers: two PostgreSQL servers, Kafka, a Schema Registry, the producer,
-# two consumers (the second stands by), and the demo's shop with its load.
+# two consumers that share four partitions, and the demo's shop with its rows and its load.
 #
 #   docker compose --file compose/compose.yaml up --build
+#   docker compose --file compose/compose.yaml up --detach --no-deps --scale consumer=4 consumer
 #   docker compose --file compose/compose.yaml exec producer walbraid status --config /walbraid.toml
 #   docker compose --file compose/compose.yaml down --volumes
 #
@@ -91,10 +92,10 @@ services:
       timeout: 5s
       retries: 60
 
-  # The tables on both sides, then walbraid's own things; both are safe to run again.
+  # Creates the tables, with rows on the publisher only. This and setup are safe to run again.
   shop:
     <<: *walbraid
-    command: ["demo", "--config", "/walbraid.toml", "--only", "shop"]
+    command: ["demo", "--config", "/walbraid.toml", "--only", "stock"]
     depends_on:
       publisher:
         condition: service_healthy
@@ -117,15 +118,11 @@ services:
     depends_on:
       setup:
         condition: service_completed_successfully
-  consumer-1:
+  consumer:
     <<: *process
-    command: ["consume", "--config", "/walbraid.toml", "--set", "kafka.group.instance.id=consumer-1"]
-    depends_on:
-      setup:
-        condition: service_completed_successfully
-  consumer-2:
-    <<: *process
-    command: ["consume", "--config", "/walbraid.toml", "--set", "kafka.group.instance.id=consumer-2"]
+    command: ["consume", "--config", "/walbraid.toml"]
+    deploy:
+      replicas: 2
     depends_on:
       setup:
         condition: service_completed_successfully

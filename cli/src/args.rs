@@ -3,6 +3,10 @@
 //! `--config`, `--set` and `--log-format` hold for every command and may stand before or after it.
 //! A usage error ends with exit code 2, as a configuration error does.
 
+mod conflicts;
+pub(crate) mod diagnosis;
+pub(crate) mod install;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -10,6 +14,8 @@ use clap::builder::RangedU64ValueParser;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use walbraid_consumer::recording::TRANSACTIONS_MAX;
 use walbraid_schemas::Lsn;
+
+pub(crate) use self::conflicts::{Conflicts, Skip};
 
 /// Replicates PostgreSQL to PostgreSQL through Kafka: each transaction whole, exactly once and in
 /// commit order.
@@ -61,6 +67,8 @@ pub(crate) enum LogFormat {
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Writes a configuration file and prints the SQL that grants the privileges
+    Init(install::Init),
     /// Creates the replication slot, the topic and the walbraid schema; safe to rerun
     Setup(Setup),
     /// Checks connections, privileges and settings without changing anything
@@ -69,20 +77,40 @@ pub(crate) enum Command {
     Produce,
     /// Applies transactions from Kafka to the subscriber until stopped
     Consume,
+    /// Runs the producer and the consumer in one process
+    Run,
     /// Shows the stream's state, positions and lag
-    Status(Report),
+    Status(Status),
     /// Shows, per table, why transactions waited or ran serially, and how to fix it
     Explain(Report),
     /// Records the next transactions and shows their dependencies and workers
     Dag(Dag),
+    /// Lists apply conflicts with both row versions and their resolution
+    Conflicts(Conflicts),
+    /// Skips the transaction that stopped the stream, and keeps its changes for inspection
+    Skip(Skip),
+    /// Lists what holds back vacuum, WAL or locks on each server, and how to fix it
+    Doctor(diagnosis::Doctor),
+    /// Compares the tables of both servers at the same LSN, while writes continue
+    Verify(diagnosis::Verify),
+    /// Prints the topic's transactions with table and column names
+    Tail(diagnosis::Tail),
+    /// Drains the stream, sets the sequences, and says whether it is safe to switch
+    Cutover(diagnosis::Cutover),
     /// Waits until the subscriber has caught up with the publisher
     Wait(Wait),
+    /// Requests a new copy of tables; --all also recovers from a lost slot or topic
+    Resync(Resync),
     /// Clears the out-of-sync marks of tables that you have repaired
     MarkSynced(MarkSynced),
     /// Removes what setup created; replicated tables are kept
     Teardown(Teardown),
     /// Replicates a sample shop under load, kills the consumer, and compares both sides
     Demo(Demo),
+    /// Prints a shell completion script
+    Completions(install::Completions),
+    /// Writes the man pages
+    Man(install::Man),
 }
 
 /// How a report is printed.
@@ -91,6 +119,21 @@ pub(crate) struct Report {
     /// Prints JSON
     #[arg(long)]
     pub(crate) json: bool,
+}
+
+/// Options of `status`.
+#[derive(Debug, Args)]
+pub(crate) struct Status {
+    /// Prints JSON
+    #[arg(long)]
+    pub(crate) json: bool,
+    /// Repeats the report at this interval until interrupted [default: 2]
+    #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "2")]
+    #[arg(value_parser = seconds)]
+    pub(crate) watch: Option<Duration>,
+    /// Exits with code 4 if a lane is stopped or down
+    #[arg(long)]
+    pub(crate) check: bool,
 }
 
 /// Options of `check`.
@@ -110,6 +153,23 @@ pub(crate) struct Setup {
     /// Runs COMMAND in a shell to copy existing rows; $SNAPSHOT names the slot's snapshot
     #[arg(long, value_name = "COMMAND")]
     pub(crate) copy: Option<String>,
+    /// Creates the published tables that the subscriber lacks, using pg_dump
+    #[arg(long)]
+    pub(crate) create_schema: bool,
+}
+
+/// Options of `resync`.
+#[derive(Debug, Args)]
+pub(crate) struct Resync {
+    /// The tables, as SCHEMA.TABLE; the schema is optional if the name is unique
+    #[arg(value_name = "TABLE", required_unless_present = "all")]
+    pub(crate) tables: Vec<String>,
+    /// Copies every replicated table
+    #[arg(long, conflicts_with = "tables")]
+    pub(crate) all: bool,
+    /// Replaces the subscriber's rows without asking for confirmation
+    #[arg(long, short)]
+    pub(crate) yes: bool,
 }
 
 /// Options of `dag`.
@@ -158,6 +218,9 @@ pub(crate) struct Teardown {
     /// another major version
     #[arg(long)]
     pub(crate) without_slot: bool,
+    /// Removes the slot and the topics even if other subscribers still use them
+    #[arg(long)]
+    pub(crate) all_subscribers: bool,
     /// Deletes transactions that have not been applied without asking for confirmation
     #[arg(long, short)]
     pub(crate) yes: bool,
@@ -172,6 +235,15 @@ pub(crate) struct Demo {
     /// Transactions per second
     #[arg(long, value_name = "N", default_value_t = 300, value_parser = number(1))]
     pub(crate) rate: u64,
+    /// Kafka partitions; several are applied in dependency order
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = at_most(64))]
+    pub(crate) partitions: u64,
+    /// Consumer processes, which share the partitions
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = at_most(16))]
+    pub(crate) consumers: u64,
+    /// Writes the same rows on both servers and replicates in both directions
+    #[arg(long, conflicts_with_all = ["only", "keep"])]
+    pub(crate) two_way: bool,
     /// Runs one part of the demo on the configured stream, without a producer or a consumer
     #[arg(long, value_enum, value_name = "PART")]
     pub(crate) only: Option<Part>,
@@ -208,6 +280,8 @@ fn at_most(most: usize) -> RangedU64ValueParser {
 pub(crate) enum Part {
     /// Creates the shop's tables on both sides, and the publication
     Shop,
+    /// Does the same, and inserts the first rows on the publisher
+    Stock,
     /// Stocks the shop, runs the load, and compares both sides
     Load,
     /// Removes the shop's tables from both sides, and the publication

@@ -287,7 +287,7 @@ url = "postgres://subscriber/shop"
             "kafka.replication_factor=0",
             "key \"kafka.replication_factor\"",
         );
-        check("kafka.partitions=2", "key \"kafka.partitions\"");
+        check("kafka.partitions=65", "key \"kafka.partitions\"");
         check("registry.url=ftp://x", "key \"registry.url\"");
         check("registry.username=me", "registry.password");
         check(

@@ -22,6 +22,7 @@ mod probe;
 mod process;
 mod servers;
 mod shop;
+mod two_way;
 
 use std::path::Path;
 use std::time::Duration;
@@ -41,7 +42,7 @@ use crowd::Crowd;
 use kill::Kill;
 use outcome::{Outcome, Verdict};
 use process::Pipeline;
-use servers::Servers;
+use servers::{Flow, Servers};
 use shop::SHOPPERS;
 
 const DRAIN_TIMEOUT_S: u64 = 300;
@@ -54,8 +55,11 @@ pub(crate) async fn run(options: &Demo) -> Result<(), Stop> {
     let mut interrupts = Interrupts::listen()?;
     let servers = Servers::named(options)?;
     let directory = servers.directory(options)?;
-    let config = servers.write_configuration(&directory)?;
-    let mut pipeline = Pipeline::new(&directory);
+    if options.two_way {
+        return two_way::run(options, &servers, &directory, &mut interrupts).await;
+    }
+    let config = servers.write_configuration(&directory, &Flow::shop(options.partitions))?;
+    let mut pipeline = Pipeline::new(&directory, options.consumers);
     let shown = tokio::select! {
         shown = show(options, &config, &mut pipeline) => shown,
         () = interrupts.next() => Err(Stop::new(StopKind::Internal, "demo was interrupted")),
@@ -91,13 +95,17 @@ pub(crate) async fn run(options: &Demo) -> Result<(), Stop> {
 }
 
 async fn show(options: &Demo, config: &Config, pipeline: &mut Pipeline) -> Result<Verdict, Stop> {
-    line("creating the shop on both sides");
+    line("creating the shop: rows on the publisher, empty tables on the subscriber");
     shop::refuse_foreign(config).await?;
     clean(config).await?;
     shop::open(config).await?;
+    shop::fill(config).await?;
     line("walbraid setup");
     setup::run(config, &args::Setup::default()).await?;
-    line("walbraid produce, walbraid consume: two processes");
+    line(format_args!(
+        "walbraid produce, {} × walbraid consume: copying the existing rows",
+        options.consumers
+    ));
     pipeline.start()?;
     under_load(options, config, Some(pipeline)).await
 }
@@ -106,6 +114,10 @@ async fn show(options: &Demo, config: &Config, pipeline: &mut Pipeline) -> Resul
 pub(crate) async fn run_part(options: &Demo, part: Part, config: &Config) -> Result<(), Stop> {
     match part {
         Part::Shop => shop::open(config).await,
+        Part::Stock => {
+            shop::open(config).await?;
+            shop::fill(config).await
+        }
         Part::Clear => shop::close(config).await,
         Part::Load => under_load(options, config, None).await?.into_result(),
     }
@@ -138,11 +150,11 @@ async fn under_load(
         line(board.show(&crowd.load).await?);
         if let Some(pipeline) = pipeline.as_deref_mut() {
             pipeline.check()?;
-            kill.step(&mut pipeline.consumer).await?;
+            kill.step(&mut pipeline.consumers[0]).await?;
         }
     }
     if let Some(pipeline) = pipeline.as_deref_mut() {
-        kill.finish(&mut pipeline.consumer).await?;
+        kill.finish(&mut pipeline.consumers[0]).await?;
     }
     let load = crowd.leave().await?;
     line("load stopped; draining");
@@ -160,9 +172,10 @@ async fn under_load(
         found: crowd.found().await?,
     };
     outcome.tell();
+    board.print_lanes().await?;
     let publisher = session::publisher(config, "walbraid demo").await?;
     let subscriber = session::subscriber(config, "walbraid demo").await?;
-    let tables = compare::compare(&publisher, &subscriber)
+    let tables = compare::compare(&publisher, &subscriber, shop::TABLES)
         .await
         .or_stop("demo")?;
     Ok(outcome.judge(&tables))
@@ -199,16 +212,22 @@ async fn clean(config: &Config) -> Result<(), Stop> {
 /// The same, once the publisher has let go of the slot: the session that made it or read from it
 /// has only just ended.
 async fn clean_after(config: &Config) -> Result<(), Stop> {
+    remove_stream(config).await?;
+    shop::close(config).await
+}
+
+/// Removes a stream as soon as its slot is free.
+async fn remove_stream(config: &Config) -> Result<(), Stop> {
     let began = Instant::now();
     loop {
-        match clean(config).await {
+        match teardown::remove(config, false, teardown::OnLoss::Ignore).await {
             Err(stop)
                 if stop.kind == StopKind::SlotInUse
                     && began.elapsed() < Duration::from_millis(RELEASE_TIMEOUT_MS) =>
             {
                 tokio::time::sleep(Duration::from_millis(RELEASE_POLL_MS)).await;
             }
-            cleaned => return cleaned,
+            cleaned => return cleaned.map(|_| ()),
         }
     }
 }

@@ -20,13 +20,20 @@ use clap::Parser;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::command::check;
+use crate::command::cutover;
 use crate::command::dag;
+use crate::command::doctor;
 use crate::command::explain;
+use crate::command::generate;
+use crate::command::init;
 use crate::command::mark_synced;
+use crate::command::resync;
 use crate::command::run;
 use crate::command::setup;
 use crate::command::status;
+use crate::command::tail;
 use crate::command::teardown;
+use crate::command::verify;
 use crate::command::wait;
 use crate::config::Sides;
 use crate::report::log;
@@ -61,13 +68,24 @@ fn execute(
     shared: &args::Shared,
     format: args::LogFormat,
 ) -> ExitCode {
+    if let Command::Doctor(options) = &command
+        && let Some(url) = &options.url
+    {
+        return end(format, runtime.block_on(doctor::run_on(url, options)));
+    }
     let result = match command {
         Command::Demo(options) if options.only.is_none() => runtime
             .block_on(demo::run(&options))
             .map(|()| ExitCode::SUCCESS),
+        Command::Init(options) => init::run(&shared.file(), &options).map(|()| ExitCode::SUCCESS),
+        Command::Completions(options) => {
+            generate::completions(options.shell);
+            Ok(ExitCode::SUCCESS)
+        }
+        Command::Man(options) => generate::man(&options.directory).map(|()| ExitCode::SUCCESS),
         command => match config::load(&shared.file(), &shared.settings, needs(&command)) {
             Ok(mut config) => {
-                if matches!(command, Command::Produce | Command::Consume) {
+                if matches!(command, Command::Produce | Command::Consume | Command::Run) {
                     config::rotate_credentials(&mut config, &shared.file(), &shared.settings);
                 }
                 return end(format, runtime.block_on(run(command, config)));
@@ -85,10 +103,17 @@ fn execute(
 fn needs(command: &Command) -> Sides {
     match command {
         Command::Check(_) | Command::Status(_) => Sides::EITHER,
+        Command::Init(_) | Command::Completions(_) | Command::Man(_) => Sides::EITHER,
+        Command::Run => Sides::BOTH,
+        Command::Verify(_) | Command::Cutover(_) => Sides::BOTH,
+        Command::Tail(_) => Sides::NEITHER,
+        Command::Doctor(_) => Sides::EITHER,
         Command::Produce => Sides::PUBLISHER,
         Command::Consume | Command::Explain(_) | Command::Dag(_) | Command::MarkSynced(_) => {
             Sides::SUBSCRIBER
         }
+        Command::Resync(_) => Sides::SUBSCRIBER,
+        Command::Conflicts(_) | Command::Skip(_) => Sides::SUBSCRIBER,
         Command::Wait(options) if options.lsn.is_some() => Sides::SUBSCRIBER,
         Command::Teardown(options) if options.without_slot => Sides::SUBSCRIBER,
         Command::Setup(_) | Command::Wait(_) | Command::Teardown(_) | Command::Demo(_) => {
@@ -102,12 +127,23 @@ async fn run(command: Command, config: config::Config) -> Result<ExitCode, Stop>
         // Its errors are in its report already.
         Command::Check(options) => return check::run(&config, &options).await,
         Command::Setup(options) => setup::run(&config, &options).await,
+        Command::Init(_) | Command::Completions(_) | Command::Man(_) => {
+            unreachable!("these commands read no configuration")
+        }
+        Command::Run => run::both(config).await,
         Command::Produce => run::produce(config).await,
         Command::Consume => run::consume(config).await,
-        Command::Status(report) => status::run(&config, report.json).await,
+        Command::Status(options) => status::run(&config, &options).await,
         Command::Explain(report) => explain::run(&config, report.json).await,
+        Command::Conflicts(options) => command::conflicts::run(&config, &options).await,
+        Command::Skip(options) => command::skip::run(&config, options.lsn).await,
         Command::Dag(options) => dag::run(&config, &options).await,
+        Command::Verify(options) => return verify::run(&config, &options).await,
+        Command::Cutover(options) => return cutover::run(&config, &options).await,
+        Command::Tail(options) => tail::run(&config, &options).await,
+        Command::Doctor(options) => return doctor::run(&config, &options).await,
         Command::Wait(options) => wait::run(&config, &options).await,
+        Command::Resync(options) => resync::run(&config, &options).await,
         Command::MarkSynced(options) => mark_synced::run(&config, &options).await,
         Command::Teardown(options) => teardown::run(&config, &options).await,
         Command::Demo(options) => match options.only {

@@ -1,8 +1,13 @@
 //! Connections and checks that several commands share.
 
+pub(crate) mod conflicts;
 pub(crate) mod copied;
+pub(crate) mod copy_progress;
+pub(crate) mod copy_targets;
+pub(crate) mod fan_out;
 pub(crate) mod out_of_sync;
 pub(crate) mod progress;
+pub(crate) mod recovery;
 pub(crate) mod refusal;
 pub(crate) mod resume;
 pub(crate) mod same_database;

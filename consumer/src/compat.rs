@@ -13,7 +13,8 @@ pub mod client {
 /// Re-exports from `control::explain`.
 pub mod explain {
     pub use crate::control::explain::{
-        Counted, Explained, LaneExplained, Serial, TableExplained, Transactions, Wait, read,
+        Counted, CrossLaneWait, Explained, LaneCounts, LaneExplained, LaneShare, Routed, Serial,
+        TableExplained, Transactions, Wait, read, read_shares,
     };
 }
 
@@ -113,7 +114,7 @@ pub mod state {
 /// Re-exports from `control::status`.
 pub mod status {
     pub use crate::control::status::{
-        LaneStatus, PreparedStatus, PreparedTransaction, prepared, read,
+        LaneStatus, PreparedStatus, PreparedTransaction, order, prepared, reached, read,
     };
 }
 

@@ -4,9 +4,13 @@
 //! transaction may take half before it is applied while it arrives, and a quarter for what
 //! librdkafka holds.
 
+mod conflicts;
+mod lanes;
 mod options;
 mod pattern;
 
+pub use self::conflicts::{ConflictType, Conflicts, Resolution, Rules};
+pub use self::lanes::{Bundle, LaneOrder};
 pub use self::options::Options;
 pub use self::pattern::{Pattern, PatternError, is_work_table};
 

@@ -4,11 +4,13 @@
 //! consumer will do. Sessions must have `search_path` set to `pg_catalog`.
 
 mod access;
+pub mod conflicts;
 mod definition;
 mod indexes;
 mod published;
 pub mod sequences;
 pub mod server;
 pub mod tables;
+pub mod tail;
 
 pub use published::Published;

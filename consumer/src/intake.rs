@@ -1,6 +1,7 @@
 //! Maps fetched records to the subscriber's tables.
 
+mod index_watch;
 pub(crate) mod mapper;
-mod narrowing;
+pub(crate) mod narrowing;
 pub(crate) mod relation_cache;
 mod skipped;

@@ -12,6 +12,7 @@ mod error;
 pub mod inspect;
 mod intake;
 mod lane;
+mod loader;
 mod log;
 pub mod metrics;
 pub mod pipeline;
@@ -21,5 +22,10 @@ mod worker;
 
 pub use compat::*;
 pub use config::{Config, Options};
+pub use control::conflicts;
+pub use control::fan_out;
+pub use control::hold;
 pub use control::marks;
+pub use control::recovery as stream_recovery;
+pub use control::table_sync;
 pub use pipeline::{run, run_with, run_with_options};

@@ -3,6 +3,8 @@
 //! Counters and gauges are atomics that their users hold; nothing here decides anything. All carry
 //! the stream and, where one has several, the lane.
 
+mod conflicts;
+pub(crate) mod copies;
 mod dependence;
 
 use std::sync::atomic::{AtomicI64, AtomicU64};
@@ -16,6 +18,8 @@ use prometheus_client::registry::Registry;
 
 use walbraid_apply::engine::Extent;
 
+use self::conflicts::ConflictFamilies;
+use self::copies::CopyMetrics;
 use self::dependence::DependenceFamilies;
 pub use self::dependence::DependenceMetrics;
 use crate::error::Cause;
@@ -63,6 +67,7 @@ pub struct Metrics {
     latency: Family<LaneLabels, Histogram, fn() -> Histogram>,
     rows: Family<OperationLabels, Counter>,
     missing: Family<OperationLabels, Counter>,
+    conflicts: ConflictFamilies,
     batched_rows: Family<LaneLabels, Counter>,
     retries: Family<CauseLabels, Counter>,
     lag_ms: Family<LaneLabels, Gauge>,
@@ -82,6 +87,7 @@ pub struct Metrics {
     prepared_bytes: Family<LaneLabels, Gauge>,
     prepared_oldest: Family<LaneLabels, Gauge>,
     tables_out_of_sync: Family<LaneLabels, Gauge>,
+    copies: CopyMetrics,
     running: Family<LaneLabels, Gauge>,
     workers: Family<LaneLabels, Gauge>,
     dependence: DependenceFamilies,
@@ -150,6 +156,8 @@ pub struct LaneMetrics {
     pub tables_out_of_sync: Gauge,
     /// Connections that apply.
     pub workers: Gauge,
+    pub(crate) copies: CopyMetrics,
+    conflicts: ConflictFamilies,
     retries: Family<CauseLabels, Counter>,
     dependence: DependenceFamilies,
     labels: LaneLabels,
@@ -168,6 +176,7 @@ impl Metrics {
             latency: Family::new_with_constructor(seconds),
             rows: Family::default(),
             missing: Family::default(),
+            conflicts: ConflictFamilies::default(),
             batched_rows: Family::default(),
             retries: Family::default(),
             lag_ms: Family::default(),
@@ -186,6 +195,7 @@ impl Metrics {
             prepared: Family::default(),
             prepared_bytes: Family::default(),
             prepared_oldest: Family::default(),
+            copies: CopyMetrics::default(),
             running: Family::default(),
             tables_out_of_sync: Family::default(),
             workers: Family::default(),
@@ -193,7 +203,9 @@ impl Metrics {
         };
         let registry = registry.sub_registry_with_prefix("walbraid_consumer");
         metrics.register(registry);
+        metrics.conflicts.register(registry);
         metrics.register_old_values(registry);
+        metrics.copies.register(registry);
         metrics.register_prepared(registry);
         metrics.dependence.register(registry);
         metrics
@@ -370,8 +382,10 @@ impl Metrics {
             prepared_bytes: self.prepared_bytes.get_or_create_owned(&labels),
             prepared_oldest: self.prepared_oldest.get_or_create_owned(&labels),
             tables_out_of_sync: self.tables_out_of_sync.get_or_create_owned(&labels),
+            copies: self.copies.clone(),
             running: self.running.get_or_create_owned(&labels),
             workers: self.workers.get_or_create_owned(&labels),
+            conflicts: self.conflicts.clone(),
             retries: self.retries.clone(),
             dependence: self.dependence.clone(),
             labels,

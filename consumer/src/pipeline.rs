@@ -1,9 +1,12 @@
 //! A consumer, top to bottom: what it needs is there → it joins the group → it applies the lanes it
 //! is given → it ends.
 //!
-//! The group gives and takes lanes; each is a task that is owned and awaited here. A lane that
-//! stops ends the whole process, after the others have finished what is in flight: a person must
-//! act, and half a consumer would hide it.
+//! The group assigns partitions, from which the member plans its bundles of lanes. Each bundle is a
+//! task that is owned and awaited here. One that fails ends the process, after the others have
+//! finished what is in flight. `lane::isolation` describes the exceptions in dependency order.
+
+mod assignment;
+mod plan;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,12 +23,17 @@ use tokio_util::sync::CancellationToken;
 use walbraid_kafka::error::{classify_call, is_unknown_topic};
 use walbraid_schemas::notice::{Stop, StopKind};
 
+use self::assignment::Assignment;
 use crate::config::{Config, Options};
+use crate::control::layout::{self, Layout};
+use crate::control::recovery::Generation;
 use crate::control::renamed;
 use crate::control::schema;
 use crate::control::stream::{self, Stream};
 use crate::error::{Failure, Retry, in_time};
-use crate::lane::context::{LaneContext, clients};
+use crate::lane::context::{LaneContext, Share, clients};
+use crate::lane::isolation::Replan;
+use crate::lane::peers::SharedExchange;
 use crate::lane::supervisor::Lane;
 use crate::log::fetch::Reader;
 use crate::log::group::{Group, Membership};
@@ -60,15 +68,40 @@ pub async fn run_with(
 
 /// Like [`run_with`], with optional settings.
 pub async fn run_with_options(
-    config: Config,
+    mut config: Config,
     options: Options,
     metrics: Metrics,
     shutdown: CancellationToken,
 ) -> Result<(), Stop> {
+    if options.conflicts.any(|rules| rules.compares_times()) {
+        // Each row must carry the commit time of its own transaction.
+        config.apply.group_transactions_max = 1;
+    }
     let (config, options) = (Arc::new(config), Arc::new(options));
-    let Some(known) = prepare(&config, &shutdown).await? else {
-        return Ok(());
-    };
+    while let Some(known) = prepare(&config, &shutdown).await? {
+        let generation = known.generation;
+        let (shared, options) = (Arc::clone(&config), Arc::clone(&options));
+        let Err(stop) = consume(shared, options, known, &metrics, &shutdown).await else {
+            break;
+        };
+        let is_replaced = shutdown.run_until_cancelled(generation.is_replaced(&config));
+        if !matches!(is_replaced.await, Some(Ok(true))) {
+            return Err(stop);
+        }
+        tracing::info!("\"walbraid resync --all\" restarted the stream; following it");
+    }
+    Ok(())
+}
+
+/// Applies the stream as it was read at the start.
+async fn consume(
+    config: Arc<Config>,
+    options: Arc<Options>,
+    known: Known,
+    metrics: &Metrics,
+    shutdown: &CancellationToken,
+) -> Result<(), Stop> {
+    let mut layout = known.layout;
     let mut trouble = Retry::new("consumer group membership");
     loop {
         let (tell, events) = mpsc::unbounded_channel();
@@ -77,8 +110,12 @@ pub async fn run_with_options(
             config: Arc::clone(&config),
             options: Arc::clone(&options),
             known: &known,
-            metrics: &metrics,
+            metrics,
             group: Arc::new(group.map_err(Failure::into_stop)?),
+            assignment: Assignment::new(layout),
+            exchange: SharedExchange::default(),
+            watch: JoinSet::new(),
+            must_rejoin: false,
             running: HashMap::new(),
             lost: false,
             answered_at: None,
@@ -86,8 +123,12 @@ pub async fn run_with_options(
             has_others: false,
             tasks: JoinSet::new(),
         };
-        let left = lanes.follow(events, &mut trouble, &shutdown).await;
+        let left = lanes.follow(events, &mut trouble, shutdown).await;
         let finished = lanes.finish().await;
+        layout = Layout {
+            has_new_lanes: false,
+            ..lanes.assignment.layout
+        };
         if let Ok(group) = Arc::try_unwrap(lanes.group) {
             group.leave(config.shutdown_timeout()).await;
         }
@@ -104,14 +145,16 @@ enum Left {
     Asked,
     /// To join anew: the group took this member for another one of its name; see
     /// `Lanes::is_fenced_by_itself`. Or it did not know the topic for a moment.
+    /// Or lanes were added, whose partitions only a rebalance assigns.
     Rejoin,
 }
 
 /// What a consumer knows of its stream.
 struct Known {
+    generation: Generation,
     stream: Stream,
     database_oid: u32,
-    lanes: Vec<u32>,
+    layout: Layout,
 }
 
 /// Waits for servers that are out of reach; `None` if `shutdown` came first.
@@ -145,7 +188,7 @@ async fn look(config: &Config) -> Result<Known, Failure> {
     renamed::follow(config, &clients(config), &mut known.stream).await?;
     let topic = &known.stream.topic;
     let partitions = partitions(config, topic).await?;
-    topic::check_partitions(topic, partitions, known.lanes.len())?;
+    topic::check_partitions(topic, partitions, known.layout.lane_count as usize)?;
     Ok(known)
 }
 
@@ -154,15 +197,17 @@ async fn read(config: &Config) -> Result<Known, Failure> {
     let sql = side_session::open(&config.subscriber.side(), &name).await?;
     schema::require(&sql).await?;
     schema::try_upgrade(&sql).await?;
+    let generation = Generation::read(&sql, &config.stream).await?;
     let stream = stream::require(&sql, &config.stream).await?;
-    let lanes = stream::lanes(&sql, &config.stream).await?;
+    let layout = layout::read(&sql, &config.stream).await?;
     let database_oid = stream::database_oid(&sql).await?;
     // Nothing was asked that could fail at its end.
     let _ = sql.close().await;
     Ok(Known {
+        generation,
         stream,
         database_oid,
-        lanes,
+        layout,
     })
 }
 
@@ -198,11 +243,8 @@ impl Standby {
         }
     }
 
-    fn tell(&mut self, stream: &str) {
-        tracing::info!(
-            stream,
-            "this consumer is a standby: waiting for a lane to be assigned"
-        );
+    fn tell(&mut self, stream: &str, reason: &str) {
+        tracing::info!(stream, "this consumer is a standby: {reason}");
         *self = Self::Told;
     }
 
@@ -214,10 +256,9 @@ impl Standby {
     }
 }
 
-/// A lane that runs.
+/// A bundle that runs.
 struct Running {
-    /// Tells it from a life before it that has not ended yet.
-    life: u64,
+    share: Share,
     stop: CancellationToken,
     /// Whether the group gave it up by itself.
     given_up: Arc<AtomicBool>,
@@ -227,8 +268,8 @@ struct Running {
     released: Option<std_mpsc::SyncSender<()>>,
 }
 
-/// A lane that ended: its partition, its life, and how.
-type Ended = (i32, u64, Result<(), Stop>);
+/// A bundle that ended: its number in `Lanes::running`, and how.
+type Ended = (u64, Result<Option<Replan>, Stop>);
 
 /// All lanes of this process.
 struct Lanes<'a> {
@@ -237,7 +278,12 @@ struct Lanes<'a> {
     known: &'a Known,
     metrics: &'a Metrics,
     group: Arc<Group>,
-    running: HashMap<i32, Running>,
+    assignment: Assignment,
+    exchange: SharedExchange,
+    /// Watches the layout while the member has partitions but nothing to apply.
+    watch: JoinSet<(Layout, bool)>,
+    must_rejoin: bool,
+    running: HashMap<u64, Running>,
     /// Whether lanes were lost, and none was given since.
     lost: bool,
     /// When the group, which had been in trouble, answered.
@@ -259,13 +305,18 @@ impl Lanes<'_> {
     ) -> Result<Left, Stop> {
         let mut standby = Standby::Waits(Instant::now());
         loop {
+            if self.must_rejoin {
+                return Ok(Left::Rejoin);
+            }
+            self.reconcile().map_err(Failure::into_stop)?;
             if !self.running.is_empty() {
                 standby.works(&self.config.stream);
             }
             tokio::select! {
                 () = shutdown.cancelled() => return Ok(Left::Asked),
                 () = standby.is_told(), if self.running.is_empty() => {
-                    standby.tell(&self.config.stream);
+                    let reason = self.assignment.standby_reason(self.options.lane_order);
+                    standby.tell(&self.config.stream, reason);
                 }
                 () = self.group.ended() => {
                     let message = "the consumer group thread exited";
@@ -281,6 +332,9 @@ impl Lanes<'_> {
                         return Ok(Left::Rejoin);
                     }
                     self.member(event, trouble).inspect_err(|stop| self.tell_lanes(stop))?;
+                }
+                Some(Ok((layout, is_confirmed))) = self.watch.join_next() => {
+                    self.adopt(layout, is_confirmed);
                 }
                 Some(ended) = self.tasks.join_next() => self.ended(ended)?,
             }
@@ -316,9 +370,7 @@ impl Lanes<'_> {
             Membership::Assigned(partitions) => {
                 trouble.worked();
                 self.lost = false;
-                for partition in partitions {
-                    self.start(partition).map_err(Failure::into_stop)?;
-                }
+                self.assign(&partitions);
             }
             Membership::Answered => {
                 trouble.worked();
@@ -332,9 +384,13 @@ impl Lanes<'_> {
                 tracing::info!(?partitions, lost, "releasing lanes");
                 self.lost |= lost;
                 for partition in partitions {
-                    if let Some(lane) = self.running.get_mut(&partition) {
+                    self.assignment.partitions.remove(&partition.unsigned_abs());
+                }
+                self.assignment.isolated.clear();
+                let shares = self.assignment.shares(&self.config, &self.options);
+                for lane in self.running.values_mut() {
+                    if !shares.contains(&lane.share) {
                         lane.given_up.store(lost, Ordering::Relaxed);
-                        lane.stop.cancel();
                         lane.released = Some(released.clone());
                     }
                 }
@@ -361,36 +417,88 @@ impl Lanes<'_> {
         }
     }
 
-    fn start(&mut self, partition: i32) -> Result<(), Failure> {
-        let Known {
-            stream,
-            database_oid,
-            lanes,
-        } = self.known;
-        let number = u32::try_from(partition).unwrap_or(u32::MAX);
-        if !lanes.contains(&number) {
-            if !std::mem::replace(&mut self.has_others, true) {
-                let (name, lanes) = (&stream.topic, lanes.len());
-                tracing::warn!(
-                    partition,
-                    lanes,
-                    "topic \"{name}\" has more partitions than the stream has lanes; the others \
-                     are ignored"
-                );
-            }
-            return Ok(());
+    fn assign(&mut self, partitions: &[i32]) {
+        let assignment = &mut self.assignment;
+        assignment
+            .partitions
+            .extend(partitions.iter().map(|one| one.unsigned_abs()));
+        assignment.isolated.clear();
+        // A static member that restarts gets its old partitions back without a rebalance.
+        self.must_rejoin |= assignment.layout.has_new_lanes;
+        let (name, lanes) = (&self.known.stream.topic, assignment.layout.lane_count);
+        if let Some(&partition) = assignment.partitions.range(lanes..).next()
+            && !std::mem::replace(&mut self.has_others, true)
+        {
+            tracing::warn!(
+                partition,
+                lanes,
+                "topic \"{name}\" has more partitions than the stream has lanes; the others are \
+                 ignored until the producer uses them"
+            );
         }
-        tracing::info!(stream = stream.name, lane = number, "lane assigned");
-        let metrics = self.metrics.lane(number);
-        let context = LaneContext::new(
+    }
+
+    fn adopt(&mut self, layout: Layout, is_confirmed: bool) {
+        let assignment = &mut self.assignment;
+        self.must_rejoin |= layout.lane_count > assignment.layout.lane_count;
+        assignment.layout = Layout {
+            has_new_lanes: false,
+            ..layout
+        };
+        assignment.is_confirmed = is_confirmed;
+        if is_confirmed && self.options.lane_order != layout.order {
+            tracing::warn!(
+                hint = "Give all members the same lanes.order.",
+                "lanes.order is \"total\" here, but the member that has partition 0 uses \
+                 \"dependency\": following that member"
+            );
+        }
+    }
+
+    /// Stops the bundles that are no longer planned, and starts those whose lanes are free.
+    fn reconcile(&mut self) -> Result<(), Failure> {
+        let shares = self.assignment.shares(&self.config, &self.options);
+        if self.assignment.partitions.contains(&0) {
+            self.assignment.layout.order = self.options.lane_order;
+        }
+        let mut busy: Vec<u32> = Vec::new();
+        for running in self.running.values() {
+            busy.extend(&running.share.bundle.lanes);
+            if !shares.contains(&running.share) {
+                running.stop.cancel();
+            }
+        }
+        if !shares.is_empty() || self.assignment.partitions.is_empty() {
+            self.watch = JoinSet::new();
+        } else if self.watch.is_empty() {
+            self.watch.spawn(assignment::watch(
+                Arc::clone(&self.config),
+                self.assignment.layout,
+            ));
+        }
+        for share in shares {
+            if !share.bundle.lanes.iter().any(|lane| busy.contains(lane)) {
+                self.start(share)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn start(&mut self, share: Share) -> Result<(), Failure> {
+        let (stream, database_oid) = (&self.known.stream, &self.known.database_oid);
+        for &lane in &share.bundle.lanes {
+            tracing::info!(stream = stream.name, lane, "lane assigned");
+        }
+        let mut context = LaneContext::new(
             &self.config,
             &self.options,
             stream,
             *database_oid,
-            number,
+            &share,
             &self.group,
-            metrics,
+            self.metrics,
         );
+        context.exchange = self.exchange.clone();
         self.lives += 1;
         let life = self.lives;
         let stop = CancellationToken::new();
@@ -399,12 +507,12 @@ impl Lanes<'_> {
         let lane = Lane::new(context)?;
         self.tasks.spawn({
             let stop = stop.clone();
-            async move { (partition, life, lane.run(stop).await) }
+            async move { (life, lane.run(stop).await) }
         });
         self.running.insert(
-            partition,
+            life,
             Running {
-                life,
+                share,
                 stop,
                 given_up,
                 member_stop,
@@ -415,13 +523,21 @@ impl Lanes<'_> {
     }
 
     fn ended(&mut self, ended: Result<Ended, tokio::task::JoinError>) -> Result<(), Stop> {
-        let (partition, life, end) = ended.map_err(|error| {
+        let (life, end) = ended.map_err(|error| {
             Stop::new(StopKind::Internal, format!("a lane's task failed: {error}"))
         })?;
-        // Tells the group, if it waits. A life after this one, which took too long to end, goes on.
-        self.running
-            .retain(|one, running| *one != partition || running.life != life);
-        end
+        // Tells the group, if it waits.
+        self.running.remove(&life);
+        match end? {
+            Some(Replan::Layout(layout)) => self.adopt(layout, false),
+            Some(Replan::Isolate(lane)) => {
+                tracing::info!(lane, "moving a blocked or failed lane to a separate engine");
+                self.assignment.isolated.insert(lane);
+            }
+            Some(Replan::Recovered) => self.assignment.isolated.clear(),
+            None => {}
+        }
+        Ok(())
     }
 
     /// Ends all lanes and awaits them; what goes wrong first is told.

@@ -1,5 +1,6 @@
 //! Apply workers and their pool.
 
+mod conflicts;
 mod driver;
 pub(crate) mod loss;
 pub(crate) mod old_values;

@@ -1,6 +1,7 @@
 //! Configures and creates librdkafka clients. Every client must come from [`create`].
 
 mod events;
+mod lifecycle;
 mod native;
 mod probe;
 mod refresh;
@@ -14,6 +15,7 @@ use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::{ClientConfig, ClientContext};
 
 pub use events::{Verbosity, log_line, on_error};
+pub use lifecycle::{Client, prompt_producer_id};
 pub use native::Handle;
 pub use probe::{LastError, Probe, request};
 pub use sasl::{SASL_PROPERTIES, validate_sasl};

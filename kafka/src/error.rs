@@ -1,6 +1,7 @@
 //! Classifies Kafka errors as temporary or permanent, and words them.
 
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
+use walbraid_schemas::notice::SET_UP_OR_RESYNC;
 use walbraid_schemas::{Login, Stop, StopKind};
 
 const KAFKA_LOGIN: &str = "Kafka authentication failed";
@@ -158,7 +159,7 @@ fn kind(code: Code) -> StopKind {
 
 fn hint(kind: StopKind, code: Code) -> Option<&'static str> {
     Some(match (kind, code) {
-        (StopKind::TopicMissing, _) => "Run \"walbraid setup\" to create it.",
+        (StopKind::TopicMissing, _) => SET_UP_OR_RESYNC,
         (_, Code::InvalidReplicationFactor) => {
             "Set \"kafka.replication_factor\" to at most the number of brokers."
         }

@@ -10,6 +10,7 @@ pub mod client;
 pub mod error;
 mod http;
 pub mod registry;
+pub mod snapshot;
 pub mod topic;
 
 pub use error::Error;

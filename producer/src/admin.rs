@@ -3,5 +3,6 @@
 pub(crate) mod catalog;
 pub(crate) mod check;
 pub mod inspect;
+pub mod join;
 pub(crate) mod sample;
 pub(crate) mod setup;

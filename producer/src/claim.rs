@@ -1,6 +1,8 @@
 //! Claims a lane and finds the position at which to resume.
 
+pub(crate) mod lanes;
 pub(crate) mod ownership;
+pub(crate) mod plan;
 pub(crate) mod recheck;
 pub(crate) mod session;
 pub(crate) mod slot_position;

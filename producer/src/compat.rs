@@ -10,9 +10,11 @@ pub mod kafka {
     pub use crate::log::properties::{Refusal, refusals};
 }
 
-/// Re-exports from `log::reader`.
+/// Re-exports from `log`.
 pub mod lane {
+    pub use crate::log::growth::add_lanes;
     pub use crate::log::reader::{Found, LaneEnd, inspect, inspect_within};
+    pub use crate::log::survey::{inspect_all, layout};
 }
 
 /// Re-exports from `source::publication`.

@@ -6,6 +6,7 @@
 //! librdkafka properties pass through; what would break a guarantee is refused in `kafka`.
 
 mod resume;
+mod routing;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,11 +16,13 @@ pub use walbraid_decode::Streaming;
 pub use walbraid_decode::encoder::RECORD_BYTES_MIN;
 pub use walbraid_kafka::registry::RegistryOptions;
 pub use walbraid_schemas::Registry;
+use walbraid_schemas::SnapshotSettings;
 use walbraid_wire::ConnectOptions;
 
 pub use self::resume::{ResumePoint, ResumeSource};
+pub use self::routing::Routing;
 
-/// Everything one producer is told: one stream, one slot, one lane.
+/// Everything one producer is told: one stream and one slot.
 #[derive(Debug, Clone)]
 pub struct Config {
     /// The stream's name.
@@ -43,10 +46,14 @@ pub struct Config {
 pub struct Options {
     /// Further settings for the schema registry.
     pub registry: RegistryOptions,
+    /// How tables are copied.
+    pub snapshot: SnapshotSettings,
     /// If another producer holds the slot, wait and take over instead of exiting with an error.
     pub standby: bool,
     /// Lets the producer continue after retention has emptied the topic.
     pub resume: Option<Arc<dyn ResumeSource>>,
+    /// Writes all of [`Kafka::partitions`] as lanes, instead of only [`Kafka::lane`].
+    pub routing: Option<Routing>,
 }
 
 /// The publisher and what is read there.

@@ -125,6 +125,8 @@ pub(crate) fn kafka_call(error: &KafkaError, topic: &str) -> Failure {
 pub(crate) enum Deed {
     /// `setup` makes it.
     Make,
+    /// Partitions are added to it.
+    Grow,
     /// `teardown` removes it.
     Remove,
 }
@@ -133,6 +135,7 @@ pub(crate) enum Deed {
 pub(crate) fn topic_refused(code: RDKafkaErrorCode, deed: Deed, topic: &str) -> Stop {
     let (done, right) = match deed {
         Deed::Make => ("created", "CREATE"),
+        Deed::Grow => ("given more partitions", "ALTER"),
         Deed::Remove => ("removed", "DELETE"),
     };
     let mut stop = once(kafka(code, "", topic));

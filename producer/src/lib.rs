@@ -24,11 +24,13 @@ mod log;
 mod metrics;
 mod pipeline;
 mod retry;
+mod snapshot;
 mod source;
 mod stream;
 mod writer;
 
 pub use admin::inspect;
+pub use admin::join;
 pub use admin::setup::{
     drop_subjects, first_heartbeat, first_heartbeat_with_options, log_start, reach_registry,
 };

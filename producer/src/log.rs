@@ -1,5 +1,6 @@
 //! Reads and writes the topic, and registers schemas.
 
+pub(crate) mod growth;
 pub(crate) mod last_claim;
 pub(crate) mod notice;
 mod owner;
@@ -9,5 +10,6 @@ pub(crate) mod reader;
 pub(crate) mod record;
 pub(crate) mod registry;
 pub(crate) mod request;
+pub(crate) mod survey;
 pub(crate) mod tail;
 pub(crate) mod topic;

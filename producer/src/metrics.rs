@@ -3,7 +3,9 @@
 //! Owns the metrics and their names (`walbraid_producer_…`). They are set where the pipeline acts,
 //! never read by it.
 
+pub(crate) mod lanes;
 pub(crate) mod latency;
+mod snapshot;
 
 use std::sync::atomic::AtomicU64;
 
@@ -100,6 +102,8 @@ pub(crate) struct Metrics {
     pub(crate) streams_open: LsnGauge,
     pub(crate) spool_memory_bytes: LsnGauge,
     pub(crate) spool_disk_bytes: LsnGauge,
+    pub(crate) snapshot: snapshot::SnapshotMetrics,
+    pub(crate) lanes: lanes::LaneMetrics,
     received_lsn: LsnGauge,
     published_lsn: LsnGauge,
     confirmed_lsn: LsnGauge,
@@ -197,6 +201,8 @@ impl Metrics {
         registry.register("retries", "Retries after temporary failures", retries);
         let state = metrics.state.clone();
         registry.register("state", "1 for the producer's current state", state);
+        metrics.lanes.register(registry);
+        metrics.snapshot.register(registry);
         metrics.set_state(State::Connecting);
         metrics
     }
@@ -233,6 +239,11 @@ impl Metrics {
     pub(crate) fn set_confirmed(&self, lsn: Lsn) {
         self.confirmed_lsn.set(lsn.0);
         self.set_lag();
+    }
+
+    /// The LSN up to which all lanes are in Kafka. The copier waits for it.
+    pub(crate) fn confirmed(&self) -> Lsn {
+        Lsn(self.confirmed_lsn.get())
     }
 
     fn set_lag(&self) {

@@ -16,24 +16,27 @@ use walbraid_decode::{Assembler, Decoder, Encoder, Protocol};
 use walbraid_schemas::backoff::Attempts;
 use walbraid_schemas::{Stop, StopKind};
 
-use crate::claim::recheck;
+use crate::claim::plan::Plan;
 use crate::claim::session::{self, Log, Session};
 use crate::claim::steps::{Claimed, Placed, Preflight, Steps};
+use crate::claim::{lanes, recheck};
 use crate::config::{Config, Options};
 use crate::error::{self, Failure};
+use crate::log::growth;
 use crate::log::topic::Topic;
-use crate::metrics::{Metrics, State};
+use crate::metrics::{Cause, Metrics, State};
 use crate::retry;
+use crate::snapshot::Copier;
 use crate::source::facts;
 use crate::source::failover;
 use crate::source::publication;
 use crate::source::slot;
 use crate::source::standby;
 use crate::source::two_phase::{self, Decoding, Settled};
-use crate::stream::run::{Carrier, CarrierStart, Course, Ended, Names};
+use crate::stream::run::{Carrier, CarrierStart, Course, Ended, Names, Routing};
 use crate::stream::spool::{self, Spools};
 use crate::writer::confirm::Confirmer;
-use crate::writer::lane_writer::{ClaimedLane, LaneStart};
+use crate::writer::lane_writer::{ClaimedLanes, LaneStart};
 
 /// Makes the producer's metrics known to `registry`, and returns what carries the slot's
 /// transactions into the lane until the shutdown, or until a person must act.
@@ -60,6 +63,7 @@ pub fn run_with_options(
         metrics,
         shutdown,
         backoff,
+        copier: Copier::default(),
         trouble: None,
         has_logged_in: false,
         settled: None,
@@ -100,6 +104,7 @@ struct Producer {
     metrics: Metrics,
     shutdown: CancellationToken,
     backoff: Attempts,
+    copier: Copier,
     /// What was warned of and is not over.
     trouble: Option<String>,
     /// Kafka and the registry have accepted this process, so a refused login is retried.
@@ -119,6 +124,7 @@ impl Producer {
                 Err(Failure::Definite(stop))
                     if self.options.standby && stop.kind == StopKind::SlotInUse =>
                 {
+                    self.copier = Copier::default();
                     let free = standby::until_free(&self.config, &self.metrics, stop);
                     match self.steps().until_shutdown(free).await {
                         Ok(()) => continue,
@@ -220,8 +226,68 @@ impl Producer {
         preflight: &Preflight,
         claimed: &mut Option<Claimed>,
     ) -> Result<Ended, Failure> {
-        let log = self.log(preflight);
-        let opening = session::open(&self.config, &self.metrics, &self.shutdown, log);
+        let steps = self.steps();
+        let plan = steps
+            .until_shutdown(steps.plan(preflight, self.settled, None))
+            .await?;
+        let mut config = self.config.clone();
+        let draining = plan.as_ref().filter(|plan| plan.is_draining);
+        if let Some(plan) = draining {
+            plan.apply_to(&mut config);
+        }
+        let is_draining = draining.is_some();
+        match self.hold_slot_with(&config, plan, preflight, claimed).await {
+            // The lanes are closed where a former publication was dropped or renamed.
+            Err(failure)
+                if is_draining
+                    && publication::is_missed(&config.publisher.publications, &failure)
+                    && !publication::is_missed(&self.config.publisher.publications, &failure) =>
+            {
+                Err(Failure::Transient {
+                    cause: Cause::Publisher,
+                    stop: error::once(failure),
+                })
+            }
+            ended => ended,
+        }
+    }
+
+    /// Claims the lanes as planned. The slot's previous holder may have changed them since.
+    async fn claim(
+        &self,
+        planned: Option<Plan>,
+        preflight: &Preflight,
+        session: &Session,
+        claimed: &mut Option<Claimed>,
+    ) -> Result<Placed, Failure> {
+        let steps = self.steps();
+        let planning = steps.plan(preflight, self.settled, planned.as_ref());
+        let plan = steps.until_shutdown(planning).await?;
+        let essence = |plan: &Plan| (plan.is_draining, plan.rules.fingerprint());
+        match plan {
+            _ if planned.map(|one| essence(&one)) != plan.as_ref().map(essence) => {
+                Err(lanes::contended())
+            }
+            Some(plan) => {
+                let claiming = steps.claim_lanes(preflight, session, plan, claimed);
+                steps.until_shutdown(Box::pin(claiming)).await
+            }
+            None => steps.claim(preflight, session, claimed).await,
+        }
+    }
+
+    /// `config` has the publications of the plan.
+    async fn hold_slot_with(
+        &mut self,
+        config: &Config,
+        plan: Option<Plan>,
+        preflight: &Preflight,
+        claimed: &mut Option<Claimed>,
+    ) -> Result<Ended, Failure> {
+        let is_draining = plan.as_ref().is_some_and(|plan| plan.is_draining);
+        let rules = plan.as_ref().map(|plan| plan.rules.clone());
+        let log = self.log(preflight, is_draining);
+        let opening = session::open(config, &self.metrics, &self.shutdown, log);
         let mut session = self.steps().until_shutdown(opening).await?;
         self.tell_of_two_phase(&session);
         self.tell_of_commits(&session);
@@ -238,15 +304,30 @@ impl Producer {
                 session.timelines.wal_end
             );
         }
-        let ended = match self.steps().claim(preflight, &session, claimed).await {
+        let ended = match self.claim(plan, preflight, &session, claimed).await {
             Ok(placed) => {
+                let layout = placed.terms.layout;
                 let lane = self.lane(preflight, &session, placed);
+                let routing = layout
+                    .zip(rules)
+                    .map(|(layout, rules)| Routing::new(layout, rules, lane.last_link_lsn()));
+                let (incarnation, count) = (preflight.before.incarnation, lane.count());
+                let drain = async {
+                    if !is_draining {
+                        let (kafka, reader) = (&config.kafka, &preflight.reader);
+                        growth::until_requested(kafka, reader, incarnation, count).await;
+                    }
+                };
                 self.is_well();
+                if !is_draining {
+                    let copier = std::mem::take(&mut self.copier);
+                    self.copier = copier.serving(&self.steps(), preflight, &session);
+                }
                 let since = Instant::now();
                 let mut names = std::mem::take(&mut self.names);
-                let carrier = self.carrier(preflight, &session, lane, &mut names);
+                let carrier = self.carrier(config, preflight, &session, lane, routing, &mut names);
                 let ended = carrier
-                    .carry(&mut session.receiver, &mut session.status)
+                    .carry(&mut session.receiver, &mut session.status, drain)
                     .await;
                 self.names = names;
                 // A claim that did not live long was no recovery.
@@ -262,7 +343,7 @@ impl Producer {
         session.status.close().await;
         session.receiver.end(END_TIME).await;
         if let Err(failure) = &ended
-            && publication::is_missed(&self.config.publisher.publications, failure)
+            && publication::is_missed(&config.publisher.publications, failure)
         {
             // Its walsender failed and took no more updates. Under the new name of one that was
             // renamed, WAL from before cannot be read.
@@ -277,11 +358,16 @@ impl Producer {
     }
 
     /// What is known of the log before the slot is taken.
-    fn log<'a>(&self, Preflight { before, reader, .. }: &'a Preflight) -> Log<'a> {
+    fn log<'a>(
+        &self,
+        Preflight { before, reader, .. }: &'a Preflight,
+        is_draining: bool,
+    ) -> Log<'a> {
         let settled = self
             .settled
             .filter(|settled| settled.claim_offset == before.claim_offset);
         Log {
+            is_draining,
             reader,
             claim_offset: before.claim_offset,
             timeline: before.timeline,
@@ -331,24 +417,23 @@ impl Producer {
     }
 
     /// Starts writing to a lane that has been claimed.
-    fn lane(&self, preflight: &Preflight, session: &Session, placed: Placed) -> ClaimedLane {
+    fn lane(&self, preflight: &Preflight, session: &Session, placed: Placed) -> ClaimedLanes {
         let Placed {
             terms,
             writer,
-            claim_offset,
-            claim_number,
-            previous_end_lsn,
+            lanes,
+            confirmed,
+            horizon,
         } = placed;
         self.metrics.claims.inc();
-        self.metrics.set_confirmed(session.confirmed);
+        self.metrics.set_confirmed(confirmed);
         self.metrics.set_state(State::Streaming);
-        ClaimedLane::new(LaneStart {
+        ClaimedLanes::new(LaneStart {
             record_bytes_max: preflight.topic.record_bytes_max(&self.config.limits),
             terms,
-            claim_offset,
-            claim_number,
-            confirmed: session.confirmed,
-            previous_end_lsn,
+            lanes,
+            confirmed,
+            horizon,
             writer,
             reader: Arc::clone(&preflight.reader),
             confirmer: Confirmer::new(session.status.teller(), self.metrics.clone()),
@@ -358,10 +443,12 @@ impl Producer {
     }
 
     fn carrier<'a>(
-        &'a self,
+        &self,
+        config: &'a Config,
         preflight: &Preflight,
         session: &Session,
-        lane: ClaimedLane,
+        lane: ClaimedLanes,
+        routing: Option<Routing>,
         names: &'a mut Names,
     ) -> Carrier<'a> {
         let Config {
@@ -369,7 +456,7 @@ impl Producer {
             limits,
             intervals,
             ..
-        } = &self.config;
+        } = config;
         let protocol = Protocol {
             version: session.options.protocol as u8,
             streaming: session.streaming,
@@ -378,7 +465,7 @@ impl Producer {
         let silence_ms = 2 * session.facts.wal_sender_timeout_ms;
         let course = Course {
             record_bytes_max: preflight.topic.record_bytes_max(limits),
-            confirmed: session.confirmed,
+            confirmed: lane.confirmed(),
             until: (session.decoding == Decoding::NotYet || session.is_behind)
                 .then_some(session.timelines.wal_end),
             local_origin_only: publisher.local_origin_only,
@@ -391,7 +478,11 @@ impl Producer {
             publisher,
             walsender: session.pid,
             assembler: Assembler::new(Decoder::new(protocol), session.confirmed),
-            encoder: Encoder::new(preflight.topic.record_bytes_max(limits)),
+            encoder: match routing {
+                Some(_) => Encoder::for_lanes(preflight.topic.record_bytes_max(limits)),
+                None => Encoder::new(preflight.topic.record_bytes_max(limits)),
+            },
+            routing,
             spools: Spools::new(limits),
             registry: Arc::clone(&preflight.registry),
             names,

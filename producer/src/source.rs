@@ -5,6 +5,7 @@ pub(crate) mod facts;
 pub(crate) mod failover;
 pub(crate) mod feedback;
 pub(crate) mod inventory;
+pub(crate) mod keys;
 pub(crate) mod publication;
 pub(crate) mod rolled_back;
 pub(crate) mod slot;

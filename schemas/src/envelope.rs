@@ -20,7 +20,9 @@ mod version;
 use bytes::Bytes;
 
 pub use change_datum::{ChangeDatum, LargeChange, SHARED_BYTES_MIN};
-pub use codec::{DecodeError, EncodeError, SCHEMA, decode_change, encode};
+pub use codec::{
+    DecodeError, EncodeError, SCHEMA, decode_change, decode_with_lanes, encode, encode_with_lanes,
+};
 pub use version::{Version, decode};
 
 use crate::{Incarnation, Lsn, Notice};

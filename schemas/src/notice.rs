@@ -11,11 +11,14 @@
 
 use std::fmt;
 
-/// The hint for a stream that cannot continue. Only `setup --copy` copies at the new slot's
-/// snapshot, so no other order of steps is safe while the publisher accepts writes.
-pub const RECREATE_STREAM: &str = "Recreate the stream: run \"walbraid teardown\", empty the \
-    replicated tables on the subscriber, then run \"walbraid setup --copy\". Do not copy the \
-    tables before setup: changes committed in between would be lost.";
+/// The hint for a stream that cannot continue. If a notice names this command, the command
+/// replaces the slot.
+pub const RECREATE_STREAM: &str =
+    "Run \"walbraid resync --all\" to restart the stream from a new copy of all tables.";
+
+/// The hint for a topic that is missing or has never been written to.
+pub const SET_UP_OR_RESYNC: &str = "For a new stream, run \"walbraid setup\". If the topic of an \
+    existing stream was deleted, run \"walbraid resync --all\".";
 
 macro_rules! stop_kinds {
     ($($(#[$doc:meta])* $variant:ident = $code:literal, $name:literal;)*) => {

@@ -18,17 +18,21 @@ mod conflicts;
 mod distance;
 mod drain;
 mod identity;
+mod lanes;
 mod latency;
 mod machine;
 mod memory;
 mod native;
 mod parallel;
+mod resolution;
 mod resolver;
 mod restarts;
 mod row;
 mod shares;
 mod small;
+mod snapshot;
 mod summary;
+mod verify;
 
 use std::process::ExitCode;
 
@@ -54,12 +58,32 @@ async fn main() -> ExitCode {
         Some("distance") => distance::run(number(1).unwrap_or(3)).await,
         Some("drain") => drain::run(number(1).unwrap_or(3)).await,
         Some("identity") => identity::run(number(1).unwrap_or(3)).await,
+        Some("lanes") => {
+            lanes::run(number(1).unwrap_or(3), u64::from(number(2).unwrap_or(100))).await
+        }
         Some("latency") => latency::run(number(1).unwrap_or(3)).await,
         Some("memory") => memory::run(u64::from(number(1).unwrap_or(1_000_000))).await,
         Some("parallel") => parallel::run(number(1).unwrap_or(3)).await,
+        Some("resolution") => {
+            resolution::run(
+                number(1).unwrap_or(3),
+                u64::from(number(2).unwrap_or(20_000)),
+            )
+            .await
+        }
         Some("resolver") => resolver::run(number(1).unwrap_or(3)).await,
         Some("restarts") => restarts::run(number(1).unwrap_or(100)).await,
+        Some("verify") => verify::run(number(1).unwrap_or(50)).await,
         Some("shares") => shares::run().await,
+        Some("snapshot") => {
+            let part = arguments.get(1).map_or("both", String::as_str);
+            let (rounds, percent) = (number(2).unwrap_or(1), number(3).unwrap_or(100));
+            let Some(passed) = snapshot::run(part, rounds, percent).await else {
+                eprintln!("the part must be both, large, many, memory, lag or kills");
+                return ExitCode::from(2);
+            };
+            passed
+        }
         _ => {
             eprintln!("no such benchmark; bin/bench without a word lists them");
             return ExitCode::from(2);

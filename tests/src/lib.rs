@@ -16,6 +16,7 @@
 pub mod bank;
 pub mod bed;
 mod bytes;
+pub mod clients;
 pub mod config;
 pub mod disk;
 pub mod front;

@@ -158,8 +158,17 @@ impl Topic {
 
     /// Deletes every record before `offset`, as retention does.
     pub async fn delete_before(&self, offset: i64) {
+        self.delete_records(0, Offset::Offset(offset)).await;
+    }
+
+    /// Removes all records of a partition.
+    pub async fn empty(&self, partition: i32) {
+        self.delete_records(partition, Offset::End).await;
+    }
+
+    async fn delete_records(&self, partition: i32, before: Offset) {
         let mut list = TopicPartitionList::new();
-        list.add_partition_offset(&self.name, 0, Offset::Offset(offset))
+        list.add_partition_offset(&self.name, partition, before)
             .unwrap();
         self.admin()
             .delete_records(&list, &AdminOptions::new())

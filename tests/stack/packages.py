@@ -39,6 +39,12 @@ READING = (
     Package("python3-venv", "an independent reader of the log gets its libraries by it",
             module="ensurepip"),
 )
+PACKAGING = (
+    Package("dpkg-dev", "it finds the libraries that the package depends on", "dpkg-shlibdeps"),
+)
+BROWSER = (
+    Package("chromium", "it renders the status page", "chromium"),
+)
 LINTING = (
     Package("git", "it lists the files to check", "git"),
     Package("shellcheck", "it checks shell scripts", "shellcheck"),

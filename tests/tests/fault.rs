@@ -37,6 +37,8 @@ mod stops;
 mod streamed;
 #[path = "fault/subscriber.rs"]
 mod subscriber;
+#[path = "fault/table_sync.rs"]
+mod table_sync;
 #[path = "fault/topic.rs"]
 mod topic;
 #[path = "fault/twophase.rs"]

@@ -34,5 +34,6 @@ pub use protocol::receiver::Receiver;
 pub use protocol::sender::{Bind, Format, Sender};
 pub use session::cancel::CancelToken;
 pub use session::connection::{Connection, TextRow};
+pub use session::copy_out::CopyOut;
 pub use session::startup::{Replication, Startup};
 pub use sql::{Sql, sql};

@@ -4,6 +4,7 @@ pub(crate) mod connect_options;
 pub(crate) mod conninfo;
 pub(crate) mod environment;
 pub(crate) mod given;
+mod libpq;
 pub(crate) mod passfile;
 pub(crate) mod rotation;
 pub(crate) mod service;

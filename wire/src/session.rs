@@ -4,5 +4,6 @@ pub(crate) mod authentication;
 pub(crate) mod cancel;
 pub(crate) mod connect;
 pub(crate) mod connection;
+pub(crate) mod copy_out;
 mod settings;
 pub(crate) mod startup;

@@ -6,10 +6,13 @@
 
 mod access;
 mod backlog;
+mod copies;
+mod routing;
 
 use std::process::ExitCode;
 
 use serde_json::{Value, json};
+use walbraid_consumer::inspect::conflicts::is_two_way;
 use walbraid_producer::{inspect, lane, slot, standing, topic};
 use walbraid_schemas::finding::{Finding, Standing};
 use walbraid_schemas::{Stop, StopKind};
@@ -18,6 +21,8 @@ use crate::args;
 use crate::config::Config;
 use crate::report::finding;
 use crate::report::output::{json as print_json, line};
+use crate::servers::conflicts;
+use crate::servers::fan_out;
 use crate::servers::out_of_sync;
 use crate::servers::refusal;
 use crate::servers::resume;
@@ -26,7 +31,6 @@ use crate::servers::session::{self, OrStop};
 use crate::servers::subscriber;
 use crate::servers::subscriber::SetUp;
 use crate::servers::tables;
-use crate::servers::unknown_stream;
 
 /// What is said of Kafka itself, whatever the topic.
 const KAFKA: &str = "kafka: connection";
@@ -40,6 +44,7 @@ pub(crate) async fn run(config: &Config, options: &args::Check) -> Result<ExitCo
     let mut findings = Vec::new();
     if config.sides.publisher {
         findings.extend(inspect::publisher_findings(&producer).await);
+        findings.extend(routing::findings(config).await);
     }
     findings.extend(inspect::kafka_findings(&producer).await);
     if config.sides.publisher {
@@ -97,6 +102,7 @@ async fn try_kafka(config: &Config, set_up: SetUp, findings: &mut Vec<Finding>) 
     if has_kafka && config.sides.subscriber {
         findings.push(access::group(config).await);
     }
+    copies::check(config, set_up, has_kafka, findings).await;
     if has_topic && set_up == SetUp::Yes {
         findings.extend(backlog::check(config, has_registry).await);
     }
@@ -156,6 +162,7 @@ async fn subscriber(config: &Config, findings: &mut Vec<Finding>) -> SetUp {
     if set_up == SetUp::Yes {
         findings.extend(out_of_sync::findings(config, &session).await);
     }
+    findings.extend(conflicts::findings(config, &session).await);
     // A publisher that is away is reported already.
     if let Ok(publisher) = session::publisher(config, "walbraid check").await {
         if let Err(stop) = same_database::refuse(&publisher, &session).await {
@@ -166,7 +173,7 @@ async fn subscriber(config: &Config, findings: &mut Vec<Finding>) -> SetUp {
             Err(stop) => findings.push(Finding::error("subscriber: tables", stop)),
         }
         // Before a stream is there, nobody switches to its subscriber.
-        if set_up == SetUp::Yes {
+        if set_up == SetUp::Yes && !is_two_way(&config.consumer_options) {
             match tables::sequences(config, &publisher, &session).await {
                 Ok(lagging) => findings.extend(lagging),
                 Err(stop) => findings.push(Finding::error("subscriber: sequences", stop)),
@@ -193,7 +200,8 @@ async fn lost_slot(config: &Config) -> Option<Finding> {
 /// Where slot and log meet, unless a producer has seen to that already.
 async fn standing(config: &Config) -> Finding {
     const SUBJECT: &str = "publisher: slot in the log";
-    match standing::look_with_options(&config.producer, &resume::producer_options(config)).await {
+    let producer = fan_out::producer_config(config).await;
+    match standing::look_with_options(&producer, &resume::producer_options(config)).await {
         Ok(stop) => Finding::of(SUBJECT, stop),
         Err(cause) => unchecked(SUBJECT, &cause),
     }
@@ -205,8 +213,15 @@ async fn foreign_slot(config: &Config) -> Option<Finding> {
     let name = &config.producer.publisher.slot;
     let slot = slot::inspect(&publisher, name).await.ok()??;
     let subscriber = session::subscriber(config, "walbraid check").await.ok()?;
-    let stop = unknown_stream::foreign_slot(config, &subscriber, &slot).await;
-    Some(Finding::error("publisher: slot", stop))
+    Some(
+        match fan_out::joinable(config, &subscriber, &slot, None).await {
+            Ok(_) => Finding::good(
+                "publisher: slot",
+                "serves another subscriber; walbraid setup joins it",
+            ),
+            Err(stop) => Finding::error("publisher: slot", stop),
+        },
+    )
 }
 
 /// More partitions than lanes are borne by a stream that is set up; a new one is refused there.

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::recording::{self, Answer, Recording, Request};
-use walbraid_consumer::{schema, stream};
+use walbraid_consumer::{explain, schema, stream};
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::args;
@@ -34,12 +34,39 @@ struct Recorded {
     recording: Recording,
 }
 
+/// A lane without a recording of its own.
+struct Unrecorded {
+    lane: u32,
+    /// The lane whose recording includes this one, or why there is none.
+    recorded_with: Result<u32, String>,
+}
+
+impl Unrecorded {
+    fn note(&self) -> String {
+        match &self.recorded_with {
+            Ok(engine) => format!("lane {}: recorded together with lane {engine}", self.lane),
+            Err(reason) => format!("lane {}: {reason}", self.lane),
+        }
+    }
+
+    fn json(&self) -> Value {
+        let (with, error) = (
+            self.recorded_with.as_ref().ok(),
+            self.recorded_with.as_ref().err(),
+        );
+        json!({
+            "lane": self.lane, "duration_ms": 0, "units": [], "recorded_with": with, "error": error,
+        })
+    }
+}
+
 /// Records and shows.
 pub(crate) async fn run(config: &Config, options: &args::Dag) -> Result<(), Stop> {
-    let lanes = record(config, options).await?;
+    let (lanes, others) = record(config, options).await?;
+    let notes: Vec<String> = others.iter().map(Unrecorded::note).collect();
     let stream = &config.stream;
     if let Some(file) = &options.html {
-        let page = html::page(stream, &lanes);
+        let page = html::page(stream, &lanes, &notes);
         std::fs::write(file, page).map_err(|error| {
             let message = format!("cannot write \"{}\": {error}", file.display());
             Stop::new(StopKind::Usage, message)
@@ -47,11 +74,14 @@ pub(crate) async fn run(config: &Config, options: &args::Dag) -> Result<(), Stop
         line(format_args!("wrote {}", file.display()));
     }
     if options.json {
-        let lanes: Vec<Value> = lanes.iter().map(lane_json).collect();
+        let mut lanes: Vec<Value> = lanes.iter().map(lane_json).collect();
+        lanes.extend(others.iter().map(Unrecorded::json));
+        lanes.sort_by_key(|lane| lane["lane"].as_u64());
         print_json(&json!({ "stream": stream, "lanes": lanes }));
     } else if options.html.is_none() {
         let texts = lanes.iter().map(|lane| text::lane(stream, lane));
-        texts.for_each(line);
+        let notes = notes.iter().map(|note| format!("stream {stream} {note}"));
+        texts.chain(notes).for_each(line);
     }
     Ok(())
 }
@@ -62,14 +92,25 @@ fn lane_json(recorded: &Recorded) -> Value {
     value
 }
 
-/// Asks for a recording of every lane, and waits for the answers.
-async fn record(config: &Config, options: &args::Dag) -> Result<Vec<Recorded>, Stop> {
+/// Asks for a recording of every lane, and waits for the answers. Fails if no lane answers.
+async fn record(
+    config: &Config,
+    options: &args::Dag,
+) -> Result<(Vec<Recorded>, Vec<Unrecorded>), Stop> {
     let subscriber = session::writing_subscriber(config, "walbraid dag").await?;
     let requests = ask(&subscriber, config, options)
         .await
         .map_err(Failure::into_stop)?;
     let mut lanes = Vec::with_capacity(requests.len());
-    let mut end = Ok(());
+    let shares = explain::read_shares(&subscriber, &config.stream).await;
+    let mut shares = shares.map_err(Failure::into_stop)?;
+    shares.retain(|share| share.engine != share.lane);
+    let merged = shares.iter().map(|share| Unrecorded {
+        lane: share.lane,
+        recorded_with: Ok(share.engine),
+    });
+    let mut others: Vec<Unrecorded> = merged.collect();
+    let mut failure = None;
     let until = Instant::now() + options.timeout + Duration::from_millis(OVERDUE_MS);
     for request in &requests {
         match answered(&subscriber, request, options.timeout, until).await {
@@ -77,13 +118,22 @@ async fn record(config: &Config, options: &args::Dag) -> Result<Vec<Recorded>, S
                 lane: request.lane,
                 recording,
             }),
-            Err(stop) => end = end.and(Err(stop)),
+            Err(stop) => {
+                others.push(Unrecorded {
+                    lane: request.lane,
+                    recorded_with: Err(stop.message.clone()),
+                });
+                failure.get_or_insert(stop);
+            }
         }
         recording::withdraw(&subscriber, request)
             .await
             .map_err(Failure::into_stop)?;
     }
-    end.map(|()| lanes)
+    match failure {
+        Some(stop) if lanes.is_empty() => Err(stop),
+        _ => Ok((lanes, others)),
+    }
 }
 
 async fn ask(

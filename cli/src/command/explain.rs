@@ -3,17 +3,20 @@
 //! Read from the subscriber alone, where the consumer keeps its counts; they begin when it was
 //! given the lane. The names of the JSON form are stable.
 
+mod lanes;
+
 use std::fmt;
 use std::time::SystemTime;
 
 use serde_json::{Value, json};
 use walbraid_consumer::explain::{
-    self, Counted, Explained, LaneExplained, Serial, TableExplained, Transactions,
+    self, Counted, Explained, LaneExplained, LaneShare, Serial, TableExplained, Transactions,
 };
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::{schema, stream};
 use walbraid_schemas::Stop;
 
+use self::lanes::Summary;
 use crate::config::Config;
 use crate::report::output::{json as print_json, line};
 use crate::report::time;
@@ -21,23 +24,42 @@ use crate::servers::session;
 
 /// Prints what the lanes of the configured stream explain.
 pub(crate) async fn run(config: &Config, json: bool) -> Result<(), Stop> {
-    let lanes = read(config).await.map_err(Failure::into_stop)?;
+    let (mut lanes, shares) = read(config).await.map_err(Failure::into_stop)?;
+    let is_merged = |lane: u32| {
+        shares
+            .iter()
+            .any(|one| one.lane == lane && one.engine != lane)
+    };
+    // Counts of such a lane are left over from a time when it had its own engine.
+    for lane in lanes.iter_mut().filter(|lane| is_merged(lane.lane)) {
+        lane.counted = None;
+    }
     let stream = &config.stream;
     if json {
         let lanes: Vec<Value> = lanes.iter().map(lane_json).collect();
-        print_json(&json!({ "stream": stream, "lanes": lanes }));
+        let mut report = json!({ "stream": stream, "lanes": lanes });
+        Summary(&shares).add_to(&mut report);
+        print_json(&report);
     } else {
+        if shares.len() > 1 {
+            line(Summary(&shares).text(stream));
+        }
+        lanes.retain(|lane| !is_merged(lane.lane));
         lanes.iter().for_each(|lane| line(text(stream, lane)));
     }
     Ok(())
 }
 
-async fn read(config: &Config) -> Result<Vec<LaneExplained>, Failure> {
+async fn read(config: &Config) -> Result<(Vec<LaneExplained>, Vec<LaneShare>), Failure> {
     let subscriber = session::subscriber(config, "walbraid explain").await;
     let subscriber = subscriber.map_err(Failure::Definite)?;
     schema::require(&subscriber).await?;
     stream::require(&subscriber, &config.stream).await?;
-    explain::read(&subscriber, &config.stream).await
+    let lanes = explain::read(&subscriber, &config.stream).await?;
+    Ok((
+        lanes,
+        explain::read_shares(&subscriber, &config.stream).await?,
+    ))
 }
 
 fn lane_json(lane: &LaneExplained) -> Value {

@@ -1,4 +1,4 @@
-//! `walbraid produce` and `walbraid consume`: the pipelines, until told to stop.
+//! `walbraid produce`, `consume` and `run`: the pipelines, until told to stop.
 //!
 //! Owns what both need around them: the registry of metrics and its listener, and SIGTERM and
 //! SIGINT, which ask the pipeline to finish what is in flight and end with exit code 0. A second
@@ -6,11 +6,12 @@
 
 pub(crate) mod early;
 pub(crate) mod listener;
+mod page;
 
 use std::future::Future;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use prometheus_client::registry::Registry;
 use tokio::signal::unix::SignalKind;
 use tokio_util::sync::CancellationToken;
@@ -23,57 +24,90 @@ use crate::servers::session::as_producer;
 use crate::signals::listen;
 
 /// Runs the producer.
-pub(crate) async fn produce(mut config: Config) -> Result<(), Stop> {
-    config.producer = as_producer(&config);
-    let early = config.clone();
-    let mut registry = Registry::default();
-    let shutdown = CancellationToken::new();
-    let options = resume::producer_options(&config);
-    let pipeline = walbraid_producer::run_with_options(
-        config.producer,
-        options,
-        &mut registry,
-        shutdown.clone(),
-    );
-    let pipeline = async {
-        early::of_publisher(&early).await;
-        pipeline.await
-    };
-    run("producer", config.listen, registry, shutdown, pipeline).await
+pub(crate) async fn produce(config: Config) -> Result<(), Stop> {
+    let (mut registry, shutdown) = (Registry::default(), CancellationToken::new());
+    let pipeline = producer(config.clone(), &mut registry, shutdown.clone());
+    run("producer", &config, registry, shutdown, pipeline).await
 }
 
 /// Runs the consumer.
-pub(crate) async fn consume(mut config: Config) -> Result<(), Stop> {
+pub(crate) async fn consume(config: Config) -> Result<(), Stop> {
+    let (mut registry, shutdown) = (Registry::default(), CancellationToken::new());
+    let pipeline = consumer(config.clone(), &mut registry, shutdown.clone());
+    run("consumer", &config, registry, shutdown, pipeline).await
+}
+
+/// Runs both. When one stops, the other finishes its work in progress and stops too.
+pub(crate) async fn both(config: Config) -> Result<(), Stop> {
+    let (mut registry, shutdown) = (Registry::default(), CancellationToken::new());
+    let producer = producer(config.clone(), &mut registry, shutdown.clone());
+    let consumer = consumer(config.clone(), &mut registry, shutdown.clone());
+    let pipeline = async {
+        let (produced, consumed) = tokio::join!(
+            Box::pin(producer).inspect(|_| shutdown.cancel()),
+            Box::pin(consumer).inspect(|_| shutdown.cancel()),
+        );
+        produced.and(consumed)
+    };
+    run(
+        "producer and consumer",
+        &config,
+        registry,
+        shutdown.clone(),
+        pipeline,
+    )
+    .await
+}
+
+fn producer(
+    mut config: Config,
+    registry: &mut Registry,
+    shutdown: CancellationToken,
+) -> impl Future<Output = Result<(), Stop>> + use<> {
+    config.producer = as_producer(&config);
+    let early = config.clone();
+    let options = resume::producer_options(&config);
+    let pipeline =
+        walbraid_producer::run_with_options(config.producer, options, registry, shutdown);
+    async move {
+        early::of_publisher(&early).await;
+        pipeline.await
+    }
+}
+
+fn consumer(
+    mut config: Config,
+    registry: &mut Registry,
+    shutdown: CancellationToken,
+) -> impl Future<Output = Result<(), Stop>> + use<> {
     let connect = &mut config.consumer.subscriber.connect;
     *connect = connect
         .clone()
         .with_default_application_name("walbraid consume");
     let early = config.clone();
-    let mut registry = Registry::default();
-    let shutdown = CancellationToken::new();
-    let metrics = walbraid_consumer::metrics::Metrics::new(&config.stream, &mut registry);
+    let metrics = walbraid_consumer::metrics::Metrics::new(&config.stream, registry);
     let pipeline = walbraid_consumer::run_with_options(
         config.consumer,
         config.consumer_options,
         metrics,
-        shutdown.clone(),
+        shutdown,
     );
-    let pipeline = async {
+    async move {
         early::of_subscriber(&early).await;
         pipeline.await
-    };
-    run("consumer", config.listen, registry, shutdown, pipeline).await
+    }
 }
 
 async fn run(
     role: &str,
-    listen: Option<SocketAddr>,
+    config: &Config,
     registry: Registry,
     shutdown: CancellationToken,
     pipeline: impl Future<Output = Result<(), Stop>>,
 ) -> Result<(), Stop> {
-    let listener = match listen {
-        Some(address) => Some(Listener::bind(address, Arc::new(registry)).await?),
+    let page = Arc::new(page::Page::new(&config.stream, role, registry));
+    let listener = match config.listen {
+        Some(address) => Some(Listener::bind(address, page).await?),
         None => None,
     };
     let listening = CancellationToken::new();

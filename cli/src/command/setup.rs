@@ -11,8 +11,9 @@
 //! 6. start, lanes and anchor origins in one synchronous commit: the stream is ready.
 //!
 //! A run that finds the announcement goes on from there with the same incarnation. A run that finds
-//! the stream ready looks only whether all of it is still there. Nothing is copied but by a command
-//! of the user's (`copy`): a table that holds other rows on the subscriber is warned of.
+//! the stream ready looks only whether all of it is still there. Existing rows come through Kafka
+//! (`initial`) or from a command of the user's (`copy`). With neither, setup warns about tables
+//! whose row counts differ. If the slot is another subscriber's, `join` replaces steps 2 to 6.
 //!
 //! Before any of it, all servers are looked at (`before`): what can be known to refuse does so
 //! while nothing is made. What is made stays when something fails later, because another run may be
@@ -23,6 +24,9 @@
 
 mod before;
 mod copy;
+mod create_schema;
+mod initial;
+mod join;
 
 use std::time::Duration;
 
@@ -36,10 +40,13 @@ use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 use walbraid_wire::replication::SystemIdentity;
 
+use self::create_schema::Plan;
 use crate::args;
 use crate::config::Config;
 use crate::report::output::line;
+use crate::servers::conflicts;
 use crate::servers::copied;
+use crate::servers::fan_out;
 use crate::servers::out_of_sync;
 use crate::servers::resume;
 use crate::servers::session::{self, OrStop, Session};
@@ -53,18 +60,31 @@ pub(crate) async fn run(config: &Config, options: &args::Setup) -> Result<(), St
     let publisher = session::publisher(config, "walbraid setup").await?;
     let identity = fit(config, &publisher).await?;
     let subscriber = session::writing_subscriber(config, "walbraid setup").await?;
+    conflicts::refuse_before_setup(config, &subscriber).await?;
     let setup = Setup {
         config,
         copy: options.copy.as_deref(),
+        creates_schema: options.create_schema,
         publisher: &publisher,
         subscriber: &subscriber,
         identity,
     };
     let stream = setup.configured();
-    setup.look_before(&stream).await?;
+    let joinable = setup.look_before(&stream).await?;
+    let plan = setup.plan_schema().await?;
 
     let mut made = Made::default();
-    setup.run(stream, &mut made).await?;
+    match joinable {
+        Some(joinable) => {
+            setup
+                .join(stream, &joinable, plan.as_ref(), &mut made)
+                .await?;
+        }
+        None => setup.run(stream, plan.as_ref(), &mut made).await?,
+    }
+    if conflicts::track_deletes(config, &subscriber).await? {
+        made.say(true, "triggers that track deletes on the subscriber");
+    }
     if made.nothing {
         line("the stream is already set up");
     }
@@ -105,6 +125,7 @@ struct Setup<'a> {
     config: &'a Config,
     /// The command that copies the rows that are there.
     copy: Option<&'a str>,
+    creates_schema: bool,
     publisher: &'a Session,
     subscriber: &'a Session,
     identity: SystemIdentity,
@@ -125,9 +146,11 @@ impl Setup<'_> {
         }
     }
 
-    async fn run(&self, stream: Stream, made: &mut Made) -> Result<(), Stop> {
+    async fn run(&self, stream: Stream, plan: Option<&Plan>, made: &mut Made) -> Result<(), Stop> {
         self.install(made).await?;
-        match self.announce(stream).await? {
+        let announcement = self.announce(stream).await?;
+        self.create_schema(plan, made).await?;
+        match announcement {
             Ready(stream) => self.look(&stream, made).await,
             Unfinished(stream) => {
                 let outcome = self.make(stream, made).await;
@@ -135,6 +158,7 @@ impl Setup<'_> {
                 match self.copy {
                     // The publisher may have been written to since.
                     Some(_) => Ok(()),
+                    None if self.copies_through_kafka() => Ok(()),
                     None => copied::warn(self.config, self.publisher, self.subscriber).await,
                 }
             }
@@ -173,6 +197,7 @@ impl Setup<'_> {
 
     async fn make(&self, mut stream: Stream, made: &mut Made) -> Result<(), Stop> {
         self.topic(&stream, made).await?;
+        self.side_topics(made).await?;
         // Taken before the slot exists, so that DDL during the copy is noticed.
         let inventory = out_of_sync::inventory(self.config).await?;
         let (start_lsn, interrupts) = self.slot(&stream.slot, made).await?;
@@ -194,6 +219,11 @@ impl Setup<'_> {
     ) -> Result<(), Stop> {
         let config = &self.config.producer;
         stream.start_lsn = self.first_heartbeat(&stream, made).await?;
+        self.request_copies(&inventory, made).await?;
+        if self.copy.is_some() {
+            let marked = walbraid_consumer::conflicts::mark_copied(self.subscriber, &stream.name);
+            marked.await.map_err(Failure::into_stop)?;
+        }
         let baseline = marks::set_baseline(self.subscriber, &stream.name, inventory);
         baseline.await.map_err(Failure::into_stop)?;
         let lanes = config.kafka.partitions.unsigned_abs();
@@ -329,6 +359,14 @@ impl Setup<'_> {
     /// Looks whether everything of a stream that is ready is there.
     async fn look(&self, stream: &Stream, made: &mut Made) -> Result<(), Stop> {
         let (kafka, limits) = (&self.config.producer.kafka, &self.config.producer.limits);
+        let (producer, options) = (&self.config.producer, &self.config.producer_options);
+        if lane::add_lanes(producer, options, stream.incarnation).await? {
+            let (lanes, name) = (kafka.partitions, &kafka.topic);
+            made.say(
+                true,
+                &format!("partitions for {lanes} lanes in topic \"{name}\""),
+            );
+        }
         let topic = topic::find(kafka).await?;
         if let Some(stop) = topic::unfit(topic.as_ref(), kafka, limits) {
             // A log that is gone cannot be made again: what was in it and not applied is lost.
@@ -344,6 +382,7 @@ impl Setup<'_> {
                 .hint(slot::BEGIN_ANEW));
         }
         made.say(false, &format!("topic \"{}\"", kafka.topic));
+        self.side_topics(made).await?;
         let slot = slot::inspect(self.publisher, &stream.slot)
             .await
             .or_stop("publisher")?;
@@ -351,7 +390,8 @@ impl Setup<'_> {
             .map_err(|stop| stop.hint(slot::BEGIN_ANEW))?;
         made.say(false, &format!("slot \"{}\"", stream.slot));
         let options = resume::producer_options(self.config);
-        if let Some(stop) = standing::look_with_options(&self.config.producer, &options).await? {
+        let producer = fan_out::producer_config(self.config).await;
+        if let Some(stop) = standing::look_with_options(&producer, &options).await? {
             return Err(stop);
         }
         let settings = &self.config.producer.publisher;

@@ -7,26 +7,33 @@
 //!
 //! What is read here is judged in `lane`.
 
+mod copies;
 mod lane;
+mod monitor;
 mod out_of_sync;
 mod prepared;
 mod silence;
 
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use serde_json::{Value, json};
-use walbraid_consumer::holder::{self, Holder};
+use walbraid_consumer::config::LaneOrder;
+use walbraid_consumer::holder::Holder;
 use walbraid_consumer::marks::{self, Mark};
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::status::{self, LaneStatus, PreparedStatus};
 use walbraid_consumer::stream::Stream;
+use walbraid_consumer::table_sync::settled_holders;
 use walbraid_producer::inspect;
-use walbraid_producer::lane::{LaneEnd, inspect_within};
+use walbraid_producer::lane::{LaneEnd, inspect_all};
 use walbraid_producer::slot::{self, Slot};
 use walbraid_schemas::{Body, Lsn, Stop, StopKind};
 
+use crate::args::Status;
 use crate::config::Config;
 use crate::report::output::{json as print_json, line};
+use crate::servers::copy_progress::CopyProgress;
 use crate::servers::progress;
 use crate::servers::refusal;
 use crate::servers::session::{self, OrStop};
@@ -53,33 +60,58 @@ impl Publisher {
 /// The subscriber's record of the stream.
 struct Subscriber {
     stream: Stream,
+    order: LaneOrder,
     /// The consumers' sessions, of all lanes.
     holders: Vec<Holder>,
     marks: Vec<Mark>,
+    copies: CopyProgress,
     lanes: Vec<(LaneStatus, PreparedStatus)>,
 }
 
+/// Prints the status once, or repeatedly with `--watch`.
+pub(crate) async fn run(config: &Config, options: &Status) -> Result<(), Stop> {
+    match options.watch {
+        Some(interval) => {
+            monitor::watch(options, interval, async || report(config, options).await).await
+        }
+        None => report(config, options).await,
+    }
+}
+
 /// Prints the status. A configured server that does not answer leaves gaps and fails the command.
-pub(crate) async fn run(config: &Config, json: bool) -> Result<(), Stop> {
+async fn report(config: &Config, options: &Status) -> Result<(), Stop> {
     let answers = Answers::ask(config).await?;
     let mut lanes = Vec::new();
-    for (number, end) in (0..).zip(&answers.ends) {
-        lanes.push(answers.lane(number, end.as_ref()).await);
+    for number in 0..answers.lane_count() {
+        let lane = answers.lane(number, lanes.first()).await;
+        lanes.push(lane);
     }
+    let order = answers.subscriber.as_ref().map(|one| one.order.name());
     let omitted = config.sides.omitted();
     let marks = answers.subscriber.as_ref().map(|one| &one.marks[..]);
-    if json {
+    let copies = answers.subscriber.as_ref().map(|one| &one.copies);
+    monitor::begin_report(options);
+    if options.json {
         let lanes: Vec<Value> = lanes.iter().map(|lane| lane.json(&config.stream)).collect();
         let away: Vec<&String> = answers.away.iter().map(|stop| &stop.message).collect();
         print_json(&json!({
             "stream": config.stream,
+            "order": order,
             "lanes": lanes,
             "out_of_sync": marks.map(out_of_sync::json),
+            "tables": copies.map(copies::tables_json),
+            "deferred_statements": copies.map(copies::statements_json),
             "away": away,
             "not_configured": omitted.as_slice(),
         }));
     } else {
         lanes.iter().for_each(|lane| lane.print(&config.stream));
+        if lanes.len() > 1 {
+            line(format_args!("{}", summary(&lanes, order)));
+        }
+        if let Some(progress) = copies {
+            copies::print(progress);
+        }
         out_of_sync::print(marks.unwrap_or_default());
         for stop in &answers.away {
             line(format_args!("unavailable: {}", stop.message));
@@ -90,7 +122,23 @@ pub(crate) async fn run(config: &Config, json: bool) -> Result<(), Stop> {
             ));
         }
     }
-    answers.away.into_iter().next().map_or(Ok(()), Err)
+    answers.away.into_iter().next().map_or(Ok(()), Err)?;
+    monitor::check(options, &lanes)
+}
+
+/// For example "4 lanes in total order: 3 running, 1 stopped".
+fn summary(lanes: &[Lane], order: Option<&str>) -> String {
+    let mut states = BTreeMap::<&str, usize>::new();
+    for lane in lanes {
+        *states.entry(lane.state()).or_default() += 1;
+    }
+    let states = Vec::from_iter(
+        states
+            .iter()
+            .map(|(state, count)| format!("{count} {state}")),
+    );
+    let order = order.map_or(String::new(), |order| format!(" in {order} order"));
+    format!("{} lanes{order}: {}", lanes.len(), states.join(", "))
 }
 
 /// The answers of all servers. A server that is not configured or not reachable has none.
@@ -101,7 +149,7 @@ struct Answers<'a> {
     /// The stream's slot.
     slot: String,
     /// The end of each lane.
-    ends: Vec<Result<LaneEnd, Stop>>,
+    ends: Result<Vec<LaneEnd>, Stop>,
     /// Why the registry cannot be used, if it cannot.
     registry_away: Option<Stop>,
     /// The errors of all servers.
@@ -116,7 +164,7 @@ impl<'a> Answers<'a> {
         // Creating the Kafka and HTTP clients blocks. They come first, so that this time does not
         // count against the databases' timeouts.
         let (ends, registry_away, subscriber, mut publisher) = tokio::join!(
-            ask_kafka(config),
+            inspect_all(&config.producer.kafka, refusal::PATIENCE),
             unreachable_registry(config),
             promptly("subscriber", sides.subscriber, ask_subscriber(config)),
             promptly("publisher", sides.publisher, ask_publisher(config, &slot)),
@@ -133,7 +181,7 @@ impl<'a> Answers<'a> {
         let mut away = Vec::new();
         let subscriber = subscriber.map_err(|stop| away.push(stop)).ok().flatten();
         let publisher = publisher.map_err(|stop| away.push(stop)).ok().flatten();
-        away.extend(ends.iter().filter_map(|end| end.as_ref().err().cloned()));
+        away.extend(ends.as_ref().err().cloned());
         away.extend(registry_away.clone());
         Ok(Self {
             config,
@@ -146,17 +194,28 @@ impl<'a> Answers<'a> {
         })
     }
 
-    /// Everything that is known about one lane.
-    async fn lane(&self, number: u32, end: Result<&LaneEnd, &Stop>) -> Lane {
+    /// The lanes that the topic or the subscriber has, whatever the configuration says.
+    fn lane_count(&self) -> u32 {
+        let rows = self.subscriber.as_ref().map(|one| one.lanes.len());
+        let known = rows.max(self.ends.as_ref().ok().map(Vec::len));
+        known.map_or(
+            self.config.producer.kafka.partitions.unsigned_abs(),
+            |count| count as u32,
+        )
+    }
+
+    /// Everything that is known about one lane. The producer is only examined for the `first`.
+    async fn lane(&self, number: u32, first: Option<&Lane>) -> Lane {
         let (subscriber, publisher) = (self.subscriber.as_ref(), self.publisher.as_ref());
-        let (kafka_away, end) = (end.err(), end.ok());
+        let kafka_away = self.ends.as_ref().err();
+        let end = self.ends.iter().flatten().nth(number as usize);
         let producer = publisher.map_or(Runs::Unknown, Publisher::is_read);
         let intervals = &self.config.producer.intervals;
         let silent = match (producer, publisher, end) {
+            _ if first.is_some() => first.and_then(|first| first.silent),
             (Runs::Yes, Some(publisher), Some(end)) => {
-                let mut kafka = self.config.producer.kafka.clone();
-                kafka.lane = number.cast_signed();
-                silence::of_producer((&kafka, intervals), publisher.lsn, end).await
+                silence::of_producer((&self.config.producer.kafka, intervals), publisher.lsn, end)
+                    .await
             }
             (_, None, Some(end)) => silence::of_topic(intervals, end),
             _ => None,
@@ -167,13 +226,25 @@ impl<'a> Answers<'a> {
         });
         let refusal = match (producer, &notice) {
             (Runs::Yes, _) | (_, Some(_)) => None,
+            _ if first.is_some() => first.and_then(|first| first.refusal.clone()),
             _ => self.refusal(kafka_away).await,
         };
         let found = subscriber.and_then(|one| one.lanes.iter().find(|(row, _)| row.lane == number));
+        // An added lane has no row until the consumer reaches its start. Until then it is as far
+        // as lane 0.
+        let unregistered = || match first {
+            Some(first) => LaneStatus {
+                lane: number,
+                transactions_applied: 0,
+                ..first.row.clone()
+            },
+            None => lane::unknown_row(number),
+        };
         let (row, prepared) = found
             .cloned()
-            .unwrap_or_else(|| (lane::unknown_row(number), PreparedStatus::default()));
-        let is_held = |one: &Subscriber| one.holders.iter().any(|one| one.lane == number).into();
+            .unwrap_or_else(|| (unregistered(), PreparedStatus::default()));
+        let held = found.map_or(0, |_| number);
+        let is_held = |one: &Subscriber| one.holders.iter().any(|one| one.lane == held).into();
         let away = kafka_away.or(self.registry_away.as_ref());
         Lane {
             consumer: subscriber.map_or(Runs::Unknown, is_held),
@@ -234,7 +305,7 @@ async fn promptly<T>(
 async fn ask_subscriber(config: &Config) -> Result<Subscriber, Stop> {
     let session = session::subscriber(config, "walbraid status").await?;
     let stream = unknown_stream::require(config, &session).await?;
-    let holders = holder::holders(&session, &stream.name).await;
+    let holders = settled_holders(&session, &stream.name).await;
     let rows = status::read(&session, &stream.name).await;
     let mut lanes = Vec::new();
     for mut row in rows.map_err(Failure::into_stop)? {
@@ -245,22 +316,15 @@ async fn ask_subscriber(config: &Config) -> Result<Subscriber, Stop> {
         lanes.push((row, prepared.map_err(Failure::into_stop)?));
     }
     let marks = marks::read(&session, &stream.name).await;
+    let order = status::order(&session, &stream.name).await;
     Ok(Subscriber {
+        order: order.map_err(Failure::into_stop)?,
+        copies: CopyProgress::read(&session, &stream.name).await?,
         marks: marks.map_err(Failure::into_stop)?,
         stream,
         holders: holders.map_err(Failure::into_stop)?,
         lanes,
     })
-}
-
-async fn ask_kafka(config: &Config) -> Vec<Result<LaneEnd, Stop>> {
-    let mut kafka = config.producer.kafka.clone();
-    let mut ends = Vec::new();
-    for lane in 0..kafka.partitions {
-        kafka.lane = lane;
-        ends.push(inspect_within(&kafka, refusal::PATIENCE).await);
-    }
-    ends
 }
 
 /// Why the registry cannot be used, if it cannot.

@@ -10,6 +10,7 @@
 //! one. Where the stream's own is gone, or was upgraded, a person says so, and nothing is asked of
 //! the publisher: a slot of that name may be another's.
 
+mod shared;
 mod unapplied;
 
 use walbraid_consumer::holder::{self, Holder};
@@ -20,6 +21,7 @@ use walbraid_producer::config::Kafka;
 use walbraid_producer::{lane, slot, topic};
 use walbraid_schemas::{Stop, StopKind};
 
+use self::shared::Sharing;
 use crate::args::Teardown;
 use crate::config::Config;
 use crate::report::output::line;
@@ -44,7 +46,13 @@ pub(crate) async fn run(config: &Config, options: &Teardown) -> Result<(), Stop>
     } else {
         OnLoss::Ask
     };
-    let removed = remove(config, options.without_slot, on_loss).await?;
+    let removed = remove_from(
+        config,
+        options.without_slot,
+        options.all_subscribers,
+        on_loss,
+    )
+    .await?;
     removed
         .iter()
         .for_each(|what| line(format_args!("removed {what}")));
@@ -63,6 +71,16 @@ pub(crate) async fn remove(
     without_slot: bool,
     on_loss: OnLoss,
 ) -> Result<Vec<String>, Stop> {
+    remove_from(config, without_slot, false, on_loss).await
+}
+
+/// Keeps the slot and the topics for other subscribers, unless `all_subscribers` is set.
+async fn remove_from(
+    config: &Config,
+    without_slot: bool,
+    all_subscribers: bool,
+    on_loss: OnLoss,
+) -> Result<Vec<String>, Stop> {
     let subscriber = session::writing_subscriber(config, "walbraid teardown").await?;
     let mut removed = Vec::new();
     let installed = schema::version(&subscriber)
@@ -76,9 +94,15 @@ pub(crate) async fn remove(
         .await
         .map_err(Failure::into_stop)?;
     if let Some((stream, ready)) = found {
-        let publisher = match without_slot {
-            true => None,
-            false => Some(idle_publisher(config, &stream).await?),
+        let mut sharing = Sharing::read(config, &subscriber, &stream, all_subscribers).await?;
+        let connect = async || match without_slot {
+            true => Ok(None),
+            false => idle_publisher(config, &stream).await.map(Some),
+        };
+        let publisher = if sharing.is_last() {
+            connect().await?
+        } else {
+            None
         };
         refuse_consumed(&subscriber, &stream).await?;
         if ready && on_loss != OnLoss::Ignore {
@@ -87,25 +111,29 @@ pub(crate) async fn remove(
             // A consumer may have started while the question was open.
             refuse_consumed(&subscriber, &stream).await?;
         }
-        match &publisher {
-            Some(publisher) => {
-                if slot::drop(publisher, &stream.slot)
-                    .await
-                    .or_stop("publisher")?
-                {
-                    removed.push(format!("slot \"{}\"", stream.slot));
-                }
-            }
-            None => warn_of_slot(&stream),
+        if !sharing.is_last() {
+            sharing.leave(&subscriber, &stream).await?;
         }
-        remove_rest(
-            config,
-            publisher.as_ref(),
-            &subscriber,
-            (&stream, ready),
-            &mut removed,
-        )
-        .await?;
+        if sharing.is_last() {
+            let publisher = connect().await?;
+            remove_shared(
+                config,
+                publisher.as_ref(),
+                &subscriber,
+                (&stream, ready),
+                &sharing,
+                &mut removed,
+            )
+            .await?;
+        } else {
+            line(sharing.kept(&stream));
+        }
+        if stream::remove(&subscriber, &stream.name)
+            .await
+            .map_err(Failure::into_stop)?
+        {
+            removed.push(format!("stream \"{}\" with its origins", stream.name));
+        }
     } else if let Some(hint) = unknown_stream::suggestion(config, &subscriber).await {
         tracing::warn!("{hint}");
     }
@@ -131,18 +159,32 @@ async fn idle_publisher(config: &Config, stream: &Stream) -> Result<Session, Sto
     Ok(publisher)
 }
 
-async fn remove_rest(
+/// Removes the slot, the subjects and the topics.
+async fn remove_shared(
     config: &Config,
     publisher: Option<&Session>,
     subscriber: &Session,
     (stream, ready): (&Stream, bool),
+    sharing: &Sharing,
     removed: &mut Vec<String>,
 ) -> Result<(), Stop> {
+    match publisher {
+        Some(publisher) => {
+            if slot::drop(publisher, &stream.slot)
+                .await
+                .or_stop("publisher")?
+            {
+                removed.push(format!("slot \"{}\"", stream.slot));
+            }
+        }
+        None => warn_of_slot(stream),
+    }
     let mut producer = config.producer.clone();
     producer.kafka.topic.clone_from(&stream.topic);
     let made = stream::made_topic(subscriber, &stream.name)
         .await
         .map_err(Failure::into_stop)?;
+    let made = made || sharing.inherits_topic();
     let whose = whose_log(&producer.kafka, stream).await?;
     if subjects_are_ours(whose, made, ready) {
         let tables = match publisher {
@@ -161,11 +203,8 @@ async fn remove_rest(
     if made && whose != Log::Foreign && topic::drop(&producer.kafka).await? {
         removed.push(format!("topic \"{}\"", stream.topic));
     }
-    if stream::remove(subscriber, &stream.name)
-        .await
-        .map_err(Failure::into_stop)?
-    {
-        removed.push(format!("stream \"{}\" with its origins", stream.name));
+    if whose != Log::Foreign {
+        removed.extend(sharing.remove_side_topics(subscriber, stream).await?);
     }
     Ok(())
 }

@@ -3,12 +3,14 @@
 //! Two things can say that it has: the lane's row, which the consumer writes about once a second
 //! and which also knows up to where the publisher has nothing more; and, sooner, the progress that
 //! each target transaction leaves, with the lane's origins, which the subscriber flushes when it is
-//! asked for them. All lanes must have reached it.
+//! asked for them. All lanes must have reached it, and no table copy may be pending.
 //!
 //! A pipeline that stopped ends the wait; one that merely does not run may be started, so that
 //! only the time-out ends it. A stop that was there before the call may be mended already and its
 //! process be starting again: it ends the wait only if it stays for a while, or when the time is
 //! over. A server that is away for a while is waited for as well.
+
+mod copies;
 
 use std::cell::OnceCell;
 use std::time::{Duration, SystemTime};
@@ -19,6 +21,7 @@ use walbraid_consumer::reason::Reason;
 use walbraid_consumer::status::{self, LaneStatus};
 use walbraid_consumer::stream::Stream;
 use walbraid_producer::{inspect, lane, slot};
+use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::{Body, Lsn, Stop, StopKind};
 
 use crate::args;
@@ -104,6 +107,8 @@ struct Waiting<'a> {
     lsn: Lsn,
     /// Positions past the end of the publisher's WAL: a restore or a failover has discarded them.
     discarded: Vec<Lsn>,
+    /// The publisher's tables, if a change to them causes a copy that must be waited for.
+    inventory: Option<Inventory>,
 }
 
 impl<'a> Waiting<'a> {
@@ -113,6 +118,10 @@ impl<'a> Waiting<'a> {
         lsn: Option<Lsn>,
     ) -> Result<Self, Stop> {
         let stream = unknown_stream::require(config, subscriber).await?;
+        let inventory = match lsn {
+            Some(_) => None,
+            None => copies::inventory(config).await?,
+        };
         let (lsn, discarded) = match lsn {
             Some(lsn) => (lsn, Vec::new()),
             None => {
@@ -129,11 +138,13 @@ impl<'a> Waiting<'a> {
             stream,
             lsn,
             discarded,
+            inventory,
         })
     }
 
     async fn until_reached(&self, subscriber: Session) -> Result<(), Stop> {
         let mut session = Some(subscriber);
+        let mut copies = copies::Copies::new(self.config, self.inventory.as_ref());
         let old_rows_end = Instant::now() + Duration::from_millis(ROW_AGE_MS);
         let old_stops_end = Instant::now() + Duration::from_millis(OLD_STOP_MS);
         let mut log_due = old_stops_end;
@@ -155,7 +166,8 @@ impl<'a> Waiting<'a> {
             let pause = match looked {
                 Ok((subscriber, lanes)) => {
                     let counts = |lsn: &Lsn| *lsn >= self.lsn && !self.discarded.contains(lsn);
-                    if lanes.iter().all(|(_, reached)| counts(reached)) {
+                    let is_reached = lanes.iter().all(|(_, reached)| counts(reached));
+                    if copies.poll(&subscriber, is_reached).await? {
                         return Ok(());
                     }
                     if Instant::now() < old_rows_end {
@@ -167,7 +179,9 @@ impl<'a> Waiting<'a> {
                         Instant::now() < old_stops_end
                             && (row.is_of_producer() || old_stops.contains(&(row.lane, row.since)))
                     };
-                    let mut rows = lanes.iter().map(|(row, _)| row);
+                    // A lane that stopped after the position does not hold up the other lanes.
+                    let awaited = lanes.iter().filter(|(_, at)| is_reached || !counts(at));
+                    let mut rows = awaited.map(|(row, _)| row);
                     if let Some(stop) =
                         rows.find_map(|row| self.stopped(row).filter(|_| !is_old(row)))
                     {
@@ -202,12 +216,15 @@ impl<'a> Waiting<'a> {
             return Err(Stop::new(StopKind::NotSetUp, message).hint("Run walbraid setup."));
         }
         let mut lanes = Vec::with_capacity(rows.len());
+        // Once one lane is behind, asking for the others' newest progress changes nothing.
+        let mut is_behind = false;
         for row in rows {
             let mut reached = row.reached_lsn();
-            if reached < self.lsn {
+            if reached < self.lsn && !is_behind {
                 let flushed = progress::flushed(subscriber, &self.stream, row.lane).await;
                 reached = reached.max(flushed.unwrap_or_default());
             }
+            is_behind |= reached < self.lsn;
             lanes.push((row, reached));
         }
         Ok(lanes)
@@ -291,6 +308,7 @@ impl<'a> Waiting<'a> {
             .iter()
             .map(|(row, reached)| format!("Lane {} is at {reached}.", row.lane))
             .collect();
+        detail.extend(copies::unfinished(self.config).await);
         match self.last_words().await {
             Err(stop) => return stop,
             Ok(Heard::Nothing(why)) => {

@@ -41,6 +41,8 @@ pub(crate) enum Kind {
         /// The largest value allowed.
         max: i64,
     },
+    /// A number with a unit of time; milliseconds if it has none.
+    Duration,
     /// One of some words.
     Choice(&'static [&'static str]),
 }
@@ -79,14 +81,36 @@ const GIB: i64 = 1 << 30;
 const HOUR_MS: i64 = 3_600_000;
 const DAY_MS: i64 = 86_400_000;
 
+/// The resolutions that suit each kind of conflict.
+const EXISTING_ROW: Kind = Choice(&[
+    "error",
+    "skip",
+    "apply_remote",
+    "keep_local",
+    "last_update_wins",
+]);
+const MISSING_ROW: Kind = Choice(&["error", "skip", "apply_or_skip", "apply_or_error"]);
+const DELETED_ROW: Kind = Choice(&[
+    "error",
+    "skip",
+    "apply_remote",
+    "keep_local",
+    "last_update_wins",
+    "apply_or_skip",
+    "apply_or_error",
+]);
+
 /// The sections, in the order of the documentation.
 pub(crate) const SECTIONS: &[&str] = &[
     "publisher",
     "kafka",
     "registry",
     "subscriber",
+    "snapshot",
     "producer",
     "consumer",
+    "lanes",
+    "conflicts",
     "metrics",
 ];
 
@@ -117,7 +141,7 @@ pub(crate) const KEYS: &[Key] = &[
         "ms",
     ),
     key("kafka.topic", Text, Required, ""),
-    key("kafka.partitions", int(1, 1), Default("1"), "partitions"),
+    key("kafka.partitions", int(1, 64), Default("1"), "partitions"),
     key(
         "kafka.replication_factor",
         int(-1, 32_767),
@@ -149,6 +173,31 @@ pub(crate) const KEYS: &[Key] = &[
         "ms",
     ),
     key("subscriber.url", Text, Required, ""),
+    key(
+        "snapshot.mode",
+        Choice(&["never", "initial"]),
+        Default("never"),
+        "",
+    ),
+    key("snapshot.workers", int(1, 32), Default("4"), "sessions"),
+    key(
+        "snapshot.max_bytes_per_second",
+        int(0, i64::MAX),
+        Default("0"),
+        "bytes/s",
+    ),
+    key(
+        "snapshot.partitions",
+        int(1, 64),
+        Default("4"),
+        "partitions",
+    ),
+    key(
+        "snapshot.retention_ms",
+        int(60_000, i64::MAX),
+        Default("604800000"),
+        "ms",
+    ),
     key(
         "producer.record_bytes_max",
         int(1, GIB - MIB),
@@ -310,12 +359,78 @@ pub(crate) const KEYS: &[Key] = &[
         Default("5000"),
         "ms",
     ),
+    key("lanes.key", Text, Optional, ""),
+    key("lanes.table_keys", List, Optional, ""),
+    key(
+        "lanes.order",
+        Choice(&["total", "dependency"]),
+        Default("total"),
+        "",
+    ),
+    key(
+        "conflicts.policy",
+        Choice(&["default", "last_update_wins"]),
+        Default("default"),
+        "",
+    ),
+    key("conflicts.insert_exists", EXISTING_ROW, Optional, ""),
+    key(
+        "conflicts.update_origin_differs",
+        EXISTING_ROW,
+        Optional,
+        "",
+    ),
+    key("conflicts.update_exists", EXISTING_ROW, Optional, ""),
+    key("conflicts.update_missing", MISSING_ROW, Optional, ""),
+    key("conflicts.update_deleted", DELETED_ROW, Optional, ""),
+    key(
+        "conflicts.delete_origin_differs",
+        EXISTING_ROW,
+        Optional,
+        "",
+    ),
+    key(
+        "conflicts.delete_missing",
+        Choice(&["error", "skip"]),
+        Optional,
+        "",
+    ),
+    key(
+        "conflicts.multiple_unique_conflicts",
+        EXISTING_ROW,
+        Optional,
+        "",
+    ),
+    key("conflicts.track_deletes", Flag, Optional, ""),
+    key("conflicts.feedback_slots", List, Optional, ""),
+    key("conflicts.max_retention", Kind::Duration, Default("1d"), ""),
+    key(
+        "conflicts.max_clock_skew",
+        Kind::Duration,
+        Default("5s"),
+        "",
+    ),
+    key("conflicts.log_retention", Kind::Duration, Default("7d"), ""),
+    key(
+        "conflicts.log_rows_max",
+        int(1, 10_000_000),
+        Default("100000"),
+        "rows",
+    ),
     key("metrics.listen", Text, Optional, ""),
 ];
 
 /// The key of that name.
 pub(crate) fn find(name: &str) -> Option<&'static Key> {
-    KEYS.iter().find(|key| key.name == name)
+    let general = KEYS.iter().find(|key| key.name == name);
+    general.or_else(|| Some(table_override(name)?.1))
+}
+
+/// For `conflicts.tables.PATTERN.KEY`: the pattern, and the key that it overrides.
+pub(crate) fn table_override(name: &str) -> Option<(&str, &'static Key)> {
+    let (pattern, last) = name.strip_prefix("conflicts.tables.")?.rsplit_once('.')?;
+    let key = find(&format!("conflicts.{last}"))?;
+    matches!(key.kind, Choice(_) | Flag).then_some((pattern, key))
 }
 
 #[cfg(test)]

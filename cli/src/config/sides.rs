@@ -14,6 +14,7 @@ pub(super) const NO_SERVER: &str = "host=/dev/null user=none";
 pub(crate) struct Sides {
     pub(crate) publisher: bool,
     pub(crate) subscriber: bool,
+    needs_any: bool,
 }
 
 impl Sides {
@@ -22,11 +23,17 @@ impl Sides {
     pub(crate) const SUBSCRIBER: Self = Self::new(false, true);
     /// The need of a command that works with whichever side is configured.
     pub(crate) const EITHER: Self = Self::new(false, false);
+    /// The need of a command that only reads the topic.
+    pub(crate) const NEITHER: Self = Self {
+        needs_any: false,
+        ..Self::EITHER
+    };
 
     const fn new(publisher: bool, subscriber: bool) -> Self {
         Self {
             publisher,
             subscriber,
+            needs_any: true,
         }
     }
 
@@ -35,15 +42,18 @@ impl Sides {
         let given = |key| typed.entries.contains_key(key);
         let publisher = self.publisher || given("publisher.url");
         match Self::new(publisher, self.subscriber || given("subscriber.url")) {
-            Self::EITHER => Self::BOTH,
+            Self::EITHER if self.needs_any => Self::BOTH,
             sides => sides,
         }
     }
 
     /// Whether a key belongs to a side that is left out.
     pub(super) fn omits(self, key: &str) -> bool {
-        self.omitted()
-            .is_some_and(|side| key.split('.').next() == Some(side))
+        match key.split('.').next() {
+            Some("publisher") => !self.publisher,
+            Some("subscriber") => !self.subscriber,
+            _ => false,
+        }
     }
 
     /// The name of the side that is left out, if any.

@@ -156,6 +156,9 @@ impl Typed {
                 DeValue::Table(inner) if path.starts_with("kafka") => {
                     self.read_section(text, &name, inner);
                 }
+                DeValue::Table(inner) if name.starts_with("conflicts.tables") => {
+                    self.read_section(text, &name, inner);
+                }
                 value => self.take(name, raw(value), source),
             }
         }

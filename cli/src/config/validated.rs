@@ -6,7 +6,10 @@
 //! a wrong value returns the kind's empty one, so that the checks after it go on; such a value
 //! never leaves [`validate`].
 
+mod conflicts;
 mod registry;
+mod routing;
+mod snapshot;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -90,8 +93,11 @@ pub(crate) fn validate(
     let (limits, intervals) = (check.limits(), check.intervals());
     let apply = check.apply();
     let mut consumer_options = check.consumer_options();
+    consumer_options.snapshot = snapshot::settings(&mut check);
     let listen = check.listen();
     let mut producer_options = producer::Options::default();
+    producer_options.snapshot = consumer_options.snapshot.clone();
+    producer_options.routing = Some(routing::options(&mut check));
     producer_options.standby = check.flag("producer.standby");
     producer_options.registry = registry::options(&mut check);
     consumer_options.registry = producer_options.registry.clone();
@@ -265,7 +271,11 @@ impl Check {
 
     fn consumer_options(&mut self) -> consumer::Options {
         let mut options = consumer::Options::default();
+        options.conflicts = conflicts::settings(self);
         options.require_origins = self.text("publisher.origin") == "none";
+        let order = consumer::LaneOrder::from_name(&self.text("lanes.order"));
+        options.lane_order = order.unwrap_or_default();
+        options.workers_total = Some(self.workers_total());
         options.exclude_tables = self.patterns("consumer.exclude_tables", Pattern::of_tables);
         options.allow_narrowing = self.patterns("consumer.allow_narrowing", Pattern::of_columns);
         options

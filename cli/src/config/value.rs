@@ -11,7 +11,7 @@ use super::typed::Raw;
 pub(crate) enum Value {
     /// Of a text or a choice.
     Text(String),
-    /// Of a list, not empty.
+    /// Of a list.
     List(Vec<String>),
     /// Of a flag.
     Flag(bool),
@@ -32,6 +32,11 @@ impl Value {
                 name,
                 text.split(',').map(|item| item.trim().to_owned()).collect(),
             ),
+            (Kind::List, Raw::List(items))
+                if items.is_empty() && name == "conflicts.feedback_slots" =>
+            {
+                Ok(Self::List(items))
+            }
             (Kind::List, Raw::List(items)) => Self::items(name, items),
             (Kind::Flag, Raw::Flag(flag)) => Ok(Self::Flag(flag)),
             (Kind::Flag, Raw::Text(text)) => text
@@ -45,6 +50,15 @@ impl Value {
             (Kind::IntegerOr { word, min, max }, Raw::Integer(text) | Raw::Text(text)) => {
                 Self::integer(key, min, max, &text)
                     .map_err(|error| format!("{error}, or \"{word}\""))
+            }
+            (Kind::Duration, Raw::Integer(text) | Raw::Text(text)) => {
+                let wrong = || {
+                    format!(
+                        "key \"{name}\" must be {}, not \"{text}\"",
+                        wanted(key.kind)
+                    )
+                };
+                milliseconds(&text).map(Self::Integer).ok_or_else(wrong)
             }
             (Kind::Choice(words), Raw::Text(text)) => {
                 if words.contains(&text.as_str()) {
@@ -92,6 +106,22 @@ impl Value {
     }
 }
 
+fn milliseconds(text: &str) -> Option<i64> {
+    const DAY_MS: i64 = 86_400_000;
+    let text = text.trim();
+    let number = text.trim_end_matches(|one: char| one.is_ascii_alphabetic());
+    let unit_ms = match &text[number.len()..] {
+        "" | "ms" => 1,
+        "s" => 1_000,
+        "m" | "min" => 60_000,
+        "h" => 3_600_000,
+        "d" => DAY_MS,
+        _ => return None,
+    };
+    let value = number.trim().parse::<i64>().ok()?.checked_mul(unit_ms)?;
+    (1..=3_650 * DAY_MS).contains(&value).then_some(value)
+}
+
 fn one_of(words: &[&str]) -> String {
     match words {
         [] => String::new(),
@@ -107,6 +137,7 @@ fn wanted(kind: Kind) -> String {
         Kind::Flag => "true or false".to_owned(),
         Kind::Integer { .. } => "a whole number".to_owned(),
         Kind::IntegerOr { word, .. } => format!("a whole number or \"{word}\""),
+        Kind::Duration => "a duration from 1ms to 3650d, in ms, s, min, h or d".to_owned(),
         Kind::Choice(words) => one_of(words),
     }
 }

@@ -11,10 +11,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_postgres::Row;
 use tokio_postgres::types::PgLsn;
+use walbraid_consumer::policy::Failure;
+use walbraid_consumer::status;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::load::Load;
 use crate::config::Config;
+use crate::report::output::line;
 use crate::servers::session::{self, OrStop, Session};
 
 const METRIC: &str = "walbraid_producer_transactions_total";
@@ -93,6 +96,24 @@ impl Board {
             bytes(lsn(&committed).saturating_sub(lsn(&applied))),
             grouped(load.rolled_back.load(Ordering::Relaxed)),
         ))
+    }
+
+    /// Prints which consumer applies which lane, if there are several lanes.
+    pub(super) async fn print_lanes(&self) -> Result<(), Stop> {
+        let lanes = status::read(&self.subscriber, &self.stream)
+            .await
+            .map_err(Failure::into_stop)?;
+        if lanes.len() > 1 {
+            for lane in lanes {
+                line(format_args!(
+                    "lane {:<9} {:>9} transactions  {}",
+                    lane.lane,
+                    grouped(lane.transactions_applied.unsigned_abs()),
+                    lane.member.unwrap_or_default()
+                ));
+            }
+        }
+        Ok(())
     }
 
     async fn committed(&self) -> Result<Row, Stop> {

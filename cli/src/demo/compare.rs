@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use tokio_postgres::{Client, Error};
 
-use super::shop::{SCHEMA, TABLES, Table};
+use super::shop::{SCHEMA, Table};
 
 /// What text depends on, beyond the value.
 const PIN: &str = "SET DateStyle = ISO; SET IntervalStyle = postgres; SET TimeZone = 'UTC';
@@ -27,15 +27,16 @@ pub(super) struct Comparison {
     pub(super) difference: Option<String>,
 }
 
-/// Compares every table.
+/// Compares the tables.
 pub(super) async fn compare(
     publisher: &Client,
     subscriber: &Client,
+    tables: &[Table],
 ) -> Result<Vec<Comparison>, Error> {
     publisher.batch_execute(PIN).await?;
     subscriber.batch_execute(PIN).await?;
     let mut comparisons = Vec::new();
-    for table in TABLES {
+    for table in tables {
         let (left, right) = tokio::try_join!(sum(publisher, table), sum(subscriber, table))?;
         let difference = match left == right {
             true => None,

@@ -48,7 +48,7 @@ impl Kill {
         match *self {
             Self::Waiting { due } if Instant::now() >= due => {
                 line(format_args!(
-                    "        kill -9 {}  (the consumer)",
+                    "        kill -9 {}  (consumer)",
                     consumer.name()
                 ));
                 consumer.kill().await?;

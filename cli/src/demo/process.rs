@@ -18,51 +18,59 @@ use crate::config;
 const END_TIMEOUT_MS: u64 = 15_000;
 const TAIL_LINES: usize = 6;
 
-/// Both of them.
+/// The processes of one stream.
 pub(super) struct Pipeline {
     /// The producer.
     pub(super) producer: Process,
-    /// The consumer.
-    pub(super) consumer: Process,
+    /// The consumers; at least one.
+    pub(super) consumers: Vec<Process>,
 }
 
 impl Pipeline {
-    /// Both, not started, with their files in a directory.
-    pub(super) fn new(directory: &Path) -> Self {
+    /// Prepares the processes, with their files in `directory`.
+    pub(super) fn new(directory: &Path, consumers: u64) -> Self {
+        let consumer = |number| {
+            let mut process = Process::new("consume", directory, &[]);
+            if number > 1 {
+                process.log = directory.join(format!("consume-{number}.log"));
+            }
+            process
+        };
         Self {
             producer: Process::new("produce", directory, &["metrics.listen=127.0.0.1:0"]),
-            consumer: Process::new("consume", directory, &[]),
+            consumers: (1..=consumers).map(consumer).collect(),
         }
     }
 
-    /// Starts both.
+    /// Starts all processes.
     pub(super) fn start(&mut self) -> Result<(), Stop> {
         self.producer.start()?;
-        self.consumer.start()
+        self.consumers.iter_mut().try_for_each(Process::start)
     }
 
     /// Fails if one ended by itself.
     pub(super) fn check(&mut self) -> Result<(), Stop> {
         self.producer.check()?;
-        self.consumer.check()
+        self.consumers.iter_mut().try_for_each(Process::check)
     }
 
-    /// Asks both to end.
+    /// Stops all processes.
     pub(super) async fn end(&mut self) {
-        self.consumer.end().await;
+        futures_util::future::join_all(self.consumers.iter_mut().map(Process::end)).await;
         self.producer.end().await;
     }
 
-    /// Leaves both running when the demo ends. Returns their process ids.
+    /// Leaves the processes running when the demo ends. Returns their ids.
     pub(super) fn leave(self) -> Vec<u32> {
-        [self.producer, self.consumer]
+        [self.producer]
             .iter()
+            .chain(&self.consumers)
             .filter_map(Process::pid)
             .collect()
     }
 }
 
-/// One of the two.
+/// A producer or a consumer.
 pub(super) struct Process {
     role: &'static str,
     config: PathBuf,

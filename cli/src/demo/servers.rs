@@ -14,6 +14,29 @@ use super::shop::PUBLICATION;
 use crate::args::Demo;
 use crate::config::{self, Config, Sides};
 
+/// One direction of replication.
+pub(super) struct Flow {
+    /// The suffix of the stream's, slot's and topic's names.
+    pub(super) name: &'static str,
+    /// The name of the flow in the other direction, if there is one.
+    pub(super) opposite: Option<&'static str>,
+    /// Whether it reads the server given as the subscriber.
+    pub(super) is_reversed: bool,
+    pub(super) partitions: u64,
+}
+
+impl Flow {
+    /// The shop's only direction.
+    pub(super) fn shop(partitions: u64) -> Self {
+        Self {
+            name: "demo",
+            opposite: None,
+            is_reversed: false,
+            partitions,
+        }
+    }
+}
+
 /// Where everything is.
 pub(super) struct Servers {
     publisher: String,
@@ -71,14 +94,20 @@ impl Servers {
 
     /// Writes the configuration file and returns what it says. The shell's variables do not
     /// override it: they may name a stream that is in use, and the demo removes its own at the end.
-    pub(super) fn write_configuration(&self, directory: &Path) -> Result<Config, Stop> {
-        let (path, text) = (directory.join("walbraid.toml"), self.configuration());
-        std::fs::write(&path, &text).map_err(|error| {
-            Stop::new(
-                StopKind::Usage,
-                format!("cannot write {}: {error}", path.display()),
-            )
-        })?;
+    pub(super) fn write_configuration(
+        &self,
+        directory: &Path,
+        flow: &Flow,
+    ) -> Result<Config, Stop> {
+        let (path, text) = (directory.join("walbraid.toml"), self.configuration(flow));
+        std::fs::create_dir_all(directory)
+            .and_then(|()| std::fs::write(&path, &text))
+            .map_err(|error| {
+                Stop::new(
+                    StopKind::Usage,
+                    format!("cannot write {}: {error}", path.display()),
+                )
+            })?;
         let file = path.display().to_string();
         config::parse(
             &file,
@@ -91,17 +120,37 @@ impl Servers {
         .map_err(|invalid| Stop::new(StopKind::Usage, invalid.to_string()))
     }
 
-    fn configuration(&self) -> String {
+    fn configuration(&self, flow: &Flow) -> String {
         let quoted = |text: &str| toml::Value::String(text.to_owned()).to_string();
-        format!(
-            "stream = \"walbraid_demo\"\n\n[publisher]\nurl = {}\npublication = \"{PUBLICATION}\"\n\
-             slot = \"walbraid_demo\"\n\n[kafka]\n\"bootstrap.servers\" = {}\n\
-             topic = \"walbraid.demo\"\n\n[registry]\nurl = {}\n\n[subscriber]\nurl = {}\n",
-            quoted(&self.publisher),
+        let (mut from, mut to) = (quoted(&self.publisher), quoted(&self.subscriber));
+        if flow.is_reversed {
+            std::mem::swap(&mut from, &mut to);
+        }
+        let Flow {
+            name, partitions, ..
+        } = flow;
+        let mut text = format!(
+            "stream = \"walbraid_{name}\"\n\n\
+             [kafka]\n\"bootstrap.servers\" = {}\ntopic = \"walbraid.{name}\"\n\
+             partitions = {partitions}\n\n\
+             [registry]\nurl = {}\n\n\
+             [subscriber]\nurl = {to}\n\n\
+             [publisher]\nurl = {from}\npublication = \"{PUBLICATION}\"\n\
+             slot = \"walbraid_{name}\"\n",
             quoted(&self.kafka),
             quoted(&self.registry),
-            quoted(&self.subscriber)
-        )
+        );
+        match flow.opposite {
+            None => text.push_str("\n[snapshot]\nmode = \"initial\"\n"),
+            Some(opposite) => text.push_str(&format!(
+                "origin = \"none\"\n\n[conflicts]\npolicy = \"last_update_wins\"\n\
+                 feedback_slots = [\"walbraid_{opposite}\"]\n"
+            )),
+        }
+        if *partitions > 1 {
+            text.push_str("\n[lanes]\norder = \"dependency\"\nkey = \"id\"\n");
+        }
+        text
     }
 }
 
@@ -117,7 +166,7 @@ mod tests {
             kafka: "c:9092,d:9092".to_owned(),
             registry: "http://e:8081".to_owned(),
         };
-        let text = servers.configuration();
+        let text = servers.configuration(&Flow::shop(4));
         let surroundings = Environment::empty().with_user("me");
         let config = config::parse("demo", &text, [], &[], &surroundings, Sides::BOTH)
             .unwrap_or_else(|invalid| panic!("{invalid}\n{text}"));

@@ -6,8 +6,11 @@
 use std::io::{self, IsTerminal, Write};
 
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
 use walbraid_schemas::{Stop, StopKind};
 
+use super::last_error::Recorder;
 use crate::args::LogFormat;
 use crate::config::Invalid;
 
@@ -29,8 +32,13 @@ pub(crate) fn start(format: LogFormat) {
         .log_internal_errors(false)
         .with_ansi(io::stderr().is_terminal());
     match format {
-        LogFormat::Text => builder.init(),
-        LogFormat::Json => builder.json().flatten_event(true).init(),
+        LogFormat::Text => builder.finish().with(Recorder).init(),
+        LogFormat::Json => builder
+            .json()
+            .flatten_event(true)
+            .finish()
+            .with(Recorder)
+            .init(),
     }
 }
 

@@ -16,3 +16,15 @@ pub(crate) fn line(text: impl fmt::Display) {
 pub(crate) fn json(value: &serde_json::Value) {
     line(format_args!("{value:#}"));
 }
+
+/// Escapes control characters, so that a name or a value cannot control the terminal.
+pub(crate) fn printable(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character.is_control() {
+            true => escaped.extend(character.escape_default()),
+            false => escaped.push(character),
+        }
+    }
+    escaped
+}

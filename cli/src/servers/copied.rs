@@ -67,10 +67,7 @@ pub(crate) async fn warn(
         tracing::warn!("the row counts of {more} more tables differ");
     }
     if differ > 0 {
-        tracing::warn!(
-            "to copy existing rows, run \"walbraid teardown\", empty the subscriber's tables, \
-             then run \"walbraid setup\" with --copy"
-        );
+        tracing::warn!("to copy existing rows, run \"walbraid resync --all\"");
     }
     if let Some((name, stop)) = uncounted.first() {
         let (tables, reason) = (uncounted.len(), &stop.message);

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use walbraid_producer::config::Kafka;
 use walbraid_producer::topic;
 use walbraid_schemas::{Stop, StopKind};
 
@@ -17,7 +18,12 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 
 /// What is wrong with the topic, if anything is that a person must mend.
 pub(crate) async fn of_topic(config: &Config) -> Option<Stop> {
-    let (kafka, limits) = (&config.producer.kafka, &config.producer.limits);
+    // A producer adds the partitions that the topic lacks.
+    let kafka = &Kafka {
+        partitions: 1,
+        ..config.producer.kafka.clone()
+    };
+    let limits = &config.producer.limits;
     match tokio::time::timeout(PATIENCE, topic::find(kafka)).await {
         Ok(Ok(found)) => topic::unfit(found.as_ref(), kafka, limits),
         Ok(Err(stop)) => Some(stop).filter(|stop| is_definite(stop.kind)),

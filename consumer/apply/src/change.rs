@@ -2,7 +2,9 @@
 
 pub(crate) mod batch;
 pub(crate) mod binding;
+pub(crate) mod copy_filter;
 pub(crate) mod failure;
+pub(crate) mod json;
 pub(crate) mod missing;
 pub(crate) mod referenced_key;
 pub(crate) mod truncate;

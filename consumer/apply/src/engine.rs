@@ -25,10 +25,12 @@
 mod blocked_head;
 mod counters;
 mod entry;
+mod examination;
 mod extent;
 mod failed;
 mod forming;
 mod held;
+mod lanes;
 mod large;
 mod outcome;
 mod pending;
@@ -44,11 +46,13 @@ use walbraid_schemas::notice::{Stop, StopKind};
 
 pub use self::counters::{KeyTally, Named, SerialTally, TableTally, Tally};
 pub use self::extent::Extent;
+pub use self::lanes::{Activity, OTHER_SESSION};
 pub use self::large::Large;
 pub use self::recorder::{
     AttemptEnd, RecordedAttempt, RecordedEdge, RecordedUnit, Recording, TRANSACTIONS_MAX,
 };
 pub use self::status::{Status, Waiting};
+pub use crate::schedule::cross_lane::{LaneWait, WaitCount, WaitReason, Watermark};
 
 use self::blocked_head::Patience;
 use self::entry::Entry;
@@ -215,6 +219,7 @@ impl Engine {
         self.clear();
         self.pending.resolver.restart(position.end_lsn);
         self.pending.recorder.end();
+        self.pending.lanes.restart();
         self.transactions_before += self.frontier.transactions_applied();
         self.frontier = Frontier::new(&position);
         self.buffer = Buffer::new(position, self.config.transaction_memory_bytes);
@@ -266,6 +271,7 @@ impl Engine {
             Event::Record(record) => self.record(now_ms, *record, actions),
             Event::ReadFrom(start) => {
                 self.held.clear();
+                self.pending.lanes.seek();
                 if self.buffer.restart(start) {
                     self.drop_open(actions);
                 }
@@ -311,6 +317,7 @@ impl Engine {
                 self.patience.answered();
                 let rolled_back = self.pending.blocked(&waits, actions);
                 self.count_retries(Cause::Blocked, rolled_back);
+                self.blocked_outside(&waits, actions);
             }
             Event::OldValues {
                 read,
@@ -337,7 +344,9 @@ impl Engine {
             return;
         }
         let mut buffered = std::mem::take(&mut self.buffered);
+        let offered = self.pending.lanes.before_record(&record, &self.buffer);
         self.buffer.record(now_ms, record, &mut buffered);
+        self.pending.lanes.after_record(offered, &self.buffer);
         for step in buffered.drain(..) {
             self.take_in(step, actions);
         }
@@ -345,6 +354,7 @@ impl Engine {
     }
 
     fn take_in(&mut self, step: Buffered, actions: &mut Vec<Action>) {
+        self.check_lanes(&step, actions);
         if self.phase != Phase::Applying {
             return;
         }
@@ -403,6 +413,7 @@ impl Engine {
         };
         self.frontier.committed(&unit, &ending);
         self.prepared(&unit);
+        self.pending.lanes.committed(ending.end_lsn);
         self.pending.resolver.applied(ending.end_lsn);
         self.pending.tally.busy_us += busy_us;
         let behind = !self.window.is_empty();
@@ -420,6 +431,10 @@ impl Engine {
         match self.pending.counted(attempt, missing, actions) {
             Counts::Taken => {}
             Counts::NotAFact => self.count_retry(Cause::NotFound),
+            Counts::Unsettled => {
+                self.count_retry(Cause::NotFound);
+                self.defer_head(actions);
+            }
             Counts::OutOfTurn => {
                 let UnitId(unit) = attempt.2;
                 self.invariant(format!("counts of unit {unit} out of turn"), actions);
@@ -429,6 +444,7 @@ impl Engine {
 
     /// Does whatever can be done now.
     fn advance(&mut self, now_ms: u64, actions: &mut Vec<Action>) {
+        self.pending.lanes.release(now_ms);
         if self.paused {
             self.buffer.not_idle(now_ms);
         }

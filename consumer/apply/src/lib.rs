@@ -24,6 +24,7 @@ mod keyplan;
 pub mod mapping;
 mod old_values;
 mod protocol;
+pub mod resolution;
 mod schedule;
 mod sql;
 mod table;
@@ -31,4 +32,7 @@ mod text;
 mod transaction;
 pub mod worker;
 
+pub use change::copy_filter::CopyFilter;
+pub use change::truncate::truncate_or_delete;
 pub use compat::*;
+pub use transaction::parked::unpack as unpack_parked;

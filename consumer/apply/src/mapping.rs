@@ -8,14 +8,17 @@
 //! transaction that needs it and becomes a stop only when that transaction is the oldest one that
 //! is not committed: what stands before it must still arrive.
 
-use std::sync::Arc;
+pub(crate) mod parking;
+
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_schemas::row::Reader;
 use walbraid_schemas::table::{Identity, Table};
 
 use crate::keyplan::plan::Plan;
+use crate::resolution::Handling;
 use crate::sql::batch_form::{self, Allowed, Batch, Form, Reach};
 use crate::sql::statement::{Cache, Mask, Shape, Statement};
 pub use crate::table::column::{MappedColumn, Moves};
@@ -38,9 +41,12 @@ pub struct Mapped {
     insert_error: Option<Arc<MappingError>>,
     conflict: Plan,
     cache: Cache,
+    handling: OnceLock<Handling>,
+    skipped_in: Option<String>,
     batch: Batch,
     narrowings: Vec<(usize, Narrowing)>,
     excluded: bool,
+    parking: Option<parking::Parking>,
     omits_nulls: bool,
 }
 
@@ -212,9 +218,12 @@ impl Mapped {
             insert_error,
             conflict,
             cache: Cache::default(),
+            handling: OnceLock::new(),
+            skipped_in: None,
             batch: Batch::new(allowed),
             narrowings: Vec::new(),
             excluded: false,
+            parking: None,
             omits_nulls: false,
         }
     }
@@ -309,6 +318,27 @@ impl Mapped {
     /// What changes of the table touch.
     pub fn conflict(&self) -> &Plan {
         &self.conflict
+    }
+
+    /// A mapping for a transaction of `stream` that is skipped: its changes are only stored.
+    pub fn skipped(table: &Table, stream: &str) -> Self {
+        Self {
+            skipped_in: Some(stream.to_owned()),
+            ..Self::from_map(ColumnMap::empty(table))
+        }
+    }
+
+    pub(crate) fn skipped_in(&self) -> Option<&str> {
+        self.skipped_in.as_deref()
+    }
+
+    /// Enables conflict handling, before the mapping is used. Only the first call has an effect.
+    pub fn set_handling(&self, handling: Handling) {
+        self.handling.get_or_init(|| handling);
+    }
+
+    pub(crate) fn handling(&self) -> Option<&Handling> {
+        self.handling.get()
     }
 
     /// The statement of that shape.

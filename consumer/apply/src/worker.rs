@@ -10,16 +10,18 @@
 //! | `machine` | what happens next: write, wait, cancel, roll back or sync |
 //! | `order` | the queue of orders from the engine |
 //! | `writer` | one unit from BEGIN to COMMIT, resumable when the sink is full |
-//! | `encoder`, `statement_cache` | changes as single or batched prepared statements |
+//! | `encoder`, `statement_cache` | changes as single, batched or guarded prepared statements |
 //! | `store` | the calls to the store of prepared transactions |
 //! | `lock_timeout`, `peers` | the lock timeout, and the state that a lane's workers share |
 //! | `pending`, `flight` | the replies that are due, and what they add up to for each unit |
+//! | `missing_rows` | the key and values of rows that were not found |
 //! | `server_error` | which change and column an error belongs to |
 
 mod encoder;
 mod flight;
 mod lock_timeout;
 mod machine;
+mod missing_rows;
 mod order;
 mod peers;
 mod pending;
@@ -32,6 +34,7 @@ mod summary;
 mod writer;
 
 pub use self::machine::{Next, OutOfStep, Reply, Worker};
+pub use self::missing_rows::MissingRow;
 pub use self::order::Order;
 pub use self::peers::Peers;
 pub use self::server_error::ServerError;

@@ -1,7 +1,10 @@
 //! Optional consumer settings. Unlike `Config`, this type can gain fields without breaking callers.
 
 use walbraid_kafka::registry::RegistryOptions;
+use walbraid_schemas::SnapshotSettings;
 
+use super::conflicts::Conflicts;
+use super::lanes::LaneOrder;
 use super::pattern::Pattern;
 
 /// Optional settings of a consumer. Start from [`Options::default`] and set fields.
@@ -10,6 +13,14 @@ use super::pattern::Pattern;
 pub struct Options {
     /// Further settings for the schema registry.
     pub registry: RegistryOptions,
+    /// Detection and resolution of apply conflicts.
+    pub conflicts: Conflicts,
+    /// How tables are copied.
+    pub snapshot: SnapshotSettings,
+    /// The order across lanes, if the stream has several.
+    pub lane_order: LaneOrder,
+    /// The workers of all lanes of this process. If unset: 8, or those of one lane if that is more.
+    pub workers_total: Option<usize>,
     /// Published tables whose changes are not applied.
     pub exclude_tables: Vec<Pattern>,
     /// Columns that may round or truncate values without their table being marked out of sync.
@@ -20,6 +31,11 @@ pub struct Options {
 }
 
 impl Options {
+    /// Whether changes must be applied under replication origins.
+    pub fn needs_origins(&self) -> bool {
+        self.require_origins || self.conflicts.reads_origins()
+    }
+
     /// Whether the table matches `exclude_tables`.
     pub fn excludes(&self, schema: &str, table: &str) -> bool {
         let mut patterns = self.exclude_tables.iter();

@@ -4,6 +4,8 @@
 //! Counts are those of the consumer that has the lane, since it was assigned to it. Keys are named
 //! by table and index; no value of a row is in it.
 
+mod lanes;
+
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -15,6 +17,8 @@ use walbraid_apply::engine::{Engine, Named, Tally};
 use walbraid_apply::footprint::SpaceId;
 use walbraid_apply::rule::Cause as Rerun;
 
+pub(crate) use self::lanes::Statistics;
+pub use self::lanes::{CrossLaneWait, LaneCounts, LaneShare, Routed, read_shares};
 use crate::error::{Cause, Failure};
 use crate::subscriber::fence::Ownership;
 
@@ -227,7 +231,7 @@ impl TableExplained {
 
 /// Writes what a lane explains, on the side session.
 pub(crate) struct Explainer {
-    explained: watch::Receiver<Explained>,
+    explained: watch::Receiver<Statistics>,
     /// When the consumer's counts begin.
     since: SystemTime,
     written_at: Option<Instant>,
@@ -237,7 +241,7 @@ pub(crate) struct Explainer {
 
 impl Explainer {
     /// Writes what comes.
-    pub(crate) fn new(explained: watch::Receiver<Explained>, since: SystemTime) -> Self {
+    pub(crate) fn new(explained: watch::Receiver<Statistics>, since: SystemTime) -> Self {
         Self {
             explained,
             since,

@@ -195,7 +195,8 @@ pub enum Answer {
     Lost,
 }
 
-/// Asks for a recording of each lane's next `transactions`, which ends after `time`.
+/// Asks for a recording of each lane's next `transactions`, which ends after `time`. Lanes that
+/// share an engine have one recording, under the lowest of them.
 pub async fn ask(
     client: &Client,
     stream: &str,
@@ -207,7 +208,9 @@ pub async fn ask(
     let sql = "INSERT INTO walbraid.recordings AS r (lane_id, request, transactions, until)
                SELECT id, $2, $3,
                       pg_catalog.clock_timestamp() + $4 * interval '1 second'
-               FROM walbraid.lanes WHERE stream = $1 ORDER BY id
+               FROM walbraid.lanes l WHERE stream = $1
+                   AND coalesce((pg_catalog.to_jsonb(l) ->> 'bundle')::integer, lane) = lane
+               ORDER BY id
                ON CONFLICT (lane_id) DO UPDATE
                SET request = excluded.request, transactions = excluded.transactions,
                    until = excluded.until, began_at = NULL, recording = NULL

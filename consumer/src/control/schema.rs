@@ -25,7 +25,18 @@ pub const STEPS: [&str; VERSION as usize] = [
     include_str!("schema/version_1.sql"),
     include_str!("schema/version_2.sql"),
     include_str!("schema/version_3.sql"),
-    include_str!("schema/version_4.sql"),
+    concat!(
+        include_str!("schema/version_4/marks.sql"),
+        include_str!("schema/version_4/holds.sql"),
+        include_str!("schema/version_4/lanes.sql"),
+        include_str!("schema/version_4/watermarks.sql"),
+        include_str!("schema/version_4/table_sync.sql"),
+        include_str!("schema/version_4/fan_out.sql"),
+        include_str!("schema/version_4/conflicts.sql"),
+        include_str!("schema/version_4/tombstones.sql"),
+        include_str!("schema/version_4/resolution.sql"),
+        include_str!("schema/version_4/finish.sql"),
+    ),
 ];
 
 /// What to do if marks cannot be stored.

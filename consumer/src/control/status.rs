@@ -10,6 +10,8 @@ use tokio_postgres::{Client, Row};
 use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Sql;
 
+use crate::config::LaneOrder;
+use crate::control::layout;
 use crate::control::reason::Reason;
 use crate::control::state::PRODUCER_STOPPED;
 use crate::error::Failure;
@@ -72,6 +74,18 @@ pub async fn read(client: &Client, stream: &str) -> Result<Vec<LaneStatus>, Fail
         .iter()
         .map(lane_status)
         .collect()
+}
+
+/// Every transaction that ends at or below the result is durable on the subscriber, in all lanes.
+pub async fn reached(client: &Client, stream: &str) -> Result<Lsn, Failure> {
+    let lanes = read(client, stream).await?;
+    let lowest = lanes.iter().map(LaneStatus::reached_lsn).min();
+    Ok(lowest.unwrap_or(Lsn::INVALID))
+}
+
+/// The order in which the stream's lanes are applied, or were last applied.
+pub async fn order(client: &Client, stream: &str) -> Result<LaneOrder, Failure> {
+    Ok(layout::read(client, stream).await?.order)
 }
 
 /// Prepared transactions of a lane that are neither committed nor rolled back.

@@ -22,7 +22,7 @@ use crate::subscriber::origin::LaneOrigins;
 
 /// What helps where a stream is configured otherwise than it was set up.
 const PUT_BACK: &str = "Restore the previous setting. A change requires a new stream, and \
-    teardown must run with the previous configuration.";
+    \"walbraid teardown\" must run with the previous configuration.";
 
 /// A stream as the subscriber knows it.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -83,7 +83,10 @@ async fn expect_own_slot(client: &Client, stream: &Stream) -> Result<(), Failure
     ))))
 }
 
-async fn announce_in_transaction(client: &Client, stream: &Stream) -> Result<Announced, Failure> {
+pub(super) async fn announce_in_transaction(
+    client: &Client,
+    stream: &Stream,
+) -> Result<Announced, Failure> {
     expect_own_slot(client, stream).await?;
     let insert = "INSERT INTO walbraid.streams (stream, incarnation, state, \
                       publisher_system_identifier, publisher_database, slot, topic, start_lsn) \
@@ -130,7 +133,7 @@ pub async fn create(client: &Client, stream: &Stream, lanes: u32) -> Result<(), 
     finish(client, outcome).await
 }
 
-async fn create_in_transaction(
+pub(super) async fn create_in_transaction(
     client: &Client,
     stream: &Stream,
     lanes: u32,
@@ -157,11 +160,8 @@ async fn create_in_transaction(
         let number = i32::try_from(lane).unwrap_or(i32::MAX);
         let insert = "INSERT INTO walbraid.lanes (stream, lane) VALUES ($1, $2)";
         client.execute(insert, &[&stream.name, &number]).await?;
-        origins(database, stream, lane)
-            .create_anchor(client)
-            .await?;
     }
-    Ok(())
+    origins(database, stream, 0).create_anchor(client).await
 }
 
 /// The stream of that name, if it is ready.
@@ -215,8 +215,11 @@ impl Stream {
         .collect();
         let (first, others) = differences.split_first()?;
         let message = format!("stream \"{}\" reads {first}", self.name);
-        let mut stop =
-            Stop::new(StopKind::Usage, message).hint(format!("{PUT_BACK} {RECREATE_STREAM}"));
+        let hint = match self.topic == configured.topic && self.slot == configured.slot {
+            true => format!("Check \"publisher.url\". If it is correct: {RECREATE_STREAM}"),
+            false => PUT_BACK.to_owned(),
+        };
+        let mut stop = Stop::new(StopKind::Usage, message).hint(hint);
         if !others.is_empty() {
             stop.detail = Some(format!("It also reads {}.", others.join("; ")));
         }

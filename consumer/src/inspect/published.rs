@@ -137,6 +137,18 @@ impl Published {
         }
     }
 
+    /// Whether INSERT, UPDATE and DELETE are all published, so that both sides should be equal.
+    pub fn is_mirrored(&self) -> bool {
+        ["INSERT", "UPDATE", "DELETE"]
+            .iter()
+            .all(|operation| self.operations.contains(operation))
+    }
+
+    /// The name and the published columns.
+    pub fn table(&self) -> &Table {
+        &self.table
+    }
+
     /// Whether UPDATE or DELETE is published.
     pub(super) fn finds_rows(&self) -> bool {
         self.operations.contains(&"UPDATE") || self.operations.contains(&"DELETE")

@@ -19,6 +19,8 @@
 //! time: while it waits for something that a later record needs, and when nothing can follow in the
 //! log any more. So it ends only when it is told to.
 
+mod conflicts;
+mod holding;
 mod marking;
 mod outlet;
 pub(crate) mod stored;
@@ -34,15 +36,18 @@ use tokio_util::sync::CancellationToken;
 use walbraid_apply::event::{Record, Stored};
 use walbraid_apply::mapping::{Target, ValueType};
 use walbraid_schemas::chain::Position;
-use walbraid_schemas::envelope::{self, Body, Envelope, LinkKind, TableRef};
+use walbraid_schemas::envelope::{Body, Envelope, LinkKind, TableRef};
 use walbraid_schemas::frame;
 use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_schemas::table::Table;
 use walbraid_wire::ConnectOptions;
 
 use crate::config::{Apply, Options, Subscriber};
+use crate::control::hold::gate::Gate;
 use crate::control::marks::Marker;
+use crate::control::table_sync::gate::ParkedTables;
 use crate::error::{Failure, Retry, Trouble, in_time};
+use crate::intake::index_watch::IndexWatch;
 use crate::intake::narrowing::Detector;
 use crate::intake::relation_cache::Known;
 use crate::intake::skipped::Skipped;
@@ -79,6 +84,8 @@ pub(crate) enum Resolved {
     Stop(Stop),
     /// Tables of the subscriber are not what the records before this were mapped to.
     TablesChanged,
+    /// The next link, which commits at this LSN, is held back.
+    Withheld(walbraid_schemas::Lsn),
     /// What the store has of a prepared transaction that was asked for.
     Stored {
         /// Number of the question.
@@ -97,18 +104,24 @@ pub(crate) struct RecordMapper {
     /// How long the subscriber may leave a question without an answer.
     answer_limit: Option<Duration>,
     session: Option<catalog::Session>,
-    /// When the catalogue is looked at next.
+    /// When the gate is polled next, and when the catalog is read along with it.
     look_at: Instant,
+    catalog_at: Instant,
+    gate: Gate,
     topic: String,
     metrics: LaneMetrics,
     /// What is waited for.
     trouble: Trouble,
     rules: TableRules,
     skipped: Skipped,
+    parked: ParkedTables,
+    detection: Option<conflicts::Detection>,
+    indexes: IndexWatch,
     narrowing: Detector,
     marks: Marker,
     /// Where the lane stood when reading began.
     position: Option<Position>,
+    decoded: fetch::merged::Decoded,
 }
 
 /// The settings that affect how tables are mapped.
@@ -128,10 +141,10 @@ struct Read {
 
 impl TableRules {
     /// What the configuration asks for.
-    pub(crate) fn new(apply: &Apply, options: &Arc<Options>) -> Self {
+    pub(crate) fn new(apply: &Apply, options: &Arc<Options>, has_peers: bool) -> Self {
         Self {
             options: Arc::clone(options),
-            with_keys: apply.workers.most() > 1,
+            with_keys: apply.workers.most() > 1 || has_peers,
             parallel_safe: apply.parallel_safe.clone(),
         }
     }
@@ -156,14 +169,20 @@ impl RecordMapper {
             answer_limit: subscriber.answer_limit(),
             session: None,
             look_at: Instant::now(),
+            catalog_at: Instant::now(),
+            gate: Gate::default(),
             topic: topic.to_owned(),
             metrics,
             trouble,
             rules,
             skipped: Skipped::default(),
+            parked: ParkedTables::default(),
+            detection: None,
+            indexes: IndexWatch::default(),
             narrowing: Detector::default(),
             marks,
             position: None,
+            decoded: Default::default(),
         }
     }
 
@@ -178,6 +197,12 @@ impl RecordMapper {
     /// Where it is seen what the record mapper waits for.
     pub(crate) fn trouble(&self) -> Trouble {
         self.trouble.clone()
+    }
+
+    /// Sets the tables whose changes the next epoch parks.
+    pub(crate) fn set_parked(&mut self, parked: ParkedTables) {
+        self.known.forget_parked(&parked);
+        self.parked = parked;
     }
 
     /// Forgets what was read from the subscriber's catalogue.
@@ -198,6 +223,7 @@ impl RecordMapper {
         stop: CancellationToken,
     ) -> Self {
         self.position = Some(position);
+        self.gate.restart(position.end_lsn);
         self.marks.restart();
         let mut run = Some(run);
         let mut outlet = Outlet::new(resolved, changed, stop);
@@ -239,6 +265,10 @@ impl RecordMapper {
             };
             // The thread that reads ends only when it is told to, or has said why.
             let Some(batch) = batch else { return Ok(()) };
+            self.decoded = run
+                .as_mut()
+                .map(|run| run.decoded(&batch))
+                .unwrap_or_default();
             while let Some(chunk) = run.as_mut().and_then(fetch::Run::inventory_chunk) {
                 self.marks.receive(&chunk);
             }
@@ -335,7 +365,10 @@ impl RecordMapper {
                 self.look(outlet).await?;
             }
             if self.known.changes() == changes {
-                return Ok(resolved);
+                if self.gate.admits(&resolved.envelope) {
+                    return Ok(resolved);
+                }
+                Box::pin(self.hold(&resolved.envelope, outlet)).await?;
             }
         }
     }
@@ -350,7 +383,7 @@ impl RecordMapper {
         let (id, datum) =
             frame::split(payload).map_err(|error| self.undecodable(*offset, &error))?;
         let datum = payload.slice_ref(datum);
-        let decoded = envelope::decode(&datum);
+        let decoded = self.decoded.envelope(*offset, &datum)?;
         let needs_schemas =
             !matches!(&decoded, Ok(envelope) if !self.may_be_applied(*offset, envelope));
         if needs_schemas && !self.tables.is_envelope(id) {
@@ -384,6 +417,9 @@ impl RecordMapper {
                     Some(target) => target.clone(),
                     None => self.target(table, outlet).await?,
                 });
+            }
+            if let Some(stream) = self.skipped_in(part) {
+                Box::pin(self.divert(&stream, part, &mut targets, outlet)).await?;
             }
             self.mark_narrowed(part, &targets);
         }
@@ -459,7 +495,13 @@ impl RecordMapper {
             Some(session) => session,
             None => self.open().await?,
         };
-        let read = self.read_watched(&session, table).await?;
+        let read = match self.parked.map(&session, table).await? {
+            Some(mapped) => Read {
+                target: Ok(Arc::new(mapped)),
+                watch: None,
+            },
+            None => self.read_watched(&session, table).await?,
+        };
         self.session = Some(session);
         Ok(read)
     }
@@ -495,6 +537,7 @@ impl RecordMapper {
         let types: Vec<_> = table.columns.iter().map(ValueType::published).collect();
         let options = &self.rules.options;
         let target = target::map(session, options, table, &types, found.map(Arc::new)).await?;
+        self.add_handling(session, &target).await?;
         session.batch_execute("COMMIT").await?;
         Ok(Read { target, watch })
     }
@@ -502,9 +545,12 @@ impl RecordMapper {
     /// Asks whether tables are other than they were read, and tells the lane of it. A session that
     /// fails, or is silent, is opened anew by the next look: whatever is known is watched.
     async fn look(&mut self, outlet: &mut Outlet) -> Result<(), Failure> {
+        if !self.poll_gate(&outlet.stop).await {
+            return Ok(());
+        }
         let looked = self.look_now(outlet).await;
         self.refresh_marks(&outlet.stop).await;
-        self.look_at = Instant::now() + Duration::from_millis(LOOK_MS);
+        self.schedule_look();
         looked
     }
 
@@ -514,17 +560,18 @@ impl RecordMapper {
         if watched.is_empty() {
             return Ok(());
         }
-        let session = self.session.take();
+        let (session, limit) = (self.session.take(), self.answer_limit);
         let answer = async {
             let session = match session {
                 Some(session) => session,
                 None => self.open().await?,
             };
             let seen = session.fingerprints(&watched).await?;
+            self.indexes.check(&session, &self.known).await;
             Ok((session, seen))
         };
         let answer = tokio::select! {
-            answer = in_time(self.answer_limit, answer) => answer,
+            answer = in_time(limit, answer) => answer,
             () = outlet.stop.cancelled() => return Err(Failure::Shutdown),
         };
         match answer {

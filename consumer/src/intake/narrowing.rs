@@ -23,7 +23,15 @@ pub(crate) struct Narrowed<'a> {
     certain: bool,
 }
 
-impl Narrowed<'_> {
+impl<'a> Narrowed<'a> {
+    pub(crate) fn new(mapped: &'a Mapped, place: usize) -> Self {
+        Self {
+            mapped,
+            place,
+            certain: true,
+        }
+    }
+
     pub(crate) fn column(&self) -> &str {
         &self.mapped.table().columns[self.place].name
     }

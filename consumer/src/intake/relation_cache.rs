@@ -8,10 +8,11 @@
 use std::collections::HashMap;
 
 use tokio_postgres::types::Oid;
-use walbraid_apply::mapping::Target;
+use walbraid_apply::mapping::{Mapped, Target};
 use walbraid_schemas::envelope::TableRef;
 
 use crate::config::Options;
+use crate::control::table_sync::gate::ParkedTables;
 
 /// Tables kept; beyond it all are forgotten and read anew.
 const TABLES_MAX: usize = 10_000;
@@ -65,6 +66,13 @@ impl Known {
         has_changed
     }
 
+    /// The tables that are mapped to a relation.
+    pub(crate) fn mapped(&self) -> impl Iterator<Item = &Mapped> {
+        self.places
+            .values()
+            .filter_map(|place| place.target.as_deref().ok())
+    }
+
     /// The relations that are watched.
     pub(crate) fn watched(&self) -> Vec<Oid> {
         self.watched.keys().copied().collect()
@@ -99,6 +107,14 @@ impl Known {
                 options.excludes(&mapped.table().schema, &mapped.table().name)
             }
             _ => true,
+        });
+    }
+
+    /// Forgets the tables whose mapping can depend on which tables are parked.
+    pub(crate) fn forget_parked(&mut self, parked: &ParkedTables) {
+        self.places.retain(|_, place| match &place.target {
+            Ok(mapped) => !mapped.is_parking() && parked.id(mapped.table()).is_none(),
+            Err(_) => false,
         });
     }
 

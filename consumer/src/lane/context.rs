@@ -4,14 +4,27 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::{Instant, SystemTime};
 
+use tokio::sync::Notify;
 use uuid::Uuid;
 use walbraid_schemas::notice::Stop;
 
-use crate::config::{Config, Options};
+use crate::config::{Bundle, Config, Options, Workers};
 use crate::control::stream::Stream;
+use crate::lane::peers::SharedExchange;
+use crate::loader::LoaderContext;
 use crate::log::client::Clients;
 use crate::log::group::Group;
-use crate::metrics::LaneMetrics;
+use crate::metrics::{LaneMetrics, Metrics};
+
+/// A bundle and its part of the member's resources.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(crate) struct Share {
+    pub(crate) bundle: Bundle,
+    pub(crate) workers: Workers,
+    pub(crate) memory_bytes: usize,
+    /// Whether the bundle holds lanes that failed or were blocked in other bundles.
+    pub(crate) is_isolated: bool,
+}
 
 /// What stays the same while a lane is assigned to this process.
 pub(crate) struct LaneContext {
@@ -19,14 +32,24 @@ pub(crate) struct LaneContext {
     pub(crate) options: Arc<Options>,
     pub(crate) stream: Stream,
     pub(crate) database_oid: u32,
+    /// The lowest lane of the bundle.
     pub(crate) number: u32,
+    pub(crate) bundle: Bundle,
+    pub(crate) is_isolated: bool,
+    /// Shared by all bundles of the process.
+    pub(crate) exchange: SharedExchange,
     pub(crate) clients: Clients,
     pub(crate) group: Arc<Group>,
+    /// The engine's metrics, labeled with the first lane.
     pub(crate) metrics: LaneMetrics,
+    /// Each lane of the bundle with its own metrics.
+    pub(crate) lane_metrics: Vec<(u32, LaneMetrics)>,
     /// Host and process id, for the lane's row.
     pub(crate) member: String,
     /// This lane's random owner id.
     pub(crate) owner: Uuid,
+    /// Wakes the loader of table copies, which runs beside lane 0.
+    pub(crate) wake_loader: Arc<Notify>,
     /// The origin of the engine's clock.
     born: Instant,
     /// The same instant in wall-clock time.
@@ -44,25 +67,59 @@ impl LaneContext {
         options: &Arc<Options>,
         stream: &Stream,
         database_oid: u32,
-        number: u32,
+        share: &Share,
         group: &Arc<Group>,
-        metrics: LaneMetrics,
+        all_metrics: &Metrics,
     ) -> Self {
+        let (bundle, number) = (&share.bundle, share.bundle.first());
+        let mut own = Config::clone(config);
+        (own.apply.workers, own.apply.memory_bytes) = (share.workers, share.memory_bytes);
+        let config = &Arc::new(own);
+        let mut metrics = all_metrics.lane(number);
+        if bundle.lane_count > 1 {
+            // The ledger reports these for each lane.
+            (
+                metrics.transactions,
+                metrics.applied_lsn,
+                metrics.flushed_lsn,
+            ) = Default::default();
+        }
+        let lane_metrics = bundle
+            .lanes
+            .iter()
+            .map(|&lane| (lane, all_metrics.lane(lane)));
         Self {
             config: Arc::clone(config),
             options: Arc::clone(options),
             stream: stream.clone(),
             database_oid,
             number,
+            bundle: bundle.clone(),
+            is_isolated: share.is_isolated,
+            lane_metrics: lane_metrics.collect(),
+            exchange: SharedExchange::default(),
             clients: clients(config),
             group: Arc::clone(group),
             metrics,
             member: member_name(),
             owner: Uuid::new_v4(),
+            wake_loader: Arc::default(),
             born: Instant::now(),
             since: SystemTime::now(),
             given_up: Arc::default(),
             member_stop: Arc::default(),
+        }
+    }
+
+    /// The context of the loader that runs beside this lane.
+    pub(crate) fn loader(&self) -> LoaderContext {
+        LoaderContext {
+            config: Arc::clone(&self.config),
+            options: Arc::clone(&self.options),
+            stream: self.stream.clone(),
+            database_oid: self.database_oid,
+            owner: self.owner,
+            metrics: self.metrics.copies.clone(),
         }
     }
 
@@ -71,9 +128,25 @@ impl LaneContext {
         u64::try_from(self.born.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// The partition.
+    /// Sets the `running` gauge of every lane.
+    pub(crate) fn set_running(&self, is_running: bool) {
+        for (_, metrics) in &self.lane_metrics {
+            metrics.running.set(i64::from(is_running));
+        }
+    }
+
+    /// The partitions of the bundle.
+    pub(crate) fn partitions(&self) -> Vec<i32> {
+        self.bundle
+            .lanes
+            .iter()
+            .map(|lane| lane.cast_signed())
+            .collect()
+    }
+
+    /// The first partition.
     pub(crate) fn partition(&self) -> i32 {
-        i32::try_from(self.number).unwrap_or(i32::MAX)
+        i32::try_from(self.bundle.first()).unwrap_or(i32::MAX)
     }
 }
 

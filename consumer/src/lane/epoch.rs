@@ -18,14 +18,16 @@ mod reader;
 mod reporting;
 mod shutdown;
 mod start;
+mod takeover;
 
+use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use walbraid_apply::action::{Action, TakeOver};
-use walbraid_apply::engine::Engine;
+use walbraid_apply::engine::{Engine, Status};
 use walbraid_apply::event::Event;
 use walbraid_apply::scheduler::WorkerId;
 use walbraid_apply::worker::Order;
@@ -36,11 +38,17 @@ use self::offsets::OffsetCommitter;
 use self::reader::LogReader;
 use self::reporting::{Reporter, STATUS_MS};
 use crate::config::application_name;
+use crate::control::fan_out::waive_earlier_prepare;
+use crate::control::recovery::require_current;
+use crate::control::table_sync::gate;
 use crate::error::{Failure, in_time};
 use crate::intake::mapper::Resolved;
 use crate::intake::mapper::stored::Question;
 use crate::lane::context::LaneContext;
+use crate::lane::isolation::{self, BlockWatch, Replan};
+use crate::lane::peers::Peers;
 use crate::lane::retained::Retained;
+use crate::log::fetch::merged;
 use crate::log::seek::Start;
 use crate::subscriber::side_session;
 use crate::worker::loss::{Loss, Lost};
@@ -49,15 +57,24 @@ use crate::worker::pool::Pool;
 /// How long an epoch has to read and apply to count as a success.
 const GOOD_MS: u64 = 2_000;
 
+/// How often a bundle waits for other engines to free a replication origin: about 10 s in all.
+pub(super) const ORIGIN_SHORTAGES_MAX: u32 = 7;
+
 /// How an epoch ends.
 #[derive(Debug)]
 pub(crate) enum EpochEnd {
     /// It was told to.
     Finished,
+    /// The set of parked tables is about to change.
+    Paused,
     /// The lane is to be taken anew, for a reason that is no trouble.
     Again(&'static str),
     /// The lane is to be taken anew, because its sessions are lost or in doubt.
     SessionLost(String),
+    /// The log must be read again with a new merge.
+    Reload,
+    /// The bundle ends, and the member plans its bundles again.
+    Replan(Replan),
     /// A person must act.
     Stopped(Stop),
 }
@@ -76,20 +93,27 @@ pub(super) async fn run(
         sql = connect => sql?,
         () = stop.cancelled() => return Err(Failure::Shutdown),
     };
+    let is_current = stop.run_until_cancelled(require_current(&sql, &lane.stream, limit));
+    is_current.await.ok_or(Failure::Shutdown)??;
+    let entered = stop.run_until_cancelled(gate::enter(&sql, &lane.stream.name, limit));
+    let parked = entered.await.ok_or(Failure::Shutdown)??;
+    if let Some(mapper) = &mut retained.mapper {
+        mapper.set_parked(parked);
+    }
     // Whoever holds the lane's row or its lock may take long to end. An epoch that was raised by a
     // take-over that is given up says nothing.
     let taken = tokio::select! {
-        taken = start::take(lane, retained.epoch, &sql, stop) => taken,
+        taken = takeover::take(lane, retained, &sql, stop) => taken,
         () = stop.cancelled() => return Err(Failure::Shutdown),
     };
     let taken = match taken {
-        Ok(taken) => taken,
+        Ok(ControlFlow::Continue(taken)) => taken,
+        Ok(ControlFlow::Break(layout)) => return Ok(EpochEnd::Replan(Replan::Layout(layout))),
         Err(failure) => {
             start::tell_row(lane, &failure, sql).await;
             return Err(failure);
         }
     };
-    retained.epoch = taken.ownership.epoch;
     // Sessions are opened one after the other, each of which may wait for a lock.
     let started = tokio::select! {
         started = Epoch::start(lane, retained, sql, &taken) => started,
@@ -119,34 +143,46 @@ enum Woken {
     Joined(Result<WorkerId, Failure>),
     Resolved(Result<Resolved, Failure>),
     Time,
+    Pause,
     Stop,
 }
 
 struct Epoch<'a> {
     lane: &'a LaneContext,
     retained: &'a mut Retained,
-    /// The lane row's id.
+    /// The row id of lane 0.
     lane_id: i32,
+    blocked: BlockWatch,
     began: Instant,
     engine: Engine,
     actions: Vec<Action>,
     wake_at_ms: Option<u64>,
     pool: Pool,
+    peers: Peers,
     events: mpsc::UnboundedReceiver<Event>,
     loss: Loss,
     flusher: JoinHandle<()>,
     reader: LogReader,
     offsets: OffsetCommitter<'a>,
     reporter: Reporter<'a>,
+    pause: CancellationToken,
     seek_back: bool,
     forget_relations: bool,
     end: Option<EpochEnd>,
 }
 
 impl Epoch<'_> {
-    /// Starts reading at the applied position.
+    /// Connects to the other engines, and starts reading at the applied position.
     async fn seek(&mut self) -> Result<(), Failure> {
-        let hint = self.offsets.fetch().await;
+        self.peers.attach(self.lane, &mut self.engine).await?;
+        let hints = self.offsets.fetch().await;
+        if let Some(ledger) = self.reader.ledger.clone() {
+            let lane_count = self.lane.bundle.lane_count;
+            let offset = self.reader.start_merged(ledger, &hints, lane_count).await?;
+            self.retained.offset = self.retained.offset.or(offset);
+            return Ok(());
+        }
+        let hint = hints.first().map(|(_, offset)| *offset);
         let start = self.reader.seek(hint).await?;
         self.read_from(start)
     }
@@ -194,6 +230,7 @@ impl Epoch<'_> {
             }
             match self.wait(stop).await {
                 Woken::Stop => return Ok(EpochEnd::Finished),
+                Woken::Pause => return Ok(EpochEnd::Paused),
                 Woken::Event(event) => {
                     self.step(event);
                     while self.end.is_none()
@@ -211,6 +248,7 @@ impl Epoch<'_> {
                     }
                 }
             }
+            self.peers.publish(&self.engine);
             self.report();
         }
     }
@@ -223,7 +261,9 @@ impl Epoch<'_> {
         tokio::select! {
             biased;
             () = stop.cancelled() => Woken::Stop,
+            () = self.pause.cancelled() => Woken::Pause,
             Some(event) = self.events.recv() => Woken::Event(event),
+            () = self.peers.advanced() => Woken::Event(Event::Tick),
             joined = self.pool.joined() => Woken::Joined(joined),
             resolved = self.reader.next() => Woken::Resolved(resolved),
             () = tokio::time::sleep(Duration::from_millis(pause)) => Woken::Time,
@@ -244,7 +284,11 @@ impl Epoch<'_> {
     fn take_in(&mut self, resolved: Resolved) -> Result<(), Failure> {
         match resolved {
             Resolved::Records(records) => {
-                for record in records {
+                for mut record in records {
+                    waive_earlier_prepare(&mut record.envelope, self.lane.stream.start_lsn);
+                    if let Some(info) = self.reader.lane_info(record.offset) {
+                        self.engine.announce(&record, info);
+                    }
                     self.step(Event::Record(Box::new(record)));
                     if self.end.is_some() || self.seek_back {
                         break;
@@ -253,6 +297,7 @@ impl Epoch<'_> {
             }
             Resolved::Stored { read, stored } => self.step(Event::Stored { read, stored }),
             Resolved::Answered => {}
+            Resolved::Withheld(commit_lsn) => self.engine.withhold(commit_lsn),
             Resolved::TablesChanged => self.step(Event::TablesChanged),
             Resolved::OutOfRange => {
                 tracing::info!(
@@ -288,10 +333,45 @@ impl Epoch<'_> {
                 self.retained.retry.worked();
             }
             self.watch_tasks();
+            self.watch_bundle(&status);
         }
         if let Some(offset) = self.offsets.commit_if_due() {
             self.retained.offset = Some(offset);
         }
+    }
+
+    /// Notices a lane that blocks the rest of its bundle, and a failed one that works again.
+    fn watch_bundle(&mut self, status: &Status) {
+        let Some(ledger) = &self.reader.ledger else {
+            return;
+        };
+        if self
+            .retained
+            .failure
+            .take_if(|_| ledger.has_advanced())
+            .is_some()
+        {
+            tracing::info!(lane = self.lane.number, "the stopped lane has resumed");
+            self.lane.set_running(true);
+        }
+        if let Some(replan) = self.blocked.check(self.lane, ledger, status) {
+            self.end.get_or_insert(EpochEnd::Replan(replan));
+        }
+    }
+
+    /// How the epoch ends after its engine stopped.
+    fn stopped(&mut self, stop: Stop) -> EpochEnd {
+        let ledger = self.reader.ledger.as_ref();
+        if stop == merged::reload() {
+            self.retained.is_merged = true;
+            self.retained.wider = ledger.and_then(|ledger| ledger.wider());
+            return EpochEnd::Reload;
+        }
+        let applied = self.engine.status().applied_lsn;
+        ledger
+            .filter(|_| isolation::is_confined(self.lane, &stop))
+            .and_then(|ledger| isolation::isolate(self.lane, ledger, applied))
+            .map_or(EpochEnd::Stopped(stop), EpochEnd::Replan)
     }
 
     /// A worker and the flusher end with a report, or it was a panic: then nobody reports.
@@ -309,6 +389,7 @@ impl Epoch<'_> {
             self.reporter.committed(*worker);
         }
         let mut actions = std::mem::take(&mut self.actions);
+        self.peers.inform(&mut self.engine);
         self.engine.step(self.lane.now_ms(), event, &mut actions);
         for action in actions.drain(..) {
             self.act(action);
@@ -325,6 +406,9 @@ impl Epoch<'_> {
                 commit,
                 singly,
             } => {
+                if let Some(commit_lsn) = self.engine.examines(&unit) {
+                    self.pool.examine_until(worker, commit_lsn);
+                }
                 self.pool.order(
                     worker,
                     Order::Run {
@@ -382,7 +466,7 @@ impl Epoch<'_> {
                 });
             }
             Action::Report(report) => reporting::log_report(&report),
-            Action::Stop(stop) => self.end = Some(EpochEnd::Stopped(*stop)),
+            Action::Stop(stop) => self.end = Some(self.stopped(*stop)),
         }
     }
 

@@ -33,10 +33,14 @@ use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Sql;
 
 use crate::config::Ack;
+use crate::control::conflicts::Keeper;
 use crate::control::explain::Explainer;
 use crate::control::recording::requests::Desk;
-use crate::control::state::LaneRow;
+use crate::control::state::{LaneRow, LaneState};
+use crate::control::status;
+use crate::control::table_sync::gate::GateWatch;
 use crate::error::{Cause, Failure, in_time};
+use crate::lane::rows::BundleRows;
 use crate::prepared::store::watch::StoreWatch;
 use crate::subscriber::fence::Ownership;
 use crate::subscriber::flush::flush_wal;
@@ -76,6 +80,7 @@ pub(crate) struct Applied {
 enum Woken {
     Applied,
     Recorder,
+    Gate,
     Time,
     /// The lane's run has ended.
     End,
@@ -87,6 +92,8 @@ pub(crate) struct Flusher {
     pub(crate) stream: String,
     pub(crate) lane: u32,
     pub(crate) ownership: Ownership,
+    /// Set in a merged bundle.
+    pub(crate) bundle: Option<BundleRows>,
     pub(crate) ack: Ack,
     pub(crate) interval: Duration,
     /// How long the subscriber may leave a question without an answer.
@@ -97,7 +104,9 @@ pub(crate) struct Flusher {
     pub(crate) applied: watch::Receiver<Applied>,
     pub(crate) row: watch::Receiver<LaneRow>,
     pub(crate) explainer: Explainer,
+    pub(crate) conflicts: Keeper,
     pub(crate) desk: Desk,
+    pub(crate) gate: GateWatch,
     pub(crate) store: StoreWatch,
     pub(crate) events: mpsc::UnboundedSender<Event>,
     pub(crate) loss: Loss,
@@ -129,8 +138,10 @@ impl Flusher {
             let woken = tokio::select! {
                 changed = self.applied.changed() => changed.map_or(Woken::End, |()| Woken::Applied),
                 () = self.desk.said() => Woken::Recorder,
+                () = tokio::time::sleep_until(self.gate.due_at) => Woken::Gate,
                 _ = rows.tick() => Woken::Time,
             };
+            in_time(self.answer_limit, self.conflicts.record(&self.sql)).await?;
             match woken {
                 Woken::Applied => {
                     if let Some(rest) = self.interval.checked_sub(last.elapsed()) {
@@ -140,6 +151,7 @@ impl Flusher {
                     last = Instant::now();
                 }
                 Woken::End => {
+                    in_time(self.answer_limit, self.record_failure()).await?;
                     self.acknowledge().await?;
                     self.write_row().await?;
                     if self.desk.has_news() {
@@ -151,16 +163,20 @@ impl Flusher {
                     };
                 }
                 Woken::Recorder => self.tell_recording().await?,
+                Woken::Gate => {
+                    let polled = self.gate.poll(&self.sql, &self.stream);
+                    if in_time(self.answer_limit, polled).await? {
+                        self.write_row().await?;
+                    }
+                }
                 Woken::Time => {
                     if !answered {
                         answered = self.acknowledge().await?;
                     }
                     self.write_row().await?;
                     self.sweep().await?;
-                    let lane_id = self.ownership.lane_id;
-                    let row = self.row.borrow().clone();
-                    let watched = self.store.tick(&self.sql, lane_id, self.flushed, &row);
-                    in_time(self.answer_limit, watched).await?;
+                    in_time(self.answer_limit, self.watch_store()).await?;
+                    in_time(self.answer_limit, self.conflicts.tick(&self.sql)).await?;
                     if self.explainer.is_due() {
                         self.explain().await?;
                     }
@@ -171,6 +187,37 @@ impl Flusher {
                     in_time(self.answer_limit, look).await?;
                 }
             }
+        }
+    }
+
+    /// Records the transaction that stopped the engine, under its own lane.
+    async fn record_failure(&mut self) -> Result<(), Failure> {
+        let (row, bundle) = (self.row.borrow().clone(), self.bundle.as_ref());
+        let lane = bundle.and_then(|bundle| bundle.ledger.lane_after(row.applied_lsn));
+        let retried = bundle.and_then(|bundle| bundle.failure.clone());
+        let is_retry = retried.is_some_and(|stop| row.state == LaneState::Stopped(stop));
+        let lane = lane.unwrap_or(self.lane);
+        self.conflicts
+            .finish(&self.sql, &row.state, lane, is_retry)
+            .await
+    }
+
+    /// Maintains the stream's store of prepared transactions, which belongs to lane 0.
+    async fn watch_store(&mut self) -> Result<(), Failure> {
+        let flushed = match self.bundle {
+            _ if self.lane > 0 => return Ok(()),
+            Some(_) => status::reached(&self.sql, &self.stream).await?,
+            None => self.flushed,
+        };
+        let (lane_id, row) = (self.ownership.lane_id, self.row.borrow().clone());
+        self.store.tick(&self.sql, lane_id, flushed, &row).await
+    }
+
+    /// Lets the offsets of a merged bundle follow the flush.
+    fn release_offsets(&self) {
+        if let Some(bundle) = &self.bundle {
+            bundle.ledger.flushed(self.flushed);
+            bundle.ledger.acknowledge();
         }
     }
 
@@ -187,6 +234,7 @@ impl Flusher {
         if self.ack == Ack::Replicated && !self.wait_for_standbys().await? {
             return Ok(false);
         }
+        self.release_offsets();
         let _ = self.events.send(Event::Flushed { lsn: self.flushed });
         Ok(true)
     }
@@ -274,10 +322,15 @@ impl Flusher {
         }
         let sql = "DELETE FROM walbraid.progress WHERE ctid = ANY (ARRAY (
                 SELECT ctid FROM walbraid.progress
-                WHERE lane_id = $1 AND end_lsn < $2 LIMIT $3))
-             AND lane_id = $1 AND end_lsn < $2";
-        let (flushed, lane_id) = (self.flushed, self.ownership.lane_id);
-        let below = PgLsn::from(flushed.0);
+                WHERE end_lsn < ($2::pg_lsn[])[array_position($1::int4[], lane_id)] LIMIT $3))
+             AND end_lsn < ($2::pg_lsn[])[array_position($1::int4[], lane_id)]";
+        let flushed = self.flushed;
+        let (lane_id, below): (Vec<i32>, Vec<PgLsn>) = match &self.bundle {
+            Some(bundle) => (bundle.ledger.lanes().iter())
+                .map(|lane| (lane.lane_id, PgLsn::from(lane.position.end_lsn.0)))
+                .unzip(),
+            None => (vec![self.ownership.lane_id], vec![PgLsn::from(flushed.0)]),
+        };
         for _ in 0..SWEEP_PIECES {
             let rows = SWEEP_ROWS;
             let answer = async { Ok(self.sql.execute(sql, &[&lane_id, &below, &rows]).await?) };
@@ -313,9 +366,15 @@ impl Flusher {
         let applied = self.applied.borrow().clone();
         if self.ack == Ack::Applied {
             self.flush(&applied).await?;
+            self.release_offsets();
         }
         let row = self.row.borrow().clone();
-        let written = row.write(&self.sql, &self.ownership, self.flushed);
+        let written = async {
+            match &self.bundle {
+                Some(bundle) => bundle.write(&self.sql, &row, self.flushed).await,
+                None => row.write(&self.sql, &self.ownership, self.flushed).await,
+            }
+        };
         match in_time(self.answer_limit, written).await {
             // The worker holds the row for the moment of a commit: it is written next time.
             Err(Failure::Transient(busy)) if busy.cause == Cause::Lock => Ok(()),

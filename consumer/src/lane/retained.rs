@@ -2,8 +2,11 @@
 
 use walbraid_apply::engine::Engine;
 use walbraid_kafka::topic::SchemaScan;
+use walbraid_schemas::Stop;
+use walbraid_schemas::lanes::Layout;
 
 use crate::config::application_name;
+use crate::control::hold::gate::Gate;
 use crate::control::marks::Marker;
 use crate::error::{Failure, Retry};
 use crate::intake::mapper::{RecordMapper, TableRules};
@@ -25,6 +28,14 @@ pub(super) struct Retained {
     pub(super) retry: Retry,
     /// False if the last epoch ran without replication origins, which it has logged.
     pub(super) uses_origins: bool,
+    /// Epochs that could not start because other engines held all replication origins.
+    pub(super) origin_shortages: u32,
+    /// Whether the log is read through the merge, because it has or is getting several lanes.
+    pub(super) is_merged: bool,
+    /// A layout from the log whose lanes the subscriber does not have yet.
+    pub(super) wider: Option<Layout>,
+    /// The error at which the bundle stopped, until a retry gets past it.
+    pub(super) failure: Option<Stop>,
     pub(super) reported: Reported,
 }
 
@@ -42,9 +53,11 @@ impl Retained {
     pub(super) fn new(lane: &LaneContext) -> Result<Self, Failure> {
         let config = &lane.config;
         let topic = &config.kafka.topic;
-        let copies = SchemaScan::new(lane.clients.reader(), topic, lane.partition());
+        let copies = SchemaScan::new(lane.clients.reader(), topic, lane.partition())
+            .or_in(lane.partitions().into_iter().skip(1));
         let tables_marked = lane.metrics.tables_out_of_sync.clone();
-        let marks = Marker::new(&lane.stream, (*lane.options).clone(), tables_marked);
+        let mut marks = Marker::new(&lane.stream, (*lane.options).clone(), tables_marked);
+        marks.is_leader = lane.bundle.is_leader();
         let mapper = RecordMapper::new(
             Tables::with_options(
                 &config.registry,
@@ -56,15 +69,19 @@ impl Retained {
             application_name(&config.stream, lane.number, "catalogue"),
             &config.kafka.topic,
             lane.metrics.clone(),
-            TableRules::new(&config.apply, &lane.options),
+            TableRules::new(&config.apply, &lane.options, lane.bundle.has_peers()),
             marks,
         );
         Ok(Self {
             epoch: 0,
             engine: None,
-            mapper: Some(mapper),
+            mapper: Some(mapper.with_gate(Gate::new(&config.stream, &lane.bundle.lanes))),
             offset: None,
             uses_origins: true,
+            origin_shortages: 0,
+            is_merged: lane.bundle.lane_count > 1,
+            wider: None,
+            failure: None,
             retry: Retry::new("applying the lane"),
             reported: Reported {
                 retries: Default::default(),

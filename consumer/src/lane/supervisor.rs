@@ -5,15 +5,19 @@
 //! one, the group is asked whether this member still has the lane: a zombie whose sessions the new
 //! owner terminated must not terminate the new owner's sessions.
 
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use walbraid_schemas::notice::{Stop, StopKind};
 
 use crate::error::{Cause, Failure, Transient};
 use crate::lane::context::LaneContext;
 use crate::lane::epoch::{self, EpochEnd};
+use crate::lane::isolation::{self, Replan};
 use crate::lane::retained::Retained;
+use crate::loader;
 use crate::log::group::is_given_up;
 
 /// How long the group's answer is waited for.
@@ -21,6 +25,9 @@ const ASK_MS: u64 = 15_000;
 
 /// Pause before the group is asked again whether the lane is ours.
 const ASK_AGAIN_MS: u64 = 1_000;
+
+/// The pause before a stopped lane is retried.
+const RETRY_STOPPED: Duration = Duration::from_secs(3);
 
 /// A lane that the group assigned to this process.
 pub(crate) struct Lane {
@@ -36,21 +43,48 @@ impl Lane {
     }
 
     /// Lives until `stop`, or until a person must act.
-    pub(crate) async fn run(mut self, stop: CancellationToken) -> Result<(), Stop> {
-        let end = self.epochs(stop).await;
+    pub(crate) async fn run(mut self, stop: CancellationToken) -> Result<Option<Replan>, Stop> {
+        let mut tasks = JoinSet::new();
+        if self.context.number == 0 {
+            let wake = Arc::clone(&self.context.wake_loader);
+            tasks.spawn(loader::run(self.context.loader(), wake));
+        }
+        let end = tokio::select! {
+            end = self.epochs(stop) => end,
+            Some(Err(error)) = tasks.join_next() => {
+                Err(Stop::new(StopKind::Internal, format!("the table loader failed: {error}")))
+            }
+        };
+        tasks.shutdown().await;
         if let Some(mapper) = self.retained.mapper.take() {
             mapper.close().await;
         }
-        self.context.metrics.given_up();
+        for (_, metrics) in &self.context.lane_metrics {
+            metrics.given_up();
+        }
         end
     }
 
-    async fn epochs(&mut self, stop: CancellationToken) -> Result<(), Stop> {
+    async fn epochs(&mut self, stop: CancellationToken) -> Result<Option<Replan>, Stop> {
         loop {
+            let began = Instant::now();
             let end = epoch::run(&self.context, &mut self.retained, &stop).await;
-            self.context.metrics.running.set(0);
+            self.context.set_running(false);
             let transient = match end {
-                Ok(EpochEnd::Finished) | Err(Failure::Shutdown) => return Ok(()),
+                Ok(EpochEnd::Finished) | Err(Failure::Shutdown) => return Ok(None),
+                Ok(EpochEnd::Replan(replan)) => return Ok(Some(replan)),
+                Ok(EpochEnd::Reload) => continue,
+                Ok(EpochEnd::Stopped(error)) if isolation::is_confined(&self.context, &error) => {
+                    self.pause_after(error, began.elapsed(), &stop).await;
+                    continue;
+                }
+                Err(Failure::Definite(error)) if self.waits_for_origin(&error) => {
+                    self.retained.origin_shortages += 1;
+                    Transient {
+                        cause: Cause::Resources,
+                        stop: error,
+                    }
+                }
                 Ok(EpochEnd::Stopped(stop)) | Err(Failure::Definite(stop)) => return Err(stop),
                 Ok(EpochEnd::Again(reason)) => {
                     tracing::info!(
@@ -59,6 +93,7 @@ impl Lane {
                     );
                     continue;
                 }
+                Ok(EpochEnd::Paused) => continue,
                 Ok(EpochEnd::SessionLost(reason)) => again(&reason),
                 Err(Failure::Fenced) => again("another consumer took the lane"),
                 Err(Failure::Transient(transient)) => transient,
@@ -67,10 +102,39 @@ impl Lane {
             let pause = self.retained.retry.failed(&transient);
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
-                () = stop.cancelled() => return Ok(()),
+                () = stop.cancelled() => return Ok(None),
             }
             self.wait_until_ours(&stop).await;
         }
+    }
+
+    /// Other engines of the stream may hold the origins, for example during a rebalance.
+    fn waits_for_origin(&self, error: &Stop) -> bool {
+        error.kind == StopKind::OriginLimit
+            && self.context.bundle.has_peers()
+            && self.retained.origin_shortages < epoch::ORIGIN_SHORTAGES_MAX
+    }
+
+    /// Logs a new error and waits for the retry. A slow retry is repeated less often.
+    async fn pause_after(&mut self, error: Stop, took: Duration, stop: &CancellationToken) {
+        let mut pause = RETRY_STOPPED.max(took);
+        if self.retained.failure.as_ref() != Some(&error) {
+            pause = RETRY_STOPPED;
+            tracing::error!(
+                lanes = ?self.context.bundle.lanes,
+                kind = error.kind.name(),
+                detail = error.detail.as_deref(),
+                hint = error.hint.as_deref(),
+                "{}; retrying while the other lanes continue",
+                error.message
+            );
+        }
+        self.retained.failure = Some(error);
+        if let Some(mapper) = &mut self.retained.mapper {
+            mapper.forget_relations();
+        }
+        stop.run_until_cancelled(tokio::time::sleep(pause)).await;
+        self.wait_until_ours(stop).await;
     }
 
     /// Waits while the group says that the lane is another's; it will soon be revoked.

@@ -90,6 +90,21 @@ impl Clients {
         config
     }
 
+    /// The configuration of a reader with a queue for each of `lanes` partitions.
+    pub(crate) fn merged_reader(&self, lanes: usize) -> ClientConfig {
+        let mut config = self.reader();
+        if lanes > 1 {
+            let bytes = (self.queue_bytes / 2 / lanes).clamp(64 * 1024, 32 * 1024 * 1024);
+            config.set("queued.max.messages.kbytes", (bytes / 1024).to_string());
+            config.set("fetch.message.max.bytes", bytes.to_string());
+            // A busy partition whose queue has drained waits for the fetch of the idle ones.
+            if !self.properties.contains_key("fetch.wait.max.ms") {
+                config.set("fetch.wait.max.ms", "20");
+            }
+        }
+        config
+    }
+
     /// The configuration of a client that looks at single records: it fetches little at a time.
     pub fn looker(&self) -> ClientConfig {
         let mut config = self.reader();
@@ -149,8 +164,8 @@ impl ReaderContext {
     pub(crate) fn passes_over(&self, topic: &str, offset: i64) {
         if !self.told_of_foreign.swap(true, Ordering::Relaxed) {
             tracing::warn!(
-                "another application writes to topic \"{topic}\": skipping record {offset} and \
-                 any other foreign records"
+                "another application or incarnation writes to topic \"{topic}\": skipping record \
+                 {offset} and any other foreign records"
             );
         }
     }

@@ -10,6 +10,8 @@
 //! What somebody else wrote into the topic is passed over here: Kafka cannot take a single record
 //! away, and nothing is lost with it, since the chain tells what the log lacks.
 
+pub(crate) mod merged;
+
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -28,7 +30,7 @@ use walbraid_kafka::error::is_unknown_topic;
 use walbraid_kafka::topic::{RECHECK_DELAY, UnknownTopicCount, find_twice, watermarks};
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::inventory;
-use walbraid_schemas::{Envelope, Incarnation};
+use walbraid_schemas::{Envelope, Incarnation, Stop};
 
 use crate::error::Failure;
 use crate::log::client::{Clients, ReaderContext};
@@ -44,7 +46,7 @@ const BATCH_RECORDS_MAX: usize = 512;
 const BATCH_BYTES_MAX: usize = 256 * 1024;
 
 /// No heartbeat is longer, so the headers of longer records need not be parsed.
-const HEARTBEAT_BYTES_MAX: usize = 96;
+const HEARTBEAT_BYTES_MAX: usize = 176;
 
 /// Batches on their way.
 const BATCHES_MAX: usize = 4;
@@ -104,6 +106,8 @@ pub struct Run {
     pub batches: mpsc::Receiver<Batch>,
     /// Bounded by `batches`, because each chunk counts towards the size of its batch.
     chunks: mpsc::UnboundedReceiver<Vec<u8>>,
+    /// For a merged read: one message for each batch of records.
+    decoded: Option<mpsc::UnboundedReceiver<merged::Decoded>>,
     stop: CancellationToken,
     thread: JoinHandle<()>,
 }
@@ -187,13 +191,20 @@ impl Reader {
                     let piece = Duration::from_millis(PIECE_MS);
                     watermarks(&consumer, &topic, partition, piece)
                 };
-                run(&consumer, &stop, &sender, &chunk_sender, filter, ask);
+                let mut source = Partition {
+                    consumer: &consumer,
+                    chunks: chunk_sender,
+                    filter,
+                    ends: &ask,
+                };
+                run(&consumer, &stop, &sender, &mut source, ask);
                 // An error only says that the client has nothing assigned, which is wanted.
                 let _ = consumer.unassign();
             }
         });
         Ok(Run {
             chunks,
+            decoded: None,
             batches,
             stop,
             thread,
@@ -324,12 +335,37 @@ fn listen(consumer: &BaseConsumer<ReaderContext>) {
     while consumer.poll(Duration::from_millis(LISTEN_MS)).is_some() {}
 }
 
+/// What the thread reads: one partition, or the merge of several.
+trait Source {
+    /// Waits briefly for the next batch. An error follows the returned records.
+    fn poll(&mut self) -> (Vec<Record>, Option<KafkaError>);
+
+    /// Why reading cannot continue after the last batch.
+    fn error(&mut self) -> Option<Stop>;
+}
+
+struct Partition<'a> {
+    consumer: &'a BaseConsumer<ReaderContext>,
+    chunks: mpsc::UnboundedSender<Vec<u8>>,
+    filter: Filter,
+    ends: &'a dyn Fn() -> KafkaResult<(i64, i64)>,
+}
+
+impl Source for Partition<'_> {
+    fn poll(&mut self) -> (Vec<Record>, Option<KafkaError>) {
+        poll(self.consumer, &self.chunks, &mut self.filter)
+    }
+
+    fn error(&mut self) -> Option<Stop> {
+        self.filter.error(|| (self.ends)().ok())
+    }
+}
+
 fn run(
     consumer: &BaseConsumer<ReaderContext>,
     stop: &CancellationToken,
     sender: &mpsc::Sender<Batch>,
-    chunks: &mpsc::UnboundedSender<Vec<u8>>,
-    mut filter: Filter,
+    source: &mut impl Source,
     ask: impl Fn() -> KafkaResult<(i64, i64)>,
 ) {
     let mut unknown = UnknownTopicCount::default();
@@ -338,7 +374,7 @@ fn run(
     // opens another at once: it is told when Kafka was asked and did not answer.
     let mut all_down: Option<KafkaError> = None;
     while !stop.is_cancelled() {
-        let (batch, trouble) = poll(consumer, chunks, &mut filter);
+        let (batch, trouble) = source.poll();
         if !batch.is_empty() {
             in_trouble_since = None;
             all_down = None;
@@ -347,7 +383,7 @@ fn run(
                 return;
             }
         }
-        if let Some(stop) = filter.error(|| ask().ok()) {
+        if let Some(stop) = source.error() {
             if sender
                 .blocking_send(Batch::Trouble(Failure::Definite(stop)))
                 .is_ok()

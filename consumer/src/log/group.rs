@@ -146,7 +146,15 @@ impl Group {
     /// still the partition's owner in the group's eyes. A commit that is refused is of no harm:
     /// offsets are hints.
     pub async fn commit_and_ask(&self, partition: i32, offset: i64) -> KafkaResult<()> {
-        let list = self.one(partition, offset)?;
+        self.commit_all(&[(partition, offset)]).await
+    }
+
+    /// Commits the offsets of several partitions, which need not be assigned to this member.
+    pub(crate) async fn commit_all(&self, offsets: &[(i32, i64)]) -> KafkaResult<()> {
+        let mut list = TopicPartitionList::new();
+        for &(partition, offset) in offsets {
+            list.add_partition_offset(&self.topic, partition, Offset::Offset(offset))?;
+        }
         let consumer = Arc::clone(&self.consumer);
         tokio::task::spawn_blocking(move || consumer.commit(&list, CommitMode::Sync))
             .await
@@ -155,17 +163,30 @@ impl Group {
 
     /// The offset committed for a partition, when there is one.
     pub async fn committed(&self, partition: i32, wait: Duration) -> KafkaResult<Option<i64>> {
+        let found = self.committed_all(&[partition], wait).await?;
+        Ok(found.first().map(|(_, offset)| *offset))
+    }
+
+    /// Those of the partitions that have a committed offset, with that offset.
+    pub(crate) async fn committed_all(
+        &self,
+        partitions: &[i32],
+        wait: Duration,
+    ) -> KafkaResult<Vec<(i32, i64)>> {
         let mut list = TopicPartitionList::new();
-        list.add_partition(&self.topic, partition);
+        for &partition in partitions {
+            list.add_partition(&self.topic, partition);
+        }
         let consumer = Arc::clone(&self.consumer);
         let list = tokio::task::spawn_blocking(move || consumer.committed_offsets(list, wait))
             .await
             .unwrap_or(Err(KafkaError::Canceled))?;
         Ok(list
             .elements()
-            .first()
-            .and_then(|element| element.offset().to_raw())
-            .filter(|offset| *offset >= 0))
+            .iter()
+            .filter_map(|element| Some((element.partition(), element.offset().to_raw()?)))
+            .filter(|(_, offset)| *offset >= 0)
+            .collect())
     }
 
     /// Whether the group was out of reach when it was heard of last.
@@ -194,12 +215,6 @@ impl Group {
         {
             tracing::debug!("the member of the consumer group did not close in time");
         }
-    }
-
-    fn one(&self, partition: i32, offset: i64) -> KafkaResult<TopicPartitionList> {
-        let mut list = TopicPartitionList::new();
-        list.add_partition_offset(&self.topic, partition, Offset::Offset(offset))?;
-        Ok(list)
     }
 }
 

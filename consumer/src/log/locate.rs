@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use walbraid_schemas::chain::{Position, Side};
 use walbraid_schemas::envelope::NO_CLAIM;
-use walbraid_schemas::{Body, Envelope, Incarnation};
+use walbraid_schemas::{Body, Envelope, Incarnation, Lsn};
 
 use crate::error::Failure;
 use crate::log::seek::{Search, Seen, Start, Wanted};
@@ -60,6 +60,36 @@ pub(crate) fn locate(
         return Err(Failure::Definite(stop));
     }
     search(NO_CLAIM, Side::AtOrBefore)
+}
+
+/// Finds a late heartbeat in `offsets` that directly follows the position and ends below
+/// `quiet_until`, up to which the subscriber has already read. An idle lane of a busy stream
+/// collects millions of them. Returns `None` unless the first record is such a heartbeat.
+pub(crate) fn last_idle_heartbeat(
+    position: &Position,
+    quiet_until: Lsn,
+    offsets: Range<i64>,
+    look: impl Fn(i64) -> Result<Option<(i64, Envelope)>, Failure>,
+) -> Result<Option<i64>, Failure> {
+    let idle_at = |offset| {
+        let found = look(offset)?.filter(|(_, record)| {
+            matches!(record.body, Body::Heartbeat(_))
+                && record.previous_end_lsn == position.end_lsn
+                && record.end_lsn < quiet_until
+        });
+        Ok::<_, Failure>(found.map(|(offset, _)| offset))
+    };
+    let Some(first) = idle_at(offsets.start)? else {
+        return Ok(None);
+    };
+    let mut search = Search::new(first, first, offsets.end, None);
+    let side = Side::AtOrBefore;
+    loop {
+        match search.wanted() {
+            Wanted::Start(start) => return Ok(Some(start.offset)),
+            Wanted::Look(at) => search.seen(idle_at(at)?.map(|offset| Seen { offset, side })),
+        }
+    }
 }
 
 /// False if the topic ends with records of older claims only: every one would be dropped as void.

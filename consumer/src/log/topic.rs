@@ -2,6 +2,7 @@
 //! alone.
 
 use walbraid_schemas::RECREATE_STREAM;
+use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::notice::{Stop, StopKind};
 
 use crate::error::Failure;
@@ -21,11 +22,11 @@ pub(crate) fn check_partitions(
         format!("topic \"{topic}\" has {partitions} partitions, the stream was set up with {lanes}")
     };
     let stop = if partitions == 0 {
-        Stop::new(StopKind::TopicMissing, message).hint("Run walbraid setup.")
+        Stop::new(StopKind::TopicMissing, message).hint(RECREATE_STREAM)
     } else {
         Stop::new(StopKind::TopicMismatch, message)
             .detail("Each lane is one partition, and Kafka orders records only within a partition.")
-            .hint(format!("Give the stream its own topic. {RECREATE_STREAM}"))
+            .hint(format!("Add the missing partitions. {RECREATE_STREAM}"))
     };
     Err(Failure::Definite(stop))
 }
@@ -37,6 +38,20 @@ pub(crate) fn emptied(topic: &str) -> Stop {
         .detail(
             "Setup writes the first record, so the topic has been recreated. Unapplied \
              transactions are lost.",
+        )
+        .hint(RECREATE_STREAM)
+}
+
+/// The error for a partition that no longer contains the position `end_lsn`.
+pub(crate) fn truncated(end_lsn: Lsn) -> Stop {
+    let message = format!(
+        "the topic does not reach back to the subscriber's position \
+             {end_lsn}"
+    );
+    Stop::new(StopKind::LogTruncated, message)
+        .detail(
+            "There is a gap between the last applied transaction and the topic's first \
+                 record.",
         )
         .hint(RECREATE_STREAM)
 }

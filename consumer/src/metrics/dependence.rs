@@ -3,7 +3,9 @@
 //! The engine counts; here the difference to the last look is added, so that the counters go on
 //! when another engine begins to count.
 
-use std::collections::HashMap;
+mod cross_lane;
+
+use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 
 use prometheus_client::encoding::EncodeLabelSet;
@@ -11,9 +13,10 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 use walbraid_apply::conflict::Dependence;
-use walbraid_apply::engine::Tally;
+use walbraid_apply::engine::{Engine, Tally, WaitCount, WaitReason};
 use walbraid_apply::footprint::{SerialReason, SpaceId};
 
+use self::cross_lane::CrossLaneFamilies;
 use super::LaneLabels;
 
 /// A lane and what was found of a transaction.
@@ -48,10 +51,12 @@ pub(super) struct DependenceFamilies {
     waits: Family<KeyLabels, Counter>,
     serial: Family<SerialLabels, Counter>,
     busy: Family<LaneLabels, Counter>,
+    cross_lane: CrossLaneFamilies,
 }
 
 impl DependenceFamilies {
     pub(super) fn register(&self, registry: &mut Registry) {
+        self.cross_lane.register(registry);
         registry.register(
             "dependence_transactions",
             "Transactions by result of dependency analysis; IN_ORDER: one worker, no analysis",
@@ -89,6 +94,7 @@ struct Told {
     waits: HashMap<SpaceId, u64>,
     serial: HashMap<(SpaceId, SerialReason), u64>,
     busy_us: u64,
+    cross_lane: BTreeMap<WaitReason, WaitCount>,
 }
 
 impl DependenceMetrics {
@@ -98,6 +104,19 @@ impl DependenceMetrics {
             labels,
             told: Told::default(),
         }
+    }
+
+    /// Counts the engine's new dependencies on other lanes.
+    pub(crate) fn count_lanes(&mut self, engine: &Engine) {
+        let reported = &mut self.told.cross_lane;
+        self.families
+            .cross_lane
+            .count(&self.labels, engine, reported);
+    }
+
+    /// Sets how long the engine has been waiting for another lane.
+    pub(crate) fn set_blocked(&self, ms: u64) {
+        self.families.cross_lane.set_blocked(&self.labels, ms);
     }
 
     /// Counts what is new.
@@ -180,6 +199,7 @@ mod tests {
             stream,
             lane: number,
         } = lane.labels.clone();
+        lane.dependence.cross_lane.expose(&lane.labels);
         lane.dependence.busy.get_or_create_owned(&lane.labels);
         lane.dependence.waits.get_or_create_owned(&KeyLabels {
             stream: stream.clone(),

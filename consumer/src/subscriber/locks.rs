@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
+use walbraid_apply::engine::OTHER_SESSION;
 use walbraid_apply::event::Event;
 use walbraid_apply::scheduler::WorkerId;
 use walbraid_wire::{ConnectOptions, Sql};
@@ -23,6 +24,7 @@ use crate::subscriber::side_session;
 
 /// Pairs of one that waits and one that it waits for, by their places in $1; through sessions of
 /// others too: a CREATE INDEX that waits for a later unit makes an earlier one wait behind itself.
+/// A holder that is not in $1 has place -1.
 const BLOCKED: &str = "
 WITH RECURSIVE worker (pid, place) AS (
     SELECT pid, place FROM unnest($1::int4[]) WITH ORDINALITY one (pid, place)
@@ -33,8 +35,8 @@ WITH RECURSIVE worker (pid, place) AS (
     SELECT w.place, b.pid
     FROM waits w CROSS JOIN LATERAL unnest(pg_catalog.pg_blocking_pids(w.pid)) b (pid)
 )
-SELECT waits.place - 1, worker.place - 1
-FROM waits JOIN worker USING (pid) WHERE worker.place <> waits.place";
+SELECT waits.place - 1, coalesce(worker.place, 0) - 1
+FROM waits LEFT JOIN worker USING (pid) WHERE worker.place IS DISTINCT FROM waits.place";
 
 /// The session, and what is asked on it.
 pub(crate) struct Locks {
@@ -144,7 +146,7 @@ async fn blocked(
     for row in session.query(BLOCKED, &[&processes]).await? {
         let place = |column| -> Result<WorkerId, Failure> {
             let place: i64 = row.try_get(column)?;
-            Ok(WorkerId(usize::try_from(place).unwrap_or(usize::MAX)))
+            Ok(usize::try_from(place).map_or(OTHER_SESSION, WorkerId))
         };
         waits.push((place(0)?, place(1)?));
     }

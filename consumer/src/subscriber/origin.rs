@@ -32,6 +32,7 @@ use tokio_postgres::Client;
 use uuid::Uuid;
 use walbraid_schemas::RECREATE_STREAM;
 use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_wire::Connection;
 
 use self::privileges::OriginPrivileges;
 use crate::error::{Cause, Failure, in_time};
@@ -39,6 +40,9 @@ use crate::error::{Cause, Failure, in_time};
 /// How often the drop of an origin is tried that is in use, and the pause between two tries.
 const DROP_TRIES: u32 = 20;
 const DROP_PAUSE_MS: u64 = 20;
+
+/// First half of the advisory lock that reserves origin 0 ("wo"); the second is a lane's row id.
+const RESERVATION_CLASS: u32 = 0x776f_0000;
 
 /// The value of `walbraid.lanes.anchor` for the anchor named `$1`.
 const ROW_ANCHOR: &str = "$1::text || '_' || tableoid::text";
@@ -71,6 +75,29 @@ impl LaneOrigins {
     /// The name of a worker's origin.
     pub fn worker(&self, worker: u32) -> String {
         format!("{}{worker}", self.prefix())
+    }
+
+    /// The name of the origin under which table copies are loaded.
+    pub(crate) fn loader(&self) -> String {
+        format!("{}copy", self.prefix())
+    }
+
+    /// Reserves the lowest-numbered free origin until the session ends. All engines of a stream use
+    /// the origins of lane 0, so a rebalance leaves none behind.
+    pub(crate) async fn reserve(
+        &self,
+        connection: &mut Connection,
+        lane_id: i32,
+    ) -> Result<String, Failure> {
+        let mut number = 0;
+        loop {
+            let class = RESERVATION_CLASS + number;
+            let sql = format!("SELECT 1 WHERE pg_catalog.pg_try_advisory_lock({class}, {lane_id})");
+            if !connection.simple_query(&sql).await?.is_empty() {
+                return Ok(self.worker(number));
+            }
+            number += 1;
+        }
     }
 
     fn prefix(&self) -> String {
@@ -107,7 +134,12 @@ impl LaneOrigins {
                  OR EXISTS (SELECT FROM walbraid.lanes l \
                             WHERE pg_catalog.to_jsonb(l) ->> 'anchor' = {ROW_ANCHOR})"
         );
-        let row = client.query_one(&sql, &[&self.anchor()]).await?;
+        // The anchor of lane 0 identifies the database for all lanes.
+        let first = Self {
+            lane: 0,
+            ..self.clone()
+        };
+        let row = client.query_one(&sql, &[&first.anchor()]).await?;
         if row.try_get(0)? {
             Ok(())
         } else {

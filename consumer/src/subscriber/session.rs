@@ -24,7 +24,7 @@ use walbraid_wire::{
 
 use crate::error::Failure;
 use crate::subscriber::fence::{Ownership, owned_sql, share_sql};
-use crate::subscriber::origin::create_sql;
+use crate::subscriber::origin::{LaneOrigins, create_sql};
 
 /// Text settings of every session that handles values. The order of day and month stays that of the
 /// database: dates of the log begin with their year, and are read alike in any.
@@ -39,7 +39,7 @@ pub(crate) const TEXT_SETTINGS: &[(&str, &str)] = &[
 ];
 
 /// How a statement behaves in an apply session.
-const APPLY_SETTINGS: &[(&str, &str)] = &[
+pub(crate) const APPLY_SETTINGS: &[(&str, &str)] = &[
     ("session_replication_role", "replica"),
     ("synchronous_commit", "off"),
     ("search_path", "pg_catalog"),
@@ -62,13 +62,13 @@ pub(crate) const PRUNE: &str = "prune";
 /// Name of the prepared COMMIT.
 pub(crate) const COMMIT: &str = "commit";
 /// Name of the prepared statement that says where the target transaction ends: its parameters are
-/// end LSN, commit time, claim offset and options hash.
+/// end LSN, commit time, claim offset and options hash. In a merged bundle, four arrays with
+/// the columns of the progress rows replace the last two.
 pub(crate) const PROGRESS: &str = "progress";
 
-/// Oids of pg_lsn, timestamptz and int8.
+/// Oids of pg_lsn and timestamptz.
 const PG_LSN: u32 = 3220;
 const TIMESTAMPTZ: u32 = 1184;
-const INT8: u32 = 20;
 
 /// How often an origin that is in use is tried again before that is an error.
 const ORIGIN_TRIES: u32 = 20;
@@ -90,6 +90,10 @@ pub(crate) struct SessionConfig {
     pub(crate) statement_timeout_ms: u64,
     /// Limit of a wait for a lock; 0 for none.
     pub(crate) lock_timeout_ms: u64,
+    /// In a merged bundle, the lanes after the first.
+    pub(crate) other_lanes: Option<Vec<Ownership>>,
+    /// If several engines apply the stream: their common origins, and the row id of lane 0.
+    pub(crate) shared_origins: Option<(LaneOrigins, i32)>,
 }
 
 /// A session that may write to the lane.
@@ -127,16 +131,22 @@ impl Session {
         };
         let mut connection = Connection::connect(&config.options, &startup).await?;
         let role = pin(&mut connection, config).await?;
-        connection.simple_query(&share_sql(ownership)).await?;
-        if connection
-            .simple_query(&owned_sql(ownership))
-            .await?
-            .is_empty()
-        {
+        let others = config.other_lanes.as_deref().unwrap_or_default();
+        let for_all = |sql: fn(&Ownership) -> String| {
+            Vec::from_iter([ownership].into_iter().chain(others).map(sql)).join(" UNION ALL ")
+        };
+        let (share, owned) = (for_all(share_sql), for_all(owned_sql));
+        connection.simple_query(&share).await?;
+        if connection.simple_query(&owned).await?.len() <= others.len() {
             // Whoever took the lane ends this session too; the error of closing says nothing.
             let _ = connection.close().await;
             return Err(Failure::Fenced);
         }
+        let reserved = match &config.shared_origins {
+            Some((origins, leader_id)) => Some(origins.reserve(&mut connection, *leader_id).await?),
+            None => None,
+        };
+        let origin = reserved.as_deref().or(origin);
         if let Some(origin) = origin {
             connection.simple_query(&create_sql(origin)).await?;
         }
@@ -163,11 +173,22 @@ impl Session {
             lock_timeout_ms: config.lock_timeout_ms,
             origin,
         };
-        session.prepare_frame(ownership).await?;
+        session
+            .prepare_frame(ownership, config.other_lanes.is_some())
+            .await?;
         Ok(session)
     }
 
-    async fn prepare_frame(&mut self, ownership: &Ownership) -> Result<(), Failure> {
+    /// The name of the session's replication origin.
+    pub(crate) fn origin(&self) -> Option<String> {
+        self.origin.as_ref().map(|name| name.replace("''", "'"))
+    }
+
+    async fn prepare_frame(
+        &mut self,
+        ownership: &Ownership,
+        is_merged: bool,
+    ) -> Result<(), Failure> {
         let sender = &mut self.sender;
         sender.parse(
             BEGIN,
@@ -180,12 +201,17 @@ impl Session {
             Some(_) => " FROM pg_catalog.pg_replication_origin_xact_setup($1, $2)",
             None => "",
         };
+        let values = match is_merged {
+            true => "unnest($3::int4[]), unnest($4::pg_lsn[]), unnest($5::int8[]), \
+                     unnest($6::int8[])"
+                .to_owned(),
+            false => format!("{}, $1, $3::int8, $4::int8", ownership.lane_id),
+        };
         let progress = format!(
             "INSERT INTO walbraid.progress (lane_id, end_lsn, claim_offset, options_hash) \
-             SELECT {}, $1, $3, $4{set_origin}",
-            ownership.lane_id
+             SELECT {values}{set_origin}"
         );
-        sender.parse(PROGRESS, &progress, &[PG_LSN, TIMESTAMPTZ, INT8, INT8]);
+        sender.parse(PROGRESS, &progress, &[PG_LSN, TIMESTAMPTZ]);
         self.sync().await.map(|_| ())
     }
 

@@ -14,12 +14,16 @@ use walbraid_apply::event::Event;
 use walbraid_apply::failure::ServerFailure;
 use walbraid_apply::scheduler::WorkerId;
 use walbraid_apply::worker::{Next, Order, OutOfStep, Peers, Reply, ServerError, Settings, Worker};
+use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::notice::StopKind;
 use walbraid_wire::{BackendMessage, Command, SqlState};
 
+use crate::control::conflicts::Inbox;
 use crate::error::{Failure, in_time};
+use crate::log::ledger::Ledger;
 use crate::metrics::LaneMetrics;
 use crate::subscriber::session::Session;
+use crate::worker::conflicts::ConflictReporter;
 use crate::worker::loss::Loss;
 use crate::worker::reporter::Reporter;
 use crate::worker::sink::SessionSink;
@@ -31,13 +35,15 @@ const STALL_MS: u64 = 20;
 pub(crate) struct WorkerConfig {
     pub(crate) id: WorkerId,
     pub(crate) stream: String,
-    /// The lane row's id.
+    pub(crate) ledger: Option<Ledger>,
+    /// The row id of lane 0.
     pub(crate) lane_id: i32,
     pub(crate) on_missing: OnMissing,
     pub(crate) truncate_cascade: bool,
     /// How long the subscriber may leave without an answer what takes it moments.
     pub(crate) answer_limit: Option<Duration>,
     pub(crate) metrics: LaneMetrics,
+    pub(crate) conflicts: Inbox,
     pub(crate) loss: Loss,
     pub(crate) peers: Arc<Peers>,
 }
@@ -45,6 +51,8 @@ pub(crate) struct WorkerConfig {
 /// A message from the pool.
 pub(crate) enum Message {
     Order(Order),
+    /// Units up to this commit LSN must resolve their unique violations.
+    ExamineUntil(Lsn),
     /// The worker is no longer needed: it drops its replication origin when the channel closes.
     Leave,
 }
@@ -74,11 +82,13 @@ impl Driver {
             stream: config.stream.clone(),
             server_version: session.version.number(),
             metrics: config.metrics.clone(),
+            conflicts: ConflictReporter::new(config.conflicts.clone()),
             events,
         };
         Self {
             worker: Worker::new(settings, Arc::clone(&config.peers)),
-            sink: SessionSink::new(session, reporter, config.lane_id),
+            sink: SessionSink::new(session, reporter, config.lane_id)
+                .with_ledger(config.ledger.clone()),
             config,
             inbox,
             started: Instant::now(),
@@ -132,6 +142,7 @@ impl Driver {
     fn accept(&mut self, message: Message) {
         match message {
             Message::Order(order) => self.worker.accept(order),
+            Message::ExamineUntil(lsn) => self.worker.examine_until(lsn),
             Message::Leave => self.is_leaving = true,
         }
     }
@@ -140,7 +151,13 @@ impl Driver {
     fn read_replies(&mut self) -> Result<(), Failure> {
         let now_us = self.now_us();
         while let Some(message) = self.sink.session.receiver.try_next()? {
-            if let Some(reply) = reply_of(message, &self.sink.session.role)? {
+            let reply = match message {
+                BackendMessage::NoticeResponse(notice) => {
+                    self.sink.reporter.conflicts.notice(*notice)
+                }
+                message => reply_of(message, &self.sink.session.role)?,
+            };
+            if let Some(reply) = reply {
                 let taken = self.worker.reply(reply, now_us, &mut self.sink);
                 taken.map_err(out_of_step)?;
             }

@@ -17,11 +17,14 @@ use walbraid_apply::mapping::Mapped;
 use walbraid_apply::resolver::ReadId;
 use walbraid_apply::scheduler::WorkerId;
 use walbraid_apply::worker::{Order, Peers};
+use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_wire::ConnectOptions;
 
 use crate::config::{Config, application_name};
+use crate::control::conflicts::Inbox;
 use crate::error::{Cause, Failure, in_time};
+use crate::log::ledger::Ledger;
 use crate::metrics::LaneMetrics;
 use crate::subscriber::fence::Ownership;
 use crate::subscriber::locks::Locks;
@@ -35,14 +38,30 @@ use crate::worker::old_values::OldValues;
 /// are short, workers leave that many; without the first nothing could be applied.
 const OTHER_SESSIONS: usize = 3;
 
+/// What workers need to know about the stream's other lanes.
+#[derive(Clone)]
+pub(crate) struct BundleConfig {
+    /// The row id of lane 0.
+    pub(crate) leader_id: i32,
+    /// The bundle's lanes after the first.
+    pub(crate) others: Vec<Ownership>,
+    pub(crate) ledger: Option<Ledger>,
+    /// Whether other engines apply the stream too.
+    pub(crate) has_peers: bool,
+}
+
 /// The lane that a pool applies.
 pub(crate) struct PoolConfig<'a> {
     pub(crate) config: &'a Config,
     pub(crate) number: u32,
     pub(crate) ownership: Ownership,
+    pub(crate) bundle: BundleConfig,
     /// None if the role may not use replication origins.
     pub(crate) origins: Option<LaneOrigins>,
     pub(crate) metrics: &'a LaneMetrics,
+    pub(crate) conflicts: Inbox,
+    /// Workers that leave keep their origins, by which rows are attributed to this stream.
+    pub(crate) keeps_origins: bool,
 }
 
 /// What every worker of a lane is made with.
@@ -56,10 +75,13 @@ struct Plan {
     open_limit: Option<Duration>,
     answer_limit: Option<Duration>,
     ownership: Ownership,
+    bundle: BundleConfig,
     origins: Option<LaneOrigins>,
     on_missing: OnMissing,
     truncate_cascade: bool,
     metrics: LaneMetrics,
+    conflicts: Inbox,
+    keeps_origins: bool,
     peers: Arc<Peers>,
     /// How many there are connections for, where they were short.
     most: usize,
@@ -113,10 +135,13 @@ impl Pool {
                 open_limit: subscriber.open_limit(),
                 answer_limit,
                 ownership: lane.ownership,
+                bundle: lane.bundle,
                 origins: lane.origins,
                 on_missing: lane.config.apply.on_missing,
                 truncate_cascade: lane.config.apply.truncate_cascade,
                 metrics: lane.metrics.clone(),
+                conflicts: lane.conflicts,
+                keeps_origins: lane.keeps_origins,
                 peers: Arc::default(),
                 most: usize::MAX,
             },
@@ -171,24 +196,25 @@ impl Pool {
         let config = WorkerConfig {
             id,
             stream: plan.stream.clone(),
-            lane_id: plan.ownership.lane_id,
+            ledger: plan.bundle.ledger.clone(),
+            lane_id: plan.bundle.leader_id,
             on_missing: plan.on_missing,
             truncate_cascade: plan.truncate_cascade,
             answer_limit: plan.answer_limit,
             metrics: plan.metrics.clone(),
+            conflicts: plan.conflicts.clone(),
             loss: self.loss.clone(),
             peers: Arc::clone(&plan.peers),
         };
         let process_id = session.process_id;
+        self.origins.truncate(id.0);
+        self.origins.extend(session.origin().map(Arc::from));
         let worker = Driver::new(config, session, taken_orders, self.events.clone());
         self.members.push(Member {
             orders,
             process_id,
             task: tokio::spawn(worker.run()),
         });
-        if self.origins.len() == id.0 {
-            self.origins.extend(plan.origin(id.0).map(Arc::from));
-        }
         id
     }
 
@@ -203,7 +229,9 @@ impl Pool {
         if number == Some(worker.0)
             && let Some(member) = self.members.pop()
         {
-            let _ = member.orders.send(Message::Leave);
+            if !self.plan.keeps_origins {
+                let _ = member.orders.send(Message::Leave);
+            }
             self.leaving.push(member.task);
             tracing::debug!(lane = self.plan.lane, worker = worker.0, "releasing worker");
         }
@@ -263,9 +291,19 @@ impl Pool {
 
     /// Gives a worker something to do.
     pub(crate) fn order(&self, worker: WorkerId, order: Order) {
+        if let (Some(ledger), Order::Run { unit, .. }) = (&self.plan.bundle.ledger, &order) {
+            ledger.begin_unit(unit);
+        }
         // A worker that is gone has reported its session lost, or the epoch is ending.
         if let Some(member) = self.members.get(worker.0) {
             let _ = member.orders.send(Message::Order(order));
+        }
+    }
+
+    /// Makes a worker resolve the unique violations of units up to this commit LSN.
+    pub(crate) fn examine_until(&self, worker: WorkerId, commit_lsn: Lsn) {
+        if let Some(member) = self.members.get(worker.0) {
+            let _ = member.orders.send(Message::ExamineUntil(commit_lsn));
         }
     }
 
@@ -353,7 +391,11 @@ impl Plan {
             return Err(Failure::transient(Cause::Resources, kind, message));
         }
         let name = format!("worker {number}");
+        let bundle = &self.bundle;
+        let shared = self.origins.clone().filter(|_| bundle.has_peers);
         let config = SessionConfig {
+            other_lanes: bundle.ledger.is_some().then(|| bundle.others.clone()),
+            shared_origins: shared.map(|origins| (origins, bundle.leader_id)),
             options: self.subscriber.clone(),
             application_name: application_name(&self.stream, self.lane, &name),
             statement_timeout_ms: self.statement_timeout_ms,

@@ -6,6 +6,7 @@ use walbraid_apply::worker::{SourceCommit, Summary};
 
 use crate::control::state::unix_us;
 use crate::metrics::LaneMetrics;
+use crate::worker::conflicts::ConflictReporter;
 
 /// The destinations of one worker's reports.
 pub(super) struct Reporter {
@@ -13,6 +14,7 @@ pub(super) struct Reporter {
     /// The subscriber's `server_version_num`, which decides the wording of conflicts.
     pub(super) server_version: u32,
     pub(super) metrics: LaneMetrics,
+    pub(super) conflicts: ConflictReporter,
     pub(super) events: mpsc::UnboundedSender<Event>,
 }
 
@@ -22,7 +24,8 @@ impl Reporter {
         let _ = self.events.send(event);
     }
 
-    pub(super) fn applied(&self, summary: &Summary) {
+    pub(super) fn applied(&mut self, summary: &Summary) {
+        self.conflicts.applied(summary, &self.stream, &self.metrics);
         self.count(summary);
         self.warn(summary);
     }

@@ -9,9 +9,12 @@ use walbraid_apply::event::Event;
 use walbraid_apply::failure::Place;
 use walbraid_apply::statement::Statement;
 use walbraid_apply::unit::{Ending, UnitId};
-use walbraid_apply::worker::{Prepared, Sink, StoreRequest, Summary};
+use walbraid_apply::worker::{MissingRow, Prepared, Sink, StoreRequest, Summary};
+use walbraid_schemas::chain::Position;
+use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Format;
 
+use crate::log::ledger::Ledger;
 use crate::prepared::statements::Statements;
 use crate::subscriber::session::{BEGIN, COMMIT, PROGRESS, PRUNE, Session, commit_time};
 use crate::worker::reporter::Reporter;
@@ -30,6 +33,8 @@ pub(super) struct SessionSink {
     pub(super) session: Session,
     pub(super) reporter: Reporter,
     lane_id: i32,
+    /// Set in a merged bundle.
+    ledger: Option<Ledger>,
     /// Scratch space, kept to avoid an allocation for each statement.
     copy_lines: Vec<u8>,
     formats: Vec<Format>,
@@ -41,9 +46,36 @@ impl SessionSink {
             session,
             reporter,
             lane_id,
+            ledger: None,
             copy_lines: Vec::new(),
             formats: Vec::new(),
         }
+    }
+
+    pub(super) fn with_ledger(self, ledger: Option<Ledger>) -> Self {
+        Self { ledger, ..self }
+    }
+
+    /// Inserts a progress row for each lane of a unit.
+    fn merged_progress(&mut self, ending: &Ending, rows: &[(i32, Position)]) {
+        use Format::{Binary, Text};
+        let formats = [Binary, Binary, Text, Text, Text, Text];
+        let mut bind = self.session.sender.bind_with(PROGRESS, &formats);
+        bind.value(&ending.end_lsn.0.to_be_bytes());
+        bind.value(&commit_time(ending.commit_time_us));
+        let mut array = |column: fn(&(i32, Position)) -> String| {
+            let values: Vec<String> = rows.iter().map(column).collect();
+            bind.value(format!("{{{}}}", values.join(",")).as_bytes());
+        };
+        array(|(lane_id, _)| lane_id.to_string());
+        array(|(_, position)| position.end_lsn.to_string());
+        array(|(_, position)| position.claim_offset.to_string());
+        array(|(_, position)| match position.options_hash {
+            Some(hash) => hash.to_string(),
+            None => "NULL".to_owned(),
+        });
+        bind.finish();
+        self.session.sender.execute(0);
     }
 
     /// Executes a prepared statement that has no parameters.
@@ -158,6 +190,10 @@ impl Sink for SessionSink {
     }
 
     fn progress(&mut self, ending: &Ending) {
+        if let Some(ledger) = &self.ledger {
+            let rows = ledger.progress_rows(ending.last_offset);
+            return self.merged_progress(ending, &rows);
+        }
         let position = &ending.position;
         let mut bind = self.session.sender.bind_with(PROGRESS, &[Format::Binary]);
         bind.value(&ending.end_lsn.0.to_be_bytes());
@@ -195,6 +231,15 @@ impl Sink for SessionSink {
 
     fn is_full(&self) -> bool {
         self.session.sender.pending_bytes() >= BURST_BYTES
+    }
+
+    fn unresolved(&mut self, row: &MissingRow) {
+        let inbox = &self.reporter.conflicts.inbox;
+        inbox.unresolved(row.commit_lsn, row.conflict, row.record.clone());
+    }
+
+    fn feedback(&mut self, commit_lsn: Lsn, content: &[u8]) {
+        self.reporter.conflicts.inbox.feedback(commit_lsn, content);
     }
 
     fn event(&mut self, event: Event) {

@@ -26,6 +26,8 @@ use crate::log::Log;
 
 /// Where the stream of every test starts.
 pub(crate) const START: Lsn = Lsn(0x100_0000);
+/// A PREPARE that ends here must be in the store. One at or before the start is part of a copy.
+pub(crate) const AFTER_START: Lsn = Lsn(START.0 + 1);
 
 /// A Kafka in this process.
 pub(crate) type Cluster = MockCluster<'static, DefaultProducerContext>;

@@ -196,8 +196,13 @@ impl Log {
             Some(_) => LinkKind::RollbackPrepared,
             None => LinkKind::CommitPrepared,
         };
-        self.end(kind, gid, xid, rolled_back.unwrap_or(Lsn(1)))
-            .await
+        self.end(
+            kind,
+            gid,
+            xid,
+            rolled_back.unwrap_or(crate::bed::AFTER_START),
+        )
+        .await
     }
 
     /// The end of a prepared transaction, whose writer saw the PREPARE end there, or none.

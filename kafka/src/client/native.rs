@@ -9,8 +9,8 @@ use std::ffi::{CStr, CString};
 
 use rdkafka::admin::AdminClient;
 use rdkafka::client::Client;
-use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
-use rdkafka::producer::{Producer, ProducerContext, ThreadedProducer};
+use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext, StreamConsumer};
+use rdkafka::producer::{FutureProducer, Producer, ProducerContext, ThreadedProducer};
 use rdkafka::types::RDKafkaRespErr;
 use rdkafka::{ClientContext, bindings};
 
@@ -37,6 +37,18 @@ impl<C: ProducerContext + 'static> Handle for ThreadedProducer<C> {
 impl<C: ClientContext + 'static> Handle for AdminClient<C> {
     fn handle(&self) -> &Client<impl ClientContext> {
         self.inner()
+    }
+}
+
+impl<C: ConsumerContext + 'static> Handle for StreamConsumer<C> {
+    fn handle(&self) -> &Client<impl ClientContext> {
+        self.client()
+    }
+}
+
+impl<C: ClientContext + 'static> Handle for FutureProducer<C> {
+    fn handle(&self) -> &Client<impl ClientContext> {
+        self.client()
     }
 }
 

@@ -31,6 +31,8 @@ pub struct SchemaScan {
     config: ClientConfig,
     topic: String,
     partition: i32,
+    /// Searched in turn if `partition` has no copy.
+    others: Vec<i32>,
 }
 
 impl SchemaScan {
@@ -41,7 +43,14 @@ impl SchemaScan {
             config,
             topic: topic.to_owned(),
             partition,
+            others: Vec::new(),
         }
+    }
+
+    /// Also searches these partitions.
+    pub fn or_in(mut self, partitions: impl IntoIterator<Item = i32>) -> Self {
+        self.others.extend(partitions);
+        self
     }
 
     /// Searches for `fingerprint` around offset `near`, and returns every table seen on the way.
@@ -49,10 +58,26 @@ impl SchemaScan {
     pub async fn find(&self, fingerprint: i64, near: i64) -> Result<Collector, Error> {
         let (scan, cancel) = (self.clone(), CancellationToken::new());
         let _guard = cancel.clone().drop_guard();
-        tokio::task::spawn_blocking(move || scan.search(fingerprint, near, &cancel))
+        tokio::task::spawn_blocking(move || scan.search_all(fingerprint, near, &cancel))
             .await
             .map_err(|error| Stop::new(StopKind::Internal, format!("schema search: {error}")))?
             .map_err(|error| classify_call(&error, Some(&self.topic)))
+    }
+
+    fn search_all(
+        mut self,
+        wanted: i64,
+        near: i64,
+        cancel: &CancellationToken,
+    ) -> KafkaResult<Collector> {
+        loop {
+            let found = self.search(wanted, near, cancel)?;
+            let is_done = found.get(wanted).is_some() || cancel.is_cancelled();
+            match self.others.pop().filter(|_| !is_done) {
+                Some(next) => self.partition = next,
+                None => return Ok(found),
+            }
+        }
     }
 
     fn search(&self, wanted: i64, near: i64, cancel: &CancellationToken) -> KafkaResult<Collector> {

@@ -71,6 +71,13 @@ impl Encoder {
         }
     }
 
+    /// Like [`Encoder::new`], and leaves room in each record for its lane information.
+    pub fn for_lanes(record_bytes_max: usize) -> Self {
+        let mut encoder = Self::new(record_bytes_max);
+        encoder.record_bytes_max -= walbraid_schemas::lanes::INFO_BYTES_MAX;
+        encoder
+    }
+
     /// Says under which schema the rows of a shape travel.
     pub fn register(&mut self, relation: &Relation, table: TableRef) {
         self.tables.register(relation, table);

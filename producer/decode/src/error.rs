@@ -180,7 +180,7 @@ impl Undecodable {
             Self::LeftOut { .. } => Some(
                 "An UPDATE brought the row into the publication's row filter. With REPLICA \
                  IDENTITY FULL, unchanged TOASTed values are sent too. To get past this change, \
-                 recreate the stream: see docs/recovery.md.",
+                 run \"walbraid resync --all\".",
             ),
             _ => None,
         }

@@ -12,6 +12,8 @@
 //!    what of them the caller has to keep ([`kept`]), and takes it back when it is.
 //! 4. [`encoder`]: events to [`walbraid_schemas::Part`]s that fit into records of a given size.
 //!
+//! For a stream with several lanes, [`route`] assigns those parts to lanes.
+//!
 //! What is refused is refused by name ([`error::Undecodable`]); nothing is ever skipped, because a
 //! message that was skipped is a row that is missing on the subscriber. Only walbraid's own tables,
 //! in the schema `walbraid` of a publisher that is a subscriber too, stay where they are.
@@ -24,6 +26,7 @@ pub mod decoder;
 pub mod encoder;
 pub mod error;
 mod pgoutput;
+pub mod route;
 
 pub use assembler::Assembler;
 pub use assembler::event::{

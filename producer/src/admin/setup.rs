@@ -3,7 +3,8 @@
 //! Owns the first record of a new incarnation. It is written when the slot has just been made: no
 //! link ends up to the slot's consistent point, and what follows it is the log.
 
-use walbraid_schemas::envelope::NO_CLAIM;
+use walbraid_schemas::envelope::{NO_CLAIM, Version};
+use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::{Envelope, Incarnation, Lsn, Stop, StopKind};
 
 use crate::config::{Config, Options, RegistryOptions};
@@ -71,7 +72,7 @@ pub async fn log_start(config: &Config, incarnation: Incarnation) -> Result<Lsn,
     }
 }
 
-async fn first_record(
+pub(super) async fn first_record(
     reader: &LaneReader,
     incarnation: Incarnation,
 ) -> Result<Option<Envelope>, Failure> {
@@ -113,7 +114,10 @@ async fn write(
         return Err(stop.into());
     }
     let registry = SchemaRegistry::new(config, &options.registry)?;
-    let terms = Terms::new(config, life, registry.envelope().await?);
+    let lanes = options.lane_count(kafka);
+    let version = if lanes > 1 { Version::V2 } else { Version::V1 };
+    let mut terms = Terms::new(config, life, registry.envelope_of(version).await?);
+    terms.layout = (lanes > 1).then(|| Layout::first(lanes, consistent_point));
     let record_bytes_max = topic.unwrap_or_default().record_bytes_max(limits);
     let client = properties::producer(kafka, limits, record_bytes_max)?;
     let mut writer = Writer::new(&client, &kafka.topic, kafka.lane)

@@ -90,6 +90,8 @@ pub(crate) struct Log<'a> {
     pub claim: Option<&'a Claim>,
     /// How far it reaches, if the claim before this one ended with all of it confirmed.
     pub settled: Option<Lsn>,
+    /// The claim uses earlier publications, which may have been dropped since.
+    pub is_draining: bool,
 }
 
 /// Takes the slot.
@@ -231,7 +233,9 @@ impl Opening<'_> {
         let found = publication::existing(self.sql, &facts, names)
             .await
             .map_err(failed)?;
-        if let Some(stop) = publication::unpublished(names, &found) {
+        if let Some(stop) = publication::unpublished(names, &found)
+            && !self.log.is_draining
+        {
             return Err(stop.into());
         }
         if facts.wal_sender_timeout_ms == 0 {
@@ -391,7 +395,12 @@ impl Opening<'_> {
             Ok::<_, Error>((slot, facts::wal_end(self.sql).await?))
         };
         let (slot, wal_end) = asked.await.map_err(|error| error::publisher(&error))?;
-        let held = slot.filter(|slot| slot.active_pid == Some(pid));
+        // A draining walsender may already have failed at a dropped publication. What it sent
+        // before that is still needed to close the lanes.
+        let held = slot.filter(|slot| {
+            slot.active_pid
+                .map_or(self.log.is_draining, |own| own == pid)
+        });
         match held.and_then(|slot| Some((slot.confirmed_flush_lsn?, slot))) {
             Some((confirmed, slot)) => Ok((slot, confirmed, wal_end)),
             None => Err(self.slot_taken()),

@@ -3,8 +3,10 @@
 //! A producer runs this before it writes a claim, and `setup` and `check` run it to report what
 //! `produce` would refuse. It writes nothing and does not take the slot.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_wire::replication::SystemIdentity;
 
@@ -13,6 +15,7 @@ use crate::error::{self, Failure};
 use crate::hints::BEGIN_ANEW;
 use crate::log::last_claim::{self, Before};
 use crate::log::reader::LaneReader;
+use crate::log::survey::Survey;
 use crate::log::tail;
 use crate::metrics::Cause;
 use crate::source::connect::{self, Timelines};
@@ -66,12 +69,25 @@ async fn compare(config: &Config, options: &Options, reader: &LaneReader) -> Res
     };
     let before = last_claim::read(reader, config, options.resume.as_ref()).await?;
     let (identity, timelines) = identify(config, before.timeline).await?;
-    let slot = SlotPosition {
+    let mut slot = SlotPosition {
         config,
         system_identifier: &identity.system_identifier,
         confirmed,
         timelines: &timelines,
     };
+    let mut survey = Survey::new(before.incarnation);
+    if reader.partitions().await? > 1 {
+        survey.refresh(reader).await?;
+    }
+    if let Some((layout, _)) = survey.layout() {
+        survey.lanes(&config.kafka.topic)?;
+        slot.confirmed = confirmed.max(layout.since_lsn);
+        let resume = options.resume.as_ref();
+        return slot
+            .locate_lanes(reader, &before, resume, &mut survey, layout)
+            .await
+            .map(drop);
+    }
     let end = reader.offsets().await?.end;
     slot.locate(reader, &before, end).await.map(drop)
 }
@@ -135,6 +151,46 @@ impl SlotPosition<'_> {
             Err(stop) if before.claim.is_none() => Err(slot::or_another(stop).into()),
             Err(stop) => Err(stop.into()),
         }
+    }
+
+    /// Finds the slot in every lane of `layout`. `None` stands for a lane that the layout added,
+    /// and that has no start heartbeat yet.
+    pub(crate) async fn locate_lanes(
+        &self,
+        reader: &LaneReader,
+        before: &Before,
+        resume: Option<&Arc<dyn ResumeSource>>,
+        survey: &mut Survey,
+        layout: Layout,
+    ) -> Result<Vec<Option<Location>>, Failure> {
+        survey.reach(reader, self.confirmed).await?;
+        let (mut config, mut before) = (self.config.clone(), before.clone());
+        let mut locations = Vec::new();
+        for lane in 0..layout.lanes {
+            let reader = survey.reader(reader, lane);
+            let offsets = reader.offsets().await?;
+            let is_empty = survey.newest(lane).is_none();
+            if is_empty && lane > 0 && layout.epoch > 0 && self.confirmed == layout.since_lsn {
+                locations.push(None);
+                continue;
+            }
+            config.kafka.lane = lane.cast_signed();
+            before.expired = resume.filter(|_| is_empty && offsets.start > 0).cloned();
+            let position = SlotPosition {
+                config: &config,
+                system_identifier: self.system_identifier,
+                confirmed: self.confirmed,
+                timelines: self.timelines,
+            };
+            match position.locate(&reader, &before, offsets.end).await {
+                Err(Failure::Definite(mut stop)) if lane > 0 => {
+                    stop.message = format!("lane {lane}: {}", stop.message);
+                    return Err(stop.into());
+                }
+                location => locations.push(Some(location?)),
+            }
+        }
+        Ok(locations)
     }
 
     /// The topic has expired. Nothing is lost if the subscriber has read as far as the slot.

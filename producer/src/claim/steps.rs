@@ -14,7 +14,8 @@ use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 use walbraid_kafka::registry::RegistryOptions;
 use walbraid_schemas::envelope::NO_CLAIM;
-use walbraid_schemas::{Lsn, Stop, chain};
+use walbraid_schemas::lanes::LANES_MAX;
+use walbraid_schemas::{Lsn, Stop, StopKind, chain};
 
 use crate::claim::ownership::Claimant;
 use crate::claim::session::Session;
@@ -26,8 +27,9 @@ use crate::log::notice;
 use crate::log::properties;
 use crate::log::publish::Writer;
 use crate::log::reader::LaneReader;
-use crate::log::record::{self, Life, Terms};
+use crate::log::record::{self, Life, Opened, Terms};
 use crate::log::registry::SchemaRegistry;
+use crate::log::survey;
 use crate::log::topic::{self, Topic};
 use crate::metrics::{Metrics, State};
 
@@ -38,6 +40,8 @@ pub(crate) struct Preflight {
     pub envelope_schema_id: i32,
     pub reader: Arc<LaneReader>,
     pub before: Before,
+    /// The newest record is known to be that of a single lane.
+    pub is_version_1: bool,
 }
 
 /// A claim that Kafka acknowledged. It is known as soon as it is written: whatever fails behind it,
@@ -51,9 +55,11 @@ pub(crate) struct Claimed {
 pub(crate) struct Placed {
     pub terms: Terms,
     pub writer: Writer,
-    pub claim_offset: i64,
-    pub claim_number: i64,
-    pub previous_end_lsn: Lsn,
+    pub lanes: Vec<Opened>,
+    /// Every link that ends at or below this LSN is in the topic.
+    pub confirmed: Lsn,
+    /// No earlier producer has written beyond this LSN.
+    pub horizon: Lsn,
 }
 
 /// The context that the steps share.
@@ -68,7 +74,15 @@ impl Steps<'_> {
     pub(crate) async fn preflight(&self, options: &RegistryOptions) -> Result<Preflight, Failure> {
         let kafka = &self.config.kafka;
         let topic = topic::look(kafka).await?;
-        if let Some(stop) = topic::unfit(topic.as_ref(), kafka, &self.config.limits) {
+        let unfit = match self.options.lane_count(kafka) {
+            1 => topic::unfit,
+            2..=LANES_MAX => topic::unfit_to_grow,
+            _ => {
+                let message = format!("a stream can have at most {LANES_MAX} lanes");
+                return Err(Stop::new(StopKind::Usage, message).into());
+            }
+        };
+        if let Some(stop) = unfit(topic.as_ref(), kafka, &self.config.limits) {
             return Err(stop.into());
         }
         let registry = Arc::new(SchemaRegistry::new(self.config, options)?);
@@ -76,6 +90,7 @@ impl Steps<'_> {
         let reader = Arc::new(LaneReader::new(kafka)?);
         let mut before =
             last_claim::read(&reader, self.config, self.options.resume.as_ref()).await?;
+        let is_version_1 = before.envelope_schema_id == envelope_schema_id;
         before.envelope_schema_id = envelope_schema_id;
         let topic = topic.unwrap_or_default();
         Ok(Preflight {
@@ -84,6 +99,7 @@ impl Steps<'_> {
             envelope_schema_id,
             reader,
             before,
+            is_version_1,
         })
     }
 
@@ -109,9 +125,14 @@ impl Steps<'_> {
         Ok(Placed {
             terms,
             writer,
-            claim_offset,
-            claim_number,
-            previous_end_lsn,
+            lanes: vec![Opened {
+                last_offset: claim_offset,
+                seq: 0,
+                claim_number,
+                previous_end_lsn,
+            }],
+            confirmed: session.confirmed,
+            horizon: session.timelines.wal_end,
         })
     }
 
@@ -135,20 +156,7 @@ impl Steps<'_> {
         let end = reader.offsets().await?.end;
         let mut location = position.locate(reader, before, end).await?;
         let slot = &self.config.publisher.slot;
-        let claimant = Claimant {
-            options: &session.options,
-            system_identifier: &session.system_identifier,
-            database: &session.facts.database,
-            slot,
-            confirmed_lsn: session.confirmed,
-            two_phase_lsn: session.two_phase_lsn,
-            last_generation: preflight
-                .before
-                .claim
-                .as_ref()
-                .map_or(0, |claim| claim.generation),
-        };
-        let claim = claimant.claim(rand::random());
+        let claim = self.claimant(preflight, session).claim(rand::random());
         let claim_offset = record::write_claim(terms, writer, claim).await?;
         let claimed = claimed.insert(Claimed {
             number: chain::claim_number(claim_offset, location.highest_claim),
@@ -167,14 +175,31 @@ impl Steps<'_> {
         Ok((claim_offset, claimed.number, location.previous_end_lsn))
     }
 
-    fn writer(&self, topic: &Topic) -> Result<Writer, Failure> {
+    pub(super) fn claimant<'a>(
+        &'a self,
+        preflight: &Preflight,
+        session: &'a Session,
+    ) -> Claimant<'a> {
+        let last = preflight.before.claim.as_ref();
+        Claimant {
+            options: &session.options,
+            system_identifier: &session.system_identifier,
+            database: &session.facts.database,
+            slot: &self.config.publisher.slot,
+            confirmed_lsn: session.confirmed,
+            two_phase_lsn: session.two_phase_lsn,
+            last_generation: last.map_or(0, |claim| claim.generation),
+        }
+    }
+
+    pub(super) fn writer(&self, topic: &Topic) -> Result<Writer, Failure> {
         let Config { kafka, limits, .. } = self.config;
         let config = properties::producer(kafka, limits, topic.record_bytes_max(limits))?;
         Writer::new(&config, &kafka.topic, kafka.lane)
             .map_err(|error| error::kafka_call(&error, &kafka.topic))
     }
 
-    fn terms(&self, preflight: &Preflight, session: &Session) -> Terms {
+    pub(super) fn terms(&self, preflight: &Preflight, session: &Session) -> Terms {
         let life = Life {
             incarnation: preflight.before.incarnation,
             timeline: session.timelines.current,
@@ -229,13 +254,11 @@ impl Steps<'_> {
             tokio::time::timeout(notice::TIME, last_claim::read(&reader, self.config, None)).await;
         reader.close().await;
         if let (Ok(Ok(before)), Ok(writer)) = (before, self.writer(&Topic::default())) {
-            notice::write(
-                &self.terms_before(&before),
-                writer,
-                before.claim_offset,
-                stop,
-            )
-            .await;
+            // The schema id is that of the newest record, so the version must be too.
+            let layout = tokio::time::timeout(notice::TIME, survey::layout(&self.config.kafka));
+            let mut terms = self.terms_before(&before);
+            terms.layout = layout.await.ok().and_then(Result::ok).flatten();
+            notice::write(&terms, writer, before.claim_offset, stop).await;
         }
     }
 

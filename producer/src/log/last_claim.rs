@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use walbraid_schemas::envelope::NO_CLAIM;
+use walbraid_schemas::notice::SET_UP_OR_RESYNC;
 use walbraid_schemas::{Body, Claim, Incarnation, Stop, StopKind};
 
 use crate::config::{Config, Kafka, ResumePoint, ResumeSource};
@@ -149,7 +150,7 @@ fn without_record(config: &Config, offsets: &Range<i64>) -> Stop {
     };
     Stop::new(kind, message)
         .detail("The first record of a lane is written when the slot is created.")
-        .hint("Run \"walbraid setup\".")
+        .hint(SET_UP_OR_RESYNC)
 }
 
 /// The stop for a lane that serves another stream, if its records' key names one.
@@ -195,10 +196,9 @@ pub(crate) fn other_source(
         return Some(
             Stop::new(StopKind::Timeline, message)
                 .detail("This is a different server, or it was reinitialized or upgraded.")
-                .hint(
-                    "Connect to the original publisher, or recreate the stream: see \
-                     docs/recovery.md.",
-                ),
+                .hint(format!(
+                    "Check \"publisher.url\". If it is correct: {BEGIN_ANEW}"
+                )),
         );
     }
     if written_from != slot {
@@ -209,10 +209,7 @@ pub(crate) fn other_source(
         return Some(
             Stop::new(StopKind::Usage, message)
                 .detail("A different slot has a different WAL position, which would leave a gap.")
-                .hint(
-                    "Restore the previous \"publisher.slot\", or recreate the stream: see \
-                     docs/recovery.md.",
-                ),
+                .hint("Restore the previous \"publisher.slot\". Another name needs a new stream."),
         );
     }
     None

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use walbraid_schemas::{Envelope, Incarnation, headers};
+use walbraid_schemas::{Body, Envelope, Incarnation, headers};
 
 /// What a sample of records shows about one incarnation.
 #[derive(Debug)]
@@ -10,6 +10,8 @@ struct Candidate {
     incarnation: Incarnation,
     /// No key names a stream other than the expected one.
     has_name: bool,
+    /// It has more than notices, which a producer can still write after it was replaced.
+    has_chain: bool,
     /// A record's offset follows from its claim, so it was written here and not copied.
     is_original: bool,
     records: usize,
@@ -42,6 +44,7 @@ impl Sample {
             self.candidates.push(Candidate {
                 incarnation,
                 has_name: true,
+                has_chain: false,
                 is_original: false,
                 records: 0,
                 first_offset: offset,
@@ -55,6 +58,7 @@ impl Sample {
         }
         candidate.is_original |=
             offset == 0 || record.claim_offset.checked_add(record.seq) == Some(offset);
+        candidate.has_chain |= !matches!(record.body, Body::Notice(_));
         candidate.records += 1;
         candidate.first_offset = candidate.first_offset.min(offset);
     }
@@ -69,6 +73,7 @@ impl Sample {
         let rank = |one: &&Candidate| {
             (
                 one.has_name,
+                one.has_chain,
                 one.is_original,
                 one.records > 1,
                 Reverse(one.first_offset),

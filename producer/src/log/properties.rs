@@ -271,6 +271,7 @@ pub(crate) fn reader(kafka: &Kafka) -> Result<ClientConfig, Stop> {
         .set("allow.auto.create.topics", "false")
         .set("isolation.level", "read_uncommitted")
         .set("fetch.wait.max.ms", "100")
+        .set("fetch.queue.backoff.ms", "10")
         .set("queued.max.messages.kbytes", "8192");
     Ok(config)
 }

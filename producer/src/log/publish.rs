@@ -31,6 +31,8 @@ pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) enum Report {
     /// Kafka acknowledged a record.
     Acknowledged {
+        /// The record's lane.
+        lane: u32,
         /// The record's sequence number.
         sequence: u64,
         /// Its offset, unless the broker had it already.
@@ -65,6 +67,8 @@ pub(crate) enum Unsent {
 
 /// A record ready for the log.
 pub(crate) struct Record<'a> {
+    /// The lane, counted from the writer's first partition.
+    pub lane: u32,
     /// Stream and incarnation.
     pub key: &'a [u8],
     /// The headers.
@@ -91,8 +95,10 @@ impl Writer {
             sender,
             closing: Arc::clone(&closing),
             counted: AtomicI64::new(-1),
+            first_partition: lane,
         };
-        let producer = client::create(config, context)?;
+        let producer: Arc<ThreadedProducer<Reports>> = client::create(config, context)?;
+        client::prompt_producer_id(&producer, topic);
         Ok(Writer {
             producer,
             topic: topic.to_owned(),
@@ -106,7 +112,7 @@ impl Writer {
     pub(crate) fn send(&self, sequence: u64, record: Record<'_>) -> Result<(), Unsent> {
         let base: BaseRecord<'_, [u8], [u8], usize> =
             BaseRecord::with_opaque_to(&self.topic, sequence as usize)
-                .partition(self.lane)
+                .partition(self.lane + record.lane.cast_signed())
                 .key(record.key)
                 .headers(record.headers)
                 .payload(record.payload);
@@ -175,6 +181,7 @@ struct Reports {
     closing: Arc<AtomicBool>,
     /// What the client would give as the next offset of a batch that has none; -1 in any other.
     counted: AtomicI64,
+    first_partition: i32,
 }
 
 impl Reports {
@@ -218,6 +225,7 @@ impl ProducerContext for Reports {
     fn delivery(&self, result: &DeliveryResult<'_>, sequence: usize) {
         self.pass(match result {
             Ok(message) => Report::Acknowledged {
+                lane: message.partition().abs_diff(self.first_partition),
                 sequence: sequence as u64,
                 offset: self.offset(message.offset()),
             },
@@ -283,6 +291,7 @@ mod tests {
             for sequence in 0..RECORDS {
                 let headers = OwnedHeaders::new();
                 let record = Record {
+                    lane: 0,
                     key: b"k",
                     headers,
                     payload: b"payload",
@@ -298,7 +307,9 @@ mod tests {
         let mut offsets = BTreeMap::new();
         while (offsets.len() as u64) < RECORDS {
             match writer.report().await {
-                Report::Acknowledged { sequence, offset } => {
+                Report::Acknowledged {
+                    sequence, offset, ..
+                } => {
                     assert!(offsets.insert(sequence, offset).is_none());
                 }
                 Report::Failed(code) => return (offsets.into_values().collect(), Some(code)),

@@ -8,6 +8,7 @@
 //! that are no envelope are passed over: the reader of the log stops by name at those that have a
 //! stream's key, the writer only needs its own.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,8 +19,9 @@ use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{BorrowedMessage, Headers, Message};
 use rdkafka::{Offset, TopicPartitionList};
-use walbraid_kafka::client::{self, Probe};
+use walbraid_kafka::client::{self, Client, Probe};
 use walbraid_kafka::topic::watermarks;
+use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::{Body, Envelope, Lsn, Stop, StopKind, envelope, frame, headers};
 
 use crate::config::Kafka;
@@ -29,7 +31,7 @@ use crate::log::properties;
 use crate::log::publish::CLOSE_TIMEOUT;
 
 /// Without a record for so long, the read of a producer has failed.
-const READ_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a question about the topic waits.
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(100);
@@ -43,12 +45,29 @@ const OLDEST_RECORDS: i64 = 8;
 
 /// Reads one lane.
 pub(crate) struct LaneReader {
-    consumer: Arc<Probe>,
+    consumer: Client<Probe>,
     topic: String,
     lane: i32,
     patience: Duration,
     /// Held by who reads: there is one assignment.
     reading: Arc<Mutex<()>>,
+    /// Answers the reads that it covers.
+    window: Option<Arc<Window>>,
+}
+
+/// A record without its rows.
+#[derive(Debug, Clone)]
+pub(crate) struct Skimmed {
+    pub found: Found,
+    pub info: Option<LaneInfo>,
+}
+
+/// The offsets of a lane at one moment, and its records from offset `from` to the end.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Window {
+    pub offsets: Range<i64>,
+    pub from: i64,
+    pub records: Vec<Skimmed>,
 }
 
 /// A record of the lane.
@@ -118,30 +137,61 @@ pub async fn inspect_within(kafka: &Kafka, patience: Duration) -> Result<LaneEnd
 impl LaneReader {
     pub(crate) fn new(kafka: &Kafka) -> Result<LaneReader, Failure> {
         Ok(LaneReader {
-            consumer: properties::probe(kafka)?,
+            consumer: properties::probe(kafka)?.into(),
             topic: kafka.topic.clone(),
             lane: kafka.lane,
             patience: READ_TIMEOUT,
             reading: Arc::default(),
+            window: None,
         })
+    }
+
+    /// Sets how long Kafka has for each response.
+    pub(crate) fn within(mut self, patience: Duration) -> LaneReader {
+        self.patience = patience;
+        self
+    }
+
+    /// A reader of another partition that shares this one's client.
+    pub(crate) fn for_lane(&self, lane: u32, window: Option<Arc<Window>>) -> LaneReader {
+        LaneReader {
+            consumer: Arc::clone(&self.consumer).into(),
+            topic: self.topic.clone(),
+            lane: lane.cast_signed(),
+            patience: self.patience,
+            reading: Arc::clone(&self.reading),
+            window,
+        }
     }
 
     /// Whether Kafka knows the topic; fails when it does not answer. The client is not polled for
     /// the reason: a caller that lost interest may be reading with it by then.
     pub(crate) async fn is_there(&self) -> Result<bool, Failure> {
+        Ok(self.partitions_within(QUESTION_TIMEOUT).await? > 0)
+    }
+
+    /// The number of the topic's partitions; 0 if Kafka does not know it.
+    pub(crate) async fn partitions(&self) -> Result<u32, Failure> {
+        self.partitions_within(self.patience).await
+    }
+
+    pub(crate) async fn partitions_within(&self, timeout: Duration) -> Result<u32, Failure> {
         let topic = self.topic.clone();
         self.blocking(move |consumer, _| {
             let metadata = consumer
-                .fetch_metadata(Some(&topic), QUESTION_TIMEOUT)
+                .fetch_metadata(Some(&topic), timeout)
                 .map_err(|error| error::kafka_call(&error, &topic))?;
             let found = metadata.topics().iter().find(|one| one.name() == topic);
-            Ok(found.is_some_and(|one| !one.partitions().is_empty()))
+            Ok(found.map_or(0, |one| one.partitions().len() as u32))
         })
         .await?
     }
 
     /// The offsets that the lane holds.
     pub(crate) async fn offsets(&self) -> Result<Range<i64>, Failure> {
+        if let Some(window) = &self.window {
+            return Ok(window.offsets.clone());
+        }
         let (topic, lane, patience) = (self.topic.clone(), self.lane, self.patience);
         let (low, high) = self
             .blocking(move |consumer, _| {
@@ -204,13 +254,54 @@ impl LaneReader {
     pub(crate) async fn fold<S: Send + 'static>(
         &self,
         range: Range<i64>,
-        gathered: S,
+        mut gathered: S,
         each: impl Fn(&mut S, Found) + Send + 'static,
     ) -> Result<S, Failure> {
-        if range.is_empty() {
+        if let Some(window) = &self.window
+            && window.from <= range.start
+            && range.end <= window.offsets.end
+        {
+            let records = window.records.iter().map(|one| &one.found);
+            for found in records.filter(|found| range.contains(&found.offset)) {
+                each(&mut gathered, found.clone());
+            }
             return Ok(gathered);
         }
-        let (topic, lane, patience) = (self.topic.clone(), self.lane, self.patience);
+        let each = move |gathered: &mut S, _, found, _| each(gathered, found);
+        self.read([(self.lane, range)].into(), gathered, each).await
+    }
+
+    /// Reads a range of each of several partitions at once, and discards the rows.
+    pub(crate) async fn skim(
+        &self,
+        ranges: &[(u32, Range<i64>)],
+    ) -> Result<BTreeMap<u32, Vec<Skimmed>>, Failure> {
+        let keep = |all: &mut BTreeMap<u32, Vec<Skimmed>>, lane: i32, mut found: Found, info| {
+            if let Body::Part(part) = &mut found.envelope.body {
+                (part.changes, part.fragment) = (Vec::new(), None);
+            }
+            all.entry(lane.unsigned_abs())
+                .or_default()
+                .push(Skimmed { found, info });
+        };
+        let ranges = ranges
+            .iter()
+            .map(|(lane, range)| (lane.cast_signed(), range.clone()))
+            .collect();
+        self.read(ranges, BTreeMap::new(), keep).await
+    }
+
+    async fn read<S: Send + 'static>(
+        &self,
+        mut ranges: BTreeMap<i32, Range<i64>>,
+        mut gathered: S,
+        each: impl Fn(&mut S, i32, Found, Option<LaneInfo>) + Send + 'static,
+    ) -> Result<S, Failure> {
+        ranges.retain(|_, range| range.start < range.end);
+        if ranges.is_empty() {
+            return Ok(gathered);
+        }
+        let (topic, patience) = (self.topic.clone(), self.patience);
         let reading = Arc::clone(&self.reading);
         self.blocking(move |consumer, cancelled| {
             // One that nobody waits for any more ends soon, and takes its assignment away.
@@ -219,11 +310,11 @@ impl LaneReader {
                 consumer,
                 cancelled,
                 topic: &topic,
-                lane,
-                range,
+                ranges,
                 patience,
             };
-            read.run(gathered, each)
+            read.run(|lane, found, info| each(&mut gathered, lane, found, info))?;
+            Ok(gathered)
         })
         .await?
     }
@@ -268,56 +359,57 @@ struct Read<'a> {
     consumer: &'a Probe,
     cancelled: &'a AtomicBool,
     topic: &'a str,
-    lane: i32,
-    range: Range<i64>,
+    /// What is left to read, by partition.
+    ranges: BTreeMap<i32, Range<i64>>,
     patience: Duration,
 }
 
 impl Read<'_> {
-    fn run<S>(self, mut gathered: S, each: impl Fn(&mut S, Found)) -> Result<S, Failure> {
-        let failed = |error: KafkaError| error::kafka_call(&error, self.topic);
+    fn run(mut self, each: impl FnMut(i32, Found, Option<LaneInfo>)) -> Result<(), Failure> {
+        let topic = self.topic;
+        let failed = |error: KafkaError| error::kafka_call(&error, topic);
         let mut assignment = TopicPartitionList::new();
-        assignment
-            .add_partition_offset(self.topic, self.lane, Offset::Offset(self.range.start))
-            .map_err(failed)?;
+        for (lane, range) in &self.ranges {
+            assignment
+                .add_partition_offset(topic, *lane, Offset::Offset(range.start))
+                .map_err(failed)?;
+        }
         self.consumer.assign(&assignment).map_err(failed)?;
-        let result = self.records(&mut gathered, each);
+        let result = self.records(each);
         self.consumer.unassign().map_err(failed)?;
-        result.map(|()| gathered)
+        result
     }
 
-    fn records<S>(&self, gathered: &mut S, each: impl Fn(&mut S, Found)) -> Result<(), Failure> {
+    fn records(
+        &mut self,
+        mut each: impl FnMut(i32, Found, Option<LaneInfo>),
+    ) -> Result<(), Failure> {
         let mut heard = Instant::now();
         while !self.cancelled.load(Ordering::Relaxed) {
             match self.consumer.poll(POLL) {
+                Some(Ok(message)) if !self.ranges.contains_key(&message.partition()) => {}
                 Some(Ok(message)) => {
                     heard = Instant::now();
-                    let offset = message.offset();
+                    let (lane, offset) = (message.partition(), message.offset());
                     envelope::Version::of_header(version_header(&message), offset)?;
-                    if self.range.contains(&offset)
-                        && let Some((schema_id, envelope)) = message.payload().and_then(envelope_of)
+                    let range = &self.ranges[&lane];
+                    if range.contains(&offset)
+                        && let Some((found, info)) = decode(&message)
                     {
-                        let key = message
-                            .key()
-                            .and_then(|key| String::from_utf8(key.to_vec()).ok());
-                        each(
-                            gathered,
-                            Found {
-                                offset,
-                                key,
-                                written_at: written_at(&message),
-                                schema_id,
-                                envelope,
-                            },
-                        );
+                        each(lane, found, info);
                     }
-                    if offset + 1 >= self.range.end {
-                        return Ok(());
+                    if offset + 1 >= range.end {
+                        self.ranges.remove(&lane);
                     }
                 }
-                Some(Err(KafkaError::PartitionEOF(_))) => return Ok(()),
+                Some(Err(KafkaError::PartitionEOF(lane))) => {
+                    self.ranges.remove(&lane);
+                }
                 Some(Err(error)) => self.bearable(error)?,
                 None => {}
+            }
+            if self.ranges.is_empty() {
+                return Ok(());
             }
             if heard.elapsed() > self.patience {
                 let code = RDKafkaErrorCode::OperationTimedOut;
@@ -357,16 +449,23 @@ fn written_at(message: &BorrowedMessage<'_>) -> Option<SystemTime> {
     Some(SystemTime::UNIX_EPOCH + Duration::from_millis(since_epoch_ms))
 }
 
-fn envelope_of(payload: &[u8]) -> Option<(i32, Envelope)> {
-    let (schema_id, datum) = frame::split(payload).ok()?;
-    let envelope = envelope::decode(&Bytes::copy_from_slice(datum)).ok()?;
-    Some((schema_id, envelope))
+fn decode(message: &BorrowedMessage<'_>) -> Option<(Found, Option<LaneInfo>)> {
+    let (schema_id, datum) = frame::split(message.payload()?).ok()?;
+    let (envelope, info) = envelope::decode_with_lanes(&Bytes::copy_from_slice(datum)).ok()?;
+    let found = Found {
+        offset: message.offset(),
+        key: message
+            .key()
+            .and_then(|key| String::from_utf8(key.to_vec()).ok()),
+        written_at: written_at(message),
+        schema_id,
+        envelope,
+    };
+    Some((found, info))
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use rdkafka::mocking::MockCluster;
 
     use super::*;

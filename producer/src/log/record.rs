@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::message::{Header, OwnedHeaders};
+use walbraid_schemas::lanes::{LaneInfo, Layout};
 use walbraid_schemas::{
     Body, Claim, Envelope, Heartbeat, Incarnation, Lsn, Notice, Stop, StopKind, envelope, frame,
     headers,
@@ -37,6 +38,27 @@ pub(crate) struct Terms {
     pub heartbeat_idle_interval_ms: u64,
     pub retention_ms: Option<i64>,
     pub stall_warning: Duration,
+    /// `None` for a single lane, which is written in envelope version 1.
+    pub layout: Option<Layout>,
+}
+
+/// A record and its lane.
+pub(crate) struct Addressed {
+    pub lane: u32,
+    pub envelope: Envelope,
+    pub info: Option<LaneInfo>,
+}
+
+/// A lane that has been claimed.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Opened {
+    /// The offset and the `seq` of the claim's last record.
+    pub last_offset: i64,
+    pub seq: i64,
+    /// The number by which records name the claim.
+    pub claim_number: i64,
+    /// The end of the lane's last link before the slot's position.
+    pub previous_end_lsn: Lsn,
 }
 
 impl Terms {
@@ -51,7 +73,22 @@ impl Terms {
             heartbeat_interval_ms: intervals.heartbeat_interval_ms,
             heartbeat_idle_interval_ms: intervals.heartbeat_idle_interval_ms,
             retention_ms: None,
+            layout: None,
             stall_warning: Duration::from_millis(intervals.stall_warning_ms),
+        }
+    }
+
+    /// Addresses a record that is not part of a link.
+    pub(crate) fn address(&self, lane: u32, envelope: Envelope) -> Addressed {
+        let info = self.layout.map(|layout| {
+            let mut info = LaneInfo::new(lane, layout);
+            info.wal_previous_lsn = envelope.end_lsn;
+            info
+        });
+        Addressed {
+            lane,
+            envelope,
+            info,
         }
     }
 
@@ -69,8 +106,8 @@ pub(crate) async fn write_claim(
     claim: Claim,
 ) -> Result<i64, Failure> {
     let envelope = plain(terms, envelope::NO_CLAIM, Body::Claim(claim));
-    let offset = write_alone(terms, writer, &envelope, true).await?;
-    offset.ok_or_else(|| Failure::Transient {
+    let offsets = write_all(terms, writer, &[terms.address(0, envelope)], true).await?;
+    offsets[0].ok_or_else(|| Failure::Transient {
         cause: Cause::Kafka,
         stop: Stop::new(
             StopKind::KafkaUnreachable,
@@ -79,35 +116,50 @@ pub(crate) async fn write_claim(
     })
 }
 
-/// Writes one record and waits for its report. What must be written is waited for without end, so a
-/// stall is told.
-async fn write_alone(
+/// Writes records and returns their offsets. Warns of a stall if they `must` be written.
+pub(crate) async fn write_all(
     terms: &Terms,
     writer: &mut Writer,
-    envelope: &Envelope,
+    records: &[Addressed],
     must: bool,
-) -> Result<Option<i64>, Failure> {
+) -> Result<Vec<Option<i64>>, Failure> {
     let key = headers::key(&terms.stream, terms.life.incarnation);
     let mut payload = Vec::new();
-    fill(&mut payload, terms.envelope_schema_id, envelope)?;
-    let record = Record {
-        key: key.as_bytes(),
-        headers: headers_of(envelope),
-        payload: &payload,
-    };
-    writer
-        .send(0, record)
-        .map_err(|unsent| crate::log::record::unsent(unsent, &terms.topic))?;
-    acknowledged(terms, writer, must).await
+    let mut offsets = vec![None; records.len()];
+    let mut pending = 0;
+    let mut unsent_records = (0..).zip(records).peekable();
+    loop {
+        while let Some(&(sequence, next)) = unsent_records.peek() {
+            fill(&mut payload, terms.envelope_schema_id, next)?;
+            let record = Record {
+                lane: next.lane,
+                key: key.as_bytes(),
+                headers: headers_of(next),
+                payload: &payload,
+            };
+            match writer.send(sequence, record) {
+                Ok(()) => pending += 1,
+                Err(Unsent::Full) if pending > 0 => break,
+                Err(why) => return Err(unsent(why, &terms.topic)),
+            }
+            unsent_records.next();
+        }
+        if pending == 0 {
+            return Ok(offsets);
+        }
+        let (sequence, offset) = acknowledged(terms, writer, must).await?;
+        offsets[sequence as usize] = offset;
+        pending -= 1;
+    }
 }
 
-/// Waits for the report of the only record that is pending. With too few replicas, say, librdkafka
-/// tries for ever, and somebody has to hear of it.
+/// Waits for the next acknowledgement: the record's sequence number and offset. With too few
+/// replicas, say, librdkafka tries for ever, and somebody has to hear of it.
 async fn acknowledged(
     terms: &Terms,
     writer: &mut Writer,
     must: bool,
-) -> Result<Option<i64>, Failure> {
+) -> Result<(u64, Option<i64>), Failure> {
     let stalled = tokio::time::sleep(terms.stall_warning);
     tokio::pin!(stalled);
     let mut warned = false;
@@ -121,11 +173,13 @@ async fn acknowledged(
             }
         };
         match report {
-            Report::Acknowledged { offset, .. } => {
+            Report::Acknowledged {
+                sequence, offset, ..
+            } => {
                 if warned {
                     tracing::info!("Kafka acknowledged the record");
                 }
-                return Ok(offset);
+                return Ok((sequence, offset));
             }
             Report::Failed(code) => {
                 return Err(error::kafka(code, &code.to_string(), &terms.topic));
@@ -153,19 +207,21 @@ pub(crate) fn bearable(code: RDKafkaErrorCode, reason: &str, topic: &str) -> Res
 pub(crate) fn fill(
     buffer: &mut Vec<u8>,
     schema_id: i32,
-    envelope: &Envelope,
+    record: &Addressed,
 ) -> Result<(), Failure> {
     buffer.clear();
     frame::write(schema_id, buffer);
-    envelope::encode(envelope, buffer)
+    envelope::encode_with_lanes(&record.envelope, record.info.as_ref(), buffer)
         .map_err(|error| Failure::Definite(Stop::new(StopKind::Internal, error.to_string())))
 }
 
 /// The headers of a record.
-pub(crate) fn headers_of(envelope: &Envelope) -> OwnedHeaders {
-    headers::of(envelope)
+pub(crate) fn headers_of(record: &Addressed) -> OwnedHeaders {
+    let version = || (headers::VERSION, envelope::Version::V2.number().to_string());
+    headers::of(&record.envelope)
         .iter()
-        .fold(OwnedHeaders::new_with_capacity(5), |all, (key, value)| {
+        .chain(&record.info.is_some().then(version))
+        .fold(OwnedHeaders::new_with_capacity(6), |all, (key, value)| {
             all.insert(Header {
                 key,
                 value: Some(value.as_str()),
@@ -193,14 +249,27 @@ pub(crate) async fn write_first(
     writer: &mut Writer,
     consistent_point: Lsn,
 ) -> Result<(), Failure> {
+    // Lane 0 is last, because setup takes its record to mean that all have been written.
+    for lanes in [1..terms.layout.map_or(1, |layout| layout.lanes), 0..1] {
+        let first = |lane| start(terms, lane, consistent_point, true);
+        let records: Vec<_> = lanes.map(first).collect();
+        write_all(terms, writer, &records, true).await?;
+    }
+    Ok(())
+}
+
+/// The heartbeat with which a lane starts at `lsn`.
+pub(crate) fn start(terms: &Terms, lane: u32, lsn: Lsn, closed: bool) -> Addressed {
     let envelope = Envelope {
-        end_lsn: consistent_point,
-        previous_end_lsn: consistent_point,
+        end_lsn: lsn,
+        previous_end_lsn: lsn,
         ..plain(terms, envelope::NO_CLAIM, Body::Heartbeat(Heartbeat {}))
     };
-    write_alone(terms, writer, &envelope, true)
-        .await
-        .map(|_| ())
+    let mut record = terms.address(lane, envelope);
+    if let Some(info) = &mut record.info {
+        info.closed = closed;
+    }
+    record
 }
 
 /// Writes why a producer stops.
@@ -211,13 +280,13 @@ pub(crate) async fn write_notice(
     stop: &Stop,
 ) -> Result<(), Failure> {
     let envelope = plain(terms, claim_offset, Body::Notice(Notice::from(stop)));
-    write_alone(terms, writer, &envelope, false)
+    write_all(terms, writer, &[terms.address(0, envelope)], false)
         .await
         .map(|_| ())
 }
 
 /// A record that speaks of no interval of the WAL.
-fn plain(terms: &Terms, claim_offset: i64, body: Body) -> Envelope {
+pub(crate) fn plain(terms: &Terms, claim_offset: i64, body: Body) -> Envelope {
     Envelope {
         incarnation: terms.life.incarnation,
         timeline: terms.life.timeline,

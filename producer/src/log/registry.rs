@@ -48,6 +48,16 @@ impl SchemaRegistry {
         Ok(self.client.register(&subject, envelope::SCHEMA).await?)
     }
 
+    /// Registers the envelope's schemas up to `version`, oldest first, and returns its id.
+    pub(crate) async fn envelope_of(&self, version: envelope::Version) -> Result<i32, Failure> {
+        let first = self.envelope().await?;
+        if version == envelope::Version::V1 {
+            return Ok(first);
+        }
+        let subject = names::envelope_subject(self.client.topic());
+        Ok(self.client.register(&subject, version.schema()).await?)
+    }
+
     /// Registers a table's schema.
     pub(crate) async fn table(&self, table: &Table) -> Result<TableRef, Failure> {
         let subject = names::table_subject(self.client.topic(), &table.schema, &table.name);

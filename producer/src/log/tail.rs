@@ -41,8 +41,8 @@ use crate::log::reader::{Found, LaneReader};
 use crate::source::connect::Timelines;
 
 /// Records in the first window of the walk, few as they may be large, and how windows grow.
-const WINDOW_RECORDS: i64 = 32;
-const WINDOW_GROWTH: i64 = 8;
+pub(super) const WINDOW_RECORDS: i64 = 32;
+pub(super) const WINDOW_GROWTH: i64 = 8;
 
 /// What the walk saw.
 #[derive(Debug, Clone)]
@@ -247,7 +247,9 @@ pub(crate) fn previous_end_lsn(
             "The newest record of the lane belongs to {}.",
             scan.incarnation
         ))
-        .hint("Another slot was set up for this lane: use that one.")),
+        .hint(format!(
+            "Use the slot that was set up for this lane. If it is lost: {BEGIN_ANEW}"
+        ))),
         (None, None) if scan.lowest.is_some_and(|lowest| lowest > scan.confirmed) => {
             Ok(scan.confirmed)
         }
@@ -293,7 +295,7 @@ fn diverged(scan: &Scan, timelines: &Timelines) -> Option<Stop> {
                             "That timeline is not in the history of the publisher's timeline \
                              {current}."
                         ))
-                        .hint(DIVERGED),
+                        .hint(format!("{DIVERGED} {BEGIN_ANEW}")),
                 );
             }
         };
@@ -301,7 +303,10 @@ fn diverged(scan: &Scan, timelines: &Timelines) -> Option<Stop> {
             let message = format!("the topic reaches {end} on timeline {timeline}");
             Stop::new(StopKind::Timeline, message)
                 .detail(format!("{} at {limit}.", capital(what)))
-                .hint(if *link_end > limit { DIVERGED } else { REWOUND })
+                .hint(match *link_end > limit {
+                    true => format!("{DIVERGED} {BEGIN_ANEW}"),
+                    false => format!("{REWOUND} Alternatively: {BEGIN_ANEW}"),
+                })
         })
     })
 }
@@ -311,9 +316,7 @@ const REWOUND: &str = "The publisher was restored, or this is a copy of it. If i
     the producer. The consumer stops if the restore discarded a replicated transaction.";
 
 const DIVERGED: &str = "The publisher was restored, or promoted before it had all WAL, so the \
-     subscriber may have transactions that the publisher lost. Save any that you need. Recreate \
-     the stream: run \"walbraid teardown\", empty the replicated tables on the subscriber, then \
-     run \"walbraid setup --copy\".";
+     subscriber may have transactions that the publisher lost. Save any that you need.";
 
 fn capital(text: &str) -> String {
     let mut characters = text.chars();

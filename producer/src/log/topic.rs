@@ -4,20 +4,23 @@
 //! for each lane) and what it allows to a record. Does not write or read records.
 //!
 //! Kafka cannot take partitions away, so those that somebody added to the topic of a stream that is
-//! set up are left alone. A new stream is refused there.
+//! set up stay unused until `kafka.partitions` is raised. A new stream is refused there.
 //!
 //! A topic is never made by accident: clients of ours do not ask brokers to make one.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, ResourceSpecifier, TopicReplication};
+use rdkafka::admin::{
+    AdminClient, AdminOptions, NewPartitions, NewTopic, ResourceSpecifier, TopicReplication,
+};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::Consumer;
 use rdkafka::error::RDKafkaErrorCode;
 use walbraid_decode::encoder::RECORD_BYTES_MIN;
-use walbraid_kafka::client::{self, Probe};
+use walbraid_kafka::client::{self, Client, Probe};
 use walbraid_kafka::topic::find_twice;
+use walbraid_schemas::notice::SET_UP_OR_RESYNC;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::{Kafka, Limits};
@@ -79,7 +82,6 @@ pub(crate) async fn look(kafka: &Kafka) -> Result<Option<Topic>, Failure> {
         // A user that may not describe the topic's settings can still write to it.
         Err(error) => tracing::debug!("settings of topic {} unknown: {error}", kafka.topic),
     }
-    admin.close().await;
     Ok(Some(topic))
 }
 
@@ -111,7 +113,9 @@ fn other_partitions(topic: &Topic, kafka: &Kafka) -> Stop {
         "topic \"{}\" has {} partitions, {} are configured",
         kafka.topic, topic.partitions, kafka.partitions
     );
-    Stop::new(StopKind::TopicMismatch, message).hint("Choose a different \"kafka.topic\".")
+    Stop::new(StopKind::TopicMismatch, message).hint(
+        "Choose a different \"kafka.topic\". To use this one, set \"kafka.partitions\" to match.",
+    )
 }
 
 /// What makes the topic useless as the log of a stream that is not set up yet.
@@ -120,6 +124,15 @@ pub fn unfit_for_new(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> O
         Some(topic) if topic.partitions > kafka.partitions => Some(other_partitions(topic, kafka)),
         _ => unfit(topic, kafka, limits),
     }
+}
+
+/// Like [`unfit`], for a stream that will add the partitions that the topic lacks.
+pub(crate) fn unfit_to_grow(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Option<Stop> {
+    let one_lane = Kafka {
+        partitions: 1,
+        ..kafka.clone()
+    };
+    unfit(topic, &one_lane, limits)
 }
 
 /// What makes the topic useless as a log.
@@ -131,7 +144,7 @@ pub fn unfit(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Option<St
                 StopKind::TopicMissing,
                 format!("topic \"{name}\" does not exist"),
             )
-            .hint("Run \"walbraid setup\" to create it."),
+            .hint(SET_UP_OR_RESYNC),
         );
     };
     if topic.partitions < kafka.partitions {
@@ -193,16 +206,14 @@ pub async fn create(kafka: &Kafka) -> Result<bool, Stop> {
     let options = AdminOptions::new().operation_timeout(Some(REQUEST_TIMEOUT));
     let results = admin.client.create_topics([&topic], &options).await;
     let created = results.map_err(|error| error::once(error::kafka_call(&error, &kafka.topic)))?;
-    let made = match created.into_iter().next() {
+    match created.into_iter().next() {
         Some(Err((_, RDKafkaErrorCode::TopicAlreadyExists))) => Ok(false),
         Some(Err((name, code))) => Err(error::topic_refused(code, Deed::Make, &name)),
         Some(Ok(_)) | None => listed(&admin, kafka, true)
             .await
             .map_err(error::once)
             .map(|()| true),
-    };
-    admin.close().await;
-    made
+    }
 }
 
 /// Waits until the broker that is asked for the topic knows that it was made, or removed: for
@@ -215,40 +226,73 @@ async fn listed(admin: &Arc<Admin>, kafka: &Kafka, made: bool) -> Result<(), Fai
     Ok(())
 }
 
+/// Raises the topic's partitions to the configured number, and waits until they are listed.
+pub(crate) async fn add_partitions(kafka: &Kafka) -> Result<(), Failure> {
+    let admin = Arc::new(Admin::new(kafka)?);
+    let wanted = NewPartitions::new(&kafka.topic, kafka.partitions.unsigned_abs() as usize);
+    let options = AdminOptions::new().operation_timeout(Some(REQUEST_TIMEOUT));
+    let results = admin.client.create_partitions([&wanted], &options).await;
+    let results = results.map_err(|error| error::kafka_call(&error, &kafka.topic))?;
+    match results.into_iter().next() {
+        // Another process has just added them.
+        Some(Ok(_) | Err((_, RDKafkaErrorCode::InvalidPartitions))) | None => {}
+        Some(Err((name, code))) => {
+            return Err(match error::kafka(code, "", &name) {
+                Failure::Definite(_) => error::topic_refused(code, Deed::Grow, &name).into(),
+                temporary => temporary,
+            });
+        }
+    }
+    let end = Instant::now() + PROPAGATION_TIMEOUT;
+    let is_short = |topic: Topic| topic.partitions < kafka.partitions;
+    while metadata(&admin, kafka).await?.is_none_or(is_short) && Instant::now() < end {
+        tokio::time::sleep(SEEN_PAUSE).await;
+    }
+    Ok(())
+}
+
 /// Removes the topic with all it holds. True if there was one.
 pub async fn drop(kafka: &Kafka) -> Result<bool, Stop> {
     let admin = Arc::new(Admin::new(kafka).map_err(error::once)?);
     let options = AdminOptions::new().operation_timeout(Some(REQUEST_TIMEOUT));
     let results = admin.client.delete_topics(&[&kafka.topic], &options).await;
     let deleted = results.map_err(|error| error::once(error::kafka_call(&error, &kafka.topic)))?;
-    let removed = match deleted.into_iter().next() {
+    match deleted.into_iter().next() {
         Some(Err((_, RDKafkaErrorCode::UnknownTopicOrPartition))) | None => Ok(false),
         Some(Err((name, code))) => Err(error::topic_refused(code, Deed::Remove, &name)),
         Some(Ok(_)) => {
             let gone = listed(&admin, kafka, false).await;
             gone.map_err(error::once).map(|()| true)
         }
-    };
-    admin.close().await;
-    removed
+    }
 }
 
 /// What is to be said about the topic before a producer runs.
 pub fn findings(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Vec<Finding> {
-    let mut findings = vec![Finding::of("kafka: topic", unfit(topic, kafka, limits))];
+    let mut findings = vec![Finding::of(
+        "kafka: topic",
+        unfit_to_grow(topic, kafka, limits),
+    )];
     let Some(topic) = topic else {
         return findings;
     };
     let name = &kafka.topic;
-    if topic.partitions > kafka.partitions {
+    if topic.partitions != kafka.partitions {
+        let (detail, hint) = match topic.partitions > kafka.partitions {
+            true => (
+                "An existing stream keeps its number of lanes; a new stream cannot use this topic.",
+                "To use all partitions, raise \"kafka.partitions\" and run \"walbraid setup\".",
+            ),
+            false => (
+                "More partitions are configured.",
+                "Run \"walbraid setup\", or restart the producer, to add them.",
+            ),
+        };
         findings.push(Finding::doubtful(
             "kafka: partitions",
             format!("topic \"{name}\" has {} partitions", topic.partitions),
-            format!(
-                "An existing stream uses the first {}; a new stream cannot use this topic.",
-                kafka.partitions
-            ),
-            None,
+            detail,
+            Some(hint.to_owned()),
         ));
     }
     if topic.replication_factor < 2 {
@@ -330,23 +374,19 @@ async fn metadata(admin: &Arc<Admin>, kafka: &Kafka) -> Result<Option<Topic>, Fa
 
 /// A client that changes topics, and one that is asked about them.
 struct Admin {
-    client: Arc<AdminClient<DefaultClientContext>>,
-    asked: Arc<Probe>,
+    client: Client<AdminClient<DefaultClientContext>>,
+    asked: Client<Probe>,
 }
 
 impl Admin {
     fn new(kafka: &Kafka) -> Result<Admin, Failure> {
-        let client = client::create(&properties::admin(kafka)?, DefaultClientContext)
-            .map_err(|error| error::kafka_call(&error, &kafka.topic))?;
+        let client: Arc<AdminClient<_>> =
+            client::create(&properties::admin(kafka)?, DefaultClientContext)
+                .map_err(|error| error::kafka_call(&error, &kafka.topic))?;
         let asked = properties::probe(kafka)?;
-        Ok(Admin { client, asked })
-    }
-
-    /// Ends the clients' threads elsewhere than on the runtime's own.
-    async fn close(self: Arc<Self>) {
-        let ended = tokio::task::spawn_blocking(move || std::mem::drop(self)).await;
-        if let Err(error) = ended {
-            tracing::error!("Kafka client could not be closed: {error}");
-        }
+        Ok(Admin {
+            client: client.into(),
+            asked: asked.into(),
+        })
     }
 }

@@ -56,7 +56,7 @@ pub async fn failover_findings(sql: &Sql, publisher: &Publisher) -> Result<Vec<F
         let hint = match is_unsafe(sql, publisher, &slot) {
             true => format!(
                 "On PostgreSQL 17 it cannot be enabled safely on an existing slot with two-phase \
-                 decoding. {BEGIN_ANEW}"
+                 decoding. Stop the producer and drop the slot. {BEGIN_ANEW}"
             ),
             false => "Start or restart the producer, which enables it.".to_owned(),
         };

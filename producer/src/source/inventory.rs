@@ -6,8 +6,10 @@
 mod catalog;
 mod membership;
 mod probe;
+mod selection;
 mod survey;
 mod watcher;
 
+pub(crate) use selection::{Selection, selections};
 pub use survey::take_inventory;
 pub(crate) use watcher::Watcher;

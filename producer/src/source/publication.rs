@@ -125,8 +125,8 @@ pub(crate) async fn explain_missed(publisher: &config::Publisher, stop: Stop) ->
             )),
         // The server's own hint is to create it.
         Ok(_) => stop.hint(format!(
-            "If it was renamed, put its new name in \"publisher.publication\". Creating it \
-             again does not help, because older WAL is decoded without it. {BEGIN_ANEW}"
+            "If it was renamed, put its new name in \"publisher.publication\". If it was \
+             dropped, create it again; older WAL still cannot be decoded. {BEGIN_ANEW}"
         )),
         Err(_) => stop,
     }

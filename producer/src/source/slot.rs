@@ -286,7 +286,7 @@ async fn not_created(publisher: &Publisher, error: Error) -> Stop {
                 true => stop,
                 false => stop.detail(format!("It waited for {}.", blockers.join(", "))),
             };
-            stop.hint("End them, or raise \"publisher.slot_lock_timeout_ms\", and run setup again.")
+            stop.hint("End them, or raise \"publisher.slot_lock_timeout_ms\", and try again.")
         }
         _ => error::stop(&error, "publisher"),
     }

@@ -88,7 +88,7 @@ pub(crate) fn not_switched(slot: &str) -> (String, &'static str, String) {
          standbys, so a failover could lose the rows of a prepared transaction. Prepared \
          transactions are replicated when they commit.";
     let hint = format!(
-        "Remove \"publisher.two_phase\", or use a slot that is created with it. {BEGIN_ANEW}"
+        "Remove \"publisher.two_phase\", or stop the producer and drop the slot. {BEGIN_ANEW}"
     );
     (message, detail, hint)
 }

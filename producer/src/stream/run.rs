@@ -17,6 +17,7 @@
 
 mod kept;
 mod names;
+mod routing;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -38,8 +39,9 @@ use crate::source::feedback::{Status, Teller};
 use crate::source::inventory::Watcher;
 use crate::source::publication;
 use crate::stream::spool::Spools;
-use crate::writer::lane_writer::ClaimedLane;
+use crate::writer::lane_writer::ClaimedLanes;
 pub(crate) use names::Names;
+pub(crate) use routing::Routing;
 
 /// Messages taken in one go before reports and the clock are looked at again.
 const MESSAGES_PER_TURN: usize = 256;
@@ -83,7 +85,8 @@ pub(crate) struct CarrierStart<'a> {
     pub spools: Spools,
     pub registry: Arc<SchemaRegistry>,
     pub names: &'a mut Names,
-    pub lane: ClaimedLane,
+    pub lane: ClaimedLanes,
+    pub routing: Option<Routing>,
     pub teller: Teller,
     pub metrics: Metrics,
     pub shutdown: CancellationToken,
@@ -98,7 +101,11 @@ pub(crate) struct Carrier<'a> {
     encoder: Encoder,
     spools: Spools,
     registry: Arc<SchemaRegistry>,
-    lane: ClaimedLane,
+    lane: ClaimedLanes,
+    /// `None` for a single lane.
+    routing: Option<Routing>,
+    /// The claim ends as soon as its lanes can be closed.
+    is_draining: bool,
     teller: Teller,
     metrics: Metrics,
     shutdown: CancellationToken,
@@ -125,6 +132,7 @@ impl<'a> Carrier<'a> {
             registry,
             names,
             lane,
+            routing,
             teller,
             metrics,
             shutdown,
@@ -142,6 +150,8 @@ impl<'a> Carrier<'a> {
             teller,
             metrics,
             shutdown,
+            routing,
+            is_draining: false,
             left_out: false,
             parts: Vec::new(),
             names,
@@ -151,24 +161,26 @@ impl<'a> Carrier<'a> {
         }
     }
 
-    /// Carries until something ends the claim; a shutdown ends it well.
+    /// Carries until something ends the claim; a shutdown ends it well. Once `drain` has
+    /// returned, the claim ends at the first point at which the lanes can change.
     pub(crate) async fn carry(
         mut self,
         receiver: &mut ReplicationReceiver,
         status: &mut Status,
+        drain: impl Future<Output = ()>,
     ) -> Result<Ended, Failure> {
         let registry = Arc::clone(&self.registry);
         let ended = tokio::select! {
-            ended = self.turns(receiver, status) => ended,
+            ended = self.turns(receiver, status, drain) => ended,
             wiped = registry.watch() => Err(wiped),
         };
         let ended = match ended {
-            Ok(()) => self.wind_down().await.map(|()| self.settled()),
-            Err(Failure::Shutdown) => self.wind_down().await.map(|()| Ended::Shutdown),
+            Ok(()) => self.wind_down(false).await.map(|()| self.settled()),
+            Err(Failure::Shutdown) => self.wind_down(false).await.map(|()| Ended::Shutdown),
             Err(failure) => {
                 // The slot is to stand behind all that was written with the publications as it was.
                 match publication::is_missed(&self.publisher.publications, &failure) {
-                    true => self.wind_down().await.and(Err(failure)),
+                    true => self.wind_down(true).await.and(Err(failure)),
                     false => Err(failure),
                 }
             }
@@ -190,7 +202,9 @@ impl<'a> Carrier<'a> {
         &mut self,
         receiver: &mut ReplicationReceiver,
         status: &mut Status,
+        drain: impl Future<Output = ()>,
     ) -> Result<(), Failure> {
+        let mut drain = Box::pin(drain);
         loop {
             self.watcher.received(self.received);
             if let Some(inventory) = self.inventory.take_if(|_| self.assembler.is_idle()) {
@@ -204,6 +218,13 @@ impl<'a> Carrier<'a> {
             if self.is_done() {
                 return Ok(());
             }
+            if self.is_drained() {
+                return self.lane.heartbeat().await;
+            }
+            if self.lane.align_due().is_some_and(|due| now >= due) {
+                self.lane.align().await?;
+                continue;
+            }
             if idle && now >= self.lane.heartbeat_due() {
                 self.lane.heartbeat().await?;
                 continue;
@@ -216,6 +237,11 @@ impl<'a> Carrier<'a> {
             tokio::select! {
                 biased;
                 () = self.shutdown.cancelled() => return Err(Failure::Shutdown),
+                () = &mut drain, if !self.is_draining => {
+                    self.is_draining = true;
+                    // The reply says how far the publisher has decoded.
+                    self.teller.answer();
+                }
                 report = self.lane.next_report(), if !self.lane.is_settled() => {
                     self.lane.report(report).await?;
                 }
@@ -237,11 +263,15 @@ impl<'a> Carrier<'a> {
         self.course.until.is_some_and(done)
     }
 
+    fn is_drained(&self) -> bool {
+        self.is_draining && self.assembler.is_idle() && self.lane.is_past_horizon()
+    }
+
     fn wake_at(&self, idle: bool, reading: bool) -> Instant {
         const FAR: Duration = Duration::from_secs(3_600);
         let heartbeat = idle.then(|| self.lane.heartbeat_due());
         let silence = reading.then(|| self.heard + self.course.silence);
-        [heartbeat, silence]
+        [heartbeat, silence, self.lane.align_due()]
             .into_iter()
             .flatten()
             .min()
@@ -275,7 +305,10 @@ impl<'a> Carrier<'a> {
         self.heard = Instant::now();
         self.message(first).await?;
         for _ in 1..MESSAGES_PER_TURN {
-            if !self.lane.has_room() || self.inventory.is_some() && self.assembler.is_idle() {
+            if !self.lane.has_room()
+                || self.is_drained()
+                || self.inventory.is_some() && self.assembler.is_idle()
+            {
                 break;
             }
             let next = receiver
@@ -312,6 +345,11 @@ impl<'a> Carrier<'a> {
 
     async fn data(&mut self, message: XLogData) -> Result<(), Failure> {
         self.received = self.received.max(message.start);
+        if let Some(routing) = &mut self.routing
+            && message.data.starts_with(b"R")
+        {
+            routing.described();
+        }
         self.hold(&message.data);
         for event in self.assembler.push(message.start, &message.data)? {
             self.step(event).await?;
@@ -357,11 +395,7 @@ impl<'a> Carrier<'a> {
         if self.left_out {
             return Ok(());
         }
-        self.encoder.push(event, &mut self.parts)?;
-        for part in self.parts.drain(..) {
-            self.lane.part(part).await?;
-        }
-        Ok(())
+        self.write(event).await
     }
 
     /// Whether a transaction is not carried: it is in the log already, or of foreign origin.
@@ -391,6 +425,9 @@ impl<'a> Carrier<'a> {
         );
         let table = self.taking_reports(registered).await?;
         self.encoder.register(relation, table);
+        if let Some(routing) = &mut self.routing {
+            routing.register(relation, table);
+        }
         self.lane.add_schema(table, &relation.table);
         self.metrics.schemas.inc();
         Ok(())
@@ -413,9 +450,9 @@ impl<'a> Carrier<'a> {
     }
 
     /// Waits, for a while, until what was written is acknowledged, so that it is confirmed too.
-    async fn wind_down(&mut self) -> Result<(), Failure> {
+    async fn wind_down(&mut self, dead_end: bool) -> Result<(), Failure> {
         let limit = self.course.shutdown_timeout;
-        match tokio::time::timeout(limit, self.lane.wind_down()).await {
+        match tokio::time::timeout(limit, self.lane.wind_down(dead_end)).await {
             Ok(ended) => ended?,
             Err(_) => {
                 tracing::info!("ended with records that Kafka did not acknowledge in time");

@@ -16,7 +16,7 @@ impl Confirmer {
         Confirmer { teller, metrics }
     }
 
-    /// Kafka has acknowledged the lane's records up to `lsn`, with no foreign claim among them.
+    /// Kafka has acknowledged every lane's records up to `lsn`, with no foreign claim among them.
     pub(crate) fn acknowledged(&self, lsn: Lsn) {
         self.teller.confirm(lsn);
         self.metrics.set_confirmed(lsn);

@@ -69,11 +69,6 @@ impl Heartbeats {
         self.last_heartbeat_ms = now_ms;
     }
 
-    /// The LSN up to which records have been written.
-    pub(crate) fn covered(&self) -> Lsn {
-        self.covered
-    }
-
     /// The LSN that the next heartbeat names.
     pub(crate) fn quiet_until(&self) -> Lsn {
         self.quiet_until

@@ -1,14 +1,17 @@
-//! A lane under our claim: envelopes out, confirmed LSN back.
+//! The lanes under our claim: envelopes out, confirmed LSN back.
 //!
 //! Owns the writing client of one claim, what is pending there, where the chain stands, and when a
 //! heartbeat is due. Does not read the publisher (`pipeline`).
 //!
-//! Bounds: while the records pending take more than the budget, [`ClaimedLane::has_room`] is false
+//! Bounds: while the records pending take more than the budget, [`ClaimedLanes::has_room`] is false
 //! and the pipeline stops reading the publisher; a transaction's parts wait for room one by one.
 //!
-//! Confirmed is only what [`Progress`] allows. At a jump of offsets the lane is read between the
+//! Confirmed is only what [`Progress`] allows in every lane.
+//! At a jump of offsets the lane is read between the
 //! record expected and the one found: a claim there is another producer's, which makes everything
 //! we wrote behind it void, and ends this claim. Offsets that go back are those of another log.
+
+mod beats;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -17,9 +20,9 @@ use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::message::Header;
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::LinkPart;
-use walbraid_schemas::inventory::{self, Inventory};
+use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::{
-    Body, Change, Envelope, Heartbeat, Lsn, Stop, StopKind, Table, TableRef, headers,
+    Body, Change, Envelope, Lsn, Stop, StopKind, Table, TableRef, headers, inventory,
 };
 
 use crate::error::{self, Failure};
@@ -27,8 +30,9 @@ use crate::hints::BEGIN_ANEW;
 use crate::log::properties::RECORD_OVERHEAD_BYTES;
 use crate::log::publish::{Record, Report, Unsent, Writer};
 use crate::log::reader::LaneReader;
-use crate::log::record::{self, Terms};
+use crate::log::record::{self, Addressed, Opened, Terms};
 use crate::log::request::Question;
+use crate::metrics::lanes::LaneCounters;
 use crate::metrics::latency::Latency;
 use crate::metrics::{Cause, Metrics, State};
 use crate::writer::confirm::Confirmer;
@@ -39,14 +43,11 @@ use crate::writer::schema_copies::SchemaCopies;
 /// What a lane begins with, once the claim's place in the log is known.
 pub(crate) struct LaneStart {
     pub terms: Terms,
-    /// Where the claim record is.
-    pub claim_offset: i64,
-    /// The number by which records name the claim.
-    pub claim_number: i64,
+    pub lanes: Vec<Opened>,
     /// What the slot says is confirmed.
     pub confirmed: Lsn,
-    /// End LSN of the link before the slot's place in the log.
-    pub previous_end_lsn: Lsn,
+    /// No earlier producer has written beyond this LSN.
+    pub horizon: Lsn,
     pub writer: Writer,
     pub record_bytes_max: usize,
     pub reader: Arc<LaneReader>,
@@ -55,8 +56,8 @@ pub(crate) struct LaneStart {
     pub shutdown: CancellationToken,
 }
 
-/// A lane that we claimed.
-pub(crate) struct ClaimedLane {
+/// The lanes that we claimed. They share one Kafka client and one memory budget.
+pub(crate) struct ClaimedLanes {
     terms: Terms,
     key: String,
     writer: Writer,
@@ -64,18 +65,35 @@ pub(crate) struct ClaimedLane {
     confirmer: Confirmer,
     metrics: Metrics,
     shutdown: CancellationToken,
-    claim_number: i64,
-    seq: i64,
-    previous_end_lsn: Lsn,
-    progress: Progress,
-    latency: Latency,
+    lanes: Vec<Lane>,
+    /// Over all lanes.
+    pending_bytes: usize,
+    /// The end of the newest link in any lane.
+    last_link_lsn: Lsn,
+    horizon: Lsn,
+    /// A link lacks its last part.
+    is_in_run: bool,
+    is_closed: bool,
+    aligned_at: Instant,
     heartbeats: Heartbeats,
     started: Instant,
     stall: Stall,
-    copies: SchemaCopies,
     buffer: Vec<u8>,
     /// Held of the message that parts are made of.
     beside_bytes: usize,
+}
+
+/// The chain of one lane.
+struct Lane {
+    claim_number: i64,
+    seq: i64,
+    previous_end_lsn: Lsn,
+    /// The LSN up to which records have been written.
+    covered: Lsn,
+    progress: Progress,
+    latency: Latency,
+    copies: SchemaCopies,
+    counters: LaneCounters,
 }
 
 /// What a large message leaves of the budget at least: one part of so many.
@@ -99,14 +117,13 @@ fn gone_back(topic: &str, expected: i64, found: i64) -> Stop {
         .hint(BEGIN_ANEW)
 }
 
-impl ClaimedLane {
-    pub(crate) fn new(start: LaneStart) -> ClaimedLane {
+impl ClaimedLanes {
+    pub(crate) fn new(start: LaneStart) -> ClaimedLanes {
         let LaneStart {
             terms,
-            claim_offset,
-            claim_number,
+            lanes,
             confirmed,
-            previous_end_lsn,
+            horizon,
             writer,
             reader,
             confirmer,
@@ -124,7 +141,20 @@ impl ClaimedLane {
             confirmed,
             0,
         );
-        ClaimedLane {
+        let last_link_lsn = lanes.iter().map(|lane| lane.previous_end_lsn).max();
+        let lane = |(number, opened): (u32, Opened)| Lane {
+            claim_number: opened.claim_number,
+            seq: opened.seq,
+            previous_end_lsn: opened.previous_end_lsn,
+            covered: confirmed,
+            progress: Progress::new(opened.last_offset, confirmed),
+            latency: Latency::default(),
+            copies: SchemaCopies::new(record_bytes_max, Instant::now()),
+            counters: metrics.lanes.of_lane(number),
+        };
+        metrics.lanes.count.set(lanes.len() as i64);
+        ClaimedLanes {
+            lanes: (0..).zip(lanes).map(lane).collect(),
             key: headers::key(&terms.stream, terms.life.incarnation),
             terms,
             writer,
@@ -132,11 +162,12 @@ impl ClaimedLane {
             confirmer,
             metrics,
             shutdown,
-            claim_number,
-            seq: 0,
-            previous_end_lsn,
-            progress: Progress::new(claim_offset, confirmed),
-            latency: Latency::default(),
+            pending_bytes: 0,
+            last_link_lsn: last_link_lsn.unwrap_or(confirmed),
+            horizon,
+            is_in_run: false,
+            is_closed: false,
+            aligned_at: Instant::now(),
             heartbeats,
             started: Instant::now(),
             stall: Stall {
@@ -145,7 +176,6 @@ impl ClaimedLane {
                 trouble: None,
                 question: Question::default(),
             },
-            copies: SchemaCopies::new(record_bytes_max, Instant::now()),
             buffer: Vec::new(),
             beside_bytes: 0,
         }
@@ -156,7 +186,7 @@ impl ClaimedLane {
     pub(crate) fn has_room(&self) -> bool {
         let memory_bytes = self.terms.memory_bytes;
         let least = memory_bytes / LEAST_SHARE;
-        self.progress.pending_bytes() < memory_bytes.saturating_sub(self.beside_bytes).max(least)
+        self.pending_bytes < memory_bytes.saturating_sub(self.beside_bytes).max(least)
     }
 
     /// Tells how many bytes are held for the message that the next parts are made of.
@@ -166,74 +196,77 @@ impl ClaimedLane {
 
     /// Whether everything written is acknowledged.
     pub(crate) fn is_settled(&self) -> bool {
-        self.progress.pending() == 0
+        self.pending_bytes == 0
+    }
+
+    fn pending(&self) -> usize {
+        self.lanes.iter().map(|lane| lane.progress.pending()).sum()
+    }
+
+    /// The number of lanes.
+    pub(crate) fn count(&self) -> u32 {
+        self.lanes.len() as u32
+    }
+
+    /// The end of the newest link in any lane.
+    pub(crate) fn last_link_lsn(&self) -> Lsn {
+        self.last_link_lsn
     }
 
     /// Notes a registered table, whose schema is copied into the topic when it is used.
     pub(crate) fn add_schema(&mut self, reference: TableRef, table: &Table) {
-        self.copies.add(reference, table.to_avro_with_defaults());
+        let text: Arc<str> = table.to_avro_with_defaults().into();
+        for lane in &mut self.lanes {
+            lane.copies.add(reference, Arc::clone(&text));
+        }
     }
 
-    /// Writes a part of a link, waiting for room.
-    pub(crate) async fn part(&mut self, link_part: LinkPart) -> Result<(), Failure> {
+    /// Writes a part of a link, waiting for room. `info` names its lane if there are several.
+    pub(crate) async fn part(
+        &mut self,
+        link_part: LinkPart,
+        info: Option<LaneInfo>,
+    ) -> Result<(), Failure> {
         while !self.has_room() {
             self.wait_for_reports().await?;
         }
         let LinkPart { end_lsn, part } = link_part;
         let (last, rows) = (part.last, row_count(&part.changes));
         let commit_time_us = part.commit_time_us;
-        self.copies.schedule(&part.tables, Instant::now());
-        let envelope = self.envelope(end_lsn, Body::Part(part));
-        self.send(&envelope, last.then_some(end_lsn)).await?;
+        let (lane, is_barrier) = info
+            .as_ref()
+            .map_or((0, false), |one| (one.lane, one.barrier));
+        // A long run must not keep the other lanes behind the links before it.
+        if part.number == 0 && !last {
+            self.align().await?;
+        }
+        self.is_in_run = true;
+        self.lanes[lane as usize]
+            .copies
+            .schedule(&part.tables, Instant::now());
+        let record = self.record(end_lsn, Body::Part(part), info);
+        self.send(&record, last.then_some(end_lsn)).await?;
         self.metrics.rows.inc_by(rows);
-        if last {
-            self.previous_end_lsn = end_lsn;
-            self.latency.wrote(end_lsn, commit_time_us, Instant::now());
-            self.heartbeats.link(end_lsn, self.now_ms());
-            self.metrics.transactions.inc();
-            self.metrics.set_published(end_lsn);
-            while self.copies.has_queued() {
-                self.heartbeat_in_place().await?;
-            }
+        if !last {
+            return Ok(());
         }
-        Ok(())
-    }
-
-    /// The publisher says that nothing ends up to `wal_end`, at a moment when nothing was open.
-    pub(crate) fn quiet(&mut self, wal_end: Lsn) {
-        self.heartbeats.quiet(wal_end);
-    }
-
-    /// When the next heartbeat is due, if nothing is pending then.
-    pub(crate) fn heartbeat_due(&self) -> Instant {
-        self.started + Duration::from_millis(self.heartbeats.due_at_ms())
-    }
-
-    /// Writes an inventory, in the headers of heartbeats that cover no new WAL.
-    pub(crate) async fn inventory(
-        &mut self,
-        inventory: &Inventory,
-        record_bytes_max: usize,
-    ) -> Result<(), Failure> {
-        let incarnation = self.terms.life.incarnation;
-        for chunk in inventory::chunks(inventory, incarnation, record_bytes_max / 2) {
-            while !self.has_room() {
-                self.wait_for_reports().await?;
-            }
-            let envelope = self.envelope(self.heartbeats.covered(), Body::Heartbeat(Heartbeat {}));
-            self.send_with(&envelope, None, Some(chunk)).await?;
+        (self.is_in_run, self.last_link_lsn) = (false, end_lsn);
+        let own = &mut self.lanes[lane as usize];
+        own.previous_end_lsn = end_lsn;
+        own.latency.wrote(end_lsn, commit_time_us, Instant::now());
+        own.counters.transactions.inc();
+        self.heartbeats.link(end_lsn, self.now_ms());
+        self.metrics.transactions.inc();
+        self.metrics.set_published(end_lsn);
+        if let Some(info) = &record.info {
+            self.metrics.lanes.wrote(info);
         }
-        Ok(())
-    }
-
-    /// Writes a heartbeat.
-    pub(crate) async fn heartbeat(&mut self) -> Result<(), Failure> {
-        self.copies.schedule(&[], Instant::now());
-        let end_lsn = self.heartbeats.quiet_until();
-        let envelope = self.envelope(end_lsn, Body::Heartbeat(Heartbeat {}));
-        self.send(&envelope, Some(end_lsn)).await?;
-        self.heartbeats.beat(end_lsn, self.now_ms());
-        self.metrics.heartbeats.inc();
+        while self.lanes[lane as usize].copies.has_queued() {
+            self.heartbeat_in_place(lane).await?;
+        }
+        if is_barrier {
+            self.align().await?;
+        }
         Ok(())
     }
 
@@ -266,13 +299,15 @@ impl ClaimedLane {
 
     /// The LSN up to which everything is acknowledged.
     pub(crate) fn confirmed(&self) -> Lsn {
-        self.progress.confirmed()
+        let lanes = self.lanes.iter().map(|lane| lane.progress.confirmed());
+        lanes.min().unwrap_or_default()
     }
 
     /// Waits until all that was written is confirmed. From here on a shutdown ends no wait: how
-    /// long this one may take is the caller's to say.
-    pub(crate) async fn wind_down(&mut self) -> Result<(), Failure> {
+    /// long this one may take is the caller's to say. See [`Self::finish`] for `dead_end`.
+    pub(crate) async fn wind_down(&mut self, dead_end: bool) -> Result<(), Failure> {
         self.shutdown = CancellationToken::new();
+        self.finish(dead_end).await?;
         // A jump whose reading was cut off has no report to come.
         self.settle().await?;
         while !self.is_settled() {
@@ -310,8 +345,13 @@ impl ClaimedLane {
 
     async fn take(&mut self, report: Report) -> Result<(), Failure> {
         match report {
-            Report::Acknowledged { sequence, offset } => {
-                if !self.progress.acknowledged(sequence, offset) {
+            Report::Acknowledged {
+                lane,
+                sequence,
+                offset,
+            } => {
+                let lane = self.lanes.get_mut(lane as usize);
+                if !lane.is_some_and(|lane| lane.progress.acknowledged(sequence, offset)) {
                     let message =
                         format!("delivery report for record {sequence}, which is not pending");
                     return Err(Failure::Definite(Stop::new(StopKind::Internal, message)));
@@ -336,55 +376,64 @@ impl ClaimedLane {
 
     /// Confirms what the reports allow, reading the lane where offsets jump.
     async fn settle(&mut self) -> Result<(), Failure> {
-        let mut step = self.progress.step();
+        for lane in 0..self.count() {
+            self.settle_lane(lane).await?;
+        }
+        self.pending_bytes = self
+            .lanes
+            .iter()
+            .map(|one| one.progress.pending_bytes())
+            .sum();
+        if self.is_settled() {
+            self.stall.waiting_since = None;
+        }
+        self.metrics.pending_records.set(self.pending() as u64);
+        self.metrics.pending_bytes.set(self.pending_bytes as u64);
+        Ok(())
+    }
+
+    async fn settle_lane(&mut self, lane: u32) -> Result<(), Failure> {
+        let index = lane as usize;
+        let mut step = self.lanes[index].progress.step();
         loop {
             match step {
-                Step::Wait => break,
+                Step::Wait => return Ok(()),
                 Step::Confirm(lsn) => {
-                    self.confirmer.acknowledged(lsn);
-                    self.tell_latency(lsn);
-                    step = self.progress.step();
+                    self.confirmer.acknowledged(self.confirmed());
+                    self.tell_latency(index, lsn);
+                    step = self.lanes[index].progress.step();
                 }
                 Step::Jump { expected, found } => {
-                    self.read_jump(expected, found).await?;
-                    step = self.progress.step_over(found);
+                    self.read_jump(lane, expected, found).await?;
+                    step = self.lanes[index].progress.step_over(found);
                 }
                 Step::Back { expected, found } => {
                     return Err(gone_back(&self.terms.topic, expected, found).into());
                 }
-                Step::Unplaced => {
-                    self.heartbeat_in_place().await?;
-                    break;
-                }
+                Step::Unplaced => return self.heartbeat_in_place(lane).await,
             }
         }
-        if self.is_settled() {
-            self.stall.waiting_since = None;
-        }
-        self.metrics
-            .pending_records
-            .set(self.progress.pending() as u64);
-        self.metrics
-            .pending_bytes
-            .set(self.progress.pending_bytes() as u64);
-        Ok(())
     }
 
-    fn tell_latency(&mut self, confirmed: Lsn) {
+    fn tell_latency(&mut self, lane: usize, confirmed: Lsn) {
         let (now, clock) = (Instant::now(), SystemTime::now());
         let since_epoch = clock.duration_since(SystemTime::UNIX_EPOCH);
         let now_us = since_epoch.unwrap_or_default().as_micros() as i64;
-        while let Some(took) = self.latency.next(confirmed, now, now_us) {
+        while let Some(took) = self.lanes[lane].latency.next(confirmed, now, now_us) {
             self.metrics.took(&took);
         }
     }
 
     /// Looks for a foreign claim among the records that lie between ours. Kafka may say nothing for
     /// long: a shutdown ends the reading, and what is not read is not confirmed.
-    async fn read_jump(&self, expected: i64, found: i64) -> Result<(), Failure> {
+    async fn read_jump(&self, lane: u32, expected: i64, found: i64) -> Result<(), Failure> {
         tracing::debug!("offsets jump from {expected} to {found}: reading the lane there");
-        let (incarnation, own) = (self.terms.life.incarnation, self.claim_number);
-        let reading = self.reader.fold(
+        let (incarnation, own) = (
+            self.terms.life.incarnation,
+            self.lanes[lane as usize].claim_number,
+        );
+        let other = (lane > 0).then(|| self.reader.for_lane(lane, None));
+        let reading = other.as_ref().unwrap_or(&self.reader).fold(
             expected..found,
             None,
             move |foreign: &mut Option<String>, record| match record.envelope.body {
@@ -413,51 +462,48 @@ impl ClaimedLane {
         })
     }
 
-    /// A heartbeat that says nothing new, to learn at which offset the records before it lie.
-    async fn heartbeat_in_place(&mut self) -> Result<(), Failure> {
-        let end_lsn = self.progress_covers();
-        let envelope = self.envelope(end_lsn, Body::Heartbeat(Heartbeat {}));
-        self.send(&envelope, None).await
-    }
-
-    fn progress_covers(&self) -> Lsn {
-        self.previous_end_lsn.max(self.progress.confirmed())
-    }
-
-    fn envelope(&mut self, end_lsn: Lsn, body: Body) -> Envelope {
-        self.seq += 1;
-        Envelope {
+    fn record(&mut self, end_lsn: Lsn, body: Body, info: Option<LaneInfo>) -> Addressed {
+        let lane = info.as_ref().map_or(0, |info| info.lane);
+        let own = &mut self.lanes[lane as usize];
+        own.seq += 1;
+        let envelope = Envelope {
             incarnation: self.terms.life.incarnation,
             timeline: self.terms.life.timeline,
-            claim_offset: self.claim_number,
+            claim_offset: own.claim_number,
             options_hash: self.terms.life.options_hash,
-            seq: self.seq,
+            seq: own.seq,
             end_lsn,
-            previous_end_lsn: self.previous_end_lsn,
+            previous_end_lsn: own.previous_end_lsn,
             body,
+        };
+        Addressed {
+            lane,
+            envelope,
+            info,
         }
     }
 
-    async fn send(&mut self, envelope: &Envelope, covers: Option<Lsn>) -> Result<(), Failure> {
-        self.send_with(envelope, covers, None).await
+    async fn send(&mut self, record: &Addressed, covers: Option<Lsn>) -> Result<(), Failure> {
+        self.send_with(record, covers, None).await
     }
 
     /// Sends a record, with a `chunk` of an inventory if there is one.
     async fn send_with(
         &mut self,
-        envelope: &Envelope,
+        addressed: &Addressed,
         covers: Option<Lsn>,
         chunk: Option<Vec<u8>>,
     ) -> Result<(), Failure> {
-        record::fill(&mut self.buffer, self.terms.envelope_schema_id, envelope)?;
+        let lane = addressed.lane as usize;
+        record::fill(&mut self.buffer, self.terms.envelope_schema_id, addressed)?;
         let extra = match chunk {
             Some(chunk) => vec![(inventory::HEADER.to_owned(), chunk)],
-            None => self.copies.take(self.buffer.len()),
+            None => self.lanes[lane].copies.take(self.buffer.len()),
         };
         let extra_bytes: usize = extra.iter().map(|(_, value)| value.len()).sum();
         loop {
-            let sequence = self.progress.next_sequence();
-            let headers = record::headers_of(envelope);
+            let sequence = self.lanes[lane].progress.next_sequence();
+            let headers = record::headers_of(addressed);
             let headers = extra.iter().fold(headers, |all, (key, value)| {
                 all.insert(Header {
                     key,
@@ -465,6 +511,7 @@ impl ClaimedLane {
                 })
             });
             let record = Record {
+                lane: addressed.lane,
                 key: self.key.as_bytes(),
                 headers,
                 payload: &self.buffer,
@@ -477,10 +524,12 @@ impl ClaimedLane {
                 Err(unsent) => return Err(record::unsent(unsent, &self.terms.topic)),
             }
         }
-        self.progress.sent(
-            covers,
-            self.buffer.len() + extra_bytes + RECORD_OVERHEAD_BYTES,
-        );
+        let bytes = self.buffer.len() + extra_bytes + RECORD_OVERHEAD_BYTES;
+        let own = &mut self.lanes[lane];
+        own.progress.sent(covers, bytes);
+        own.covered = covers.unwrap_or(own.covered);
+        own.counters.bytes.inc_by(self.buffer.len() as u64);
+        self.pending_bytes += bytes;
         if self.stall.waiting_since.is_none() {
             self.stall.waiting_since = Some(Instant::now());
             self.stall.question.put_off();
@@ -528,7 +577,7 @@ impl ClaimedLane {
             .unwrap_or("no error was reported, perhaps too few replicas are in sync");
         tracing::warn!(
             "Kafka does not acknowledge records ({trouble}); {} are pending, trying until it does",
-            self.progress.pending()
+            self.pending()
         );
     }
 

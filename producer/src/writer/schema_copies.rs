@@ -4,6 +4,7 @@
 //! used during an interval are copied again at its end.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use walbraid_decode::encoder::RECORD_BYTES_MIN;
@@ -28,7 +29,7 @@ pub(crate) struct SchemaCopies {
 }
 
 struct Schema {
-    text: String,
+    text: Arc<str>,
     is_copied: bool,
     is_used: bool,
 }
@@ -44,7 +45,7 @@ impl SchemaCopies {
     }
 
     /// Adds a schema that later records may use.
-    pub(crate) fn add(&mut self, table: TableRef, text: String) {
+    pub(crate) fn add(&mut self, table: TableRef, text: Arc<str>) {
         let schema = Schema {
             text,
             is_copied: false,
@@ -106,7 +107,7 @@ mod tests {
             },
         );
         let mut copies = SchemaCopies::new(RECORD_BYTES_MIN, start);
-        copies.add(table, "x".repeat(PIECE_BYTES));
+        copies.add(table, "x".repeat(PIECE_BYTES).into());
         let mut record = |tables: &[TableRef], intervals: u32, payload_bytes| {
             copies.schedule(tables, start + INTERVAL * intervals);
             copies.take(payload_bytes).len()

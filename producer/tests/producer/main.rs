@@ -9,6 +9,7 @@
 mod carry;
 mod faults;
 mod foreign;
+mod lanes;
 mod place;
 mod restart;
 mod stops;

@@ -9,7 +9,7 @@ use rdkafka::Message;
 use rdkafka::message::OwnedMessage;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use walbraid_producer::{Config, config, first_heartbeat, slot, topic};
+use walbraid_producer::{Config, Options, config, first_heartbeat_with_options, slot, topic};
 use walbraid_schemas::chain::{Position, Reader, Start, Verdict};
 use walbraid_schemas::{
     Body, Change, Envelope, Incarnation, LinkKind, Lsn, Part, Stop, envelope, frame,
@@ -71,14 +71,7 @@ impl Place {
 
     /// Starts a producer that is told something else.
     pub(crate) fn run_with(&self, config: Config) -> Running {
-        let shutdown = CancellationToken::new();
-        let mut registry = Registry::default();
-        let running = walbraid_producer::run(config, &mut registry, shutdown.clone());
-        Running {
-            shutdown,
-            task: tokio::spawn(running),
-            registry,
-        }
+        Running::start(config, Options::default())
     }
 
     /// A session on the publisher.
@@ -148,6 +141,18 @@ impl Place {
 }
 
 impl Running {
+    pub(crate) fn start(config: Config, options: Options) -> Running {
+        let shutdown = CancellationToken::new();
+        let mut registry = Registry::default();
+        let running =
+            walbraid_producer::run_with_options(config, options, &mut registry, shutdown.clone());
+        Running {
+            shutdown,
+            task: tokio::spawn(running),
+            registry,
+        }
+    }
+
     /// The value of a metric, by its name behind the prefix, over all its labels.
     pub(crate) fn metric(&self, name: &str) -> u64 {
         let mut text = String::new();
@@ -179,7 +184,7 @@ impl Running {
 }
 
 /// The configuration of a bed's producer.
-fn config(bed: &Bed) -> Config {
+pub(crate) fn config(bed: &Bed) -> Config {
     let addresses = &bed.stack.addresses;
     let connect = ConnectOptions::parse(&bed.publisher_url, &Environment::empty()).unwrap();
     let bootstrap = ("bootstrap.servers".to_owned(), addresses.kafka.clone());
@@ -218,6 +223,10 @@ fn config(bed: &Bed) -> Config {
 
 /// Makes topic, slot and first record; returns where a reader starts.
 pub(crate) async fn set_up(config: &Config) -> Position {
+    set_up_with(config, &Options::default()).await
+}
+
+pub(crate) async fn set_up_with(config: &Config, options: &Options) -> Position {
     topic::create(&config.kafka).await.unwrap();
     let start_lsn = slot::create(&config.publisher).await.unwrap();
     let incarnation = Incarnation(rand::random());
@@ -226,7 +235,7 @@ pub(crate) async fn set_up(config: &Config) -> Position {
     let timeline = "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int4";
     let timeline = publisher.unwrap().query_one(timeline, &[]).await.unwrap();
     let timeline = u32::try_from(timeline.get::<_, i32>(0)).unwrap();
-    first_heartbeat(config, incarnation, timeline, start_lsn)
+    first_heartbeat_with_options(config, options, incarnation, timeline, start_lsn)
         .await
         .unwrap();
     Position::start(incarnation, start_lsn)

@@ -333,7 +333,7 @@ async fn a_topic_that_was_emptied_is_a_log_that_is_gone() {
     // What `setup` says, which this stop sends nobody back to.
     let stop = standing::look(&place.config).await.unwrap().unwrap();
     assert_eq!(stop.kind, StopKind::LogTruncated);
-    assert!(stop.hint.unwrap().contains("walbraid teardown"));
+    assert!(stop.hint.unwrap().contains("walbraid resync --all"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -27,7 +27,8 @@ pub(super) fn impossible_claim(offset: i64, claim_offset: i64) -> Refusal {
             StopKind::ChainBreak,
             format!("record at offset {offset} refers to a claim at offset {claim_offset}"),
         )
-        .detail("No such claim precedes it in the topic."),
+        .detail("No such claim precedes it in the topic.")
+        .hint(RECREATE_STREAM),
     )
 }
 
@@ -48,7 +49,8 @@ pub(super) fn other_options(offset: i64, claim_offset: i64) -> Refusal {
             StopKind::ChainBreak,
             format!("record at offset {offset} has different options than its claim"),
         )
-        .detail(format!("Its claim is at offset {claim_offset}.")),
+        .detail(format!("Its claim is at offset {claim_offset}."))
+        .hint(RECREATE_STREAM),
     )
 }
 
@@ -135,7 +137,9 @@ pub(super) fn claim_above(offset: i64, confirmed: Lsn, covered: Lsn) -> Refusal 
             "A producer claimed the lane with a slot confirmed up to {confirmed}, but the topic \
              has nothing between {covered} and that LSN."
         ))
-        .hint("Kafka lost acknowledged records, or the slot was advanced by someone else."),
+        .hint(format!(
+            "Kafka lost acknowledged records, or the slot was advanced. {RECREATE_STREAM}"
+        )),
     )
 }
 
@@ -152,7 +156,9 @@ pub(super) fn gap(offset: i64, record: &Envelope, covered: Lsn) -> Refusal {
             "The record follows a link that ends at {}, but the topic was read up to {covered}.",
             record.previous_end_lsn
         ))
-        .hint("Kafka lost acknowledged records."),
+        .hint(format!(
+            "Kafka lost acknowledged records. {RECREATE_STREAM}"
+        )),
     )
 }
 
@@ -167,7 +173,9 @@ pub(super) fn part_missing(offset: i64, part: &Part, expected: Option<u32>) -> R
             ),
         )
         .detail(format!("The record is part {} of it.", part.number))
-        .hint("Kafka lost acknowledged records."),
+        .hint(format!(
+            "Kafka lost acknowledged records. {RECREATE_STREAM}"
+        )),
     )
 }
 
@@ -184,6 +192,8 @@ pub(super) fn diverged(offset: i64, record: &Envelope, position: &Position) -> R
             "The record covers {} to {} with the same options, but omits that link.",
             record.previous_end_lsn, record.end_lsn
         ))
-        .hint("The publisher's WAL is not the one that was read: was it restored from a backup?"),
+        .hint(format!(
+            "The publisher was probably restored from a backup. {RECREATE_STREAM}"
+        )),
     )
 }

@@ -3,7 +3,7 @@
 //! A change that stands alone (a [`super::Fragment`]'s content) has the same bytes as inside the
 //! `changes` array: it is a datum of that array's item type.
 
-use std::io::Write;
+use std::io::{BufRead, Write};
 use std::sync::LazyLock;
 
 use bytes::Bytes;
@@ -12,9 +12,17 @@ use serde_avro_fast::de::{DeserializerConfig, DeserializerState, read::SliceRead
 
 use super::form::{ChangeForm, EnvelopeForm};
 use super::{Change, Envelope};
+use crate::lanes::{self, LaneInfo};
 
 /// The envelope's Avro schema, as it is registered under `<topic>-value`.
 pub const SCHEMA: &str = include_str!("../../avsc/envelope.avsc");
+
+/// The schema of version 2: [`SCHEMA`] with the field `lanes` appended.
+pub(super) static SCHEMA_V2: LazyLock<String> = LazyLock::new(|| {
+    let (fields, end) = SCHEMA.rsplit_once(']').unwrap_or_default();
+    let info = include_str!("../../avsc/lanes.avsc");
+    format!(r#"{fields}, {{"name": "lanes", "type": ["null", {info}], "default": null}}]{end}"#)
+});
 
 static ENVELOPE: LazyLock<serde_avro_fast::Schema> = LazyLock::new(|| parse(SCHEMA));
 static CHANGE: LazyLock<serde_avro_fast::Schema> = LazyLock::new(|| parse(&change_schema()));
@@ -51,6 +59,37 @@ pub fn encode(envelope: &Envelope, out: &mut Vec<u8>) -> Result<(), EncodeError>
         out.truncate(start);
     }
     written
+}
+
+/// Like [`encode`], but writes version 2 if there is `info`.
+pub fn encode_with_lanes(
+    envelope: &Envelope,
+    info: Option<&LaneInfo>,
+    out: &mut Vec<u8>,
+) -> Result<(), EncodeError> {
+    encode(envelope, out)?;
+    if let Some(info) = info {
+        lanes::codec::write(info, out);
+    }
+    Ok(())
+}
+
+/// Decodes an envelope of any version, with the lane information that version 2 adds.
+pub fn decode_with_lanes(datum: &Bytes) -> Result<(Envelope, Option<LaneInfo>), DecodeError> {
+    let (form, rest) = read_prefix::<EnvelopeForm<'_>>(datum, &ENVELOPE)?;
+    let info = match rest.len() {
+        0 => None,
+        left => Some(lanes::codec::read(rest).ok_or(DecodeError::TrailingBytes(left))?),
+    };
+    Ok((form.into_envelope(datum)?, info))
+}
+
+/// Reads a version 2 envelope without its lane information.
+pub(super) fn decode_v2(datum: &Bytes) -> Result<Envelope, DecodeError> {
+    match decode_with_lanes(datum)? {
+        (envelope, Some(_)) => Ok(envelope),
+        (_, None) => Err(DecodeError::Datum("field \"lanes\" is missing".to_owned())),
+    }
 }
 
 /// Reads a version 1 envelope from its Avro datum. Rows share `datum`'s allocation.
@@ -116,15 +155,23 @@ fn read<'a, T: Deserialize<'a>>(
     datum: &'a [u8],
     schema: &serde_avro_fast::Schema,
 ) -> Result<T, DecodeError> {
+    match read_prefix(datum, schema)? {
+        (form, []) => Ok(form),
+        (_, rest) => Err(DecodeError::TrailingBytes(rest.len())),
+    }
+}
+
+/// Reads a datum from the start of `datum`, and returns it with the remaining bytes.
+fn read_prefix<'a, T: Deserialize<'a>>(
+    datum: &'a [u8],
+    schema: &serde_avro_fast::Schema,
+) -> Result<(T, &'a [u8]), DecodeError> {
     let mut config = DeserializerConfig::new(schema);
     // Every item of every array takes at least a byte.
     config.max_seq_size = datum.len();
     let mut state = DeserializerState::with_config(SliceRead::new(datum), config);
     let form = T::deserialize(state.deserializer())
         .map_err(|error| DecodeError::Datum(error.to_string()))?;
-    let left = std::io::copy(&mut state.into_reader(), &mut std::io::sink()).unwrap_or(0);
-    match left {
-        0 => Ok(form),
-        left => Err(DecodeError::TrailingBytes(left as usize)),
-    }
+    let left = state.into_reader().fill_buf().map_or(0, <[u8]>::len);
+    Ok((form, datum.get(datum.len() - left..).unwrap_or_default()))
 }

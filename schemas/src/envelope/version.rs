@@ -24,6 +24,8 @@ use crate::{Stop, StopKind};
 pub enum Version {
     /// The first release. Its records need no version header.
     V1 = 1,
+    /// Adds [`crate::lanes::LaneInfo`]. Only streams with several lanes use it.
+    V2 = 2,
 }
 
 impl Version {
@@ -31,7 +33,7 @@ impl Version {
     pub const CURRENT: Version = Version::V1;
 
     /// Every released version, newest first.
-    pub const ALL: &[Version] = &[Version::V1];
+    pub const ALL: &[Version] = &[Version::V2, Version::V1];
 
     /// The number in the version header.
     pub fn number(self) -> u32 {
@@ -42,6 +44,7 @@ impl Version {
     pub fn schema(self) -> &'static str {
         match self {
             Version::V1 => codec::SCHEMA,
+            Version::V2 => codec::SCHEMA_V2.as_str(),
         }
     }
 
@@ -49,6 +52,7 @@ impl Version {
     pub fn decode(self, datum: &Bytes) -> Result<Envelope, DecodeError> {
         match self {
             Version::V1 => codec::decode_v1(datum),
+            Version::V2 => codec::decode_v2(datum),
         }
     }
 
@@ -72,13 +76,10 @@ impl Version {
     }
 }
 
-/// Decodes an envelope of any released version. Rows share `datum`'s allocation.
+/// Decodes an envelope of any released version. Rows share `datum`'s allocation. A reader that
+/// applies changes needs [`super::decode_with_lanes`] to learn of other lanes.
 pub fn decode(datum: &Bytes) -> Result<Envelope, DecodeError> {
-    Version::CURRENT.decode(datum).or_else(|error| {
-        let others = Version::ALL.iter().filter(|one| **one != Version::CURRENT);
-        let mut decoded = others.map(|version| version.decode(datum));
-        decoded.find(Result::is_ok).unwrap_or(Err(error))
-    })
+    codec::decode_with_lanes(datum).map(|(envelope, _)| envelope)
 }
 
 fn unsupported(number: Option<u32>, offset: i64) -> Stop {
@@ -86,7 +87,7 @@ fn unsupported(number: Option<u32>, offset: i64) -> Stop {
         Some(number) => format!("record {offset} has unsupported envelope version {number}"),
         None => format!("record {offset} has an invalid envelope version header"),
     };
-    let newest = Version::CURRENT.number();
+    let newest = Version::ALL[0].number();
     Stop::new(StopKind::Undecodable, message)
         .detail(format!(
             "This walbraid reads envelope versions up to {newest}."

@@ -5,7 +5,7 @@ use walbraid_schemas::StopKind;
 use walbraid_schemas::envelope::{self, Version};
 
 /// The datums of a version, each with the `Debug` text of the envelope it holds.
-fn golden(version: Version) -> Vec<(Bytes, String)> {
+pub(crate) fn golden(version: Version) -> Vec<(Bytes, String)> {
     let (directory, number) = (env!("CARGO_MANIFEST_DIR"), version.number());
     let path = format!("{directory}/tests/golden/envelope-{number}.hex");
     let entry = |line: &str| {

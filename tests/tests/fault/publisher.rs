@@ -45,7 +45,7 @@ async fn a_publisher_that_is_a_stand_by_is_waited_for_until_it_is_promoted() {
         let refused = pipeline.run(&[command]).await.expect(10);
         let said = refused.stdout + &refused.stderr;
         let helps = said.contains("target_session_attrs=read-write");
-        assert!(helps && !said.contains("walbraid teardown"), "{said}");
+        assert!(helps && !said.contains("walbraid resync --all"), "{said}");
     }
 
     let publisher = bed.publisher().await;
@@ -207,7 +207,7 @@ async fn a_publication_dropped_under_the_producer_stops_it_by_name() {
         .await;
     publisher.run("INSERT INTO t VALUES (2)").await;
     let message = pipeline.producer().stops(15).await;
-    for part in [PUBLICATION, "walbraid teardown"] {
+    for part in [PUBLICATION, "walbraid resync --all"] {
         assert!(message.contains(part), "{part} is not in: {message}");
     }
     let message = pipeline.run(&["wait", "--timeout", "20"]).await.stops(4);
@@ -221,7 +221,7 @@ async fn a_publication_dropped_under_the_producer_stops_it_by_name() {
     let parts = [
         PUBLICATION,
         "DETAIL:  The publication exists now",
-        "walbraid teardown",
+        "walbraid resync --all",
     ];
     for part in parts {
         assert!(message.contains(part), "{part} is not in: {message}");

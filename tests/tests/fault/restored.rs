@@ -171,5 +171,30 @@ mod long {
         test.pipeline.start_consumer();
         let message = test.pipeline.consumer().stops(28).await;
         assert!(message.contains("restored"), "{message}");
+        test.pipeline
+            .run(&["resync", "--all", "--yes"])
+            .await
+            .expect(0);
+        test.pipeline.start_consumer();
+        test.assert_equal().await;
+    }
+
+    #[tokio::test]
+    async fn resync_recovers_from_a_failover_that_lost_a_replicated_transaction() {
+        let mut test = Snapshot::take().await;
+        test.insert(9).await;
+        test.advance().await;
+        test.pipeline.terminate().await;
+        test.restore(true).await;
+        test.insert(2).await;
+        test.pipeline
+            .run(&["resync", "--all", "--yes"])
+            .await
+            .expect(0);
+        test.pipeline.start_producer();
+        test.pipeline.start_consumer();
+        test.pipeline.catch_up().await;
+        test.insert(3).await;
+        test.assert_equal().await;
     }
 }

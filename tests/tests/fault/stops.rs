@@ -315,12 +315,16 @@ async fn a_topic_that_was_made_anew_stops_both_sides_and_setup_says_what_helps()
     pipeline.start_consumer();
     let message = pipeline.consumer().stops(34).await;
     assert!(
-        message.contains(&bed.name) && message.contains("teardown"),
+        message.contains(&bed.name) && message.contains("resync --all"),
         "{message}"
     );
     pipeline.run(&["produce"]).await.expect(37);
     let outcome = pipeline.run(&["setup"]).await.expect(34);
-    assert!(outcome.stderr.contains("teardown"), "{}", outcome.stderr);
+    assert!(
+        outcome.stderr.contains("resync --all"),
+        "{}",
+        outcome.stderr
+    );
     pipeline.consumer = None;
     pipeline.terminate().await;
 }

@@ -12,6 +12,9 @@ use walbraid_tests::wait::{PATIENCE, until};
 /// A schema of the demo's name that somebody else made.
 const FOREIGN: &str = "CREATE SCHEMA walbraid_demo; CREATE TABLE walbraid_demo.theirs (id int)";
 
+/// Demos share their slot and topic names, so only one may run at a time.
+static DEMO: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
 /// The command line of a demo on the bed's servers.
 fn arguments(bed: &Bed) -> [String; 11] {
     let addresses = &bed.stack.addresses;
@@ -34,6 +37,7 @@ fn arguments(bed: &Bed) -> [String; 11] {
 
 /// A demo on the bed's servers, in a shell with these variables.
 async fn demo(bed: &Bed, variables: &[(&str, &str)]) -> Outcome {
+    let _only = DEMO.lock().await;
     let arguments = arguments(bed);
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     run_under(variables, Path::new("none"), &arguments).await
@@ -89,6 +93,7 @@ async fn told_to_end(bed: &Bed, when: &str) {
 
 #[tokio::test]
 async fn a_demo_that_is_told_to_end_leaves_no_process_and_no_slot() {
+    let _only = DEMO.lock().await;
     let bed = Bed::new().await;
     let read = "EXISTS (SELECT FROM pg_stat_replication r WHERE r.pid = s.active_pid \
                 AND r.application_name = 'walbraid produce')";
@@ -99,4 +104,26 @@ async fn a_demo_that_is_told_to_end_leaves_no_process_and_no_slot() {
     let waits = "EXISTS (SELECT FROM pg_locks l WHERE l.pid = s.active_pid AND NOT l.granted)";
     told_to_end(&bed, waits).await;
     writer.run("ROLLBACK").await;
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_demos_with_lanes_and_in_both_directions_end_equal() {
+        let _only = DEMO.lock().await;
+        for (options, expected) in [
+            ("--partitions 4 --consumers 3", "lane 3"),
+            ("--two-way", "conflicts on B"),
+        ] {
+            let bed = Bed::new().await;
+            let servers = arguments(&bed);
+            let mut arguments: Vec<&str> = servers.iter().map(String::as_str).collect();
+            arguments.extend(options.split(' ').chain(["--seconds", "4", "--rate", "50"]));
+            let output = run(Path::new("none"), &arguments).await.expect(0).stdout;
+            for text in ["kill -9", expected, "both sides are equal"] {
+                assert!(output.contains(text), "{output}");
+            }
+        }
+    }
 }

@@ -209,3 +209,33 @@ async fn every_type_under_every_operation_and_identity_between_versions() {
         }
     }
 }
+
+mod long {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn every_type_is_copied_and_then_found_by_updates() {
+        let (bed, tables) = (Bed::new().await, Table::all());
+        let definitions: String = tables.iter().map(Table::definition).collect();
+        bed.both(&format!("{EXTENSIONS}; {OWN}; {definitions}"))
+            .await;
+        let publisher = bed.publisher().await;
+        for table in &tables {
+            publisher.run(&table.insert()).await;
+        }
+        let mut pipeline = bed
+            .pipeline_with(bed.config().text("snapshot", "mode", "initial"))
+            .await;
+        pipeline.catch_up().await;
+        bed.assert_equal().await;
+        pipeline.run(&["resync", "--all", "--yes"]).await.expect(0);
+        pipeline.catch_up().await;
+        bed.assert_equal().await;
+        for table in &tables {
+            publisher.run(&table.change(1).join(";")).await;
+        }
+        pipeline.catch_up().await;
+        bed.assert_equal().await;
+        pipeline.terminate().await;
+    }
+}

@@ -85,6 +85,8 @@ pub(crate) struct AllowedMethods {
 /// A connection string, read and judged.
 #[derive(Clone)]
 pub struct ConnectOptions {
+    /// The parameters of the connection string itself.
+    pub(super) written: Vec<(String, String)>,
     pub(crate) hosts: Vec<Host>,
     pub(crate) user: String,
     pub(crate) database: String,
@@ -121,6 +123,7 @@ impl ConnectOptions {
         };
         let passfile = given.take("passfile").map(PathBuf::from);
         let options = ConnectOptions {
+            written: given.settings.clone(),
             hosts: hosts(&mut given)?,
             database: given.take("dbname").unwrap_or_else(|| user.clone()),
             user,

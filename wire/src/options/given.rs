@@ -74,7 +74,7 @@ const UNSUPPORTED: &[&str] = &[
 
 /// What was given, in the string, by its service or by the environment.
 pub(crate) struct Given<'a> {
-    settings: Settings,
+    pub(super) settings: Settings,
     service: Settings,
     environment: &'a Environment,
 }

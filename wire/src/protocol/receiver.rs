@@ -7,7 +7,7 @@
 //! An ErrorResponse is a message like others, not an error of this half. When the server ends the
 //! session it says why first: that message comes out before `Error::Closed`.
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::AsyncReadExt;
 
 use crate::error::Error;
@@ -62,6 +62,30 @@ impl Receiver {
     /// The next message if it has been read already; never waits.
     pub fn try_next(&mut self) -> Result<Option<BackendMessage>, Error> {
         message::take(&mut self.buffer)
+    }
+
+    /// Appends the bodies of buffered CopyData messages to `batch` and counts them in `rows`.
+    /// Returns true if the next one does not fit in `bytes_max`.
+    pub(crate) fn take_copy_data(
+        &mut self,
+        batch: &mut Vec<u8>,
+        bytes_max: usize,
+        rows: &mut u64,
+    ) -> Result<bool, Error> {
+        let (mut rest, mut is_full) = (&self.buffer[..], false);
+        while let Some((b'd', length)) = message::header(rest)? {
+            is_full = *rows > 0 && batch.len() + length > bytes_max;
+            if is_full || rest.len() < HEADER_BYTES + length {
+                break;
+            }
+            let (message, after) = rest.split_at(HEADER_BYTES + length);
+            batch.extend_from_slice(&message[HEADER_BYTES..]);
+            *rows += 1;
+            rest = after;
+        }
+        let taken = self.buffer.len() - rest.len();
+        self.buffer.advance(taken);
+        Ok(is_full)
     }
 
     /// Reads once from the socket into the buffer, at least one byte, and says how many.

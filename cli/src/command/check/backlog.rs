@@ -1,10 +1,11 @@
 //! Checks that the records a consumer has yet to apply still exist and can be decoded.
 
+use futures_util::{StreamExt, stream};
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::status;
 use walbraid_producer::inspect::Sample;
-use walbraid_producer::slot;
-use walbraid_schemas::finding::Finding;
+use walbraid_producer::{lane, slot};
+use walbraid_schemas::finding::{Finding, Standing};
 use walbraid_schemas::{Lsn, RECREATE_STREAM, Stop, StopKind};
 
 use crate::config::Config;
@@ -13,8 +14,53 @@ use crate::servers::{progress, unknown_stream};
 
 const RECORDS: &str = "kafka: unapplied records";
 
+/// Each takes a Kafka client and a session.
+const LANES_AT_ONCE: usize = 4;
+
 /// Checks a stream that is set up and whose topic can be read.
 pub(super) async fn check(config: &Config, has_registry: bool) -> Vec<Finding> {
+    let lanes = match lane_count(config).await {
+        Ok(lanes) => lanes.max(1),
+        Err(stop) => return vec![Finding::error(RECORDS, stop)],
+    };
+    let checks = stream::iter(0..lanes as i32).map(|lane| {
+        let mut config = config.clone();
+        config.producer.kafka.lane = lane;
+        async move { check_lane(&config, has_registry).await }
+    });
+    // Only the worst finding of each subject is kept.
+    let severity = |one: &Finding| {
+        (
+            one.stop().is_some(),
+            !matches!(one.standing, Standing::Good(_)),
+        )
+    };
+    let mut findings: Vec<Finding> = Vec::new();
+    for finding in checks.buffered(LANES_AT_ONCE).concat().await {
+        match findings
+            .iter_mut()
+            .find(|one| one.subject == finding.subject)
+        {
+            Some(known) if severity(known) < severity(&finding) => *known = finding,
+            Some(_) => {}
+            None => findings.push(finding),
+        }
+    }
+    findings
+}
+
+/// The lanes in which the subscriber has a position; without a subscriber, those in the topic.
+async fn lane_count(config: &Config) -> Result<usize, Stop> {
+    if !config.sides.subscriber {
+        let layout = lane::layout(&config.producer.kafka).await?;
+        return Ok(layout.map_or(1, |layout| layout.lanes as usize));
+    }
+    let subscriber = session::subscriber(config, "walbraid check").await?;
+    let rows = status::read(&subscriber, &config.stream).await;
+    Ok(rows.map_err(Failure::into_stop)?.len())
+}
+
+async fn check_lane(config: &Config, has_registry: bool) -> Vec<Finding> {
     let kafka = &config.producer.kafka;
     let sample = match Sample::read(kafka).await {
         Ok(sample) => sample,
@@ -56,7 +102,7 @@ async fn retention(config: &Config, sample: &Sample) -> Result<(Finding, Lsn), S
     let subscriber = session::subscriber(config, "walbraid check").await?;
     let stream = unknown_stream::require(config, &subscriber).await?;
     let applied = progress::applied(&subscriber, &stream.name, lane).await?;
-    let applied = applied.unwrap_or_default().max(stream.start_lsn);
+    let applied = applied.unwrap_or(stream.start_lsn);
     let mut is_complete = sample.reaches_back_to(stream.incarnation, applied);
     // If the topic is empty, only the slot shows how far its records went.
     if is_complete.is_none()
@@ -77,7 +123,8 @@ async fn retention(config: &Config, sample: &Sample) -> Result<(Finding, Lsn), S
     let finding = match is_complete {
         Some(true) => Finding::good(RECORDS, ""),
         Some(false) => {
-            let message = format!("topic \"{topic}\" has lost records that were not applied");
+            let message =
+                format!("topic \"{topic}\" has lost records that were not applied in lane {lane}");
             let stop = Stop::new(StopKind::LogTruncated, message)
                 .detail(format!(
                     "The subscriber is at {applied}. The next records expired or were deleted."

@@ -26,23 +26,27 @@ const BAR: f64 = 24.0;
 const SEEN: f64 = 3.0;
 const NUMBERED: f64 = 22.0;
 
+/// Continues a path that ends pointing right.
+const ARROWHEAD: &str = "m-6 -4 l6 4 l-6 4";
+
 const STYLE: &str = "
 :root { color-scheme: light dark; --ground: #fff; --text: #1c1f24; --quiet: #6a727d;
   --line: #d5d9df; --run: #2f6fde; --turn: #9dbdf2; --undone: #d9480f; --open: #8a8f98;
-  --edge: #57606a; --mark: #e3a008; }
+  --edge: #24292f; --mark: #e3a008; }
 @media (prefers-color-scheme: dark) { :root { --ground: #14171b; --text: #e4e7eb; --quiet: #97a0ab;
   --line: #343a42; --run: #5b93f5; --turn: #2f4f85; --undone: #f2733a; --open: #6a727d;
-  --edge: #aab2bc; --mark: #f5c542; } }
+  --edge: #e4e7eb; --mark: #f5c542; } }
 body { margin: 24px; background: var(--ground); color: var(--text);
   font: 14px/1.5 system-ui, sans-serif; }
 h1 { font-size: 20px; } h2 { font-size: 16px; margin-top: 32px; }
 p, .quiet { color: var(--quiet); }
 .lanes { overflow-x: auto; border: 1px solid var(--line); border-radius: 6px; }
+svg { display: block; width: 100%; min-width: 1100px; height: auto; }
 svg text { fill: var(--text); font: 12px system-ui, sans-serif; }
 svg .name { fill: var(--quiet); } svg .rule { stroke: var(--line); }
 .run { fill: var(--run); } .turn { fill: var(--turn); } .undone { fill: var(--undone); }
 .open { fill: var(--open); } svg .number { fill: var(--ground); pointer-events: none; }
-.edge { fill: none; stroke: var(--edge); stroke-width: 1.2; opacity: .55; }
+.edge { fill: none; stroke: var(--edge); stroke-width: 1.4; opacity: .9; }
 .marked rect { stroke: var(--mark); stroke-width: 3; }
 .edge.marked { stroke: var(--mark); stroke-width: 2.5; opacity: 1; }
 table { border-collapse: collapse; width: 100%; } tr.marked { outline: 2px solid var(--mark); }
@@ -70,13 +74,16 @@ for (const section of document.querySelectorAll('section')) {
 ";
 
 /// The page.
-pub(super) fn page(stream: &str, lanes: &[Recorded]) -> String {
+pub(super) fn page(stream: &str, lanes: &[Recorded], notes: &[String]) -> String {
     let name = escape(stream);
     let mut page = format!(
         "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n\
          <title>{name}: transactions</title>\n<style>{STYLE}</style>\n\
          <h1>Stream {name}</h1>\n"
     );
+    for note in notes {
+        let _ = writeln!(page, "<p>{}</p>", escape(note));
+    }
     for Recorded { lane, recording } in lanes {
         let _ = write!(page, "<section>\n<h2>Lane {lane}</h2>\n");
         section(recording, &mut page);
@@ -118,7 +125,7 @@ fn section(recording: &Recording, page: &mut String) {
 }
 
 fn x(lanes: &Lanes, ms: u64) -> f64 {
-    LEFT + lanes.place(ms) * (WIDTH - LEFT - 20.0)
+    LEFT + lanes.place(ms) * (WIDTH - LEFT - 40.0)
 }
 
 fn y(worker: usize) -> f64 {
@@ -142,20 +149,30 @@ fn drawing(recording: &Recording, lanes: &Lanes, page: &mut String) {
             middle + 4.0
         );
     }
-    for (ms, anchor) in [(lanes.from_ms, "start"), (lanes.to_ms, "end")] {
-        let _ = writeln!(
-            page,
-            "<text class=\"name\" x=\"{:.1}\" y=\"{}\" text-anchor=\"{anchor}\">{ms} ms</text>",
-            x(lanes, ms),
-            bottom + 16.0
-        );
-    }
-    edges(recording, lanes, page);
+    axis(lanes, bottom, page);
     for bar in &lanes.bars {
         let unit = recording.units.iter().find(|unit| unit.unit == bar.unit);
         crate::command::dag::html::bar(bar, unit, lanes, page);
     }
+    edges(recording, lanes, page);
     page.push_str("</svg></div>\n");
+}
+
+/// Up to eleven labels with grid lines, at multiples of 1, 2 or 5 times a power of ten.
+fn axis(lanes: &Lanes, bottom: f64, page: &mut String) {
+    let span = lanes.to_ms.saturating_sub(lanes.from_ms);
+    let mut steps = (0..19).flat_map(|power| [1, 2, 5].map(|digit| digit * 10_u64.pow(power)));
+    let step = steps.find(|step| span / step <= 10).unwrap_or(span);
+    for tick in lanes.from_ms.div_ceil(step)..=lanes.to_ms / step {
+        let ms = tick * step;
+        let at = x(lanes, ms);
+        let _ = writeln!(
+            page,
+            "<line class=\"rule\" x1=\"{at:.1}\" x2=\"{at:.1}\" y1=\"0\" y2=\"{bottom}\"/>\
+             <text class=\"name\" x=\"{at:.1}\" y=\"{}\" text-anchor=\"middle\">{ms} ms</text>",
+            bottom + 16.0
+        );
+    }
 }
 
 /// From the end of the earlier unit to where the later one was last taken up.
@@ -176,8 +193,8 @@ fn edges(recording: &Recording, lanes: &Lanes, page: &mut String) {
             let _ = writeln!(
                 page,
                 "<path class=\"edge\" data-from=\"{before}\" data-to=\"{}\" d=\"M{x1:.1} {y1} \
-                 C{:.1} {y1} {:.1} {y2} {x2:.1} {y2}\"><title>{} waits for {before}: {}</title>\
-                 </path>",
+                 C{:.1} {y1} {:.1} {y2} {x2:.1} {y2} {ARROWHEAD}\">\
+                 <title>{} waits for {before}: {}</title></path>",
                 unit.unit,
                 x1 + bend,
                 x2 - bend,
@@ -266,7 +283,7 @@ mod tests {
 
     #[test]
     fn the_page_needs_nothing_else() {
-        let page = page("shop", &[recorded()]);
+        let page = page("shop", &[recorded()], &[]);
         for outside in ["http", "//", "src=", "href=", "url(", "@import", "<link"] {
             assert!(!page.contains(outside), "{outside} is in the page");
         }
@@ -286,7 +303,7 @@ mod tests {
                 attempt.cause = Some(evil.to_owned());
             }
         }
-        let page = page(evil, &[recorded]);
+        let page = page(evil, &[recorded], &[evil.to_owned()]);
         assert!(!page.contains("<script>alert"), "a name is not escaped");
         assert!(page.contains("&lt;script&gt;alert(&quot;&amp;&#39;&quot;)&lt;/script&gt;"));
         assert_eq!(page.matches("<script>").count(), 1);
@@ -294,7 +311,7 @@ mod tests {
 
     #[test]
     fn every_attempt_has_a_bar_and_every_known_edge_a_line() {
-        let page = page("shop", &[recorded()]);
+        let page = page("shop", &[recorded()], &[]);
         assert_eq!(page.matches("<g data-unit=").count(), 4);
         assert_eq!(page.matches("<path class=\"edge\"").count(), 1);
         assert!(page.contains("data-from=\"1\" data-to=\"2\""));
@@ -303,8 +320,15 @@ mod tests {
     }
 
     #[test]
+    fn edges_are_arrows_in_front_of_the_bars_and_the_axis_has_several_labels() {
+        let page = page("shop", &[recorded()], &[]);
+        assert!(page.find(ARROWHEAD).unwrap() > page.rfind("<rect").unwrap());
+        assert!((4..=11).contains(&page.matches(" ms</text>").count()));
+    }
+
+    #[test]
     fn a_page_of_an_idle_lane_says_so() {
-        let page = page("shop", &[idle()]);
+        let page = page("shop", &[idle()], &[]);
         assert!(page.contains("<p>nothing happened for 10000 ms; the lane is idle.</p>"));
         assert!(!page.contains("<svg"));
     }

@@ -1,4 +1,4 @@
-//! `/metrics` and `/health` over HTTP, for those who watch a process.
+//! The status page, `/metrics` and `/health` over HTTP, for those who watch a process.
 //!
 //! Owns the listening socket and the connections on it. `/metrics` is the registry's text,
 //! `/health` says that the pipeline runs: it tells nothing of other servers, because who restarts a
@@ -15,19 +15,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper::header::CONTENT_TYPE;
+use hyper::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use prometheus_client::encoding::text::encode;
-use prometheus_client::registry::Registry;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use walbraid_schemas::notice::{Stop, StopKind};
 
-const CONNECTIONS_MAX: usize = 16;
+use super::page::{self, Page};
+
+const CONNECTIONS_MAX: usize = 64;
 const REQUEST_TIMEOUT_MS: u64 = 10_000;
 const ACCEPT_PAUSE_MS: u64 = 100;
 const METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -36,12 +37,12 @@ const TEXT: &str = "text/plain; charset=utf-8";
 /// A listener that is bound and not yet served.
 pub(crate) struct Listener {
     socket: TcpListener,
-    registry: Arc<Registry>,
+    page: Arc<Page>,
 }
 
 impl Listener {
     /// Binds the address, so that a port in use is known before anything starts.
-    pub(crate) async fn bind(address: SocketAddr, registry: Arc<Registry>) -> Result<Self, Stop> {
+    pub(crate) async fn bind(address: SocketAddr, page: Arc<Page>) -> Result<Self, Stop> {
         let refuse = |error: std::io::Error| {
             Stop::new(
                 StopKind::Usage,
@@ -52,20 +53,23 @@ impl Listener {
         let socket = TcpListener::bind(address).await.map_err(refuse)?;
         let address = socket.local_addr().map_err(refuse)?;
         tracing::info!(%address, "metrics are served at http://{address}/metrics");
-        Ok(Self { socket, registry })
+        Ok(Self { socket, page })
     }
 
     /// Serves until `shutdown`.
     pub(crate) async fn serve(self, shutdown: CancellationToken) {
         let mut connections = JoinSet::new();
+        let mut sampling = tokio::time::interval(page::SAMPLE_INTERVAL);
+        sampling.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 () = shutdown.cancelled() => break,
+                _ = sampling.tick() => self.page.sample(),
                 Some(_) = connections.join_next() => {}
                 accepted = self.socket.accept(), if connections.len() < CONNECTIONS_MAX => {
                     match accepted {
                         Ok((stream, _)) => {
-                            connections.spawn(connection(stream, Arc::clone(&self.registry)));
+                            connections.spawn(connection(stream, Arc::clone(&self.page)));
                         }
                         Err(error) => {
                             // Out of descriptors, mostly: without a pause this would spin.
@@ -80,9 +84,9 @@ impl Listener {
     }
 }
 
-async fn connection(stream: TcpStream, registry: Arc<Registry>) {
+async fn connection(stream: TcpStream, page: Arc<Page>) {
     let service = service_fn(move |request: Request<Incoming>| {
-        let response = respond(request.method(), request.uri().path(), &registry);
+        let response = respond(request.method(), request.uri().path(), &page);
         async move { Ok::<_, Infallible>(response) }
     });
     let served = http1::Builder::new()
@@ -95,7 +99,7 @@ async fn connection(stream: TcpStream, registry: Arc<Registry>) {
     }
 }
 
-fn respond(method: &Method, path: &str, registry: &Registry) -> Response<Full<Bytes>> {
+fn respond(method: &Method, path: &str, page: &Page) -> Response<Full<Bytes>> {
     if method != Method::GET && method != Method::HEAD {
         return answer(
             StatusCode::METHOD_NOT_ALLOWED,
@@ -106,16 +110,24 @@ fn respond(method: &Method, path: &str, registry: &Registry) -> Response<Full<By
     match path {
         "/metrics" => {
             let mut text = String::new();
-            match encode(&mut text, registry) {
+            match encode(&mut text, &page.registry) {
                 Ok(()) => answer(StatusCode::OK, METRICS, text),
                 Err(error) => answer(StatusCode::INTERNAL_SERVER_ERROR, TEXT, error.to_string()),
             }
         }
+        "/" => answer(
+            StatusCode::OK,
+            "text/html; charset=utf-8",
+            page::HTML.to_owned(),
+        ),
+        "/page.js" => answer(StatusCode::OK, "text/javascript", page::SCRIPT.to_owned()),
+        "/page.css" => answer(StatusCode::OK, "text/css", page::STYLE.to_owned()),
+        "/page.json" => answer(StatusCode::OK, "application/json", page.json()),
         "/health" => answer(StatusCode::OK, TEXT, "ok\n".to_owned()),
         _ => answer(
             StatusCode::NOT_FOUND,
             TEXT,
-            "see /metrics and /health\n".to_owned(),
+            "see /, /metrics and /health\n".to_owned(),
         ),
     }
 }
@@ -123,9 +135,12 @@ fn respond(method: &Method, path: &str, registry: &Registry) -> Response<Full<By
 fn answer(status: StatusCode, kind: &'static str, text: String) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(Bytes::from(text)));
     *response.status_mut() = status;
-    response
-        .headers_mut()
-        .insert(CONTENT_TYPE, hyper::header::HeaderValue::from_static(kind));
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    headers.insert(
+        CONTENT_SECURITY_POLICY,
+        HeaderValue::from_static("default-src 'self'"),
+    );
     response
 }
 
@@ -133,6 +148,7 @@ fn answer(status: StatusCode, kind: &'static str, text: String) -> Response<Full
 mod tests {
     use http_body_util::BodyExt;
     use prometheus_client::metrics::counter::Counter;
+    use prometheus_client::registry::Registry;
 
     use super::*;
 
@@ -142,8 +158,9 @@ mod tests {
         let counter: Counter = Counter::default();
         counter.inc();
         registry.register("walbraid_things", "Things", counter);
+        let page = Page::new("shop", "consumer", registry);
         let check = async |method: Method, path: &str, status: StatusCode, part: &str| {
-            let response = respond(&method, path, &registry);
+            let response = respond(&method, path, &page);
             assert_eq!(response.status(), status, "{path}");
             let body = response
                 .into_body()
@@ -162,7 +179,8 @@ mod tests {
         )
         .await;
         check(Method::GET, "/health", StatusCode::OK, "ok").await;
-        check(Method::GET, "/", StatusCode::NOT_FOUND, "/metrics").await;
+        check(Method::GET, "/", StatusCode::OK, "Lanes").await;
+        check(Method::GET, "/other", StatusCode::NOT_FOUND, "/metrics").await;
         check(
             Method::POST,
             "/metrics",

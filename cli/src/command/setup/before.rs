@@ -10,24 +10,34 @@ use walbraid_producer::{lane, slot, topic};
 use walbraid_schemas::{Incarnation, Stop, StopKind};
 
 use super::{Setup, copy};
+use crate::servers::fan_out::Joinable;
 use crate::servers::session::OrStop;
 use crate::servers::{same_database, subscriber, unknown_stream};
 
 impl Setup<'_> {
-    /// Fails if something of the stream could not be made.
-    pub(super) async fn look_before(&self, stream: &Stream) -> Result<(), Stop> {
+    /// Fails if something of the stream could not be made. Returns the stream to join, if any.
+    pub(super) async fn look_before(&self, stream: &Stream) -> Result<Option<Joinable>, Stop> {
         subscriber::refuse_before_setup(self.subscriber).await?;
         same_database::refuse(self.publisher, self.subscriber).await?;
         let known = self.known(stream).await?;
+        if !matches!(known, Some((_, true)))
+            && let Some(joinable) = self.joinable(known.is_some()).await?
+        {
+            self.config.reach_registry().await?;
+            self.check_copy_targets().await?;
+            return Ok(Some(joinable));
+        }
         self.refuse_slot(&stream.slot, known.as_ref()).await?;
         let incarnation = match known {
             // What of it is gone is for the look at the whole of it to say.
-            Some((_, true)) => return Ok(()),
+            Some((_, true)) => return Ok(None),
             Some((found, false)) => found.incarnation,
             None => stream.incarnation,
         };
         self.config.reach_registry().await?;
-        self.refuse_foreign_topic(incarnation).await
+        self.refuse_foreign_topic(incarnation).await?;
+        self.check_copy_targets().await?;
+        Ok(None)
     }
 
     /// The stream of that name on the subscriber, and whether it is ready.

@@ -134,7 +134,7 @@ impl Lane {
     }
 
     /// The state: see the module's text.
-    fn state(&self) -> &str {
+    pub(super) fn state(&self) -> &str {
         if self.row.stop_kind.is_some() || self.notice.is_some() || self.refusal.is_some() {
             "stopped"
         } else if self.producer == Runs::No || self.consumer == Runs::No && !self.waits_for_kafka()

@@ -4,8 +4,6 @@
 //! cannot be inspected counts as a possible loss. At a terminal the user must confirm; elsewhere
 //! the command warns and continues, so that scripts keep working.
 
-use std::io::{self, IsTerminal, Write};
-
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::status;
 use walbraid_consumer::stream::Stream;
@@ -13,6 +11,7 @@ use walbraid_producer::{inspect, lane, slot};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::config::Config;
+use crate::report::prompt;
 use crate::servers::session::{OrStop, Session};
 use crate::servers::{progress, refusal};
 
@@ -24,16 +23,29 @@ pub(super) async fn find(
     stream: &Stream,
 ) -> Result<Vec<String>, Stop> {
     let mut losses = Vec::new();
-    let mut accounted = stream.start_lsn;
-    for lane in 0..config.producer.kafka.partitions.unsigned_abs() {
-        match in_lane(config, subscriber, stream, lane, &mut losses).await {
-            Ok(lsn) => accounted = accounted.max(lsn),
+    let mut kafka = config.producer.kafka.clone();
+    kafka.topic.clone_from(&stream.topic);
+    let ends = match lane::inspect_all(&kafka, refusal::PATIENCE).await {
+        Err(stop) if stop.kind == StopKind::TopicMissing => vec![Ok(None)],
+        Err(stop) => vec![Err(stop)],
+        Ok(ends) => ends.into_iter().map(|end| Ok(Some(end))).collect(),
+    };
+    // The slot still holds whatever the shortest lane lacks.
+    let (mut last_link, mut shortest) = (stream.start_lsn, Lsn(u64::MAX));
+    for (lane, end) in (0..).zip(ends) {
+        let written = end.iter().flatten().find_map(|end| end.published_lsn);
+        match in_lane(subscriber, stream, lane, end, &mut losses).await {
+            Ok(lsn) => {
+                last_link = last_link.max(lsn);
+                shortest = shortest.min(lsn.max(written.unwrap_or_default()));
+            }
             Err(stop) => losses.push(format!(
                 "lane {lane} may hold unapplied transactions ({})",
                 stop.message
             )),
         }
     }
+    let accounted = last_link.min(shortest);
     if let Some(publisher) = publisher {
         losses.extend(in_slot(config, publisher, stream, accounted).await?);
     }
@@ -42,10 +54,10 @@ pub(super) async fn find(
 
 /// Returns the position up to which transactions are applied or in the topic.
 async fn in_lane(
-    config: &Config,
     subscriber: &Session,
     stream: &Stream,
     number: u32,
+    end: Result<Option<lane::LaneEnd>, Stop>,
     losses: &mut Vec<String>,
 ) -> Result<Lsn, Stop> {
     let applied = progress::applied(subscriber, &stream.name, number).await?;
@@ -56,12 +68,8 @@ async fn in_lane(
             "the subscriber stores unapplied prepared transactions ({count})"
         ));
     }
-    let mut kafka = config.producer.kafka.clone();
-    kafka.topic.clone_from(&stream.topic);
-    kafka.lane = number.cast_signed();
-    let end = match lane::inspect_within(&kafka, refusal::PATIENCE).await {
-        Err(stop) if stop.kind == StopKind::TopicMissing => return Ok(applied),
-        end => end?,
+    let Some(end) = end? else {
+        return Ok(applied);
     };
     let is_own = end
         .newest
@@ -112,22 +120,17 @@ pub(super) async fn confirm(stream: &str, losses: &[String], yes: bool) -> Resul
         return Ok(());
     }
     let losses = losses.join("; ");
-    if yes || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+    if yes || !prompt::is_interactive() {
         tracing::warn!("{losses}; after teardown they will never be applied");
         return Ok(());
     }
     let question = format!(
         "WARNING:  {losses}\nAfter teardown they will never be applied.\n\
-         Remove stream \"{stream}\" anyway? [y/N] "
+         Remove stream \"{stream}\" anyway?"
     );
-    let answer = tokio::task::spawn_blocking(move || {
-        io::stderr().write_all(question.as_bytes()).ok()?;
-        io::stdin().lines().next()?.ok()
-    });
-    let answer = answer.await.ok().flatten().unwrap_or_default();
-    match answer.trim().to_lowercase().as_str() {
-        "y" | "yes" => Ok(()),
-        _ => Err(Stop::new(StopKind::Usage, "teardown canceled; nothing was removed").hint(
+    match prompt::ask(&question).await {
+        true => Ok(()),
+        false => Err(Stop::new(StopKind::Usage, "teardown canceled; nothing was removed").hint(
             "To apply the transactions first, run the producer and the consumer until \"walbraid \
              wait\" returns.",
         )),

@@ -4,6 +4,8 @@
 //! pass over the new row writes the values and finds out what is not sent; that and the operation
 //! name the statement. The order of the parameters is written down in [`crate::sql::statement`].
 
+mod guarded;
+
 use std::sync::Arc;
 
 use bytes::Bytes;

@@ -21,6 +21,9 @@ use crate::text::quote;
 /// TRUNCATE of several relations in one statement. What else references them is the subscriber's
 /// own, and is truncated only where `cascade` says so.
 pub fn truncate(relations: &[&Mapped], restart_identity: bool, cascade: bool) -> Statement {
+    if relations.iter().any(|mapped| mapped.is_parking()) {
+        return truncate_or_delete(relations, restart_identity);
+    }
     let relations: Vec<&Relation> = relations
         .iter()
         .map(|mapped| &**mapped.relation())
@@ -62,6 +65,26 @@ pub fn truncate(relations: &[&Mapped], restart_identity: bool, cascade: bool) ->
         sql = format!("DO {}", quote::literal(&format!("BEGIN {sql}; {looks}END")));
     }
     Statement::new(Text::new(sql), Expect::Anything)
+}
+
+/// Empties the relations that are not parked. During a table copy, one TRUNCATE of the publisher
+/// is applied in several parts, so a foreign key may forbid it. The rows are then deleted.
+pub fn truncate_or_delete(relations: &[&Mapped], restart_identity: bool) -> Statement {
+    let mut applied = relations.to_vec();
+    applied.retain(|mapped| !mapped.is_parking());
+    let mut body = String::from("BEGIN ");
+    if !applied.is_empty() {
+        body.push_str(truncate(&applied, restart_identity, false).sql());
+        body.push_str("; EXCEPTION WHEN feature_not_supported THEN ");
+        for mapped in applied {
+            body.push_str(&format!("DELETE FROM {}; ", mapped.relation().target_sql()));
+        }
+    }
+    body.push_str("END");
+    Statement::new(
+        Text::new(format!("DO {}", quote::literal(&body))),
+        Expect::Anything,
+    )
 }
 
 /// Fails unless these are all partitions of the root that hold rows.

@@ -16,6 +16,8 @@ pub(super) struct Attempt {
     /// When it was sent, everything unfinished before it was on the same worker with its COMMIT on
     /// the way, or there was nothing: what it finds is a fact once it is the head.
     pub(super) in_order: bool,
+    /// It would have been in order, but other lanes had earlier transactions to apply.
+    pub(super) unsettled: bool,
     pub(super) commit_sent: bool,
 }
 

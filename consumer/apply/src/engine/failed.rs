@@ -5,7 +5,8 @@
 //! 1. It says nothing about the unit (deadlock, shutdown, disk full…): again, after a pause; a unit
 //!    that is not the head waits for its turn anyway. Or it says that a session is not in the state
 //!    it should be in: new ones are opened, once, since a trigger may say that too.
-//! 2. It is not a fact (rule 0): again, as the head.
+//! 2. It is not a fact (rule 0): again, as the head. Or it is a unique violation: again, with
+//!    conflict detection.
 //! 3. It is that of a statement for many rows: again, with a statement for each change. So is a
 //!    statement for many rows that was cancelled twice: it may be too much for `statement_timeout`,
 //!    and will be each time. And one for which the server lacked room: it may need too many locks.
@@ -98,6 +99,12 @@ impl Engine {
             }
             _ if !fallen.is_fact => {
                 self.count_retry(Cause::NotHead);
+                if fallen.is_unsettled {
+                    self.defer_head(actions);
+                }
+                self.read_again_if(read_again, actions);
+            }
+            _ if self.starts_examining(&fallen.unit, failure) => {
                 self.read_again_if(read_again, actions);
             }
             _ if self.applies_singly(&fallen, failure, actions) => {
@@ -219,7 +226,10 @@ impl Engine {
         let Some(transaction) = fallen.unit.transactions.first() else {
             return;
         };
-        let stop = failure.stop(kind, &self.config.stream, transaction);
+        let stop = self.with_skip_hint(
+            failure.stop(kind, &self.config.stream, transaction),
+            transaction,
+        );
         self.stop(stop, actions);
     }
 
@@ -239,7 +249,10 @@ impl Engine {
             .head()
             .and_then(|(unit, _)| unit.transactions.first())
         {
-            Some(transaction) => locate(error.stop(), &self.config.stream, transaction),
+            Some(transaction) => self.with_skip_hint(
+                locate(error.stop(), &self.config.stream, transaction),
+                transaction,
+            ),
             None => error.stop(),
         };
         self.stop(stop, actions);

@@ -47,7 +47,10 @@ impl Pending {
         if window.is_empty() || self.units.back().is_some_and(Entry::is_open) {
             return false;
         }
-        let ready = self.ready(now_ms, window, actions);
+        let released = self.lanes.held_from();
+        let released = released.map_or(usize::MAX, |held| window.count_before(held));
+        self.resolver.look_ahead(released);
+        let ready = self.ready(now_ms, window, actions).min(released);
         let room = self.scheduler.room(self.units.len());
         // With several workers, one that depends on nothing is looked for among those ahead.
         let ahead = match self.scheduler.effective() {
@@ -55,7 +58,7 @@ impl Pending {
             _ => usize::MAX,
         };
         let waiting = self.units.len() - self.in_flight();
-        if room == 0 || waiting >= ahead {
+        if room == 0 || released == 0 || waiting >= ahead {
             return false;
         }
         if ready == 0 {
@@ -91,6 +94,7 @@ impl Pending {
         }
         self.recorder
             .formed(unit, looked_at.then_some(dependence), &predecessors);
+        self.recorder.crosses_lanes(unit, &self.lanes);
         entry
     }
 

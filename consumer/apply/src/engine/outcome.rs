@@ -21,6 +21,8 @@ pub(super) struct Fallen {
     pub(super) is_head: bool,
     /// What went wrong is a fact (rule 0).
     pub(super) is_fact: bool,
+    /// It would be a fact if no other lane had been behind it.
+    pub(super) is_unsettled: bool,
     /// It, or one behind it, cannot be sent again from memory.
     pub(super) must_read_again: bool,
 }
@@ -41,6 +43,8 @@ pub(super) enum Counts {
     Taken,
     /// Rows were missing, and that is not a fact: it runs again.
     NotAFact,
+    /// The head missed rows while other lanes were behind it: it runs again after them.
+    Unsettled,
     /// There is no such unit.
     OutOfTurn,
 }
@@ -115,8 +119,12 @@ impl Pending {
             return Counts::OutOfTurn;
         };
         if missing && !is_fact(place, entry) {
+            let counts = match is_unsettled(place, entry) {
+                true => Counts::Unsettled,
+                false => Counts::NotAFact,
+            };
             self.roll_back(place, Step::MadeSerial, actions);
-            return Counts::NotAFact;
+            return counts;
         }
         if entry.enter(Step::Executed) {
             Counts::Taken
@@ -201,12 +209,14 @@ impl Pending {
         let place = self.position(unit)?;
         let entry = self.units.get_mut(place)?;
         let is_fact = is_fact(place, entry);
+        let is_unsettled = is_unsettled(place, entry);
         entry.enter(Step::MadeSerial);
         entry.attempt = None;
         Some(Fallen {
             unit: Arc::clone(&entry.unit),
             is_head: place == 0,
             is_fact,
+            is_unsettled,
             must_read_again,
         })
     }
@@ -267,6 +277,10 @@ impl Pending {
 
 fn is_fact(place: usize, entry: &Entry) -> bool {
     place == 0 && entry.attempt.is_some_and(|attempt| attempt.in_order)
+}
+
+fn is_unsettled(place: usize, entry: &Entry) -> bool {
+    place == 0 && entry.attempt.is_some_and(|attempt| attempt.unsettled)
 }
 
 #[cfg(test)]

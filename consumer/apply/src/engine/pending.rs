@@ -20,6 +20,7 @@ use crate::mapping::MappingError;
 use crate::old_values::resolver::Resolver;
 use crate::protocol::action::Action;
 use crate::schedule::commit_order::{self, Commit, OnMissing};
+use crate::schedule::cross_lane::CrossLane;
 use crate::schedule::scheduler::{Bound, Scheduler, WorkerId};
 use crate::transaction::state::{State, Step};
 use crate::transaction::unit::{Extension, Unit, UnitId};
@@ -71,10 +72,13 @@ pub(super) struct Pending {
     pub(super) hash: ConflictHash,
     pub(super) dag: Dag,
     pub(super) scheduler: Scheduler,
+    pub(super) lanes: CrossLane,
     pub(super) tally: Tally,
     pub(super) recorder: Recorder,
     pub(super) next_id: u64,
     pub(super) footprint: Footprint,
+    /// Transactions up to this commit LSN run with conflict detection; `None` disables that.
+    pub(super) examine_until: Option<Lsn>,
     pub(super) resolver: Resolver,
     /// The rows of a unit larger than this are not looked at.
     pub(super) unit_bytes_max: usize,
@@ -93,10 +97,12 @@ impl Pending {
             hash: ConflictHash::new(config.conflict_keys_max),
             dag: Dag::default(),
             scheduler: Scheduler::new(config.workers, config.in_flight),
+            lanes: CrossLane::default(),
             tally: Tally::default(),
             recorder: Recorder::default(),
             next_id: 0,
             footprint: Footprint::default(),
+            examine_until: None,
             unit_bytes_max: config.in_flight.bytes_max,
             singly_until: Lsn(0),
         }
@@ -247,6 +253,7 @@ impl Pending {
         let (id, size_bytes) = (entry.unit.id, entry.size_bytes);
         let bound = match before {
             _ if entry.unit.mapping_error().is_some() || entry.lacks_pieces() => Bound::Nowhere,
+            _ if self.is_held(&entry.unit) => Bound::Nowhere,
             Before::Nothing => Bound::Free,
             Before::On(worker) if entry.is_alone() => Bound::To(worker),
             Before::Scattered if entry.is_alone() => Bound::Nowhere,
@@ -255,7 +262,8 @@ impl Pending {
         let Some(worker) = self.scheduler.place(bound, size_bytes) else {
             return false;
         };
-        let in_order = before.is_in_order_for(worker);
+        let is_next = before.is_in_order_for(worker);
+        let in_order = is_next && self.is_settled(&entry.unit);
         let commit = commit_order::mode(in_order, on_missing);
         let commit_sent = commit == Commit::InBurst;
         let (Some(pool), Some(entry)) = (self.scheduler.worker(worker), self.units.get_mut(place))
@@ -269,6 +277,7 @@ impl Pending {
         entry.attempt = Some(Attempt {
             worker,
             in_order,
+            unsettled: is_next && !in_order,
             commit_sent,
         });
         let unit = Arc::clone(&entry.unit);

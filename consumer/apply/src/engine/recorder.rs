@@ -18,6 +18,7 @@ use crate::dependency::analyzer::{Dependence, Edge};
 use crate::dependency::footprint;
 use crate::protocol::action::Action;
 use crate::protocol::event::{CommitTag, Event};
+use crate::schedule::cross_lane::CrossLane;
 use crate::schedule::retry_rule::Cause;
 use crate::schedule::scheduler::WorkerId;
 use crate::transaction::unit::{Transaction, Unit, UnitId};
@@ -371,6 +372,22 @@ impl Recorder {
     ) {
         if let Some(recording) = &mut self.on {
             recording.formed(self.now_ms, unit, dependence, predecessors);
+        }
+    }
+
+    /// Adds a new unit's edges to other lanes. They point to a unit number that is never used.
+    pub(super) fn crosses_lanes(&mut self, unit: &Unit, lanes: &CrossLane) {
+        let Some(recorded) = self.on.as_mut().and_then(|on| on.unit(unit.id)) else {
+            return;
+        };
+        let transactions = unit.transactions.iter();
+        for edge in transactions.flat_map(|one| lanes.edges(one.commit_lsn)) {
+            if recorded.edges.len() < NAMES_MAX {
+                let (unit, key) = (UnitId(0), Some(edge.into()));
+                recorded.edges.push(RecordedEdge { unit, key });
+            } else {
+                recorded.edges_left_out += 1;
+            }
         }
     }
 

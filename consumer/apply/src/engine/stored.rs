@@ -62,6 +62,7 @@ impl Engine {
         }
         match stored {
             Stored::Record { record, last } => {
+                self.pending.lanes.register(&record);
                 let mut buffered = std::mem::take(&mut self.buffered);
                 self.buffer.stored(*record, last, &mut buffered);
                 self.came(now_ms, buffered, actions);

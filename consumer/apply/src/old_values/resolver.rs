@@ -67,6 +67,7 @@ pub struct Resolver {
     front: u64,
     /// Transactions of the window that were looked through.
     scanned: usize,
+    scanned_max: usize,
     /// What stands behind those is a wall.
     wall: bool,
     held_since_ms: Option<u64>,
@@ -89,6 +90,7 @@ impl Resolver {
             rows: 0,
             front: 0,
             scanned: 0,
+            scanned_max: usize::MAX,
             wall: false,
             held_since_ms: None,
             large: None,
@@ -127,6 +129,13 @@ impl Resolver {
         }
     }
 
+    /// Limits reads to the window's first `transactions`. The rest wait for other lanes, which may
+    /// still change their rows. Once a transaction is released, its rows have every earlier change
+    /// from other lanes, and later changes wait for it.
+    pub(crate) fn look_ahead(&mut self, transactions: usize) {
+        self.scanned_max = transactions;
+    }
+
     /// Looks through what waits, sends what is to be read, and says how many of the window's first
     /// transactions may be analysed now.
     pub fn ready(&mut self, now_ms: u64, window: &Window, actions: &mut Vec<Action>) -> usize {
@@ -152,6 +161,7 @@ impl Resolver {
 
     fn scan(&mut self, now_ms: u64, window: &Window) {
         while !self.wall
+            && self.scanned < self.scanned_max
             && self.rows < ROWS_AHEAD_MAX
             && let Some(transaction) = window.get(self.scanned)
         {

@@ -119,6 +119,7 @@ pub fn verdict(sqlstate: &str) -> Verdict {
         "25P03" | "25P04" => return Transient(Cause::Shutdown),
         "25001" | "25P01" | "25P02" | "26000" | "34000" | "42P05" => return Desynchronized,
         "42501" => return Definite(StopKind::MissingRight),
+        "WB010" => return Definite(StopKind::Conflict),
         // The store of prepared transactions.
         "WB001" | "WB002" | "WB003" => return Definite(StopKind::Prepared),
         _ => {}

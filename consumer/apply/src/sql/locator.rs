@@ -118,6 +118,16 @@ fn followed(mapped: &ColumnMap, row: String, before: &[String], mut after: Vec<S
     format!("COALESCE({row}, {})", one_row(mapped, &columns, &after))
 }
 
+/// The locating statement for these lookup values, any of which may be NULL.
+pub(crate) fn locate_sql(mapped: &ColumnMap, values: &[String]) -> String {
+    let mut columns = mapped.lookup().columns().to_vec();
+    for column in columns.iter_mut().filter(|one| one.nulls == Nulls::Apart) {
+        column.nulls = Nulls::Either;
+    }
+    let row = one_row(mapped, &columns, values);
+    format!("SELECT pg_catalog.set_config({SETTING}, {row}, true)")
+}
+
 /// The row is the one that was found.
 pub(crate) fn located() -> String {
     let part = |number: u32, kind: &str| {

@@ -13,6 +13,8 @@
 //! order where they come from the old row. Where no key finds the row, the lookup's are those of
 //! another statement ([`crate::sql::locator`]).
 
+pub(crate) mod guarded;
+
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -413,9 +415,23 @@ pub(crate) fn touch(mapped: &ColumnMap) -> Option<String> {
 /// INSERT where one differs: the row itself tells. What is not sent, and what only the subscriber
 /// has, is taken over from the row that goes.
 fn move_row(mapped: &ColumnMap, shape: &Shape, text: &mut Text) {
-    let relation = mapped.relation();
     let (parameters, generated) = new_parameters(mapped, shape, text);
     let condition = found_by(mapped, shape, &parameters, text);
+    text.sql = move_sql(mapped, shape.operation, &parameters, &condition, &generated);
+    if may_be_kept(Expect::UpdatedRow, mapped.relation()) {
+        text.sql += " UNION ALL ";
+        text.sql += &found(mapped, &condition);
+    }
+}
+
+fn move_sql(
+    mapped: &ColumnMap,
+    operation: Operation,
+    parameters: &[String],
+    condition: &str,
+    generated: &Generated,
+) -> String {
+    let relation = mapped.relation();
     let mut names = Vec::new();
     let mut values = Vec::new();
     for (place, column) in relation.columns.iter().enumerate() {
@@ -433,16 +449,16 @@ fn move_row(mapped: &ColumnMap, shape: &Shape, text: &mut Text) {
         values.push(sent.map_or_else(|| format!("gone.{name}"), str::to_owned));
         names.push(name);
     }
-    let same = same_identity(mapped, &parameters);
+    let same = same_identity(mapped, parameters);
     let returned = generated.guard().unwrap_or_else(|| "1".to_owned());
     let stays = assign(
         mapped,
-        shape.operation,
-        &parameters,
+        operation,
+        parameters,
         &format!("{condition} AND {same}"),
         Some(returned.clone()),
     );
-    text.sql = format!(
+    format!(
         "WITH stays AS ({stays}), \
          gone AS (DELETE FROM {} AS t WHERE {condition} AND NOT ({same}) RETURNING t.*), \
          came AS (INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE SELECT {} FROM gone \
@@ -452,11 +468,7 @@ fn move_row(mapped: &ColumnMap, shape: &Shape, text: &mut Text) {
         relation.sql(),
         names.join(", "),
         values.join(", "),
-    );
-    if may_be_kept(Expect::UpdatedRow, mapped.relation()) {
-        text.sql += " UNION ALL ";
-        text.sql += &found(mapped, &condition);
-    }
+    )
 }
 
 /// The row has the values that are sent for its `GENERATED ALWAYS AS IDENTITY` columns; these are

@@ -6,8 +6,8 @@
 //! 0xF4: those cannot be given.
 
 /// Type oids of "char" and of its arrays.
-const CHAR: u32 = 18;
-const CHARS: u32 = 1002;
+pub(crate) const CHAR: u32 = 18;
+pub(crate) const CHARS: u32 = 1002;
 
 /// The text of a value as 14 reads it; nothing where it reads the text as it is.
 pub(crate) fn for_14(type_oid: u32, text: &str) -> Result<Option<String>, Unspeakable> {

@@ -26,10 +26,12 @@ use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::notice::{Notice, Stop, StopKind};
 
 use crate::mapping::Target;
+use crate::transaction::parked::{has_parked, park};
 use crate::transaction::prepared::{Kept, Wanted};
 use crate::transaction::record::Record;
 use crate::transaction::store_call::{StoreAct, StoreCall, StoredRecord};
 use crate::transaction::unit::{Ending, Extension, Piece, Transaction};
+use crate::transaction::validation::unusable;
 
 /// What a change costs besides its bytes, about.
 const CHANGE_BYTES: usize = 128;
@@ -488,8 +490,10 @@ impl Run {
         prepare.size_bytes += record.len() as u64;
         if let Some(changes) = changes.filter(|_| !prepare.is_large) {
             prepare.changes_bytes += changes.size_bytes();
+            // Changes are parked under the LSN of COMMIT PREPARED, so they are read again then.
+            prepare.is_large =
+                prepare.changes_bytes > changes_bytes_max || has_parked(changes.targets());
             prepare.changes.push(Arc::new(changes));
-            prepare.is_large = prepare.changes_bytes > changes_bytes_max;
         }
         if prepare.is_large {
             prepare.keep_no_changes();
@@ -529,11 +533,13 @@ impl Run {
         targets: Vec<Target>,
         size_bytes: usize,
     ) -> Result<Option<Piece>, Stop> {
+        let place = (self.transaction.commit_lsn, part.number);
         let Some(fragment) = part.fragment else {
             if !self.fragment.is_empty() {
                 return Err(self.torn("the last fragment of a change is missing"));
             }
-            return Ok(piece(part.changes, targets, size_bytes));
+            let changes = park(part.changes, &targets, place);
+            return Ok(piece(changes, targets, size_bytes));
         };
         self.fragment.extend_from_slice(&fragment.bytes);
         if !fragment.last {
@@ -542,7 +548,8 @@ impl Run {
         let datum = Bytes::from(std::mem::take(&mut self.fragment));
         let size_bytes = datum.len();
         let change = decode_change(&datum).map_err(|error| self.torn(&error.to_string()))?;
-        Ok(piece(vec![change], targets, size_bytes))
+        let changes = park(vec![change], &targets, place);
+        Ok(piece(changes, targets, size_bytes))
     }
 
     fn torn(&self, why: &str) -> Stop {
@@ -569,32 +576,4 @@ fn piece(changes: Vec<Change>, targets: Vec<Target>, size_bytes: usize) -> Optio
     }
     let size_bytes = size_bytes + changes.len() * CHANGE_BYTES;
     Some(Piece::new(changes, targets, size_bytes))
-}
-
-/// Why a part cannot be used, if it cannot.
-fn unusable(part: &Part) -> Option<Stop> {
-    let at = part.commit_lsn;
-    let (what, is_prepared) = match part.kind {
-        LinkKind::Transaction | LinkKind::Message => return None,
-        LinkKind::Prepare => ("a PREPARE TRANSACTION", true),
-        LinkKind::CommitPrepared => ("a COMMIT PREPARED", true),
-        LinkKind::RollbackPrepared => ("a ROLLBACK PREPARED", true),
-        LinkKind::Ddl => ("a schema change", false),
-    };
-    if !is_prepared {
-        let message = format!("the topic contains {what} at {at}, which this version cannot apply");
-        let stop = Stop::new(StopKind::Undecodable, message);
-        return Some(stop.hint("Upgrade the consumer to the producer's version."));
-    }
-    let whole = part.kind == LinkKind::Prepare || (part.number == 0 && part.last);
-    let named = part.gid.is_some() && part.xid != 0;
-    if named && whole {
-        return None;
-    }
-    let message = format!("the topic contains {what} at {at} that cannot be read");
-    let detail = match named {
-        true => "A single record was expected.",
-        false => "The gid or xid is missing.",
-    };
-    Some(Stop::new(StopKind::Undecodable, message).detail(detail))
 }

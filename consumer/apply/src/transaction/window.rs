@@ -12,6 +12,7 @@
 use std::collections::VecDeque;
 
 use walbraid_schemas::envelope::LinkKind;
+use walbraid_schemas::lsn::Lsn;
 
 use crate::transaction::state::{State, Step};
 use crate::transaction::unit::{Extension, Transaction};
@@ -139,6 +140,12 @@ impl Window {
     /// The transaction at that place, the next one at 0.
     pub fn get(&self, place: usize) -> Option<&Transaction> {
         self.transactions.get(place).map(|one| &one.transaction)
+    }
+
+    /// How many of the waiting transactions have a lower commit LSN.
+    pub(crate) fn count_before(&self, commit_lsn: Lsn) -> usize {
+        self.transactions
+            .partition_point(|one| one.transaction.commit_lsn < commit_lsn)
     }
 
     /// The transactions of the next unit, of the first `ready`; `room` is how many more units may

@@ -1,9 +1,12 @@
 //! Writes a unit's changes as statements: one for each change, or one for a batch of changes.
 
+mod guarded;
+
 use std::sync::Arc;
 
 use walbraid_schemas::envelope::Change;
 
+use self::guarded::Guards;
 use super::pending::{Output, Step};
 use super::settings::Settings;
 use super::sink::Sink;
@@ -23,6 +26,7 @@ pub(super) struct Encoder {
     gathering: Gathering,
     sharing: Sharing,
     wrote_join: bool,
+    pub(super) guards: Guards,
 }
 
 impl Encoder {
@@ -33,6 +37,7 @@ impl Encoder {
             gathering: Gathering::default(),
             sharing: Sharing::default(),
             wrote_join: false,
+            guards: Guards::default(),
         }
     }
 
@@ -61,6 +66,9 @@ impl Encoder {
         place: Place,
         out: &mut Output<'_, impl Sink>,
     ) -> Result<(), BuildError> {
+        if self.write_guarded(change, targets, place, out)? {
+            return Ok(());
+        }
         let held = self
             .gathering
             .take(change, targets, self.sharing, &mut self.builder, place);

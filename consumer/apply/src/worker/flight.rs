@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
+use super::missing_rows::Changes;
 use super::order::Attempt;
 use super::pending::Step;
 use super::summary::{Operation, SourceCommit, Summary};
 use crate::change::failure::{Failure, Place};
 use crate::change::missing::{Answer, Missing};
 use crate::mapping::Mapped;
+use crate::resolution::Resolved;
 use crate::sql::statement::Expect;
-use crate::transaction::unit::{Ending, Unit};
+use crate::transaction::unit::{Extension, Unit};
 
 /// Rows not found that one unit reports by name; the rest is only counted.
 const MISSING_NAMED_MAX: usize = 20;
@@ -25,13 +27,14 @@ pub(super) struct Flight {
     /// Some row is there and was not changed: nothing is missing, unless the unit runs before its
     /// turn.
     kept: bool,
+    changes: Changes,
     /// Tables of which a transaction, by its place in the unit, has uprooted rows, where foreign
     /// keys act on others in replica mode.
     uprooted: Vec<(usize, Arc<Mapped>)>,
 }
 
 impl Flight {
-    pub(super) fn new(run: u64, unit: &Unit, lock_timeouts: u32, now_us: u64) -> Self {
+    pub(super) fn new(run: u64, unit: &Arc<Unit>, lock_timeouts: u32, now_us: u64) -> Self {
         Self {
             attempt: Attempt { run, unit: unit.id },
             summary: Summary {
@@ -41,12 +44,15 @@ impl Flight {
             timer: BusyTimer::start(now_us),
             lock_timeouts,
             kept: false,
+            changes: Changes::new(Arc::clone(unit)),
             uprooted: Vec::new(),
         }
     }
 
     /// Another piece of the open unit has arrived; the last one has an ending.
-    pub(super) fn extend(&mut self, ending: Option<&Ending>, now_us: u64) {
+    pub(super) fn extend(&mut self, extension: &Extension, now_us: u64) {
+        let ending = extension.ending.as_ref();
+        self.changes.extend(&extension.piece);
         self.timer.resume(now_us);
         if let (Some(source), Some(ending)) = (self.summary.transactions.last_mut(), ending) {
             source.commit_time_us = Some(ending.commit_time_us);
@@ -91,9 +97,26 @@ impl Flight {
         Ok(())
     }
 
-    /// True if some UPDATE or DELETE changed no row.
+    /// Counts a conflict on this table.
+    pub(super) fn resolved(&mut self, mapped: &Mapped, resolved: Resolved) {
+        let relation = format!("{}.{}", mapped.relation().schema, mapped.relation().name);
+        let all = &mut self.summary.resolved;
+        match all
+            .iter_mut()
+            .find(|(name, one, _)| *name == relation && *one == resolved)
+        {
+            Some((.., count)) => *count += 1,
+            None => all.push((relation, resolved, 1)),
+        }
+    }
+
+    /// True if the unit may have had another result after all earlier ones. Changing a row of
+    /// another origin has the same result as without a conflict.
     pub(super) fn missed_rows(&self) -> bool {
-        self.summary.counts.missing() > 0 || self.kept
+        let mut resolved = self.summary.resolved.iter();
+        self.summary.counts.missing() > 0
+            || self.kept
+            || resolved.any(|(_, one, _)| !(one.applied && one.conflict.is_other_origin()))
     }
 
     /// A row of the table is gone, or has another key.
@@ -141,6 +164,9 @@ impl Flight {
             Expect::DeletedRow => self.summary.counts.missing_deletes += 1,
             _ => self.summary.counts.missing_updates += 1,
         }
+        let is_delete = expect == Expect::DeletedRow;
+        let row = mapped.and_then(|mapped| self.changes.describe(is_delete, mapped, place));
+        self.summary.missing_rows.extend(row);
         if self.summary.missing.len() < MISSING_NAMED_MAX
             && let Some(missing) = mapped.and_then(|mapped| Missing::new(expect, mapped))
         {

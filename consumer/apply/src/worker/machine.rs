@@ -24,6 +24,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use walbraid_schemas::lsn::Lsn;
+
 use super::flight::Flight;
 use super::order::{Attempt, Order, Orders};
 use super::peers::Peers;
@@ -34,6 +36,7 @@ use super::sink::Sink;
 use super::writer::{Stage, Writer};
 use crate::change::failure::Failure;
 use crate::protocol::event::{CommitTag, Event};
+use crate::resolution::Resolved;
 use crate::schedule::commit_order::OnMissing;
 
 /// Idle time after which finished work is followed by a Sync.
@@ -55,6 +58,8 @@ pub enum Reply {
     Committed,
     /// The statement, or the Parse before it, failed.
     Error(Box<ServerError>),
+    /// The statement resolved a conflict. Its final reply follows.
+    Resolved(Box<Resolved>),
 }
 
 /// What the driver must do before it polls again. A driver must handle every variant.
@@ -131,6 +136,11 @@ impl Worker {
     /// Queues an order.
     pub fn accept(&mut self, order: Order) {
         self.orders.push(order);
+    }
+
+    /// Makes units up to this commit LSN resolve their unique violations.
+    pub fn examine_until(&mut self, commit_lsn: Lsn) {
+        self.writer.examine_until(commit_lsn);
     }
 
     /// The number of units that are queued or in flight.
@@ -234,7 +244,7 @@ impl Worker {
                 Stage::Open,
                 Some(flight),
             ) => {
-                flight.extend(extension.ending.as_ref(), now_us);
+                flight.extend(&extension, now_us);
                 let age_ms = flight.timer.age_ms(now_us);
                 let out = &mut self.pending.output(sink);
                 self.writer.extend(unit, extension, age_ms, out);
@@ -267,6 +277,17 @@ impl Worker {
         let (rows, tag) = match reply {
             Reply::Completed(rows) => (rows, CommitTag::RollBack),
             Reply::Committed => (0, CommitTag::Commit),
+            Reply::Resolved(resolved) => {
+                if let Some(Step::Change {
+                    mapped: Some(mapped),
+                    ..
+                }) = self.pending.front()
+                    && let Some(flight) = self.flights.front_mut()
+                {
+                    flight.resolved(mapped, *resolved);
+                }
+                return Ok(());
+            }
             Reply::Error(error) => {
                 // This replaces any other failure, which may belong to a later unit.
                 let rollback = self.rollback.get_or_insert_default();
@@ -300,6 +321,9 @@ impl Worker {
                 if self.settings.on_missing == OnMissing::Error
                     && let Some((missing, place)) = flight.summary.missing.first().cloned()
                 {
+                    if let Some(row) = flight.summary.missing_rows.first() {
+                        sink.unresolved(row);
+                    }
                     return self.fail(Box::new(Failure::Missing { missing, place }));
                 }
                 sink.event(Event::Counted {

@@ -3,6 +3,7 @@
 
 use walbraid_schemas::lsn::Lsn;
 
+use super::missing_rows::MissingRow;
 use super::summary::Summary;
 use crate::change::batch::Run;
 use crate::change::failure::Place;
@@ -97,4 +98,10 @@ pub trait Sink {
 
     /// Reports a committed unit, for metrics and the log.
     fn applied(&mut self, summary: &Summary);
+
+    /// Reports the missing row on which a unit is about to fail.
+    fn unresolved(&mut self, _row: &MissingRow) {}
+
+    /// Reports a tombstone feedback message in the transaction that commits at this LSN.
+    fn feedback(&mut self, _commit_lsn: Lsn, _content: &[u8]) {}
 }

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use walbraid_schemas::envelope::LinkKind;
 use walbraid_schemas::lsn::Lsn;
 
+use super::missing_rows::MissingRow;
 use crate::change::failure::Place;
 use crate::change::missing::Missing;
+use crate::resolution::Resolved;
 use crate::transaction::unit::Transaction;
 
 /// The outcome of a unit's statements.
@@ -19,6 +21,10 @@ pub struct Summary {
     pub counts: Counts,
     /// The first few rows that were not found.
     pub missing: Vec<(Missing, Place)>,
+    /// The rows that were not found, with their values.
+    pub missing_rows: Vec<MissingRow>,
+    /// The conflicts that the subscriber resolved, each with its relation and how often it arose.
+    pub resolved: Vec<(String, Resolved, u64)>,
     /// The gid under which an orphaned prepared transaction was rolled back.
     pub orphan: Option<Arc<str>>,
 }

@@ -6,6 +6,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use walbraid_schemas::lsn::Lsn;
+
 use super::encoder::Encoder;
 use super::lock_timeout::LockTimeout;
 use super::pending::{Output, Step};
@@ -78,6 +80,10 @@ impl Writer {
         }
     }
 
+    pub(super) fn examine_until(&mut self, commit_lsn: Lsn) {
+        self.encoder.guards.examine_until = commit_lsn;
+    }
+
     pub(super) fn stage(&self) -> Stage {
         self.stage
     }
@@ -95,6 +101,7 @@ impl Writer {
         self.commit = commit;
         self.ending = unit.ending().cloned();
         self.uses_custom_plans = false;
+        self.encoder.guards.begin(unit);
         self.encoder.begin(Sharing::of(unit, singly));
         out.expecting(Step::Control).begin(unit.id);
         set_lock_timeout(self.lock_timeout.begin(lock_timeouts), out);

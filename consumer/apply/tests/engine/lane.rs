@@ -14,6 +14,7 @@ use walbraid_apply::scheduler::WorkerId;
 use walbraid_apply::unit::Unit;
 use walbraid_schemas::chain::{Position, Start};
 use walbraid_schemas::envelope::NO_CLAIM;
+use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::{
     Body, Change, Claim, Envelope, Heartbeat, Identity, Incarnation, LinkKind, Lsn, Part, Stop,
     Table, TableRef,
@@ -28,6 +29,8 @@ pub(crate) struct Lane {
     end: u64,
     pub(crate) now_ms: u64,
     pub(crate) runs: Vec<(u64, Arc<Unit>)>,
+    /// Announced with every record, if set.
+    pub(crate) info: Option<LaneInfo>,
 }
 
 impl Lane {
@@ -38,6 +41,7 @@ impl Lane {
             end: 100,
             now_ms: 0,
             runs: Vec::new(),
+            info: None,
         };
         lane.begin();
         lane
@@ -89,6 +93,9 @@ impl Lane {
             targets,
             payload: Default::default(),
         };
+        if let Some(info) = &self.info {
+            self.engine.announce(&record, info.clone());
+        }
         self.step(Event::Record(Box::new(record)))
     }
 

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod cross_lane;
 mod lane;
 mod large;
 mod parallel;

@@ -8,6 +8,7 @@
 //! arrived.
 //!
 //! [`parallel`] is about what several workers do to each other, on a subscriber with locks.
+//! [`lanes`] is about several lanes; `WALBRAID_LANE_SEEDS=n` sets its number of seeds.
 //!
 //! A failure prints its seed; `WALBRAID_SEED=n` runs that one alone. `WALBRAID_SEEDS=n` runs so
 //! many in all tests together, from `WALBRAID_FIRST_SEED` on.
@@ -16,7 +17,9 @@
 
 mod consumer;
 mod driver;
+mod lanes;
 mod log;
+mod mesh;
 mod parallel;
 mod random;
 mod session;

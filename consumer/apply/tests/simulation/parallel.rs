@@ -14,17 +14,17 @@
 //! lock.
 
 mod backend;
-mod decode;
+pub mod decode;
 mod heap;
-mod history;
+pub mod history;
 mod oracle;
 mod reads;
 mod run;
-mod schema;
+pub mod schema;
 mod server;
-mod settings;
+pub mod settings;
 mod subscriber;
-mod world;
+pub mod world;
 
 use std::collections::BTreeMap;
 

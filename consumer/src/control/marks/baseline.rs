@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, HashSet};
 
 use serde::{Deserialize, Serialize};
 use tokio_postgres::Client;
-use walbraid_schemas::inventory::{self, Difference, Inventory, Member, Remedy};
+use walbraid_schemas::Lsn;
+use walbraid_schemas::inventory::{self, Difference, Inventory, Member, Remedy, TableName};
 
 use super::local::LocalTables;
 use super::mark::{Condition, Mark};
@@ -35,6 +36,24 @@ pub async fn set_baseline(
     let mut baseline = Baseline::default();
     baseline.advance(inventory, &LocalTables::read(client).await?);
     baseline.save(client, stream).await
+}
+
+/// The published tables as the producer last reported them, if it has. A name can repeat.
+pub async fn published_tables(
+    client: &Client,
+    stream: &str,
+) -> Result<Option<Vec<TableName>>, Failure> {
+    if !store::is_available(client).await? {
+        return Ok(None);
+    }
+    Ok(Baseline::load(client, stream).await?.map(|baseline| {
+        let published = baseline
+            .inventory
+            .members
+            .iter()
+            .filter(|member| !member.routes.is_empty());
+        published.map(|member| member.target().clone()).collect()
+    }))
 }
 
 /// The marks that the consumer will set when it receives `inventory`.
@@ -99,6 +118,9 @@ impl Baseline {
             let is_skipped = is_work_table(schema, name) && local.oid(&mark.table).is_none();
             !(is_skipped || options.excludes(schema, name) || local.resolves(mark))
         });
+        for mark in &mut marks {
+            mark.seen_lsn = Some(Lsn(next.taken.1));
+        }
         marks
     }
 

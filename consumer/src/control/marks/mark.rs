@@ -3,11 +3,12 @@
 use std::fmt;
 use std::time::SystemTime;
 
+use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
 
 /// What to do about a marked table.
-pub const REPAIR_HINT: &str = "Make the subscriber's rows match the publisher's (see \
-    docs/recovery.md), then run `walbraid mark-synced SCHEMA.TABLE`.";
+pub const REPAIR_HINT: &str = "Run `walbraid resync SCHEMA.TABLE` to copy the table again, or \
+    repair it yourself (see docs/recovery.md) and run `walbraid mark-synced SCHEMA.TABLE`.";
 
 /// One reason why a table may differ from the publisher's.
 #[derive(Clone, Debug, PartialEq)]
@@ -23,6 +24,8 @@ pub struct Mark {
     /// When the table was marked.
     pub since: SystemTime,
     pub(super) until: Option<Condition>,
+    /// For a new mark, a publisher LSN at which its cause had occurred.
+    pub(super) seen_lsn: Option<Lsn>,
 }
 
 /// The state of the subscriber's catalog that clears a mark.
@@ -44,6 +47,7 @@ impl Mark {
             reason: reason.into(),
             since: SystemTime::now(),
             until: None,
+            seen_lsn: None,
         }
     }
 
@@ -52,6 +56,11 @@ impl Mark {
     pub fn about(mut self, subject: impl Into<String>) -> Self {
         self.subject = subject.into();
         self
+    }
+
+    /// Whether DDL on the subscriber can clear the mark.
+    pub(crate) fn awaits_ddl(&self) -> bool {
+        self.until.is_some()
     }
 
     /// A stream has at most one mark for each key.

@@ -37,6 +37,8 @@ pub(crate) struct Marker {
     incarnation: Incarnation,
     options: Options,
     tables_marked: Gauge,
+    /// Inventories are in lane 0, so only its marker maintains the baseline and reports marks.
+    pub(crate) is_leader: bool,
     /// Whether the schema can store marks and the stored baseline has been loaded.
     is_loaded: bool,
     baseline: Option<Baseline>,
@@ -58,6 +60,7 @@ impl Marker {
             incarnation: stream.incarnation,
             options,
             tables_marked,
+            is_leader: true,
             is_loaded: false,
             baseline: None,
             baseline_changed: false,
@@ -146,7 +149,8 @@ impl Marker {
             true => RESOLVE_INTERVAL,
             false => LIST_INTERVAL,
         };
-        if !self.inventories.is_empty() || self.listed_at.elapsed() >= interval {
+        if self.is_leader && (!self.inventories.is_empty() || self.listed_at.elapsed() >= interval)
+        {
             let (marks, local) = (self.current(sql).await?, LocalTables::read(sql).await?);
             self.compare(marks, &local);
         }
@@ -155,7 +159,10 @@ impl Marker {
             false => self.to_remove.clear(),
         }
         let marks = self.current(sql).await?;
-        self.report(marks);
+        match self.is_leader {
+            true => self.report(marks),
+            false => self.reported = marks,
+        }
         self.needs_save = false;
         Ok(())
     }

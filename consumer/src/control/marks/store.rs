@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use tokio_postgres::types::PgLsn;
 use tokio_postgres::{Client, Row};
 use walbraid_schemas::inventory::TableName;
 use walbraid_wire::Sql;
@@ -42,6 +43,7 @@ pub(super) async fn select(sql: &Sql, stream: &str) -> Result<Vec<Mark>, Failure
             subject: name(3)?,
             reason: row.try_get(4)?,
             since: row.try_get(5)?,
+            seen_lsn: None,
             until: until.map(|(relation, belongs)| Condition { relation, belongs }),
         })
     };
@@ -53,23 +55,27 @@ pub(super) async fn select(sql: &Sql, stream: &str) -> Result<Vec<Mark>, Failure
 }
 
 /// Adds a mark. If it exists with a different condition, only a manual repair can clear it.
-pub(super) async fn insert(sql: &Sql, stream: &str, mark: &Mark) -> Result<(), Failure> {
+pub(crate) async fn insert(sql: &Sql, stream: &str, mark: &Mark) -> Result<(), Failure> {
     let insert = "
         INSERT INTO walbraid.out_of_sync_writer AS m
-            (stream, table_schema, table_name, cause, subject, reason, relation, belongs)
-        VALUES ($1, $2, $3, $4, $5, $6, $7, $8)
-        ON CONFLICT (stream, table_schema, table_name, cause, subject) DO UPDATE SET relation = NULL
-        WHERE m.relation IS DISTINCT FROM excluded.relation";
+            (stream, table_schema, table_name, cause, subject, reason, relation, belongs, seen_lsn)
+        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)
+        ON CONFLICT (stream, table_schema, table_name, cause, subject) DO UPDATE
+        SET relation = CASE WHEN m.relation = excluded.relation THEN m.relation END,
+            repairing = false, seen_lsn = excluded.seen_lsn
+        WHERE m.repairing
+           OR (m.relation, m.seen_lsn) IS DISTINCT FROM (excluded.relation, excluded.seen_lsn)";
     let [schema, name, cause, subject] = key(sql, mark);
     let reason = legible(sql.server_encoding(), mark.reason.clone());
     let (relation, belongs) = mark
         .until
         .map(|until| (until.relation, until.belongs))
         .unzip();
+    let seen = mark.seen_lsn.map(|lsn| PgLsn::from(lsn.0));
     sql.execute(
         insert,
         &[
-            &stream, &schema, &name, &cause, &subject, &reason, &relation, &belongs,
+            &stream, &schema, &name, &cause, &subject, &reason, &relation, &belongs, &seen,
         ],
     )
     .await?;

@@ -84,7 +84,7 @@ impl Outlet {
         self.flush().await
     }
 
-    fn queue(&mut self, one: Resolved) {
+    pub(super) fn queue(&mut self, one: Resolved) {
         self.close();
         self.waiting.push_back(one);
     }

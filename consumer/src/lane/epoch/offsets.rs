@@ -1,4 +1,4 @@
-//! Commits the lane's offset to the consumer group, one request at a time.
+//! Commits a bundle's offsets to the consumer group, one request at a time.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::lane::context::LaneContext;
+use crate::log::ledger::Ledger;
 
 /// The interval between offset commits.
 const COMMIT_MS: u64 = 1_000;
@@ -14,21 +15,29 @@ const COMMIT_MS: u64 = 1_000;
 /// How long to wait for the group's committed offset.
 const FETCH_MS: u64 = 5_000;
 
+/// Partitions and their offsets.
+type Offsets = Vec<(i32, i64)>;
+
 /// The offset committer of an epoch.
 pub(super) struct OffsetCommitter<'a> {
     lane: &'a LaneContext,
-    /// The newest offset that may be committed and is not acknowledged.
-    pending: Option<i64>,
+    /// Supplies the offsets of a merged bundle, whose engine only sees synthetic ones.
+    ledger: Option<Ledger>,
+    /// The newest offset that the engine allows to be committed.
+    allowed: Option<i64>,
+    committed: watch::Sender<Offsets>,
     acknowledged: watch::Sender<Option<i64>>,
     requested_at: Instant,
     request: Option<JoinHandle<()>>,
 }
 
 impl<'a> OffsetCommitter<'a> {
-    pub(super) fn new(lane: &'a LaneContext) -> Self {
+    pub(super) fn new(lane: &'a LaneContext, ledger: Option<Ledger>) -> Self {
         Self {
             lane,
-            pending: None,
+            ledger,
+            allowed: None,
+            committed: watch::Sender::new(Vec::new()),
             acknowledged: watch::Sender::new(None),
             requested_at: Instant::now(),
             request: None,
@@ -36,26 +45,41 @@ impl<'a> OffsetCommitter<'a> {
     }
 
     /// The offset that the group has acknowledged. The prepared store keeps its markers until this
-    /// offset has passed them.
+    /// offset has passed them. With several lanes, it waits for their flushed progress instead.
     pub(super) fn acknowledged(&self) -> watch::Receiver<Option<i64>> {
-        self.acknowledged.subscribe()
+        match self.ledger {
+            Some(_) => watch::channel(Some(i64::MAX)).1,
+            None => self.acknowledged.subscribe(),
+        }
     }
 
-    /// Asks the group for its committed offset.
-    pub(super) async fn fetch(&self) -> Option<i64> {
-        let limit = Duration::from_millis(FETCH_MS);
-        let offset = self.lane.group.committed(self.lane.partition(), limit);
-        let offset = offset.await.unwrap_or_default();
-        self.acknowledged.send_replace(offset);
-        offset
+    /// Asks the group for its committed offsets.
+    pub(super) async fn fetch(&self) -> Offsets {
+        let (partitions, limit) = (self.lane.partitions(), Duration::from_millis(FETCH_MS));
+        let offsets = self.lane.group.committed_all(&partitions, limit);
+        let offsets = offsets.await.unwrap_or_default();
+        self.acknowledged
+            .send_replace(offsets.first().map(|one| one.1));
+        self.committed.send_replace(offsets.clone());
+        offsets
     }
 
     /// Allows `offset` to be committed.
     pub(super) fn advance(&mut self, offset: i64) {
-        self.pending = Some(offset);
+        self.allowed = Some(offset);
     }
 
-    /// Starts a commit if one is due, and returns its offset. A failed commit is repeated.
+    /// The offsets that may be committed, unless the group has them already.
+    fn pending(&self) -> Option<Offsets> {
+        let offsets = match &self.ledger {
+            Some(ledger) => ledger.offsets(),
+            None => vec![(self.lane.partition(), self.allowed?)],
+        };
+        (!offsets.is_empty() && offsets != *self.committed.borrow()).then_some(offsets)
+    }
+
+    /// Starts a commit if one is due, and returns the offset of the bundle's first lane. A failed
+    /// commit is repeated.
     pub(super) fn commit_if_due(&mut self) -> Option<i64> {
         if self.requested_at.elapsed() < Duration::from_millis(COMMIT_MS) {
             return None;
@@ -68,11 +92,10 @@ impl<'a> OffsetCommitter<'a> {
         {
             return None;
         }
-        let acknowledged = *self.acknowledged.borrow();
-        self.pending.take_if(|offset| acknowledged == Some(*offset));
-        let offset = self.pending?;
-        self.request = Some(tokio::spawn(self.commit(offset)));
-        Some(offset)
+        let offsets = self.pending()?;
+        let (partition, offset) = *offsets.first()?;
+        self.request = Some(tokio::spawn(self.commit(offsets)));
+        (partition == self.lane.partition()).then_some(offset)
     }
 
     /// Cancels the commit in progress.
@@ -83,29 +106,32 @@ impl<'a> OffsetCommitter<'a> {
         }
     }
 
-    /// Commits the final offset, unless the group is unreachable and would delay the shutdown.
+    /// Commits the final offsets, unless the group is unreachable and would delay the shutdown.
     pub(super) async fn finish(&mut self, limit: Duration) {
-        if let Some(offset) = self.pending.take()
+        if let Some(offsets) = self.pending()
             && !self.lane.group.is_in_trouble()
-            && tokio::time::timeout(limit, self.commit(offset))
+            && tokio::time::timeout(limit, self.commit(offsets))
                 .await
                 .is_err()
         {
-            tracing::debug!(offset, "last offset was not committed in time");
+            tracing::debug!("last offset was not committed in time");
         }
     }
 
-    fn commit(&self, offset: i64) -> impl Future<Output = ()> + use<> {
-        let (group, partition) = (Arc::clone(&self.lane.group), self.lane.partition());
-        let (acknowledged, metrics) = (self.acknowledged.clone(), self.lane.metrics.clone());
+    fn commit(&self, offsets: Offsets) -> impl Future<Output = ()> + use<> {
+        let (group, lanes) = (Arc::clone(&self.lane.group), self.lane.lane_metrics.clone());
+        let (acknowledged, committed) = (self.acknowledged.clone(), self.committed.clone());
         async move {
-            match group.commit_and_ask(partition, offset).await {
-                Ok(()) => {
-                    metrics.committed_offset.set(offset);
-                    acknowledged.send_replace(Some(offset));
-                }
-                Err(error) => tracing::debug!(%error, offset, "offset commit failed"),
+            if let Err(error) = group.commit_all(&offsets).await {
+                return tracing::debug!(%error, ?offsets, "offset commit failed");
             }
+            for (lane, metrics) in lanes {
+                if let Some((_, offset)) = offsets.iter().find(|one| one.0 == lane.cast_signed()) {
+                    metrics.committed_offset.set(*offset);
+                }
+            }
+            acknowledged.send_replace(offsets.first().map(|one| one.1));
+            committed.send_replace(offsets);
         }
     }
 }

@@ -6,14 +6,17 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use walbraid_schemas::chain::Position;
+use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::notice::{Stop, StopKind};
 
 use super::log_end::LogEnd;
 use crate::error::{Failure, Retry, Trouble};
 use crate::intake::mapper::stored::Question;
 use crate::intake::mapper::{BATCHES_MAX, RecordMapper, Resolved};
-use crate::log::fetch::Reader;
+use crate::log::fetch::{Reader, Run};
+use crate::log::ledger::Ledger;
 use crate::log::seek::{Fallback, Start};
+use crate::log::topic;
 
 /// The running mapper task.
 struct Reading {
@@ -30,6 +33,8 @@ struct Reading {
 pub(super) struct LogReader {
     reader: Arc<Reader>,
     position: Position,
+    /// Set in a merged bundle.
+    pub(super) ledger: Option<Ledger>,
     fallback: Fallback,
     /// The mapper, while its task is not running.
     mapper: Option<RecordMapper>,
@@ -44,10 +49,16 @@ pub(super) struct LogReader {
 }
 
 impl LogReader {
-    pub(super) fn new(reader: Reader, position: Position, mapper: Option<RecordMapper>) -> Self {
+    pub(super) fn new(
+        reader: Reader,
+        position: Position,
+        ledger: Option<Ledger>,
+        mapper: Option<RecordMapper>,
+    ) -> Self {
         Self {
             reader: Arc::new(reader),
             position,
+            ledger,
             fallback: Fallback::default(),
             mapping: mapper
                 .as_ref()
@@ -78,17 +89,7 @@ impl LogReader {
 
     /// The error for a partition that no longer contains the applied position.
     pub(super) fn truncated(&self) -> Stop {
-        let end_lsn = self.position.end_lsn;
-        let message = format!(
-            "the topic does not reach back to the subscriber's position \
-             {end_lsn}"
-        );
-        Stop::new(StopKind::LogTruncated, message)
-            .detail(
-                "There is a gap between the last applied transaction and the topic's first \
-                 record.",
-            )
-            .hint(walbraid_schemas::RECREATE_STREAM)
+        topic::truncated(self.position.end_lsn)
     }
 
     /// Starts the mapper task at `offset`.
@@ -96,6 +97,28 @@ impl LogReader {
         let run = self
             .reader
             .start_for(Some(self.position.incarnation), offset)?;
+        self.map(run)
+    }
+
+    /// Seeks in each lane, and starts merging and mapping. Returns the first lane's offset.
+    pub(super) async fn start_merged(
+        &mut self,
+        ledger: Ledger,
+        hints: &[(i32, i64)],
+        lane_count: u32,
+    ) -> Result<Option<i64>, Failure> {
+        let starts = self.reader.seek_merged(&ledger, hints).await?;
+        let offset = starts.first().map(|lane| lane.start.offset);
+        let run = self.reader.start_merged(starts, ledger, lane_count);
+        self.map(run).map(|()| offset)
+    }
+
+    /// How a part relates to other lanes. Call it once for every record, in order.
+    pub(super) fn lane_info(&self, offset: i64) -> Option<LaneInfo> {
+        self.ledger.as_ref()?.take_info(offset)
+    }
+
+    fn map(&mut self, run: Run) -> Result<(), Failure> {
         let mapper = self.mapper.take().ok_or_else(lost_mapper)?;
         let (sender, resolved) = mpsc::channel(BATCHES_MAX);
         let changed = Arc::new(Notify::new());
@@ -167,7 +190,10 @@ impl LogReader {
 
     /// The last known end offset of the partition.
     pub(super) fn end_offset(&mut self) -> Option<i64> {
-        self.log_end.offset(&self.reader)
+        // The offsets of a merged chain are not those of a partition.
+        self.ledger
+            .is_none()
+            .then(|| self.log_end.offset(&self.reader))?
     }
 
     /// Stops and awaits the reader's tasks.

@@ -10,7 +10,7 @@ use walbraid_apply::scheduler::WorkerId;
 use walbraid_schemas::lsn::Lsn;
 
 use super::reader::LogReader;
-use crate::control::explain::Explained;
+use crate::control::explain::Statistics;
 use crate::control::recording::requests::Recorder;
 use crate::control::state::{LaneRow, LaneState, unix_us};
 use crate::lane::context::LaneContext;
@@ -27,11 +27,14 @@ const LARGE_MS: u64 = 10_000;
 /// How often what transactions waited for is summed up.
 const EXPLAIN_MS: u64 = 1_000;
 
+/// How long a wait for another lane lasts before it becomes the reason in the lane's row.
+const LANE_WAIT_MS: u64 = 1_000;
+
 /// The channels on which the flusher receives what it writes to the subscriber.
 pub(super) struct FlusherInputs {
     pub(super) applied: watch::Sender<Applied>,
     pub(super) row: watch::Sender<LaneRow>,
-    pub(super) explained: watch::Sender<Explained>,
+    pub(super) explained: watch::Sender<Statistics>,
     pub(super) recorder: Recorder,
 }
 
@@ -86,6 +89,7 @@ impl<'a> Reporter<'a> {
     ) {
         self.status_at = Instant::now();
         self.tell_status(&engine.status(), reader, reported);
+        self.tell_lane_wait(engine, reported);
         self.flusher.recorder.look(engine, self.lane.now_ms());
         if self.explained_at.elapsed() >= Duration::from_millis(EXPLAIN_MS) {
             self.explain(engine, reported);
@@ -103,6 +107,7 @@ impl<'a> Reporter<'a> {
         let status = engine.status();
         self.fill_row(&status, state, reported);
         self.explain(engine, reported);
+        reported.dependence.set_blocked(0);
         self.flusher.recorder.end(engine, self.lane.now_ms());
         self.applied(status.applied_lsn, pool);
         // Replacing the sender closes the flusher's channel.
@@ -110,11 +115,27 @@ impl<'a> Reporter<'a> {
         self.flusher.applied = watch::Sender::new(last);
     }
 
+    /// Reports a wait for another lane. No large transaction runs meanwhile, so the wait takes its
+    /// place in the row.
+    fn tell_lane_wait(&self, engine: &Engine, reported: &Reported) {
+        let wait = engine.lane_wait();
+        let waited_ms = wait.map_or(0, |wait| self.lane.now_ms().saturating_sub(wait.since_ms));
+        reported.dependence.set_blocked(waited_ms);
+        if let Some(wait) = wait.filter(|_| waited_ms >= LANE_WAIT_MS) {
+            let text = format!(
+                "the transaction at {} waits for lane {} to reach {}: {}",
+                wait.commit_lsn, wait.lane, wait.lsn, wait.reason
+            );
+            self.flusher.row.send_modify(|row| row.large = Some(text));
+        }
+    }
+
     /// Sums up what transactions waited for.
     fn explain(&mut self, engine: &Engine, reported: &mut Reported) {
         self.explained_at = Instant::now();
         reported.dependence.count(engine.tally());
-        let explained = Explained::of(engine, self.lane.config.apply.resolver);
+        reported.dependence.count_lanes(engine);
+        let explained = Statistics::of(engine, self.lane.config.apply.resolver);
         self.flusher.explained.send_if_modified(|told| {
             let is_news = *told != explained;
             *told = explained;

@@ -8,6 +8,7 @@ use walbraid_schemas::notice::{Stop, StopKind};
 use super::{Epoch, EpochEnd};
 use crate::control::state::LaneState;
 use crate::error::{Cause, Failure};
+use crate::lane::isolation::Replan;
 
 /// How long the last flush may take, the last offset commit, and the word why a lane is not
 /// applied: none is needed for what is right, and whoever asked for the end waits.
@@ -37,9 +38,11 @@ impl Epoch<'_> {
         let forget_relations = self.forget_relations || is_lost(&end);
         let state = match &end {
             Ok(EpochEnd::Finished) => Some(self.given_back()),
+            Ok(EpochEnd::Paused) => Some(LaneState::Running),
             Ok(EpochEnd::Stopped(stop)) | Err(Failure::Definite(stop)) => {
                 Some(LaneState::Stopped(stop.clone()))
             }
+            Ok(EpochEnd::Reload | EpochEnd::Replan(_)) => Some(LaneState::Running),
             // The subscriber's sessions are sound.
             Err(Failure::Transient(transient)) if transient.cause == Cause::Kafka => {
                 let reason = transient.stop.message.clone();
@@ -47,8 +50,13 @@ impl Epoch<'_> {
             }
             _ => None,
         };
+        let limit = match &end {
+            // The oldest unit is blocked, so nothing in flight would finish.
+            Ok(EpochEnd::Replan(Replan::Isolate(_))) => Duration::ZERO,
+            _ => self.lane.config.shutdown_timeout(),
+        };
         match state {
-            Some(state) => self.finish_in_order(state).await,
+            Some(state) => self.finish_in_order(state, limit).await,
             None => self.drop_sessions().await,
         }
         let end = match self.broken() {
@@ -77,14 +85,15 @@ impl Epoch<'_> {
     }
 
     /// What is in flight is finished and flushed; the offset behind it is committed.
-    async fn finish_in_order(&mut self, state: LaneState) {
-        if !self.pool.finish(self.lane.config.shutdown_timeout()).await {
+    async fn finish_in_order(&mut self, state: LaneState, limit: Duration) {
+        if !self.pool.finish(limit).await && !limit.is_zero() {
             tracing::warn!(
                 lane = self.lane.number,
                 "transactions in flight did not finish in time"
             );
         }
         self.drain_events();
+        self.peers.finish(&self.engine).await;
         let state = match self.broken() {
             Some(stop) => LaneState::Stopped(stop),
             None => state,

@@ -7,61 +7,50 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use tokio::sync::{mpsc, watch};
-use tokio_util::sync::CancellationToken;
 use walbraid_apply::engine::Engine;
 use walbraid_apply::event::Event;
 use walbraid_apply::scheduler::WorkerId;
-use walbraid_schemas::chain::Position;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Sql;
 
-use super::Epoch;
 use super::offsets::OffsetCommitter;
 use super::reader::LogReader;
 use super::reporting::{FlusherInputs, Reporter};
 use super::shutdown::LAST_MS;
-use crate::control::explain::{Explained, Explainer};
+use super::takeover::{Owned, position};
+use super::{Epoch, ORIGIN_SHORTAGES_MAX};
+use crate::control::conflicts::{Keeper, requested_skips};
+use crate::control::explain::{Explainer, Statistics};
 use crate::control::recording;
 use crate::control::state::{LaneRow, LaneState};
 use crate::control::stream;
+use crate::control::table_sync::gate::GateWatch;
 use crate::error::{Failure, in_time};
 use crate::lane::context::LaneContext;
 use crate::lane::flusher::{Applied, Flusher};
+use crate::lane::isolation::BlockWatch;
+use crate::lane::peers::Peers;
 use crate::lane::retained::Retained;
+use crate::lane::rows::BundleRows;
 use crate::log::fetch::Reader;
 use crate::prepared::store::watch::StoreWatch;
-use crate::subscriber::fence::{self, LaneKey, Taken};
+use crate::subscriber::fence::Taken;
 use crate::subscriber::origin::LaneOrigins;
 use crate::subscriber::origin::privileges::OriginPrivileges;
 use crate::worker::loss::Loss;
-use crate::worker::pool::{Pool, PoolConfig};
-
-/// Takes the lane over.
-pub(super) async fn take(
-    lane: &LaneContext,
-    last_epoch: i64,
-    sql: &Sql,
-    stop: &CancellationToken,
-) -> Result<Taken, Failure> {
-    let origins = stream::origins(lane.database_oid, &lane.stream, lane.number);
-    let key = LaneKey {
-        stream: &lane.stream.name,
-        lane: lane.number,
-        start_lsn: lane.stream.start_lsn,
-    };
-    let limit = lane.config.subscriber.answer_limit();
-    let taken = fence::take(sql, &origins, &key, lane.owner, last_epoch, limit, stop).await?;
-    let (epoch, position) = (taken.ownership.epoch, taken.applied_lsn);
-    tracing::info!(stream = key.stream, lane = key.lane, epoch, %position, "lane taken");
-    Ok(taken)
-}
+use crate::worker::pool::{BundleConfig, Pool, PoolConfig};
 
 /// Leaves word in the lane's row why it was not taken, or could not be applied. What else the row
 /// says stays: by that the next one who takes the lane sees what was lost.
 pub(super) async fn tell_row(lane: &LaneContext, failure: &Failure, sql: Sql) {
     let told = async {
         if let Failure::Definite(stop) = failure {
-            let state = LaneState::Stopped(stop.clone());
+            let state = match failure.is_for_want_of_origins() && lane.bundle.has_peers() {
+                true => LaneState::Retrying {
+                    reason: stop.message.clone(),
+                },
+                false => LaneState::Stopped(stop.clone()),
+            };
             state.write(&sql, lane.owner, &lane.member).await?;
         }
         Ok::<_, Failure>(sql.close().await?)
@@ -83,51 +72,44 @@ fn new_row(lane: &LaneContext, taken: &Taken) -> LaneRow {
     }
 }
 
-fn position(lane: &LaneContext, taken: &Taken) -> Position {
-    Position {
-        incarnation: lane.stream.incarnation,
-        end_lsn: taken.applied_lsn,
-        claim_offset: taken.claim_offset,
-        options_hash: taken.options_hash,
-    }
-}
-
 impl<'a> Epoch<'a> {
     /// Starts the workers and the flusher. On failure the side session is given back.
     pub(super) async fn start(
         lane: &'a LaneContext,
         retained: &'a mut Retained,
         sql: Sql,
-        taken: &Taken,
+        owned: &Owned,
     ) -> Result<Self, (Failure, Box<Sql>)> {
+        let (taken, ledger) = (&owned.taken, &owned.ledger);
         let (tell, events) = mpsc::unbounded_channel();
         let loss = Loss::default();
-        let opened = match worker_origins(lane, retained, &sql).await {
-            Ok(origins) => open(lane, taken, origins, (tell.clone(), loss.clone())).await,
-            Err(failure) => Err(failure),
-        };
-        let (pool, reader) = match opened {
+        let opened = open(lane, retained, &sql, owned, (tell.clone(), loss.clone())).await;
+        let (pool, reader, conflicts) = match opened {
             Ok(opened) => opened,
             Err(failure) => return Err((failure, Box::new(sql))),
         };
+        let peers = Peers::new((tell.clone(), loss.clone()));
         let first = Applied {
             origin: pool.origin(WorkerId(0)),
             lsn: taken.applied_lsn,
         };
         let (applied, applied_seen) = watch::channel(first);
-        let offsets = OffsetCommitter::new(lane);
+        let offsets = OffsetCommitter::new(lane, ledger.clone());
         let age_warning = Duration::from_millis(lane.config.apply.prepared_age_warning_ms);
         let (row, row_seen) = watch::channel(new_row(lane, taken));
-        let (explained, explained_seen) = watch::channel(Explained::default());
+        let (explained, explained_seen) = watch::channel(Statistics::default());
         let (recorder, desk) = recording::requests::open();
         let flusher = Flusher {
             desk,
+            conflicts,
+            gate: GateWatch::new(&lane.options, &lane.wake_loader),
             store: StoreWatch::new(offsets.acknowledged(), age_warning, lane.metrics.clone()),
             explainer: Explainer::new(explained_seen, lane.since),
             sql,
             stream: lane.stream.name.clone(),
             lane: lane.number,
             ownership: taken.ownership,
+            bundle: bundle_rows(lane, retained, owned),
             ack: lane.config.apply.ack,
             interval: Duration::from_millis(lane.config.apply.flush_interval_ms),
             answer_limit: lane.config.subscriber.answer_limit(),
@@ -140,40 +122,31 @@ impl<'a> Epoch<'a> {
             swept_at: Instant::now(),
         };
         let position = position(lane, taken);
-        let mut engine = match retained.engine.take() {
-            Some(mut engine) => {
-                engine.resume(position);
-                engine
-            }
-            None => Engine::new(lane.config.engine(), position),
-        };
-        if pool.len() < lane.config.apply.workers.initial() {
-            engine.begin_with(lane.now_ms(), pool.len());
+        let mut engine = resume_engine(lane, retained, taken, &pool);
+        if flusher.conflicts.is_available {
+            engine.detect_conflicts();
         }
-        let reported = &mut retained.reported;
-        reported
-            .transactions_before
-            .get_or_insert(taken.transactions_applied);
-        lane.metrics.running.set(1);
-        reported.unknown_old_values = engine.status().old_values.unknown;
         let inputs = FlusherInputs {
             applied,
             row,
             explained,
             recorder,
         };
-        let reader = LogReader::new(reader, position, retained.mapper.take());
+        let reader = LogReader::new(reader, position, ledger.clone(), retained.mapper.take());
         Ok(Self {
             lane,
             retained,
-            lane_id: taken.ownership.lane_id,
+            lane_id: owned.leader_id,
+            blocked: BlockWatch::new(),
             began: Instant::now(),
             engine,
             actions: Vec::new(),
             wake_at_ms: None,
             pool,
+            peers,
             events,
             loss,
+            pause: flusher.gate.pause.clone(),
             flusher: tokio::spawn(flusher.run()),
             reader,
             offsets,
@@ -185,6 +158,59 @@ impl<'a> Epoch<'a> {
     }
 }
 
+/// The bundle's engine, at the position that was found at the takeover.
+fn resume_engine(
+    lane: &LaneContext,
+    retained: &mut Retained,
+    taken: &Taken,
+    pool: &Pool,
+) -> Engine {
+    let position = position(lane, taken);
+    let mut engine = match retained.engine.take() {
+        Some(mut engine) => {
+            engine.resume(position);
+            engine
+        }
+        None => Engine::new(lane.config.engine(), position),
+    };
+    if pool.len() < lane.config.apply.workers.initial() {
+        engine.begin_with(lane.now_ms(), pool.len());
+    }
+    let reported = &mut retained.reported;
+    reported
+        .transactions_before
+        .get_or_insert(taken.transactions_applied);
+    lane.set_running(retained.failure.is_none());
+    reported.unknown_old_values = engine.status().old_values.unknown;
+    engine
+}
+
+fn bundle_rows(lane: &LaneContext, retained: &Retained, owned: &Owned) -> Option<BundleRows> {
+    Some(BundleRows {
+        ledger: owned.ledger.clone()?,
+        owner: lane.owner,
+        failure: retained.failure.clone(),
+    })
+}
+
+/// Prepares the subscriber and the mapper for conflict handling.
+async fn start_conflicts(
+    lane: &LaneContext,
+    retained: &mut Retained,
+    sql: &Sql,
+) -> Result<Keeper, Failure> {
+    let (config, limit) = (&lane.config, lane.config.subscriber.answer_limit());
+    let keeper = Keeper::start(sql, config, &lane.options, lane.number, &lane.metrics);
+    let keeper = in_time(limit, keeper).await?;
+    if keeper.is_available
+        && let Some(mapper) = &mut retained.mapper
+    {
+        let skips = in_time(limit, requested_skips(sql, &config.stream)).await?;
+        mapper.detect_conflicts(config.clone(), skips);
+    }
+    Ok(keeper)
+}
+
 /// The origins for this epoch's workers, after dropping the surplus ones of an earlier epoch.
 /// `None` if the role may not use origins.
 async fn worker_origins(
@@ -194,7 +220,7 @@ async fn worker_origins(
 ) -> Result<Option<LaneOrigins>, Failure> {
     let limit = lane.config.subscriber.answer_limit();
     let privileges = in_time(limit, async { Ok(OriginPrivileges::read(sql).await?) }).await?;
-    if let Some(stop) = privileges.finding(lane.options.require_origins).stop() {
+    if let Some(stop) = privileges.finding(lane.options.needs_origins()).stop() {
         return Err(Failure::Definite(stop.clone()));
     }
     let used_before = std::mem::replace(&mut retained.uses_origins, privileges.are_sufficient());
@@ -204,7 +230,20 @@ async fn worker_origins(
         }
         return Ok(None);
     }
-    let origins = stream::origins(lane.database_oid, &lane.stream, lane.number);
+    if retained.origin_shortages >= ORIGIN_SHORTAGES_MAX && !lane.options.needs_origins() {
+        tracing::warn!(
+            lane = lane.number,
+            hint = "Run fewer members, or raise max_active_replication_origins \
+                    (max_replication_slots before PostgreSQL 18) on the subscriber.",
+            "no replication origin is free: applying this lane without one"
+        );
+        return Ok(None);
+    }
+    let origins = stream::origins(lane.database_oid, &lane.stream, 0);
+    if lane.bundle.has_peers() || lane.options.conflicts.reads_origins() {
+        // Other engines may be using any of them, or rows refer to them.
+        return Ok(Some(origins));
+    }
     let workers = lane.config.apply.workers.initial();
     origins.drop_beyond(sql, workers, limit).await?;
     Ok(Some(origins))
@@ -213,19 +252,34 @@ async fn worker_origins(
 /// Opens the reader, and the sessions of the workers that are there from the start.
 async fn open(
     lane: &LaneContext,
-    taken: &Taken,
-    origins: Option<LaneOrigins>,
+    retained: &mut Retained,
+    sql: &Sql,
+    owned: &Owned,
     report: (mpsc::UnboundedSender<Event>, Loss),
-) -> Result<(Pool, Reader), Failure> {
-    let reader = Reader::open_running(&lane.clients, &lane.config.kafka.topic, lane.partition())?;
+) -> Result<(Pool, Reader, Keeper), Failure> {
+    let origins = worker_origins(lane, retained, sql).await?;
+    let conflicts = start_conflicts(lane, retained, sql).await?;
+    let topic = &lane.config.kafka.topic;
+    let reader = match owned.ledger {
+        Some(_) => Reader::open_merged(&lane.clients, topic, &lane.bundle.lanes)?,
+        None => Reader::open_running(&lane.clients, topic, lane.partition())?,
+    };
     let workers = lane.config.apply.workers.initial();
     let config = PoolConfig {
         config: &lane.config,
         number: lane.number,
-        ownership: taken.ownership,
+        ownership: owned.taken.ownership,
+        bundle: BundleConfig {
+            leader_id: owned.leader_id,
+            others: owned.others.clone(),
+            ledger: owned.ledger.clone(),
+            has_peers: lane.bundle.has_peers(),
+        },
         origins,
         metrics: &lane.metrics,
+        conflicts: conflicts.inbox.clone(),
+        keeps_origins: lane.options.conflicts.reads_origins(),
     };
     let pool = Pool::open(config, workers, report).await?;
-    Ok((pool, reader))
+    Ok((pool, reader, conflicts))
 }

@@ -39,7 +39,7 @@ impl Session {
         let _ = self.sql.close().await;
     }
 
-    pub(super) async fn query(
+    pub(crate) async fn query(
         &self,
         query: &'static str,
         parameters: &[&(dyn ToSql + Sync)],
@@ -48,7 +48,7 @@ impl Session {
         Ok(self.sql.query(&statement, parameters).await?)
     }
 
-    pub(super) async fn query_one(
+    pub(crate) async fn query_one(
         &self,
         query: &'static str,
         parameters: &[&(dyn ToSql + Sync)],

@@ -81,7 +81,8 @@ impl OriginPrivileges {
         let stop = Stop::new(StopKind::MissingRight, message)
             .detail(
                 "\"publisher.origin\" is \"none\", as in two-way replication. Without origins, a \
-                 stream in the other direction would send every applied change back.",
+                 stream in the other direction would send every applied change back. Detecting \
+                 conflicts by origin, time or tombstone needs them too.",
             )
             .hint(format!(
                 "For one-way replication, set \"publisher.origin\" to \"any\" for this command. \

@@ -11,7 +11,7 @@ use walbraid_schemas::envelope::{Body, Part};
 use walbraid_schemas::{LinkKind, Lsn, StopKind, Value};
 
 use super::{Rows, refused};
-use crate::bed::{Bed, START, connect};
+use crate::bed::{AFTER_START, Bed, START, connect};
 use crate::log::{insert, table};
 
 const TABLE: &str = "CREATE TABLE n (v text)";
@@ -104,7 +104,7 @@ async fn duplicate_delivery_is_absorbed() {
 async fn protocol_errors_are_refused() {
     let commit_of_nothing = async |bed: &Bed| commit(bed, "g", 7).await;
     let rollback_of_nothing = async |bed: &Bed| {
-        bed.log.finish("g", 7, Some(START)).await;
+        bed.log.finish("g", 7, Some(AFTER_START)).await;
     };
     let rollback_after_commit = async |bed: &Bed| {
         let end = prepare(bed, "g", 7).await;
@@ -146,7 +146,7 @@ async fn source_identity_is_validated() {
     };
     let other_lsn = async |bed: &Bed| {
         prepare(bed, "g", 7).await;
-        bed.log.finish("g", 7, Some(START)).await;
+        bed.log.finish("g", 7, Some(AFTER_START)).await;
     };
     let reused_gid = async {
         let bed = Bed::new("lawidentity", TABLE).await;

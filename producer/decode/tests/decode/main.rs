@@ -9,5 +9,6 @@ mod encoder;
 mod golden;
 mod kept;
 mod round_trip;
+mod route;
 mod second;
 mod stream;

@@ -102,6 +102,16 @@ impl Catalog {
     pub(super) async fn read(sql: &Sql, settings: &Publisher) -> Result<Self, Error> {
         sql.batch_execute("begin isolation level repeatable read read only")
             .await?;
+        let catalog = Self::read_in_transaction(sql, settings).await?;
+        sql.batch_execute("commit").await?;
+        Ok(catalog)
+    }
+
+    /// Reads the snapshot of the session's open transaction.
+    pub(super) async fn read_in_transaction(
+        sql: &Sql,
+        settings: &Publisher,
+    ) -> Result<Self, Error> {
         let row = sql.query_one(POSITION, &[&settings.slot]).await?;
         let (timeline, lsn): (i64, i64) = (row.try_get(0)?, row.try_get(1)?);
         let mut publications = Vec::new();
@@ -109,7 +119,6 @@ impl Catalog {
             publications.push(publication(sql, &row).await?);
         }
         let tables = tables(sql).await?;
-        sql.batch_execute("commit").await?;
         Ok(Self {
             taken: (timeline as u32, lsn as u64, row.try_get(2)?),
             publications,

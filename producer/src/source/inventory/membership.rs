@@ -58,6 +58,17 @@ pub(super) fn of(catalog: &Catalog, table: &Table) -> Option<(Member, Stamp)> {
     Some((member, entries.into_iter().min()?))
 }
 
+/// The publications that cover `lineage[0]`; none if an ancestor's name is published instead.
+pub(super) fn under_own_name<'a>(catalog: &'a Catalog, lineage: &[&Table]) -> Vec<&'a Publication> {
+    let all = catalog
+        .publications
+        .iter()
+        .flat_map(|one| routes(one, lineage));
+    all.map(|route| (route.target == 0).then_some(route.publication))
+        .collect::<Option<_>>()
+        .unwrap_or_default()
+}
+
 fn routes<'a>(publication: &'a Publication, lineage: &[&Table]) -> Vec<Route<'a>> {
     let route = |level, top, stamps| Route {
         publication,

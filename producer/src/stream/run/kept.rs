@@ -42,6 +42,9 @@ impl Carrier<'_> {
             return Ok(());
         }
         self.pass_over_rolled_back(&mut sealed).await?;
+        if let Some(routing) = &mut self.routing {
+            routing.described();
+        }
         self.spools.give_back(sealed.xid);
         while let Some(block) = self.spools.next().await? {
             self.before_block().await?;

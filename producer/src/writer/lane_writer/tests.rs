@@ -28,7 +28,7 @@ fn kafka(properties: BTreeMap<String, String>) -> Kafka {
 }
 
 /// A cluster whose lane has one record, and a lane under a claim before it: so offsets jump.
-async fn behind_a_record() -> (MockCluster<'static, DefaultProducerContext>, ClaimedLane) {
+async fn behind_a_record() -> (MockCluster<'static, DefaultProducerContext>, ClaimedLanes) {
     let cluster = MockCluster::new(1).unwrap();
     cluster.create_topic("t", 1, 1).unwrap();
     let servers = ("bootstrap.servers".to_owned(), cluster.bootstrap_servers());
@@ -36,6 +36,7 @@ async fn behind_a_record() -> (MockCluster<'static, DefaultProducerContext>, Cla
     let client = properties::producer(&kafka, &Limits::default(), 100_000).unwrap();
     let mut before = Writer::new(&client, "t", 0).unwrap();
     let record = Record {
+        lane: 0,
         key: &[],
         headers: OwnedHeaders::new(),
         payload: &[],
@@ -48,7 +49,7 @@ async fn behind_a_record() -> (MockCluster<'static, DefaultProducerContext>, Cla
 }
 
 /// A lane whose client takes one record at a time.
-fn lane(kafka: &Kafka) -> ClaimedLane {
+fn lane(kafka: &Kafka) -> ClaimedLanes {
     let mut client = properties::producer(kafka, &Limits::default(), 100_000).unwrap();
     client.set("queue.buffering.max.messages", "1");
     let life = Life {
@@ -63,18 +64,23 @@ fn lane(kafka: &Kafka) -> ClaimedLane {
         envelope_schema_id: 1,
         memory_bytes: 1 << 20,
         retention_ms: None,
+        layout: None,
         heartbeat_interval_ms: 1_000,
         heartbeat_idle_interval_ms: 1_000,
         // Waiting for a report ends with it, and a client may need a while to begin.
         stall_warning: Duration::from_secs(3_600),
     };
-    ClaimedLane::new(LaneStart {
+    ClaimedLanes::new(LaneStart {
         record_bytes_max: 900_000,
         terms,
-        claim_offset: -1,
-        claim_number: -1,
+        lanes: vec![Opened {
+            last_offset: -1,
+            seq: 0,
+            claim_number: -1,
+            previous_end_lsn: Lsn(1),
+        }],
         confirmed: Lsn(1),
-        previous_end_lsn: Lsn(1),
+        horizon: Lsn(1),
         writer: Writer::new(&client, &kafka.topic, 0).unwrap(),
         reader: Arc::new(LaneReader::new(kafka).unwrap()),
         confirmer: Confirmer::new(Teller::default(), Metrics::default()),
@@ -90,7 +96,7 @@ async fn a_record_that_waited_for_the_queue_is_sent_as_it_was() {
     let known = RDKafkaRespErr::RD_KAFKA_RESP_ERR_DUPLICATE_SEQUENCE_NUMBER;
     cluster.request_errors(RDKafkaApiKey::Produce, &[known]);
     for lsn in [10, 20].map(Lsn) {
-        let envelope = lane.envelope(lsn, Body::Heartbeat(Heartbeat {}));
+        let envelope = lane.beat(0, lsn);
         let sent = lane.send(&envelope, Some(lsn));
         let sent = tokio::time::timeout(Duration::from_secs(30), sent).await;
         sent.expect("the queue has room again").unwrap();
@@ -134,7 +140,7 @@ async fn a_shutdown_does_not_wait_for_the_reading_of_a_jump() {
     assert!(matches!(ended, Err(Failure::Shutdown)), "{ended:?}");
     // What it cut off is done once Kafka answers.
     cluster.broker_up(1).unwrap();
-    let confirmed = tokio::time::timeout(PATIENCE, lane.wind_down()).await;
+    let confirmed = tokio::time::timeout(PATIENCE, lane.wind_down(false)).await;
     confirmed.expect("the jump is read").unwrap();
     assert!(lane.is_settled());
     lane.close().await;

@@ -13,25 +13,28 @@ const LAYERS: &[(&str, &str)] = &[
         "wire/src",
         "error < options < net < protocol < session < sql replication",
     ),
-    ("kafka/src", "error http < auth < client registry < topic"),
+    (
+        "kafka/src",
+        "error http < auth < client registry < topic snapshot",
+    ),
     (
         "producer/decode/src",
-        "pgoutput < error < decoder < assembler < encoder",
+        "pgoutput < error < decoder < assembler < encoder < route",
     ),
     (
         "producer/src",
         "hints < config finding < metrics < error < retry < source < log < claim writer < stream \
-         < admin pipeline",
+         < snapshot < admin pipeline",
     ),
     (
         "consumer/apply/src",
-        "text < table < sql keyplan < mapping < transaction < change dependency schedule \
-         < protocol < old_values worker < engine",
+        "text resolution < table < sql keyplan < mapping < transaction \
+         < change dependency schedule < protocol < old_values worker < engine",
     ),
     (
         "consumer/src",
         "config error < metrics < subscriber log < control < prepared < intake worker inspect \
-         < lane < pipeline",
+         < loader < lane < pipeline",
     ),
     (
         "cli/src",
@@ -39,7 +42,8 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "cli/src/command",
-        "check dag explain mark_synced run setup status teardown wait",
+        "check conflicts dag doctor explain generate init mark_synced resync run setup skip status \
+         tail teardown verify wait < cutover",
     ),
 ];
 

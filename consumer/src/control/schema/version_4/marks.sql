@@ -1,4 +1,4 @@
--- The walbraid schema of a subscriber: from version 3 to version 4.
+-- Version 4: out-of-sync marks.
 
 ALTER TABLE walbraid.lanes ADD COLUMN anchor text;
 
@@ -16,11 +16,17 @@ CREATE TABLE walbraid.out_of_sync (
     since        timestamptz NOT NULL DEFAULT now(),
     relation     oid,
     belongs      boolean,
+    seen_lsn     pg_lsn,
+    repairing    boolean     NOT NULL DEFAULT false,
     PRIMARY KEY (stream, table_schema, table_name, cause, subject)
 );
 
 COMMENT ON COLUMN walbraid.out_of_sync.subject IS
     'the column or partition concerned; empty for the whole table';
+COMMENT ON COLUMN walbraid.out_of_sync.seen_lsn IS
+    'a copy whose snapshot is later than this publisher LSN clears the mark';
+COMMENT ON COLUMN walbraid.out_of_sync.repairing IS
+    'a copy was requested after the cause last occurred, and will clear the mark';
 COMMENT ON COLUMN walbraid.out_of_sync.relation IS
     'the mark is cleared once this local relation is (belongs) or is not part of the table';
 
@@ -41,25 +47,3 @@ CREATE VIEW walbraid.inventories_writer WITH (security_barrier) AS
     WHERE pg_catalog.has_table_privilege('walbraid.lanes', 'UPDATE') WITH CHECK OPTION;
 GRANT SELECT, INSERT, UPDATE, DELETE
     ON walbraid.out_of_sync_writer, walbraid.inventories_writer TO PUBLIC;
-
--- The new objects get the owner and the readers of the existing ones.
-DO $$
-DECLARE
-    item text;
-BEGIN
-    FOR item IN
-        SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END
-        FROM pg_class c, aclexplode(c.relacl) a
-        WHERE c.oid = 'walbraid.lanes'::regclass AND a.privilege_type = 'SELECT'
-    LOOP
-        EXECUTE format('GRANT SELECT ON walbraid.out_of_sync, walbraid.inventories TO %s', item);
-    END LOOP;
-    FOREACH item IN ARRAY '{out_of_sync,inventories,out_of_sync_writer,inventories_writer}'::text[]
-    LOOP
-        EXECUTE format('ALTER TABLE walbraid.%I OWNER TO %s', item,
-            (SELECT relowner::regrole FROM pg_class WHERE oid = 'walbraid.lanes'::regclass));
-    END LOOP;
-END
-$$;
-
-UPDATE walbraid.version SET version = 4, installed = now();

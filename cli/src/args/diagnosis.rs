@@ -1,0 +1,115 @@
+//! Options of the commands that examine the servers, the copy and the topic.
+
+use std::time::Duration;
+
+use clap::Args;
+use walbraid_consumer::config::Pattern;
+use walbraid_schemas::{Lsn, Table};
+
+use super::{at_most, number, seconds};
+
+const JOBS: u64 = 2;
+const MAX_KEYS: usize = 100;
+
+/// Options of `doctor`.
+#[derive(Debug, Args)]
+pub(crate) struct Doctor {
+    /// Examines this PostgreSQL server; no configuration file or stream is needed
+    #[arg(long, value_name = "URL")]
+    pub(crate) url: Option<String>,
+    /// Prints JSON
+    #[arg(long)]
+    pub(crate) json: bool,
+    /// Age at which an open transaction is a warning, even if it has no visible effect
+    #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = seconds)]
+    pub(crate) max_age: Duration,
+    /// Retained WAL at which an active replication slot is a warning
+    #[arg(long, value_name = "MB", default_value_t = 1024)]
+    pub(crate) max_wal: u32,
+}
+
+/// Options of `verify`.
+#[derive(Debug, Default, Args)]
+pub(crate) struct Verify {
+    /// Compares only this table; accepts * and ?, and may be repeated
+    #[arg(long = "table", value_name = "[SCHEMA.]TABLE", value_parser = Pattern::of_tables)]
+    pub(crate) tables: Vec<Pattern>,
+    /// Inserts, updates and deletes the subscriber's rows that differ, after confirmation
+    #[arg(long)]
+    pub(crate) repair: bool,
+    /// Repairs without asking for confirmation
+    #[arg(long, short)]
+    pub(crate) yes: bool,
+    /// Accepts rows that only the subscriber has
+    #[arg(long)]
+    pub(crate) ignore_extra: bool,
+    /// Limits reading to this many megabytes per second, for both servers together
+    #[arg(long, value_name = "MB", value_parser = number(1))]
+    pub(crate) max_rate: Option<u64>,
+    /// Sessions that read each server
+    #[arg(long, short, value_name = "N", default_value_t = JOBS, value_parser = at_most(64))]
+    pub(crate) jobs: u64,
+    /// Keys to print for each table
+    #[arg(long, value_name = "N", default_value_t = MAX_KEYS)]
+    pub(crate) max_keys: usize,
+    /// Exits with code 3 if the consumer does not catch up within this time
+    #[arg(long, value_name = "SECONDS", default_value = "300", value_parser = seconds)]
+    pub(crate) timeout: Duration,
+    /// Prints JSON
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+impl Verify {
+    /// The command line's defaults, with another timeout.
+    pub(crate) fn with_timeout(timeout: Duration) -> Self {
+        Self {
+            jobs: JOBS,
+            max_keys: MAX_KEYS,
+            timeout,
+            ..Self::default()
+        }
+    }
+}
+
+/// Options of `tail`.
+#[derive(Debug, Args)]
+pub(crate) struct Tail {
+    /// Starts at the transaction with this commit or end LSN, or at the next one
+    #[arg(long, value_name = "LSN")]
+    pub(crate) lsn: Option<Lsn>,
+    /// Prints only changes of this table; accepts * and ?, and may be repeated
+    #[arg(long = "table", value_name = "[SCHEMA.]TABLE", value_parser = Pattern::of_tables)]
+    pub(crate) tables: Vec<Pattern>,
+    /// Waits for new transactions; without --lsn, starts near the end of the topic
+    #[arg(long, short)]
+    pub(crate) follow: bool,
+    /// Stops after this many transactions
+    #[arg(long, value_name = "N", value_parser = number(1))]
+    pub(crate) limit: Option<u64>,
+    /// Prints one JSON object per line and transaction
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+/// Options of `cutover`.
+#[derive(Debug, Args)]
+pub(crate) struct Cutover {
+    /// Also compares all tables, as verify does
+    #[arg(long)]
+    pub(crate) verify: bool,
+    /// How long the publisher must be without writes
+    #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds)]
+    pub(crate) quiet_period: Duration,
+    /// Exits with code 3 if the stream does not drain within this time
+    #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = seconds)]
+    pub(crate) timeout: Duration,
+}
+
+/// Whether the `--table` options select the table. Without any, all tables are selected.
+pub(crate) fn selects(patterns: &[Pattern], table: &Table) -> bool {
+    patterns.is_empty()
+        || patterns
+            .iter()
+            .any(|one| one.matches_table(&table.schema, &table.name))
+}

@@ -1,0 +1,141 @@
+//! Checks the privileges and limits that table copies need, if `snapshot.mode` is `initial`.
+
+use walbraid_kafka::snapshot::Control;
+use walbraid_schemas::finding::Finding;
+use walbraid_schemas::{Incarnation, Stop, StopKind};
+
+use super::{NOT_THERE, access, unchecked};
+use crate::config::Config;
+use crate::servers::copy_targets;
+use crate::servers::session::{self, OrStop, Session};
+use crate::servers::subscriber::SetUp;
+
+const APPLICATION: &str = "walbraid check";
+
+/// What is free once the stream has its own slot and walsender. Temporary slots count as free.
+const FREE_SLOTS: &str = "
+SELECT current_setting('max_replication_slots')::int8 - 1 - count(*),
+       current_setting('max_wal_senders')::int8 - 1 - (
+           SELECT count(*) FROM pg_stat_replication r WHERE NOT EXISTS (
+               SELECT FROM pg_replication_slots
+               WHERE active_pid = r.pid AND (temporary OR slot_name = $1)))
+FROM pg_replication_slots WHERE NOT temporary AND slot_name <> $1";
+
+/// The connections that this role can still open, within the server's limit and its own.
+const FREE_CONNECTIONS: &str = "
+SELECT least(current_setting('max_connections')::int
+                 - current_setting('superuser_reserved_connections')::int
+                 - (SELECT count(datid) FROM pg_stat_activity),
+             CASE WHEN NOT rolsuper THEN nullif(rolconnlimit, -1) END
+                 - (SELECT count(*) FROM pg_stat_activity WHERE usesysid = r.oid))
+FROM pg_roles r WHERE rolname = session_user";
+
+pub(super) async fn check(
+    config: &Config,
+    set_up: SetUp,
+    has_kafka: bool,
+    findings: &mut Vec<Finding>,
+) {
+    if !config.consumer_options.snapshot.initial {
+        return;
+    }
+    if let Err(cause) = databases(config, set_up, findings).await {
+        findings.push(unchecked("configuration: table copies", &cause));
+    }
+    if has_kafka && let Err(stop) = topics(config, set_up, findings).await {
+        findings.push(Finding::error(TOPICS, stop));
+    }
+}
+
+/// A server that cannot be reached has been reported already.
+async fn databases(
+    config: &Config,
+    set_up: SetUp,
+    findings: &mut Vec<Finding>,
+) -> Result<(), Stop> {
+    let subscriber = session::subscriber(config, APPLICATION).await.ok();
+    if let Some(subscriber) = &subscriber {
+        findings.push(connections(config, subscriber, "subscriber").await?);
+    }
+    let Ok(publisher) = session::publisher(config, APPLICATION).await else {
+        return Ok(());
+    };
+    findings.push(connections(config, &publisher, "publisher").await?);
+    findings.push(temporary_slot(config, &publisher).await?);
+    let tables = copy_targets::replicated(config, &publisher).await?;
+    findings.extend(copy_targets::unreadable(&publisher, &tables).await?);
+    if let (Some(subscriber), SetUp::No | SetUp::Begun) = (&subscriber, set_up) {
+        let refusal = copy_targets::require_empty(subscriber, &tables).await.err();
+        findings.push(Finding::of("subscriber: empty tables", refusal));
+    }
+    Ok(())
+}
+
+async fn connections(config: &Config, session: &Session, server: &str) -> Result<Finding, Stop> {
+    let subject = format!("{server}: connections for copies");
+    let free: i64 = session
+        .query_one(FREE_CONNECTIONS, &[])
+        .await
+        .or_stop(server)?
+        .get(0);
+    let needed = config.consumer_options.snapshot.workers as i64 + 1;
+    let message = format!("{} free, {needed} needed", free.max(0));
+    Ok(match free >= needed {
+        true => Finding::good(&subject, message),
+        false => Finding::warning(
+            &subject,
+            message,
+            "Lower \"snapshot.workers\", or raise max_connections or the role's CONNECTION LIMIT.",
+        ),
+    })
+}
+
+async fn temporary_slot(config: &Config, publisher: &Session) -> Result<Finding, Stop> {
+    let free = publisher
+        .query_one(FREE_SLOTS, &[&config.producer.publisher.slot])
+        .await
+        .or_stop("publisher")?;
+    let mut settings = ["max_replication_slots", "max_wal_senders"]
+        .into_iter()
+        .enumerate();
+    let stop = settings
+        .find(|(column, _)| free.get::<_, i64>(*column) < 1)
+        .map(|(_, setting)| {
+            Stop::new(
+                StopKind::NoFreeSlotOrWalsender,
+                format!("{setting} leaves no room for a table copy"),
+            )
+            .detail("A copy needs a temporary slot and a walsender besides those of the stream.")
+            .hint(format!("Raise {setting} and restart the publisher."))
+        });
+    Ok(Finding::of("publisher: slot for copies", stop))
+}
+
+const TOPICS: &str = "kafka: topics for copies";
+
+async fn topics(config: &Config, set_up: SetUp, findings: &mut Vec<Finding>) -> Result<(), Stop> {
+    let topics = copy_targets::side_topics(config);
+    match topics.watch()?.check().await.map_err(Stop::from) {
+        Err(stop) if stop.kind == StopKind::TopicMissing => {
+            findings.push(match set_up {
+                SetUp::Yes => Finding::warning(TOPICS, stop.message, "Run \"walbraid setup\"."),
+                _ => Finding::good(TOPICS, NOT_THERE),
+            });
+            return Ok(());
+        }
+        found => found?,
+    }
+    Control::open(&topics, Incarnation([0; 16])).await?;
+    let snapshot = config.sides.publisher.then_some(topics.snapshot());
+    for topic in [topics.control()].into_iter().chain(snapshot) {
+        let mut config = config.clone();
+        topic.clone_into(&mut config.producer.kafka.topic);
+        if let Some(stop) = access::writing(&config).await.stop() {
+            return Err(stop
+                .clone()
+                .hint("See docs/privileges.md for the ACLs of table copies."));
+        }
+    }
+    findings.push(Finding::good(TOPICS, ""));
+    Ok(())
+}

@@ -1,0 +1,122 @@
+//! The status page: its embedded files, and the history that it plots.
+//!
+//! The page shows this process's metrics. A visit never causes a query on another server.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, SystemTime};
+
+use prometheus_client::encoding::text::encode;
+use prometheus_client::registry::Registry;
+use serde::Serialize;
+use serde_json::json;
+
+use crate::report::last_error;
+
+pub(super) const HTML: &str = include_str!("page/index.html");
+pub(super) const SCRIPT: &str = include_str!("page/page.js");
+pub(super) const STYLE: &str = include_str!("page/page.css");
+
+pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_secs(3);
+/// Thirty minutes.
+const SAMPLES_MAX: usize = 600;
+
+/// What the listener serves.
+#[derive(Default)]
+pub(crate) struct Page {
+    stream: String,
+    role: String,
+    pub(super) registry: Registry,
+    history: Mutex<VecDeque<Sample>>,
+}
+
+/// Totals over all lanes. A value is absent if the process does not have that metric.
+#[derive(Serialize)]
+struct Sample {
+    time_s: f64,
+    produced: Option<f64>,
+    applied: Option<f64>,
+    producer_lag_bytes: Option<f64>,
+    lag_ms: Option<f64>,
+}
+
+impl Page {
+    pub(super) fn new(stream: &str, role: &str, registry: Registry) -> Self {
+        Self {
+            stream: stream.to_owned(),
+            role: role.to_owned(),
+            registry,
+            history: Mutex::default(),
+        }
+    }
+
+    /// Adds the current values to the history.
+    pub(super) fn sample(&self) {
+        let mut text = String::new();
+        if encode(&mut text, &self.registry).is_err() {
+            return;
+        }
+        let sum = |name| values(&text, name).reduce(|sum, value| sum + value);
+        let max = |name| values(&text, name).reduce(f64::max);
+        let sample = Sample {
+            time_s: SystemTime::UNIX_EPOCH
+                .elapsed()
+                .unwrap_or_default()
+                .as_secs_f64(),
+            produced: sum("walbraid_producer_transactions_total"),
+            applied: sum("walbraid_consumer_transactions_total"),
+            producer_lag_bytes: max("walbraid_producer_lag_bytes"),
+            lag_ms: max("walbraid_consumer_lag_milliseconds"),
+        };
+        let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+        if history.len() == SAMPLES_MAX {
+            history.pop_front();
+        }
+        history.push_back(sample);
+    }
+
+    /// What the script needs in addition to `/metrics`.
+    pub(super) fn json(&self) -> String {
+        let history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+        json!({
+            "stream": self.stream,
+            "role": self.role,
+            "version": env!("CARGO_PKG_VERSION"),
+            "history": *history,
+            "last_error": last_error::get(),
+        })
+        .to_string()
+    }
+}
+
+/// The values of all series of one metric.
+fn values<'a>(text: &'a str, name: &'a str) -> impl Iterator<Item = f64> + 'a {
+    text.lines()
+        .filter_map(move |line| line.strip_prefix(name))
+        .filter(|rest| rest.starts_with(['{', ' ']))
+        .filter_map(|rest| rest.rsplit(' ').next()?.parse().ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use prometheus_client::metrics::counter::Counter;
+    use prometheus_client::metrics::family::Family;
+
+    use super::*;
+
+    #[test]
+    fn the_history_sums_the_lanes_and_keeps_the_newest_samples() {
+        let mut registry = Registry::default();
+        let applied = Family::<Vec<(&str, &str)>, Counter>::default();
+        registry.register("walbraid_consumer_transactions", "", applied.clone());
+        let page = Page::new("shop", "consumer", registry);
+        for _ in 0..=SAMPLES_MAX {
+            applied.get_or_create(&vec![("lane", "0")]).inc();
+            applied.get_or_create(&vec![("lane", "1")]).inc_by(2);
+            page.sample();
+        }
+        let history = page.history.lock().unwrap();
+        assert_eq!(history.len(), SAMPLES_MAX);
+        assert_eq!((history[0].applied, history[0].produced), (Some(6.0), None));
+    }
+}

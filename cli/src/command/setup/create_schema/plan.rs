@@ -1,0 +1,309 @@
+//! Chooses the entries of a dump that the missing tables need, and when each runs. No I/O.
+//!
+//! Choosing an entry also chooses what it depends on, its parts and its replicated partitions,
+//! unless the subscriber has them. Within a batch the entries keep pg_dump's order.
+
+use std::collections::{BTreeMap, HashMap};
+
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::{Stop, StopKind, quote};
+
+use super::archive::{Address, Entry};
+use super::catalog::{Catalog, Part, RELATION};
+
+/// A batch is closed once it has this many entries.
+const BATCH_ENTRIES: usize = 200;
+
+#[derive(Default)]
+pub(in super::super) struct Plan {
+    pub(super) batches: Vec<Batch>,
+    /// The parts of new tables that are not created, by kind.
+    pub(super) omitted: BTreeMap<&'static str, Vec<String>>,
+}
+
+/// One transaction on the subscriber.
+#[derive(Default)]
+pub(super) struct Batch {
+    pub(super) steps: Vec<Step>,
+    /// The replicated tables that it creates.
+    pub(super) tables: Vec<TableName>,
+}
+
+pub(super) struct Step {
+    /// The object's kind and name, for messages.
+    pub(super) object: String,
+    pub(super) sql: String,
+    pub(super) timing: Timing,
+}
+
+#[derive(Clone)]
+pub(super) enum Timing {
+    Now,
+    AfterLoad(TableName),
+    AfterAllLoads,
+}
+
+impl Plan {
+    /// With `defers`, secondary indexes and foreign keys wait for the initial copy.
+    pub(super) fn new(entries: &[Entry], catalog: &Catalog, defers: bool) -> Result<Plan, Stop> {
+        let mut planner = Planner::new(entries, catalog, defers);
+        let mut chosen = Vec::new();
+        for (oid, table) in &catalog.tables {
+            if catalog.existing.contains(&(RELATION, *oid)) {
+                continue;
+            }
+            for relation in table.partitions.iter().chain([oid]) {
+                let place = planner.by_address.get(&(RELATION, *relation)).copied();
+                planner.choose(place.ok_or_else(|| not_dumped(&table.name))?, &mut chosen);
+            }
+            if chosen.len() >= BATCH_ENTRIES {
+                planner.close_batch(std::mem::take(&mut chosen));
+            }
+        }
+        planner.close_batch(chosen);
+        Ok(planner.plan)
+    }
+}
+
+fn not_dumped(table: &TableName) -> Stop {
+    let message = format!("pg_dump did not dump table {table} or one of its partitions");
+    Stop::new(StopKind::MissingRight, message).hint(
+        "Grant the publisher's role SELECT on the table and its partitions, and USAGE on their \
+         schemas. If the table belongs to an extension, create the extension on the subscriber.",
+    )
+}
+
+/// Entries are identified by their place in the dump.
+struct Planner<'a> {
+    entries: &'a [Entry],
+    catalog: &'a Catalog,
+    defers: bool,
+    by_id: HashMap<i64, usize>,
+    by_address: HashMap<Address, usize>,
+    /// For each entry, the entries that are created with it.
+    companions: Vec<Vec<usize>>,
+    visited: Vec<bool>,
+    plan: Plan,
+}
+
+impl<'a> Planner<'a> {
+    fn new(entries: &'a [Entry], catalog: &'a Catalog, defers: bool) -> Self {
+        let places = || entries.iter().zip(0_usize..);
+        let mut planner = Planner {
+            entries,
+            catalog,
+            defers,
+            by_id: places().map(|(entry, place)| (entry.id, place)).collect(),
+            by_address: places()
+                .map(|(entry, place)| (entry.address, place))
+                .collect(),
+            companions: vec![Vec::new(); entries.len()],
+            visited: vec![false; entries.len()],
+            plan: Plan::default(),
+        };
+        for (entry, place) in places() {
+            planner.link(entry, place);
+        }
+        planner
+    }
+
+    fn dependencies(&self, entry: &Entry) -> Vec<usize> {
+        entry
+            .dependencies
+            .iter()
+            .filter_map(|id| self.by_id.get(id).copied())
+            .collect()
+    }
+
+    /// Makes an entry the companion of the object that it belongs to.
+    fn link(&mut self, entry: &Entry, place: usize) {
+        if let Some(part) = self.catalog.parts.get(&entry.address) {
+            if let Some(owner) = self.by_address.get(&part.owner) {
+                self.companions[*owner].push(place);
+            }
+            return;
+        }
+        if !["TABLE ATTACH", "SEQUENCE OWNED BY", "ROW SECURITY"].contains(&entry.kind.as_str()) {
+            return;
+        }
+        // These steps have the name of their object.
+        let entries = self.entries;
+        let is_own =
+            |at: &usize| entries[*at].schema == entry.schema && entries[*at].name == entry.name;
+        let (own, parents): (Vec<usize>, Vec<usize>) =
+            self.dependencies(entry).into_iter().partition(is_own);
+        let Some(&own) = own.first() else { return };
+        self.companions[own].push(place);
+        // A partition tree is created in one batch: a partition attached later would get its
+        // parent's indexes at once.
+        let has_partitions = entries[own].sql.contains("\nPARTITION BY ");
+        if has_partitions || self.catalog.target(entries[own].address.1).is_some() {
+            for parent in parents {
+                self.companions[parent].push(own);
+            }
+        }
+    }
+
+    fn choose(&mut self, first: usize, chosen: &mut Vec<usize>) {
+        let mut queue = vec![first];
+        while let Some(place) = queue.pop() {
+            let entry = &self.entries[place];
+            if std::mem::replace(&mut self.visited[place], true) || self.is_present(entry) {
+                continue;
+            }
+            if let Some(what) = self.omission(entry) {
+                self.plan
+                    .omitted
+                    .entry(what)
+                    .or_default()
+                    .push(qualified(entry));
+                continue;
+            }
+            chosen.push(place);
+            queue.extend(&self.companions[place]);
+            if !(self.defers && entry.kind == "FK CONSTRAINT") {
+                queue.extend(self.dependencies(entry));
+            }
+            if entry.kind == "FUNCTION" {
+                queue.extend(self.mentioned(&entry.sql));
+            }
+        }
+    }
+
+    /// Whether the object exists, belongs to a table that exists, or is inherited from one.
+    fn is_present(&self, entry: &Entry) -> bool {
+        let exists = |address: Address| self.catalog.existing.contains(&address);
+        match self.catalog.parts.get(&entry.address) {
+            Some(part) if entry.kind != "SEQUENCE" => {
+                exists(part.owner)
+                    || part
+                        .attach
+                        .as_ref()
+                        .is_some_and(|(root, _)| exists((RELATION, *root)))
+            }
+            // Each index is attached by its own step.
+            _ => exists(entry.address) || entry.kind == "INDEX ATTACH",
+        }
+    }
+
+    fn omission(&self, entry: &Entry) -> Option<&'static str> {
+        let part = self.catalog.parts.get(&entry.address);
+        let is_complete = |oid: &u32| {
+            self.catalog
+                .target(*oid)
+                .is_some_and(|one| !one.is_filtered)
+        };
+        match entry.kind.as_str() {
+            "POLICY" | "ROW SECURITY" => Some("row-level security"),
+            "RULE" if part.is_some() => Some("rules"),
+            "TRIGGER" if part?.fires => Some("triggers that would fire again on replicated rows"),
+            "FK CONSTRAINT" if !part?.referenced.iter().all(is_complete) => {
+                Some("foreign keys to tables that are not fully replicated")
+            }
+            _ => None,
+        }
+    }
+
+    /// PostgreSQL records no dependencies for a function body that is a string, so every function
+    /// and type whose name occurs in it counts as one.
+    fn mentioned(&self, sql: &str) -> Vec<usize> {
+        sql.to_lowercase()
+            .split(|letter: char| !letter.is_alphanumeric() && letter != '_')
+            .filter_map(|word| self.catalog.names.get(word))
+            .flatten()
+            .filter_map(|address| self.by_address.get(address).copied())
+            .collect()
+    }
+
+    fn close_batch(&mut self, mut chosen: Vec<usize>) {
+        chosen.sort_unstable();
+        let mut batch = Batch::default();
+        // An index can be attached once its parent exists, and referenced once it is attached.
+        let (mut attachments, mut last) = (Vec::new(), Vec::new());
+        for entry in chosen.into_iter().map(|place| &self.entries[place]) {
+            let step = |sql: &str, timing| Step {
+                object: format!("{} {}", entry.kind.to_lowercase(), qualified(entry)),
+                sql: sql.to_owned(),
+                timing,
+            };
+            match (entry.kind.as_str(), self.catalog.parts.get(&entry.address)) {
+                ("FK CONSTRAINT", Some(part)) if self.defers => {
+                    let statements = self.foreign_key(entry, part);
+                    last.extend(
+                        statements
+                            .iter()
+                            .map(|sql| step(sql, Timing::AfterAllLoads)),
+                    );
+                }
+                ("FK CONSTRAINT", _) => last.push(step(&entry.sql, Timing::Now)),
+                // Existing rows may violate such a constraint.
+                ("CHECK CONSTRAINT" | "CONSTRAINT", _)
+                    if self.defers && entry.sql.trim_end().ends_with(" NOT VALID;") =>
+                {
+                    last.push(step(&entry.sql, Timing::AfterAllLoads));
+                }
+                ("INDEX" | "CONSTRAINT", Some(part)) => {
+                    let timing = self.index_timing(part);
+                    attachments
+                        .extend(part.attach.iter().map(|(_, sql)| step(sql, timing.clone())));
+                    batch.steps.push(step(&entry.sql, timing));
+                }
+                // pg_dump assumes that the schema "public" exists.
+                ("SCHEMA", _) => {
+                    let sql = format!("CREATE SCHEMA {}", quote::identifier(&entry.name));
+                    batch.steps.push(step(&sql, Timing::Now));
+                }
+                _ => batch.steps.push(step(&entry.sql, Timing::Now)),
+            }
+            if let (RELATION, oid) = entry.address
+                && let Some(table) = self.catalog.tables.get(&oid)
+            {
+                batch.tables.push(table.name.clone());
+                last.extend(table.adjustments.iter().map(|sql| step(sql, Timing::Now)));
+            }
+        }
+        batch.steps.extend(attachments.into_iter().chain(last));
+        self.plan.batches.push(batch);
+    }
+
+    /// The index of a partitioned table has no storage, so it costs the load nothing.
+    fn index_timing(&self, part: &Part) -> Timing {
+        match self.catalog.target(part.owner.1) {
+            Some(table) if self.defers && !part.is_key && !part.is_partitioned => {
+                Timing::AfterLoad(table.name.clone())
+            }
+            _ => Timing::Now,
+        }
+    }
+
+    /// Validating in a separate statement does not block writes. Before PostgreSQL 18, the foreign
+    /// key of a partitioned table cannot be NOT VALID.
+    fn foreign_key(&self, entry: &Entry, part: &Part) -> Vec<String> {
+        let add = entry.sql.trim_end().trim_end_matches(';');
+        let is_unchecked = add.ends_with(" NOT VALID") || add.ends_with(" NOT ENFORCED");
+        match self
+            .by_address
+            .get(&part.owner)
+            .map(|place| &self.entries[*place])
+        {
+            Some(table) if !is_unchecked && !part.is_partitioned => {
+                let (table, name) = (
+                    quote::qualified(&table.schema, &table.name),
+                    quote::identifier(&part.name),
+                );
+                vec![
+                    format!("{add} NOT VALID"),
+                    format!("ALTER TABLE {table} VALIDATE CONSTRAINT {name}"),
+                ]
+            }
+            _ => vec![add.to_owned()],
+        }
+    }
+}
+
+fn qualified(entry: &Entry) -> String {
+    match entry.schema.as_str() {
+        "" => entry.name.clone(),
+        schema => format!("{schema}.{}", entry.name),
+    }
+}

@@ -1,0 +1,54 @@
+//! Shows the state and progress of table copies.
+
+use serde_json::{Value, json};
+use walbraid_consumer::table_sync::{Deferred, Progress};
+
+use crate::report::output::line;
+use crate::report::time::rfc3339;
+use crate::servers::copy_progress::{CopyProgress, describe};
+
+/// The number of tables in the text form.
+const LINES_MAX: usize = 20;
+
+pub(super) fn tables_json(progress: &CopyProgress) -> Value {
+    let object = |one: &Progress| {
+        json!({
+            "table": one.table.to_string(),
+            "schema": one.table.schema,
+            "name": one.table.name,
+            "state": one.state.name(),
+            "reason": one.reason.name(),
+            "rows": one.rows,
+            "rows_total": one.rows_total,
+            "bytes": one.bytes,
+            "time_left_ms": one.time_left.and_then(|left| u64::try_from(left.as_millis()).ok()),
+            "snapshot_lsn": one.snapshot_lsn.map(|lsn| lsn.to_string()),
+            "requested_at": rfc3339(one.requested_at),
+            "finished_at": one.finished_at.map(rfc3339),
+            "error": one.error,
+        })
+    };
+    progress.tables.iter().map(object).collect()
+}
+
+pub(super) fn statements_json(progress: &CopyProgress) -> Value {
+    let object = |one: &Deferred| json!({ "statement": one.statement, "error": one.error });
+    progress.statements.iter().map(object).collect()
+}
+
+/// Lists all tables if they are few, and otherwise those that are not ready.
+pub(super) fn print(progress: &CopyProgress) {
+    let tables = match progress.tables.len() {
+        0 => return,
+        1..=LINES_MAX => progress.tables.iter().collect(),
+        _ => progress.unfinished(),
+    };
+    line(format_args!("table copies: {}", progress.summary()));
+    for table in tables.iter().take(LINES_MAX) {
+        line(format_args!("  {}", describe(table)));
+    }
+    if let more @ 1.. = tables.len().saturating_sub(LINES_MAX) {
+        line(format_args!("  and {more} more; --json lists all"));
+    }
+    progress.failed_statements().take(LINES_MAX).for_each(line);
+}

@@ -1,0 +1,67 @@
+//! `status --watch` and `status --check`.
+
+use std::io::{self, IsTerminal, Write};
+use std::time::{Duration, SystemTime};
+
+use walbraid_schemas::{Stop, StopKind};
+
+use super::lane::Lane;
+use crate::args::Status;
+use crate::report::output::line;
+use crate::report::time;
+use crate::signals::Interrupts;
+
+const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
+
+/// Repeats `report` until a signal arrives or standard output closes. With `--check`, the first
+/// failure ends it too.
+pub(super) async fn watch(
+    options: &Status,
+    interval: Duration,
+    report: impl AsyncFn() -> Result<(), Stop>,
+) -> Result<(), Stop> {
+    let mut interrupts = Interrupts::listen()?;
+    let repeat = async {
+        loop {
+            match report().await {
+                Err(stop) if options.check || stop.kind == StopKind::NotSetUp => return Err(stop),
+                // The report lists the servers that failed.
+                _ => {}
+            }
+            if writeln!(io::stdout()).is_err() {
+                return Ok(());
+            }
+            tokio::time::sleep(interval).await;
+        }
+    };
+    tokio::select! {
+        result = repeat => result,
+        () = interrupts.next() => Ok(()),
+    }
+}
+
+/// Starts a repeated text report with the time. On a terminal it replaces the previous report.
+pub(super) fn begin_report(options: &Status) {
+    if options.watch.is_some() && !options.json {
+        let clear = if io::stdout().is_terminal() {
+            CLEAR_SCREEN
+        } else {
+            ""
+        };
+        line(format_args!("{clear}{}", time::rfc3339(SystemTime::now())));
+    }
+}
+
+/// With `--check`, fails if a lane needs someone to fix or start a process.
+pub(super) fn check(options: &Status, lanes: &[Lane]) -> Result<(), Stop> {
+    match lanes
+        .iter()
+        .find(|lane| matches!(lane.state(), "stopped" | "down"))
+    {
+        Some(lane) if options.check => {
+            let message = format!("lane {} is {}", lane.row.lane, lane.state());
+            Err(Stop::new(StopKind::PipelineStopped, message).hint("The report shows the reason."))
+        }
+        _ => Ok(()),
+    }
+}

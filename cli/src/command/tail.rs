@@ -1,0 +1,75 @@
+//! `walbraid tail`: prints the topic's transactions with their table and column names.
+
+mod change;
+mod printer;
+
+use std::io::{self, ErrorKind, Write};
+
+use walbraid_consumer::inspect::tail::{Start, Tail};
+use walbraid_consumer::policy::Failure;
+use walbraid_schemas::{Stop, StopKind};
+
+use self::printer::Printer;
+use crate::args::diagnosis;
+use crate::config::Config;
+use crate::signals::Interrupts;
+
+/// How far back `--follow` starts in each lane.
+const RECENT_RECORDS: u32 = 100;
+
+pub(crate) async fn run(config: &Config, options: &diagnosis::Tail) -> Result<(), Stop> {
+    if !options.follow {
+        return print(config, options).await;
+    }
+    let mut interrupts = Interrupts::listen()?;
+    tokio::select! {
+        printed = print(config, options) => printed,
+        () = interrupts.next() => Ok(()),
+    }
+}
+
+async fn print(config: &Config, options: &diagnosis::Tail) -> Result<(), Stop> {
+    let start = match options.lsn {
+        None if options.follow => Start::Recent(RECENT_RECORDS),
+        lsn => Start::Lsn(lsn.unwrap_or_default()),
+    };
+    let tail = Tail::open(
+        &config.consumer,
+        &config.consumer_options,
+        start,
+        options.follow,
+    )
+    .await;
+    let mut tail = tail.map_err(Failure::into_stop)?.ok_or_else(|| {
+        let message = format!(
+            "topic \"{}\" has no records of walbraid",
+            config.consumer.kafka.topic
+        );
+        Stop::new(StopKind::NotSetUp, message).hint("Check \"kafka.topic\", or run walbraid setup.")
+    })?;
+    let mut printer = Printer::new(options);
+    while options.limit.is_none_or(|limit| printer.printed < limit)
+        && let Some(piece) = tail.next_piece().await.map_err(Failure::into_stop)?
+    {
+        if !write(&printer.push(&piece)?)? {
+            return Ok(());
+        }
+        tokio::task::consume_budget().await;
+    }
+    if printer.printed == 0 {
+        tracing::info!("the topic has no matching transaction");
+    }
+    write(printer.abandon()).map(drop)
+}
+
+/// Returns false if the reader has closed the pipe.
+fn write(text: &str) -> Result<bool, Stop> {
+    match io::stdout().write_all(text.as_bytes()) {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => Err(Stop::new(
+            StopKind::DiskFull,
+            format!("cannot write the output: {error}"),
+        )),
+    }
+}

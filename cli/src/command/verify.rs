@@ -1,0 +1,120 @@
+//! `walbraid verify`: compares the published tables of both servers at one point of the stream.
+//!
+//! `align` opens two matching snapshots, `plan` builds each table's SQL, `compare` finds the rows
+//! that differ, and `repair` rewrites them. Rows are hashed on the servers and never sorted, so
+//! neither keys nor collations matter.
+
+mod align;
+mod at_rest;
+mod compare;
+mod outcome;
+mod plan;
+mod repair;
+mod side;
+mod snapshot;
+
+use std::process::ExitCode;
+
+use walbraid_consumer::policy::Failure;
+use walbraid_consumer::table_sync;
+use walbraid_schemas::{Lsn, Stop, StopKind};
+
+use self::align::Pair;
+use self::outcome::{Outcome, Status};
+use self::plan::Plan;
+use crate::args::diagnosis::Verify;
+use crate::config::Config;
+use crate::report::prompt;
+use crate::report::verdict::Verdict;
+
+/// How often a table is compared again because it was truncated or rewritten meanwhile.
+const ROUNDS_MAX: u32 = 10;
+
+pub(crate) async fn run(config: &Config, options: &Verify) -> Result<ExitCode, Stop> {
+    Ok(match is_equal(config, options).await? {
+        true => ExitCode::SUCCESS,
+        false => Verdict::Different.into(),
+    })
+}
+
+/// Compares, repairs if asked to, and prints the result.
+pub(crate) async fn is_equal(config: &Config, options: &Verify) -> Result<bool, Stop> {
+    if options.repair && config.consumer_options.require_origins {
+        return Err(Stop::new(StopKind::Usage, "cannot repair a two-way stream")
+            .detail("A difference can be a local change that has not reached the other node.")
+            .hint("Stop writes, run walbraid verify, and update the rows that it lists."));
+    }
+    let pair = Pair::connect(config, options).await?;
+    let mut tables = plan::read(&pair).await?;
+    let mut lsn = compare_pending(&pair, &mut tables).await?;
+    let differs = |tables: &[Outcome]| tables.iter().any(|one| one.status == Status::Different);
+    if options.repair && differs(&tables) {
+        if !options.json {
+            outcome::print(&tables, lsn, options);
+        }
+        prompt::confirm("repair", &outcome::describe_repair(&tables), options.yes).await?;
+        for table in tables
+            .iter_mut()
+            .filter(|one| one.status == Status::Different)
+        {
+            match repair::run(&pair, table).await {
+                Ok(()) => table.status = Status::Pending,
+                Err(stop) => table.error = Some(stop),
+            }
+        }
+        lsn = compare_pending(&pair, &mut tables).await?.max(lsn);
+    }
+    outcome::print(&tables, lsn, options);
+    match tables.iter().find_map(|table| table.error.clone()) {
+        Some(stop) => Err(stop),
+        None => Ok(!differs(&tables)),
+    }
+}
+
+/// Returns the LSN of the last comparison.
+async fn compare_pending(pair: &Pair<'_>, tables: &mut [Outcome]) -> Result<Lsn, Stop> {
+    let mut lsn = Lsn::INVALID;
+    for round in 1..=ROUNDS_MAX {
+        let mut pending = Vec::from_iter(
+            tables
+                .iter_mut()
+                .filter(|one| one.status == Status::Pending),
+        );
+        if pending.is_empty() {
+            break;
+        }
+        pair.meter.expect(
+            pending
+                .iter()
+                .filter_map(|one| Some(one.plan.as_ref()?.pages))
+                .sum(),
+        );
+        lsn = pair.align(None).await?;
+        let copies = table_sync::read(pair.subscriber.main(), &pair.config.stream).await;
+        let mut copies = copies.map_err(Failure::into_stop)?;
+        copies.retain(|copy| copy.state != table_sync::State::Ready);
+        for table in &mut pending {
+            let Some(plan @ Plan { name, .. }) = &table.plan else {
+                continue;
+            };
+            let busy = |why: &str| {
+                Stop::new(StopKind::WaitTimedOut, format!("table {name} {why}"))
+                    .hint("Run walbraid wait, and then verify it again.")
+            };
+            let compared = match copies.iter().any(|copy| copy.table == *name) {
+                true => Err(busy("is still being copied")),
+                false => compare::table(pair, plan).await,
+            };
+            match compared {
+                Ok(Some(comparison)) => table.record(comparison),
+                Ok(None) if round < ROUNDS_MAX => {}
+                Ok(None) => table.fail(busy("was truncated or rewritten during every attempt")),
+                Err(stop) if stop.kind == StopKind::ServerUnreachable => return Err(stop),
+                Err(stop) => table.fail(stop),
+            }
+        }
+        pair.end().await?;
+    }
+    pair.meter.finish();
+    Ok(lsn)
+}

@@ -1,0 +1,313 @@
+//! Opens a snapshot on each server such that both contain the same transactions.
+//!
+//! This is the requester of [`walbraid_consumer::hold`]. An attempt that does not work out is
+//! abandoned and repeated. The lease is never renewed while a lane is idle because of the hold.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use walbraid_consumer::hold::{self, Answer, Phase, Progress, Request};
+use walbraid_consumer::marks::UPGRADE_HINT;
+use walbraid_producer::slot;
+use walbraid_schemas::{Lsn, Stop, StopKind};
+
+use super::side::{Meter, Side};
+use super::{at_rest, snapshot};
+use crate::args::diagnosis::Verify;
+use crate::config::Config;
+use crate::servers::session::{self, OrStop, Session};
+use crate::servers::unknown_stream;
+
+const POLL: Duration = Duration::from_millis(15);
+/// How long an attempt may go without any progress of the consumer.
+const SILENCE: Duration = Duration::from_secs(5);
+/// How long a stream that is not running gets to start.
+const STARTUP: Duration = Duration::from_secs(20);
+const RETRY_MAX: Duration = Duration::from_secs(1);
+
+/// Whether every lane has a consumer, which holds the lane's advisory lock.
+const CONSUMED: &str = "
+SELECT bool_and(stop_kind IS NULL AND id::oid IN (
+    SELECT objid FROM pg_locks JOIN pg_database d ON d.oid = database
+    WHERE locktype = 'advisory' AND classid = $2::int4::oid AND datname = current_database())
+) IS TRUE
+FROM walbraid.lanes WHERE stream = $1";
+
+/// Control statements commit at once, whatever the defaults and the standbys.
+const CONTROL: &str = "SET synchronous_commit = off; SET jit = off;
+                       SET default_transaction_isolation = 'read committed'";
+
+/// Why an attempt ended.
+enum Abort {
+    Retry(&'static str),
+    Failed(Stop),
+}
+
+impl From<Stop> for Abort {
+    fn from(stop: Stop) -> Self {
+        Self::Failed(stop)
+    }
+}
+
+const EXPIRED: Abort = Abort::Retry("The consumer would have been paused for too long.");
+const INEXACT: Abort = Abort::Retry(
+    "Transactions became visible out of commit order. That needs a free replication slot and no \
+     long transaction on the publisher; see walbraid doctor.",
+);
+const LOCKED: Abort = Abort::Retry("Another session has locked the table on the subscriber.");
+
+/// All sessions of a run.
+pub(super) struct Pair<'a> {
+    pub(super) config: &'a Config,
+    pub(super) options: &'a Verify,
+    pub(super) publisher: Side,
+    pub(super) subscriber: Side,
+    pub(super) meter: Meter,
+    /// Sessions outside the snapshots, on the publisher and on the subscriber.
+    source: Session,
+    control: Session,
+    /// The last snapshot was an ordinary one that matched no LSN.
+    needs_slot: Cell<bool>,
+}
+
+impl<'a> Pair<'a> {
+    pub(super) async fn connect(config: &'a Config, options: &'a Verify) -> Result<Self, Stop> {
+        let (source, control, publisher, subscriber) = tokio::try_join!(
+            session::primary(config, "walbraid verify"),
+            session::writing_subscriber(config, "walbraid verify"),
+            Side::connect(
+                "publisher",
+                &config.producer.publisher.connect,
+                options.jobs
+            ),
+            Side::connect(
+                "subscriber",
+                &config.consumer.subscriber.connect,
+                options.jobs
+            ),
+        )?;
+        unknown_stream::require(config, &control).await?;
+        if !hold::is_available(&control).await.or_stop("subscriber")? {
+            let message = "cannot verify: schema \"walbraid\" is out of date";
+            return Err(Stop::new(StopKind::NotSetUp, message).hint(UPGRADE_HINT));
+        }
+        let may_hold = "SELECT WHERE has_table_privilege('walbraid.lanes', 'UPDATE')";
+        if control.execute(may_hold, &[]).await.or_stop("subscriber")? == 0 {
+            let message = "cannot pause the consumer without UPDATE on walbraid.lanes";
+            return Err(Stop::new(StopKind::MissingRight, message).hint("Use the consumer's role."));
+        }
+        source.batch_execute(CONTROL).await.or_stop("publisher")?;
+        control.batch_execute(CONTROL).await.or_stop("subscriber")?;
+        let meter = Meter::new(options.max_rate);
+        Ok(Self {
+            config,
+            options,
+            publisher,
+            subscriber,
+            meter,
+            source,
+            control,
+            needs_slot: Cell::new(false),
+        })
+    }
+
+    pub(super) fn sides(&self) -> [&Side; 2] {
+        [&self.publisher, &self.subscriber]
+    }
+
+    /// Ends both snapshots.
+    pub(super) async fn end(&self) -> Result<(), Stop> {
+        tokio::try_join!(self.subscriber.end(), self.publisher.end()).map(drop)
+    }
+
+    /// Opens the snapshots and returns their LSN. With `lock`, that table of the subscriber stays
+    /// at this LSN until its transaction ends.
+    pub(super) async fn align(&self, lock: Option<&str>) -> Result<Lsn, Stop> {
+        self.meter.show("waiting for the consumer");
+        let reason = Cell::new("The consumer has not caught up with the publisher.");
+        let attempts = async {
+            let (mut seen_running, mut pause) = (Instant::now(), POLL);
+            loop {
+                let attempt = match self.stopped_process().await? {
+                    None => {
+                        let attempt = self.align_running(lock).await;
+                        seen_running = Instant::now();
+                        attempt
+                    }
+                    Some(process) if seen_running.elapsed() > STARTUP => {
+                        let message = format!("cannot verify: the {process} is not running");
+                        let stop = Stop::new(StopKind::PipelineStopped, message);
+                        return Err(stop.detail(reason.get()).hint("Run walbraid status."));
+                    }
+                    Some(_) => self.align_at_rest(lock).await,
+                };
+                match attempt {
+                    Ok(progress) => return Ok(progress),
+                    Err(Abort::Failed(stop)) => return Err(stop),
+                    Err(Abort::Retry(why)) => reason.set(why),
+                }
+                tracing::debug!(reason = reason.get(), "taking new snapshots");
+                self.end().await?;
+                sleep(pause).await;
+                pause = RETRY_MAX.min(pause * 2);
+            }
+        };
+        let progress = tokio::time::timeout(self.options.timeout, attempts)
+            .await
+            .map_err(|_| {
+                Stop::new(
+                    StopKind::WaitTimedOut,
+                    "could not bring both servers to the same LSN in time",
+                )
+                .detail(reason.get())
+                .hint("Run walbraid status, or raise --timeout.")
+            })??;
+        tokio::try_join!(self.publisher.share(), self.subscriber.share())?;
+        Ok(progress.into_values().max().unwrap_or_default())
+    }
+
+    async fn stopped_process(&self) -> Result<Option<&'static str>, Stop> {
+        let slot = slot::inspect(&self.source, &self.config.producer.publisher.slot).await;
+        if slot
+            .or_stop("publisher")?
+            .is_none_or(|slot| slot.active_pid.is_none())
+        {
+            return Ok(Some("producer"));
+        }
+        let class = walbraid_consumer::fence::LOCK_CLASS;
+        let row = self
+            .control
+            .query_one(CONSUMED, &[&self.config.stream, &class])
+            .await;
+        Ok((!row.or_stop("subscriber")?.get::<_, bool>(0)).then_some("consumer"))
+    }
+
+    async fn progress(&self, session: &Session) -> Result<Progress, Stop> {
+        hold::progress(session, &self.config.stream)
+            .await
+            .or_stop("subscriber")
+    }
+
+    async fn align_at_rest(&self, lock: Option<&str>) -> Result<Progress, Abort> {
+        self.subscriber
+            .begin(lock)
+            .await?
+            .then_some(())
+            .ok_or(LOCKED)?;
+        self.publisher.begin(None).await?;
+        let progress = self.progress(self.subscriber.main()).await?;
+        match at_rest::is_drained(self.config, &self.source, self.subscriber.main(), &progress)
+            .await?
+        {
+            true => Ok(progress),
+            false => Err(Abort::Retry(
+                "The stream is stopped and may have unapplied transactions.",
+            )),
+        }
+    }
+
+    async fn align_running(&self, lock: Option<&str>) -> Result<Progress, Abort> {
+        let stream = &self.config.stream;
+        let request = Request::open(&self.control, stream)
+            .await
+            .or_stop("subscriber")?;
+        let mut request = request.ok_or(Abort::Retry("Another verify is pausing the consumer."))?;
+        let result = self.negotiate(&mut request, lock).await;
+        request
+            .close(&self.control, stream)
+            .await
+            .or_stop("subscriber")?;
+        result
+    }
+
+    async fn negotiate(
+        &self,
+        request: &mut Request,
+        lock: Option<&str>,
+    ) -> Result<Progress, Abort> {
+        self.until(request, |_, _| false, |_, _| true).await?;
+        request.phase = Phase::Pause;
+        self.until(request, |_, _| true, |_, _| true).await?;
+
+        let connect = &self.config.producer.publisher.connect;
+        if !self.needs_slot.take() {
+            snapshot::ordinary(&self.publisher, &self.source, request).await?;
+        } else if let Err(stop) = snapshot::of_slot(&self.publisher, connect, request).await {
+            tracing::debug!(error = stop.message, "could not create a temporary slot");
+            return Err(INEXACT);
+        }
+        request.phase = Phase::Advance;
+        let wal_end = request.wal_end;
+        self.until(
+            request,
+            |gate, now| {
+                gate.phase == Phase::Pause || gate.first_hidden.is_some() && gate.matches(now)
+            },
+            |gate, now| {
+                (gate.first_hidden.is_some() || gate.covered >= wal_end) && gate.matches(now)
+            },
+        )
+        .await?;
+
+        self.subscriber
+            .begin(lock)
+            .await?
+            .then_some(())
+            .ok_or(LOCKED)?;
+        request.phase = Phase::Release;
+        let gates = self
+            .until(request, |_, _| false, |gate, _| gate.covered >= wal_end)
+            .await?;
+        let progress = self.progress(self.subscriber.main()).await?;
+        gates
+            .iter()
+            .all(|gate| gate.matches(&progress))
+            .then_some(progress)
+            .ok_or(EXPIRED)
+    }
+
+    /// Publishes the request's phase, and waits until the gates of all lanes are done with it.
+    async fn until(
+        &self,
+        request: &Request,
+        is_paused: impl Fn(&Answer, &Progress) -> bool,
+        is_done: impl Fn(&Answer, &Progress) -> bool,
+    ) -> Result<Vec<Answer>, Abort> {
+        let mut renew = request.phase != Phase::Advance;
+        let (mut last, mut since) = (None, Instant::now());
+        let heartbeat = Duration::from_millis(self.config.producer.intervals.heartbeat_interval_ms);
+        loop {
+            let gates = request
+                .exchange(&self.control, &self.config.stream, renew)
+                .await;
+            let gates = gates.or_stop("subscriber")?.ok_or(EXPIRED)?;
+            if gates.iter().any(|gate| gate.has_failed) {
+                self.needs_slot.set(request.xmax.is_some());
+                return Err(INEXACT);
+            }
+            let now = self.progress(&self.control).await?;
+            if now
+                .keys()
+                .all(|lane| gates.iter().any(|gate| gate.lanes.contains(lane)))
+                && gates
+                    .iter()
+                    .all(|gate| gate.phase == request.phase && is_done(gate, &now))
+            {
+                return Ok(gates);
+            }
+            renew = !gates.iter().any(|gate| is_paused(gate, &now));
+            let covered =
+                Vec::from_iter(gates.iter().map(|gate| gate.covered.min(request.wal_end)));
+            let state = Some((covered, (request.phase == Phase::Advance).then_some(now)));
+            if state != last {
+                (last, since) = (state, Instant::now());
+            } else if since.elapsed() > SILENCE + heartbeat {
+                return Err(Abort::Retry(
+                    "The consumer is blocked, or is an older version.",
+                ));
+            }
+            sleep(POLL).await;
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! The result for each table, and the report.
+
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+use walbraid_schemas::{Lsn, Stop};
+
+use super::compare::{Comparison, Difference, Kind};
+use super::plan::Plan;
+use crate::args::diagnosis::Verify;
+use crate::report::output::{self, line, printable};
+
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Status {
+    #[default]
+    Pending,
+    Equal,
+    Different,
+    Skipped,
+    Error,
+}
+
+const SKIPPED: &str = "its publication omits INSERT, UPDATE or DELETE; --table compares it anyway";
+
+#[derive(Default)]
+pub(super) struct Outcome {
+    pub(super) name: String,
+    pub(super) status: Status,
+    pub(super) plan: Option<Plan>,
+    pub(super) comparison: Comparison,
+    pub(super) repaired: u64,
+    pub(super) error: Option<Stop>,
+}
+
+impl Outcome {
+    pub(super) fn record(&mut self, comparison: Comparison) {
+        self.status = match comparison.counts == [0; 3] {
+            true => Status::Equal,
+            false => Status::Different,
+        };
+        self.comparison = comparison;
+    }
+
+    pub(super) fn fail(&mut self, stop: Stop) {
+        (self.status, self.error) = (Status::Error, Some(stop));
+    }
+
+    fn key<'a>(&'a self, row: &'a Difference) -> impl Iterator<Item = (String, Value)> + 'a {
+        let columns = self.plan.iter().flat_map(Plan::key);
+        columns
+            .zip(&row.key)
+            .map(|(column, value)| (column.name.clone(), json!(value)))
+    }
+
+    fn json(&self, options: &Verify) -> Value {
+        let Comparison {
+            rows,
+            counts: [extra, changed, missing],
+            ..
+        } = self.comparison;
+        let listed = self
+            .comparison
+            .differences
+            .iter()
+            .take(options.max_keys)
+            .map(|row| {
+                let key = Map::from_iter(self.key(row));
+                json!({ "kind": row.kind.name(), "rows": row.count, "key": key })
+            });
+        json!({
+            "table": self.name,
+            "status": self.status,
+            "publisher_rows": rows[0],
+            "subscriber_rows": rows[1],
+            "missing": missing,
+            "extra": extra,
+            "changed": changed,
+            "partial": self.comparison.is_partial,
+            "differences": Value::from_iter(listed),
+            "repaired": self.repaired,
+            "error": self.error.as_ref().map(|stop| &stop.message),
+        })
+    }
+
+    fn print(&self, options: &Verify) {
+        let say =
+            |label: &str, text: &str| line(printable(&format!("{label:<9} {}: {text}", self.name)));
+        let Comparison {
+            rows: [rows, _],
+            counts: [extra, changed, missing],
+            ..
+        } = self.comparison;
+        if self.repaired > 0 {
+            say("repaired", &format!("{} rows", self.repaired));
+        }
+        match self.status {
+            Status::Equal => say("equal", &format!("{rows} rows")),
+            Status::Skipped => say("skipped", SKIPPED),
+            Status::Different => {
+                let bound = if self.comparison.is_partial {
+                    "at least "
+                } else {
+                    ""
+                };
+                let counts = format!("{changed} changed, {missing} missing, {extra} extra");
+                say("different", &format!("{rows} rows, {bound}{counts}"));
+                let mut unlisted = changed + missing + extra;
+                for row in self.comparison.differences.iter().take(options.max_keys) {
+                    let key = self.key(row).map(|(name, value)| format!("{name}={value}"));
+                    let mut text = printable(&Vec::from_iter(key).join(", "));
+                    if row.count > 1 {
+                        text = format!("{text} ({} times)", row.count);
+                    }
+                    line(format_args!("          {:<8}{text}", row.kind.name()));
+                    unlisted -= row.count;
+                }
+                if unlisted > 0 {
+                    line(format_args!(
+                        "          and {unlisted} more (see --max-keys)"
+                    ));
+                }
+            }
+            Status::Pending | Status::Error => {}
+        }
+        if let Some(stop) = &self.error {
+            say("error", &stop.message);
+        }
+    }
+}
+
+pub(super) fn print(tables: &[Outcome], lsn: Lsn, options: &Verify) {
+    let count = |status| tables.iter().filter(|table| table.status == status).count();
+    let (equal, different) = (count(Status::Equal), count(Status::Different));
+    if options.json {
+        return output::json(&json!({
+            "equal": different + count(Status::Error) == 0,
+            "lsn": lsn.to_string(),
+            "tables": Value::from_iter(tables.iter().map(|table| table.json(options))),
+        }));
+    }
+    for table in tables {
+        table.print(options);
+    }
+    line(format_args!(
+        "{equal} of {} tables are equal at LSN {lsn}",
+        tables.len()
+    ));
+    if different > 0 && !options.repair {
+        line("Fix rows with \"walbraid verify --repair\", or a table with \"walbraid resync\".");
+    }
+}
+
+/// What a repair would do, for its confirmation.
+pub(super) fn describe_repair(tables: &[Outcome]) -> String {
+    let total = |kind: Kind| -> i64 {
+        tables
+            .iter()
+            .map(|table| table.comparison.counts[kind as usize])
+            .sum()
+    };
+    let [deleted, updated, inserted] = [Kind::Extra, Kind::Changed, Kind::Missing].map(total);
+    format!("This inserts {inserted}, updates {updated} and deletes {deleted} subscriber rows.")
+}

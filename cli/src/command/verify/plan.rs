@@ -1,0 +1,306 @@
+//! The tables to compare, and the SQL expressions that hash their rows alike on both servers.
+//!
+//! Arrays of two hold the publisher's item first.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::try_join_all;
+use tokio_postgres::Row;
+use walbraid_consumer::config::is_work_table;
+use walbraid_consumer::inspect::Published;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::{Stop, StopKind, Table, quote};
+
+use super::align::Pair;
+use super::outcome::{Outcome, Status};
+use super::side::Side;
+use crate::args::diagnosis::selects;
+use crate::servers::session::OrStop;
+
+/// One row for each column of a table. `base` is the type below all domains, without a modifier.
+const COLUMNS: &str = "
+SELECT c.oid, c.relkind = 'p' AS partitioned, a.attname, format_type(b.oid, -1) AS base,
+       format_type(b.oid, b.modifier) AS exact, b.oid < 10000 AS builtin,
+       t.typcategory::text AS category, a.attgenerated <> '' AS generated,
+       a.attidentity = 'a' AS identity, (a.attnum = ANY (k.columns)) IS TRUE AS key,
+       (SELECT sum(pg_relation_size(relid))::int8 / 8192
+        FROM (SELECT to_regclass($1) UNION SELECT relid FROM pg_partition_tree(to_regclass($1)))
+            AS p (relid)) AS pages
+FROM pg_class c
+LEFT JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
+LEFT JOIN LATERAL (
+    WITH RECURSIVE below (oid, modifier, depth) AS (
+        SELECT a.atttypid, a.atttypmod, 0
+        UNION ALL
+        SELECT typbasetype, typtypmod, depth + 1 FROM below JOIN pg_type USING (oid)
+        WHERE typtype = 'd')
+    SELECT * FROM below ORDER BY depth DESC LIMIT 1) b ON true
+LEFT JOIN pg_type t ON t.oid = b.oid
+LEFT JOIN LATERAL (
+    SELECT indkey[0:indnkeyatts - 1] FROM pg_index
+    WHERE indrelid = c.oid AND (indisprimary OR indisreplident)
+    ORDER BY indisreplident DESC LIMIT 1) k (columns) ON true
+WHERE c.oid = to_regclass($1) AND c.relkind IN ('r', 'p')";
+
+/// A row is published if any publication's filter accepts it. PostgreSQL 14 has no filters.
+const FILTERS: &str = "
+SELECT schemaname, tablename, string_agg('(' || filter || ')', ' OR ')
+FROM pg_publication_tables t, LATERAL (SELECT to_jsonb(t) ->> 'rowfilter') AS f (filter)
+WHERE pubname = ANY ($1) GROUP BY 1, 2 HAVING bool_and(filter IS NOT NULL)";
+
+/// PostgreSQL's fast hash function depends on the encoding and the byte order.
+const HASH_PROBE: &str =
+    "SELECT getdatabaseencoding() || ' ' || hashtextextended('walbraid verify' COLLATE \"C\", 0)";
+
+pub(super) struct Column {
+    pub(super) name: String,
+    /// The values to compare.
+    values: [String; 2],
+    pub(super) is_key: bool,
+    /// The subscriber's type, in a form that a cast does not truncate to.
+    pub(super) target_type: String,
+    /// Both servers can look up the same literal in an index.
+    pub(super) is_searchable: bool,
+    pub(super) is_generated: bool,
+    pub(super) is_identity: bool,
+}
+
+impl Column {
+    pub(super) fn sql(&self) -> String {
+        quote::identifier(&self.name)
+    }
+
+    pub(super) fn text(&self) -> String {
+        output(&self.sql())
+    }
+}
+
+pub(super) struct Plan {
+    pub(super) name: TableName,
+    pub(super) oids: [u32; 2],
+    /// The table for FROM, with ONLY unless it is partitioned.
+    pub(super) relations: [String; 2],
+    filter: String,
+    pub(super) columns: Vec<Column>,
+    pub(super) has_key: bool,
+    /// The size on both servers together.
+    pub(super) pages: u64,
+    has_fast_hash: bool,
+}
+
+impl Plan {
+    /// The columns that identify a row: the key, or else all.
+    pub(super) fn key(&self) -> impl Iterator<Item = &Column> {
+        self.columns
+            .iter()
+            .filter(|column| column.is_key || !self.has_key)
+    }
+
+    /// `FROM ... WHERE ...` for the rows to compare.
+    pub(super) fn rows(&self, side: usize) -> String {
+        let filter = if side == 0 { &self.filter } else { "true" };
+        format!("FROM {} WHERE ({filter})", self.relations[side])
+    }
+
+    pub(super) fn row_hash(&self, side: usize) -> String {
+        self.hash(self.columns.iter(), side)
+    }
+
+    pub(super) fn key_hash(&self, side: usize) -> String {
+        self.hash(self.key(), side)
+    }
+
+    /// A number from 0 to `mask` that depends only on the key. It is computed for every row in both
+    /// passes, so integer keys skip the conversion to text.
+    pub(super) fn bucket(&self, side: usize, mask: usize) -> String {
+        let integer = |column: &Column| {
+            let is_integer = column.is_searchable && INTEGERS.contains(&&*column.target_type);
+            is_integer.then(|| column.sql())
+        };
+        let hash = match self.key().map(integer).collect::<Option<Vec<_>>>() {
+            Some(columns) => columns.iter().fold("0::int8".to_owned(), |seed, column| {
+                format!("hashint8extended(coalesce({column}, 0), {seed})")
+            }),
+            None => self.key_hash(side),
+        };
+        format!("({hash} & {mask})")
+    }
+
+    fn hash<'a>(&self, columns: impl Iterator<Item = &'a Column>, side: usize) -> String {
+        let values = Vec::from_iter(columns.map(|column| column.values[side].as_str()));
+        let text = format!("ROW({})::text", values.join(", "));
+        match self.has_fast_hash {
+            true => format!("hashtextextended({text} COLLATE \"C\", 0)"),
+            false => {
+                format!("('x' || encode(sha256(convert_to({text}, 'UTF8')), 'hex'))::bit(64)::int8")
+            }
+        }
+    }
+}
+
+const INTEGERS: [&str; 3] = ["smallint", "integer", "bigint"];
+
+/// The value's text as replication sends it, which a cast to text does not always give.
+fn output(value: &str) -> String {
+    format!("(CASE WHEN num_nulls({value}) = 0 THEN concat({value}) COLLATE \"C\" END)")
+}
+
+/// One outcome for each selected table; those that can be compared are pending.
+pub(super) async fn read(pair: &Pair<'_>) -> Result<Vec<Outcome>, Stop> {
+    let (publisher, patterns) = (pair.publisher.main(), &pair.options.tables);
+    let publications = &pair.config.producer.publisher.publications;
+    let mut tables = Published::read(publisher, publications)
+        .await
+        .or_stop("publisher")?;
+    let excludes = |table: &Table| {
+        pair.config
+            .consumer_options
+            .excludes(&table.schema, &table.name)
+    };
+    tables.retain(|one| selects(patterns, one.table()) && !excludes(one.table()));
+    for pattern in patterns.chunks(1) {
+        if !tables.iter().any(|one| selects(pattern, one.table())) {
+            let message = format!("no replicated table matches \"{}\"", pattern[0]);
+            return Err(Stop::new(StopKind::Usage, message).hint("Names are case-sensitive."));
+        }
+    }
+    if tables.is_empty() {
+        return Err(
+            Stop::new(StopKind::Publication, "the stream has no tables to verify")
+                .hint("Check \"publisher.publication\" and \"consumer.exclude_tables\"."),
+        );
+    }
+    let filters = publisher
+        .query(FILTERS, &[publications])
+        .await
+        .or_stop("publisher")?;
+    let filters: BTreeMap<(&str, &str), &str> = filters
+        .iter()
+        .map(|row| ((row.get(0), row.get(1)), row.get(2)))
+        .collect();
+    let ((source_hash, sources), (target_hash, targets)) = tokio::try_join!(
+        describe(&pair.publisher, &tables),
+        describe(&pair.subscriber, &tables)
+    )?;
+    let mut outcomes = Vec::new();
+    for ((published, source), target) in tables.iter().zip(sources).zip(targets) {
+        let table @ Table { schema, name, .. } = published.table();
+        if source.is_empty() || target.is_empty() && is_work_table(schema, name) {
+            continue;
+        }
+        let mut outcome = Outcome {
+            name: quote::readable(schema, name),
+            ..Outcome::default()
+        };
+        let filter = filters.get(&(&**schema, &**name)).unwrap_or(&"true");
+        match build(
+            pair,
+            table,
+            [&source, &target],
+            filter,
+            source_hash == target_hash,
+        ) {
+            Err(stop) => outcome.fail(stop),
+            Ok(plan) if published.is_mirrored() || !patterns.is_empty() => {
+                outcome.plan = Some(plan);
+            }
+            Ok(_) => outcome.status = Status::Skipped,
+        }
+        outcomes.push(outcome);
+    }
+    Ok(outcomes)
+}
+
+/// The server's hash probe, and the rows of [`COLUMNS`] for each table.
+async fn describe(side: &Side, tables: &[Published]) -> Result<(String, Vec<Vec<Row>>), Stop> {
+    let sql = side.main();
+    let probe = sql.query_one(HASH_PROBE, &[]).await.or_stop(side.name)?;
+    let statement = sql.prepare(COLUMNS).await.or_stop(side.name)?;
+    let columns =
+        tables
+            .iter()
+            .map(Published::table)
+            .map(async |Table { schema, name, .. }: &Table| {
+                sql.query(&statement, &[&quote::qualified(schema, name)])
+                    .await
+            });
+    Ok((
+        probe.get(0),
+        try_join_all(columns).await.or_stop(side.name)?,
+    ))
+}
+
+fn build(
+    pair: &Pair<'_>,
+    table: &Table,
+    catalogs: [&[Row]; 2],
+    filter: &str,
+    has_fast_hash: bool,
+) -> Result<Plan, Stop> {
+    let name = TableName::new(&table.schema, &table.name);
+    let absent = |object: String| {
+        Stop::new(
+            StopKind::SubscriberShape,
+            format!("{object} does not exist on the subscriber"),
+        )
+        .hint("Run walbraid check.")
+    };
+    let [Some(source), Some(target)] = catalogs.map(<[Row]>::first) else {
+        return Err(absent(format!("table {name}")));
+    };
+    let mut columns = Vec::new();
+    for published in table.columns.iter().map(|column| column.name.as_str()) {
+        let is_named = |row: &&Row| row.get::<_, Option<&str>>("attname") == Some(published);
+        let [Some(source), Some(target)] = catalogs.map(|rows| rows.iter().find(is_named)) else {
+            return Err(absent(format!("column \"{published}\" of table {name}")));
+        };
+        let options = &pair.config.consumer_options;
+        let narrows = options.allows_narrowing(&table.schema, &table.name, published);
+        columns.push(column(published, source, target, narrows));
+    }
+    let key_width = catalogs[0].iter().filter(|row| row.get("key")).count();
+    let pages = |row: &Row| {
+        row.get::<_, Option<i64>>("pages")
+            .unwrap_or(0)
+            .unsigned_abs()
+    };
+    Ok(Plan {
+        oids: [source, target].map(|row| row.get("oid")),
+        relations: [source, target].map(|row| {
+            let only = if row.get("partitioned") { "" } else { "ONLY " };
+            format!("{only}{}", quote::qualified(&name.schema, &name.name))
+        }),
+        filter: filter.to_owned(),
+        has_key: key_width > 0 && columns.iter().filter(|one| one.is_key).count() == key_width,
+        pages: pages(source) + pages(target),
+        name,
+        columns,
+        has_fast_hash,
+    })
+}
+
+/// Different types are compared by value: a wider column is equal, and one that rounded is not.
+fn column(name: &str, source: &Row, target: &Row, may_narrow: bool) -> Column {
+    let both = |field: &str| [source, target].map(|row| row.get::<_, &str>(field));
+    let (base, exact, category) = (both("base"), both("exact"), both("category"));
+    let (sql, is_builtin): (String, bool) = (quote::identifier(name), target.get("builtin"));
+    let is_alike = exact[0] == exact[1] || base.iter().all(|base| INTEGERS.contains(base));
+    let converted = |to: &str| [format!("{}::{to}", output(&sql)), sql.clone()];
+    let values = match base[1] {
+        _ if is_alike || !is_builtin => [sql.clone(), sql.clone()],
+        _ if may_narrow || category[1] == "A" => converted(exact[1]),
+        "numeric" => converted("numeric").map(|value| format!("trim_scale({value})")),
+        "bpchar" => converted("bpchar").map(|value| format!("{value}::text")),
+        "real" if category[0] == "N" => [(); 2].map(|()| format!("{sql}::text::float8")),
+        other => converted(other),
+    };
+    Column {
+        name: name.to_owned(),
+        values,
+        is_key: source.get("key"),
+        target_type: base[1].to_owned(),
+        is_searchable: is_builtin && (is_alike || base[0] == base[1] && !may_narrow),
+        is_generated: target.get("generated"),
+        is_identity: target.get("identity"),
+    }
+}

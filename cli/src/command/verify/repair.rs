@@ -1,0 +1,160 @@
+//! Makes the subscriber's differing rows equal to the publisher's, while the stream runs.
+//!
+//! The rows may have changed since they were compared. So each batch gets new snapshots, with the
+//! subscriber's table locked at their LSN, and is compared again. The consumer then applies later
+//! transactions on top of the repaired rows.
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use walbraid_schemas::{Stop, quote};
+
+use super::align::Pair;
+use super::compare::{self, Difference, Entry, Kind};
+use super::outcome::Outcome;
+use super::plan::Plan;
+use crate::servers::session::OrStop;
+
+/// Rows for each transaction. The consumer cannot write to the table during one.
+const BATCH_ROWS: usize = 2_000;
+const PIPELINED_MAX: usize = 32;
+
+pub(super) async fn run(pair: &Pair<'_>, table: &mut Outcome) -> Result<(), Stop> {
+    let Some(plan) = &table.plan else {
+        return Ok(());
+    };
+    for batch in table.comparison.differences.chunks(BATCH_ROWS) {
+        let repaired = repair_batch(pair, plan, batch).await;
+        pair.end().await?;
+        table.repaired += repaired.map_err(|mut stop| {
+            stop.message = format!("cannot repair table {}: {}", table.name, stop.message);
+            stop.hint
+                .get_or_insert_with(|| "Copy the table again with walbraid resync.".to_owned());
+            stop
+        })?;
+    }
+    Ok(())
+}
+
+async fn repair_batch(pair: &Pair<'_>, plan: &Plan, batch: &[Difference]) -> Result<u64, Stop> {
+    let (publisher, subscriber) = (pair.publisher.main(), pair.subscriber.main());
+    pair.align(Some(&plan.relations[1])).await?;
+    pair.meter.show(&format!("repairing {}", plan.name));
+    // The publisher's lock keeps a rewrite from hiding rows after the check below.
+    let lock = format!(
+        "LOCK {} IN ACCESS SHARE MODE; SAVEPOINT chunk",
+        plan.relations[0]
+    );
+    publisher.batch_execute(&lock).await.or_stop("publisher")?;
+    let rows = compare::on_both(async |side| {
+        let select = Entry::select(plan, side, &condition(plan, side, batch));
+        pair.sides()[side].query(&select).await
+    });
+    let entries = rows.await?.iter().flatten().map(Entry::of).collect();
+    if compare::was_rewritten(pair, plan).await? {
+        return Ok(0);
+    }
+    let mut differences = compare::differences(entries, pair.options.ignore_extra);
+    differences.sort_by_key(|one| one.kind);
+    let mut repaired = 0;
+    for group in differences.chunk_by(|one, other| one.kind == other.kind) {
+        repaired += write(pair, plan, group).await?;
+    }
+    subscriber
+        .batch_execute("COMMIT")
+        .await
+        .or_stop("subscriber")?;
+    Ok(repaired)
+}
+
+/// Selects the rows with the keys of `batch`, through an index where the key's type allows it.
+fn condition(plan: &Plan, side: usize, batch: &[Difference]) -> String {
+    let hashes = Vec::from_iter(batch.iter().map(|one| one.key_hash.to_string())).join(",");
+    let by_hash = format!("{} = ANY ('{{{hashes}}}'::int8[])", plan.key_hash(side));
+    let columns = plan
+        .key()
+        .enumerate()
+        .filter(|(_, one)| plan.has_key && one.is_searchable);
+    let columns = Vec::from_iter(columns);
+    let tuple = |row: &Difference| {
+        let values = columns.iter().map(|(at, column)| {
+            let value = quote::literal(row.key.get(*at)?.as_ref()?);
+            Some(format!("{value}::{}", column.target_type))
+        });
+        Some(values.collect::<Option<Vec<_>>>()?.join(", "))
+    };
+    match batch.iter().map(tuple).collect::<Option<Vec<_>>>() {
+        Some(tuples) if !columns.is_empty() => {
+            let names = Vec::from_iter(columns.iter().map(|(_, one)| one.sql())).join(", ");
+            format!(
+                "({names}) IN (VALUES ({})) AND {by_hash}",
+                tuples.join("), (")
+            )
+        }
+        _ => by_hash,
+    }
+}
+
+/// Repairs differences of one kind. Columns that only the subscriber has keep their values.
+async fn write(pair: &Pair<'_>, plan: &Plan, group: &[Difference]) -> Result<u64, Stop> {
+    const AT: &str = "WHERE tableoid = $1 AND ctid = $2::text::tid";
+    let (publisher, subscriber) = (pair.publisher.main(), pair.subscriber.main());
+    let ([source, target], kind) = (&plan.relations, group[0].kind);
+    let columns = plan
+        .columns
+        .iter()
+        .filter(|column| !column.is_generated && (kind == Kind::Missing || !column.is_identity));
+    let array = if kind == Kind::Missing { "$1" } else { "$3" };
+    let (mut names, mut texts, mut values) = (Vec::new(), Vec::new(), Vec::new());
+    for (number, column) in (1..).zip(columns) {
+        names.push(column.sql());
+        texts.push(column.text());
+        values.push(format!(
+            "({array}::text[])[{number}]::{}",
+            column.target_type
+        ));
+    }
+    let [names, texts, values] = [names, texts, values].map(|list| list.join(", "));
+    let change = match kind {
+        Kind::Extra => format!("DELETE FROM {target} {AT}"),
+        Kind::Changed => format!("UPDATE {target} SET ({names}) = ROW({values}) {AT}"),
+        Kind::Missing => format!(
+            "INSERT INTO {} ({names}) OVERRIDING SYSTEM VALUE
+             SELECT {values} FROM generate_series(1, $2::int8)",
+            quote::qualified(&plan.name.schema, &plan.name.name)
+        ),
+    };
+    let change = subscriber.prepare(&change).await.or_stop("subscriber")?;
+    let select = format!("SELECT ARRAY[{texts}]::text[] FROM {source} {AT}");
+    let select = publisher.prepare(&select).await.or_stop("publisher")?;
+    let delete_copies = format!(
+        "DELETE FROM {target} WHERE (tableoid, ctid) IN (
+             SELECT tableoid, ctid FROM {target} WHERE {} = $1 LIMIT $2)",
+        plan.row_hash(1)
+    );
+    let repair = async |row: &Difference| {
+        let [from, to] = row.places;
+        let mut values: Vec<Option<String>> = Vec::new();
+        if kind != Kind::Extra {
+            let found = publisher
+                .query_one(&select, &[&from.table, &from.ctid()])
+                .await;
+            values = found.or_stop("publisher")?.get(0);
+        }
+        let written = match (kind, row.count) {
+            (Kind::Extra, 1) => subscriber.execute(&change, &[&to.table, &to.ctid()]).await,
+            (Kind::Extra, count) => {
+                subscriber
+                    .execute(&delete_copies, &[&row.row_hash, &count])
+                    .await
+            }
+            (Kind::Changed, _) => {
+                subscriber
+                    .execute(&change, &[&to.table, &to.ctid(), &values])
+                    .await
+            }
+            (Kind::Missing, count) => subscriber.execute(&change, &[&values, &count]).await,
+        };
+        written.or_stop("subscriber")
+    };
+    let counts = stream::iter(group).map(repair).buffered(PIPELINED_MAX);
+    Ok(counts.try_collect::<Vec<u64>>().await?.iter().sum())
+}

@@ -1,0 +1,15 @@
+//! Validates the `[snapshot]` section.
+
+use walbraid_schemas::SnapshotSettings;
+
+use super::Check;
+
+pub(super) fn settings(check: &mut Check) -> SnapshotSettings {
+    let mut settings = SnapshotSettings::default();
+    settings.initial = check.text("snapshot.mode") == "initial";
+    settings.workers = check.number("snapshot.workers");
+    settings.max_bytes_per_second = check.number("snapshot.max_bytes_per_second");
+    settings.partitions = check.number("snapshot.partitions");
+    settings.retention_ms = check.number("snapshot.retention_ms");
+    settings
+}

@@ -1,0 +1,46 @@
+//! The conflict checks of `check`, and the conflict steps of `setup`.
+
+use walbraid_consumer::conflicts;
+use walbraid_consumer::inspect::{self, Published};
+use walbraid_consumer::policy::Failure;
+use walbraid_schemas::Stop;
+use walbraid_schemas::finding::Finding;
+
+use crate::config::Config;
+use crate::servers::session::{self, Session};
+
+/// Reports what would break conflict detection or two-way replication.
+pub(crate) async fn findings(config: &Config, subscriber: &Session) -> Vec<Finding> {
+    let options = &config.consumer_options;
+    if !options.conflicts.reads_origins() && !inspect::conflicts::is_two_way(options) {
+        return Vec::new();
+    }
+    let found = async {
+        let mut all = inspect::conflicts::subscriber(subscriber, &config.stream, options).await?;
+        // Another finding reports an unreachable publisher.
+        if let Ok(publisher) = session::publisher(config, "walbraid check").await {
+            let tables =
+                Published::read(&publisher, &config.producer.publisher.publications).await?;
+            all.extend(inspect::conflicts::pair(&publisher, subscriber, options, &tables).await?);
+        }
+        Ok::<_, Failure>(all)
+    };
+    let failed = |failure: Failure| vec![Finding::error("conflicts: checks", failure.into_stop())];
+    found.await.unwrap_or_else(failed)
+}
+
+/// Fails if the subscriber cannot detect the configured conflicts.
+pub(crate) async fn refuse_before_setup(config: &Config, subscriber: &Session) -> Result<(), Stop> {
+    if !config.consumer_options.conflicts.reads_origins() {
+        return Ok(());
+    }
+    conflicts::require_commit_times(subscriber, "subscriber")
+        .await
+        .map_err(Failure::into_stop)
+}
+
+/// Starts to track deletes if that is configured. Returns whether it created any triggers.
+pub(crate) async fn track_deletes(config: &Config, subscriber: &Session) -> Result<bool, Stop> {
+    let tables = conflicts::track_deletes(subscriber, &config.stream, &config.consumer_options);
+    Ok(tables.await.map_err(Failure::into_stop)? > 0)
+}

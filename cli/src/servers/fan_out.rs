@@ -1,0 +1,145 @@
+//! Subscribers that share one slot and one topic.
+//!
+//! The subscriber whose setup created the slot needs no registration, so it can be older than this
+//! feature. The first one to join registers it as [`FIRST`].
+
+use walbraid_consumer::fan_out::subscriber_id;
+use walbraid_consumer::policy::Failure;
+use walbraid_kafka::snapshot::{Roster, Subscriber};
+use walbraid_producer::join;
+use walbraid_producer::slot::{self, Slot};
+use walbraid_schemas::chain::Position;
+use walbraid_schemas::{Incarnation, Lsn, Stop};
+
+use crate::config::Config;
+use crate::servers::session::{self, Session};
+use crate::servers::unknown_stream;
+
+/// The id of the subscriber whose setup created the slot.
+pub(crate) const FIRST: &str = "first";
+
+/// An existing stream that this subscriber can join.
+pub(crate) struct Joinable {
+    pub(crate) producer_stream: String,
+    pub(crate) incarnation: Incarnation,
+    pub(crate) start_lsn: Lsn,
+    pub(crate) positions: Vec<Position>,
+}
+
+pub(crate) fn roster(config: &Config) -> Roster {
+    let kafka = &config.producer.kafka;
+    Roster::new(&kafka.topic, &kafka.properties)
+}
+
+/// This subscriber's id, if it joined an existing stream.
+pub(crate) async fn joined_as(
+    config: &Config,
+    subscriber: &Session,
+) -> Result<Option<String>, Stop> {
+    subscriber_id(subscriber, &config.stream)
+        .await
+        .map_err(Failure::into_stop)
+}
+
+/// The producer's configuration, with the stream name that the topic's records carry. A subscriber
+/// that joined may use another name.
+pub(crate) async fn producer_config(config: &Config) -> walbraid_producer::Config {
+    let mut producer = config.producer.clone();
+    let name = async {
+        let subscriber = session::subscriber(config, "walbraid").await.ok()?;
+        joined_as(config, &subscriber).await.ok()??;
+        Some(roster(config).read().await.ok()?.pop()?.producer_stream)
+    };
+    if let Some(name) = name.await {
+        producer.stream = name;
+    }
+    producer
+}
+
+/// Checks that a subscriber which does not own `slot` can join its stream. Changes nothing.
+///
+/// A wrong `stream` or `subscriber.url` also leads here. It is told from a join by a matching
+/// stream on this subscriber, or by a consumer group that is already taken.
+pub(crate) async fn joinable(
+    config: &Config,
+    subscriber: &Session,
+    slot: &Slot,
+    own_id: Option<&str>,
+) -> Result<Joinable, Stop> {
+    let producer = &config.producer;
+    let foreign = unknown_stream::foreign_slot(config, subscriber, slot).await;
+    let unfit = slot::unfit(
+        Some(slot),
+        &producer.publisher.slot,
+        producer.publisher.connect.database(),
+    );
+    let mistyped = unknown_stream::suggestion(config, subscriber).await;
+    let (None, None, Some(confirmed)) = (unfit, mistyped, slot.confirmed_flush_lsn) else {
+        return Err(foreign);
+    };
+    let identifier = session::identify(config).await?.system_identifier;
+    let Some((producer_stream, incarnation)) =
+        join::topic_owner(producer, &identifier, confirmed).await?
+    else {
+        return Err(foreign);
+    };
+    if is_group_taken(config, &producer_stream, own_id).await? {
+        return Err(foreign.hint(format!(
+            "Check \"stream\" and \"subscriber.url\": another subscriber reads this slot's topic \
+             with consumer group \"{}\". To add this database as a further subscriber, give it its \
+             own \"kafka.group.id\". For a new stream, choose another \"publisher.slot\" and \
+             \"kafka.topic\".",
+            config.consumer.group_id()
+        )));
+    }
+    let from = config
+        .consumer_options
+        .snapshot
+        .initial
+        .then_some(confirmed);
+    let (start_lsn, positions) = join::start_positions(&producer.kafka, incarnation, from).await?;
+    Ok(Joinable {
+        producer_stream,
+        incarnation,
+        start_lsn,
+        positions,
+    })
+}
+
+async fn is_group_taken(
+    config: &Config,
+    producer_stream: &str,
+    own_id: Option<&str>,
+) -> Result<bool, Stop> {
+    let (roster, group) = (roster(config), config.consumer.group_id());
+    let subscribers = roster.read().await?;
+    let users: Vec<&Subscriber> = subscribers
+        .iter()
+        .filter(|one| one.group.as_ref() == Some(&group))
+        .collect();
+    match users.is_empty() {
+        // The first subscriber's group is registered only when it leaves.
+        true => {
+            Ok(group == format!("walbraid.{producer_stream}")
+                || roster.is_group_used(&group).await?)
+        }
+        false => Ok(users
+            .iter()
+            .any(|one| !one.has_left && own_id != Some(one.id.as_str()))),
+    }
+}
+
+/// Adds this subscriber to the roster.
+pub(crate) async fn register(config: &Config, id: &str, producer_stream: &str) -> Result<(), Stop> {
+    let entry = |id: &str, group: Option<String>| {
+        let mut subscriber = Subscriber::default();
+        subscriber.id = id.to_owned();
+        subscriber.group = group;
+        subscriber.producer_stream = producer_stream.to_owned();
+        subscriber
+    };
+    let roster = roster(config);
+    let mut entries = Vec::from_iter(roster.read().await?.is_empty().then(|| entry(FIRST, None)));
+    entries.push(entry(id, Some(config.consumer.group_id())));
+    Ok(roster.write(&entries).await?)
+}

@@ -1,0 +1,182 @@
+//! The part of `resync --all` that restarts a stream which is not flowing.
+//!
+//! Each run diagnoses the stream from scratch, so an interrupted one can be repeated. The slot and
+//! the topic are replaced first, and the subscriber follows in one transaction. If the run ends
+//! between the two, the next one finds a sound topic of another incarnation and joins it, as every
+//! further subscriber does.
+
+mod diagnosis;
+
+use uuid::Uuid;
+use walbraid_consumer::policy::Failure;
+use walbraid_consumer::stream::{self, Stream};
+use walbraid_consumer::table_sync::{self, Reason};
+use walbraid_consumer::{marks, stream_recovery};
+use walbraid_producer::{first_heartbeat_with_options, lane, slot, topic};
+use walbraid_schemas::chain::Position;
+use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
+
+pub(crate) use self::diagnosis::diagnose;
+use crate::config::Config;
+use crate::report::output::line;
+use crate::servers::session::{self, OrStop, Session};
+use crate::servers::{copy_targets, out_of_sync};
+
+const APPLICATION: &str = "walbraid resync";
+/// A failing producer can append a notice to the topic just after it was emptied.
+const TOPIC_ATTEMPTS_MAX: u32 = 3;
+
+/// Where the subscriber starts again.
+pub(crate) struct Start {
+    incarnation: Incarnation,
+    lsn: Lsn,
+    positions: Vec<Position>,
+}
+
+/// What a stream needs besides new copies.
+pub(crate) enum Recovery {
+    /// The slot and the topic are sound. Only this subscriber moves, to the slot's position.
+    Rejoin(Start),
+    /// The slot or the topic is unusable, so a new incarnation begins.
+    Recreate {
+        cause: String,
+        /// The stream's name in the producer's configuration.
+        producer_stream: String,
+    },
+}
+
+impl Recovery {
+    /// A description for the confirmation.
+    pub(crate) fn consequence(&self, stream: &Stream) -> String {
+        match self {
+            Self::Rejoin(start) => format!(
+                "The subscriber skips the transactions up to {}, which the copy contains.",
+                start.lsn
+            ),
+            Self::Recreate { cause, .. } => format!(
+                "The stream cannot continue: {cause}. Slot \"{}\" will be recreated and all \
+                 records of topic \"{}\" deleted. Other subscribers of the topic must then run \
+                 this command too.",
+                stream.slot, stream.topic
+            ),
+        }
+    }
+
+    /// Restarts the stream and requests a copy of every table.
+    pub(crate) async fn run(
+        self,
+        config: &Config,
+        subscriber: &Session,
+        old: &Stream,
+    ) -> Result<(), Stop> {
+        stream_recovery::begin(subscriber, &old.name)
+            .await
+            .map_err(Failure::into_stop)?;
+        // Someone else may have recovered the stream while the confirmation was open.
+        let recovery = match self {
+            Self::Recreate { .. } => diagnose(config, subscriber, old).await?,
+            rejoin @ Self::Rejoin(_) => Some(rejoin),
+        };
+        let publisher = session::primary(config, APPLICATION).await?;
+        let identity = session::identify(config).await?;
+        let start = match recovery {
+            Some(Self::Rejoin(start)) => start,
+            Some(Self::Recreate {
+                cause,
+                producer_stream,
+            }) => {
+                line(format_args!("the stream cannot continue: {cause}"));
+                let mut config = config.clone();
+                config.producer.stream = producer_stream;
+                recreate(&config, &publisher, subscriber, identity.timeline)
+                    .await
+                    .map_err(unfinished)?
+            }
+            None => {
+                return Err(unfinished(Stop::new(
+                    StopKind::Usage,
+                    "the stream has resumed meanwhile",
+                )));
+            }
+        };
+        let new = Stream {
+            incarnation: start.incarnation,
+            start_lsn: start.lsn,
+            publisher_system_identifier: identity.system_identifier,
+            publisher_database: identity.database.unwrap_or_default(),
+            ..old.clone()
+        };
+        // Read after the start is fixed, so that each table is either copied or reported as new.
+        let inventory = out_of_sync::inventory(config).await?;
+        let tables = copy_targets::replicated(config, &publisher).await?;
+        let switch = async {
+            let begin = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL synchronous_commit = on; \
+                         SET LOCAL lock_timeout = '1min'";
+            subscriber.batch_execute(begin).await?;
+            stream_recovery::restart(subscriber, old, &new, &start.positions).await?;
+            marks::set_baseline(subscriber, &new.name, inventory).await?;
+            table_sync::request(subscriber, &new.name, &tables, Reason::Resync).await?;
+            Ok::<_, Failure>(subscriber.batch_execute("COMMIT").await?)
+        };
+        switch
+            .await
+            .map_err(|failure| unfinished(failure.into_stop()))?;
+        line(format_args!(
+            "stream \"{}\" restarts at {} (incarnation {})",
+            new.name, new.start_lsn, new.incarnation
+        ));
+        line("start the producer and the consumer if they are not running");
+        Ok(())
+    }
+}
+
+async fn recreate(
+    config: &Config,
+    publisher: &Session,
+    subscriber: &Session,
+    timeline: u32,
+) -> Result<Start, Stop> {
+    let (producer, kafka) = (&config.producer, &config.producer.kafka);
+    config.reach_registry().await?;
+    if topic::inspect(kafka).await?.is_none() {
+        stream::claim_topic(subscriber, &config.stream)
+            .await
+            .map_err(Failure::into_stop)?;
+        topic::create(kafka).await?;
+        line(format_args!("created topic \"{}\"", kafka.topic));
+    }
+    let name = &producer.publisher.slot;
+    slot::drop(publisher, name).await.or_stop("publisher")?;
+    let lsn = slot::create(&producer.publisher).await?;
+    line(format_args!("created slot \"{name}\" at {lsn}"));
+    let incarnation = Incarnation(Uuid::new_v4().into_bytes());
+    for _ in 0..TOPIC_ATTEMPTS_MAX {
+        copy_targets::side_topics(config).empty_main_topic().await?;
+        first_heartbeat_with_options(
+            producer,
+            &config.producer_options,
+            incarnation,
+            timeline,
+            lsn,
+        )
+        .await?;
+        let newest = lane::inspect(kafka).await?.newest;
+        if newest.is_some_and(|newest| newest.envelope.incarnation == incarnation) {
+            let positions = vec![Position::start(incarnation, lsn); kafka.partitions as usize];
+            return Ok(Start {
+                incarnation,
+                lsn,
+                positions,
+            });
+        }
+    }
+    let message = format!("another producer is writing to topic \"{}\"", kafka.topic);
+    Err(Stop::new(StopKind::TopicMismatch, message).hint("Stop it."))
+}
+
+fn unfinished(mut stop: Stop) -> Stop {
+    let hint = stop.hint.take().map(|hint| hint + " ").unwrap_or_default();
+    stop.hint(format!(
+        "{hint}No copy was requested: run \"walbraid resync --all\" again."
+    ))
+}

@@ -1,0 +1,57 @@
+//! Reruns a unit with conflict detection after it has violated a unique index, and offers to skip
+//! the transaction that stops the lane.
+
+use walbraid_schemas::envelope::LinkKind;
+use walbraid_schemas::lsn::Lsn;
+use walbraid_schemas::notice::{Stop, StopKind};
+
+use super::Engine;
+use crate::change::failure::Failure;
+use crate::resolution::offer_skip;
+use crate::transaction::unit::{Transaction, Unit};
+
+const UNIQUE_VIOLATION: &str = "23505";
+
+impl Engine {
+    /// Enables both. The caller must then pass [`Engine::examines`] on to its workers.
+    pub fn detect_conflicts(&mut self) {
+        self.pending.examine_until.get_or_insert(Lsn(0));
+    }
+
+    /// If the unit must run with detection, the commit LSN up to which that holds.
+    pub fn examines(&self, unit: &Unit) -> Option<Lsn> {
+        let first = unit.transactions.first()?;
+        self.pending
+            .examine_until
+            .filter(|until| first.commit_lsn <= *until)
+    }
+
+    pub(super) fn with_skip_hint(&self, stop: Stop, transaction: &Transaction) -> Stop {
+        let has_rows = matches!(
+            transaction.kind,
+            LinkKind::Transaction | LinkKind::CommitPrepared
+        );
+        match self.pending.examine_until.is_some() && has_rows && stop.kind != StopKind::Prepared {
+            true => offer_skip(stop, transaction.xid, transaction.commit_lsn),
+            false => stop,
+        }
+    }
+
+    /// Turns detection on for the unit's next attempt, and returns whether that changes anything.
+    pub(super) fn starts_examining(&mut self, unit: &Unit, failure: &Failure) -> bool {
+        let (Failure::Server { error, .. }
+        | Failure::Batch {
+            error: Some(error), ..
+        }) = failure
+        else {
+            return false;
+        };
+        let starts = error.sqlstate == UNIQUE_VIOLATION
+            && self.pending.examine_until.is_some()
+            && self.examines(unit).is_none();
+        if starts {
+            self.pending.examine_until = unit.transactions.last().map(|last| last.commit_lsn);
+        }
+        starts
+    }
+}

@@ -1,0 +1,157 @@
+//! Decides whether the keys that the producer tracked are enough for the subscriber's tables.
+//!
+//! The producer sees only the publisher's catalog. A change needs more if the subscriber runs code
+//! for it, enforces a foreign key on it, numbers its row, or has a unique index that no tracked key
+//! implies.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use walbraid_schemas::envelope::TableRef;
+use walbraid_schemas::lanes::{KeyKind, LaneInfo};
+use walbraid_schemas::table::Carrier;
+
+use super::waits::WaitReason;
+use crate::keyplan::equality::kind::Kind;
+use crate::keyplan::firing::Operation;
+use crate::keyplan::plan::{Index, Slot};
+use crate::keyplan::reason::SerialReason;
+use crate::mapping::{Mapped, Target};
+use crate::transaction::unit::Piece;
+
+/// How many mappings are remembered. A change to a forgotten one counts as untracked.
+const MAPPINGS_MAX: usize = 50_000;
+
+const SUBSCRIBER_CODE: &str = "subscriber_trigger";
+const SUBSCRIBER_FOREIGN_KEY: &str = "subscriber_foreign_key";
+const SUBSCRIBER_INDEX: &str = "subscriber_index";
+const SUBSCRIBER_SEQUENCE: &str = "subscriber_sequence";
+
+/// The keys that the producer must track for one mapped table.
+#[derive(Debug)]
+struct Required {
+    fingerprint: i64,
+    keys: Vec<(KeyKind, Vec<usize>)>,
+}
+
+/// The subscriber's requirements, and the keys that were tracked for the newest link.
+#[derive(Debug, Default)]
+pub(super) struct Coverage {
+    /// By [`Mapped::id`].
+    required: BTreeMap<u64, Required>,
+    /// Table names by schema fingerprint.
+    names: HashMap<i64, Arc<str>>,
+    newest: LaneInfo,
+}
+
+impl Coverage {
+    /// Notes the tables of a part and their mappings.
+    pub(super) fn register(&mut self, tables: &[TableRef], targets: &[Target]) {
+        if self.required.len() >= MAPPINGS_MAX {
+            self.required.clear();
+            self.names.clear();
+        }
+        for (table, target) in tables.iter().zip(targets) {
+            let Ok(mapped) = target else { continue };
+            self.required.entry(mapped.id()).or_insert_with(|| {
+                self.names.insert(table.fingerprint, name(mapped));
+                Required::of(mapped, table.fingerprint)
+            });
+        }
+    }
+
+    /// Takes the tracked keys of a part, which starts a link or `continues` the newest one.
+    pub(super) fn track(&mut self, mut info: LaneInfo, continues: bool) {
+        if continues {
+            info.tracked
+                .retain(|key| !self.newest.tracked.contains(key));
+            self.newest.tracked.append(&mut info.tracked);
+        } else {
+            self.newest = info;
+        }
+    }
+
+    pub(super) fn name(&self, fingerprint: i64) -> Option<Arc<str>> {
+        self.names.get(&fingerprint).cloned()
+    }
+
+    /// Why the tracked keys are not enough for a piece of the newest link, if they are not.
+    pub(super) fn untracked(&self, piece: &Piece) -> Option<WaitReason> {
+        let mut previous = None;
+        let mut operations = piece.changes().iter().filter_map(Operation::of);
+        operations.find_map(|(operation, table)| {
+            let this = (operation as usize, table);
+            if previous.replace(this) == Some(this) {
+                return None;
+            }
+            let mapped = piece.targets().get(table as usize)?.as_ref().ok()?;
+            let cause = self.cause(mapped, operation)?;
+            Some(WaitReason::new(Some(name(mapped)), cause))
+        })
+    }
+
+    fn cause(&self, mapped: &Mapped, operation: Operation) -> Option<&'static str> {
+        let (plan, keys) = (mapped.conflict(), &mapped.relation().keys);
+        let alone = plan.lane[operation as usize].as_ref();
+        if alone.is_some_and(|reason| *reason != SerialReason::NoIdentity) {
+            return Some(SUBSCRIBER_CODE);
+        }
+        if !keys.foreign_keys.is_empty() || !keys.referenced.is_empty() {
+            return Some(SUBSCRIBER_FOREIGN_KEY);
+        }
+        if plan.numbers.is_some() && matches!(operation, Operation::Insert) {
+            return Some(SUBSCRIBER_SEQUENCE);
+        }
+        let is_tracked = self.required.get(&mapped.id()).is_some_and(|required| {
+            let mut keys = required.keys.iter();
+            keys.all(|(kind, columns)| self.newest.tracks(required.fingerprint, *kind, columns))
+        });
+        (!is_tracked).then_some(SUBSCRIBER_INDEX)
+    }
+}
+
+impl Required {
+    fn of(mapped: &Mapped, fingerprint: i64) -> Self {
+        let plan = mapped.conflict();
+        let key = |index: &Index| {
+            let kind = match index.nulls_distinct {
+                true => KeyKind::Unique,
+                false => KeyKind::UniqueWithNulls,
+            };
+            let slots = index.slots.iter().map(|slot| &plan.slots[*slot]);
+            let alike = slots.filter(|slot| compares_alike(mapped, slot));
+            (kind, alike.map(|slot| slot.source).collect())
+        };
+        // The remaining entry stands for a lookup by the replica identity, which is always tracked.
+        let indexes = plan.indexes.iter().filter(|one| one.space != plan.table());
+        Self {
+            fingerprint,
+            keys: indexes.map(key).collect(),
+        }
+    }
+}
+
+/// Whether values that are equal in the subscriber's index are also equal on the publisher.
+fn compares_alike(mapped: &Mapped, slot: &Slot) -> bool {
+    let published = &mapped.table().columns[slot.source];
+    let is_integer = matches!(
+        published.carrier,
+        Carrier::Int2 | Carrier::Int4 | Carrier::Int8
+    );
+    match &slot.kind {
+        None => false,
+        Some(Kind::Text) => true,
+        Some(Kind::Int) => is_integer,
+        Some(kind) => {
+            let own = mapped.relation().keys.columns.get(slot.column);
+            let own = own.map(|key_type| &*key_type.name);
+            let same_type = published.type_name.rsplit('.').next() == own;
+            same_type && kind.exact() && !mapped.columns()[slot.source].rounds
+        }
+    }
+}
+
+fn name(mapped: &Mapped) -> Arc<str> {
+    let plan = mapped.conflict();
+    plan.name(plan.table()).cloned().unwrap_or_default()
+}

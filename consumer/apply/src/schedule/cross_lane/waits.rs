@@ -1,0 +1,115 @@
+//! Counts dependencies on other lanes, and the time spent waiting for them.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use walbraid_schemas::lsn::Lsn;
+
+/// The link conflicts with everything.
+pub(super) const BARRIER: &str = "barrier";
+/// The link follows a barrier or a producer restart.
+pub(super) const FLOOR: &str = "floor";
+/// The link failed or missed a row while other lanes were behind it.
+pub(super) const RETRY: &str = "retry";
+
+/// Why a transaction depends on another lane.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub struct WaitReason {
+    /// `schema.table`, if one table causes it.
+    pub table: Option<Arc<str>>,
+    /// The cause's name in metrics and reports.
+    pub cause: &'static str,
+}
+
+impl WaitReason {
+    pub(super) fn new(table: Option<Arc<str>>, cause: &'static str) -> Self {
+        Self { table, cause }
+    }
+}
+
+impl fmt::Display for WaitReason {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.table {
+            Some(table) => write!(formatter, "{table} ({})", self.cause),
+            None => formatter.write_str(self.cause),
+        }
+    }
+}
+
+/// A wait that leaves an engine with nothing to apply.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LaneWait {
+    /// The commit LSN of the transaction that waits.
+    pub commit_lsn: Lsn,
+    /// The lane that it waits for.
+    pub lane: u32,
+    /// The LSN which that lane must reach.
+    pub lsn: Lsn,
+    /// Why it waits.
+    pub reason: WaitReason,
+    /// When the wait began, on the engine's clock.
+    pub since_ms: u64,
+}
+
+/// The totals for one [`WaitReason`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct WaitCount {
+    /// Transactions with this dependency, whether or not they had to wait.
+    pub transactions: u64,
+    /// How often it left the engine with nothing to apply.
+    pub waits: u64,
+    /// The total length of those waits.
+    pub waited_ms: u64,
+}
+
+/// The current wait and the totals.
+#[derive(Debug, Default)]
+pub(crate) struct Waits {
+    pub(crate) current: Option<LaneWait>,
+    pub(crate) totals: BTreeMap<WaitReason, WaitCount>,
+    /// Transactions by lane and by the table of their first change.
+    pub(crate) routed: BTreeMap<(u32, Arc<str>), u64>,
+    /// The commit LSN of the newest counted link, so that rereading counts nothing twice.
+    pub(super) counted_lsn: Lsn,
+    counted_until_ms: u64,
+}
+
+impl Waits {
+    /// Notes what the engine waits for from now on.
+    pub(super) fn note(&mut self, now_ms: u64, wait: Option<LaneWait>) {
+        let elapsed_ms = now_ms.saturating_sub(self.counted_until_ms);
+        self.counted_until_ms = now_ms;
+        let before = self.current.take();
+        if let Some(total) = before
+            .as_ref()
+            .and_then(|one| self.totals.get_mut(&one.reason))
+        {
+            total.waited_ms += elapsed_ms;
+        }
+        let Some(wait) = wait else { return };
+        let same =
+            before.filter(|one| one.commit_lsn == wait.commit_lsn && one.reason == wait.reason);
+        if same.is_none() {
+            self.totals.entry(wait.reason.clone()).or_default().waits += 1;
+        }
+        let since_ms = same.map_or(now_ms, |one| one.since_ms);
+        self.current = Some(LaneWait { since_ms, ..wait });
+    }
+
+    pub(super) fn end(&mut self) {
+        self.current = None;
+    }
+
+    /// Counts a transaction once for each distinct reason.
+    pub(super) fn depends(&mut self, mut reasons: Vec<WaitReason>) {
+        reasons.sort_unstable();
+        reasons.dedup();
+        for reason in reasons {
+            self.totals.entry(reason).or_default().transactions += 1;
+        }
+    }
+}

@@ -1,0 +1,475 @@
+//! Guarded statements, which detect and resolve conflicts without a round trip.
+//!
+//! A guarded statement first tries the plain change, restricted to the case without a conflict. If
+//! that changes no row, it calls `walbraid.apply_change` with a plan: the table's settings, and the
+//! statements that the function may need. It returns one row if it changed one.
+//!
+//! Its parameters are the sent values of the new row, the lookup's values, and the transaction's
+//! xid, commit LSN and commit time.
+
+use serde_json::{Map, Value, json};
+
+use super::{Expect, Mask, Statement, Text, assign, move_sql};
+use crate::resolution::{ConflictType, Handling, Uniqueness, VALUE_CHARS_MAX};
+use crate::sql::condition::{condition, conjunction, equal, followed};
+use crate::sql::generated::Generated;
+use crate::sql::locator;
+use crate::table::column::{Moves, Operation};
+use crate::table::column_map::ColumnMap;
+use crate::table::lookup::Lookup;
+use crate::table::relation::Column;
+use crate::text::quote;
+
+/// int8, pg_lsn and timestamptz.
+const SOURCE_TYPES: [u32; 3] = [20, 3220, 1184];
+
+/// int8, int2, int4, text, varchar and uuid, whose text depends on no setting.
+const PLAIN_TYPES: [u32; 6] = [20, 21, 23, 25, 1043, 2950];
+
+const BPCHAR: u32 = 1042;
+
+/// Finds the row that `walbraid.apply_change` has locked.
+const LOCKED: &str = "t.tableoid = $2 AND t.ctid = $3";
+
+/// True if this stream wrote the row, or if its writer is unknown. No origin has the id 65536; an
+/// empty array would make the comparison false for NULL.
+const OWN_ROW: &str = "coalesce((pg_xact_commit_timestamp_origin(t.xmin)).roident = ANY (\
+    coalesce(nullif(current_setting('walbraid.origins', true), ''), '{65536}')::oid[]), true)";
+
+/// The kind of a row change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Verb {
+    Insert,
+    Update,
+    Delete,
+}
+
+/// Everything that a guarded statement depends on, besides its table.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct GuardedShape {
+    pub(crate) verb: Verb,
+    /// The columns of the new row that have no value.
+    pub(crate) absent: Mask,
+    /// The change can violate a unique index.
+    pub(crate) may_collide: bool,
+    /// The plain change is not tried first.
+    pub(crate) is_direct: bool,
+    /// An INSERT fails with a unique violation on any conflict, which is cheaper without one.
+    pub(crate) is_optimistic: bool,
+}
+
+/// The SQL expressions for a change's values.
+#[derive(Default)]
+struct Operands {
+    /// By published column; empty if the column has no value.
+    new: Vec<String>,
+    /// By lookup column.
+    key: Vec<String>,
+}
+
+struct Guarded<'a> {
+    map: &'a ColumnMap,
+    handling: &'a Handling,
+    shape: &'a GuardedShape,
+    /// The statement's parameters.
+    outer: Operands,
+    /// The same values within the function, which receives them as an array of text.
+    inner: Operands,
+    /// The elements of that array.
+    texts: Vec<String>,
+    /// Each column's position in the array, for the new row and for the key.
+    positions: [Map<String, Value>; 2],
+}
+
+/// The guarded statement for changes of this shape.
+pub(crate) fn guarded(map: &ColumnMap, handling: &Handling, shape: &GuardedShape) -> Statement {
+    let mut text = Text::default();
+    let mut guarded = Guarded {
+        map,
+        handling,
+        shape,
+        outer: Operands::default(),
+        inner: Operands::default(),
+        texts: Vec::new(),
+        positions: Default::default(),
+    };
+    for place in 0..map.columns().len() {
+        let (outer, inner) = match shape.verb == Verb::Delete || shape.absent.contains(place) {
+            true => Default::default(),
+            false => guarded.parameter(place, false, &mut text),
+        };
+        guarded.outer.new.push(outer);
+        guarded.inner.new.push(inner);
+    }
+    for column in map.lookup().columns() {
+        let (outer, inner) = guarded.parameter(column.source, true, &mut text);
+        guarded.outer.key.push(outer);
+        guarded.inner.key.push(inner);
+    }
+    add_source(&mut text);
+    text.sql = guarded.sql();
+    Statement::new(text, Expect::Anything)
+}
+
+/// A TRUNCATE of tables of which some must converge. Those keep the rows written after it.
+pub(crate) fn guarded_truncate(map: &ColumnMap, handling: Option<&Handling>) -> Statement {
+    let relation = map.relation();
+    let target = quote::literal(&relation.target_sql());
+    let mut text = Text::new(match handling.filter(|one| one.rules.is_convergent()) {
+        None => format!("SELECT walbraid.truncate_older('', {target}, 'infinity')"),
+        Some(handling) => format!(
+            "SELECT walbraid.await_clock($3, {}), walbraid.truncate_older({stream}, {target}, $3), \
+             walbraid.add_tombstone({stream}, '{}', '', $1, $2, $3)",
+            handling.clock_skew_ms,
+            relation.oid,
+            stream = quote::literal(&handling.stream),
+        ),
+    });
+    add_source(&mut text);
+    Statement::new(text, Expect::Anything)
+}
+
+/// Stores a change of a skipped transaction. Its parameters are the stream, the commit LSN and the
+/// change.
+pub(crate) fn store_skipped() -> Statement {
+    let sql = "INSERT INTO walbraid.skipped_changes_writer (stream, commit_lsn, change) \
+               VALUES ($1, $2, $3)";
+    Statement::new(Text::of_types(sql.to_owned(), vec![0; 3]), Expect::Anything)
+}
+
+fn add_source(text: &mut Text) {
+    text.parameter_types.extend(SOURCE_TYPES);
+    text.binary.extend([true; 3]);
+}
+
+/// The column's type, without a length that an explicit cast would cut values to.
+fn cast_type(column: &Column) -> &str {
+    match column.type_oid {
+        BPCHAR => "bpchar",
+        1014 => "bpchar[]",
+        1043 => "varchar",
+        1015 => "varchar[]",
+        1560 => "\"bit\"",
+        1561 => "\"bit\"[]",
+        1562 => "varbit",
+        1563 => "varbit[]",
+        _ => &column.type_sql,
+    }
+}
+
+impl Guarded<'_> {
+    fn column(&self, place: usize) -> &Column {
+        &self.map.relation().columns[self.map.columns()[place].column]
+    }
+
+    /// Adds a parameter for a published column, and returns its outer and inner expression.
+    fn parameter(&mut self, place: usize, is_key: bool, text: &mut Text) -> (String, String) {
+        let (relation, mapped) = (self.map.relation(), &self.map.columns()[place]);
+        let column = &relation.columns[mapped.column];
+        let outer = text.parameter(relation, mapped);
+        self.texts.push(match column.type_oid {
+            // The cast would drop trailing spaces.
+            BPCHAR => format!("textin(bpcharout({outer}))"),
+            _ => format!("{outer}::text COLLATE \"default\""),
+        });
+        let position = self.texts.len();
+        self.positions[usize::from(is_key)].insert(column.name.clone(), position.into());
+        (outer, format!("($1[{position}]::{})", cast_type(column)))
+    }
+
+    fn sql(&self) -> String {
+        let first = self.texts.len() + 1;
+        let time = format!("${}", first + 2);
+        let source = format!("${first}, ${}, {time}", first + 1);
+        let has_key = matches!(self.map.lookup(), Lookup::Unique(_));
+        let hash = |key: &[String], is_needed: bool| {
+            let hash = self
+                .key_hash(key)
+                .filter(|_| is_needed && !self.hashes_on_demand());
+            hash.unwrap_or_else(|| "NULL".to_owned())
+        };
+        let verb = self.shape.verb;
+        let old_hash = hash(&self.outer.key, verb != Verb::Insert);
+        let new_hash = hash(&self.new_key(&self.outer), has_key && verb != Verb::Delete);
+        let call = format!(
+            "walbraid.apply_change({}, ARRAY[{}]::text[], {old_hash}, {new_hash}, {source})",
+            quote::literal(&self.plan().to_string()),
+            self.texts.join(", "),
+        );
+        if !self.can_try_first() {
+            return format!("SELECT WHERE {call}");
+        }
+        let rules = &self.handling.rules;
+        let (stream, oid) = (
+            quote::literal(&self.handling.stream),
+            self.map.relation().oid,
+        );
+        if self.shape.is_optimistic && rules.deletes_compete() {
+            return format!(
+                "{} RETURNING {time} < clock_timestamp() OR walbraid.await_clock({time}, {}), \
+                 walbraid.recheck_deletes({stream}, '{oid}', {new_hash}, {time}, '23505')",
+                self.insert(&self.outer),
+                self.handling.clock_skew_ms
+            );
+        }
+        let mut guards = vec!["true".to_owned()];
+        let mut returned = "1".to_owned();
+        guards.extend(
+            rules
+                .compares_times()
+                .then(|| format!("{time} < clock_timestamp()")),
+        );
+        if verb != Verb::Insert {
+            guards.push(condition(self.map, &self.outer.key));
+            guards.extend(rules.reads_origins().then(|| OWN_ROW.to_owned()));
+        } else if rules.deletes_compete() {
+            guards.push(format!(
+                "NOT EXISTS (SELECT FROM walbraid.tombstones_writer \
+                 WHERE relation = '{oid}' AND key_hash IN ({new_hash}, ''))"
+            ));
+            returned = format!("walbraid.recheck_deletes({stream}, '{oid}', {new_hash}, {time})");
+        }
+        let guards = guards.join(" AND ");
+        let plain = match verb {
+            Verb::Insert => format!(
+                "{} WHERE {guards} ON CONFLICT DO NOTHING RETURNING {returned}",
+                self.insert(&self.outer)
+            ),
+            Verb::Update => assign(
+                self.map,
+                Operation::UpdateByNew,
+                &self.outer.new,
+                &guards,
+                Some(returned),
+            ),
+            Verb::Delete => format!(
+                "DELETE FROM {} AS t WHERE {guards} \
+                 RETURNING walbraid.add_tombstone({stream}, '{oid}', {old_hash}, {source})",
+                self.map.relation().target_sql()
+            ),
+        };
+        format!(
+            "WITH plain AS ({plain}) \
+             SELECT WHERE CASE WHEN EXISTS (SELECT FROM plain) THEN true ELSE {call} END"
+        )
+    }
+
+    /// Whether a plain change that finds a conflict has no effect, and needs no other statement.
+    fn can_try_first(&self) -> bool {
+        let hindrances = &self.map.relation().hindrances;
+        let has_key = matches!(self.map.lookup(), Lookup::Unique(_));
+        let is_simple = match self.shape.verb {
+            Verb::Insert => self.handling.uniqueness != Uniqueness::Deferrable,
+            Verb::Update => has_key && !self.map.columns().iter().any(|one| one.may_move()),
+            Verb::Delete => has_key,
+        };
+        let may_diverge =
+            !self.shape.absent.is_empty() || self.shape.verb != Verb::Insert && self.is_keyless();
+        let breaks_convergence = self.handling.rules.is_convergent() && may_diverge;
+        is_simple
+            && !self.shape.is_direct
+            && !hindrances.trigger
+            && !breaks_convergence
+            && self.map.columns().iter().all(|column| column.writable)
+    }
+
+    /// An UPDATE that keeps its key needs the key's hash only if the row is missing.
+    fn hashes_on_demand(&self) -> bool {
+        self.shape.verb == Verb::Update && self.can_try_first()
+    }
+
+    fn is_keyless(&self) -> bool {
+        !matches!(self.map.lookup(), Lookup::Unique(_)) || self.key_hash(&self.outer.key).is_none()
+    }
+
+    /// The lookup's values after the change.
+    fn new_key(&self, operands: &Operands) -> Vec<String> {
+        let columns = self.map.lookup().columns().iter().zip(&operands.key);
+        columns
+            .map(|(column, old)| match &operands.new[column.source] {
+                new if new.is_empty() => old.clone(),
+                new => new.clone(),
+            })
+            .collect()
+    }
+
+    /// The tombstone key for these lookup values. Must agree with `walbraid.key_columns`.
+    fn key_hash(&self, key: &[String]) -> Option<String> {
+        if !self.handling.rules.tracks_deletes() {
+            return None;
+        }
+        let relation = self.map.relation();
+        let mut places: Vec<usize> = match relation
+            .primary_key
+            .as_ref()
+            .or(relation.replica_identity.as_ref())
+        {
+            Some(index) => index.columns.iter().map(|one| one.column).collect(),
+            None => (0..relation.columns.len()).collect(),
+        };
+        places.sort_unstable();
+        let lookup = self.map.lookup().columns();
+        let value = |place: &usize| {
+            let at = lookup.iter().position(|one| one.column == *place)?;
+            Some(relation.columns[*place].held(&key[at]))
+        };
+        let row = places
+            .iter()
+            .map(value)
+            .collect::<Option<Vec<_>>>()?
+            .join(", ");
+        let is_plain = |place: &usize| PLAIN_TYPES.contains(&relation.columns[*place].type_oid);
+        Some(match places.iter().all(is_plain) {
+            true => format!("sha256(convert_to(ROW({row})::text, getdatabaseencoding()))"),
+            false => format!("walbraid.key_hash(ROW({row}))"),
+        })
+    }
+
+    /// The published columns that have a value, and are or are not writable.
+    fn sent<'s>(
+        &'s self,
+        operands: &'s Operands,
+        writable: bool,
+    ) -> impl Iterator<Item = (&'s Column, &'s str)> {
+        let values = operands.new.iter().enumerate();
+        values
+            .filter(move |(at, value)| {
+                !value.is_empty() && self.map.columns()[*at].writable == writable
+            })
+            .map(|(at, value)| (self.column(at), value.as_str()))
+    }
+
+    fn insert(&self, operands: &Operands) -> String {
+        let (names, values): (Vec<String>, Vec<&str>) = self
+            .sent(operands, true)
+            .map(|(column, value)| (quote::identifier(&column.name), value))
+            .unzip();
+        let target = self.map.relation().sql();
+        if names.is_empty() {
+            return format!("INSERT INTO {target} SELECT");
+        }
+        let (names, values) = (names.join(", "), values.join(", "));
+        format!("INSERT INTO {target} ({names}) OVERRIDING SYSTEM VALUE SELECT {values}")
+    }
+
+    fn plan(&self) -> Value {
+        let (relation, handling) = (self.map.relation(), self.handling);
+        let rules = &handling.rules;
+        let resolution = |conflict: &ConflictType| {
+            let resolution = rules.resolution(*conflict, handling.on_missing);
+            (conflict.name().to_owned(), Value::from(resolution.name()))
+        };
+        let operation = match self.shape.verb {
+            Verb::Insert => "insert",
+            Verb::Update => "update",
+            Verb::Delete => "delete",
+        };
+        let mut plan = json!({
+            "stream": handling.stream,
+            "relation": relation.oid,
+            "schema": relation.schema,
+            "table": relation.name,
+            "operation": operation,
+            "row": self.positions[0],
+            "key": self.positions[1],
+            "resolutions": ConflictType::ALL.iter().map(resolution).collect::<Map<_, _>>(),
+            "converges": rules.is_convergent(),
+            "reads_origins": rules.reads_origins(),
+            "tracks_deletes": rules.tracks_deletes(),
+            "deletes_compete": rules.deletes_compete(),
+            "may_collide": self.shape.may_collide,
+            "version": self.version(),
+            "delete": format!("DELETE FROM {} AS t WHERE {LOCKED}", relation.target_sql()),
+        });
+        if rules.compares_times() {
+            plan["skew_ms"] = handling.clock_skew_ms.into();
+        }
+        if !self.shape.absent.is_empty() {
+            plan["incomplete"] =
+                "unchanged TOAST values were not sent, which needs REPLICA IDENTITY FULL".into();
+        }
+        if self.is_keyless() {
+            plan["keyless"] = "its replica identity does not include a primary key".into();
+        }
+        if self.shape.verb != Verb::Insert {
+            self.add_lookup(&mut plan);
+        }
+        if self.shape.verb != Verb::Delete {
+            self.add_writes(&mut plan);
+        }
+        plan
+    }
+
+    /// The select list that yields a `walbraid.row_version` of the row `t`.
+    fn version(&self) -> String {
+        let pair = |column: &Column| {
+            let (key, name) = (
+                quote::literal(&column.name),
+                quote::identifier(&column.name),
+            );
+            format!("{key}, left(t.{name}::text COLLATE \"C\", {VALUE_CHARS_MAX})")
+        };
+        let pairs: Vec<String> = self.map.relation().columns.iter().map(pair).collect();
+        let has_new_key = match self.map.lookup().columns() {
+            [] => "false".to_owned(),
+            columns => conjunction(columns, &self.new_key(&self.inner), |column, value| {
+                equal(self.map, column, "t", value)
+            }),
+        };
+        format!(
+            "t.tableoid, t.ctid, t.xmin, jsonb_object(ARRAY[{}]::text[]), {has_new_key}, \
+             NULL::text, NULL::timestamptz",
+            pairs.join(", ")
+        )
+    }
+
+    fn add_lookup(&self, plan: &mut Value) {
+        let (relation, key) = (self.map.relation(), &self.inner.key);
+        if matches!(self.map.lookup(), Lookup::Row(_)) {
+            plan["locate"] = locator::locate_sql(self.map, key).into();
+        }
+        if self.hashes_on_demand()
+            && let Some(hash) = self.key_hash(key)
+        {
+            plan["hash"] = format!("SELECT {hash}").into();
+        }
+        let found = match relation.triggers.follows {
+            true => followed(self.map, key, &self.new_key(&self.inner)),
+            false => condition(self.map, key),
+        };
+        let (version, target) = (self.version(), relation.target_sql());
+        plan["find"] =
+            format!("SELECT {version} FROM {target} AS t WHERE {found} FOR NO KEY UPDATE").into();
+    }
+
+    fn add_writes(&self, plan: &mut Value) {
+        let (map, relation, new) = (self.map, self.map.relation(), &self.inner.new);
+        let mut generated = Generated::default();
+        for (column, value) in self.sent(&self.inner, false) {
+            generated.must_equal(column, value);
+        }
+        let returning = generated.guard().map(|guard| format!(" RETURNING {guard}"));
+        plan["insert"] = (self.insert(&self.inner) + &returning.unwrap_or_default()).into();
+        plan["update"] = Value::from(match map.moves() {
+            Moves::Never => assign(map, Operation::UpdateByOld, new, LOCKED, generated.guard()),
+            _ => move_sql(map, Operation::MoveByOld, new, LOCKED, &generated),
+        });
+        let value = |(place, column): (usize, &Column)| {
+            let name = quote::identifier(&column.name);
+            let source = map.columns().iter().position(|one| one.column == place);
+            match source
+                .map(|source| &new[source])
+                .filter(|value| !value.is_empty())
+            {
+                Some(value) => format!("{value} AS {name}"),
+                None => format!("t.{name}"),
+            }
+        };
+        let values: Vec<String> = relation.columns.iter().enumerate().map(value).collect();
+        plan["candidate"] = Value::from(format!(
+            "SELECT {} FROM (SELECT) AS one LEFT JOIN {} AS t ON {LOCKED}",
+            values.join(", "),
+            relation.target_sql()
+        ));
+    }
+}

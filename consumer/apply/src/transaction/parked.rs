@@ -1,0 +1,174 @@
+//! Rewrites the changes of tables that are being copied as INSERTs into `walbraid.parked`.
+//!
+//! The engine and the workers treat these like any other INSERT, so parked changes commit with the
+//! rest of their transaction and with the lane's progress. One row holds a record's changes to one
+//! table: each is a 4-byte length followed by the change's Avro datum, with table number 0.
+
+use bytes::{Buf, BufMut, Bytes};
+use walbraid_schemas::envelope::{Change, ChangeDatum, decode_change};
+use walbraid_schemas::lsn::Lsn;
+use walbraid_schemas::row::{self, Value};
+use walbraid_schemas::table::Carrier;
+
+use crate::mapping::Target;
+use crate::mapping::parking::Parking;
+
+/// One future row of `walbraid.parked`.
+struct Pack {
+    table: u32,
+    parking: Parking,
+    changes: Vec<u8>,
+}
+
+/// Whether any of the tables is parked.
+pub(super) fn has_parked(targets: &[Target]) -> bool {
+    targets.iter().flatten().any(|mapped| mapped.is_parking())
+}
+
+/// Rewrites the changes of part number `part` of the transaction that commits at `commit_lsn`.
+pub(super) fn park(
+    changes: Vec<Change>,
+    targets: &[Target],
+    (commit_lsn, part): (Lsn, u32),
+) -> Vec<Change> {
+    if !has_parked(targets) {
+        return changes;
+    }
+    let parking = |table: u32| targets.get(table as usize)?.as_ref().ok()?.parking();
+    let (mut kept, mut packs) = (Vec::new(), Vec::new());
+    for mut change in changes {
+        match &mut change {
+            Change::Insert { table, .. }
+            | Change::Update { table, .. }
+            | Change::Delete { table, .. } => {
+                if let Some(parking) = parking(*table) {
+                    let table = std::mem::take(table);
+                    add(&mut packs, table, parking, &change);
+                    continue;
+                }
+            }
+            // The TRUNCATE keeps its parked tables, which tell its statement to avoid them.
+            Change::Truncate {
+                tables,
+                restart_identity,
+                ..
+            } => {
+                let single = Change::Truncate {
+                    tables: vec![0],
+                    cascade: false,
+                    restart_identity: *restart_identity,
+                };
+                for &table in tables.iter() {
+                    if let Some(parking) = parking(table) {
+                        add(&mut packs, table, parking, &single);
+                    }
+                }
+            }
+            Change::Message { .. } => {}
+        }
+        kept.push(change);
+    }
+    let lsn = commit_lsn.to_string();
+    for (pack, position) in packs.into_iter().zip(i64::from(part) << 31..) {
+        let mut new = Vec::with_capacity(pack.changes.len() + 64);
+        for (carrier, value) in [
+            (Carrier::Int4, Value::Int(pack.parking.table_id.into())),
+            (Carrier::Other, Value::Text(&lsn)),
+            (Carrier::Int8, Value::Int(position)),
+            (Carrier::Int8, Value::Int(pack.parking.definition)),
+            (Carrier::Bytea, Value::Bytes(&pack.changes)),
+        ] {
+            row::write(carrier, value, &mut new).expect("each value fits its carrier");
+        }
+        kept.push(Change::Insert {
+            table: pack.table,
+            new: new.into(),
+        });
+    }
+    kept
+}
+
+/// Appends to the table's last pack, unless its definition has changed since.
+fn add(packs: &mut Vec<Pack>, table: u32, parking: Parking, change: &Change) {
+    let last = packs
+        .iter()
+        .rposition(|pack| pack.parking.table_id == parking.table_id);
+    let at = last
+        .filter(|at| packs[*at].parking == parking)
+        .unwrap_or(packs.len());
+    if at == packs.len() {
+        packs.push(Pack {
+            table,
+            parking,
+            changes: Vec::new(),
+        });
+    }
+    let mut datum = ChangeDatum::of(change).expect("a decoded change can be encoded");
+    packs[at].changes.put_u32(datum.len() as u32);
+    packs[at].changes.put(datum.take(usize::MAX));
+}
+
+/// The changes in one row of `walbraid.parked`; `None` if the row is damaged.
+pub fn unpack(mut packed: Bytes) -> Option<Vec<Change>> {
+    let mut changes = Vec::new();
+    while !packed.is_empty() {
+        let length = packed.try_get_u32().ok()? as usize;
+        if length > packed.len() {
+            return None;
+        }
+        changes.push(decode_change(&packed.split_to(length)).ok()?);
+    }
+    Some(changes)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::mapping::Mapped;
+
+    fn insert(table: u32, row: &'static str) -> Change {
+        Change::Insert {
+            table,
+            new: row.into(),
+        }
+    }
+
+    #[test]
+    fn changes_keep_their_order_across_definitions_and_damage_is_refused() {
+        let (old, new) = (
+            Arc::new(Mapped::parked(7, 1, 1)),
+            Arc::new(Mapped::parked(7, 2, 1)),
+        );
+        let changes = vec![
+            insert(0, "a"),
+            insert(0, "b"),
+            insert(1, "c"),
+            insert(0, "d"),
+        ];
+        let mut packs = Vec::new();
+        for change in park(changes, &[Ok(Arc::clone(&old)), Ok(new)], (Lsn(16), 0)) {
+            let Change::Insert { new, .. } = change else {
+                panic!("not an INSERT")
+            };
+            let Some(Ok(Value::Bytes(packed))) = row::Reader::new(old.table(), &new).last() else {
+                panic!("no changes column")
+            };
+            packs.push(unpack(new.slice_ref(packed)).unwrap());
+            for at in 0..packed.len() {
+                for flip in 1..=u8::MAX {
+                    let mut damaged = packed.to_vec();
+                    damaged[at] ^= flip;
+                    assert_ne!(unpack(damaged.into()).as_ref(), packs.last());
+                }
+            }
+        }
+        let expected = [
+            vec![insert(0, "a"), insert(0, "b")],
+            vec![insert(0, "c")],
+            vec![insert(0, "d")],
+        ];
+        assert_eq!(packs, expected);
+    }
+}

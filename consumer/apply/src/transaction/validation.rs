@@ -1,0 +1,32 @@
+//! Refuses parts that this version cannot apply.
+
+use walbraid_schemas::envelope::{LinkKind, Part};
+use walbraid_schemas::notice::{Stop, StopKind};
+
+/// Why a part cannot be used, if it cannot.
+pub(super) fn unusable(part: &Part) -> Option<Stop> {
+    let at = part.commit_lsn;
+    let (what, is_prepared) = match part.kind {
+        LinkKind::Transaction | LinkKind::Message => return None,
+        LinkKind::Prepare => ("a PREPARE TRANSACTION", true),
+        LinkKind::CommitPrepared => ("a COMMIT PREPARED", true),
+        LinkKind::RollbackPrepared => ("a ROLLBACK PREPARED", true),
+        LinkKind::Ddl => ("a schema change", false),
+    };
+    if !is_prepared {
+        let message = format!("the topic contains {what} at {at}, which this version cannot apply");
+        let stop = Stop::new(StopKind::Undecodable, message);
+        return Some(stop.hint("Upgrade the consumer to the producer's version."));
+    }
+    let whole = part.kind == LinkKind::Prepare || (part.number == 0 && part.last);
+    let named = part.gid.is_some() && part.xid != 0;
+    if named && whole {
+        return None;
+    }
+    let message = format!("the topic contains {what} at {at} that cannot be read");
+    let detail = match named {
+        true => "A single record was expected.",
+        false => "The gid or xid is missing.",
+    };
+    Some(Stop::new(StopKind::Undecodable, message).detail(detail))
+}

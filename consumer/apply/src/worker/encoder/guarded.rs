@@ -1,0 +1,225 @@
+//! Writes the changes that need conflict detection, and those of a skipped transaction.
+
+use std::collections::HashMap;
+use std::sync::{Arc, LazyLock};
+
+use walbraid_schemas::envelope::Change;
+use walbraid_schemas::lsn::Lsn;
+
+use super::Encoder;
+use crate::change::binding::BuildError;
+use crate::change::failure::Place;
+use crate::change::json;
+use crate::change::referenced_key::differs;
+use crate::mapping::{Mapped, Target};
+use crate::resolution::{FEEDBACK_PREFIX, Uniqueness};
+use crate::sql::statement::Statement;
+use crate::sql::statement::guarded::{
+    GuardedShape, Verb, guarded, guarded_truncate, store_skipped,
+};
+use crate::table::lookup::Lookup;
+use crate::transaction::unit::Unit;
+use crate::worker::pending::{Output, Step};
+use crate::worker::sink::Sink;
+use crate::worker::summary::Operation;
+
+/// Beyond this many guarded statements, all are generated again.
+const STATEMENTS_MAX: usize = 1_000;
+
+/// After a rerun, so many units expect further conflicts of INSERTs.
+const CAUTIOUS_UNITS: u32 = 1_000;
+
+static STORE_SKIPPED: LazyLock<Statement> = LazyLock::new(store_skipped);
+
+/// An encoder's state for guarded statements.
+#[derive(Debug, Default)]
+pub(in crate::worker) struct Guards {
+    statements: HashMap<(u64, GuardedShape), Arc<Statement>>,
+    /// The xid, commit LSN and commit time of each transaction of the unit.
+    sources: Vec<(u32, Lsn, i64)>,
+    /// Up to this commit LSN, every change that can violate a unique index is guarded.
+    pub(in crate::worker) examine_until: Lsn,
+    examines: bool,
+    /// Units until INSERTs are optimistic again.
+    cautious_units: u32,
+}
+
+impl Guards {
+    pub(in crate::worker) fn begin(&mut self, unit: &Unit) {
+        let transactions = unit.transactions.iter();
+        self.sources.clear();
+        self.sources
+            .extend(transactions.map(|one| (one.xid, one.commit_lsn, one.commit_time_us)));
+        self.examines = self
+            .sources
+            .first()
+            .is_some_and(|(_, lsn, _)| *lsn <= self.examine_until);
+        self.cautious_units = match self.examines {
+            true => CAUTIOUS_UNITS,
+            false => self.cautious_units.saturating_sub(1),
+        };
+    }
+
+    fn source(&self, place: Place) -> (u32, Lsn, i64) {
+        self.sources
+            .get(place.transaction)
+            .copied()
+            .unwrap_or_default()
+    }
+}
+
+fn target(targets: &[Target], table: u32) -> Option<&Arc<Mapped>> {
+    targets.get(table as usize)?.as_ref().ok()
+}
+
+impl Encoder {
+    /// Writes the change unless a plain statement is enough, and returns whether it did.
+    pub(super) fn write_guarded(
+        &mut self,
+        change: &Change,
+        targets: &[Target],
+        place: Place,
+        out: &mut Output<'_, impl Sink>,
+    ) -> Result<bool, BuildError> {
+        let (verb, table, old, new) = match change {
+            Change::Insert { table, new } => (Verb::Insert, table, None, Some(new)),
+            Change::Update { table, old, new } => (Verb::Update, table, old.as_ref(), Some(new)),
+            Change::Delete { table, old } => (Verb::Delete, table, Some(old), None),
+            Change::Truncate { tables, .. } => {
+                return Ok(self.write_truncate(change, tables, targets, place, out));
+            }
+            Change::Message {
+                prefix, content, ..
+            } => {
+                if prefix == FEEDBACK_PREFIX {
+                    out.sink.feedback(self.guards.source(place).1, content);
+                }
+                return Ok(false);
+            }
+        };
+        let Some(mapped) = target(targets, *table) else {
+            return Ok(false);
+        };
+        let Some(handling) = mapped.handling() else {
+            return Ok(self.write_skipped(change, mapped, targets, place, out));
+        };
+        let is_guarded = match verb {
+            Verb::Insert => handling.guards_inserts,
+            Verb::Update | Verb::Delete => handling.guards_lookups,
+        };
+        if !is_guarded && !self.guards.examines {
+            return Ok(false);
+        }
+        let old = old.map(|old| &old.row);
+        let changes_key = old.zip(new).is_some_and(|(old, new)| {
+            differs(mapped, old, new, |column| column.compared).unwrap_or(true)
+        });
+        let has_other_unique = mapped.relation().hindrances.several_unique
+            || !matches!(mapped.lookup(), Lookup::Unique(_));
+        let may_collide = handling.uniqueness != Uniqueness::None
+            && (verb == Verb::Insert || verb == Verb::Update && (changes_key || has_other_unique));
+        if !is_guarded && !may_collide {
+            return Ok(false);
+        }
+        self.finish(out);
+        // Fails for the same changes as without detection.
+        self.builder.build(change, targets)?;
+        let shape = GuardedShape {
+            verb,
+            absent: self.builder.bind_rows(mapped, handling, old, new)?,
+            may_collide,
+            is_optimistic: verb == Verb::Insert && self.guards.cautious_units == 0,
+            is_direct: changes_key || verb == Verb::Update && may_collide && self.guards.examines,
+        };
+        let statements = &mut self.guards.statements;
+        if statements.len() >= STATEMENTS_MAX {
+            statements.clear();
+        }
+        let statement = statements
+            .entry((mapped.id(), shape))
+            .or_insert_with_key(|(_, shape)| {
+                Arc::new(guarded(mapped.column_map(), handling, shape))
+            })
+            .clone();
+        let operation = match verb {
+            Verb::Insert => Operation::Insert,
+            Verb::Update => Operation::Update,
+            Verb::Delete => Operation::Delete,
+        };
+        self.execute(&statement, operation, mapped, place, out);
+        Ok(true)
+    }
+
+    fn write_truncate(
+        &mut self,
+        change: &Change,
+        tables: &[u32],
+        targets: &[Target],
+        place: Place,
+        out: &mut Output<'_, impl Sink>,
+    ) -> bool {
+        let tables: Option<Vec<_>> = tables.iter().map(|table| target(targets, *table)).collect();
+        let tables = tables.unwrap_or_default();
+        let mut handlings = tables.iter().filter_map(|mapped| mapped.handling());
+        if !handlings.any(|handling| handling.rules.is_convergent()) {
+            let first = tables.first();
+            return first.is_some_and(|one| self.write_skipped(change, one, targets, place, out));
+        }
+        self.finish(out);
+        self.builder.forget_parameters();
+        for mapped in tables.into_iter().filter(|mapped| !mapped.is_parking()) {
+            let statement = Arc::new(guarded_truncate(mapped.column_map(), mapped.handling()));
+            self.execute(&statement, Operation::Truncate, mapped, place, out);
+        }
+        true
+    }
+
+    /// Stores the change if its transaction is skipped, and returns whether it is.
+    fn write_skipped(
+        &mut self,
+        change: &Change,
+        mapped: &Mapped,
+        targets: &[Target],
+        place: Place,
+        out: &mut Output<'_, impl Sink>,
+    ) -> bool {
+        let Some(stream) = mapped.skipped_in() else {
+            return false;
+        };
+        self.builder.forget_parameters();
+        self.builder.bind_text(stream);
+        self.builder
+            .bind_text(&self.guards.source(place).1.to_string());
+        self.builder
+            .bind_text(&json::whole(change, mapped, targets));
+        let prepared = self.cache.prepare(&STORE_SKIPPED, out);
+        out.expecting(Step::Control)
+            .change(prepared, self.builder.parameters(), place);
+        self.builder.forget_parameters();
+        true
+    }
+
+    /// Executes a statement whose row parameters are bound.
+    fn execute(
+        &mut self,
+        statement: &Arc<Statement>,
+        operation: Operation,
+        mapped: &Arc<Mapped>,
+        place: Place,
+        out: &mut Output<'_, impl Sink>,
+    ) {
+        let (xid, commit_lsn, commit_time_us) = self.guards.source(place);
+        self.builder.bind_source(xid, commit_lsn, commit_time_us);
+        let step = Step::Change {
+            place,
+            operation,
+            statement: Arc::clone(statement),
+            mapped: Some(Arc::clone(mapped)),
+            uproots: false,
+        };
+        let prepared = self.cache.prepare(statement, out);
+        out.expecting(step)
+            .change(prepared, self.builder.parameters(), place);
+        self.builder.forget_parameters();
+    }
+}

@@ -1,0 +1,205 @@
+//! Reads the topic's transactions in commit order, without a subscriber or a consumer group.
+//!
+//! Unlike a consumer, this reader has no stored position: each lane starts at an arbitrary record,
+//! and reading can stop at the end of the topic.
+
+mod lane;
+mod partition;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use futures_util::future::try_join_all;
+use tokio_util::sync::CancellationToken;
+use walbraid_kafka::topic::SchemaScan;
+use walbraid_schemas::{Incarnation, Lsn, Part, Stop, StopKind, Table, envelope};
+
+use self::lane::{Head, Lane};
+use self::partition::Partition;
+use crate::config::{Config, Options};
+use crate::error::{Failure, Trouble};
+use crate::log::client::Clients;
+use crate::log::fetch::Reader;
+use crate::log::table_cache::Tables;
+use crate::log::topic;
+use crate::metrics::{LaneMetrics, Metrics};
+
+const QUEUE_BYTES: usize = 2 << 20;
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(20);
+const FOLLOW_POLL: Duration = Duration::from_millis(20);
+
+/// Where reading starts.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Start {
+    /// At the first retained transaction that ends at or after this LSN.
+    Lsn(Lsn),
+    /// About this many records before the end of each lane.
+    Recent(u32),
+}
+
+/// A transaction or a piece of one. If a piece with number 0 follows an unfinished transaction,
+/// the producer was restarted and the unfinished one is void.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Piece {
+    /// The partition.
+    pub lane: u32,
+    /// The end LSN, in the last piece.
+    pub end_lsn: Lsn,
+    /// The changes. A fragmented change is reassembled in the piece that completes it.
+    pub part: Part,
+    /// The definitions of `part.tables`.
+    pub tables: Vec<Arc<Table>>,
+}
+
+/// A reader of the newest incarnation in a topic.
+pub struct Tail {
+    clients: Clients,
+    topic: String,
+    incarnation: Incarnation,
+    start: Start,
+    follows: bool,
+    lanes: Vec<Lane>,
+    fragments: BytesMut,
+    tables: Tables,
+    trouble: Trouble,
+    metrics: LaneMetrics,
+}
+
+impl Tail {
+    /// Returns `None` if the topic has no records of walbraid.
+    pub async fn open(
+        config: &Config,
+        options: &Options,
+        start: Start,
+        follows: bool,
+    ) -> Result<Option<Self>, Failure> {
+        let topic = config.kafka.topic.clone();
+        let clients = Clients {
+            properties: config.kafka.properties.clone(),
+            group_id: config.group_id(),
+            queue_bytes: QUEUE_BYTES,
+        };
+        let partitions = Reader::open(&clients, &topic, 0)?.partitions().await?;
+        topic::check_partitions(&topic, partitions, 1)?;
+        let Some(newest) = Partition::open(&clients, &topic, 0).await?.newest().await? else {
+            return Ok(None);
+        };
+        let copies = Some(SchemaScan::new(clients.reader(), &topic, 0));
+        let tables = Tables::with_options(&config.registry, &options.registry, &topic, copies)?;
+        let trouble = Trouble::default();
+        let mut tail = Self {
+            clients,
+            topic,
+            incarnation: newest.envelope.incarnation,
+            start,
+            follows,
+            lanes: Vec::new(),
+            fragments: BytesMut::new(),
+            tables: tables.seen(trouble.clone()),
+            trouble,
+            metrics: Metrics::new(&config.stream, &mut Default::default()).lane(0),
+        };
+        tail.widen(newest.lane_count).await?;
+        if let Start::Recent(_) = start {
+            // Start where every lane is complete, so that the output has no gaps.
+            tail.start = Start::Lsn(Lsn(tail.merged().0 + 1));
+        }
+        Ok(Some(tail))
+    }
+
+    /// The next piece, or `None` at the end of a topic that is not followed.
+    pub async fn next_piece(&mut self) -> Result<Option<Piece>, Failure> {
+        loop {
+            for lane in &mut self.lanes {
+                lane.fill().await?;
+            }
+            let count = self.lanes.iter().map(|lane| lane.lane_count).max();
+            self.widen(count.unwrap_or_default()).await?;
+            match self.pop() {
+                Some((_, head)) if self.is_too_old(&head) => {}
+                Some((lane, head)) => return self.resolve(lane, head).await.map(Some),
+                None if self.follows => tokio::time::sleep(FOLLOW_POLL).await,
+                None => return Ok(None),
+            }
+        }
+    }
+
+    /// Opens the lanes below `count` that are not open yet.
+    async fn widen(&mut self, count: u32) -> Result<(), Failure> {
+        let open = async |number| {
+            let partition = Partition::open(&self.clients, &self.topic, number).await?;
+            Lane::open(partition, self.incarnation, self.start, self.follows).await
+        };
+        let added = try_join_all((0..count).skip(self.lanes.len()).map(open)).await?;
+        self.lanes.extend(added);
+        Ok(())
+    }
+
+    /// Whether the part is a whole link before the start, such as one that a restart repeated.
+    fn is_too_old(&self, head: &Head) -> bool {
+        let is_whole = head.part.number == 0 && head.part.last;
+        is_whole && matches!(self.start, Start::Lsn(lsn) if head.end_lsn < lsn)
+    }
+
+    fn merged(&self) -> Lsn {
+        self.lanes
+            .iter()
+            .map(|lane| lane.taken)
+            .max()
+            .unwrap_or_default()
+    }
+
+    /// Takes the oldest part, unless its predecessor may still arrive in another lane.
+    fn pop(&mut self) -> Option<(u32, Head)> {
+        let heads = (0..)
+            .zip(&self.lanes)
+            .filter_map(|(n, lane)| Some((n, lane.head.as_ref()?)));
+        let (number, head) = heads.min_by_key(|(_, head)| head.part.commit_lsn)?;
+        let previous = head.wal_previous;
+        let is_first = matches!(self.start, Start::Lsn(lsn) if previous < lsn);
+        let is_next = is_first || previous <= self.merged();
+        if !is_next && !self.lanes.iter().all(|lane| lane.covers(previous)) {
+            return None;
+        }
+        Some((number, self.lanes[number as usize].take()?))
+    }
+
+    async fn resolve(&mut self, lane: u32, head: Head) -> Result<Piece, Failure> {
+        let Head {
+            mut part, end_lsn, ..
+        } = head;
+        if part.number == 0 {
+            self.fragments.clear();
+        }
+        if let Some(fragment) = part.fragment.take() {
+            self.fragments.extend_from_slice(&fragment.bytes);
+            if fragment.last {
+                let change = envelope::decode_change(&std::mem::take(&mut self.fragments).freeze());
+                part.changes.push(change.map_err(|error| {
+                    let message = format!("cannot decode a change at {}: {error}", part.commit_lsn);
+                    Failure::definite(StopKind::Undecodable, message)
+                })?);
+            }
+        }
+        let (mut tables, never) = (Vec::new(), CancellationToken::new());
+        for wanted in &part.tables {
+            let table = self.tables.get(wanted, &never, &self.metrics);
+            let table = tokio::time::timeout(REGISTRY_TIMEOUT, table).await;
+            tables.push(table.map_err(|_| {
+                let message = format!("cannot read schema {} from the registry", wanted.schema_id);
+                let mut stop = Stop::new(StopKind::RegistryUnreachable, message);
+                stop.detail = self.trouble.reason();
+                Failure::Definite(stop.hint("Check \"registry.url\"."))
+            })??);
+        }
+        Ok(Piece {
+            lane,
+            end_lsn,
+            part,
+            tables,
+        })
+    }
+}

@@ -1,0 +1,89 @@
+//! Warns when `indcheckxmin` hides the only index by which a table's rows can be found.
+//!
+//! Such an index is valid, so the mapping relies on it. But the planner skips it until every
+//! transaction older than the index has ended, and each UPDATE and DELETE scans the table.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use tokio_postgres::types::Oid;
+use tokio_postgres::{Client, Row};
+use walbraid_apply::mapping::Mapped;
+
+use crate::intake::relation_cache::Known;
+
+const INTERVAL: Duration = Duration::from_secs(3);
+
+/// Each hidden index, its table with that table's ancestors, its first column, and the first
+/// columns of the table's usable indexes.
+const HIDDEN: &str = "
+WITH indexes AS NOT MATERIALIZED (
+    SELECT i.indexrelid, i.indrelid, i.xmin, a.attname::text, i.indcheckxmin AND age(i.xmin)
+           BETWEEN 0 AND age(pg_snapshot_xmin(pg_current_snapshot())::xid) AS hidden
+    FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]
+    WHERE i.indisvalid AND i.indpred IS NULL
+)
+SELECT i.indexrelid::regclass::text AS index, i.indrelid::regclass::text AS table, i.attname,
+       i.indrelid || ARRAY(SELECT pg_partition_ancestors(i.indrelid)::oid) AS tables,
+       ARRAY(SELECT attname FROM indexes WHERE indrelid = i.indrelid AND NOT hidden) AS usable,
+       array_to_string(ARRAY(
+           SELECT format('xid %s (pid %s)', backend_xid, pid) FROM pg_stat_activity
+           WHERE age(backend_xid) >= age(i.xmin)
+           UNION ALL
+           SELECT format('xid %s (prepared as %L)', transaction, gid) FROM pg_prepared_xacts
+           WHERE age(transaction) >= age(i.xmin)), ', ') AS older
+FROM indexes i WHERE i.hidden";
+
+/// Remembers which indexes were reported, so that each is reported once.
+#[derive(Default)]
+pub(crate) struct IndexWatch {
+    checked: Option<Instant>,
+    reported: BTreeSet<String>,
+}
+
+impl IndexWatch {
+    /// Checks the mapped tables if a check is due. A failure only delays the warning.
+    pub(crate) async fn check(&mut self, sql: &Client, known: &Known) {
+        if self.checked.is_some_and(|at| at.elapsed() < INTERVAL) {
+            return;
+        }
+        self.checked = Some(Instant::now());
+        let rows = match sql.query_typed(HIDDEN, &[]).await {
+            Ok(rows) => rows,
+            Err(error) => return tracing::debug!(%error, "could not check for unusable indexes"),
+        };
+        self.reported.retain(|index| {
+            let is_hidden = rows.iter().any(|row| row.get::<_, &str>("index") == index);
+            if !is_hidden {
+                tracing::info!(index, "the index no longer waits for older transactions");
+            }
+            is_hidden
+        });
+        for row in &rows {
+            let [index, table, older]: [&str; 3] = ["index", "table", "older"].map(|c| row.get(c));
+            if known.mapped().any(|mapped| depends_on(mapped, row))
+                && self.reported.insert(index.to_owned())
+            {
+                tracing::warn!(
+                    "each UPDATE and DELETE scans table {table}: index {index} has indcheckxmin \
+                     set and is unusable until these transactions end: {older}; \
+                     run \"walbraid doctor\" for details"
+                );
+            }
+        }
+    }
+}
+
+fn depends_on(mapped: &Mapped, hidden: &Row) -> bool {
+    let relation = mapped.relation();
+    let is_compared = |name: &str| {
+        let mut columns = mapped.lookup().columns().iter();
+        columns.any(|one| relation.columns[one.column].name == name)
+    };
+    hidden.get::<_, Vec<Oid>>("tables").contains(&relation.oid)
+        && is_compared(hidden.get("attname"))
+        && !hidden
+            .get::<_, Vec<&str>>("usable")
+            .into_iter()
+            .any(is_compared)
+}

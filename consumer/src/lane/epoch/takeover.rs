@@ -1,0 +1,135 @@
+//! Takes over all lanes of a bundle, after checking that the bundle still fits the stream.
+
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+use walbraid_schemas::chain::Position;
+use walbraid_schemas::merge;
+use walbraid_wire::Sql;
+
+use crate::control::layout::{self, Layout};
+use crate::control::status::{self, LaneStatus};
+use crate::control::stream;
+use crate::error::{Failure, in_time};
+use crate::lane::context::LaneContext;
+use crate::lane::retained::Retained;
+use crate::log::ledger::{LaneProgress, Ledger};
+use crate::subscriber::fence::{self, LaneKey, Ownership, Taken};
+
+/// The pause before a bundle ends to be planned again. Lane 0 may be about to store its order.
+const REPLAN_DELAY: Duration = Duration::from_millis(100);
+
+/// A bundle whose lanes this process owns.
+pub(super) struct Owned {
+    /// The first lane's ownership, and the position at which the engine starts.
+    pub(super) taken: Taken,
+    /// The ownership of the other lanes.
+    pub(super) others: Vec<Ownership>,
+    /// The row id of lane 0.
+    pub(super) leader_id: i32,
+    /// `None` if the stream has one lane, which is read without a merge.
+    pub(super) ledger: Option<Ledger>,
+}
+
+/// Takes the lanes, or breaks with the layout if the member must plan its bundles again.
+pub(super) async fn take(
+    lane: &LaneContext,
+    retained: &mut Retained,
+    sql: &Sql,
+    stop: &CancellationToken,
+) -> Result<ControlFlow<Layout, Owned>, Failure> {
+    let (bundle, limit) = (&lane.bundle, lane.config.subscriber.answer_limit());
+    let layout = in_time(limit, read_layout(lane, retained, sql)).await?;
+    let is_overruled = !bundle.is_leader() && layout.order != bundle.order;
+    if layout.lane_count != bundle.lane_count || is_overruled {
+        tokio::time::sleep(REPLAN_DELAY).await;
+        return Ok(ControlFlow::Break(layout));
+    }
+    let mut taken = take_lane(lane, lane.number, retained.epoch, sql, stop).await?;
+    if bundle.is_leader() && bundle.lane_count > 1 {
+        in_time(
+            limit,
+            layout::set_order(sql, layout.leader_id, bundle.order),
+        )
+        .await?;
+    }
+    let mut all = vec![taken.clone()];
+    for &number in bundle.lanes.iter().skip(1) {
+        all.push(take_lane(lane, number, retained.epoch, sql, stop).await?);
+    }
+    retained.epoch = all.iter().map(|one| one.ownership.epoch).fold(0, i64::max);
+    let mut rows = Vec::new();
+    if retained.is_merged {
+        rows = in_time(limit, status::read(sql, &lane.stream.name)).await?;
+        let start = merge::start_of(all.iter().map(|one| position(lane, one)));
+        taken.applied_lsn = start.end_lsn;
+        (taken.claim_offset, taken.options_hash) = (start.claim_offset, start.options_hash);
+    }
+    Ok(ControlFlow::Continue(Owned {
+        taken,
+        others: all.iter().skip(1).map(|one| one.ownership).collect(),
+        leader_id: layout.leader_id,
+        ledger: retained.is_merged.then(|| ledger(lane, &all, &rows)),
+    }))
+}
+
+/// Reads the layout, after adding the lanes that the previous epoch found in the log.
+async fn read_layout(
+    lane: &LaneContext,
+    retained: &mut Retained,
+    sql: &Sql,
+) -> Result<Layout, Failure> {
+    if retained.is_merged {
+        layout::require_support(sql).await?;
+    }
+    if let Some(wider) = retained.wider.take() {
+        layout::add_lanes(sql, &lane.stream.name, wider.lanes, wider.since_lsn).await?;
+    }
+    layout::read(sql, &lane.stream.name).await
+}
+
+async fn take_lane(
+    lane: &LaneContext,
+    number: u32,
+    last_epoch: i64,
+    sql: &Sql,
+    stop: &CancellationToken,
+) -> Result<Taken, Failure> {
+    let origins = stream::origins(lane.database_oid, &lane.stream, 0);
+    let key = LaneKey {
+        stream: &lane.stream.name,
+        lane: number,
+        start_lsn: lane.stream.start_lsn,
+    };
+    let limit = lane.config.subscriber.answer_limit();
+    let taken = fence::take(sql, &origins, &key, lane.owner, last_epoch, limit, stop).await?;
+    let (epoch, position) = (taken.ownership.epoch, taken.applied_lsn);
+    tracing::info!(stream = key.stream, lane = key.lane, epoch, %position, "lane taken");
+    Ok(taken)
+}
+
+pub(super) fn position(lane: &LaneContext, taken: &Taken) -> Position {
+    Position {
+        incarnation: lane.stream.incarnation,
+        end_lsn: taken.applied_lsn,
+        claim_offset: taken.claim_offset,
+        options_hash: taken.options_hash,
+    }
+}
+
+fn ledger(lane: &LaneContext, all: &[Taken], rows: &[LaneStatus]) -> Ledger {
+    let lanes = all.iter().zip(&lane.lane_metrics);
+    let progress = lanes.map(|(taken, (number, metrics))| LaneProgress {
+        number: *number,
+        lane_id: taken.ownership.lane_id,
+        position: position(lane, taken),
+        quiet_until: (rows.iter().find(|row| row.lane == *number))
+            .map_or(taken.applied_lsn, |row| row.quiet_until_lsn),
+        offset: None,
+        commit_time_us: None,
+        transactions: taken.transactions_applied,
+        metrics: metrics.clone(),
+    });
+    Ledger::new(progress.collect())
+}

@@ -1,0 +1,88 @@
+//! In dependency order, keeps a failed or blocked lane from holding up independent lanes.
+//!
+//! A lane that fails is retried while the process keeps running. If it shares an engine, it first
+//! moves to the member's isolation bundle, and returns once that bundle has worked for a while.
+
+use std::time::{Duration, Instant};
+
+use walbraid_apply::engine::Status;
+use walbraid_schemas::{Lsn, Stop, StopKind};
+
+use crate::config::LaneOrder;
+use crate::control::layout::Layout;
+use crate::lane::context::LaneContext;
+use crate::log::ledger::Ledger;
+
+/// How long an engine may have work without committing any before it counts as blocked.
+const BLOCKED_AFTER: Duration = Duration::from_secs(5);
+
+/// How long the isolation bundle must run unblocked before its lanes return.
+const RECOVERED_AFTER: Duration = Duration::from_secs(30);
+
+/// Why a bundle ended for its member to plan again.
+#[derive(Debug)]
+pub(crate) enum Replan {
+    /// The stream has more lanes or another order.
+    Layout(Layout),
+    /// This lane holds up the others of its bundle.
+    Isolate(u32),
+    /// The isolated lanes work again.
+    Recovered,
+}
+
+/// Whether other lanes can continue after this error, and a change on the subscriber can fix it.
+pub(super) fn is_confined(lane: &LaneContext, stop: &Stop) -> bool {
+    use StopKind::{Conflict, MissingRight, RowRefused, SubscriberError, SubscriberShape};
+    lane.bundle.order == LaneOrder::Dependency
+        && lane.bundle.lane_count > 1
+        && matches!(
+            stop.kind,
+            Conflict | MissingRight | RowRefused | SubscriberError | SubscriberShape
+        )
+}
+
+/// Isolates the lane whose link follows `applied`, if that frees other lanes.
+pub(super) fn isolate(lane: &LaneContext, ledger: &Ledger, applied: Lsn) -> Option<Replan> {
+    let bundle = &lane.bundle;
+    let helps =
+        bundle.order == LaneOrder::Dependency && bundle.lanes.len() > 1 && !lane.is_isolated;
+    helps.then(|| ledger.lane_after(applied).map(Replan::Isolate))?
+}
+
+/// Notices an engine that is blocked, or has not been for a while.
+pub(super) struct BlockWatch {
+    applied: Lsn,
+    moved_at: Instant,
+    blocked_at: Instant,
+}
+
+impl BlockWatch {
+    pub(super) fn new() -> Self {
+        Self {
+            applied: Lsn::INVALID,
+            moved_at: Instant::now(),
+            blocked_at: Instant::now(),
+        }
+    }
+
+    /// Takes the engine's status. A large transaction is not interrupted unless it is retried.
+    pub(super) fn check(
+        &mut self,
+        lane: &LaneContext,
+        ledger: &Ledger,
+        status: &Status,
+    ) -> Option<Replan> {
+        let is_large = status.large.is_some() && status.waiting.is_none();
+        let is_idle = status.units + status.window_transactions == 0;
+        let has_moved = std::mem::replace(&mut self.applied, status.applied_lsn) != self.applied;
+        if has_moved || is_idle || is_large {
+            self.moved_at = Instant::now();
+        }
+        if self.moved_at.elapsed() >= BLOCKED_AFTER {
+            self.blocked_at = Instant::now();
+            return isolate(lane, ledger, self.applied);
+        }
+        let has_recovered = !is_large && self.blocked_at.elapsed() >= RECOVERED_AFTER;
+        (lane.is_isolated && has_recovered).then_some(Replan::Recovered)
+    }
+}

@@ -1,0 +1,211 @@
+//! The loader's side of the control and snapshot topics: requests go out, chunks come in.
+
+use std::sync::Arc;
+
+use tokio::sync::Semaphore;
+use walbraid_kafka::snapshot::{ChunkReader, Control, Fetched, SideTopics};
+use walbraid_schemas::StopKind;
+use walbraid_schemas::snapshot::{Chunk, ChunkHeader, CopyFailure, Id, Message};
+
+use super::context::LoaderContext;
+use super::job::Job;
+use super::table::{SyncTable, Tables};
+use crate::error::Failure;
+
+/// Only a single large row makes a chunk exceed this size.
+const LARGE_CHUNK_BYTES: usize = 4 << 20;
+
+/// The Kafka clients of a loader.
+pub(super) struct Feed {
+    topics: SideTopics,
+    control: Control,
+    subscriber: String,
+    /// Open while any table has a copy to load. Later copies start at later offsets.
+    reader: Option<ChunkReader>,
+    /// The chunk that waits for a session.
+    held: Option<Chunk>,
+    /// Bounds memory: no chunk is read while a large one is being stored.
+    large: Arc<Semaphore>,
+}
+
+impl Feed {
+    pub(super) async fn open(context: &LoaderContext) -> Result<Self, Failure> {
+        let kafka = &context.config.kafka;
+        let topics = SideTopics::new(&kafka.topic, &kafka.properties);
+        let incarnation = context.stream.incarnation;
+        let control = match Control::open(&topics, incarnation).await {
+            Err(error) if error.stop.kind == StopKind::TopicMissing => {
+                topics.create(&context.options.snapshot).await?;
+                Control::open(&topics, incarnation).await?
+            }
+            opened => opened?,
+        };
+        Ok(Self {
+            topics,
+            control,
+            subscriber: context.config.group_id(),
+            reader: None,
+            held: None,
+            large: Arc::new(Semaphore::new(1)),
+        })
+    }
+
+    /// Requests the copies that `tables` need, and releases this subscriber's other copies.
+    pub(super) async fn reconcile(&mut self, tables: &Tables) -> Result<(), Failure> {
+        let ledger = self.control.ledger();
+        let mut messages = Vec::new();
+        for entry in ledger.entries() {
+            if entry.subscriber == self.subscriber
+                && !tables
+                    .get(&entry.request)
+                    .is_some_and(SyncTable::needs_copy)
+            {
+                messages.push(Message::Release {
+                    request: entry.request,
+                    table: entry.table.clone(),
+                });
+            }
+        }
+        for (&request, table) in tables {
+            if table.needs_copy() && ledger.get(request, &table.row.name).is_none() {
+                messages.push(Message::Request {
+                    request,
+                    subscriber: self.subscriber.clone(),
+                    table: table.row.name.clone(),
+                });
+            }
+        }
+        if !messages.is_empty() {
+            self.control.send(&messages).await?;
+        }
+        Ok(())
+    }
+
+    /// Tells each table what the producer offers, and opens or closes the chunk reader.
+    pub(super) async fn update(&mut self, tables: &mut Tables) -> Result<(), Failure> {
+        let mut start: Option<Vec<i64>> = None;
+        for (&request, table) in tables.iter_mut() {
+            let entry = self
+                .control
+                .ledger()
+                .get(request, &table.row.name)
+                .filter(|_| table.needs_copy());
+            let copy = entry.and_then(|entry| entry.copy.as_ref());
+            if table.offered.as_ref().map(|copy| copy.id) != copy.map(|copy| copy.id) {
+                table.offered = copy.cloned();
+            }
+            let manifest = entry.and_then(|entry| entry.manifest.as_ref());
+            table.expected = manifest.map(|manifest| (manifest.chunks, manifest.checksum));
+            if let Some(copy) = copy {
+                let start = start.get_or_insert_with(|| copy.offsets.clone());
+                for (lowest, offset) in start.iter_mut().zip(&copy.offsets) {
+                    *lowest = (*lowest).min(*offset);
+                }
+            }
+        }
+        match start {
+            Some(start) if self.reader.is_none() => {
+                self.reader = Some(ChunkReader::open(&self.topics, &start).await?);
+            }
+            Some(_) => {}
+            None => (self.reader, self.held) = (None, None),
+        }
+        Ok(())
+    }
+
+    /// Waits for a chunk, and reads the control topic meanwhile. Cancel-safe.
+    pub(super) async fn receive(&mut self, tables: &Tables) -> Result<(), Failure> {
+        let is_wanted = |header: &ChunkHeader| {
+            tables.get(&header.request).is_some_and(|table| {
+                let load = table.load.as_ref().filter(|load| load.copy == header.copy);
+                table.needs_copy() && load.is_none_or(|load| !load.chunks.contains(&header.number))
+            })
+        };
+        let has_room = self.held.is_none() && self.large.available_permits() > 0;
+        loop {
+            let Some(reader) = self.reader.as_mut().filter(|_| has_room) else {
+                self.control.changed().await?;
+                continue;
+            };
+            tokio::select! {
+                changed = self.control.changed() => changed?,
+                fetched = reader.next(is_wanted) => if let Fetched::Chunk(chunk) = fetched? {
+                    self.held = Some(chunk);
+                    return Ok(());
+                },
+            }
+        }
+    }
+
+    /// The step that stores the held chunk, or that begins its copy.
+    pub(super) async fn next_job(
+        &mut self,
+        tables: &mut Tables,
+    ) -> Result<Option<(Id, Job)>, Failure> {
+        let Some(chunk) = self.held.take() else {
+            return Ok(None);
+        };
+        let ChunkHeader {
+            request,
+            copy,
+            number,
+            checksum,
+            ..
+        } = chunk.header;
+        let is_offered = |table: &SyncTable| {
+            table
+                .offered
+                .as_ref()
+                .is_some_and(|offered| offered.id == copy)
+        };
+        if !tables.get(&request).is_some_and(is_offered) {
+            // A copy is announced before its first chunk. If it is still unknown, it is obsolete.
+            self.control.catch_up().await?;
+            self.update(tables).await?;
+        }
+        let Some(table) = tables
+            .get_mut(&request)
+            .filter(|table| table.needs_copy() && is_offered(table))
+        else {
+            return Ok(None);
+        };
+        let Some(load) = table.load.as_mut().filter(|load| load.copy == copy) else {
+            self.held = Some(chunk);
+            return Ok(table.begin().map(|job| (request, job)));
+        };
+        let is_large = chunk.data.len() > LARGE_CHUNK_BYTES;
+        let permit = is_large.then(|| Arc::clone(&self.large).try_acquire_owned());
+        let Ok(permit) = permit.transpose() else {
+            self.held = Some(chunk);
+            return Ok(None);
+        };
+        if !load.chunks.insert(number) {
+            return Ok(None);
+        }
+        load.checksum ^= checksum;
+        Ok(Some((
+            request,
+            Job::Chunk(Arc::clone(&load.plan), chunk, permit),
+        )))
+    }
+
+    /// Why the producer cannot copy the table.
+    pub(super) fn failure(&self, request: Id, table: &SyncTable) -> Option<&CopyFailure> {
+        self.control
+            .ledger()
+            .get(request, &table.row.name)?
+            .failure
+            .as_ref()
+    }
+
+    /// Whether chunks of the table's copy can no longer arrive. Call [`Self::update`] first.
+    pub(super) fn has_lost_chunks(&self, request: Id, table: &SyncTable) -> bool {
+        let entry = self.control.ledger().get(request, &table.row.name);
+        let manifest = entry.and_then(|entry| entry.manifest.as_ref());
+        table.current_load().is_some()
+            && !table.has_all_chunks()
+            && self.held.is_none()
+            && Option::zip(self.reader.as_ref(), manifest)
+                .is_some_and(|(reader, manifest)| reader.has_passed(manifest))
+    }
+}

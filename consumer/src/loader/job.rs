@@ -1,0 +1,73 @@
+//! One step of a table's copy, run on one session.
+
+use std::sync::Arc;
+
+use tokio::sync::OwnedSemaphorePermit;
+use walbraid_schemas::Lsn;
+use walbraid_schemas::snapshot::{Chunk, TableCopy};
+
+use super::context::LoaderContext;
+use super::ddl;
+use super::load::{self, Load};
+use super::plan::Plan;
+use super::replay::Replay;
+use super::store::SyncRow;
+use crate::error::Failure;
+use crate::subscriber::catalog::Session;
+
+/// A step. Only chunks of the same table run concurrently.
+pub(super) enum Job {
+    Begin(TableCopy),
+    /// A large chunk has a permit.
+    Chunk(Arc<Plan>, Chunk, Option<OwnedSemaphorePermit>),
+    Complete(Load),
+    BuildIndexes,
+    CatchUp(Replay, Lsn),
+}
+
+/// The result of a step that committed.
+pub(super) enum Done {
+    Begun(Load, Lsn),
+    Chunk { was_large: bool },
+    Completed,
+    IndexesBuilt,
+    Replayed { replay: Replay, has_caught_up: bool },
+}
+
+impl Job {
+    /// Runs the step. After an error the session must be discarded: a COPY that is refused at its
+    /// start leaves the client out of step with the server.
+    pub(super) async fn run(
+        self,
+        session: &Session,
+        context: &LoaderContext,
+        row: &SyncRow,
+    ) -> Result<Done, Failure> {
+        Ok(match self {
+            Self::Begin(copy) => {
+                Done::Begun(load::begin(session, context, row, &copy).await?, copy.lsn)
+            }
+            Self::Chunk(plan, chunk, permit) => {
+                load::chunk(session, context, row, &plan, chunk).await?;
+                Done::Chunk {
+                    was_large: permit.is_some(),
+                }
+            }
+            Self::Complete(loaded) => {
+                load::complete(session, context, row, &loaded).await?;
+                Done::Completed
+            }
+            Self::BuildIndexes => {
+                ddl::run(session, &context.stream.name, Some(&row.name)).await?;
+                Done::IndexesBuilt
+            }
+            Self::CatchUp(mut replay, reached) => {
+                let has_caught_up = replay.catch_up(session, context, reached).await?;
+                Done::Replayed {
+                    replay,
+                    has_caught_up,
+                }
+            }
+        })
+    }
+}

@@ -1,0 +1,207 @@
+//! Translates progress in a bundle's merged chain back into the progress of its lanes.
+//!
+//! The engine sees one chain. The reader records here which lane each link came from, a worker
+//! looks up the progress rows of its unit, and the flusher retires the links that are durable.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use walbraid_apply::unit::Unit;
+use walbraid_schemas::chain::Position;
+use walbraid_schemas::lanes::{LaneInfo, Layout};
+use walbraid_schemas::merge::Source;
+use walbraid_schemas::{LinkKind, Lsn, Part};
+
+use crate::metrics::LaneMetrics;
+
+/// The durable progress of one lane.
+#[derive(Clone, Debug)]
+pub(crate) struct LaneProgress {
+    pub(crate) number: u32,
+    /// The id of the lane's row.
+    pub(crate) lane_id: i32,
+    pub(crate) position: Position,
+    /// At the takeover, the lane was known to have no further link up to here.
+    pub(crate) quiet_until: Lsn,
+    /// The offset of the record at `position`, if it was applied in this epoch.
+    pub(crate) offset: Option<i64>,
+    pub(crate) commit_time_us: Option<i64>,
+    pub(crate) transactions: i64,
+    pub(crate) metrics: LaneMetrics,
+}
+
+/// A link that is not known to be durable.
+struct Link {
+    /// The offset of its last record in the merged chain.
+    merged_offset: i64,
+    input: usize,
+    offset: i64,
+    commit_lsn: Lsn,
+    commit_time_us: i64,
+    position: Position,
+    is_transaction: bool,
+    /// Whether a unit included it. The engine may drop a link that holds only messages.
+    is_written: bool,
+}
+
+#[derive(Default)]
+struct Entries {
+    lanes: Vec<LaneProgress>,
+    links: VecDeque<Link>,
+    /// The input of the last part that was read.
+    last_input: Option<usize>,
+    /// The merged offsets at which units start.
+    unit_starts: BTreeSet<i64>,
+    /// By merged offset, for the parts that the engine has yet to receive.
+    infos: VecDeque<(i64, LaneInfo)>,
+    /// The partitions and offsets that may be committed.
+    acknowledged: Vec<(i32, i64)>,
+    wider: Option<Layout>,
+}
+
+/// The ledger of one epoch. Clones share it.
+#[derive(Clone)]
+pub(crate) struct Ledger(Arc<Mutex<Entries>>);
+
+impl Ledger {
+    /// A ledger of these lanes, in the order of the merge's inputs.
+    pub(crate) fn new(lanes: Vec<LaneProgress>) -> Self {
+        Self(Arc::new(Mutex::new(Entries {
+            lanes,
+            ..Entries::default()
+        })))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Entries> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The durable progress of each lane.
+    pub(crate) fn lanes(&self) -> Vec<LaneProgress> {
+        self.lock().lanes.clone()
+    }
+
+    /// Whether a link has become durable in this epoch.
+    pub(crate) fn has_advanced(&self) -> bool {
+        self.lock().lanes.iter().any(|lane| lane.offset.is_some())
+    }
+
+    /// Records a part that left the merge.
+    pub(crate) fn read<T>(
+        &self,
+        merged_offset: i64,
+        part: &Part,
+        source: &Source<T>,
+        info: Option<LaneInfo>,
+    ) {
+        let mut entries = self.lock();
+        entries.last_input = Some(source.input);
+        entries.infos.extend(info.map(|info| (merged_offset, info)));
+        entries.links.extend(source.position.map(|position| Link {
+            merged_offset,
+            input: source.input,
+            offset: source.offset,
+            commit_lsn: part.commit_lsn,
+            commit_time_us: part.commit_time_us,
+            position,
+            is_transaction: !matches!(part.kind, LinkKind::Prepare | LinkKind::RollbackPrepared),
+            is_written: false,
+        }));
+    }
+
+    /// Removes and returns a part's lane information. Call it for every record, in order.
+    pub(crate) fn take_info(&self, merged_offset: i64) -> Option<LaneInfo> {
+        let mut entries = self.lock();
+        let found = entries.infos.pop_front_if(|(at, _)| *at == merged_offset);
+        found.map(|(_, info)| info)
+    }
+
+    /// Records the extent of a unit before a worker receives it.
+    pub(crate) fn begin_unit(&self, unit: &Unit) {
+        let mut offsets = unit.transactions.iter().map(|one| one.first_offset);
+        let mut entries = self.lock();
+        entries.unit_starts.extend(offsets.next());
+        for inner in offsets {
+            entries.unit_starts.remove(&inner);
+        }
+    }
+
+    /// The progress rows of the unit that ends at `merged_offset`: lane id and position.
+    pub(crate) fn progress_rows(&self, merged_offset: i64) -> Vec<(i32, Position)> {
+        let entries = &mut *self.lock();
+        let start = entries.unit_starts.range(..=merged_offset).next_back();
+        let index = |offset| {
+            entries
+                .links
+                .partition_point(|one| one.merged_offset < offset)
+        };
+        let unit = index(start.copied().unwrap_or_default())..index(merged_offset + 1);
+        let mut rows: Vec<(i32, Position)> = Vec::new();
+        for link in entries.links.range_mut(unit).rev() {
+            link.is_written = true;
+            let lane_id = entries.lanes[link.input].lane_id;
+            if rows.iter().all(|(id, _)| *id != lane_id) {
+                rows.push((lane_id, link.position));
+            }
+        }
+        rows
+    }
+
+    /// Retires the links that end at or below `lsn`, which the subscriber has flushed.
+    pub(crate) fn flushed(&self, lsn: Lsn) {
+        let entries = &mut *self.lock();
+        let mut retired = -1;
+        while let Some(link) = entries
+            .links
+            .pop_front_if(|one| one.position.end_lsn <= lsn)
+        {
+            retired = link.merged_offset;
+            if !link.is_written {
+                continue;
+            }
+            let lane = &mut entries.lanes[link.input];
+            lane.position = link.position;
+            lane.offset = Some(link.offset);
+            lane.commit_time_us = Some(link.commit_time_us).filter(|time| *time != 0);
+            lane.transactions += i64::from(link.is_transaction);
+            let transactions = u64::from(link.is_transaction);
+            lane.metrics.transactions.inc_by(transactions);
+        }
+        entries.unit_starts = entries.unit_starts.split_off(&(retired + 1));
+    }
+
+    /// Allows the offsets of the retired links to be committed.
+    pub(crate) fn acknowledge(&self) {
+        let entries = &mut *self.lock();
+        let offset = |lane: &LaneProgress| Some((lane.number.cast_signed(), lane.offset?));
+        entries.acknowledged = entries.lanes.iter().filter_map(offset).collect();
+    }
+
+    /// The partitions and offsets that may be committed.
+    pub(crate) fn offsets(&self) -> Vec<(i32, i64)> {
+        self.lock().acknowledged.clone()
+    }
+
+    /// The commit LSN of the oldest link that is not durable.
+    pub(crate) fn oldest_pending(&self) -> Option<Lsn> {
+        self.lock().links.front().map(|link| link.commit_lsn)
+    }
+
+    /// The lane of the first link after `applied`, which may still be arriving.
+    pub(crate) fn lane_after(&self, applied: Lsn) -> Option<u32> {
+        let entries = self.lock();
+        let link = (entries.links.iter()).find(|link| link.position.end_lsn > applied);
+        let input = link.map(|link| link.input).or(entries.last_input)?;
+        Some(entries.lanes[input].number)
+    }
+
+    /// Records that the log continues with more lanes than the subscriber has.
+    pub(crate) fn widen(&self, layout: Layout) {
+        self.lock().wider = Some(layout);
+    }
+
+    /// The layout that was passed to [`Self::widen`].
+    pub(crate) fn wider(&self) -> Option<Layout> {
+        self.lock().wider
+    }
+}

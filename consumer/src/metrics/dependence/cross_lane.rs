@@ -1,0 +1,104 @@
+//! Dependencies between lanes, for Prometheus.
+
+use std::collections::BTreeMap;
+
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+use walbraid_apply::engine::{Engine, WaitCount, WaitReason};
+
+use crate::metrics::LaneLabels;
+
+#[derive(Clone, Debug, Default, EncodeLabelSet, Eq, Hash, PartialEq)]
+struct WaitLabels {
+    stream: String,
+    lane: u32,
+    table: String,
+    cause: &'static str,
+}
+
+/// The metrics of all lanes.
+#[derive(Clone, Debug, Default)]
+pub(super) struct CrossLaneFamilies {
+    transactions: Family<WaitLabels, Counter>,
+    waits: Family<WaitLabels, Counter>,
+    waited_ms: Family<WaitLabels, Counter>,
+    current_ms: Family<LaneLabels, Gauge>,
+}
+
+impl CrossLaneFamilies {
+    pub(super) fn register(&self, registry: &mut Registry) {
+        registry.register(
+            "cross_lane_transactions",
+            "Transactions that depend on another lane, by table and cause",
+            self.transactions.clone(),
+        );
+        registry.register(
+            "cross_lane_waits",
+            "Times that a lane could apply nothing until another lane advanced",
+            self.waits.clone(),
+        );
+        registry.register(
+            "cross_lane_wait_milliseconds",
+            "Time that a lane spent waiting for other lanes",
+            self.waited_ms.clone(),
+        );
+        registry.register(
+            "cross_lane_blocked_milliseconds",
+            "How long the lane's oldest transaction has been waiting for another lane",
+            self.current_ms.clone(),
+        );
+    }
+
+    /// Adds what the engine has counted beyond `reported`.
+    pub(super) fn count(
+        &self,
+        lane: &LaneLabels,
+        engine: &Engine,
+        reported: &mut BTreeMap<WaitReason, WaitCount>,
+    ) {
+        for (reason, now) in engine.lane_waits() {
+            let before = reported.insert(reason.clone(), *now).unwrap_or_default();
+            let labels = WaitLabels {
+                stream: lane.stream.clone(),
+                lane: lane.lane,
+                table: escape(reason.table.as_deref().unwrap_or_default()),
+                cause: reason.cause,
+            };
+            for (family, now, before) in [
+                (&self.transactions, now.transactions, before.transactions),
+                (&self.waits, now.waits, before.waits),
+                (&self.waited_ms, now.waited_ms, before.waited_ms),
+            ] {
+                family
+                    .get_or_create(&labels)
+                    .inc_by(now.saturating_sub(before));
+            }
+        }
+    }
+
+    pub(super) fn set_blocked(&self, lane: &LaneLabels, ms: u64) {
+        self.current_ms
+            .get_or_create(lane)
+            .set(ms.try_into().unwrap_or(i64::MAX));
+    }
+
+    /// Creates one series of each metric.
+    #[cfg(test)]
+    pub(super) fn expose(&self, lane: &LaneLabels) {
+        for family in [&self.transactions, &self.waits, &self.waited_ms] {
+            family.get_or_create_owned(&WaitLabels::default());
+        }
+        self.set_blocked(lane, 0);
+    }
+}
+
+/// The encoder writes label values as they are.
+fn escape(value: &str) -> String {
+    value
+        .replace('\\', "\\\\")
+        .replace('"', "\\\"")
+        .replace('\n', "\\n")
+}

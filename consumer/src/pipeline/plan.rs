@@ -1,0 +1,114 @@
+//! Divides a member's lanes into bundles, and its workers and memory among them.
+//!
+//! Every engine needs a worker, a replication origin and several connections. The subscriber's
+//! limits apply to all members together, so a member's part is its part of the lanes.
+
+use std::collections::BTreeSet;
+
+use crate::config::{Apply, Bundle, LaneOrder, Workers};
+use crate::control::layout::Layout;
+use crate::lane::context::Share;
+
+/// The default of `workers_total`.
+const WORKERS_TOTAL: usize = 8;
+
+/// An engine with one worker uses up to five connections. Half of them stay free for others.
+const CONNECTIONS_PER_BUNDLE: usize = 10;
+
+const BUNDLE_BYTES_MIN: usize = 2 << 20;
+
+/// One bundle with all lanes and everything that is configured.
+pub(super) fn whole(apply: &Apply, lane_count: u32, order: LaneOrder) -> Share {
+    Share {
+        bundle: Bundle {
+            lanes: (0..lane_count).collect(),
+            lane_count,
+            order,
+        },
+        workers: apply.workers,
+        memory_bytes: apply.memory_bytes,
+        is_isolated: false,
+    }
+}
+
+/// The bundles for dependency order. Isolating a lane changes no bundle but its own, and all
+/// isolated lanes share one additional bundle with one worker.
+pub(super) fn divide(
+    apply: &Apply,
+    workers_total: Option<usize>,
+    layout: &Layout,
+    lanes: &[u32],
+    isolated: &BTreeSet<u32>,
+) -> Vec<Share> {
+    let own_part = |of_all: usize| of_all * lanes.len() / layout.lane_count as usize;
+    let workers_total = workers_total.unwrap_or(apply.workers.most().max(WORKERS_TOTAL));
+    let workers = workers_total.min(own_part(layout.origins)).max(1);
+    let count = workers
+        .min(lanes.len())
+        .min(own_part(layout.max_connections / CONNECTIONS_PER_BUNDLE))
+        .min(apply.memory_bytes / BUNDLE_BYTES_MIN)
+        .max(1);
+    let share = |lanes, limit: usize, is_isolated| Share {
+        bundle: Bundle {
+            lanes,
+            lane_count: layout.lane_count,
+            order: LaneOrder::Dependency,
+        },
+        workers: match apply.workers {
+            Workers::Fixed(fixed) => Workers::Fixed(fixed.min(limit)),
+            Workers::Auto { most } => Workers::Auto {
+                most: most.min(limit),
+            },
+        },
+        memory_bytes: apply.memory_bytes / count,
+        is_isolated,
+    };
+    let mut shares = Vec::new();
+    for index in 0..count {
+        let own = lanes.iter().copied().skip(index).step_by(count);
+        let own = own.filter(|lane| !isolated.contains(lane)).collect();
+        shares.push(share(own, (workers - index).div_ceil(count), false));
+    }
+    let apart = lanes.iter().copied().filter(|lane| isolated.contains(lane));
+    shares.push(share(apart.collect(), 1, true));
+    shares.retain(|share| !share.bundle.lanes.is_empty());
+    shares
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_cover_each_lane_once_within_the_default_limits() {
+        let apply = Apply {
+            workers: Workers::Auto { most: 8 },
+            ..Apply::default()
+        };
+        for (lane_count, members) in (2..=64).flat_map(|lanes| (1..=5).map(move |n| (lanes, n))) {
+            let layout = Layout {
+                leader_id: 1,
+                leader_seen: std::time::UNIX_EPOCH,
+                order: LaneOrder::Dependency,
+                lane_count,
+                has_new_lanes: false,
+                origins: 10,
+                max_connections: 100,
+            };
+            let (mut covered, mut origins) = (Vec::new(), 0);
+            for member in 0..members {
+                let own: Vec<u32> = (0..lane_count).filter(|n| n % members == member).collect();
+                let shares = divide(&apply, None, &layout, &own, &BTreeSet::new());
+                let workers: usize = shares.iter().map(|one| one.workers.most()).sum();
+                let memory: usize = shares.iter().map(|one| one.memory_bytes).sum();
+                assert!(workers <= 8 && memory <= apply.memory_bytes);
+                assert!(lane_count > 8 || shares.len() == own.len());
+                origins += workers;
+                covered.extend(shares.into_iter().flat_map(|one| one.bundle.lanes));
+            }
+            covered.sort_unstable();
+            assert_eq!(covered, Vec::from_iter(0..lane_count));
+            assert!(origins <= 10, "{lane_count} lanes, {members} members");
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Reads chunks from all partitions of the snapshot topic.
+//!
+//! Deleted and damaged records are skipped. The caller detects both in the same way: the reader
+//! has passed the copy's manifest, and chunks are still missing.
+
+use std::time::Duration;
+
+use rdkafka::consumer::Consumer;
+use rdkafka::{Message, Offset};
+use tokio::time::{Instant, timeout_at};
+use walbraid_schemas::snapshot::{Chunk, ChunkHeader, Joiner, Manifest, PieceKey};
+
+use super::clients::{self, REQUEST_TIMEOUT, Reader, check_read_error, partition_list};
+use super::topics::SideTopics;
+use crate::error::Error;
+
+const IDLE: Duration = Duration::from_millis(500);
+/// After this long without a record, the reader checks whether its offsets were deleted.
+const SILENCE: Duration = Duration::from_secs(3);
+
+/// The result of [`ChunkReader::next`].
+#[derive(Debug)]
+pub enum Fetched {
+    /// A wanted chunk.
+    Chunk(Chunk),
+    /// No wanted chunk has arrived for half a second.
+    Idle,
+}
+
+/// A reader of the snapshot topic.
+pub struct ChunkReader {
+    reader: Reader,
+    topic: String,
+    /// The next offset of each partition.
+    positions: Vec<i64>,
+    joiner: Joiner,
+    idle_at: Option<Instant>,
+    last_record: Instant,
+}
+
+impl ChunkReader {
+    /// Starts at `offsets`, which are indexed by partition.
+    pub async fn open(topics: &SideTopics, offsets: &[i64]) -> Result<Self, Error> {
+        let mut config = topics.reader_config();
+        config
+            .set("auto.offset.reset", "earliest")
+            .set("max.partition.fetch.bytes", "2097152")
+            .set("fetch.wait.max.ms", "100")
+            // Chunks have their own checksum.
+            .set("check.crcs", "false");
+        let start: Vec<_> = offsets.iter().copied().map(Offset::Offset).collect();
+        let reader = clients::read(&config, topics.snapshot(), &start)?;
+        reader.replicas(topics.snapshot()).await?;
+        Ok(Self {
+            reader,
+            topic: topics.snapshot().to_owned(),
+            positions: offsets.to_vec(),
+            joiner: Joiner::default(),
+            idle_at: None,
+            last_record: Instant::now(),
+        })
+    }
+
+    /// The next chunk that is `wanted`. Cancel-safe.
+    pub async fn next(&mut self, wanted: impl Fn(&ChunkHeader) -> bool) -> Result<Fetched, Error> {
+        self.joiner.retain(&wanted);
+        let idle_at = *self.idle_at.get_or_insert_with(|| Instant::now() + IDLE);
+        loop {
+            // Skipping other subscribers' chunks must not starve the runtime.
+            tokio::task::coop::consume_budget().await;
+            let record = match timeout_at(idle_at, self.reader.recv()).await {
+                Ok(Ok(record)) => record,
+                Ok(Err(error)) => {
+                    check_read_error(&error, &self.topic)?;
+                    continue;
+                }
+                Err(_) => break,
+            };
+            self.last_record = Instant::now();
+            let (partition, offset) = (record.partition(), record.offset());
+            if let Some(position) = self.positions.get_mut(partition as usize) {
+                *position = offset + 1;
+            }
+            let key = record.key().and_then(PieceKey::decode);
+            let Some(key) = key.filter(|key| wanted(&key.header)) else {
+                continue;
+            };
+            let value = record.payload().unwrap_or_default();
+            match self.joiner.push(key, value, partition, offset) {
+                Ok(Some(chunk)) => {
+                    self.idle_at = None;
+                    return Ok(Fetched::Chunk(chunk));
+                }
+                Ok(None) => {}
+                Err(error) => tracing::warn!("{error} in topic \"{}\"", self.topic),
+            }
+        }
+        if self.last_record.elapsed() > SILENCE {
+            self.last_record = Instant::now();
+            self.skip_deleted().await?;
+        }
+        self.idle_at = None;
+        Ok(Fetched::Idle)
+    }
+
+    /// Whether no further chunk of this manifest can arrive.
+    pub fn has_passed(&self, manifest: &Manifest) -> bool {
+        manifest.spans.iter().all(|span| {
+            let position = self.positions.get(span.partition as usize);
+            position.is_none_or(|position| *position >= span.end)
+        })
+    }
+
+    async fn skip_deleted(&mut self) -> Result<(), Error> {
+        let wanted = vec![Offset::Beginning; self.positions.len()];
+        let list = self.reader.call(&self.topic, move |reader, topic| {
+            reader.offsets_for_times(partition_list(topic, &wanted)?, REQUEST_TIMEOUT)
+        });
+        for element in list.await?.elements() {
+            if let Offset::Offset(first) = element.offset()
+                && let Some(position) = self.positions.get_mut(element.partition() as usize)
+            {
+                *position = first.max(*position);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,108 @@
+//! Creates the clients of the side topics, and keeps their blocking calls off the runtime.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use rdkafka::config::FromClientConfigAndContext;
+use rdkafka::consumer::{Consumer, StreamConsumer};
+use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
+use rdkafka::{ClientConfig, Offset, TopicPartitionList};
+use walbraid_schemas::{Stop, StopKind};
+
+pub(super) use crate::client::Client;
+use crate::client::{self, Handle, LastError};
+use crate::error::{Error, classify_call};
+
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl<T: Handle + FromClientConfigAndContext<LastError>> Client<T> {
+    pub(super) fn new(config: &ClientConfig) -> Result<Self, Error> {
+        let client = client::create::<_, T>(config, LastError::default());
+        Ok(client.map_err(|error| classify_call(&error, None))?.into())
+    }
+
+    /// Runs a blocking request about `topic`.
+    pub(super) async fn call<R: Send + 'static>(
+        &self,
+        topic: &str,
+        call: impl FnOnce(&T, &str) -> KafkaResult<R> + Send + 'static,
+    ) -> Result<R, Error> {
+        let (client, name) = (Arc::clone(self), topic.to_owned());
+        tokio::task::spawn_blocking(move || call(&client, &name))
+            .await
+            .map_err(|error| Stop::new(StopKind::Internal, format!("Kafka request: {error}")))?
+            .map_err(|error| classify(&error, topic))
+    }
+
+    /// The number of replicas of each partition.
+    pub(super) async fn replicas(&self, topic: &str) -> Result<Vec<usize>, Error> {
+        self.call(topic, |client, topic| {
+            let metadata = client
+                .handle()
+                .fetch_metadata(Some(topic), REQUEST_TIMEOUT)?;
+            let found = metadata.topics().iter().find(|one| one.name() == topic);
+            let found = found.ok_or(KafkaError::MetadataFetch(Code::UnknownTopic))?;
+            match found.error() {
+                Some(code) => Err(KafkaError::MetadataFetch(code.into())),
+                None => Ok(found
+                    .partitions()
+                    .iter()
+                    .map(|one| one.replicas().len())
+                    .collect()),
+            }
+        })
+        .await
+    }
+}
+
+/// A consumer that joins no group.
+pub(super) type Reader = Client<StreamConsumer<LastError>>;
+
+/// Starts reading `topic` at one offset per partition.
+pub(super) fn read(
+    config: &ClientConfig,
+    topic: &str,
+    offsets: &[Offset],
+) -> Result<Reader, Error> {
+    let reader = Reader::new(config)?;
+    partition_list(topic, offsets)
+        .and_then(|list| reader.assign(&list))
+        .map_err(|error| classify(&error, topic))?;
+    Ok(reader)
+}
+
+pub(super) fn partition_list(topic: &str, offsets: &[Offset]) -> KafkaResult<TopicPartitionList> {
+    let mut list = TopicPartitionList::new();
+    for (partition, offset) in (0..).zip(offsets) {
+        list.add_partition_offset(topic, partition, *offset)?;
+    }
+    Ok(list)
+}
+
+/// Fails unless the reader recovers from this error by itself.
+pub(super) fn check_read_error(error: &KafkaError, topic: &str) -> Result<(), Error> {
+    let classified = classify(error, topic).retrying_login();
+    match error.rdkafka_error_code() {
+        // librdkafka looks up the group's coordinator although it never joins.
+        Some(Code::GroupAuthorizationFailed) => Ok(()),
+        Some(Code::AutoOffsetReset | Code::Fatal) => Err(classified),
+        _ if classified.is_temporary => Ok(()),
+        _ => Err(classified),
+    }
+}
+
+/// Classifies an error, with the hints that apply to a side topic.
+pub(super) fn classify(error: &KafkaError, topic: &str) -> Error {
+    let mut error = classify_call(error, Some(topic));
+    let hint = match error.stop.kind {
+        StopKind::KafkaAuthorization => {
+            "For table copies, the producer and the consumer need READ and WRITE on the control \
+             topic. On the snapshot topic, the producer needs WRITE and DELETE and the consumer \
+             needs READ. Creating the two topics needs CREATE."
+        }
+        StopKind::TopicMissing => "Run \"walbraid resync\" for the table to create it.",
+        _ => return error,
+    };
+    error.stop.hint = Some(hint.to_owned());
+    error
+}

@@ -1,0 +1,130 @@
+//! Follows the control topic and writes to it. Only partition 0 is used.
+
+use std::ops::Range;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
+use rdkafka::{Message as _, Offset};
+use walbraid_schemas::Incarnation;
+use walbraid_schemas::snapshot::{Ledger, Message};
+
+use super::clients::{self, Reader, check_read_error, classify};
+use super::topics::SideTopics;
+use super::writer::Writer;
+use crate::error::Error;
+
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A connection to the control topic, with the ledger of one incarnation.
+pub struct Control {
+    reader: Reader,
+    writer: Writer,
+    topic: String,
+    key: String,
+    ledger: Ledger,
+    next_offset: i64,
+    is_used: bool,
+}
+
+impl Control {
+    /// Connects and reads the topic to its end.
+    pub async fn open(topics: &SideTopics, incarnation: Incarnation) -> Result<Self, Error> {
+        let writer = Writer::for_control(topics)?;
+        let offsets = writer.offsets().await?.swap_remove(0);
+        let start = [Offset::Offset(offsets.start)];
+        let mut control = Self {
+            reader: clients::read(&topics.reader_config(), topics.control(), &start)?,
+            writer,
+            topic: topics.control().to_owned(),
+            key: Message::key(incarnation),
+            ledger: Ledger::default(),
+            next_offset: offsets.start,
+            is_used: false,
+        };
+        control.read_to(offsets.end).await?;
+        Ok(control)
+    }
+
+    /// The open requests, as far as the topic has been read.
+    pub fn ledger(&self) -> &Ledger {
+        &self.ledger
+    }
+
+    /// Whether this incarnation has written a message. If not, the side topics may belong to
+    /// another application that happens to use their names.
+    pub fn is_used(&self) -> bool {
+        self.is_used
+    }
+
+    /// The offsets that each partition of the snapshot topic holds.
+    pub async fn snapshot_offsets(&self, topics: &SideTopics) -> Result<Vec<Range<i64>>, Error> {
+        self.writer.offsets_of(topics.snapshot()).await
+    }
+
+    /// Reads the topic to its current end.
+    pub async fn catch_up(&mut self) -> Result<(), Error> {
+        let offsets = self.writer.offsets().await?.swap_remove(0);
+        self.read_to(offsets.end).await
+    }
+
+    /// Waits for a record, then also reads those that have already been fetched. Cancel-safe.
+    pub async fn changed(&mut self) -> Result<(), Error> {
+        self.read_one().await?;
+        let mut context = Context::from_waker(Waker::noop());
+        while let Poll::Ready(result) = pin!(self.read_one()).poll(&mut context) {
+            result?;
+        }
+        Ok(())
+    }
+
+    /// Writes messages in order. On return they are acknowledged and part of the ledger.
+    pub async fn send(&mut self, messages: &[Message]) -> Result<(), Error> {
+        // Encoding them first lets the messages share a batch.
+        let values: Vec<_> = messages.iter().map(Message::encode).collect();
+        let mut receipts = Vec::new();
+        for value in values {
+            receipts.push(self.writer.send(0, self.key.as_bytes(), &value).await?);
+        }
+        let mut end = self.next_offset;
+        for receipt in receipts {
+            let (_, offset) = receipt.acknowledged().await?;
+            if offset < self.next_offset {
+                // The topic has been recreated.
+                return Err(self.error(Code::OffsetOutOfRange));
+            }
+            end = offset + 1;
+        }
+        self.read_to(end).await
+    }
+
+    async fn read_to(&mut self, end: i64) -> Result<(), Error> {
+        while self.next_offset < end {
+            let read = tokio::time::timeout(READ_TIMEOUT, self.read_one()).await;
+            read.map_err(|_| self.error(Code::OperationTimedOut))??;
+        }
+        Ok(())
+    }
+
+    async fn read_one(&mut self) -> Result<(), Error> {
+        let record = loop {
+            match self.reader.recv().await {
+                Ok(record) => break record,
+                Err(error) => check_read_error(&error, &self.topic)?,
+            }
+        };
+        self.next_offset = record.offset() + 1;
+        if record.key() == Some(self.key.as_bytes())
+            && let Some(message) = record.payload().and_then(Message::decode)
+        {
+            self.is_used = true;
+            self.ledger.apply(message);
+        }
+        Ok(())
+    }
+
+    fn error(&self, code: Code) -> Error {
+        classify(&KafkaError::MessageConsumption(code), &self.topic)
+    }
+}

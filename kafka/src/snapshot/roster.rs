@@ -1,0 +1,165 @@
+//! The topic `<topic>.subscribers`, which lists the subscribers that share a slot and a topic.
+//!
+//! It is created when the second subscriber joins, and only administrative commands use it. Each
+//! record is one [`Subscriber`] as JSON, keyed by its id; the last record of an id counts. Consumer
+//! group offsets cannot serve as this list, because they expire.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use rdkafka::admin::{NewTopic, TopicReplication};
+use rdkafka::consumer::Consumer;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
+use rdkafka::{Message, Offset};
+use serde::{Deserialize, Serialize};
+
+use super::clients::{self, Client, REQUEST_TIMEOUT, check_read_error, partition_list};
+use super::topics::{Admin, SideTopics, options, until_propagated, visible};
+use super::writer::Writer;
+use crate::client::Probe;
+use crate::error::{Error, classify_call};
+
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A present or former subscriber.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[non_exhaustive]
+pub struct Subscriber {
+    /// Identifies it for as long as it is set up.
+    pub id: String,
+    /// Its consumer group, if known.
+    pub group: Option<String>,
+    /// The stream name under which the producer writes the topic.
+    pub producer_stream: String,
+    /// Whether it was torn down.
+    pub has_left: bool,
+    /// Whether its setup created the main topic.
+    pub created_topic: bool,
+}
+
+/// Reads and writes the list.
+pub struct Roster {
+    topics: SideTopics,
+    main: String,
+    name: String,
+}
+
+impl Roster {
+    /// The list for `topic`, reached with the user's librdkafka `properties`.
+    pub fn new(topic: &str, properties: &BTreeMap<String, String>) -> Self {
+        Self {
+            topics: SideTopics::new(topic, properties),
+            main: topic.to_owned(),
+            name: format!("{topic}.subscribers"),
+        }
+    }
+
+    /// The name of the topic that holds the list.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// All subscribers; none if the topic does not exist or the ACLs hide it.
+    pub async fn read(&self) -> Result<Vec<Subscriber>, Error> {
+        if !visible(
+            Admin::new(&self.topics.config())?
+                .replicas(&self.name)
+                .await,
+        )? {
+            return Ok(Vec::new());
+        }
+        let mut config = self.topics.reader_config();
+        config
+            .set("enable.partition.eof", "true")
+            .set("fetch.wait.max.ms", "10");
+        let reader = clients::read(&config, &self.name, &[Offset::Beginning])?;
+        let mut latest = BTreeMap::new();
+        let deadline = tokio::time::Instant::now() + READ_TIMEOUT;
+        loop {
+            match tokio::time::timeout_at(deadline, reader.recv()).await {
+                Ok(Ok(record)) => {
+                    let value = record.payload().unwrap_or_default();
+                    if let Ok(subscriber) = serde_json::from_slice::<Subscriber>(value) {
+                        latest.insert(subscriber.id.clone(), subscriber);
+                    }
+                }
+                Ok(Err(KafkaError::PartitionEOF(_))) => return Ok(latest.into_values().collect()),
+                Ok(Err(error)) => {
+                    check_read_error(&error, &self.name).map_err(|_| self.error(&error))?;
+                }
+                Err(_) => {
+                    let late = KafkaError::MessageConsumption(Code::OperationTimedOut);
+                    return Err(self.error(&late));
+                }
+            }
+        }
+    }
+
+    /// Adds or replaces subscribers, and creates the topic if it is missing.
+    pub async fn write(&self, subscribers: &[Subscriber]) -> Result<(), Error> {
+        self.create().await?;
+        let writer = Writer::for_topic(&self.topics, &self.name)?;
+        for subscriber in subscribers {
+            let value = serde_json::json!(subscriber).to_string();
+            let receipt = writer
+                .send(0, subscriber.id.as_bytes(), value.as_bytes())
+                .await?;
+            receipt.acknowledged().await?;
+        }
+        Ok(())
+    }
+
+    async fn create(&self) -> Result<(), Error> {
+        let admin = Admin::new(&self.topics.config())?;
+        if visible(admin.replicas(&self.name).await)? {
+            return Ok(());
+        }
+        let replicas = admin.replicas(&self.main).await?.into_iter().min();
+        let replicas = TopicReplication::Fixed(replicas.map_or(-1, |count| count as i32));
+        let topic = NewTopic::new(&self.name, 1, replicas).set("cleanup.policy", "compact");
+        let results = admin.create_topics([&topic], &options()).await;
+        match results.map_err(|error| self.error(&error))?.pop() {
+            Some(Err((_, code))) if code != Code::TopicAlreadyExists => {
+                Err(self.error(&KafkaError::AdminOp(code)))
+            }
+            _ => until_propagated(&admin, &self.name, true).await,
+        }
+    }
+
+    /// Deletes the topic.
+    pub async fn delete(&self) -> Result<(), Error> {
+        let admin = Admin::new(&self.topics.config())?;
+        let results = admin.delete_topics(&[self.name()], &options()).await;
+        match results.map_err(|error| self.error(&error))?.pop() {
+            Some(Err((_, code))) if code != Code::UnknownTopicOrPartition => {
+                Err(self.error(&KafkaError::AdminOp(code)))
+            }
+            _ => until_propagated(&admin, &self.name, false).await,
+        }
+    }
+
+    /// Whether a consumer group has members, or a committed offset in the main topic.
+    pub async fn is_group_used(&self, group: &str) -> Result<bool, Error> {
+        let probe = Client::<Probe>::new(self.topics.config().set("group.id", group))?;
+        let group = group.to_owned();
+        probe
+            .call(&self.main, move |probe, topic| {
+                let first = partition_list(topic, &[Offset::Invalid])?;
+                let committed = probe.committed_offsets(first, READ_TIMEOUT)?;
+                let has_offset = committed
+                    .elements()
+                    .iter()
+                    .any(|one| one.offset() != Offset::Invalid);
+                // Listing groups can need a cluster privilege, and the offset usually suffices.
+                let groups = probe.fetch_group_list(Some(&group), REQUEST_TIMEOUT);
+                Ok(has_offset
+                    || groups
+                        .is_ok_and(|list| list.groups().iter().any(|one| one.state() == "Stable")))
+            })
+            .await
+    }
+
+    fn error(&self, error: &KafkaError) -> Error {
+        classify_call(error, Some(&self.name))
+    }
+}

@@ -1,0 +1,246 @@
+//! Names, creates and deletes the side topics of a stream.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
+use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
+use rdkafka::{ClientConfig, Offset};
+use walbraid_schemas::{SnapshotSettings, StopKind};
+
+use super::clients::{Client, REQUEST_TIMEOUT, classify, partition_list};
+use super::writer::Writer;
+use crate::client::{self, LastError, Probe};
+use crate::error::Error;
+
+/// Kafka frees disk space by whole segments, which have 1 GB by default.
+const SEGMENT_BYTES: &str = "134217728";
+const MESSAGE_BYTES_MAX: &str = "1048588";
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(30);
+const PROPAGATION_POLL: Duration = Duration::from_millis(25);
+
+/// Properties that are tuned for the main topic, by prefix.
+const IGNORED_PROPERTIES: [&str; 12] = [
+    "group.",
+    "fetch.",
+    "queued.",
+    "queue.",
+    "max.partition.",
+    "max.in.flight",
+    "linger.",
+    "delivery.",
+    "enable.gapless.",
+    "enable.partition.eof",
+    "receive.message.",
+    "statistics.",
+];
+
+pub(super) type Admin = Client<AdminClient<LastError>>;
+
+/// The control topic and the snapshot topic that belong to a main topic.
+#[derive(Clone)]
+pub struct SideTopics {
+    main: String,
+    control: String,
+    snapshot: String,
+    config: ClientConfig,
+}
+
+impl std::fmt::Debug for SideTopics {
+    /// Leaves out the properties, which can hold secrets.
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "SideTopics({})", self.main)
+    }
+}
+
+impl SideTopics {
+    /// The side topics of `topic`, reached with the user's librdkafka `properties`.
+    pub fn new(topic: &str, properties: &BTreeMap<String, String>) -> Self {
+        let mut properties = properties.clone();
+        properties.retain(|name, _| !IGNORED_PROPERTIES.iter().any(|one| name.starts_with(one)));
+        let mut config = ClientConfig::new();
+        client::configure(&mut config, "walbraid-snapshot", &properties);
+        Self {
+            main: topic.to_owned(),
+            control: format!("{topic}.control"),
+            snapshot: format!("{topic}.snapshot"),
+            config,
+        }
+    }
+
+    /// The name of the control topic.
+    pub fn control(&self) -> &str {
+        &self.control
+    }
+
+    /// The name of the snapshot topic.
+    pub fn snapshot(&self) -> &str {
+        &self.snapshot
+    }
+
+    pub(super) fn config(&self) -> ClientConfig {
+        self.config.clone()
+    }
+
+    pub(super) fn reader_config(&self) -> ClientConfig {
+        let mut config = self.config();
+        client::configure_reading(&mut config, &format!("walbraid-snapshot-{}", self.main));
+        config
+            .set("isolation.level", "read_uncommitted")
+            .set("message.max.bytes", MESSAGE_BYTES_MAX)
+            .set("queued.max.messages.kbytes", "8192")
+            .set("fetch.max.bytes", "8388608")
+            .set("fetch.queue.backoff.ms", "10")
+            .set("fetch.error.backoff.ms", "100");
+        config
+    }
+
+    /// Whether both topics exist and are visible under the ACLs.
+    pub async fn exist(&self) -> Result<bool, Error> {
+        visible(self.watch()?.check().await)
+    }
+
+    /// A client for repeated checks.
+    pub fn watch(&self) -> Result<TopicWatch, Error> {
+        Ok(TopicWatch {
+            probe: Client::new(&self.config)?,
+            topics: self.clone(),
+        })
+    }
+
+    /// Creates the missing topics with the main topic's replication factor, and returns whether
+    /// there were any. Control messages are small and never expire.
+    pub async fn create(&self, settings: &SnapshotSettings) -> Result<bool, Error> {
+        let admin = Admin::new(&self.config)?;
+        let mut has_created = false;
+        for (name, partitions, retention_ms) in [
+            (&self.snapshot, settings.partitions, settings.retention_ms),
+            (&self.control, 1, -1),
+        ] {
+            if visible(admin.replicas(name).await)? {
+                continue;
+            }
+            let replicas = admin.replicas(&self.main).await.unwrap_or_default();
+            let replicas = replicas.into_iter().min().map_or(-1, |count| count as i32);
+            let retention_ms = retention_ms.to_string();
+            let topic = NewTopic::new(name, partitions, TopicReplication::Fixed(replicas))
+                .set("cleanup.policy", "delete")
+                .set("retention.ms", &retention_ms)
+                .set("retention.bytes", "-1")
+                .set("segment.bytes", SEGMENT_BYTES)
+                .set("max.message.bytes", MESSAGE_BYTES_MAX);
+            let results = admin.create_topics([&topic], &options()).await;
+            match results.map_err(|error| classify(&error, name))?.pop() {
+                Some(Err((_, Code::TopicAlreadyExists))) => {}
+                Some(Err((_, code))) => return Err(classify(&KafkaError::AdminOp(code), name)),
+                _ => has_created = true,
+            }
+            until_propagated(&admin, name, true).await?;
+        }
+        Ok(has_created)
+    }
+
+    /// Deletes the topics that exist and are visible, and returns whether there were any.
+    pub async fn delete(&self) -> Result<bool, Error> {
+        let admin = Admin::new(&self.config)?;
+        let mut has_deleted = false;
+        for name in [self.control(), self.snapshot()] {
+            if !visible(admin.replicas(name).await)? {
+                continue;
+            }
+            let results = admin.delete_topics(&[name], &options()).await;
+            match results.map_err(|error| classify(&error, name))?.pop() {
+                Some(Err((_, Code::UnknownTopicOrPartition))) => {}
+                Some(Err((_, code))) => return Err(classify(&KafkaError::AdminOp(code), name)),
+                _ => has_deleted = true,
+            }
+            until_propagated(&admin, name, false).await?;
+        }
+        Ok(has_deleted)
+    }
+
+    /// Deletes the snapshot topic's records before `offsets`, which are indexed by partition.
+    pub async fn delete_chunks(&self, offsets: &[i64]) -> Result<(), Error> {
+        let offsets: Vec<_> = offsets.iter().copied().map(Offset::Offset).collect();
+        delete_records(&Admin::new(&self.config)?, &self.snapshot, &offsets).await
+    }
+
+    /// Deletes all records of the main topic, for a new incarnation. Its settings remain.
+    pub async fn empty_main_topic(&self) -> Result<(), Error> {
+        let held = Writer::for_control(self)?.offsets_of(&self.main).await?;
+        if held.iter().all(|range| range.is_empty()) {
+            return Ok(());
+        }
+        let (admin, ends) = (Admin::new(&self.config)?, vec![Offset::End; held.len()]);
+        delete_records(&admin, &self.main, &ends)
+            .await
+            .map_err(|mut error| {
+                if !error.is_temporary {
+                    let hint = "Grant the Kafka user DELETE on the topic, or have it recreated.";
+                    error.stop.hint = Some(hint.to_owned());
+                }
+                error
+            })
+    }
+}
+
+async fn delete_records(admin: &Admin, topic: &str, before: &[Offset]) -> Result<(), Error> {
+    let failed = |error| classify(&error, topic);
+    let list = partition_list(topic, before).map_err(failed)?;
+    let results = admin
+        .delete_records(&list, &options())
+        .await
+        .map_err(failed)?;
+    results
+        .elements()
+        .iter()
+        .try_for_each(|one| one.error())
+        .map_err(failed)
+}
+
+/// Checks for the side topics over one connection.
+pub struct TopicWatch {
+    probe: Client<Probe>,
+    topics: SideTopics,
+}
+
+impl TopicWatch {
+    /// Succeeds if both topics exist.
+    pub async fn check(&self) -> Result<(), Error> {
+        // Events accumulate in a client that is never polled.
+        while self.probe.poll(Duration::ZERO).is_some() {}
+        self.probe.replicas(&self.topics.control).await?;
+        self.probe.replicas(&self.topics.snapshot).await.map(drop)
+    }
+}
+
+pub(super) fn options() -> AdminOptions {
+    AdminOptions::new().operation_timeout(Some(REQUEST_TIMEOUT))
+}
+
+/// `Usage` is an invalid name: the main topic's name can be too long for a suffix.
+pub(super) fn visible<T>(response: Result<T, Error>) -> Result<bool, Error> {
+    use StopKind::{KafkaAuthorization, TopicMissing, Usage};
+    match response {
+        Ok(_) => Ok(true),
+        Err(error) => match error.stop.kind {
+            TopicMissing | KafkaAuthorization | Usage => Ok(false),
+            _ => Err(error),
+        },
+    }
+}
+
+pub(super) async fn until_propagated(
+    admin: &Admin,
+    topic: &str,
+    exists: bool,
+) -> Result<(), Error> {
+    let deadline = Instant::now() + PROPAGATION_TIMEOUT;
+    loop {
+        match visible(admin.replicas(topic).await) {
+            Ok(found) if found == exists => return Ok(()),
+            response if Instant::now() > deadline => return response.map(drop),
+            _ => tokio::time::sleep(PROPAGATION_POLL).await,
+        }
+    }
+}

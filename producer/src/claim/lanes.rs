@@ -1,0 +1,209 @@
+//! Claims all lanes of a stream.
+//!
+//! Each lane gets a claim record and then a heartbeat under it, after which every reader drops what
+//! earlier producers still write. If another producer's record arrives in any lane between the
+//! survey and that heartbeat, the plan may be outdated, and the attempt fails before it has written
+//! a link. Of two producers that claim at once, at least one therefore starts again.
+//!
+//! Added lanes are opened last. By then the existing lanes show the new layout, so a successor of a
+//! crashed producer starts the added lanes at the same LSN.
+
+use walbraid_schemas::envelope::{NO_CLAIM, Version};
+use walbraid_schemas::lanes::Layout;
+use walbraid_schemas::{Body, Claim, Envelope, Heartbeat, Stop, StopKind, chain, fingerprint};
+
+use crate::claim::plan::{self, Plan};
+use crate::claim::session::Session;
+use crate::claim::slot_position::{Location, SlotPosition};
+use crate::claim::steps::{Claimed, Placed, Preflight, Steps};
+use crate::error::Failure;
+use crate::log::publish::Writer;
+use crate::log::reader::LaneReader;
+use crate::log::record::{self, Addressed, Opened, Terms};
+use crate::metrics::{Cause, State};
+
+impl Steps<'_> {
+    /// Like [`Steps::claim`], for all lanes of the plan.
+    pub(crate) async fn claim_lanes(
+        &self,
+        preflight: &Preflight,
+        session: &Session,
+        mut plan: Plan,
+        claimed: &mut Option<Claimed>,
+    ) -> Result<Placed, Failure> {
+        self.metrics.set_state(State::Claiming);
+        let topic = &self.config.kafka.topic;
+        let mut terms = self.terms(preflight, session);
+        let layout = self.layout(preflight, session, &plan, &mut terms).await?;
+        // A crash of the publisher can move the slot back to WAL that had another layout.
+        let confirmed = session.confirmed.max(layout.since_lsn);
+        let position = SlotPosition {
+            config: self.config,
+            system_identifier: &session.system_identifier,
+            confirmed,
+            timelines: &session.timelines,
+        };
+        let (reader, before) = (&preflight.reader, &preflight.before);
+        let resume = self.options.resume.as_ref();
+        let locating = position.locate_lanes(reader, before, resume, &mut plan.survey, plan.layout);
+        let mut locations = locating.await?;
+        locations.resize(plan.lanes as usize, None);
+        let mut claim = self.claimant(preflight, session).claim(rand::random());
+        claim.confirmed_lsn = confirmed;
+        let mut opening = Opening {
+            terms: &terms,
+            plan: &plan,
+            reader,
+            writer: self.writer(&preflight.topic)?,
+            claim,
+            lanes: Vec::new(),
+        };
+        let opened = opening.all(&locations).await;
+        let Opening { writer, lanes, .. } = opening;
+        if let Err(failure) = opened {
+            writer.close().await;
+            return Err(failure);
+        }
+        *claimed = lanes.first().map(|first| Claimed {
+            number: first.claim_number,
+            terms: terms.clone(),
+        });
+        let (count, slot) = (plan.lanes, &self.config.publisher.slot);
+        match plan.is_draining {
+            true => tracing::info!(
+                "keeping the previous lanes and routing of topic \"{topic}\" up to {}",
+                session.timelines.wal_end
+            ),
+            false => tracing::info!(
+                "claimed {count} lanes of topic \"{topic}\"; slot \"{slot}\" is at {confirmed}"
+            ),
+        }
+        Ok(Placed {
+            terms,
+            writer,
+            lanes,
+            confirmed,
+            horizon: plan.closed_at.unwrap_or(session.timelines.wal_end),
+        })
+    }
+
+    /// Keeps or replaces the layout, and enters it into `terms`.
+    async fn layout(
+        &self,
+        preflight: &Preflight,
+        session: &Session,
+        plan: &Plan,
+        terms: &mut Terms,
+    ) -> Result<Layout, Failure> {
+        if plan.lanes == 1 {
+            return Ok(plan.layout);
+        }
+        let (options, rules) = (terms.life.options_hash, plan.rules.fingerprint());
+        let hash = fingerprint::of(&format!("{options};{rules};{}", plan.lanes));
+        let layout = match plan.closed_at {
+            _ if plan.options_hash == Some(hash) => plan.layout,
+            Some(lsn) => plan
+                .layout
+                .next(plan.lanes, &plan.rules, lsn.max(session.confirmed)),
+            None => return Err(plan::cannot_change(&terms.topic).into()),
+        };
+        terms.life.options_hash = hash;
+        terms.layout = Some(layout);
+        terms.envelope_schema_id = preflight.registry.envelope_of(Version::V2).await?;
+        Ok(layout)
+    }
+}
+
+/// The lanes while their first records are written.
+struct Opening<'a> {
+    terms: &'a Terms,
+    plan: &'a Plan,
+    reader: &'a LaneReader,
+    writer: Writer,
+    claim: Claim,
+    lanes: Vec<Opened>,
+}
+
+impl Opening<'_> {
+    /// Opens every lane. One without a location has no start heartbeat yet.
+    async fn all(&mut self, locations: &[Option<Location>]) -> Result<(), Failure> {
+        let confirmed = self.claim.confirmed_lsn;
+        let (mut existing, mut added) = (Vec::new(), Vec::new());
+        for ((lane, location), window) in (0..).zip(locations).zip(&self.plan.survey.windows) {
+            self.lanes.push(Opened {
+                last_offset: window.offsets.end - 1,
+                claim_number: location.map_or(NO_CLAIM, |one| one.highest_claim),
+                seq: 1,
+                previous_end_lsn: location.map_or(confirmed, |one| one.previous_end_lsn),
+            });
+            match location {
+                Some(_) => existing.push(lane),
+                None => added.push(lane),
+            }
+        }
+        self.open(&existing).await?;
+        let start = |lane: &u32| record::start(self.terms, *lane, confirmed, false);
+        let starts = added.iter().map(start).collect();
+        self.append(starts).await?;
+        self.open(&added).await
+    }
+
+    async fn open(&mut self, lanes: &[u32]) -> Result<(), Failure> {
+        let terms = self.terms;
+        let claim = record::plain(terms, NO_CLAIM, Body::Claim(self.claim.clone()));
+        let mut claims: Vec<_> = lanes
+            .iter()
+            .map(|lane| terms.address(*lane, claim.clone()))
+            .collect();
+        for info in claims.iter_mut().filter_map(|claim| claim.info.as_mut()) {
+            info.rules = Some(Box::new(self.plan.rules.clone()));
+        }
+        self.append(claims).await?;
+        let mut heartbeats = Vec::new();
+        for &lane in lanes {
+            let opened = &mut self.lanes[lane as usize];
+            opened.claim_number = chain::claim_number(opened.last_offset, opened.claim_number);
+            let heartbeat = Envelope {
+                seq: opened.seq,
+                end_lsn: self.claim.confirmed_lsn,
+                previous_end_lsn: opened.previous_end_lsn,
+                ..record::plain(terms, opened.claim_number, Body::Heartbeat(Heartbeat {}))
+            };
+            heartbeats.push(terms.address(lane, heartbeat));
+        }
+        self.append(heartbeats).await
+    }
+
+    /// Writes one record per lane, and fails if another producer has written since the last one.
+    async fn append(&mut self, records: Vec<Addressed>) -> Result<(), Failure> {
+        let offsets = record::write_all(self.terms, &mut self.writer, &records, true).await?;
+        let mut gaps = Vec::new();
+        for (record, offset) in records.iter().zip(offsets) {
+            let last = &mut self.lanes[record.lane as usize].last_offset;
+            let offset = offset
+                .filter(|offset| *offset > *last)
+                .ok_or_else(contended)?;
+            gaps.push((record.lane, std::mem::replace(last, offset) + 1..offset));
+        }
+        let between = self.reader.skim(&gaps).await?.into_values().flatten();
+        let is_contended = between.map(|one| one.found.envelope).any(|other| {
+            other.incarnation == self.terms.life.incarnation
+                && !matches!(other.body, Body::Notice(_))
+        });
+        match is_contended {
+            true => Err(contended()),
+            false => Ok(()),
+        }
+    }
+}
+
+/// The lanes changed while they were being claimed.
+pub(crate) fn contended() -> Failure {
+    Failure::Transient {
+        cause: Cause::Claim,
+        stop: Stop::new(
+            StopKind::SlotInUse,
+            "a lane was claimed by another producer",
+        ),
+    }
+}

@@ -1,0 +1,134 @@
+//! Adds partitions to a stream, and tells a running producer to use them.
+//!
+//! The request is a claim record in the last new partition, with the new lane count. Nothing is
+//! written under that claim, so readers ignore it. Partitions without a request stay unused.
+
+use std::time::Duration;
+
+use walbraid_schemas::envelope::{NO_CLAIM, Version};
+use walbraid_schemas::lanes::Layout;
+use walbraid_schemas::{Body, Claim, Incarnation, Lsn, Stop};
+
+use crate::config::{Config, Kafka, Options};
+use crate::error::{self, Failure};
+use crate::log::publish::Writer;
+use crate::log::reader::LaneReader;
+use crate::log::record::{self, Life, Terms};
+use crate::log::registry::SchemaRegistry;
+use crate::log::survey::Survey;
+use crate::log::{properties, topic};
+
+/// How often a running producer looks for a request.
+const POLL: Duration = Duration::from_secs(2);
+
+/// Raises the stream's lane count to `kafka.partitions`, creating partitions as needed. The
+/// producer switches to them within seconds, or at its next start. Returns false if there was
+/// nothing to do, or if the topic has no record of the incarnation.
+pub async fn add_lanes(
+    config: &Config,
+    options: &Options,
+    incarnation: Incarnation,
+) -> Result<bool, Stop> {
+    if config.kafka.partitions < 2 || topic::find(&config.kafka).await?.is_none() {
+        return Ok(false);
+    }
+    let registry = SchemaRegistry::new(config, &options.registry)?;
+    let reader = LaneReader::new(&config.kafka).map_err(error::once)?;
+    let added = async {
+        let mut survey = Survey::new(incarnation);
+        survey.refresh(&reader).await?;
+        match survey.newest(0) {
+            Some(_) => request(config, &registry, &survey).await,
+            None => Ok(false),
+        }
+    };
+    let added = added.await;
+    reader.close().await;
+    added.map_err(error::once)
+}
+
+/// Creates the partitions and writes the request, unless the survey shows both.
+pub(crate) async fn request(
+    config: &Config,
+    registry: &SchemaRegistry,
+    survey: &Survey,
+) -> Result<bool, Failure> {
+    let Config { kafka, limits, .. } = config;
+    let lanes = kafka.partitions.unsigned_abs();
+    if lanes <= survey.requested().max(survey.lanes(&kafka.topic)?) {
+        return Ok(false);
+    }
+    let life = Life {
+        incarnation: survey.incarnation,
+        timeline: 0,
+        options_hash: 0,
+    };
+    let mut terms = Terms::new(config, life, registry.envelope_of(Version::V2).await?);
+    terms.layout = Some(Layout::first(lanes, Lsn::INVALID));
+    if survey.partitions() < lanes {
+        topic::add_partitions(kafka).await?;
+    }
+    let claim = Claim {
+        generation: 0,
+        id: rand::random(),
+        confirmed_lsn: Lsn::INVALID,
+        system_identifier: String::new(),
+        database: String::new(),
+        slot: config.publisher.slot.clone(),
+        publications: Vec::new(),
+        protocol: 0,
+        writer: "request for more lanes".to_owned(),
+        two_phase_lsn: Lsn::INVALID,
+    };
+    let request = terms.address(
+        lanes - 1,
+        record::plain(&terms, NO_CLAIM, Body::Claim(claim)),
+    );
+    let client = properties::producer(kafka, limits, properties::RECORD_BYTES_DEFAULT)?;
+    let mut writer = Writer::new(&client, &kafka.topic, 0)
+        .map_err(|error| error::kafka_call(&error, &kafka.topic))?;
+    let written = record::write_all(&terms, &mut writer, &[request], true).await;
+    writer.close().await;
+    written.map(|_| true)
+}
+
+/// Returns when more than `lanes` lanes have been requested. Errors only delay that.
+pub(crate) async fn until_requested(
+    kafka: &Kafka,
+    shared: &LaneReader,
+    incarnation: Incarnation,
+    lanes: u32,
+) {
+    // Reading needs its own client: a failed request discards what the shared one has fetched.
+    let mut own = None;
+    let mut seen = Vec::new();
+    loop {
+        tokio::time::sleep(POLL).await;
+        let check = async {
+            let partitions = shared.partitions_within(POLL).await?;
+            if partitions <= lanes {
+                return Ok(false);
+            }
+            let reader = match &mut own {
+                Some(reader) => reader,
+                None => own.insert(LaneReader::new(kafka)?.within(POLL)),
+            };
+            let mut ends = Vec::new();
+            for lane in lanes..partitions.min(walbraid_schemas::lanes::LANES_MAX) {
+                ends.push(reader.for_lane(lane, None).offsets().await?.end);
+            }
+            if ends == seen {
+                return Ok(false);
+            }
+            let mut survey = Survey::new(incarnation);
+            survey.refresh(reader).await?;
+            seen = ends;
+            Ok::<_, Failure>(survey.requested() > lanes)
+        };
+        match check.await {
+            Ok(true) => return,
+            Ok(false) => {}
+            Err(failure) => tracing::debug!("could not look for added partitions: {failure:?}"),
+        }
+    }
+}

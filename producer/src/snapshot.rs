@@ -1,0 +1,88 @@
+//! The copier: answers subscribers' requests for table copies, beside streaming.
+//!
+//! `service` follows the control topic and groups open requests into rounds. A `round` takes one
+//! snapshot (`export`), describes its tables (`plan`) and has each `reader` pass COPY output to
+//! Kafka. No state survives a restart: a request without a manifest is copied again under a new id.
+//! An error in here never stops the stream.
+
+mod export;
+mod plan;
+mod reader;
+mod round;
+mod service;
+mod setback;
+mod statement;
+mod throttle;
+
+use std::sync::Arc;
+
+use tokio::task::JoinSet;
+use walbraid_kafka::snapshot::{SideTopics, VALUE_BYTES_MAX};
+use walbraid_schemas::Incarnation;
+
+use self::throttle::Throttle;
+use crate::claim::session::Session;
+use crate::claim::steps::{Preflight, Steps};
+use crate::config::Publisher;
+use crate::metrics::Metrics;
+
+/// The WAL history that the stream reads. A snapshot's LSN has no meaning in any other.
+#[derive(Clone, PartialEq)]
+struct History {
+    incarnation: Incarnation,
+    system_identifier: String,
+    timeline: u32,
+}
+
+/// What all parts of the copier share.
+struct Context {
+    history: History,
+    publisher: Publisher,
+    topics: SideTopics,
+    workers: usize,
+    value_bytes_max: usize,
+    throttle: Throttle,
+    metrics: Metrics,
+}
+
+/// Owns the copier's task. Dropping it abandons the running copies.
+#[derive(Default)]
+pub(crate) struct Copier(Option<(History, JoinSet<()>)>);
+
+impl Copier {
+    /// Serves requests after a claim. Running copies continue unless the history has changed.
+    pub(crate) fn serving(
+        self,
+        steps: &Steps<'_>,
+        preflight: &Preflight,
+        session: &Session,
+    ) -> Self {
+        let history = History {
+            incarnation: preflight.before.incarnation,
+            system_identifier: session.system_identifier.clone(),
+            timeline: session.timelines.current,
+        };
+        if self
+            .0
+            .as_ref()
+            .is_some_and(|(served, _)| *served == history)
+        {
+            return self;
+        }
+        let (config, settings) = (steps.config, &steps.options.snapshot);
+        let mut task = JoinSet::new();
+        task.spawn(service::run(Arc::new(Context {
+            history: history.clone(),
+            publisher: config.publisher.clone(),
+            topics: SideTopics::new(&config.kafka.topic, &config.kafka.properties),
+            workers: settings.workers.max(1),
+            value_bytes_max: preflight
+                .topic
+                .record_bytes_max(&config.limits)
+                .min(VALUE_BYTES_MAX),
+            throttle: Throttle::new(settings.max_bytes_per_second),
+            metrics: steps.metrics.clone(),
+        })));
+        Self(Some((history, task)))
+    }
+}

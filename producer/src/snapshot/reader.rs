@@ -1,0 +1,193 @@
+//! One publisher session that passes block ranges to Kafka, without parsing the rows.
+//!
+//! After a rewrite, TRUNCATE or DETACH, an older snapshot reads no rows and gets no error. So each
+//! range locks its table and then compares it with the snapshot's catalog. A savepoint releases the
+//! lock afterwards, and confines an error to that table.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
+
+use tokio::sync::mpsc;
+use walbraid_kafka::snapshot::{Receipt, VALUE_BYTES_MAX, Writer};
+use walbraid_schemas::snapshot::{ChunkHeader, Id};
+use walbraid_wire::{Connection, TextRow};
+
+use super::Context;
+use super::plan::Plan;
+use super::round::Job;
+use super::setback::Setback;
+use super::statement::{self, Blocks};
+
+const SAVEPOINT: &str = "savepoint unlocked";
+const UNLOCK: &str = "rollback to unlocked";
+/// Any other scan would read the whole table once per range.
+const RANGE_SCAN: &str = "set local enable_tidscan = on; set local enable_seqscan = off;";
+
+/// A table that is being copied.
+pub(super) struct Attempt {
+    pub job: Job,
+    pub copy: Id,
+    pub plan: Plan,
+    next_chunk: AtomicU64,
+    has_failed: AtomicBool,
+}
+
+impl Attempt {
+    pub(super) fn new(job: Job, plan: Plan) -> Self {
+        Self {
+            job,
+            copy: Id(rand::random()),
+            plan,
+            next_chunk: 0.into(),
+            has_failed: false.into(),
+        }
+    }
+
+    fn check_wanted(&self) -> Result<(), Setback> {
+        match self.has_failed.load(Relaxed) || self.job.cancel.is_cancelled() {
+            true => Err(Setback::temporary("the copy was abandoned")),
+            false => Ok(()),
+        }
+    }
+}
+
+/// What a reader reports about an attempt, in order.
+pub(super) enum Output {
+    Chunk {
+        header: ChunkHeader,
+        bytes: usize,
+        receipts: Vec<Receipt>,
+    },
+    RangeEnd(Result<(), Setback>),
+}
+
+/// The work that the readers of a round share.
+pub(super) struct Work {
+    pub attempts: Vec<Attempt>,
+    /// Each range with the index of its attempt.
+    pub ranges: Vec<(usize, Blocks)>,
+    next_range: AtomicUsize,
+    sent_bytes: AtomicUsize,
+    writer: Writer,
+    partitions: usize,
+}
+
+impl Work {
+    /// Small tables go first, so that they do not wait for a large one.
+    pub(super) fn new(mut attempts: Vec<Attempt>, writer: Writer, partitions: usize) -> Self {
+        attempts.sort_by_key(|attempt| attempt.plan.estimated_bytes);
+        let mut ranges = Vec::new();
+        for (index, attempt) in attempts.iter().enumerate() {
+            ranges.extend(
+                statement::ranges(&attempt.plan)
+                    .into_iter()
+                    .map(|one| (index, one)),
+            );
+        }
+        Self {
+            attempts,
+            ranges,
+            next_range: 0.into(),
+            sent_bytes: 0.into(),
+            writer,
+            partitions,
+        }
+    }
+
+    async fn send(
+        &self,
+        context: &Context,
+        attempt: &Attempt,
+        rows: u64,
+        data: &[u8],
+    ) -> Result<Output, Setback> {
+        context.throttle.admit(data.len()).await;
+        let number = attempt.next_chunk.fetch_add(1, Relaxed);
+        let header = ChunkHeader::new(attempt.job.request, attempt.copy, number, rows, data);
+        // Small chunks stay in one partition until they fill a batch.
+        let batch = self.sent_bytes.fetch_add(data.len(), Relaxed) / VALUE_BYTES_MAX;
+        let partition = (batch % self.partitions) as i32;
+        let mut receipts = Vec::new();
+        for (key, value) in header.pieces(data, context.value_bytes_max) {
+            receipts.push(self.writer.send(partition, &key.encode(), value).await?);
+        }
+        Ok(Output::Chunk {
+            header,
+            bytes: data.len(),
+            receipts,
+        })
+    }
+}
+
+pub(super) struct Reader<'a> {
+    pub context: &'a Context,
+    pub work: &'a Work,
+    pub session: Connection,
+    pub output: mpsc::Sender<(usize, Output)>,
+    pub buffer: Vec<u8>,
+}
+
+impl Reader<'_> {
+    /// Reads ranges until none is left. An error means that the session is lost.
+    pub(super) async fn run(mut self) -> Result<(), Setback> {
+        let work = self.work;
+        self.session.simple_query(SAVEPOINT).await?;
+        while let Some(&(index, blocks)) = work.ranges.get(work.next_range.fetch_add(1, Relaxed)) {
+            let result = self.read_range(index, blocks).await;
+            let has_failed = result.is_err();
+            // The receiver outlives the readers.
+            let _ = self.output.send((index, Output::RangeEnd(result))).await;
+            if has_failed {
+                work.attempts[index].has_failed.store(true, Relaxed);
+                self.session.simple_query(UNLOCK).await?;
+            }
+        }
+        Ok(self.session.close().await?)
+    }
+
+    async fn read_range(&mut self, index: usize, blocks: Blocks) -> Result<(), Setback> {
+        let (context, work) = (self.context, self.work);
+        let attempt = &work.attempts[index];
+        attempt.check_wanted()?;
+        let (lock, check) = (
+            statement::lock(&attempt.plan),
+            statement::is_unchanged(&attempt.plan),
+        );
+        let scan = if blocks.is_whole() { "" } else { RANGE_SCAN };
+        let begin = format!("{UNLOCK}; {lock}; {scan} {check}");
+        expect_unchanged(&self.session.simple_query(&begin).await?)?;
+
+        let mut copy = self
+            .session
+            .copy_out(&statement::copy(&attempt.plan, blocks))
+            .await?;
+        let mut result = Ok(());
+        while let rows @ 1.. = copy
+            .read(&mut self.buffer, context.throttle.chunk_bytes())
+            .await?
+        {
+            // After a failure the rest is discarded, which keeps the session and its snapshot.
+            result = result.and_then(|()| attempt.check_wanted());
+            if result.is_ok() {
+                match work.send(context, attempt, rows, &self.buffer).await {
+                    Ok(chunk) => drop(self.output.send((index, chunk)).await),
+                    Err(setback) => result = Err(setback),
+                }
+            }
+            // Streaming shares the runtime's threads.
+            tokio::task::yield_now().await;
+        }
+        self.buffer.shrink_to(2 * VALUE_BYTES_MAX);
+        if attempt.plan.is_partitioned {
+            // The lock does not block ATTACH PARTITION.
+            expect_unchanged(&self.session.simple_query(&check).await?)?;
+        }
+        result
+    }
+}
+
+fn expect_unchanged(rows: &[TextRow]) -> Result<(), Setback> {
+    match rows.last().and_then(|row| row.value(0)) {
+        Some("t") => Ok(()),
+        _ => Err(Setback::altered()),
+    }
+}

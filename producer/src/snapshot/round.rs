@@ -1,0 +1,212 @@
+//! Copies a group of tables under one snapshot.
+
+use std::sync::Arc;
+
+use futures_util::future::{join_all, try_join_all};
+use tokio::sync::{mpsc, oneshot};
+use tokio_util::sync::CancellationToken;
+use walbraid_kafka::snapshot::Writer;
+use walbraid_schemas::Lsn;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::snapshot::{Id, Manifest, Message, TableCopy};
+use walbraid_wire::Connection;
+
+use super::export::Export;
+use super::reader::{Attempt, Output, Reader, Work};
+use super::setback::Setback;
+use super::{Context, plan};
+
+/// Chunks that may await acknowledgement. The writer's queue bounds their bytes.
+const OUTPUTS_MAX: usize = 1_024;
+
+/// A requested table, for the duration of one attempt.
+#[derive(Clone)]
+pub(super) struct Job {
+    pub request: Id,
+    pub table: TableName,
+    /// Set when the request is released, or when the attempt's outcome has been reported.
+    pub cancel: CancellationToken,
+}
+
+/// A round's report to the service.
+pub(super) enum Event {
+    /// The round waits until these messages are in the control topic.
+    Started(Vec<Message>, oneshot::Sender<()>),
+    /// The snapshot's LSN and the `Finish` message.
+    Finished(Job, Lsn, Box<Message>),
+    Failed(Job, Setback),
+}
+
+pub(super) struct Round {
+    pub context: Arc<Context>,
+    pub jobs: Vec<Job>,
+    /// Holds at most one event per job, and one more.
+    pub events: mpsc::UnboundedSender<Event>,
+}
+
+impl Round {
+    /// Reports one outcome for each job that is not cancelled.
+    pub(super) async fn run(self) {
+        let all_cancelled = async {
+            for job in &self.jobs {
+                job.cancel.cancelled().await;
+            }
+        };
+        let result = tokio::select! {
+            biased;
+            result = self.copy() => result,
+            () = all_cancelled => Ok(()),
+        };
+        if let Err(setback) = result {
+            for job in &self.jobs {
+                self.report(job, |job| Event::Failed(job, setback.clone()));
+            }
+        }
+    }
+
+    fn report(&self, job: &Job, event: impl FnOnce(Job) -> Event) {
+        if !job.cancel.is_cancelled() {
+            job.cancel.cancel();
+            // If the service has ended, this task is being aborted.
+            let _ = self.events.send(event(job.clone()));
+        }
+    }
+
+    async fn copy(&self) -> Result<(), Setback> {
+        let context = &*self.context;
+        let writer = Writer::for_chunks(&context.topics, context.value_bytes_max)?;
+        let offsets: Vec<i64> = writer.offsets().await?.iter().map(|one| one.end).collect();
+        let export = Export::create(context).await?;
+        let work = Work::new(self.plan(&export).await?, writer, offsets.len());
+        let sessions = self
+            .connect(&export, context.workers.min(work.ranges.len()))
+            .await?;
+        let lsn = export.lsn;
+        export.release().await?;
+        match &work.attempts[..] {
+            [] => return Ok(()),
+            [one] => tracing::info!("copying table {} as of {lsn}", one.job.table),
+            all => tracing::info!("copying {} tables as of {lsn}", all.len()),
+        }
+        self.announce(&work, lsn, &offsets).await?;
+
+        let (output, outputs) = mpsc::channel(OUTPUTS_MAX);
+        let mut readers = Vec::new();
+        for session in sessions {
+            let (work, output, buffer) = (&work, output.clone(), Vec::new());
+            readers.push(
+                Reader {
+                    context,
+                    work,
+                    session,
+                    output,
+                    buffer,
+                }
+                .run(),
+            );
+        }
+        drop(output);
+        tokio::try_join!(try_join_all(readers), self.collect(&work, lsn, outputs)).map(drop)
+    }
+
+    async fn plan(&self, export: &Export) -> Result<Vec<Attempt>, Setback> {
+        let publisher = &self.context.publisher;
+        let sql = export.import(publisher).await?.into_sql().await?;
+        let names: Vec<_> = self.jobs.iter().map(|job| &job.table).collect();
+        let plans = plan::read(&sql, publisher, &names).await?;
+        sql.close().await?;
+        let mut attempts = Vec::new();
+        for (job, plan) in self.jobs.iter().zip(plans) {
+            match plan {
+                Ok(plan) => attempts.push(Attempt::new(job.clone(), plan)),
+                Err(setback) => self.report(job, |job| Event::Failed(job, setback)),
+            }
+        }
+        Ok(attempts)
+    }
+
+    /// Under a connection limit, fewer sessions than `count` are enough.
+    async fn connect(&self, export: &Export, count: usize) -> Result<Vec<Connection>, Setback> {
+        let (mut imports, mut sessions) = (Vec::new(), Vec::new());
+        imports.resize_with(count, || export.import(&self.context.publisher));
+        let results = join_all(imports).await;
+        sessions.extend(results.into_iter().flatten());
+        if sessions.len() < count {
+            // Simultaneous logins can all be refused at the limit.
+            if sessions.is_empty() {
+                sessions.push(export.import(&self.context.publisher).await?);
+            }
+            tracing::info!(
+                "the publisher accepted {} of {count} sessions",
+                sessions.len()
+            );
+        }
+        Ok(sessions)
+    }
+
+    async fn announce(&self, work: &Work, lsn: Lsn, offsets: &[i64]) -> Result<(), Setback> {
+        let mut starts = Vec::new();
+        for Attempt {
+            job, copy, plan, ..
+        } in &work.attempts
+        {
+            let mut copy = TableCopy::new(*copy, lsn, plan.definition.clone(), offsets.to_vec());
+            copy.estimated_rows = plan.estimated_rows;
+            copy.estimated_bytes = plan.estimated_bytes;
+            starts.push(Message::Start {
+                request: job.request,
+                copy,
+            });
+        }
+        let (reply, written) = oneshot::channel();
+        let _ = self.events.send(Event::Started(starts, reply));
+        written
+            .await
+            .map_err(|_| Setback::temporary("the control topic is unavailable"))
+    }
+
+    /// Awaits the acknowledgements, so that readers never do, and builds the manifests.
+    async fn collect(
+        &self,
+        work: &Work,
+        lsn: Lsn,
+        mut outputs: mpsc::Receiver<(usize, Output)>,
+    ) -> Result<(), Setback> {
+        let metrics = &self.context.metrics.snapshot;
+        let mut tables = vec![(Manifest::default(), 0_usize); work.attempts.len()];
+        for (index, _) in &work.ranges {
+            tables[*index].1 += 1;
+        }
+        while let Some((index, output)) = outputs.recv().await {
+            let (Attempt { job, copy, .. }, (manifest, ranges_left)) =
+                (&work.attempts[index], &mut tables[index]);
+            match output {
+                Output::Chunk {
+                    header,
+                    bytes,
+                    receipts,
+                } => {
+                    for receipt in receipts {
+                        let (partition, offset) = receipt.acknowledged().await?;
+                        manifest.add_offset(partition, offset);
+                    }
+                    manifest.add_chunk(&header, bytes);
+                    metrics.rows.inc_by(header.rows);
+                    metrics.bytes.inc_by(bytes as u64);
+                }
+                Output::RangeEnd(Err(setback)) => {
+                    self.report(job, |job| Event::Failed(job, setback));
+                }
+                Output::RangeEnd(Ok(())) if *ranges_left > 1 => *ranges_left -= 1,
+                Output::RangeEnd(Ok(())) => {
+                    let finish = Message::Finish {
+                        copy: *copy,
+                        manifest: std::mem::take(manifest),
+                    };
+                    self.report(job, |job| Event::Finished(job, lsn, Box::new(finish)));
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,112 @@
+//! Divides a table into block ranges, and builds the SQL that reads them.
+//!
+//! A partitioned table is read through its root, whose privileges and row filter apply. A range
+//! then covers the same blocks of every partition.
+
+use walbraid_schemas::quote;
+
+use super::plan::Plan;
+
+/// DDL on the publisher waits for one range at most.
+const RANGE_BYTES: u64 = 32 << 20;
+
+/// A range of blocks. The last one has no end, so the size estimate need not be right.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(super) struct Blocks {
+    first: u64,
+    end: Option<u64>,
+}
+
+impl Blocks {
+    pub(super) fn is_whole(self) -> bool {
+        self == Self::default()
+    }
+}
+
+pub(super) fn ranges(plan: &Plan) -> Vec<Blocks> {
+    let blocks = plan.blocks.unwrap_or(0);
+    let count = plan
+        .estimated_bytes
+        .div_ceil(RANGE_BYTES)
+        .min(blocks)
+        .max(1);
+    let range = |index| Blocks {
+        first: index * blocks / count,
+        end: (index + 1 < count).then(|| (index + 1) * blocks / count),
+    };
+    (0..count).map(range).collect()
+}
+
+/// Takes ACCESS SHARE on the table and its partitions. LOCK TABLE is faster, but it rejects a role
+/// that has only column privileges.
+pub(super) fn lock(plan: &Plan) -> String {
+    match plan.blocks {
+        Some(_) => format!("lock table {} in access share mode", source(plan)),
+        None => format!("select from {} limit 0", source(plan)),
+    }
+}
+
+/// Returns true if the table still has the snapshot's name, files, partitions and columns. These
+/// functions read the current catalog, as COPY does.
+pub(super) fn is_unchanged(plan: &Plan) -> String {
+    let oid = format!("'{}'::oid", plan.oid);
+    let files = match plan.is_partitioned {
+        false => format!("concat({oid}, ':', pg_relation_filenode({oid}))"),
+        true => format!(
+            "(select string_agg(concat(relid::oid, ':', pg_relation_filenode(relid)), ' ' \
+             order by relid::oid) from pg_partition_tree({oid}))"
+        ),
+    };
+    let numbers: Vec<_> = plan.attributes.iter().map(i16::to_string).collect();
+    let names: Vec<_> = plan
+        .definition
+        .columns
+        .iter()
+        .map(|one| quote::literal(&one.name))
+        .collect();
+    format!(
+        "select to_regclass({})::oid = {oid} and {files} = '{}' and array[{}]::text[] = array(\
+         select (pg_identify_object_as_address('pg_class'::regclass, {oid}, n)).object_names[3] \
+         from unnest('{{{}}}'::int4[]) n)",
+        quote::literal(&name(plan)),
+        plan.files,
+        names.join(", "),
+        numbers.join(","),
+    )
+}
+
+pub(super) fn copy(plan: &Plan, blocks: Blocks) -> String {
+    let columns = plan
+        .definition
+        .columns
+        .iter()
+        .map(|one| quote::identifier(&one.name));
+    let columns = columns.collect::<Vec<_>>().join(", ");
+    let conditions = [
+        (blocks.first > 0).then(|| format!("ctid >= '({},0)'", blocks.first)),
+        blocks.end.map(|end| format!("ctid < '({end},0)'")),
+        plan.filter.as_ref().map(|filter| format!("({filter})")),
+    ];
+    let conditions: Vec<_> = conditions.into_iter().flatten().collect();
+    let source = source(plan);
+    if !conditions.is_empty() {
+        let conditions = conditions.join(" and ");
+        format!("copy (select {columns} from {source} where {conditions}) to stdout")
+    } else if plan.is_partitioned || plan.has_generated || columns.is_empty() {
+        format!("copy (select {columns} from {source}) to stdout")
+    } else {
+        format!("copy {} ({columns}) to stdout", name(plan))
+    }
+}
+
+fn name(plan: &Plan) -> String {
+    quote::qualified(&plan.definition.schema, &plan.definition.name)
+}
+
+/// Inheritance children are published, and copied, under their own names.
+fn source(plan: &Plan) -> String {
+    match plan.is_partitioned {
+        true => name(plan),
+        false => format!("only {}", name(plan)),
+    }
+}

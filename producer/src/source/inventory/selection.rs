@@ -1,0 +1,79 @@
+//! The rows and columns that are published under each table name, for a copy.
+//!
+//! `pg_publication_tables` cannot be used: it ignores the snapshot and locks every table.
+
+use std::collections::HashMap;
+use std::iter::successors;
+
+use walbraid_schemas::inventory::TableName;
+use walbraid_wire::{Error, Sql};
+
+use super::catalog::{Catalog, Listing, Publication, Table};
+use super::membership;
+use crate::config::Publisher;
+
+const GENERATED_COLUMNS: i32 = 16;
+
+/// What the publications select from one table.
+pub(crate) struct Selection {
+    pub oid: u32,
+    /// The publications whose row filters are combined with OR. Empty if all rows are published.
+    pub filtered_by: Vec<u32>,
+    /// The attribute numbers of the column list.
+    pub columns: Option<Vec<i16>>,
+    /// Whether stored generated columns are published without a column list.
+    pub has_generated: bool,
+}
+
+/// Reads the selections in the session's open transaction.
+pub(crate) async fn selections(
+    sql: &Sql,
+    settings: &Publisher,
+) -> Result<HashMap<TableName, Selection>, Error> {
+    let catalog = Catalog::read_in_transaction(sql, settings).await?;
+    let named = |table: &Table| Some((table.name.clone(), selection(&catalog, table)?));
+    Ok(catalog.tables.values().filter_map(named).collect())
+}
+
+fn selection(catalog: &Catalog, table: &Table) -> Option<Selection> {
+    let lineage: Vec<&Table> =
+        successors(Some(table), |child| catalog.tables.get(&child.parent?)).collect();
+    let mut publications = membership::under_own_name(catalog, &lineage);
+    publications.retain(|one| {
+        if table.is_leaf {
+            table.is_logged
+        } else {
+            one.via_root
+        }
+    });
+    let filtered = |one: &&Publication| {
+        listing(one, table)?
+            .filter
+            .as_ref()
+            .map(|_| one.summary.oid)
+    };
+    let filtered_by: Option<Vec<u32>> = publications.iter().map(filtered).collect();
+    let columns = publications
+        .iter()
+        .find_map(|one| listing(one, table)?.columns.as_deref());
+    let numbers = |list: &str| {
+        let words = list.split(|letter: char| !letter.is_ascii_digit());
+        words.filter_map(|word| word.parse().ok()).collect()
+    };
+    (!publications.is_empty()).then(|| Selection {
+        oid: table.oid,
+        filtered_by: filtered_by.unwrap_or_default(),
+        columns: columns.map(numbers),
+        has_generated: publications
+            .iter()
+            .any(|one| one.operations & GENERATED_COLUMNS != 0),
+    })
+}
+
+/// Publishing a table's schema overrides the table's own row filter.
+fn listing<'a>(publication: &'a Publication, table: &Table) -> Option<&'a Listing> {
+    publication
+        .schemas
+        .get(&table.schema)
+        .or(publication.tables.get(&table.oid))
+}

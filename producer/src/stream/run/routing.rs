@@ -1,0 +1,100 @@
+//! Passes events through the router, and keeps the router's keys current.
+//!
+//! pgoutput describes a table again after any DDL on it, including a new index or foreign key. The
+//! catalog is then checked before the next change.
+
+use std::collections::HashSet;
+
+use walbraid_decode::route::{KEYS_MAX_DEFAULT, Router};
+use walbraid_decode::{Event, Relation};
+use walbraid_schemas::lanes::{Layout, Rules};
+use walbraid_schemas::{Lsn, TableRef};
+
+use super::Carrier;
+use crate::error::{self, Failure};
+use crate::source::keys::KeyCatalog;
+
+/// The routing state of one claim.
+pub(crate) struct Routing {
+    router: Router,
+    rules: Rules,
+    catalog: KeyCatalog,
+    /// Shapes that wait for the catalog.
+    shapes: Vec<(Relation, TableRef)>,
+    tables: HashSet<u32>,
+    is_stale: bool,
+    commit_lsn: Lsn,
+}
+
+impl Routing {
+    pub(crate) fn new(layout: Layout, rules: Rules, last_link_lsn: Lsn) -> Self {
+        Self {
+            router: Router::new(layout, rules.clone(), last_link_lsn, KEYS_MAX_DEFAULT),
+            rules,
+            catalog: KeyCatalog::default(),
+            shapes: Vec::new(),
+            tables: HashSet::new(),
+            is_stale: true,
+            commit_lsn: Lsn::INVALID,
+        }
+    }
+
+    /// Notes that a table may have been described again.
+    pub(super) fn described(&mut self) {
+        self.is_stale = true;
+    }
+
+    pub(super) fn register(&mut self, relation: &Relation, reference: TableRef) {
+        let table = &relation.table;
+        if !self.tables.insert(relation.oid) {
+            self.catalog.invalidate();
+        } else if let Some(key) = self.rules.key_of(&table.schema, &table.name)
+            && table.columns.iter().all(|column| column.name != key)
+        {
+            let name = relation.qualified_name();
+            tracing::info!("table {name} has no published column \"{key}\"; routing it by table");
+        }
+        self.shapes.push((relation.clone(), reference));
+        self.described();
+    }
+}
+
+impl Carrier<'_> {
+    /// Encodes an event and writes the parts that it completes.
+    pub(super) async fn write(&mut self, event: Event<'_>) -> Result<(), Failure> {
+        let Some(routing) = &mut self.routing else {
+            self.encoder.push(event, &mut self.parts)?;
+            for part in self.parts.drain(..) {
+                self.lane.part(part, None).await?;
+            }
+            return Ok(());
+        };
+        match &event {
+            Event::Begin(begin) => routing.commit_lsn = begin.commit_lsn,
+            Event::Change(_) if routing.is_stale => {
+                let reading = Box::pin(routing.catalog.refresh(self.publisher, routing.commit_lsn));
+                let reading = tokio::time::timeout(self.course.silence, reading);
+                let read = self.shutdown.run_until_cancelled(reading).await;
+                let lost = Err(walbraid_wire::Error::Closed { source: None });
+                let keys = read.ok_or(Failure::Shutdown)?.unwrap_or(lost);
+                if let Some(keys) = keys.map_err(|error| error::publisher(&error))? {
+                    routing.router.set_catalog(keys);
+                }
+                for (relation, table) in routing.shapes.drain(..) {
+                    routing.router.register(&relation, table);
+                }
+                routing.is_stale = false;
+            }
+            _ => {}
+        }
+        routing.router.push(&event);
+        self.encoder.push(event, &mut self.parts)?;
+        if routing.router.lane().is_some() {
+            for part in self.parts.drain(..) {
+                let info = routing.router.describe(&part);
+                self.lane.part(part, Some(info)).await?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,127 @@
+//! Writes the heartbeats of all lanes.
+//!
+//! Besides the regular ones, a lane that is behind the newest link of another lane is *aligned*
+//! with a heartbeat. Until then the slot cannot advance, and a consumer cannot tell that the lane
+//! has nothing earlier to apply.
+
+use std::time::{Duration, Instant};
+
+use walbraid_schemas::inventory::{self, Inventory};
+use walbraid_schemas::lanes::LaneInfo;
+use walbraid_schemas::{Body, Heartbeat, Lsn};
+
+use super::ClaimedLanes;
+use crate::error::Failure;
+use crate::log::record::Addressed;
+
+/// The pause between alignments grows with the lanes, which limits them to 125 records a second.
+const ALIGN_PAUSE_MIN: Duration = Duration::from_millis(100);
+const ALIGN_PAUSE_PER_LANE: Duration = Duration::from_millis(8);
+
+impl ClaimedLanes {
+    /// The publisher says that nothing ends up to `wal_end`, at a moment when nothing was open.
+    pub(crate) fn quiet(&mut self, wal_end: Lsn) {
+        self.heartbeats.quiet(wal_end);
+    }
+
+    /// Whether every link that an earlier producer can have written has been written again.
+    pub(crate) fn is_past_horizon(&self) -> bool {
+        self.heartbeats.quiet_until() >= self.horizon
+    }
+
+    /// When the next heartbeat is due, if nothing is pending then.
+    pub(crate) fn heartbeat_due(&self) -> Instant {
+        self.started + Duration::from_millis(self.heartbeats.due_at_ms())
+    }
+
+    /// When [`Self::align`] is due.
+    pub(crate) fn align_due(&self) -> Option<Instant> {
+        let is_uneven = self
+            .lanes
+            .iter()
+            .any(|one| one.covered < self.last_link_lsn);
+        let pause = ALIGN_PAUSE_MIN.max(ALIGN_PAUSE_PER_LANE * self.count());
+        is_uneven.then(|| self.aligned_at + pause)
+    }
+
+    /// Writes a heartbeat to each lane that is behind the newest link.
+    pub(crate) async fn align(&mut self) -> Result<(), Failure> {
+        self.aligned_at = Instant::now();
+        for lane in 0..self.count() {
+            if self.lanes[lane as usize].covered < self.last_link_lsn {
+                self.cover(lane).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes a heartbeat to every lane.
+    pub(crate) async fn heartbeat(&mut self) -> Result<(), Failure> {
+        for lane in 0..self.count() {
+            self.cover(lane).await?;
+        }
+        let end_lsn = self.heartbeats.quiet_until();
+        self.heartbeats.beat(end_lsn, self.now_ms());
+        Ok(())
+    }
+
+    /// Ends all lanes at one LSN. They are closed if no earlier producer has got further: past the
+    /// horizon, or at a `dead_end` that no producer with these options can pass.
+    pub(super) async fn finish(&mut self, dead_end: bool) -> Result<(), Failure> {
+        if self.count() == 1 || self.is_in_run {
+            return Ok(());
+        }
+        self.is_closed = dead_end || self.is_past_horizon();
+        self.heartbeat().await
+    }
+
+    async fn cover(&mut self, lane: u32) -> Result<(), Failure> {
+        let end_lsn = self.heartbeats.quiet_until();
+        self.lanes[lane as usize]
+            .copies
+            .schedule(&[], Instant::now());
+        let record = self.beat(lane, end_lsn);
+        self.send(&record, Some(end_lsn)).await?;
+        self.metrics.heartbeats.inc();
+        Ok(())
+    }
+
+    /// Writes an inventory to lane 0, in the headers of heartbeats that cover no new WAL.
+    pub(crate) async fn inventory(
+        &mut self,
+        inventory: &Inventory,
+        record_bytes_max: usize,
+    ) -> Result<(), Failure> {
+        self.align().await?;
+        let incarnation = self.terms.life.incarnation;
+        for chunk in inventory::chunks(inventory, incarnation, record_bytes_max / 2) {
+            while !self.has_room() {
+                self.wait_for_reports().await?;
+            }
+            let record = self.beat(0, self.lanes[0].covered);
+            self.send_with(&record, None, Some(chunk)).await?;
+        }
+        Ok(())
+    }
+
+    /// A heartbeat that says nothing new, to learn at which offset the records before it lie.
+    pub(super) async fn heartbeat_in_place(&mut self, lane: u32) -> Result<(), Failure> {
+        let own = &self.lanes[lane as usize];
+        let end_lsn = match self.is_closed {
+            true => own.covered,
+            false => own.previous_end_lsn.max(own.progress.confirmed()),
+        };
+        let record = self.beat(lane, end_lsn);
+        self.send(&record, None).await
+    }
+
+    pub(super) fn beat(&mut self, lane: u32, end_lsn: Lsn) -> Addressed {
+        let info = self.terms.layout.map(|layout| {
+            let mut info = LaneInfo::new(lane, layout);
+            info.wal_previous_lsn = self.last_link_lsn.min(end_lsn);
+            info.closed = self.is_closed;
+            info
+        });
+        self.record(end_lsn, Body::Heartbeat(Heartbeat {}), info)
+    }
+}

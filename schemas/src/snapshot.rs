@@ -1,0 +1,13 @@
+//! The formats of table copies, specified in `docs/snapshot-format.md`.
+//!
+//! The control topic holds [`Message`]s, which every process folds into the same [`Ledger`]. The
+//! snapshot topic holds the rows as [`Chunk`]s. Neither is part of the chain.
+
+mod chunk;
+mod json;
+mod ledger;
+mod message;
+
+pub use chunk::{Chunk, ChunkHeader, DamagedChunk, Joiner, PieceKey};
+pub use ledger::{Entry, Ledger};
+pub use message::{CopyFailure, FailureKind, Id, Manifest, Message, Span, TableCopy};

@@ -1,0 +1,29 @@
+//! The `[snapshot]` settings, which the producer and the consumer share.
+
+/// How tables are copied. Start from [`SnapshotSettings::default`] and set fields.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SnapshotSettings {
+    /// Whether new and out-of-sync tables are copied automatically (`snapshot.mode = "initial"`).
+    pub initial: bool,
+    /// Sessions that read the publisher, or load the subscriber, at the same time.
+    pub workers: usize,
+    /// The limit on bytes read from the publisher per second, over all sessions. 0 is no limit.
+    pub max_bytes_per_second: u64,
+    /// Partitions of a new snapshot topic.
+    pub partitions: i32,
+    /// Retention of a new snapshot topic.
+    pub retention_ms: i64,
+}
+
+impl Default for SnapshotSettings {
+    fn default() -> Self {
+        Self {
+            initial: false,
+            workers: 4,
+            max_bytes_per_second: 0,
+            partitions: 4,
+            retention_ms: 604_800_000,
+        }
+    }
+}

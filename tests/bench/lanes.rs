@@ -1,0 +1,255 @@
+//! `lanes`: several partitions and members, against one partition and one member.
+//!
+//! The members share out the lanes first. A producer then starts on a backlog in the publisher's
+//! WAL, so the rate includes routing and excludes joining the group. Every drain ends with a
+//! comparison of both databases.
+
+use std::time::{Duration, Instant};
+
+use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::process::Process;
+use walbraid_tests::session::Session;
+use walbraid_tests::wait::until;
+
+use crate::machine::peak_resident_bytes;
+use crate::small::until_in_kafka;
+use crate::summary::{Samples, Verdict};
+
+const LONGEST: Duration = Duration::from_secs(300);
+const CEILING_BYTES: u64 = 200_000_000;
+
+const TENANTS: &str = "
+CREATE TABLE tenant (tenant_id int PRIMARY KEY, sales bigint NOT NULL, credits bigint NOT NULL);
+CREATE TABLE sale (tenant_id int, id bigint, note text, PRIMARY KEY (tenant_id, id));
+INSERT INTO tenant SELECT i, 0, 0 FROM generate_series(0, 63) i;
+CREATE PROCEDURE work(count bigint, crossing float8, width int) LANGUAGE plpgsql AS $$
+DECLARE
+    own int;
+    other int;
+BEGIN
+    FOR i IN 1..count LOOP
+        own := floor(random() * 64);
+        other := (own + 1 + floor(random() * 63)::int) % 64;
+        INSERT INTO sale VALUES (own, i, repeat(md5(i::text), width));
+        UPDATE tenant SET sales = sales + 1 WHERE tenant_id = own;
+        IF random() < crossing THEN
+            UPDATE tenant SET credits = credits + 1 WHERE tenant_id = other;
+        END IF;
+        COMMIT;
+    END LOOP;
+END $$;
+CREATE VIEW done AS SELECT sum(sales) FROM tenant";
+
+const STALL: &str = "
+CREATE FUNCTION stall() RETURNS trigger LANGUAGE plpgsql AS
+    $$ BEGIN PERFORM pg_sleep(0.002); RETURN NEW; END $$;
+CREATE TRIGGER stall BEFORE INSERT ON sale FOR EACH ROW EXECUTE FUNCTION stall();
+ALTER TABLE sale ENABLE ALWAYS TRIGGER stall";
+
+/// The tables and writes of pgbench's default script at scale 1. The delta is always 1, so the
+/// branch's balance counts the transactions.
+const PGBENCH: &str = "
+CREATE TABLE pgbench_accounts (aid int PRIMARY KEY, bid int, abalance int, filler char(84));
+CREATE TABLE pgbench_tellers (tid int PRIMARY KEY, bid int, tbalance int, filler char(84));
+CREATE TABLE pgbench_branches (bid int PRIMARY KEY, bbalance int, filler char(88));
+CREATE TABLE pgbench_history (
+    tid int, bid int, aid int, delta int, mtime timestamp, filler char(22));
+INSERT INTO pgbench_accounts SELECT i, 1, 0, '' FROM generate_series(1, 100000) i;
+INSERT INTO pgbench_tellers SELECT i, 1, 0 FROM generate_series(1, 10) i;
+INSERT INTO pgbench_branches VALUES (1, 0);
+CREATE PROCEDURE work(count bigint) LANGUAGE plpgsql AS $$
+DECLARE
+    account int;
+    teller int;
+BEGIN
+    FOR i IN 1..count LOOP
+        account := 1 + floor(random() * 100000);
+        teller := 1 + floor(random() * 10);
+        UPDATE pgbench_accounts SET abalance = abalance + 1 WHERE aid = account;
+        UPDATE pgbench_tellers SET tbalance = tbalance + 1 WHERE tid = teller;
+        UPDATE pgbench_branches SET bbalance = bbalance + 1 WHERE bid = 1;
+        INSERT INTO pgbench_history VALUES (teller, 1, account, 1, now());
+        COMMIT;
+    END LOOP;
+END $$;
+CREATE VIEW done AS SELECT sum(bbalance) FROM pgbench_branches";
+
+#[derive(Clone, Copy)]
+enum Work {
+    /// 64 tenants with 2 ms stalls. This share of the transactions changes a second tenant.
+    Stalling(f64),
+    /// 64 tenants with rows of about 2 kB.
+    Wide,
+    Pgbench,
+}
+
+#[derive(Clone, Copy)]
+struct Layout {
+    partitions: u32,
+    members: u64,
+    order: &'static str,
+}
+
+const SINGLE: Layout = Layout {
+    partitions: 1,
+    members: 1,
+    order: "total",
+};
+const MERGED: Layout = Layout {
+    partitions: 4,
+    ..SINGLE
+};
+const SHARED: Layout = Layout {
+    partitions: 4,
+    members: 4,
+    order: "dependency",
+};
+
+/// Each comparison's name, floor and target.
+const ROWS: [(&str, f64, f64); 4] = [
+    ("lanes independent", 3.0, 3.7),
+    ("lanes crossing", 1.5, 2.5),
+    ("lanes pgbench total", 0.85, 1.0),
+    ("lanes pgbench dependency", 0.85, 1.0),
+];
+
+/// Runs `rounds` rounds at `percent` of the full size. True if every floor was reached.
+pub(crate) async fn run(rounds: u32, percent: u64) -> bool {
+    let mut ratios = ROWS.map(|_| Samples::default());
+    for round in 1..=rounds {
+        let mut rates = Vec::new();
+        for work in [Work::Stalling(0.0), Work::Stalling(0.05)] {
+            let single = drain(work, SINGLE, 20 * percent).await;
+            rates.push((drain(work, SHARED, 80 * percent).await, single));
+        }
+        let single = drain(Work::Pgbench, SINGLE, 300 * percent).await;
+        for layout in [MERGED, SHARED] {
+            rates.push((drain(Work::Pgbench, layout, 300 * percent).await, single));
+        }
+        for (((name, ..), samples), (rate, single)) in ROWS.iter().zip(&mut ratios).zip(rates) {
+            println!("round {round}: {name} {rate:.0} against {single:.0} transactions/s");
+            samples.push(rate / single);
+        }
+    }
+    let mut peak = 0;
+    for order in ["total", "dependency"] {
+        peak = peak.max(memory(order, 1_200 * percent).await);
+    }
+    let (megabytes, ceiling) = (peak / 1_000_000, CEILING_BYTES / 1_000_000);
+    println!("lanes memory {megabytes} MB (ceiling {ceiling} MB)");
+    let mut passed = peak <= CEILING_BYTES;
+    for ((name, floor, target), samples) in ROWS.into_iter().zip(&ratios) {
+        let ratio = samples.median();
+        let verdict = Verdict {
+            name,
+            ratio,
+            floor,
+            target,
+        };
+        println!("{verdict}");
+        passed &= verdict.passed();
+    }
+    passed
+}
+
+async fn set_up(work: Work, layout: Layout) -> (Bed, Pipeline) {
+    let bed = Bed::new().await;
+    let mut config = bed.config();
+    config
+        .set("kafka", "partitions", layout.partitions)
+        .text("lanes", "order", layout.order);
+    if let Work::Pgbench = work {
+        bed.both(PGBENCH).await;
+    } else {
+        bed.both(TENANTS).await;
+        config.text("lanes", "key", "tenant_id");
+    }
+    if let Work::Stalling(_) = work {
+        bed.subscriber().await.run(STALL).await;
+        config
+            .set("consumer", "workers", 2)
+            .text("consumer", "parallel_safe", "public.sale");
+    }
+    let pipeline = bed.set_up(&config).await;
+    (bed, pipeline)
+}
+
+async fn write(publisher: &Session, work: Work, count: u64) {
+    let call = match work {
+        Work::Stalling(crossing) => format!("CALL work({count}, {crossing}, 1)"),
+        Work::Wide => format!("CALL work({count}, 0.05, 60)"),
+        Work::Pgbench => format!("CALL work({count})"),
+    };
+    publisher
+        .run("SET synchronous_commit = off; SELECT setseed(0.5)")
+        .await;
+    publisher.run(&call).await;
+    publisher.run("CHECKPOINT").await;
+}
+
+/// Waits until at least `count` transactions are visible, and returns their number.
+async fn applied(subscriber: &Session, count: u64) -> u64 {
+    until("transactions are applied", LONGEST, async || {
+        let done: u64 = subscriber.value("TABLE done").await.parse().unwrap();
+        (done >= count).then_some(done)
+    })
+    .await
+}
+
+/// Transactions a second, from the first that is visible to the last.
+async fn drain(work: Work, layout: Layout, count: u64) -> f64 {
+    let (bed, mut pipeline) = set_up(work, layout).await;
+    let start = |_| Process::start(&pipeline.config, &["consume"]);
+    let members: Vec<Process> = (0..layout.members).map(start).collect();
+    write(&bed.publisher().await, work, count).await;
+    let subscriber = bed.subscriber().await;
+    let shared = format!(
+        "SELECT count(DISTINCT member) = {} AND bool_and(state = 'running') FROM walbraid.lanes",
+        layout.members
+    );
+    until("every member has its lanes", LONGEST, async || {
+        subscriber.holds(&shared).await.then_some(())
+    })
+    .await;
+    pipeline.start_producer();
+    let first = applied(&subscriber, 1).await;
+    let started = Instant::now();
+    applied(&subscriber, count).await;
+    let rate = (count - first) as f64 / started.elapsed().as_secs_f64();
+    for member in members {
+        member.terminate().await;
+    }
+    finish(&bed, pipeline).await;
+    rate
+}
+
+/// The larger peak of the producer and one consumer with a backlog in 16 partitions, in bytes.
+async fn memory(order: &'static str, count: u64) -> u64 {
+    let layout = Layout {
+        partitions: 16,
+        members: 1,
+        order,
+    };
+    let (bed, mut pipeline) = set_up(Work::Wide, layout).await;
+    let publisher = bed.publisher().await;
+    write(&publisher, Work::Wide, count).await;
+    pipeline.start_producer();
+    until_in_kafka(&bed, &publisher, LONGEST).await;
+    pipeline.start_consumer();
+    applied(&bed.subscriber().await, count).await;
+    let pids = [pipeline.producer().pid(), pipeline.consumer().pid()];
+    let [producer, consumer] = pids.map(|pid| peak_resident_bytes(pid).unwrap());
+    println!(
+        "16 partitions, {order}: producer {} MB, consumer {} MB at most",
+        producer / 1_000_000,
+        consumer / 1_000_000
+    );
+    finish(&bed, pipeline).await;
+    producer.max(consumer)
+}
+
+async fn finish(bed: &Bed, mut pipeline: Pipeline) {
+    pipeline.terminate().await;
+    bed.assert_equal().await;
+    pipeline.run(&["teardown"]).await.expect(0);
+}

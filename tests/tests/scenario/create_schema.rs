@@ -1,0 +1,159 @@
+//! `setup --create-schema` with a real pg_dump.
+
+mod long {
+    use walbraid_tests::bed::{Bed, Pipeline};
+    use walbraid_tests::clients::Client;
+    use walbraid_tests::process::{Outcome, run_under};
+    use walbraid_tests::stack::Stack;
+
+    const SHOP: &str = include_str!("create_schema/shop.sql");
+    const PRESENT: &str = "CREATE SCHEMA lib; CREATE TYPE lib.mood AS ENUM ('sad', 'glad');
+        CREATE TABLE present (id int PRIMARY KEY, mood lib.mood)";
+    /// The definitions that must be equal on both sides.
+    const DEFINITIONS: &str = "SELECT line FROM (
+            SELECT indrelid, concat(pg_get_indexdef(indexrelid), indisvalid, indisreplident)
+            FROM pg_index
+            UNION SELECT conrelid, concat(CASE conparentid WHEN 0 THEN conname END,
+                                          pg_get_constraintdef(oid))
+            FROM pg_constraint WHERE contype <> 'n'
+            UNION SELECT tgrelid, pg_get_triggerdef(oid) FROM pg_trigger WHERE NOT tgisinternal
+            UNION SELECT adrelid, pg_get_expr(adbin, adrelid) FROM pg_attrdef
+            UNION SELECT inhrelid, inhparent::regclass::text FROM pg_inherits
+            UNION SELECT refobjid, objid::regclass::text
+            FROM pg_depend JOIN pg_sequence ON objid = seqrelid AND deptype IN ('a', 'i')
+        ) d (relation, definition), concat(relation::regclass, ' ', definition) AS line
+        WHERE line !~ '^(pg_|walbraid|private)' ORDER BY 1";
+
+    /// A place on servers that the available pg_dump can dump.
+    async fn bed(pg_dump: &Client) -> Bed {
+        let bed = Bed::new().await;
+        let fits = format!(
+            "SELECT current_setting('server_version_num')::int / 10000 <= {}",
+            pg_dump.major
+        );
+        let fits = bed.publisher().await.holds(&fits).await;
+        match fits {
+            true => bed,
+            false => Bed::on(Stack::own(pg_dump.major, pg_dump.major).await).await,
+        }
+    }
+
+    async fn create(pg_dump: &Client, pipeline: &Pipeline) -> Outcome {
+        let path = pg_dump.search_path();
+        run_under(
+            &[("PATH", &path)],
+            &pipeline.config,
+            &["setup", "--create-schema"],
+        )
+        .await
+    }
+
+    async fn assert_same_definitions(bed: &Bed) {
+        let mut wanted = bed.publisher().await.rows(DEFINITIONS).await.concat();
+        wanted.retain(|line| !line.as_ref().unwrap().contains("unwanted"));
+        assert_eq!(
+            bed.subscriber().await.rows(DEFINITIONS).await.concat(),
+            wanted
+        );
+    }
+
+    #[tokio::test]
+    async fn missing_objects_are_created_and_indexes_follow_the_load() {
+        let pg_dump = Client::find("pg_dump").await;
+        for via_root in [true, false] {
+            let bed = bed(&pg_dump).await;
+            let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+            publisher.run(SHOP).await;
+            publisher
+                .run(&format!(
+                    "ALTER PUBLICATION everything SET (publish_via_partition_root = {via_root})"
+                ))
+                .await;
+            subscriber.run(PRESENT).await;
+            let mut pipeline = bed.not_set_up(bed.config().text("snapshot", "mode", "initial"));
+            let warnings = create(&pg_dump, &pipeline).await.expect(0).stderr;
+            assert!(
+                warnings.contains("unwanted_key") && warnings.contains("unwanted_trigger"),
+                "{warnings}"
+            );
+            let is_minimal = "SELECT to_regclass('secondary') IS NULL
+                AND to_regclass('customers_pkey') IS NOT NULL
+                AND to_regnamespace('private') IS NULL AND to_regtype('hstore') IS NULL";
+            assert!(subscriber.holds(is_minimal).await);
+            let again = create(&pg_dump, &pipeline).await.expect(0).stdout;
+            assert!(again.contains("already set up"), "{again}");
+            pipeline.start_producer();
+            pipeline.start_consumer();
+            pipeline.producer().expect_in_log("no replica identity");
+            pipeline.consumer().expect_in_log("no usable index");
+            pipeline.catch_up().await;
+            bed.assert_equal().await;
+            assert_same_definitions(&bed).await;
+
+            pipeline.consumer.take().unwrap().terminate().await;
+            publisher
+                .run(
+                    "CREATE TABLE later (id serial PRIMARY KEY, c int UNIQUE REFERENCES customers);
+                     INSERT INTO later (c) VALUES (1);
+                     ALTER PUBLICATION everything ADD TABLE later",
+                )
+                .await;
+            create(&pg_dump, &pipeline).await.expect(0);
+            pipeline.start_consumer();
+            pipeline
+                .consumer()
+                .expect_in_log("out of sync")
+                .expect_in_log("no usable index");
+            pipeline.catch_up().await;
+            bed.assert_equal().await;
+            assert_same_definitions(&bed).await;
+            pipeline.terminate().await;
+        }
+    }
+
+    #[tokio::test]
+    async fn an_ordinary_role_can_repeat_a_run_that_failed_halfway() {
+        let pg_dump = Client::find("pg_dump").await;
+        let bed = bed(&pg_dump).await;
+        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        publisher.run(SHOP).await;
+        for number in 0..60 {
+            publisher
+                .run(&format!(
+                    "CREATE TABLE t{number} (id serial PRIMARY KEY, u int UNIQUE);
+                     ALTER PUBLICATION everything ADD TABLE t{number}"
+                ))
+                .await;
+        }
+        let role = &bed.name;
+        publisher
+            .run(&format!(
+                r#"CREATE ROLE {role} LOGIN REPLICATION PASSWORD 'se''cret';
+                 GRANT USAGE ON SCHEMA "Odd ""one""; --" TO {role};
+                 GRANT SELECT ON ALL TABLES IN SCHEMA public, "Odd ""one""; --" TO {role}"#
+            ))
+            .await;
+        let address = bed.publisher_url.split_once('@').unwrap().1;
+        let url = format!("postgres://{role}:se%27cret@{address}");
+        let pipeline = bed.not_set_up(bed.config().text("publisher", "url", &url));
+        subscriber.run(PRESENT).await;
+        subscriber.run("CREATE TABLE t59_u_key ()").await;
+        let failed = create(&pg_dump, &pipeline).await;
+        assert!(
+            failed.code != 0 && failed.stderr.contains("cannot create constraint"),
+            "{}",
+            failed.stderr
+        );
+        assert!(
+            subscriber
+                .holds("SELECT to_regclass('t0') IS NOT NULL AND to_regclass('t59') IS NULL")
+                .await
+        );
+        subscriber.run("DROP TABLE t59_u_key").await;
+        create(&pg_dump, &pipeline).await.expect(0);
+        assert_same_definitions(&bed).await;
+        publisher
+            .run(&format!("DROP OWNED BY {role}; DROP ROLE {role}"))
+            .await;
+    }
+}

@@ -1,0 +1,232 @@
+//! Several subscribers of one slot and one topic.
+
+use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
+use walbraid_tests::config::Config;
+use walbraid_tests::oracle;
+
+const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY)";
+
+/// A further subscriber of a bed's stream, in the database and under the name of another bed.
+struct Further {
+    pipeline: Pipeline,
+    bed: Bed,
+}
+
+impl Further {
+    async fn of(first: &Bed, change: impl FnOnce(&mut Config) -> &mut Config) -> Self {
+        let bed = Bed::new().await;
+        bed.subscriber().await.run(TABLE).await;
+        let mut config = bed.config();
+        config
+            .text("publisher", "url", &first.publisher_url)
+            .text("publisher", "slot", &first.name)
+            .text("kafka", "topic", &first.topic.name);
+        Self {
+            pipeline: bed.not_set_up(change(&mut config)),
+            bed,
+        }
+    }
+
+    async fn join(&mut self) {
+        self.pipeline.run(&["setup"]).await.expect(0);
+        self.pipeline.start_consumer();
+    }
+
+    async fn assert_equal(&self, first: &Bed) {
+        self.pipeline.catch_up().await;
+        let (publisher, subscriber) = (first.publisher().await, self.bed.subscriber().await);
+        let found = oracle::differences(&publisher, &subscriber, PUBLICATION).await;
+        assert!(found.is_empty(), "{found:?}");
+    }
+}
+
+async fn leave(pipeline: &mut Pipeline, flags: &[&str]) -> String {
+    pipeline.consumer.take().unwrap().terminate().await;
+    pipeline
+        .run(&[&["teardown", "--yes"], flags].concat())
+        .await
+        .expect(0)
+        .stdout
+}
+
+#[tokio::test]
+async fn a_second_subscriber_replays_the_topic_and_outlives_the_first() {
+    let bed = Bed::new().await;
+    bed.both(TABLE).await;
+    let mut first = bed.pipeline().await;
+    let publisher = bed.publisher().await;
+    publisher.run("INSERT INTO t VALUES (1)").await;
+    first.catch_up().await;
+    let mut second = Further::of(&bed, |config| config).await;
+    second.join().await;
+    assert!(leave(&mut first, &[]).await.contains("kept slot"));
+    publisher.run("INSERT INTO t VALUES (2)").await;
+    second.assert_equal(&bed).await;
+
+    first.terminate().await;
+    publisher.until_free(&bed.name).await;
+    let removed = leave(&mut second.pipeline, &[]).await;
+    assert!(
+        removed.contains("removed slot") && removed.contains(".subscribers"),
+        "{removed}"
+    );
+    assert!(!bed.topic.exists().await);
+}
+
+mod long {
+    use super::*;
+
+    fn copying(config: &mut Config) -> &mut Config {
+        config.text("snapshot", "mode", "initial")
+    }
+
+    #[tokio::test]
+    async fn subscribers_have_their_own_group_tables_and_pace() {
+        let bed = Bed::new().await;
+        bed.both(&format!("{TABLE}; CREATE TABLE u (id int)")).await;
+        let mut first = bed
+            .pipeline_with(bed.config().text("kafka", "group.id", &bed.name))
+            .await;
+        let publisher = bed.publisher().await;
+        publisher
+            .run("INSERT INTO t VALUES (1); INSERT INTO u VALUES (1)")
+            .await;
+        first.catch_up().await;
+        let mut second = Further::of(&bed, |config| {
+            copying(config).text("consumer", "exclude_tables", "u")
+        })
+        .await;
+        let taken = format!("kafka.group.id={}", bed.name);
+        let refused = second
+            .pipeline
+            .run(&["setup", "--set", &taken])
+            .await
+            .stops(19);
+        assert!(refused.contains("kafka.group.id"), "{refused}");
+        second.pipeline.run(&["check"]).await.expect(0);
+        first.consumer.take().unwrap().terminate().await;
+
+        let subscriber = second.bed.subscriber().await;
+        for rows in [2, 3] {
+            second.join().await;
+            second.pipeline.catch_up().await;
+            publisher
+                .run(&format!(
+                    "INSERT INTO t VALUES ({rows}); INSERT INTO u VALUES (2)"
+                ))
+                .await;
+            second.pipeline.catch_up().await;
+            assert!(
+                subscriber
+                    .holds(&format!("SELECT count(*) = {rows} FROM t"))
+                    .await
+            );
+            assert!(leave(&mut second.pipeline, &[]).await.contains("kept slot"));
+            subscriber.run("TRUNCATE t").await;
+        }
+        first.start_consumer();
+        first.catch_up().await;
+        bed.assert_equal().await;
+
+        first.producer.take().unwrap().terminate().await;
+        publisher.until_free(&bed.name).await;
+        publisher.run("CREATE PUBLICATION part FOR TABLE t").await;
+        let joined = second
+            .pipeline
+            .run(&["setup", "--set", "publisher.publication=part"])
+            .await;
+        assert!(
+            joined
+                .expect(0)
+                .stderr
+                .contains("differs from the producer's")
+        );
+        for command in ["setup", "check"] {
+            second.pipeline.run(&[command]).await.expect(0);
+        }
+        assert!(
+            leave(&mut first, &["--all-subscribers"])
+                .await
+                .contains("removed slot")
+        );
+        second.pipeline.run(&["teardown"]).await.expect(0);
+    }
+
+    #[tokio::test]
+    async fn only_a_fresh_copy_can_join_a_topic_that_has_lost_its_start() {
+        let bed = Bed::new().await;
+        bed.both(TABLE).await;
+        let mut first = bed.pipeline().await;
+        let publisher = bed.publisher().await;
+        for sql in [
+            "INSERT INTO t VALUES (1)",
+            "COMMENT ON TABLE t IS 'causes a heartbeat'",
+        ] {
+            publisher.run(sql).await;
+            first.catch_up().await;
+        }
+        let end = bed.topic.end_after(1).await;
+        publisher.run("COMMENT ON TABLE t IS NULL").await;
+        bed.until_confirmed(&publisher.value("SELECT pg_current_wal_lsn()").await)
+            .await;
+        first.catch_up().await;
+        bed.topic.delete_before(end - 1).await;
+        let mut second = Further::of(&bed, copying).await;
+        second
+            .pipeline
+            .run(&["setup", "--set", "snapshot.mode=never"])
+            .await
+            .stops(34);
+        second.join().await;
+        second.assert_equal(&bed).await;
+        publisher.run("INSERT INTO t VALUES (2)").await;
+        second.assert_equal(&bed).await;
+        second.pipeline.terminate().await;
+        first.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_subscriber_joins_between_prepare_and_commit() {
+        for (lanes, order) in [(1, "total"), (3, "total"), (3, "dependency")] {
+            let bed = Bed::new().await;
+            bed.both(TABLE).await;
+            let mut config = bed.config();
+            config
+                .set("publisher", "two_phase", true)
+                .set("kafka", "partitions", lanes)
+                .text("lanes", "key", "id");
+            let mut first = bed.pipeline_with(&config).await;
+            let mut copied =
+                Further::of(&bed, |config| copying(config).text("lanes", "order", order)).await;
+            let mut replayed =
+                Further::of(&bed, |config| config.text("lanes", "order", order)).await;
+            let (publisher, name) = (bed.publisher().await, &bed.name);
+            publisher.run("INSERT INTO t VALUES (3)").await;
+            first.catch_up().await;
+            for id in [1, 2] {
+                publisher
+                    .run(&format!(
+                        "BEGIN; INSERT INTO t VALUES ({id}); PREPARE TRANSACTION '{name} {id}'"
+                    ))
+                    .await;
+            }
+            bed.until_confirmed(&publisher.value("SELECT pg_current_wal_lsn()").await)
+                .await;
+            copied.join().await;
+            publisher.run(&format!("COMMIT PREPARED '{name} 1'")).await;
+            publisher
+                .run(&format!("ROLLBACK PREPARED '{name} 2'"))
+                .await;
+            replayed.join().await;
+            copied.assert_equal(&bed).await;
+            for id in 4..10 {
+                publisher.run(&format!("INSERT INTO t VALUES ({id})")).await;
+            }
+            for further in [&mut copied, &mut replayed] {
+                further.assert_equal(&bed).await;
+                further.pipeline.terminate().await;
+            }
+            first.terminate().await;
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Several partitions and several members of the consumer group, in both orders.
+
+#[path = "members/long.rs"]
+mod long;
+#[path = "members/tenants.rs"]
+mod tenants;
+
+use self::tenants::{DEPENDENCY, IS_PREFIX, TOTAL, Tenants};
+use walbraid_tests::watch::Watch;
+
+#[tokio::test]
+async fn a_rebalance_moves_lanes_between_members_under_load() {
+    let stream = Tenants::start(4).await;
+    let first = stream.member(&[DEPENDENCY]);
+    let load = stream.load();
+    stream.until_applied_by(&[&first]).await;
+    let second = stream.member(&[DEPENDENCY]);
+    stream.until_applied_by(&[&first, &second]).await;
+    first.terminate().await;
+    stream.until_applied_by(&[&second]).await;
+    load.stop().await;
+    stream.finish([second]).await;
+}
+
+#[tokio::test]
+async fn total_order_merges_all_lanes_and_a_second_member_says_why_it_is_idle() {
+    let stream = Tenants::start(4).await;
+    let prefix = Watch::start(&stream.bed.subscriber_url, IS_PREFIX).await;
+    let load = stream.load();
+    let members = [stream.member(&[]), stream.member(&[TOTAL])];
+    let idle = tenants::one_logs(&members, "standby: with lanes.order = \"total\"").await;
+    assert!(idle.count_in_log("partition 0 applies all lanes") > 0);
+    load.stop().await;
+    stream.pipeline.catch_up().await;
+    let lanes = stream.status().await;
+    assert_eq!(lanes.len(), 4);
+    for lane in &lanes {
+        assert_eq!(lane["state"], "running", "{lane}");
+        assert_eq!(lane["consumer"], lanes[0]["consumer"]);
+    }
+    let status = stream.pipeline.run(&["status"]).await.expect(0).stdout;
+    assert!(status.contains("4 lanes in total order"), "{status}");
+    prefix.finish().await;
+    stream.finish(members).await;
+}

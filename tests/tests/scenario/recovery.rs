@@ -1,0 +1,288 @@
+//! `resync --all` restarts a stream that cannot continue.
+
+use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::config::Config;
+use walbraid_tests::trouble::LANE;
+
+/// Without a key, a repeated change shows as an extra row.
+const TABLES: &str = "CREATE TABLE keyed (id int PRIMARY KEY); CREATE TABLE keyless (id int)";
+const CHANGE: &str = "
+    INSERT INTO keyed SELECT coalesce(max(id), 0) + generate_series(1, 2) FROM keyed;
+    DELETE FROM keyed WHERE id = (SELECT min(id) FROM keyed);
+    INSERT INTO keyless VALUES (1)";
+const RESYNC: &[&str] = &["resync", "--all", "--yes"];
+
+async fn flowing(bed: &Bed, config: &Config) -> Pipeline {
+    bed.both(TABLES).await;
+    let pipeline = bed.pipeline_with(config).await;
+    converges(bed, &pipeline).await;
+    pipeline
+}
+
+async fn converges(bed: &Bed, pipeline: &Pipeline) {
+    bed.publisher().await.run(CHANGE).await;
+    pipeline.catch_up().await;
+    bed.assert_equal().await;
+}
+
+async fn lose_slot(bed: &Bed, pipeline: &mut Pipeline) {
+    pipeline.producer.take().unwrap().terminate().await;
+    let publisher = bed.publisher().await;
+    publisher.until_free(&bed.name).await;
+    publisher
+        .run(&format!("SELECT pg_drop_replication_slot('{}')", bed.name))
+        .await;
+    publisher.run(CHANGE).await;
+}
+
+async fn advises_resync(pipeline: &Pipeline, command: &str, code: i32) {
+    let stderr = pipeline.run(&[command]).await.expect(code).stderr;
+    assert!(
+        stderr.contains("walbraid resync --all"),
+        "{command}: {stderr}"
+    );
+}
+
+#[tokio::test]
+async fn a_lost_slot_is_replaced_under_a_running_consumer() {
+    let bed = Bed::new().await;
+    let mut pipeline = flowing(&bed, &bed.config()).await;
+    pipeline
+        .consumer()
+        .expect(&[LANE])
+        .expect_in_log("incarnation writes to topic");
+    lose_slot(&bed, &mut pipeline).await;
+    advises_resync(&pipeline, "produce", 17).await;
+    pipeline.run(RESYNC).await.expect(0);
+    pipeline.start_producer();
+    converges(&bed, &pipeline).await;
+    pipeline.terminate().await;
+}
+
+mod long {
+    use walbraid_tests::bed::PUBLICATION;
+    use walbraid_tests::oracle;
+    use walbraid_tests::secured::SecuredKafka;
+    use walbraid_tests::stack::Stack;
+
+    use super::*;
+
+    const INCARNATION: &str = "SELECT incarnation FROM walbraid.streams";
+
+    /// Checks streaming after the copy too.
+    async fn recovers(bed: &Bed, pipeline: &mut Pipeline) {
+        pipeline.run(RESYNC).await.expect(0);
+        if pipeline.producer.is_none() {
+            pipeline.start_producer();
+        }
+        if pipeline.consumer.is_none() {
+            pipeline.start_consumer();
+        }
+        converges(bed, pipeline).await;
+        converges(bed, pipeline).await;
+    }
+
+    async fn expire_unread(bed: &Bed) {
+        let publisher = bed.publisher().await;
+        publisher.run(CHANGE).await;
+        bed.until_confirmed(&publisher.value("SELECT pg_current_wal_flush_lsn()").await)
+            .await;
+        bed.topic.delete_before(bed.topic.end_after(1).await).await;
+    }
+
+    #[tokio::test]
+    async fn an_expired_or_deleted_topic() {
+        let bed = Bed::new().await;
+        let (mut pipeline, subscriber) =
+            (flowing(&bed, &bed.config()).await, bed.subscriber().await);
+        let first = subscriber.value(INCARNATION).await;
+        pipeline.consumer.take().unwrap().terminate().await;
+        expire_unread(&bed).await;
+        recovers(&bed, &mut pipeline).await;
+        assert_eq!(
+            subscriber.value(INCARNATION).await,
+            first,
+            "the slot was sound"
+        );
+
+        pipeline.consumer.take().unwrap().terminate().await;
+        expire_unread(&bed).await;
+        bed.publisher().await.run(CHANGE).await;
+        advises_resync(&pipeline, "consume", 34).await;
+        pipeline.terminate().await;
+        bed.topic.delete_before(bed.topic.end_after(1).await).await;
+        recovers(&bed, &mut pipeline).await;
+        assert_ne!(subscriber.value(INCARNATION).await, first);
+
+        pipeline.terminate().await;
+        bed.topic.delete().await;
+        advises_resync(&pipeline, "produce", 20).await;
+        advises_resync(&pipeline, "consume", 20).await;
+        pipeline.run(&["resync", "--all"]).await.expect(2);
+        assert!(
+            !bed.topic.exists().await,
+            "nothing changes without confirmation"
+        );
+        recovers(&bed, &mut pipeline).await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_dropped_publication_and_then_another_publisher() {
+        let mut bed = Bed::new().await;
+        let mut pipeline = flowing(&bed, &bed.config()).await;
+        pipeline.terminate().await;
+        let publisher = bed.publisher().await;
+        for sql in [
+            "DROP PUBLICATION everything",
+            CHANGE,
+            "CREATE PUBLICATION everything FOR ALL TABLES",
+        ] {
+            publisher.run(sql).await;
+        }
+        advises_resync(&pipeline, "produce", 15).await;
+        recovers(&bed, &mut pipeline).await;
+        pipeline.terminate().await;
+
+        // As after pg_upgrade, the new server has a slot of the same name.
+        let upgraded = Bed::on(Stack::own(19, 19).await).await;
+        bed.publisher_url.clone_from(&upgraded.publisher_url);
+        let publisher = bed.publisher().await;
+        publisher.run(TABLES).await;
+        publisher
+            .run(&format!(
+                "SELECT pg_create_logical_replication_slot('{}', 'pgoutput')",
+                bed.name
+            ))
+            .await;
+        let mut pipeline = bed.not_set_up(&bed.config());
+        advises_resync(&pipeline, "setup", 2).await;
+        advises_resync(&pipeline, "produce", 30).await;
+        recovers(&bed, &mut pipeline).await;
+        pipeline.terminate().await;
+        publisher.until_free(&bed.name).await;
+        pipeline.run(&["teardown", "--yes"]).await.expect(0);
+    }
+
+    #[tokio::test]
+    async fn only_a_copy_needs_the_acls_of_the_side_topics() {
+        let (kafka, bed) = (SecuredKafka::start(1).await, Bed::new().await);
+        bed.both(TABLES).await;
+        let mut config = bed.config();
+        kafka.configure(&mut config, "admin");
+        let (mut pipeline, admin) = (bed.set_up(&config).await, bed.write(&config, "admin"));
+        let allow = async |suffix: &str, operations: &[&str]| {
+            for operation in operations {
+                kafka
+                    .allow(
+                        "alice",
+                        "topic",
+                        &format!("{}{suffix}", bed.topic.name),
+                        operation,
+                    )
+                    .await;
+            }
+        };
+        allow("", &["READ", "WRITE"]).await;
+        kafka
+            .allow("alice", "group", &format!("walbraid.{}", bed.name), "READ")
+            .await;
+        kafka.configure(&mut config, "alice");
+        config.write(&pipeline.config);
+        pipeline.start_producer();
+        pipeline.start_consumer();
+        converges(&bed, &pipeline).await;
+        let refused = pipeline.run(RESYNC).await.stops(38);
+        assert!(refused.contains("CREATE"), "{refused}");
+
+        allow(".control", &["READ", "WRITE"]).await;
+        allow(".snapshot", &["READ", "WRITE"]).await;
+        bed.subscriber().await.run("DELETE FROM keyless").await;
+        walbraid_tests::process::run(&admin, RESYNC).await.expect(0);
+        pipeline.restart_producer().await;
+        converges(&bed, &pipeline).await;
+        let warning = "needs DELETE on the snapshot topic";
+        pipeline
+            .producer()
+            .expect_in_log(warning)
+            .wait_for_log(warning)
+            .await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn chunks_that_expire_before_they_are_loaded_are_copied_again() {
+        let bed = Bed::new().await;
+        bed.both(TABLES).await;
+        bed.publisher().await.run(CHANGE).await;
+        let mut pipeline = bed
+            .set_up(bed.config().text("snapshot", "mode", "initial"))
+            .await;
+        let [mut control, mut snapshot] = [bed.topic.clone(), bed.topic.clone()];
+        control.name += ".control";
+        snapshot.name += ".snapshot";
+        pipeline.start_consumer();
+        control.end_after(2).await;
+        pipeline.terminate().await;
+        pipeline.start_producer();
+        // Each table has a request, a start and a manifest.
+        control.end_after(6).await;
+        snapshot.delete_before(snapshot.end_after(2).await).await;
+        pipeline.start_consumer();
+        let warning = "chunks of the copy have expired";
+        pipeline
+            .consumer()
+            .expect_in_log(warning)
+            .wait_for_log(warning)
+            .await;
+        converges(&bed, &pipeline).await;
+        pipeline.terminate().await;
+    }
+
+    /// A prepared transaction blocks slot creation on the whole server, so this test has its own.
+    #[tokio::test]
+    async fn several_lanes_a_prepared_transaction_and_a_second_subscriber() {
+        let bed = Bed::on(Stack::own(18, 18).await).await;
+        let mut config = bed.config();
+        config
+            .set("kafka", "partitions", 3)
+            .set("publisher", "two_phase", true);
+        let mut pipeline = flowing(&bed, &config).await;
+        pipeline
+            .consumer()
+            .expect(&[LANE])
+            .expect_in_log("incarnation writes to topic");
+        let other = Bed::new().await;
+        other.subscriber().await.run(TABLES).await;
+        config
+            .text("subscriber", "url", &other.subscriber_url)
+            .text("kafka", "group.id", &other.name);
+        let mut second = other.set_up(&config).await;
+
+        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        publisher
+            .run("BEGIN; INSERT INTO keyless VALUES (2); PREPARE TRANSACTION 'open'")
+            .await;
+        pipeline.catch_up().await;
+        let stored = "SELECT count(*) FROM walbraid.prepared";
+        assert_eq!(subscriber.value(stored).await, "1");
+        lose_slot(&bed, &mut pipeline).await;
+        let impatient = [RESYNC, &["--set", "publisher.slot_lock_timeout_ms=200"]].concat();
+        let blocked = pipeline.run(&impatient).await.stops(42);
+        assert!(blocked.contains("'open'"), "{blocked}");
+        publisher.run("COMMIT PREPARED 'open'").await;
+        recovers(&bed, &mut pipeline).await;
+        assert_eq!(subscriber.value(stored).await, "0");
+
+        advises_resync(&second, "consume", 29).await;
+        second.run(RESYNC).await.expect(0);
+        second.start_consumer();
+        converges(&bed, &pipeline).await;
+        second.catch_up().await;
+        let differences =
+            oracle::differences(&publisher, &other.subscriber().await, PUBLICATION).await;
+        assert!(differences.is_empty(), "{differences:?}");
+        second.terminate().await;
+        pipeline.terminate().await;
+    }
+}

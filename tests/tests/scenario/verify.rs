@@ -1,0 +1,392 @@
+//! `verify` finds and repairs differences, raises no false alarms, and never blocks the stream.
+
+use serde_json::{Value, json};
+use walbraid_tests::bed::{Bed, Pipeline};
+
+/// The report's tables by name.
+async fn verify(pipeline: &Pipeline, options: &[&str], code: i32) -> Value {
+    let outcome = pipeline
+        .run(&[&["verify", "--json"], options].concat())
+        .await
+        .expect(code);
+    let report: Value = serde_json::from_str(&outcome.stdout).unwrap();
+    assert_eq!(report["equal"], code == 0);
+    let tables = report["tables"].as_array().unwrap().iter();
+    tables
+        .map(|one| {
+            (
+                one["table"].as_str().unwrap().replace("public.", ""),
+                one.clone(),
+            )
+        })
+        .collect()
+}
+
+#[tokio::test]
+async fn a_stream_at_rest_is_compared_and_repaired() {
+    let bed = Bed::new().await;
+    bed.both(
+        r#"CREATE TABLE keyed (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, "it's" text,
+                               size int GENERATED ALWAYS AS (length("it's")) STORED);
+           INSERT INTO keyed ("it's") VALUES ('a'), (NULL), ('c\');
+           CREATE TABLE keyless (v json); ALTER TABLE keyless REPLICA IDENTITY FULL;
+           INSERT INTO keyless VALUES ('1'), ('1'), ('1'), ('2'), (NULL)"#,
+    )
+    .await;
+    let pipeline = bed.set_up(&bed.config()).await;
+    let subscriber = bed.subscriber().await;
+    let damage = r#"UPDATE keyed SET "it's" = '' WHERE id = 2; DELETE FROM keyed WHERE id = 3;
+                    INSERT INTO keyed DEFAULT VALUES;
+                    UPDATE keyless SET v = '2' WHERE ctid < '(0,3)'"#;
+    subscriber.run(damage).await;
+    let refused = pipeline.run(&["verify", "--repair"]).await.expect(2);
+    assert!(refused.stdout.contains("changed id=\"2\""), "{refused:?}");
+    let report = verify(&pipeline, &[], 7).await;
+    let row =
+        |kind, rows, key: &str, value| json!({"kind": kind, "rows": rows, "key": {key: value}});
+    let keyed =
+        [("extra", "4"), ("changed", "2"), ("missing", "3")].map(|(k, v)| row(k, 1, "id", v));
+    assert_eq!(report["keyed"]["differences"], json!(keyed));
+    let keyless = [row("extra", 2, "v", "2"), row("missing", 2, "v", "1")];
+    assert_eq!(report["keyless"]["differences"], json!(keyless));
+    assert_eq!(
+        verify(&pipeline, &["--repair", "--yes"], 0).await["keyless"]["repaired"],
+        4
+    );
+    bed.assert_equal().await;
+    pipeline
+        .run(&["verify", "--table", "absent"])
+        .await
+        .stops(2);
+}
+
+mod long {
+    use std::cell::Cell;
+    use std::time::Duration;
+
+    use walbraid_tests::bank;
+    use walbraid_tests::process::Process;
+    use walbraid_tests::session::Session;
+    use walbraid_tests::stack::Stack;
+    use walbraid_tests::wait::{PATIENCE, moment, until};
+
+    use super::*;
+
+    async fn until_true(session: &Session, sql: &str) {
+        until(sql, PATIENCE, async || {
+            session.holds(sql).await.then_some(())
+        })
+        .await;
+    }
+
+    async fn under_load(bed: &Bed, work: impl Future<Output = ()>) {
+        let is_done = Cell::new(false);
+        let write = async |table: u32| {
+            let session = bed.publisher().await;
+            while !is_done.get() {
+                let id = rand::random_range(1..=20);
+                session
+                    .run(&format!(
+                        "UPDATE hot{table} SET n = n + 1 WHERE id = {id};
+                         INSERT INTO history VALUES ({id})"
+                    ))
+                    .await;
+                moment(Duration::from_millis(50)).await;
+            }
+        };
+        let work = async {
+            work.await;
+            is_done.set(true);
+        };
+        tokio::join!(write(1), write(1), write(2), work);
+    }
+
+    async fn start(partitions: u32, order: &str) -> (Bed, Pipeline) {
+        let bed = Bed::new().await;
+        bed.both(
+            "CREATE TABLE hot1 (id int PRIMARY KEY, n int); CREATE TABLE history (id int);
+             CREATE TABLE hot2 (LIKE hot1 INCLUDING ALL);
+             INSERT INTO hot1 SELECT generate_series(1, 30), 0; INSERT INTO hot2 TABLE hot1",
+        )
+        .await;
+        let mut config = bed.config();
+        if partitions > 1 {
+            config
+                .set("kafka", "partitions", partitions)
+                .text("lanes", "key", "id")
+                .text("lanes", "order", order);
+        }
+        let pipeline = bed.pipeline_with(&config).await;
+        pipeline.catch_up().await;
+        (bed, pipeline)
+    }
+
+    async fn verify_and_repair_under_load(partitions: u32, order: &str, runs: u32) {
+        let (bed, mut pipeline) = start(partitions, order).await;
+        pipeline
+            .consumer()
+            .expect_in_log("update_missing")
+            .expect_in_log("lock");
+        under_load(&bed, async {
+            for _ in 0..runs {
+                verify(&pipeline, &[], 0).await;
+            }
+            let damage = "UPDATE hot2 SET n = -1 WHERE id = 25; DELETE FROM hot1 WHERE id = 1;
+                          INSERT INTO history VALUES (1)";
+            bed.subscriber().await.run(damage).await;
+            let report = verify(&pipeline, &["--repair", "--yes"], 0).await;
+            for table in ["hot1", "hot2", "history"] {
+                assert_eq!(report[table]["repaired"], 1, "{report:#}");
+            }
+        })
+        .await;
+        pipeline.catch_up().await;
+        bed.assert_equal().await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn twenty_runs_under_load_report_nothing_and_busy_rows_are_repaired() {
+        verify_and_repair_under_load(1, "total", 20).await;
+    }
+
+    #[tokio::test]
+    async fn several_lanes_are_aligned_in_either_order() {
+        verify_and_repair_under_load(3, "total", 4).await;
+        verify_and_repair_under_load(3, "dependency", 4).await;
+    }
+
+    #[tokio::test]
+    async fn the_stream_continues_if_verify_freezes_while_it_pauses_the_consumer() {
+        const HELD: &str = "SELECT EXISTS (SELECT FROM walbraid.holds
+                                           WHERE request ->> 'phase' IN ('Pause', 'Advance'))";
+        let (bed, mut pipeline) = start(1, "total").await;
+        let subscriber = bed.subscriber().await;
+        under_load(&bed, async {
+            // Without a producer, verify cannot get past the phase in which it holds.
+            pipeline.producer().pause();
+            let mut frozen = Process::start(&pipeline.config, &["verify"]);
+            until_true(&subscriber, HELD).await;
+            frozen.pause();
+            pipeline.producer().resume();
+            pipeline.catch_up().await;
+            frozen.resume();
+            pipeline.restart_consumer().await;
+            assert_eq!(frozen.end().await, 0, "{:?}", frozen.log());
+        })
+        .await;
+        pipeline.terminate().await;
+        bed.publisher().await.run("DELETE FROM hot1").await;
+        let message = pipeline.run(&["verify", "--timeout", "3"]).await.stops(3);
+        assert!(message.contains("same LSN"), "{message}");
+    }
+
+    #[tokio::test]
+    async fn filters_types_collations_and_a_truncate_cause_no_false_alarm() {
+        let bed = Bed::new().await;
+        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        publisher
+            .run(
+                "CREATE TABLE t (k text COLLATE \"C\" PRIMARY KEY, i int, n numeric(6, 2), f real,
+                                 j json, c char(3), b bool, at timestamp, secret text);
+             CREATE TABLE parted (id int PRIMARY KEY, pad text) PARTITION BY RANGE (id);
+             CREATE TABLE low PARTITION OF parted FOR VALUES FROM (0) TO (1000);
+             CREATE TABLE high PARTITION OF parted DEFAULT;
+             CREATE TABLE archive (id int); CREATE TABLE zapped (id int);
+             DROP PUBLICATION everything;
+             CREATE PUBLICATION everything FOR TABLE parted, zapped,
+                 t (k, i, n, f, j, c, b, at) WHERE (k <> 'x') WITH (publish_via_partition_root);
+             CREATE PUBLICATION inserts FOR TABLE archive WITH (publish = 'insert')",
+            )
+            .await;
+        subscriber
+            .run(&format!(
+                "CREATE COLLATION folded (provider = icu, locale = '@colStrength=secondary',
+                                      deterministic = false);
+             CREATE TABLE t (own int, at timestamptz, b text, c char(5), j jsonb, f float8,
+                             n numeric(9, 4), i int8, k text COLLATE folded PRIMARY KEY);
+             CREATE TABLE parted (id int8 PRIMARY KEY, pad text);
+             CREATE TABLE archive AS SELECT 1 AS id; CREATE TABLE zapped (id int);
+             ALTER DATABASE {} SET DateStyle = German",
+                bed.name
+            ))
+            .await;
+        let mut config = bed.config();
+        config.set("publisher", "publication", r#"["everything", "inserts"]"#);
+        let mut pipeline = bed.pipeline_with(&config).await;
+        pipeline.consumer().expect_in_log("out of sync");
+        publisher
+            .run(
+                "INSERT INTO t SELECT unnest('{a,B,ä,x}'::text[]),
+                                      1, 1.5, 0.1, '[1,2]', 'c', true, now();
+             INSERT INTO parted SELECT generate_series(1, 3000), repeat('x', 500);
+             INSERT INTO zapped VALUES (1)",
+            )
+            .await;
+        pipeline.catch_up().await;
+        let truncate = async {
+            let reading = "SELECT EXISTS (SELECT FROM pg_stat_activity
+                           WHERE datname = current_database() AND query = 'ROLLBACK TO chunk')";
+            until_true(&publisher, reading).await;
+            publisher
+                .run("CLUSTER t USING t_pkey; ALTER TABLE zapped ALTER id TYPE int USING id + 0")
+                .await;
+            publisher
+                .run("TRUNCATE parted; INSERT INTO parted VALUES (1), (2000)")
+                .await;
+        };
+        let (report, ()) = tokio::join!(verify(&pipeline, &["--max-rate", "1"], 0), truncate);
+        assert_eq!(report["t"]["publisher_rows"], 3);
+        assert_eq!(report["archive"]["status"], "skipped");
+        verify(&pipeline, &["--table", "archive"], 7).await;
+        verify(&pipeline, &["--table", "archive", "--ignore-extra"], 0).await;
+
+        subscriber.run(
+            "UPDATE t SET n = 1.5001, own = 7 WHERE k = 'a'; UPDATE t SET k = 'b' WHERE k = 'B';
+             DELETE FROM parted",
+        ).await;
+        let report = verify(&pipeline, &["--repair", "--yes"], 0).await;
+        assert_eq!(
+            [&report["t"]["repaired"], &report["parted"]["repaired"]],
+            [3, 2]
+        );
+        assert!(
+            subscriber
+                .holds("SELECT own = 7 AND n = 1.5 FROM t WHERE k = 'a'")
+                .await
+        );
+        subscriber.run("DROP TABLE zapped").await;
+        assert_eq!(verify(&pipeline, &[], 26).await["t"]["status"], "equal");
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn open_and_prepared_transactions_versions_and_encodings_do_not_matter() {
+        let bed = Bed::on(Stack::own(19, 14).await).await;
+        let admin = Session::open(&bed.stack.addresses.subscriber_url).await;
+        let name = &bed.name;
+        admin.run(&format!("DROP DATABASE {name}")).await;
+        admin
+            .run(&format!(
+                "CREATE DATABASE {name} TEMPLATE template0 ENCODING LATIN1 LOCALE 'C'"
+            ))
+            .await;
+        bed.both(bank::SCHEMA).await;
+        let mut pipeline = bed
+            .pipeline_with(bed.config().set("publisher", "two_phase", true))
+            .await;
+        let (publisher, open) = (bed.publisher().await, bed.publisher().await);
+        bank::open(&publisher).await;
+        open.run("BEGIN; INSERT INTO pending VALUES (1)").await;
+        publisher
+            .run("BEGIN; UPDATE account SET owner = 'Zoë'; PREPARE TRANSACTION 'p'")
+            .await;
+        verify(&pipeline, &[], 0).await;
+        let refusal = pipeline
+            .run(&["cutover", "--quiet-period", "0"])
+            .await
+            .expect(8)
+            .stdout;
+        for text in [
+            "'p' has uncommitted changes to public.account",
+            "changes to public.pending",
+        ] {
+            assert!(refusal.contains(text), "{refusal}");
+        }
+        publisher.run("COMMIT PREPARED 'p'").await;
+        verify(&pipeline, &[], 0).await;
+        bed.subscriber()
+            .await
+            .run("UPDATE account SET owner = 'Zoé' WHERE id = 1")
+            .await;
+        assert_eq!(
+            verify(&pipeline, &["--repair", "--yes"], 0).await["account"]["repaired"],
+            1
+        );
+        let printed = pipeline
+            .run(&["tail", "--table", "account"])
+            .await
+            .expect(0)
+            .stdout;
+        assert!(printed.contains("\nprepare ") && printed.contains("\ncommit_prepared "));
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn commits_that_become_visible_out_of_order_are_aligned() {
+        let bed = Bed::on(Stack::own(14, 19).await).await;
+        bed.both("CREATE TABLE t (id int)").await;
+        let mut pipeline = bed.pipeline().await;
+        let write = async |settings: &str, statement: &str| {
+            let session = bed.publisher().await;
+            session.run(settings).await;
+            loop {
+                session.run(statement).await;
+            }
+        };
+        let (slow, insert) = (
+            "SET commit_delay = 30000; SET commit_siblings = 0",
+            "INSERT INTO t VALUES (1)",
+        );
+        let paced = "INSERT INTO t SELECT 2 FROM pg_sleep(0.002)";
+        let runs = async {
+            for _ in 0..3 {
+                verify(&pipeline, &[], 0).await;
+            }
+        };
+        tokio::select! {
+            () = runs => {}
+            () = write(slow, insert) => {}
+            () = write("SET synchronous_commit = off", paced) => {}
+        }
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn cutover_refuses_writes_and_differences_and_then_sets_the_sequences() {
+        let (bed, mut pipeline) = start(1, "total").await;
+        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        bed.both(
+            "CREATE SEQUENCE \"it's\" INCREMENT -1; CREATE SEQUENCE ahead;
+             CREATE SEQUENCE ids; ALTER TABLE hot1 ALTER id SET DEFAULT nextval('ids')",
+        )
+        .await;
+        publisher
+            .run("SELECT setval('\"it''s\"', -40), nextval('ahead'), nextval('ids')")
+            .await;
+        subscriber
+            .run("SELECT setval('ahead', 99); DELETE FROM hot2 WHERE id = 30")
+            .await;
+        under_load(&bed, async {
+            let refusal = pipeline.run(&["cutover"]).await.expect(8).stdout;
+            assert!(refusal.contains("still takes writes"), "{refusal}");
+        })
+        .await;
+        let command = ["cutover", "--verify", "--quiet-period", "0"];
+        assert!(
+            pipeline
+                .run(&command)
+                .await
+                .expect(8)
+                .stdout
+                .contains("missing id=\"30\"")
+        );
+        assert!(subscriber.holds("SELECT NOT is_called FROM ids").await);
+        subscriber.run("INSERT INTO hot2 VALUES (30, 0)").await;
+        let messages = async {
+            loop {
+                publisher
+                    .run("SELECT pg_logical_emit_message(true, 'not', 'a write')")
+                    .await;
+                moment(Duration::from_millis(200)).await;
+            }
+        };
+        tokio::select! {
+            done = pipeline.run(&command) => assert!(done.expect(0).stdout.contains("It is safe")),
+            () = messages => {}
+        }
+        let next = "SELECT (nextval('\"it''s\"'), nextval('ahead'), nextval('ids'))";
+        assert_eq!(subscriber.value(next).await, "(-41,100,31)");
+        pipeline.terminate().await;
+    }
+}

@@ -1,0 +1,62 @@
+//! Passes connection options on to a program that uses libpq.
+
+use crate::options::connect_options::ConnectOptions;
+use crate::options::session_target::SessionTarget;
+
+impl ConnectOptions {
+    /// A connection string without the password, and the environment variables that complete it.
+    /// The program must also inherit the process's `PG…` variables. `options` are further
+    /// command-line options for the server.
+    pub fn for_libpq(&self, options: &str) -> (String, Vec<(&'static str, String)>) {
+        let options = format!("{} {options}", self.options.as_deref().unwrap_or_default());
+        let timeout = self
+            .connect_timeout
+            .unwrap_or_default()
+            .as_secs()
+            .to_string();
+        let mut variables = Vec::from_iter(self.password.clone().map(|text| ("PGPASSWORD", text)));
+        let mut pairs = Vec::new();
+        for (name, value) in &self.written {
+            match name.as_str() {
+                "password" => {}
+                "servicefile" => variables.push(("PGSERVICEFILE", value.clone())),
+                name => pairs.push((name, value.as_str())),
+            }
+        }
+        // Of two values, libpq uses the later one.
+        pairs.extend([
+            ("dbname", self.database.as_str()),
+            ("options", options.as_str()),
+            ("connect_timeout", timeout.as_str()),
+        ]);
+        if self.target == SessionTarget::Primary {
+            pairs.push(("target_session_attrs", "primary"));
+        }
+        let pair = |(name, value): (&str, &str)| {
+            format!(
+                "{name}='{}'",
+                value.replace('\\', "\\\\").replace('\'', "\\'")
+            )
+        };
+        (
+            pairs.into_iter().map(pair).collect::<Vec<_>>().join(" "),
+            variables,
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::options::environment::Environment;
+
+    #[test]
+    fn the_password_goes_into_the_environment() {
+        let parse = |text: &str| ConnectOptions::parse(text, &Environment::empty()).expect("valid");
+        let given = parse("postgres://me:secret@a:1,b:2/it%27s%20%5C?sslmode=require");
+        let (text, variables) = given.for_libpq("");
+        assert!(!text.contains("secret"), "{text}");
+        assert_eq!(variables, [("PGPASSWORD", "secret".to_owned())]);
+        assert_eq!(format!("{:?}", parse(&text)), format!("{given:?}"));
+    }
+}
