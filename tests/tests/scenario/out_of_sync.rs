@@ -306,10 +306,19 @@ async fn a_mark_follows_its_table_to_a_new_name() {
     pipeline.terminate().await;
 }
 
-const TO_VERSION_3: &str = "
-    DROP TABLE walbraid.out_of_sync, walbraid.inventories CASCADE;
-    ALTER TABLE walbraid.lanes DROP anchor;
-    UPDATE walbraid.version SET version = 3";
+/// Recreates the schema as version 3 and keeps the stream's rows.
+const TO_VERSION_3: &str = concat!(
+    "CREATE TEMP TABLE old_streams AS SELECT to_jsonb(s) FROM walbraid.streams s;
+     CREATE TEMP TABLE old_lanes AS SELECT to_jsonb(l) FROM walbraid.lanes l;
+     DROP SCHEMA walbraid CASCADE;",
+    include_str!("../../../consumer/src/control/schema/version_1.sql"),
+    include_str!("../../../consumer/src/control/schema/version_2.sql"),
+    include_str!("../../../consumer/src/control/schema/version_3.sql"),
+    "INSERT INTO walbraid.streams
+       SELECT s.* FROM old_streams, jsonb_populate_record(NULL::walbraid.streams, to_jsonb) s;
+     INSERT INTO walbraid.lanes OVERRIDING SYSTEM VALUE
+       SELECT l.* FROM old_lanes, jsonb_populate_record(NULL::walbraid.lanes, to_jsonb) l"
+);
 
 /// Starts a stream that has no baseline, and adds a table with rows.
 async fn add_after_upgrade(bed: &Bed, pipeline: &mut Pipeline) {
