@@ -153,7 +153,7 @@ impl Default for Apply {
             workers: Workers::Fixed(1),
             parallel_safe: Vec::new(),
             resolver: true,
-            group_transactions_max: 256,
+            group_transactions_max: 2_048,
             on_missing: OnMissing::Skip,
             ack: Ack::Flushed,
             truncate_cascade: false,

@@ -295,7 +295,7 @@ pub(crate) const KEYS: &[Key] = &[
     key(
         "consumer.group",
         int(1, 100_000),
-        Default("256"),
+        Default("2048"),
         "transactions",
     ),
     key(

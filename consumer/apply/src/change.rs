@@ -4,6 +4,7 @@ pub(crate) mod batch;
 pub(crate) mod binding;
 pub(crate) mod copy_filter;
 pub(crate) mod failure;
+pub(crate) mod fold;
 pub(crate) mod json;
 pub(crate) mod missing;
 pub(crate) mod referenced_key;

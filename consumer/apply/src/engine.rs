@@ -23,6 +23,7 @@
 //! bounded is a single row: its fragments are put together before it can be applied.
 
 mod blocked_head;
+mod config;
 mod counters;
 mod entry;
 mod examination;
@@ -38,12 +39,14 @@ mod pool_size;
 mod recorder;
 mod status;
 mod stored;
+mod unit_size;
 mod wide;
 
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::notice::{Stop, StopKind};
 
+pub use self::config::{Config, SPARE_MS};
 pub use self::counters::{KeyTally, Named, SerialTally, TableTally, Tally};
 pub use self::extent::Extent;
 pub use self::lanes::{Activity, OTHER_SESSION};
@@ -62,82 +65,18 @@ use self::outcome::{Counts, Finished};
 use self::pending::Pending;
 use self::pool_size::Crew;
 use self::stored::Doubt;
+use self::unit_size::Filling;
 use crate::protocol::action::{Action, TakeOver};
 use crate::protocol::event::{CommitTag, Event};
-use crate::schedule::commit_order::OnMissing;
-use crate::schedule::pace::{Pace, Workers};
-use crate::schedule::retry_rule::{BackOff, Cause};
-use crate::schedule::scheduler::{InFlightLimits, WorkerId};
+use crate::schedule::pace::Pace;
+use crate::schedule::retry_rule::Cause;
+use crate::schedule::scheduler::WorkerId;
+use crate::schedule::trial::{Trial, Work};
 use crate::transaction::buffer::{Buffer, Buffered};
 use crate::transaction::frontier::Frontier;
 use crate::transaction::record::Record;
 use crate::transaction::unit::UnitId;
-use crate::transaction::window::{GroupLimits, Window};
-
-/// How long an idle worker keeps its session and replication origin, in ms: long enough to outlast
-/// a lull, short enough to free scarce origins for other streams.
-pub const SPARE_MS: u64 = 60_000;
-
-/// What an engine is told at its start.
-#[derive(Clone, Debug)]
-pub struct Config {
-    /// Name of the stream, for messages.
-    pub stream: String,
-    /// Connections that apply.
-    pub workers: Workers,
-    /// Touches of keys by unfinished units; a unit that would pass it runs alone.
-    pub conflict_keys_max: usize,
-    /// Old values that are not on the wire are read from the subscriber, while several workers
-    /// apply.
-    pub resolver: bool,
-    /// What is done about a row that is not found.
-    pub on_missing: OnMissing,
-    /// How large a unit may grow when the lane is behind.
-    pub group: GroupLimits,
-    /// How much a worker may have before it.
-    pub in_flight: InFlightLimits,
-    /// A transaction larger than this is applied while it arrives. Not below `in_flight.bytes_max`,
-    /// or others would be sent behind it.
-    pub transaction_memory_bytes: usize,
-    /// Fetching pauses above this.
-    pub buffer_bytes_max: usize,
-    /// A transaction that is applied while it arrives and has not grown for this long is rolled
-    /// back on the subscriber.
-    pub run_idle_timeout_ms: u64,
-    /// How long an idle worker stays, where their number is not fixed.
-    pub spare_ms: u64,
-    /// Pauses between attempts of a unit.
-    pub back_off: BackOff,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        const MIB: usize = 1 << 20;
-        Self {
-            stream: String::new(),
-            workers: Workers::Fixed(1),
-            conflict_keys_max: 1 << 20,
-            resolver: true,
-            on_missing: OnMissing::Skip,
-            group: GroupLimits {
-                transactions_max: 256,
-                bytes_max: MIB,
-            },
-            in_flight: InFlightLimits {
-                units_max: 8,
-                bytes_max: 8 * MIB,
-            },
-            transaction_memory_bytes: 16 * MIB,
-            buffer_bytes_max: 64 * MIB,
-            run_idle_timeout_ms: 60_000,
-            spare_ms: SPARE_MS,
-            back_off: BackOff {
-                first_ms: 20,
-                max_ms: 10_000,
-            },
-        }
-    }
-}
+use crate::transaction::window::Window;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
@@ -155,6 +94,8 @@ pub struct Engine {
     window: Window,
     pending: Pending,
     pace: Pace,
+    trial: Trial,
+    filling: Filling,
     patience: Patience,
     crew: Crew,
     frontier: Frontier,
@@ -192,6 +133,8 @@ impl Engine {
             window: Window::default(),
             pending,
             pace: Pace::new(config.workers),
+            trial: Trial::default(),
+            filling: Filling::default(),
             patience: Patience::default(),
             crew: Crew::default(),
             frontier: Frontier::new(&position),
@@ -351,6 +294,7 @@ impl Engine {
             self.take_in(step, actions);
         }
         self.buffered = buffered;
+        self.count_arrival(now_ms);
     }
 
     fn take_in(&mut self, step: Buffered, actions: &mut Vec<Action>) {
@@ -416,9 +360,15 @@ impl Engine {
         self.pending.lanes.committed(ending.end_lsn);
         self.pending.resolver.applied(ending.end_lsn);
         self.pending.tally.busy_us += busy_us;
-        let behind = !self.window.is_empty();
         let transactions = unit.transactions.len();
-        self.pace.worked(transactions, changes, busy_us, behind);
+        self.measure(
+            now_ms,
+            Work {
+                transactions,
+                changes,
+                busy_us,
+            },
+        );
         self.recovered(now_ms, &ending, actions);
     }
 
@@ -460,10 +410,12 @@ impl Engine {
             self.read_outdated(actions);
         }
         while self.phase == Phase::Applying {
-            let mut group = self.config.group;
-            let workers = self.pending.scheduler.effective();
-            group.transactions_max = self.pace.group(workers, group.transactions_max);
-            let formed = self.pending.form(now_ms, &mut self.window, group, actions);
+            let limits = self.next_unit(now_ms);
+            let formed = limits
+                .is_some_and(|limits| self.pending.form(now_ms, &mut self.window, limits, actions));
+            if formed {
+                self.filling.formed_ms = now_ms;
+            }
             let sent = self.dispatch(now_ms, actions);
             let turned = self.phase == Phase::Applying && self.pending.commit_turns(actions);
             if !formed && !sent && !turned {
@@ -552,7 +504,8 @@ impl Engine {
         let patience = self.patience.until_ms();
         let reads = self.pending.resolver.until_ms();
         let spare = self.crew.until_ms();
-        let alarms = [retry, idle, patience, reads, spare].into_iter().flatten();
+        let alarms = [retry, idle, patience, reads, spare, self.filling.until_ms];
+        let alarms = alarms.into_iter().flatten();
         // What is due is done; if not, it is looked at again soon, not at once and for ever.
         let at_ms = alarms.min().map(|at_ms| at_ms.max(now_ms + 1));
         if at_ms != self.wake_at_ms {

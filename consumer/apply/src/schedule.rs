@@ -5,3 +5,4 @@ pub(crate) mod cross_lane;
 pub(crate) mod pace;
 pub(crate) mod retry_rule;
 pub(crate) mod scheduler;
+pub(crate) mod trial;

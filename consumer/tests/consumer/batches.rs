@@ -17,10 +17,10 @@ use crate::texts::TEXTS;
 use crate::values::{Case, OBJECTS, Random};
 
 /// What keeps a table from sharing statements.
-const SINGLY: &str = "CREATE FUNCTION nothing() RETURNS trigger LANGUAGE plpgsql AS \
+pub(crate) const SINGLY: &str = "CREATE FUNCTION nothing() RETURNS trigger LANGUAGE plpgsql AS \
     'BEGIN RETURN NULL; END';";
 
-fn singly(table: &str) -> String {
+pub(crate) fn singly(table: &str) -> String {
     format!(
         "CREATE TRIGGER nothing AFTER INSERT ON {table} FOR EACH STATEMENT \
              EXECUTE FUNCTION nothing(); \
@@ -29,14 +29,14 @@ fn singly(table: &str) -> String {
 }
 
 /// A consumer, and what it counts.
-fn consume(bed: &Bed, config: Config) -> (Consumer, LaneMetrics) {
+pub(crate) fn consume(bed: &Bed, config: Config) -> (Consumer, LaneMetrics) {
     let metrics = Metrics::new(&bed.name, &mut Registry::default());
     let consumer = bed.consume_counted(config, metrics.clone());
     (consumer, metrics.lane(0))
 }
 
 /// Rows that only one of two tables has.
-async fn differences(bed: &Bed, one: &str, other: &str) -> Vec<String> {
+pub(crate) async fn differences(bed: &Bed, one: &str, other: &str) -> Vec<String> {
     let rows = |table: &str| format!("SELECT {table}::text COLLATE \"C\" FROM {table}");
     let (one, other) = (rows(one), rows(other));
     let query = format!(

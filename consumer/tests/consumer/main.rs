@@ -16,6 +16,7 @@ mod explain;
 mod families;
 mod fence;
 mod fingerprint;
+mod folding;
 mod growing;
 mod keys;
 mod large;

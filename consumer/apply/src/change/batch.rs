@@ -57,7 +57,7 @@ const JOIN_UNIT_CHANGES_MIN: usize = 1_000;
 pub const JOIN_ROWS_MAX: usize = 1_000;
 
 /// A row larger than this travels in a statement of its own.
-const ROW_BYTES_MAX: usize = 64 * 1024;
+pub(crate) const ROW_BYTES_MAX: usize = 64 * 1024;
 
 /// What of a target transaction may share statements.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

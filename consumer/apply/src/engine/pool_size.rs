@@ -13,6 +13,7 @@
 use super::Engine;
 use crate::protocol::action::Action;
 use crate::schedule::pace::Workers;
+use crate::schedule::trial::Work;
 
 /// How long no further session is asked for after one was refused.
 const CONNECT_AGAIN_MS: u64 = 10_000;
@@ -46,6 +47,11 @@ impl Crew {
         self.connect_at_ms = now_ms.saturating_add(CONNECT_AGAIN_MS);
     }
 
+    /// False for a while after a session was refused.
+    pub(super) fn may_connect(&self, now_ms: u64) -> bool {
+        now_ms >= self.connect_at_ms
+    }
+
     /// All sessions are opened anew.
     pub(super) fn clear(&mut self) {
         self.connecting = false;
@@ -74,6 +80,22 @@ impl Crew {
 }
 
 impl Engine {
+    /// Updates the wanted number of workers after a commit.
+    pub(super) fn measure(&mut self, now_ms: u64, work: Work) {
+        let behind = !self.window.is_empty();
+        if self.pace.workers().min(self.pending.scheduler.effective()) == 1 {
+            self.trial.serial(work);
+        } else {
+            let has_backlog = behind && self.pending.lanes.held_from().is_none();
+            self.trial.parallel(now_ms, work, has_backlog);
+        }
+        self.pace
+            .worked(work.transactions, work.changes, work.busy_us, behind);
+        if matches!(self.config.workers, Workers::Auto { .. }) && !self.trial.is_open(now_ms) {
+            self.pace.at_most(1);
+        }
+    }
+
     /// Lets as many workers work as pay, asks for those that are not there, and lets those go that
     /// are not needed.
     pub(super) fn set_workers(&mut self, now_ms: u64, actions: &mut Vec<Action>) {
@@ -86,7 +108,7 @@ impl Engine {
         }
         let wanted = self.pace.workers().max(least);
         let lacking = self.pending.scheduler.set_effective(wanted);
-        if lacking > 0 && all_work && !self.crew.connecting && now_ms >= self.crew.connect_at_ms {
+        if lacking > 0 && all_work && !self.crew.connecting && self.crew.may_connect(now_ms) {
             self.crew.connecting = true;
             actions.push(Action::Connect);
         }

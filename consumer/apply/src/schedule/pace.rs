@@ -57,6 +57,21 @@ const WEIGHT: f64 = 1.0 / 16.0;
 /// Cheap units in a row after which other connections leave.
 const CHEAP_UNITS: u32 = 64;
 
+/// Time limits for a single worker's units, each with the transactions that a unit may take
+/// regardless. Units are short before other workers join, as those must wait for them.
+const SERIAL_UNIT: (f64, usize) = (200_000.0, 256);
+const SHORT_UNIT: (f64, usize) = (15_000.0, 4);
+
+/// The most that this work costs a server that does not wait.
+pub(crate) fn cheap_us(transactions: f64, changes: f64) -> f64 {
+    CHEAP_US.0 * transactions + CHEAP_US.1 * changes
+}
+
+/// Whether work took so long that the server may have been waiting.
+pub(crate) fn is_slow(busy_us: f64, cheap_us: f64) -> bool {
+    busy_us > 2.0 * cheap_us
+}
+
 /// Measures units, and says how the next ones are to run.
 #[derive(Debug)]
 pub struct Pace {
@@ -64,6 +79,8 @@ pub struct Pace {
     /// Averages over units, of one transaction.
     transaction_us: Option<f64>,
     changes: f64,
+    /// Time per transaction of the newest unit.
+    latest_us: f64,
     effective: usize,
     cheap_units: u32,
 }
@@ -75,6 +92,7 @@ impl Pace {
             workers,
             transaction_us: None,
             changes: 0.0,
+            latest_us: 0.0,
             effective: workers.initial(),
             cheap_units: 0,
         }
@@ -91,10 +109,11 @@ impl Pace {
         };
         self.transaction_us = Some(us_before + (us - us_before) * WEIGHT);
         self.changes = changes_before + (changes - changes_before) * WEIGHT;
+        self.latest_us = us;
         let Workers::Auto { most } = self.workers else {
             return;
         };
-        let cheap_us = CHEAP_US.0 + CHEAP_US.1 * self.changes;
+        let cheap_us = cheap_us(1.0, self.changes);
         let average_us = self.transaction_us.unwrap_or_default();
         if average_us < cheap_us {
             self.cheap_units += 1;
@@ -104,7 +123,7 @@ impl Pace {
             return;
         }
         self.cheap_units = 0;
-        if average_us > 2.0 * cheap_us && behind {
+        if is_slow(average_us, cheap_us) && behind {
             let wanted = (average_us / PER_WORKER_US).ceil().min(most as f64) as usize;
             self.effective = self.effective.max(wanted);
         }
@@ -127,6 +146,14 @@ impl Pace {
         }
         let fitting = self.transaction_us.map_or(1.0, |us| UNIT_US / us.max(1.0));
         (fitting as usize).clamp(1, most.max(1))
+    }
+
+    /// How many transactions a single worker should take at once. `may_grow` says that other
+    /// workers will join if transactions stay slow.
+    pub(crate) fn serial_group(&self, may_grow: bool) -> usize {
+        let is_short = may_grow && is_slow(self.latest_us, cheap_us(1.0, self.changes));
+        let (unit_us, least) = if is_short { SHORT_UNIT } else { SERIAL_UNIT };
+        ((unit_us / self.latest_us.max(1.0)) as usize).max(least)
     }
 
     /// Time that a transaction keeps its connection busy, microseconds; none before the first.

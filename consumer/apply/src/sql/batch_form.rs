@@ -32,6 +32,8 @@ pub struct Allowed {
     copy: bool,
     update: bool,
     delete: bool,
+    /// Nothing on the subscriber can observe a row's intermediate versions.
+    pub(crate) fold: bool,
     pub(crate) reach: Reach,
 }
 
@@ -94,7 +96,22 @@ impl Allowed {
             };
             by_key && columns.iter().filter(taken).all(in_array)
         };
+        let is_replaceable =
+            |(place, column): (usize, &crate::table::relation::Column)| match published(place) {
+                true => column.array_oid.is_some() || batch_text::cast_from_text(column).is_some(),
+                false => column.generated,
+            };
+        let rounds_key = columns
+            .iter()
+            .any(|mapped| mapped.compared && mapped.rounds);
         Self {
+            fold: !generates
+                && assigns
+                && !looks(true)
+                && !may_move
+                && !rounds_key
+                && joins(Operation::Delete)
+                && relation.columns.iter().enumerate().all(is_replaceable),
             copy: !generates && !fills_a_domain && !looks(true) && !columns.is_empty(),
             update: !generates
                 && assigns

@@ -13,7 +13,24 @@ use crate::sql::condition::equal_looked_up;
 use crate::sql::statement::{Expect, Mask, Statement, Text, touch};
 use crate::table::column::Operation;
 use crate::table::column_map::ColumnMap;
+use crate::table::relation::Column;
 use crate::text::quote;
+
+const TEXT_ARRAY_OID: u32 = 1009;
+
+/// Arrays and composite values cannot be unnested from an array, so they travel as text and are
+/// cast to this type. An explicit cast silently truncates to a length limit, so the type must have
+/// none: the assignment checks the length.
+pub(crate) fn cast_from_text(column: &Column) -> Option<&str> {
+    match column.type_sql.split_once('(') {
+        _ if column.domain => None,
+        _ if column.type_modifier < 0 => Some(&column.type_sql),
+        Some(("character varying", _)) => Some("pg_catalog.varchar[]"),
+        Some(("character", _)) => Some("pg_catalog.bpchar[]"),
+        Some(("numeric", _)) => Some("pg_catalog.numeric[]"),
+        _ => None,
+    }
+}
 
 /// COPY of all published columns.
 pub(crate) fn copy(mapped: &ColumnMap) -> Statement {
@@ -40,7 +57,10 @@ pub(crate) fn update(mapped: &ColumnMap, absent: &Mask) -> Statement {
             continue;
         }
         let column = &relation.columns[target.column];
-        let value = arrays.add(column.array_oid);
+        let value = match (column.array_oid, cast_from_text(column)) {
+            (None, Some(cast)) => format!("{}::{cast}", arrays.add(Some(TEXT_ARRAY_OID))),
+            (array_oid, _) => arrays.add(array_oid),
+        };
         if operation.assigns(target) {
             assignments.push(format!("{} = {value}", quote::identifier(&column.name)));
         }

@@ -71,6 +71,11 @@ impl Window {
             .is_some_and(|last| last.state == State::Receiving)
     }
 
+    /// True if the last transaction cannot share a unit.
+    pub(crate) fn ends_alone(&self) -> bool {
+        self.transactions.back().is_some_and(|last| last.alone)
+    }
+
     /// Adds a piece to the open transaction.
     pub fn extend(&mut self, extension: Extension) {
         let Some(last) = self.transactions.back_mut() else {

@@ -1,11 +1,13 @@
 //! Writes a unit's changes as statements: one for each change, or one for a batch of changes.
 
+mod folding;
 mod guarded;
 
 use std::sync::Arc;
 
 use walbraid_schemas::envelope::Change;
 
+use self::folding::Folding;
 use self::guarded::Guards;
 use super::pending::{Output, Step};
 use super::settings::Settings;
@@ -27,6 +29,7 @@ pub(super) struct Encoder {
     sharing: Sharing,
     wrote_join: bool,
     pub(super) guards: Guards,
+    pub(super) folding: Folding,
 }
 
 impl Encoder {
@@ -38,11 +41,13 @@ impl Encoder {
             sharing: Sharing::default(),
             wrote_join: false,
             guards: Guards::default(),
+            folding: Folding::default(),
         }
     }
 
-    /// Starts the next unit.
-    pub(super) fn begin(&mut self, sharing: Sharing) {
+    /// Starts the next unit. One that is still arriving is not folded, as a rerun must reread it.
+    pub(super) fn begin(&mut self, sharing: Sharing, is_open: bool) {
+        self.folding = Folding::new(sharing == Sharing::All && !is_open);
         self.gathering.clear();
         self.sharing = sharing;
         self.wrote_join = false;
@@ -66,7 +71,9 @@ impl Encoder {
         place: Place,
         out: &mut Output<'_, impl Sink>,
     ) -> Result<(), BuildError> {
-        if self.write_guarded(change, targets, place, out)? {
+        if self.fold(change, targets, place, out)
+            || self.write_guarded(change, targets, place, out)?
+        {
             return Ok(());
         }
         let held = self
@@ -81,6 +88,7 @@ impl Encoder {
 
     /// Writes every change that was held back.
     pub(super) fn finish(&mut self, out: &mut Output<'_, impl Sink>) {
+        self.write_folds(|_| true, out);
         self.gathering.end();
         self.write_ready(out);
     }

@@ -85,13 +85,19 @@ impl Flight {
             } => {
                 self.summary.counts.add(operation, counted);
                 self.summary.counts.batched += counted;
-                if rows.is_some_and(|rows| rows != counted) {
-                    let relation = mapped.relation().sql();
-                    return Err(Box::new(Failure::Batch {
-                        error: None,
-                        relation,
-                    }));
-                }
+                expect_rows(rows.unwrap_or(counted), counted, &mapped)?;
+            }
+            Step::Net {
+                rows,
+                folded,
+                mapped,
+            } => {
+                let counts = &mut self.summary.counts;
+                counts.inserts += folded.inserts;
+                counts.updates += folded.updates;
+                counts.deletes += folded.deletes;
+                counts.batched += folded.inserts + folded.updates + folded.deletes;
+                expect_rows(rows, counted, &mapped)?;
             }
         }
         Ok(())
@@ -173,6 +179,16 @@ impl Flight {
             self.summary.missing.push((missing, place));
         }
     }
+}
+
+fn expect_rows(expected: u64, counted: u64, mapped: &Mapped) -> Result<(), Box<Failure>> {
+    if expected == counted {
+        return Ok(());
+    }
+    Err(Box::new(Failure::Batch {
+        error: None,
+        relation: mapped.relation().sql(),
+    }))
 }
 
 /// Measures how long the server works on a unit. Time spent behind the previous unit, or waiting

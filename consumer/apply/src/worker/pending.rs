@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::summary::Operation;
 use crate::change::failure::Place;
+use crate::change::fold::Folded;
 use crate::mapping::Mapped;
 use crate::sql::statement::Statement;
 
@@ -38,6 +39,14 @@ pub(super) enum Step {
         operation: Operation,
         /// How many it must change; COPY takes all or fails.
         rows: Option<u64>,
+        mapped: Arc<Mapped>,
+    },
+    /// CommandComplete of a statement for net changes.
+    Net {
+        /// How many rows it must affect.
+        rows: u64,
+        /// The first statement of a fold carries its counts.
+        folded: Folded,
         mapped: Arc<Mapped>,
     },
     /// CommandComplete of COMMIT.

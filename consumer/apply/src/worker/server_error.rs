@@ -69,7 +69,7 @@ impl ServerError {
                 let refused = refused_column(&self, statement, relation);
                 (Some(*place), Some(relation.sql()), refused)
             }
-            Some(Step::Batch { mapped, .. }) => {
+            Some(Step::Batch { mapped, .. } | Step::Net { mapped, .. }) => {
                 return Failure::Batch {
                     error: Some(self.fields),
                     relation: mapped.relation().sql(),

@@ -102,7 +102,8 @@ impl Writer {
         self.ending = unit.ending().cloned();
         self.uses_custom_plans = false;
         self.encoder.guards.begin(unit);
-        self.encoder.begin(Sharing::of(unit, singly));
+        self.encoder
+            .begin(Sharing::of(unit, singly), unit.is_open());
         out.expecting(Step::Control).begin(unit.id);
         set_lock_timeout(self.lock_timeout.begin(lock_timeouts), out);
         for (index, transaction) in unit.transactions.iter().enumerate() {
@@ -170,6 +171,9 @@ impl Writer {
             self.cursor.written = 0;
         }
         self.encoder.finish(out);
+        if let Some(failure) = self.encoder.folding.failure.take() {
+            return Err(failure);
+        }
         self.release_extension(out.sink);
         self.stage = match (&self.ending, self.commit) {
             (None, _) => Stage::Open,

@@ -13,6 +13,7 @@ mod resolver;
 
 mod tables;
 mod tally;
+mod unit_size;
 
 use walbraid_apply::action::{Action, Report, TakeOver};
 use walbraid_apply::event::{CommitTag, Event};

@@ -288,7 +288,7 @@ fn others_join_when_transactions_wait_in_the_server() {
     for row in 1..=12 {
         pool.updates(&[row]);
     }
-    // Ten milliseconds each, and others wait.
+    // Each is slow, and others wait.
     are(&pool.commits(1), &["connect", "run 3 on 0"]);
     let worker = WorkerId(1);
     are(&pool.step(Event::Joined { worker }), &NOTHING);
@@ -418,6 +418,7 @@ fn a_worker_joins_where_others_could_run_beside_a_large_transaction() {
     config.in_flight.bytes_max = 500;
     config.workers = Workers::Auto { most: 4 };
     let mut pool = Pool::with(config);
+    pool.busy_us = 10_000;
     are(&pool.large(400), &["run 1 on 0"]);
     are(&pool.inserts_elsewhere(1), &["connect"]);
     let worker = WorkerId(1);

@@ -41,6 +41,8 @@ pub(crate) struct Pool {
     called_back: Option<Run>,
     /// When the engine wants to be stepped.
     pub(crate) alarm: Option<u64>,
+    /// How long each unit takes.
+    pub(crate) busy_us: u64,
     transactions: u32,
 }
 
@@ -67,6 +69,7 @@ impl Pool {
             runs: Vec::new(),
             called_back: None,
             alarm: None,
+            busy_us: 200_000,
             transactions: 0,
         }
     }
@@ -195,7 +198,7 @@ impl Pool {
             run,
             unit,
             tag: CommitTag::Commit,
-            busy_us: 10_000,
+            busy_us: self.busy_us,
         })
     }
 

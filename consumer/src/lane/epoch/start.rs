@@ -22,7 +22,7 @@ use super::{Epoch, ORIGIN_SHORTAGES_MAX};
 use crate::control::conflicts::{Keeper, requested_skips};
 use crate::control::explain::{Explainer, Statistics};
 use crate::control::recording;
-use crate::control::state::{LaneRow, LaneState};
+use crate::control::state::{LaneRow, LaneState, unix_us};
 use crate::control::stream;
 use crate::control::table_sync::gate::GateWatch;
 use crate::error::{Failure, in_time};
@@ -173,6 +173,7 @@ fn resume_engine(
         }
         None => Engine::new(lane.config.engine(), position),
     };
+    engine.set_time(lane.now_ms(), unix_us());
     if pool.len() < lane.config.apply.workers.initial() {
         engine.begin_with(lane.now_ms(), pool.len());
     }

@@ -85,7 +85,12 @@ impl Run {
         is_one_table || self.mapped.reach().meets(mapped.reach())
     }
 
-    fn new(form: Form, mapped: &Arc<Mapped>, single: &Arc<Statement>, absent: &Mask) -> Self {
+    pub(crate) fn new(
+        form: Form,
+        mapped: &Arc<Mapped>,
+        single: &Arc<Statement>,
+        absent: &Mask,
+    ) -> Self {
         Self {
             mapped: Arc::clone(mapped),
             form,
@@ -95,6 +100,12 @@ impl Run {
             rows: Rows::default(),
             places: Vec::new(),
         }
+    }
+
+    /// Appends the row that was built last. The caller knows that its key is new.
+    pub(crate) fn push(&mut self, builder: &Builder, place: Place) {
+        self.rows.push(builder.parameters());
+        self.places.push(place);
     }
 
     /// Takes the row that was built last, if it fits in.
@@ -196,7 +207,7 @@ impl Gathering {
     }
 
     /// What has to stand before a change that does not wait is ready.
-    fn make_way(&mut self, change: &Change, targets: &[Target]) {
+    pub(crate) fn make_way(&mut self, change: &Change, targets: &[Target]) {
         let table = match change {
             Change::Insert { table, .. }
             | Change::Update { table, .. }

@@ -60,6 +60,13 @@ impl Guards {
         };
     }
 
+    /// Whether some change of this table may need a guarded statement.
+    pub(super) fn apply_to(&self, mapped: &Mapped) -> bool {
+        mapped.handling().is_some_and(|handling| {
+            self.examines || handling.guards_inserts || handling.guards_lookups
+        })
+    }
+
     fn source(&self, place: Place) -> (u32, Lsn, i64) {
         self.sources
             .get(place.transaction)

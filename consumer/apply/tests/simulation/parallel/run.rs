@@ -124,7 +124,7 @@ impl Run {
         ];
         let oracle = Oracle::new(&history, &schema, side, poison, (0, start));
         let engine = Engine::new(config.clone(), subscriber.position());
-        let busy_us = [20, 500, 5_000][random.below(3)];
+        let busy_us = [20, 500, 200_000][random.below(3)];
         let pace = [8, 8, 8, 2, 3, 3].map(|most| 1 + random.below(most));
         let mut run = Self {
             random,

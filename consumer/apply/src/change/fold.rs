@@ -1,0 +1,207 @@
+//! Folds the changes of a unit to one net change per row.
+//!
+//! A table's net changes are written as DELETEs, then UPDATEs, then INSERTs, so that unique values
+//! are released before they are reused. Each statement must affect an exact number of rows. Any
+//! other result, or any error, reruns the unit row by row.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use walbraid_schemas::envelope::{Change, OldKind, OldTuple};
+use walbraid_schemas::row::{self, Reader, Value};
+
+use crate::change::batch::{Form, JOIN_ROWS_MAX, ROW_BYTES_MAX, Run};
+use crate::change::binding::Builder;
+use crate::change::failure::Place;
+use crate::mapping::Mapped;
+
+/// What the changes of one row amount to. The order is the order of the statements.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Effect {
+    /// Inserted and deleted. The subscriber must not have the key, or the INSERT was a conflict.
+    Transient,
+    Delete,
+    Update,
+    Insert,
+}
+
+impl Effect {
+    /// The combined effect, or `None` if the sequence is impossible for a single row.
+    fn then(self, next: Self) -> Option<Self> {
+        match (self, next) {
+            (Self::Insert, Self::Update) | (Self::Transient, Self::Insert) => Some(Self::Insert),
+            (Self::Update, Self::Update) | (Self::Delete, Self::Insert) => Some(Self::Update),
+            (Self::Insert, Self::Delete) => Some(Self::Transient),
+            (Self::Update, Self::Delete) => Some(Self::Delete),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Debug)]
+struct NetRow {
+    effect: Effect,
+    /// The newest version, or the old tuple of a DELETE.
+    row: Bytes,
+    /// Where the last change of the row is in the unit.
+    place: Place,
+}
+
+/// How many of the publisher's changes a fold stands for.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Folded {
+    pub(crate) inserts: u64,
+    pub(crate) updates: u64,
+    pub(crate) deletes: u64,
+}
+
+/// Net changes that can share a statement.
+#[derive(Debug)]
+pub(crate) struct NetRun {
+    pub(crate) run: Run,
+    /// The statement only proves that its keys are absent.
+    pub(crate) expects_no_rows: bool,
+}
+
+/// The net changes of one table.
+#[derive(Debug)]
+pub(crate) struct TableFold {
+    pub(crate) mapped: Arc<Mapped>,
+    pub(crate) folded: Folded,
+    rows: HashMap<Vec<u8>, NetRow>,
+}
+
+impl TableFold {
+    pub(crate) fn new(mapped: &Arc<Mapped>) -> Self {
+        Self {
+            mapped: Arc::clone(mapped),
+            folded: Folded::default(),
+            rows: HashMap::new(),
+        }
+    }
+
+    /// Folds a change in and returns its size. `None` means that the fold is unchanged, and that
+    /// the change must be written after it.
+    pub(crate) fn add(&mut self, change: &Change, place: Place) -> Option<usize> {
+        let folded = &mut self.folded;
+        let (effect, row, count) = match change {
+            Change::Insert { new, .. } => (Effect::Insert, new, &mut folded.inserts),
+            Change::Update { new, .. } => (Effect::Update, new, &mut folded.updates),
+            Change::Delete { old, .. } => (Effect::Delete, &old.row, &mut folded.deletes),
+            Change::Truncate { .. } | Change::Message { .. } => return None,
+        };
+        let (key, is_complete) = read_key(&self.mapped, row)?;
+        if effect == Effect::Insert && !is_complete {
+            return None;
+        }
+        if let Change::Update { old: Some(old), .. } = change
+            && read_key(&self.mapped, &old.row)?.0 != key
+        {
+            return None;
+        }
+        let mut net = NetRow {
+            effect,
+            row: row.clone(),
+            place,
+        };
+        if let Some(earlier) = self.rows.get_mut(&key) {
+            net.effect = earlier.effect.then(effect)?;
+            if effect == Effect::Update && !is_complete {
+                net.row = overlay(&self.mapped, &earlier.row, row)?;
+            }
+            *earlier = net;
+        } else {
+            self.rows.insert(key, net);
+        }
+        *count += 1;
+        Some(row.len())
+    }
+
+    /// The statements, in order. `None` if one cannot be built.
+    pub(crate) fn into_runs(self, builder: &mut Builder) -> Option<Vec<NetRun>> {
+        let mut rows: Vec<NetRow> = self.rows.into_values().collect();
+        rows.sort_unstable_by_key(|net| (net.effect, net.place.transaction, net.place.change));
+        let targets = [Ok(Arc::clone(&self.mapped))];
+        let mut runs: Vec<NetRun> = Vec::new();
+        // UPDATEs that lack different TOAST values need different statements.
+        let mut open: HashMap<(u64, bool), usize> = HashMap::new();
+        for NetRow { effect, row, place } in rows {
+            let (form, change) = net_change(effect, row);
+            let single = builder.build_text(&change, &targets).ok()??;
+            let expects_no_rows = effect == Effect::Transient;
+            let index = open
+                .entry((single.id(), expects_no_rows))
+                .or_insert(usize::MAX);
+            if runs
+                .get(*index)
+                .is_none_or(|net| net.run.rows().len() >= JOIN_ROWS_MAX)
+            {
+                *index = runs.len();
+                let run = Run::new(form, &self.mapped, &single, builder.absent());
+                runs.push(NetRun {
+                    run,
+                    expects_no_rows,
+                });
+            }
+            runs[*index].run.push(builder, place);
+        }
+        Some(runs)
+    }
+}
+
+fn net_change(effect: Effect, row: Bytes) -> (Form, Change) {
+    let table = 0;
+    match effect {
+        Effect::Insert => (Form::Copy, Change::Insert { table, new: row }),
+        Effect::Update => (
+            Form::Update,
+            Change::Update {
+                table,
+                old: None,
+                new: row,
+            },
+        ),
+        Effect::Delete | Effect::Transient => {
+            let old = OldTuple {
+                kind: OldKind::Key,
+                row,
+            };
+            (Form::Delete, Change::Delete { table, old })
+        }
+    }
+}
+
+/// A row's encoded key, and whether the row has every column. `None` for a row that is too large,
+/// is invalid, or lacks a part of its key.
+fn read_key(mapped: &Mapped, row: &[u8]) -> Option<(Vec<u8>, bool)> {
+    if row.len() > ROW_BYTES_MAX {
+        return None;
+    }
+    let (mut key, mut is_complete) = (Vec::new(), true);
+    for (index, value) in Reader::new(mapped.table(), row).enumerate() {
+        let (value, column) = (value.ok()?, mapped.columns().get(index)?);
+        match (value, column.compared) {
+            (Value::Null | Value::Unchanged | Value::NotSent, true) => return None,
+            (_, true) => row::write(column.carrier, value, &mut key).ok()?,
+            (Value::Unchanged | Value::NotSent, false) => is_complete = false,
+            (_, false) => {}
+        }
+    }
+    Some((key, is_complete))
+}
+
+/// The later row, with its absent values taken from the earlier one.
+fn overlay(mapped: &Mapped, earlier: &[u8], later: &[u8]) -> Option<Bytes> {
+    let table = mapped.table();
+    let values = Reader::new(table, earlier).zip(Reader::new(table, later));
+    let mut merged = Vec::with_capacity(earlier.len());
+    for ((earlier, later), column) in values.zip(&table.columns) {
+        let value = match later.ok()? {
+            Value::Unchanged | Value::NotSent => earlier.ok()?,
+            value => value,
+        };
+        row::write(column.carrier, value, &mut merged).ok()?;
+    }
+    (merged.len() <= ROW_BYTES_MAX).then(|| merged.into())
+}

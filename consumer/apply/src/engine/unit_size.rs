@@ -1,0 +1,95 @@
+//! Sizes units by lag and time.
+//!
+//! A consumer that keeps pace with a producer that is catching up would form many small units,
+//! which do not fold. So while old transactions arrive quickly, a unit gets time to fill. Both
+//! conditions are needed: a skewed clock alone must not add latency.
+
+use super::Engine;
+use crate::schedule::pace::Workers;
+use crate::transaction::window::GroupLimits;
+
+/// The lag from which a unit may wait to fill.
+const LAG_US: i64 = 1_000_000;
+/// The longest wait.
+const FILL_MS: u64 = 100;
+/// Records per [`FILL_MS`] that make waiting worthwhile.
+const BURST_RECORDS: u32 = 100;
+/// Transactions that keep a single worker busy. More would only delay a change in the pool's size.
+const QUEUED_MAX: usize = 2_048;
+
+/// Tracks how fast records arrive.
+#[derive(Debug, Default)]
+pub(super) struct Filling {
+    counted_since_ms: u64,
+    records: u32,
+    burst_until_ms: u64,
+    /// When the last unit was formed.
+    pub(super) formed_ms: u64,
+    /// Set while the next unit waits for more transactions.
+    pub(super) until_ms: Option<u64>,
+    /// The Unix time at which the engine's clock was 0.
+    epoch_us: Option<i64>,
+}
+
+impl Engine {
+    /// Tells the engine the Unix time, so that it knows its lag. Without it no unit waits to fill.
+    pub fn set_time(&mut self, now_ms: u64, unix_us: i64) {
+        self.filling.epoch_us = Some(unix_us - now_ms as i64 * 1_000);
+    }
+
+    /// Counts a record that was buffered. A transaction that cannot be grouped ends a burst.
+    pub(super) fn count_arrival(&mut self, now_ms: u64) {
+        let filling = &mut self.filling;
+        filling.records += 1;
+        if self.window.ends_alone() || self.buffer.awaits() {
+            (filling.records, filling.burst_until_ms) = (0, 0);
+        } else if filling.records >= BURST_RECORDS {
+            if now_ms <= filling.counted_since_ms + FILL_MS {
+                filling.burst_until_ms = now_ms + FILL_MS;
+            }
+            (filling.records, filling.counted_since_ms) = (0, now_ms);
+        }
+    }
+
+    /// The limits of the next unit, or `None` if it is too early to form one.
+    pub(super) fn next_unit(&mut self, now_ms: u64) -> Option<GroupLimits> {
+        self.filling.until_ms = None;
+        let mut limits = self.config.group;
+        let workers = self.pending.scheduler.effective();
+        limits.transactions_max = self.pace.group(workers, limits.transactions_max);
+        if workers > 1 {
+            return Some(limits);
+        }
+        let units = &self.pending.units;
+        let queued: usize = units
+            .iter()
+            .map(|entry| entry.unit.transactions.len())
+            .sum();
+        if units.len() > 1 && queued >= QUEUED_MAX {
+            return None;
+        }
+        let may_grow = matches!(self.config.workers, Workers::Auto { most: 2.. })
+            && self.crew.may_connect(now_ms)
+            && !self.trial.is_paused(now_ms);
+        limits.transactions_max = limits
+            .transactions_max
+            .min(self.pace.serial_group(may_grow));
+        self.filling.until_ms = self.fill_deadline(now_ms, limits);
+        self.filling.until_ms.is_none().then_some(limits)
+    }
+
+    fn fill_deadline(&self, now_ms: u64, limits: GroupLimits) -> Option<u64> {
+        let Self {
+            filling, window, ..
+        } = self;
+        let until_ms = filling.burst_until_ms.min(filling.formed_ms + FILL_MS);
+        let committed_us = window.get(0)?.ending.as_ref()?.commit_time_us;
+        let now_us = filling.epoch_us? + now_ms as i64 * 1_000;
+        let can_grow = window.len() < limits.transactions_max
+            && window.size_bytes() < limits.bytes_max
+            && !self.paused
+            && self.pending.lanes.held_from().is_none();
+        let lags = now_us.saturating_sub(committed_us) >= LAG_US;
+        (now_ms < until_ms && lags && can_grow).then_some(until_ms)
+    }
+}

@@ -1,0 +1,144 @@
+//! Keeps extra workers only while they raise throughput.
+//!
+//! Slow transactions may be waiting, which more workers overlap, or short of CPU, which more
+//! workers make worse. The two look alike from one connection, so both rates are measured.
+
+use crate::schedule::pace::{cheap_us, is_slow};
+
+/// Busy time of one worker that makes a baseline. A session's first statements are slow.
+const BASELINE_US: f64 = 150_000.0;
+/// The length of one measurement with several workers.
+const SAMPLE_MS: u64 = 700;
+/// Samples after which the baseline is measured again, as the workload may have changed.
+const SAMPLES_MAX: u32 = 40;
+/// The speedup that several workers must reach.
+const GAIN_MIN: f64 = 1.1;
+/// The pause after the first failed trial. It grows fourfold with each further one.
+const PAUSE_MS: u64 = 1_000;
+const PAUSE_MAX_MS: u64 = 60_000;
+
+/// A committed unit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Work {
+    pub(crate) transactions: usize,
+    pub(crate) changes: usize,
+    pub(crate) busy_us: u64,
+}
+
+impl Work {
+    /// Its size, on one scale for transactions and changes.
+    fn size(self) -> f64 {
+        cheap_us(self.transactions as f64, self.changes as f64)
+    }
+}
+
+/// Compares the throughput of several workers with that of one.
+#[derive(Debug, Default)]
+pub(crate) struct Trial {
+    /// Recent work of a single worker, and how long it took.
+    baseline_size: f64,
+    baseline_us: f64,
+    /// When the current sample began, and the work since then.
+    sample: Option<(u64, f64)>,
+    samples: u32,
+    pause_ms: u64,
+    paused_until_ms: u64,
+}
+
+impl Trial {
+    /// Whether several workers were recently found not to help.
+    pub(crate) fn is_paused(&self, now_ms: u64) -> bool {
+        now_ms < self.paused_until_ms
+    }
+
+    /// Whether several workers may run.
+    pub(crate) fn is_open(&self, now_ms: u64) -> bool {
+        !self.is_paused(now_ms)
+            && self.baseline_us >= BASELINE_US
+            && is_slow(self.baseline_us, self.baseline_size)
+    }
+
+    /// Records a commit of the only worker.
+    pub(crate) fn serial(&mut self, work: Work) {
+        let kept = BASELINE_US / self.baseline_us.max(BASELINE_US);
+        self.baseline_size = self.baseline_size * kept + work.size();
+        self.baseline_us = self.baseline_us.min(BASELINE_US) + work.busy_us as f64;
+        self.sample = None;
+    }
+
+    /// Records a commit of one of several workers. Throughput means nothing without a backlog.
+    pub(crate) fn parallel(&mut self, now_ms: u64, work: Work, has_backlog: bool) {
+        let (Some((since_ms, size)), true) = (&mut self.sample, has_backlog) else {
+            self.sample = has_backlog.then_some((now_ms, 0.0));
+            return;
+        };
+        *size += work.size();
+        let elapsed_ms = now_ms.saturating_sub(*since_ms);
+        if elapsed_ms < SAMPLE_MS {
+            return;
+        }
+        let serial_us = *size * self.baseline_us / self.baseline_size.max(1.0);
+        if serial_us < GAIN_MIN * 1_000.0 * elapsed_ms as f64 {
+            let pause_ms = (self.pause_ms * 4).clamp(PAUSE_MS, PAUSE_MAX_MS);
+            *self = Self {
+                pause_ms,
+                paused_until_ms: now_ms + pause_ms,
+                ..Self::default()
+            };
+        } else if self.samples >= SAMPLES_MAX {
+            *self = Self::default();
+        } else {
+            self.samples += 1;
+            self.sample = Some((now_ms, 0.0));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SLOW: Work = Work {
+        transactions: 1,
+        changes: 4,
+        busy_us: 4_000,
+    };
+
+    /// The share of five minutes that is spent on several workers, which commit at this interval.
+    fn parallel_share(interval_ms: u64) -> f64 {
+        let (mut trial, mut now_ms, mut parallel_ms) = (Trial::default(), 0, 0);
+        while now_ms < 300_000 {
+            if trial.is_open(now_ms) {
+                now_ms += interval_ms;
+                parallel_ms += interval_ms;
+                trial.parallel(now_ms, SLOW, true);
+            } else {
+                now_ms += SLOW.busy_us / 1_000;
+                trial.serial(SLOW);
+            }
+        }
+        parallel_ms as f64 / now_ms as f64
+    }
+
+    #[test]
+    fn several_workers_stay_only_if_they_are_faster() {
+        assert!(parallel_share(1) > 0.99);
+        assert!((0.01..0.03).contains(&parallel_share(4)));
+    }
+
+    #[test]
+    fn a_slow_first_unit_starts_no_trial() {
+        let mut trial = Trial::default();
+        trial.serial(Work {
+            busy_us: 50_000,
+            ..SLOW
+        });
+        for _ in 0..5_000 {
+            assert!(!trial.is_open(0));
+            trial.serial(Work {
+                busy_us: 100,
+                ..SLOW
+            });
+        }
+    }
+}

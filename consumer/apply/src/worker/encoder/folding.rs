@@ -1,0 +1,143 @@
+//! Holds changes back to fold them, and writes the net changes.
+//!
+//! Invariant: no fold waits together with another fold or batch whose order to it matters.
+
+use std::sync::Arc;
+
+use walbraid_schemas::envelope::Change;
+
+use super::Encoder;
+use crate::change::batch::Form;
+use crate::change::failure::{Failure, Place};
+use crate::change::fold::{NetRun, TableFold};
+use crate::mapping::{Mapped, Target};
+use crate::worker::pending::{Output, Step};
+use crate::worker::sink::Sink;
+
+/// Row bytes after which all folds are written. It bounds what enters the sink at once.
+const BYTES_MAX: usize = 1024 * 1024;
+/// Each change searches the folds linearly.
+const TABLES_MAX: usize = 128;
+
+/// The folds of the current unit.
+#[derive(Debug, Default)]
+pub(in crate::worker) struct Folding {
+    is_enabled: bool,
+    tables: Vec<TableFold>,
+    bytes: usize,
+    /// Set if a net change could not be written. The unit must then rerun row by row.
+    pub(in crate::worker) failure: Option<Box<Failure>>,
+}
+
+impl Folding {
+    pub(in crate::worker) fn new(is_enabled: bool) -> Self {
+        Self {
+            is_enabled,
+            ..Self::default()
+        }
+    }
+}
+
+/// Whether the order between changes of these tables matters.
+fn interact(one: &Mapped, other: &Mapped) -> bool {
+    one.relation().oid == other.relation().oid || one.reach().meets(other.reach())
+}
+
+impl Encoder {
+    /// Folds the change and returns true, or writes the folds that must precede it.
+    pub(super) fn fold(
+        &mut self,
+        change: &Change,
+        targets: &[Target],
+        place: Place,
+        out: &mut Output<'_, impl Sink>,
+    ) -> bool {
+        let target = match change {
+            _ if !self.folding.is_enabled => return false,
+            Change::Message { .. } => return false,
+            Change::Truncate { .. } => None,
+            Change::Insert { table, .. }
+            | Change::Update { table, .. }
+            | Change::Delete { table, .. } => targets.get(*table as usize),
+        };
+        let Some(Ok(mapped)) = target else {
+            self.write_folds(|_| true, out);
+            return false;
+        };
+        if self.folding.bytes >= BYTES_MAX || self.folding.tables.len() >= TABLES_MAX {
+            self.folding.bytes = 0;
+            self.write_folds(|_| true, out);
+        }
+        if !mapped.batch().allowed.fold || self.guards.apply_to(mapped) {
+            self.write_folds(|other| interact(mapped, other), out);
+            return false;
+        }
+        let known = self
+            .folding
+            .tables
+            .iter()
+            .position(|fold| fold.mapped.id() == mapped.id());
+        let index = known.unwrap_or_else(|| {
+            self.gathering.make_way(change, targets);
+            self.write_ready(out);
+            self.write_folds(|other| interact(mapped, other), out);
+            self.folding.tables.push(TableFold::new(mapped));
+            self.folding.tables.len() - 1
+        });
+        let added = self.folding.tables[index].add(change, place);
+        match added {
+            Some(bytes) => self.folding.bytes += bytes,
+            None => self.write_folds(|other| interact(mapped, other), out),
+        }
+        added.is_some()
+    }
+
+    /// Writes and forgets the folds of the selected tables.
+    pub(super) fn write_folds(
+        &mut self,
+        select: impl Fn(&Mapped) -> bool,
+        out: &mut Output<'_, impl Sink>,
+    ) {
+        let due = self
+            .folding
+            .tables
+            .extract_if(.., |fold| select(&fold.mapped));
+        for fold in due.collect::<Vec<_>>() {
+            self.write_fold(fold, out);
+        }
+    }
+
+    fn write_fold(&mut self, fold: TableFold, out: &mut Output<'_, impl Sink>) {
+        let (mapped, mut folded) = (Arc::clone(&fold.mapped), fold.folded);
+        let Some(runs) = fold.into_runs(&mut self.builder) else {
+            let relation = mapped.relation().sql();
+            self.folding.failure = Some(Box::new(Failure::Batch {
+                error: None,
+                relation,
+            }));
+            return;
+        };
+        for NetRun {
+            run,
+            expects_no_rows,
+        } in runs
+        {
+            // An INSERT writes its row or fails, so COMMIT need not wait for its count.
+            self.wrote_join |= run.form() != Form::Copy;
+            let mut step = |rows: usize| Step::Net {
+                rows: if expects_no_rows { 0 } else { rows as u64 },
+                folded: std::mem::take(&mut folded),
+                mapped: Arc::clone(&mapped),
+            };
+            if let Some(statement) = run.statement() {
+                let prepared = self.cache.prepare(&statement, out);
+                out.expecting(step(run.rows().len())).batch(prepared, &run);
+                continue;
+            }
+            let prepared = self.cache.prepare(run.single(), out);
+            for (row, &place) in run.rows().rows().zip(run.places()) {
+                out.expecting(step(1)).text_change(prepared, row, place);
+            }
+        }
+    }
+}

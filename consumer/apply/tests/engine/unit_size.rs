@@ -1,0 +1,34 @@
+//! Units fill up only while old transactions arrive quickly.
+
+use walbraid_apply::engine::Config;
+use walbraid_apply::event::Event;
+
+use crate::lane::{Lane, part};
+
+/// The largest unit of a subscriber that commits at once.
+fn largest_unit(lag_us: i64, interval_ms: u64) -> usize {
+    let mut lane = Lane::new(Config::default());
+    lane.engine
+        .set_time(0, part(110, 0, true).commit_time_us + lag_us);
+    let mut sizes = Vec::new();
+    for step in 0..550 {
+        lane.now_ms += interval_ms;
+        match step < 450 {
+            true => lane.transaction(),
+            false => lane.step(Event::Tick),
+        };
+        while let Some((_, unit)) = lane.runs.first() {
+            sizes.push(unit.transactions.len());
+            lane.commit();
+        }
+    }
+    assert_eq!(sizes.iter().sum::<usize>(), 450);
+    sizes.into_iter().max().unwrap()
+}
+
+#[test]
+fn a_unit_waits_to_fill_only_with_both_lag_and_a_high_rate() {
+    assert_eq!(largest_unit(5_000_000, 1), 100);
+    assert_eq!(largest_unit(0, 1), 1);
+    assert_eq!(largest_unit(5_000_000, 5), 1);
+}

@@ -1,0 +1,136 @@
+//! Folded apply against a twin table whose trigger forces one statement per change.
+
+use std::collections::BTreeMap;
+
+use walbraid_schemas::{Change, StopKind, Table, Value};
+
+use crate::batches::{SINGLY, consume, differences, singly};
+use crate::bed::Bed;
+use crate::log::{delete, insert, table, update};
+use crate::values::Random;
+
+const COLUMNS: &str = "id int8 PRIMARY KEY, code int8 UNIQUE, tags varchar(4)[], body text";
+
+fn shape(name: &str) -> Table {
+    table(
+        name,
+        &["id int8*", "code int8", "tags _varchar", "body text"],
+    )
+}
+
+fn remove(index: u32, shape: &Table, id: i64) -> Change {
+    delete(
+        index,
+        shape,
+        &[
+            Value::Int(id),
+            Value::NotSent,
+            Value::NotSent,
+            Value::NotSent,
+        ],
+    )
+}
+
+/// Five transactions that reuse `keys` keys and `codes` unique values.
+fn history(seed: u64, (keys, codes): (u64, u64), index: u32, shape: &Table) -> Vec<Vec<Change>> {
+    let mut random = Random::new(seed);
+    let mut rows = BTreeMap::new();
+    let mut change = || {
+        let id = random.below(keys) as i64;
+        let exists = rows.remove(&id).is_some();
+        if exists && random.below(3) == 0 {
+            return remove(index, shape, id);
+        }
+        let code = std::iter::repeat_with(|| random.below(codes) as i64)
+            .find(|code| !rows.values().any(|used| used == code))
+            .unwrap();
+        rows.insert(id, code);
+        let tags = random.pick(&[
+            "{}",
+            "{a,NULL}",
+            r#"{"\\\"",","}"#,
+            "{{a},{b}}",
+            "[3:3]={c}",
+        ]);
+        let text = format!("\t{code}");
+        let body = match random.below(4) {
+            0 | 1 if exists => Value::Unchanged,
+            2 => Value::Null,
+            _ => Value::Text(&text),
+        };
+        let row = [Value::Int(id), Value::Int(code), Value::Text(tags), body];
+        if exists {
+            update(index, shape, &row)
+        } else {
+            insert(index, shape, &row)
+        }
+    };
+    (0..5)
+        .map(|_| (0..500).map(|_| change()).collect())
+        .collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn random_histories_end_equal_folded_and_row_by_row() {
+    // Scarce codes make folded statements collide. A subscriber-only column prevents folding.
+    let cases = [
+        (3, (5, 1 << 30), "", true),
+        (5, (150, 1 << 30), "", true),
+        (7, (60, 70), "", false),
+        (9, (60, 1 << 30), ", own serial", false),
+    ];
+    let bed = Bed::new("folding", SINGLY).await;
+    let mut config = bed.config();
+    config.apply.group_transactions_max = 1;
+    let (consumer, metrics) = consume(&bed, config);
+    for (seed, sizes, extra, folds_all) in cases {
+        let (one, twin) = (format!("a{seed}"), format!("b{seed}"));
+        let create = |name| format!("CREATE TABLE {name} ({COLUMNS}{extra});");
+        bed.sql
+            .batch_execute(&[create(&one), create(&twin), singly(&twin)].concat())
+            .await
+            .unwrap();
+        let shapes = [shape(&one), shape(&twin)];
+        let tables = [
+            bed.log.table(&shapes[0]).await,
+            bed.log.table(&shapes[1]).await,
+        ];
+        let before = metrics.batched_rows.get();
+        let twins = history(seed, sizes, 1, &shapes[1]);
+        for (first, second) in history(seed, sizes, 0, &shapes[0]).into_iter().zip(twins) {
+            bed.log.transaction(&tables, [first, second].concat()).await;
+        }
+        bed.drained().await;
+        assert_eq!(differences(&bed, &one, &twin).await, [""; 0], "seed {seed}");
+        assert_eq!(
+            metrics.batched_rows.get() - before == 2_500,
+            folds_all,
+            "seed {seed}"
+        );
+    }
+    consumer.stop().await;
+    bed.done().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn folding_hides_neither_an_existing_key_nor_a_value_that_is_too_long() {
+    let shape = shape("a");
+    let row = |id, tags| [Value::Int(id), Value::Null, Value::Text(tags), Value::Null];
+    let transient = (0..500).flat_map(|_| [insert(0, &shape, &row(1, "{}")), remove(0, &shape, 1)]);
+    let too_long = (0..1_000).map(|id| update(0, &shape, &row(id % 20, "{abcde}")));
+    for changes in [transient.collect(), too_long.collect()] {
+        let create =
+            format!("CREATE TABLE a ({COLUMNS}); INSERT INTO a SELECT generate_series(0, 19)");
+        let bed = Bed::new("unfolded", &create).await;
+        bed.log
+            .transaction(&[bed.log.table(&shape).await], changes)
+            .await;
+        let stop = consume(&bed, bed.config()).0.stopped().await;
+        assert_eq!(stop.kind, StopKind::RowRefused, "{stop}");
+        assert_eq!(
+            bed.value("SELECT count(*) FROM a WHERE tags IS NULL").await,
+            "20"
+        );
+        bed.done().await;
+    }
+}
