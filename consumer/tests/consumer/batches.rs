@@ -169,7 +169,10 @@ async fn a_value_of_any_type_is_the_same_in_a_batch() {
     }
     bed.log.run(&tables, inserted).await;
     bed.log.run(&tables, updated).await;
-    let (consumer, metrics) = consume(&bed, bed.config());
+    // In one unit, the UPDATEs would fold into the INSERTs.
+    let mut config = bed.config();
+    config.apply.group_transactions_max = 1;
+    let (consumer, metrics) = consume(&bed, config);
     bed.drained().await;
     let mut findings = Vec::new();
     for (number, case) in cases.iter().enumerate() {
@@ -179,7 +182,7 @@ async fn a_value_of_any_type_is_the_same_in_a_batch() {
         }
     }
     assert!(findings.is_empty(), "seed {seed}\n{}", findings.join("\n"));
-    // All INSERTs, and the UPDATEs of all types but arrays.
+    // All INSERTs, and the UPDATEs of most types.
     let batched = metrics.batched_rows.get();
     assert!(
         batched > least && batched <= 2 * least,

@@ -108,7 +108,10 @@ async fn running_processes_retry_a_refused_login_and_reread_the_password() {
 
     let refused = "password authentication failed";
     pipeline.producer().expect_in_log(refused);
-    pipeline.consumer().expect_in_log(refused);
+    pipeline
+        .consumer()
+        .expect_in_log(refused)
+        .expect_in_log("could not query lock waits");
     bed.both(&format!("ALTER ROLE {role} PASSWORD 'second-secret'"))
         .await;
     bed.both(&format!(
