@@ -72,6 +72,15 @@ struct Input<T> {
 }
 
 impl<T> Input<T> {
+    fn new(position: Position, start: Start) -> Self {
+        Self {
+            reader: Reader::new(position, start),
+            head: None,
+            timeline: 0,
+            notice: None,
+        }
+    }
+
     /// No link that has yet to leave this input ends at or below the result. Heartbeats of an
     /// earlier timeline do not count, because a failover may have discarded their range.
     fn covered(&self, timeline: u32) -> Lsn {
@@ -107,12 +116,7 @@ pub struct Merge<T> {
 impl<T> Merge<T> {
     /// A merge of inputs that are numbered from 0 in the given order.
     pub fn new(lanes: impl IntoIterator<Item = (Position, Start)>) -> Self {
-        let input = |(position, start)| Input {
-            reader: Reader::new(position, start),
-            head: None,
-            timeline: 0,
-            notice: None,
-        };
+        let input = |(position, start)| Input::new(position, start);
         let inputs: Vec<Input<T>> = lanes.into_iter().map(input).collect();
         let start = start_of(inputs.iter().map(|input| input.reader.position()));
         Self {
@@ -126,6 +130,19 @@ impl<T> Merge<T> {
             open: None,
             shows_notice: false,
             is_heartbeat_due: false,
+        }
+    }
+
+    /// Replaces an input, or adds the one with the next number. This is for a caller that learns
+    /// the lanes and their positions while it reads.
+    ///
+    /// # Panics
+    /// If `input` is greater than the number of inputs.
+    pub fn set_input(&mut self, input: usize, position: Position, start: Start) {
+        self.void(input);
+        match self.inputs.get_mut(input) {
+            Some(old) => *old = Input::new(position, start),
+            None => self.inputs.insert(input, Input::new(position, start)),
         }
     }
 
