@@ -21,6 +21,7 @@ mod handover;
 mod job;
 mod load;
 mod plan;
+mod repair;
 mod replay;
 mod sessions;
 mod store;

@@ -33,6 +33,6 @@ mod transaction;
 pub mod worker;
 
 pub use change::copy_filter::CopyFilter;
-pub use change::truncate::truncate_or_delete;
 pub use compat::*;
-pub use transaction::parked::unpack as unpack_parked;
+pub use transaction::parked::{Parked, unpack as unpack_parked};
+pub use worker::replay::ReplayStatements;

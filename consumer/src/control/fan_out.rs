@@ -57,7 +57,9 @@ pub async fn start(
 /// Lets a COMMIT or ROLLBACK PREPARED pass without its PREPARE if that precedes the stream's start.
 ///
 /// The subscriber then started from a copy. Taking the copy's snapshot waited for the prepared
-/// transaction to end, so the copy has its rows.
+/// transaction to end, so the copy has its rows. For a subscriber that starts where the slot
+/// began, this changes nothing: the producer writes no PREPARE from before that point. A PREPARE
+/// that is in the store is still applied.
 pub(crate) fn waive_earlier_prepare(record: &mut Envelope, start_lsn: Lsn) {
     if let Body::Part(part) = &mut record.body
         && part.prepare_end_lsn <= start_lsn

@@ -13,5 +13,5 @@ pub use super::schema::UPGRADE_HINT;
 pub use baseline::{pending, published_tables, set_baseline};
 pub use mark::{Mark, REPAIR_HINT};
 pub(crate) use marker::Marker;
-pub(crate) use store::insert;
 pub use store::{clear, is_available, read};
+pub(crate) use store::{insert, withhold};

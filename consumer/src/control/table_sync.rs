@@ -8,6 +8,7 @@ pub(crate) mod gate;
 mod holders;
 mod progress;
 mod request;
+pub(crate) mod writers;
 
 pub use deferred::{Deferred, defer, deferred};
 pub use holders::settled_holders;

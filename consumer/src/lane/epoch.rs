@@ -95,7 +95,8 @@ pub(super) async fn run(
     };
     let is_current = stop.run_until_cancelled(require_current(&sql, &lane.stream, limit));
     is_current.await.ok_or(Failure::Shutdown)??;
-    let entered = stop.run_until_cancelled(gate::enter(&sql, &lane.stream.name, limit));
+    let entered =
+        stop.run_until_cancelled(gate::enter(&sql, &lane.stream.name, &lane.options, limit));
     let parked = entered.await.ok_or(Failure::Shutdown)??;
     if let Some(mapper) = &mut retained.mapper {
         mapper.set_parked(parked);

@@ -17,7 +17,8 @@ use super::job::{Done, Job};
 use super::sessions::{self, Sessions};
 use super::store::{self, Lanes, SyncRow};
 use super::table::{SyncTable, Tables};
-use super::{ddl, handover};
+use super::{ddl, handover, repair};
+use crate::control::table_sync::writers::OtherWriters;
 use crate::control::table_sync::{State, gate};
 use crate::error::{Failure, Retry, in_time};
 use crate::subscriber::catalog::Session;
@@ -166,7 +167,7 @@ impl<'a> Coordinator<'a> {
     async fn survey(&mut self) -> Result<bool, Failure> {
         store::update_metrics(&self.sql, self.context).await?;
         let active = self.tables.values().map(|table| &table.row.name).collect();
-        store::request_repairs(&self.sql, self.context, active).await
+        repair::request(&self.sql, self.context, active).await
     }
 
     /// Follows the stored requests. Returns false if every table is ready.
@@ -181,6 +182,7 @@ impl<'a> Coordinator<'a> {
         });
         self.delayed.retain(|_, until| *until > Instant::now());
         let busy: HashSet<i32> = self.tables.values().map(|table| table.row.id).collect();
+        let mut writers: Option<OtherWriters> = None;
         for mut row in rows {
             let request = Id(row.request.into_bytes());
             if let Some(table) = self.tables.get_mut(&request) {
@@ -194,6 +196,12 @@ impl<'a> Coordinator<'a> {
                 {
                     abandon(&self.sql, &mut row, "it matches consumer.exclude_tables").await?;
                 }
+                if writers.is_none() {
+                    writers = Some(OtherWriters::read(&self.sql, &self.context.stream.name).await?);
+                }
+                row.other_writers = writers
+                    .as_ref()
+                    .and_then(|all| all.of(&row.name, &self.context.options));
                 self.tables.insert(request, SyncTable::new(row));
             }
         }

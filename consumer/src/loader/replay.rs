@@ -1,5 +1,7 @@
 //! Applies a loaded table's parked changes in commit order, and deletes them in the same
 //! transaction. The snapshot holds every transaction that commits below its LSN.
+//!
+//! Conflict rules apply as in the lanes. A conflict that would stop a lane fails the copy.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
@@ -12,15 +14,18 @@ use futures_util::future::BoxFuture;
 use tokio_postgres::types::{Format, IsNull, Kind, PgLsn, ToSql, Type, to_sql_checked};
 use walbraid_apply::binding::Builder;
 use walbraid_apply::mapping::Mapped;
-use walbraid_apply::statement::Statement;
-use walbraid_apply::{truncate_or_delete, unpack_parked};
+use walbraid_apply::statement::{Expect, Statement};
+use walbraid_apply::{ReplayStatements, unpack_parked};
 use walbraid_schemas::{Change, Lsn, StopKind, Table};
 
 use super::context::LoaderContext;
 use super::plan;
 use super::sessions::redact;
+use crate::config::OnMissing;
+use crate::control::table_sync::writers::has_conflict_rules;
 use crate::error::Failure;
 use crate::subscriber::catalog::Session;
+use crate::subscriber::target::set_handling;
 
 /// Starts a transaction in which rows are found by index, as in an apply session.
 pub(super) const BEGIN: &str = "BEGIN; SET LOCAL enable_seqscan = off";
@@ -112,6 +117,8 @@ impl Replay {
             session,
             prepared: HashMap::new(),
             replies: Vec::new(),
+            statements: ReplayStatements::default(),
+            missing_rows: 0,
         };
         let mut narrowed: HashMap<i64, BTreeSet<usize>> = HashMap::new();
         loop {
@@ -137,17 +144,31 @@ impl Replay {
                         .await?;
                 }
                 let packed: Vec<u8> = row.try_get(3)?;
-                for change in unpack_parked(packed.into()).ok_or_else(damaged)? {
+                let parked = unpack_parked(packed.into()).ok_or_else(damaged)?;
+                let source = (parked.xid, Lsn(lsn.into()), parked.commit_time_us);
+                for change in parked.changes {
                     if let Change::Insert { new, .. } | Change::Update { new, .. } = &change {
                         narrowed
                             .entry(definition)
                             .or_default()
                             .extend(mapped.narrowed(new));
                     }
-                    pipeline.change(&mut builder, &change, mapped).await?;
+                    pipeline
+                        .change(&mut builder, &change, mapped, source)
+                        .await?;
                 }
             }
             pipeline.finish().await?;
+        }
+        if pipeline.missing_rows > 0
+            && let Some(mapped) = self.mappings.values().next()
+        {
+            tracing::warn!(
+                changes = pipeline.missing_rows,
+                "skipped parked changes of table {}.{} because their rows are missing",
+                mapped.table().schema,
+                mapped.table().name
+            );
         }
         for (definition, places) in narrowed {
             plan::mark_narrowed(session, context, &self.mappings[&definition], places).await?;
@@ -173,7 +194,14 @@ async fn map(
     let rows = session.query(select, &[&table_id, &definition]).await?;
     let avro = String::from_utf8_lossy(rows.first().ok_or_else(damaged)?.try_get(0)?);
     let table = Table::from_avro(&avro).map_err(|_| damaged())?;
-    plan::map(session, context, Arc::new(table)).await
+    let (config, options) = (&context.config, &context.options);
+    let is_guarded = has_conflict_rules(options, &table.schema, &table.name)
+        || matches!(config.apply.on_missing, OnMissing::Error);
+    let mapped = plan::map(session, context, Arc::new(table)).await?;
+    if is_guarded {
+        set_handling(session, config, options, &mapped).await?;
+    }
+    Ok(mapped)
 }
 
 fn damaged() -> Failure {
@@ -187,7 +215,10 @@ fn damaged() -> Failure {
 struct Pipeline<'a> {
     session: &'a Session,
     prepared: HashMap<u64, tokio_postgres::Statement>,
-    replies: Vec<BoxFuture<'a, Result<u64, tokio_postgres::Error>>>,
+    /// Each reply is true if the change's row was missing.
+    replies: Vec<BoxFuture<'a, Result<bool, tokio_postgres::Error>>>,
+    statements: ReplayStatements,
+    missing_rows: u64,
 }
 
 impl Pipeline<'_> {
@@ -196,15 +227,9 @@ impl Pipeline<'_> {
         builder: &mut Builder,
         change: &Change,
         mapped: &Arc<Mapped>,
+        source: (u32, Lsn, i64),
     ) -> Result<(), Failure> {
-        if let Change::Truncate {
-            restart_identity, ..
-        } = change
-        {
-            let statement = truncate_or_delete(&[mapped], *restart_identity);
-            return self.send(&statement, Vec::new()).await;
-        }
-        let built = builder.build(change, &[Ok(Arc::clone(mapped))]);
+        let built = self.statements.build(builder, change, mapped, source);
         let Some(statement) = built.map_err(|error| Failure::Definite(error.stop()))? else {
             return Ok(());
         };
@@ -234,7 +259,12 @@ impl Pipeline<'_> {
                 prepared
             }
         };
-        let mut reply = async move { session.execute_raw(&prepared, values).await }.boxed();
+        let needs_row = statement.expect() != Expect::Anything;
+        let mut reply = async move {
+            let rows = session.execute_raw(&prepared, values).await;
+            rows.map(|rows| needs_row && rows == 0)
+        }
+        .boxed();
         // The first poll queues the statement, which fixes its place in the order.
         if let Some(result) = (&mut reply).now_or_never() {
             reply = std::future::ready(result).boxed();
@@ -246,7 +276,7 @@ impl Pipeline<'_> {
     /// Reads all replies. It must precede any other statement on the session.
     async fn finish(&mut self) -> Result<(), Failure> {
         for reply in std::mem::take(&mut self.replies) {
-            reply.await.map_err(redact)?;
+            self.missing_rows += u64::from(reply.await.map_err(redact)?);
         }
         Ok(())
     }

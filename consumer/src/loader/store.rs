@@ -1,8 +1,5 @@
 //! The coordinator's reads and writes of `walbraid.table_sync`.
 
-use std::collections::HashSet;
-use std::time::{Duration, SystemTime};
-
 use tokio_postgres::types::PgLsn;
 use uuid::Uuid;
 use walbraid_schemas::inventory::TableName;
@@ -10,14 +7,10 @@ use walbraid_schemas::{Lsn, Stop};
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
-use crate::control::marks;
 use crate::control::table_sync::{self, Reason, State, table_name};
 use crate::error::Failure;
 use crate::metrics::copies::CopySample;
 use crate::subscriber::encoding::legible;
-
-/// How long a mark may wait for the DDL on the subscriber that would clear it without a copy.
-const DDL_GRACE: Duration = Duration::from_secs(10);
 
 /// The stored state of a table that is not ready.
 #[derive(Clone, Debug)]
@@ -35,6 +28,8 @@ pub(super) struct SyncRow {
     pub(super) failures: u32,
     pub(super) has_backlog: bool,
     pub(super) has_ddl: bool,
+    /// Why the table may have other writers.
+    pub(super) other_writers: Option<&'static str>,
 }
 
 impl SyncRow {
@@ -46,8 +41,15 @@ impl SyncRow {
         )
     }
 
+    /// Whether a new copy is loaded directly. A restart then has to delete the rows loaded so far,
+    /// and could not tell them from those of other writers.
+    pub(super) fn loads_directly(&self) -> bool {
+        self.reason == Reason::Initial && self.other_writers.is_none()
+    }
+
+    /// Whether the copy that has begun is staged.
     pub(super) fn is_staged(&self) -> bool {
-        self.reason != Reason::Initial
+        !self.is_partial
     }
 }
 
@@ -78,6 +80,7 @@ pub(super) async fn unfinished(sql: &Sql, stream: &str) -> Result<Vec<SyncRow>, 
             failures: row.try_get::<_, i32>(10)?.unsigned_abs(),
             has_backlog: row.try_get(11)?,
             has_ddl: row.try_get(12)?,
+            other_writers: None,
         });
     }
     Ok(tables)
@@ -113,38 +116,14 @@ pub(super) async fn lanes(sql: &Sql, context: &LoaderContext) -> Result<Lanes, F
     })
 }
 
-/// Requests copies of marked tables other than `active`. Returns true if more are to follow.
-pub(super) async fn request_repairs(
-    sql: &Sql,
-    context: &LoaderContext,
-    active: HashSet<&TableName>,
-) -> Result<bool, Failure> {
-    let stream = &context.stream.name;
-    let mut marks = marks::read(sql, stream).await?;
-    marks.retain(|mark| {
-        table_sync::is_copied_automatically(mark, &context.options) && !active.contains(&mark.table)
-    });
-    if marks.is_empty() {
-        return Ok(false);
-    }
-    let now: SystemTime = sql.query_one("SELECT now()", &[]).await?.try_get(0)?;
-    let tables: Vec<TableName> = marks
-        .extract_if(.., |mark| {
-            !mark.awaits_ddl() || mark.since + DDL_GRACE <= now
-        })
-        .map(|mark| mark.table)
-        .collect();
-    table_sync::request(sql, stream, &tables, Reason::OutOfSync).await?;
-    Ok(!marks.is_empty())
-}
-
 /// An error as it is stored.
 pub(super) fn error_text(sql: &Sql, message: &str, hint: Option<&str>) -> String {
     let text = hint.map_or_else(|| message.to_owned(), |hint| format!("{message}. {hint}"));
     legible(sql.server_encoding(), text)
 }
 
-/// Discards the table's copy and stores `request` for the next attempt.
+/// Discards the table's copy and stores `request` for the next attempt. A user's resync permits one
+/// replacement of the rows, so a copy after that one counts as automatic.
 pub(super) async fn restart(
     sql: &Sql,
     row: &SyncRow,
@@ -153,7 +132,9 @@ pub(super) async fn restart(
 ) -> Result<(), Failure> {
     let update = row.update(
         "request = $1, state = 'pending', copy = NULL, snapshot_lsn = NULL, rows = 0, bytes = 0, \
-         error = $2, failures = failures + 1",
+         error = $2, failures = failures + 1, \
+         reason = CASE WHEN state = 'catching_up' AND reason = 'resync' \
+                       THEN 'out_of_sync' ELSE reason END",
     );
     let error = error_text(sql, &stop.message, stop.hint.as_deref());
     sql.execute(&update, &[&request, &error]).await?;

@@ -130,7 +130,7 @@ impl SyncTable {
                 let reason = self.row.reason.name();
                 tracing::info!(reason, snapshot = %lsn, "copying table {}", self.row.name);
                 self.row.state = State::Copying;
-                self.row.is_partial = !self.row.is_staged();
+                self.row.is_partial = load.is_direct;
                 self.row.copy = Some(Uuid::from_bytes(load.copy.0));
                 self.row.snapshot_lsn = Some(lsn);
                 self.load = Some(load);

@@ -2,14 +2,24 @@
 
 use std::sync::Arc;
 
+use tokio_postgres::Client;
+use tokio_postgres::types::Type;
 use walbraid_apply::mapping::{LeafIdentity, Mapped, Narrowing, Target, ValueType};
 use walbraid_apply::relation::Relation;
+use walbraid_apply::resolution::{Handling, Resolution, Uniqueness};
 use walbraid_schemas::table::Table;
 
-use crate::config::{Options, is_work_table};
+use crate::config::{Config, OnMissing, Options, is_work_table};
 use crate::error::Failure;
 use crate::subscriber::catalog::value_types::ValueTypes;
 use crate::subscriber::catalog::{Session, leaves};
+
+/// pg_partition_tree would lock every partition.
+const ARE_IMMEDIATE: &str = "
+WITH RECURSIVE tree (oid) AS (
+    SELECT $1 UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = tree.oid)
+SELECT bool_and(indimmediate) FROM pg_index
+WHERE indrelid = ANY (ARRAY(SELECT oid FROM tree)) AND (indisunique OR indisexclusion)";
 
 /// Maps `table`, whose columns have `published_types`, to the subscriber's relation of that name.
 pub(crate) async fn map(
@@ -47,4 +57,37 @@ pub(crate) async fn map(
         }
     }
     Ok(Ok(Arc::new(mapped.with_narrowings(narrowings))))
+}
+
+/// Gives a mapped table its conflict rules.
+pub(crate) async fn set_handling(
+    client: &Client,
+    config: &Config,
+    options: &Options,
+    mapped: &Mapped,
+) -> Result<(), Failure> {
+    let (relation, settings) = (mapped.relation(), &options.conflicts);
+    let rows = client
+        .query_typed(ARE_IMMEDIATE, &[(&relation.oid, Type::OID)])
+        .await?;
+    let are_immediate = rows.first().map(|row| row.try_get::<_, Option<bool>>(0));
+    let uniqueness = match are_immediate.transpose()?.flatten() {
+        None => Uniqueness::None,
+        Some(true) => Uniqueness::Immediate,
+        Some(false) => Uniqueness::Deferrable,
+    };
+    let on_missing = match config.apply.on_missing {
+        OnMissing::Skip => Resolution::Skip,
+        OnMissing::Error => Resolution::Error,
+    };
+    let rules = settings.rules_for(&relation.schema, &relation.name);
+    let skew_ms = u64::try_from(settings.max_clock_skew.as_millis()).unwrap_or(u64::MAX);
+    mapped.set_handling(Handling::new(
+        &config.stream,
+        rules,
+        on_missing,
+        skew_ms,
+        uniqueness,
+    ));
+    Ok(())
 }

@@ -2,6 +2,8 @@
 
 #[path = "table_sync/long.rs"]
 mod long;
+#[path = "table_sync/other_writers.rs"]
+mod other_writers;
 
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;

@@ -18,6 +18,7 @@ pub(super) fn json(marks: &[Mark]) -> Value {
             "cause": mark.cause,
             "subject": (!mark.subject.is_empty()).then_some(&mark.subject),
             "reason": mark.reason,
+            "withheld": mark.withheld,
             "since": rfc3339(mark.since),
         })
     };

@@ -69,7 +69,7 @@ pub fn truncate(relations: &[&Mapped], restart_identity: bool, cascade: bool) ->
 
 /// Empties the relations that are not parked. During a table copy, one TRUNCATE of the publisher
 /// is applied in several parts, so a foreign key may forbid it. The rows are then deleted.
-pub fn truncate_or_delete(relations: &[&Mapped], restart_identity: bool) -> Statement {
+pub(crate) fn truncate_or_delete(relations: &[&Mapped], restart_identity: bool) -> Statement {
     let mut applied = relations.to_vec();
     applied.retain(|mapped| !mapped.is_parking());
     let mut body = String::from("BEGIN ");

@@ -534,11 +534,12 @@ impl Run {
         size_bytes: usize,
     ) -> Result<Option<Piece>, Stop> {
         let place = (self.transaction.commit_lsn, part.number);
+        let source = (self.transaction.xid, self.transaction.commit_time_us);
         let Some(fragment) = part.fragment else {
             if !self.fragment.is_empty() {
                 return Err(self.torn("the last fragment of a change is missing"));
             }
-            let changes = park(part.changes, &targets, place);
+            let changes = park(part.changes, &targets, place, source);
             return Ok(piece(changes, targets, size_bytes));
         };
         self.fragment.extend_from_slice(&fragment.bytes);
@@ -548,7 +549,7 @@ impl Run {
         let datum = Bytes::from(std::mem::take(&mut self.fragment));
         let size_bytes = datum.len();
         let change = decode_change(&datum).map_err(|error| self.torn(&error.to_string()))?;
-        let changes = park(vec![change], &targets, place);
+        let changes = park(vec![change], &targets, place, source);
         Ok(piece(changes, targets, size_bytes))
     }
 

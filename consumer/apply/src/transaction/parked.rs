@@ -2,7 +2,8 @@
 //!
 //! The engine and the workers treat these like any other INSERT, so parked changes commit with the
 //! rest of their transaction and with the lane's progress. One row holds a record's changes to one
-//! table: each is a 4-byte length followed by the change's Avro datum, with table number 0.
+//! table. It starts with the xid and the commit time. Each change is a 4-byte length followed by
+//! its Avro datum, with table number 0.
 
 use bytes::{Buf, BufMut, Bytes};
 use walbraid_schemas::envelope::{Change, ChangeDatum, decode_change};
@@ -12,6 +13,18 @@ use walbraid_schemas::table::Carrier;
 
 use crate::mapping::Target;
 use crate::mapping::parking::Parking;
+
+/// The content of one row of `walbraid.parked`.
+#[derive(Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Parked {
+    /// The publisher's transaction id.
+    pub xid: u32,
+    /// Its commit time, in microseconds since 1970.
+    pub commit_time_us: i64,
+    /// Consecutive changes of one table.
+    pub changes: Vec<Change>,
+}
 
 /// One future row of `walbraid.parked`.
 struct Pack {
@@ -30,10 +43,12 @@ pub(super) fn park(
     changes: Vec<Change>,
     targets: &[Target],
     (commit_lsn, part): (Lsn, u32),
+    (xid, commit_time_us): (u32, i64),
 ) -> Vec<Change> {
     if !has_parked(targets) {
         return changes;
     }
+    let header = [&xid.to_be_bytes()[..], &commit_time_us.to_be_bytes()].concat();
     let parking = |table: u32| targets.get(table as usize)?.as_ref().ok()?.parking();
     let (mut kept, mut packs) = (Vec::new(), Vec::new());
     for mut change in changes {
@@ -43,7 +58,7 @@ pub(super) fn park(
             | Change::Delete { table, .. } => {
                 if let Some(parking) = parking(*table) {
                     let table = std::mem::take(table);
-                    add(&mut packs, table, parking, &change);
+                    add(&mut packs, table, parking, &header, &change);
                     continue;
                 }
             }
@@ -60,7 +75,7 @@ pub(super) fn park(
                 };
                 for &table in tables.iter() {
                     if let Some(parking) = parking(table) {
-                        add(&mut packs, table, parking, &single);
+                        add(&mut packs, table, parking, &header, &single);
                     }
                 }
             }
@@ -89,7 +104,7 @@ pub(super) fn park(
 }
 
 /// Appends to the table's last pack, unless its definition has changed since.
-fn add(packs: &mut Vec<Pack>, table: u32, parking: Parking, change: &Change) {
+fn add(packs: &mut Vec<Pack>, table: u32, parking: Parking, header: &[u8], change: &Change) {
     let last = packs
         .iter()
         .rposition(|pack| pack.parking.table_id == parking.table_id);
@@ -100,7 +115,7 @@ fn add(packs: &mut Vec<Pack>, table: u32, parking: Parking, change: &Change) {
         packs.push(Pack {
             table,
             parking,
-            changes: Vec::new(),
+            changes: header.to_vec(),
         });
     }
     let mut datum = ChangeDatum::of(change).expect("a decoded change can be encoded");
@@ -109,7 +124,8 @@ fn add(packs: &mut Vec<Pack>, table: u32, parking: Parking, change: &Change) {
 }
 
 /// The changes in one row of `walbraid.parked`; `None` if the row is damaged.
-pub fn unpack(mut packed: Bytes) -> Option<Vec<Change>> {
+pub fn unpack(mut packed: Bytes) -> Option<Parked> {
+    let (xid, commit_time_us) = (packed.try_get_u32().ok()?, packed.try_get_i64().ok()?);
     let mut changes = Vec::new();
     while !packed.is_empty() {
         let length = packed.try_get_u32().ok()? as usize;
@@ -118,7 +134,11 @@ pub fn unpack(mut packed: Bytes) -> Option<Vec<Change>> {
         }
         changes.push(decode_change(&packed.split_to(length)).ok()?);
     }
-    Some(changes)
+    Some(Parked {
+        xid,
+        commit_time_us,
+        changes,
+    })
 }
 
 #[cfg(test)]
@@ -148,7 +168,12 @@ mod tests {
             insert(0, "d"),
         ];
         let mut packs = Vec::new();
-        for change in park(changes, &[Ok(Arc::clone(&old)), Ok(new)], (Lsn(16), 0)) {
+        for change in park(
+            changes,
+            &[Ok(Arc::clone(&old)), Ok(new)],
+            (Lsn(16), 0),
+            (5, 9),
+        ) {
             let Change::Insert { new, .. } = change else {
                 panic!("not an INSERT")
             };
@@ -169,6 +194,11 @@ mod tests {
             vec![insert(0, "c")],
             vec![insert(0, "d")],
         ];
-        assert_eq!(packs, expected);
+        let parked = |changes| Parked {
+            xid: 5,
+            commit_time_us: 9,
+            changes,
+        };
+        assert_eq!(packs, expected.map(parked));
     }
 }

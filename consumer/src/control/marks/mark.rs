@@ -23,6 +23,8 @@ pub struct Mark {
     pub reason: String,
     /// When the table was marked.
     pub since: SystemTime,
+    /// Why an automatic copy could delete rows that the stream did not write.
+    pub withheld: Option<String>,
     pub(super) until: Option<Condition>,
     /// For a new mark, a publisher LSN at which its cause had occurred.
     pub(super) seen_lsn: Option<Lsn>,
@@ -46,6 +48,7 @@ impl Mark {
             subject: String::new(),
             reason: reason.into(),
             since: SystemTime::now(),
+            withheld: None,
             until: None,
             seen_lsn: None,
         }
@@ -75,6 +78,10 @@ impl fmt::Display for Mark {
             formatter,
             "table {} is out of sync: {}",
             self.table, self.reason
-        )
+        )?;
+        match &self.withheld {
+            Some(why) => write!(formatter, "; it is not copied automatically, because {why}"),
+            None => Ok(()),
+        }
     }
 }

@@ -29,7 +29,8 @@ pub async fn read(sql: &Sql, stream: &str) -> Result<Vec<Mark>, Failure> {
 }
 
 pub(super) async fn select(sql: &Sql, stream: &str) -> Result<Vec<Mark>, Failure> {
-    let query = "SELECT table_schema, table_name, cause, subject, reason, since, relation, belongs
+    let query = "SELECT table_schema, table_name, cause, subject, reason, since, relation, belongs,
+                        withheld
                  FROM walbraid.out_of_sync WHERE stream = $1 ORDER BY 1, 2, 3, 4";
     let mark = |row: &Row| {
         let name = |at: usize| {
@@ -43,6 +44,7 @@ pub(super) async fn select(sql: &Sql, stream: &str) -> Result<Vec<Mark>, Failure
             subject: name(3)?,
             reason: row.try_get(4)?,
             since: row.try_get(5)?,
+            withheld: row.try_get(8)?,
             seen_lsn: None,
             until: until.map(|(relation, belongs)| Condition { relation, belongs }),
         })
@@ -79,6 +81,21 @@ pub(crate) async fn insert(sql: &Sql, stream: &str, mark: &Mark) -> Result<(), F
         ],
     )
     .await?;
+    Ok(())
+}
+
+/// Stores why the marked table is not copied automatically.
+pub(crate) async fn withhold(
+    sql: &Sql,
+    stream: &str,
+    mark: &Mark,
+    why: &str,
+) -> Result<(), Failure> {
+    let update = "UPDATE walbraid.out_of_sync_writer SET withheld = $6
+                  WHERE (stream, table_schema, table_name, cause, subject) = ($1, $2, $3, $4, $5)";
+    let [schema, name, cause, subject] = key(sql, mark);
+    sql.execute(update, &[&stream, &schema, &name, &cause, &subject, &why])
+        .await?;
     Ok(())
 }
 

@@ -11,7 +11,7 @@
 //!    then the lane's next owner has terminated the session.
 //! 3. *The loader freezes during a pause.* A waiting lane terminates its session.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +26,7 @@ use walbraid_wire::Sql;
 
 use super::progress::table_name;
 use super::request::due;
+use super::writers;
 use crate::config::Options;
 use crate::control::marks;
 use crate::error::{Cause, Failure, in_time};
@@ -57,18 +58,29 @@ pub(crate) fn lock_requests(class: i32, key: impl std::fmt::Display) -> String {
 
 /// The tables whose changes an epoch parks.
 #[derive(Debug, Default)]
-pub(crate) struct ParkedTables(HashMap<TableName, i32>);
+pub(crate) struct ParkedTables {
+    ids: HashMap<TableName, i32>,
+    /// With automatic copies: the stream, and the tables that it is known to have filled.
+    filled: Option<(String, HashSet<TableName>)>,
+}
 
 impl ParkedTables {
     pub(crate) fn id(&self, table: &Table) -> Option<i32> {
-        self.0
+        self.ids
             .get(&TableName::new(&*table.schema, &*table.name))
             .copied()
     }
 
     /// The mapping of a parked table. Stores the definition that its changes will be read with.
+    /// For a table that is new to the stream, records whether it is empty.
     pub(crate) async fn map(&self, sql: &Sql, table: &Table) -> Result<Option<Mapped>, Failure> {
         let Some(id) = self.id(table) else {
+            let name = TableName::new(&*table.schema, &*table.name);
+            if let Some((stream, filled)) = &self.filled
+                && !filled.contains(&name)
+            {
+                writers::note_if_empty(sql, stream, &name).await?;
+            }
             return Ok(None);
         };
         let avro = table.to_avro();
@@ -87,6 +99,7 @@ impl ParkedTables {
 pub(crate) async fn enter(
     sql: &Sql,
     stream: &str,
+    options: &Options,
     limit: Option<Duration>,
 ) -> Result<ParkedTables, Failure> {
     let key = lock_key(stream);
@@ -108,19 +121,22 @@ pub(crate) async fn enter(
             since = Instant::now();
         }
     }
-    in_time(limit, read_parked(sql, stream)).await
+    in_time(limit, read_parked(sql, stream, options)).await
 }
 
-async fn read_parked(sql: &Sql, stream: &str) -> Result<ParkedTables, Failure> {
-    let mut tables = HashMap::new();
+async fn read_parked(sql: &Sql, stream: &str, options: &Options) -> Result<ParkedTables, Failure> {
+    let mut tables = ParkedTables::default();
     if marks::is_available(sql).await? {
         let select = "SELECT table_schema, table_name, id FROM walbraid.table_sync_writer
                       WHERE stream = $1 AND state <> 'ready'";
         for row in sql.query(select, &[&stream]).await? {
-            tables.insert(table_name(sql, &row)?, row.try_get(2)?);
+            tables.ids.insert(table_name(sql, &row)?, row.try_get(2)?);
+        }
+        if options.snapshot.initial {
+            tables.filled = Some((stream.to_owned(), writers::filled_by(sql, stream).await?));
         }
     }
-    Ok(ParkedTables(tables))
+    Ok(tables)
 }
 
 /// Stops all lanes until the caller's transaction ends. `owner` must own lane 0. Afterwards, the

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use walbraid_schemas::inventory::TableName;
 use walbraid_wire::Sql;
 
+use super::writers::is_two_way;
 use crate::config::Options;
 use crate::control::marks::{self, Mark};
 use crate::error::Failure;
@@ -95,8 +96,8 @@ pub fn is_copied_automatically(mark: &Mark, options: &Options) -> bool {
     };
     is_repairable
         && options.snapshot.initial
-        && !options.require_origins
-        && options.conflicts.feedback_slots.is_empty()
+        && mark.withheld.is_none()
+        && !is_two_way(options)
         && !options.excludes(&mark.table.schema, &mark.table.name)
 }
 

@@ -3,23 +3,15 @@
 use std::sync::Arc;
 
 use tokio_postgres::Client;
-use tokio_postgres::types::Type;
 use walbraid_apply::mapping::{Mapped, Target};
-use walbraid_apply::resolution::{Handling, Resolution, Uniqueness};
 use walbraid_schemas::envelope::Part;
 
 use super::RecordMapper;
 use super::outlet::Outlet;
-use crate::config::{Config, OnMissing};
+use crate::config::Config;
 use crate::control::conflicts::Skip;
 use crate::error::Failure;
-
-/// pg_partition_tree would lock every partition.
-const ARE_IMMEDIATE: &str = "
-WITH RECURSIVE tree (oid) AS (
-    SELECT $1 UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = tree.oid)
-SELECT bool_and(indimmediate) FROM pg_index
-WHERE indrelid = ANY (ARRAY(SELECT oid FROM tree)) AND (indisunique OR indisexclusion)";
+use crate::subscriber::target::set_handling;
 
 /// Present if the subscriber's schema can hold conflicts.
 pub(super) struct Detection {
@@ -50,30 +42,7 @@ impl RecordMapper {
         if mapped.is_parking() || mapped.is_excluded() {
             return Ok(());
         }
-        let (relation, settings) = (mapped.relation(), &self.rules.options.conflicts);
-        let rows = client
-            .query_typed(ARE_IMMEDIATE, &[(&relation.oid, Type::OID)])
-            .await?;
-        let are_immediate = rows.first().map(|row| row.try_get::<_, Option<bool>>(0));
-        let uniqueness = match are_immediate.transpose()?.flatten() {
-            None => Uniqueness::None,
-            Some(true) => Uniqueness::Immediate,
-            Some(false) => Uniqueness::Deferrable,
-        };
-        let on_missing = match config.apply.on_missing {
-            OnMissing::Skip => Resolution::Skip,
-            OnMissing::Error => Resolution::Error,
-        };
-        let rules = settings.rules_for(&relation.schema, &relation.name);
-        let skew_ms = u64::try_from(settings.max_clock_skew.as_millis()).unwrap_or(u64::MAX);
-        mapped.set_handling(Handling::new(
-            &config.stream,
-            rules,
-            on_missing,
-            skew_ms,
-            uniqueness,
-        ));
-        Ok(())
+        set_handling(client, config, &self.rules.options, mapped).await
     }
 
     /// The stream's name, if the part belongs to a transaction to skip.

@@ -18,6 +18,7 @@ CREATE TABLE walbraid.out_of_sync (
     belongs      boolean,
     seen_lsn     pg_lsn,
     repairing    boolean     NOT NULL DEFAULT false,
+    withheld     text,
     PRIMARY KEY (stream, table_schema, table_name, cause, subject)
 );
 
@@ -27,6 +28,8 @@ COMMENT ON COLUMN walbraid.out_of_sync.seen_lsn IS
     'a copy whose snapshot is later than this publisher LSN clears the mark';
 COMMENT ON COLUMN walbraid.out_of_sync.repairing IS
     'a copy was requested after the cause last occurred, and will clear the mark';
+COMMENT ON COLUMN walbraid.out_of_sync.withheld IS
+    'why the table is not copied automatically: it may hold rows that the stream did not write';
 COMMENT ON COLUMN walbraid.out_of_sync.relation IS
     'the mark is cleared once this local relation is (belongs) or is not part of the table';
 

@@ -35,6 +35,14 @@ COMMENT ON COLUMN walbraid.table_sync.partial IS
 COMMENT ON COLUMN walbraid.table_sync.relation IS
     'the local table when the copy was requested, to follow a rename';
 
+-- Tables that were empty when the stream first wrote to them. An automatic copy may replace their
+-- rows.
+CREATE TABLE walbraid.found_empty (
+    stream   text NOT NULL REFERENCES walbraid.streams ON DELETE CASCADE,
+    relation oid  NOT NULL,
+    PRIMARY KEY (stream, relation)
+);
+
 -- The chunks of the current copy that have been loaded or staged.
 CREATE TABLE walbraid.copy_chunks (
     table_id integer NOT NULL REFERENCES walbraid.table_sync ON DELETE CASCADE,
@@ -86,7 +94,8 @@ DECLARE
     item text;
 BEGIN
     FOREACH item IN ARRAY
-        ARRAY['table_sync', 'copy_chunks', 'parked', 'parked_definitions', 'deferred_ddl']
+        ARRAY['table_sync', 'copy_chunks', 'parked', 'parked_definitions', 'deferred_ddl',
+              'found_empty']
     LOOP
         EXECUTE format('CREATE VIEW walbraid.%1$s_writer AS SELECT * FROM walbraid.%1$s '
                        'WHERE pg_catalog.has_table_privilege(%2$L::regclass, %3$L) '

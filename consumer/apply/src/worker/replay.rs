@@ -1,0 +1,78 @@
+//! Chooses the statements that apply parked changes after a table copy.
+//!
+//! A worker can rerun a transaction to examine a collision. A replay cannot, so on a table with
+//! conflict handling every change gets a guarded statement.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use walbraid_schemas::envelope::Change;
+use walbraid_schemas::lsn::Lsn;
+
+use crate::change::binding::{BuildError, Builder};
+use crate::change::referenced_key::differs;
+use crate::change::truncate::truncate_or_delete;
+use crate::mapping::Mapped;
+use crate::resolution::Uniqueness;
+use crate::sql::statement::Statement;
+use crate::sql::statement::guarded::{GuardedShape, Verb, guarded, guarded_truncate};
+use crate::table::lookup::Lookup;
+
+/// The guarded statements of one batch of parked changes.
+#[derive(Debug, Default)]
+pub struct ReplayStatements(HashMap<(u64, GuardedShape), Arc<Statement>>);
+
+impl ReplayStatements {
+    /// The statement for a change, if it needs one. Its parameters are left in `builder`.
+    pub fn build(
+        &mut self,
+        builder: &mut Builder,
+        change: &Change,
+        mapped: &Arc<Mapped>,
+        (xid, commit_lsn, commit_time_us): (u32, Lsn, i64),
+    ) -> Result<Option<Arc<Statement>>, BuildError> {
+        let (map, handling) = (mapped.column_map(), mapped.handling());
+        let (verb, old, new) = match change {
+            Change::Insert { new, .. } => (Verb::Insert, None, Some(new)),
+            Change::Update { old, new, .. } => (Verb::Update, old.as_ref(), Some(new)),
+            Change::Delete { old, .. } => (Verb::Delete, Some(old), None),
+            Change::Truncate {
+                restart_identity, ..
+            } => {
+                builder.forget_parameters();
+                let statement = if handling.is_some_and(|one| one.rules.is_convergent()) {
+                    builder.bind_source(xid, commit_lsn, commit_time_us);
+                    guarded_truncate(map, handling)
+                } else {
+                    truncate_or_delete(&[mapped], *restart_identity)
+                };
+                return Ok(Some(Arc::new(statement)));
+            }
+            Change::Message { .. } => return Ok(None),
+        };
+        let plain = builder.build(change, &[Ok(Arc::clone(mapped))])?;
+        let Some(handling) = handling else {
+            return Ok(plain);
+        };
+        let old = old.map(|old| &old.row);
+        let changes_key = old.zip(new).is_some_and(|(old, new)| {
+            differs(mapped, old, new, |column| column.compared).unwrap_or(true)
+        });
+        let has_other_unique = mapped.relation().hindrances.several_unique
+            || !matches!(mapped.lookup(), Lookup::Unique(_));
+        let may_collide = handling.uniqueness != Uniqueness::None
+            && (verb == Verb::Insert || verb == Verb::Update && (changes_key || has_other_unique));
+        let shape = GuardedShape {
+            verb,
+            absent: builder.bind_rows(mapped, handling, old, new)?,
+            may_collide,
+            is_optimistic: false,
+            is_direct: changes_key || verb == Verb::Update && may_collide,
+        };
+        builder.bind_source(xid, commit_lsn, commit_time_us);
+        let entry = self.0.entry((mapped.id(), shape));
+        let statement =
+            entry.or_insert_with_key(|(_, shape)| Arc::new(guarded(map, handling, shape)));
+        Ok(Some(Arc::clone(statement)))
+    }
+}
