@@ -66,6 +66,18 @@ impl Topic {
         );
     }
 
+    /// Deletes it together with the topics for table copies and fan-out.
+    pub async fn delete_with_side_topics(&self) {
+        let names = ["", ".control", ".snapshot", ".subscribers"]
+            .map(|suffix| format!("{}{suffix}", self.name));
+        let names = names.each_ref().map(String::as_str);
+        drop(
+            self.admin()
+                .delete_topics(&names, &AdminOptions::new())
+                .await,
+        );
+    }
+
     /// Changes one of its settings.
     pub async fn configure(&self, key: &str, value: &str) {
         let change = AlterConfig::new(ResourceSpecifier::Topic(&self.name)).set(key, value);

@@ -26,6 +26,7 @@ use crate::args::Teardown;
 use crate::config::Config;
 use crate::report::output::line;
 use crate::servers::copied;
+use crate::servers::fan_out::SHARED;
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::unknown_stream;
 
@@ -187,10 +188,11 @@ async fn remove_shared(
     let made = made || sharing.inherits_topic();
     let whose = whose_log(&producer.kafka, stream).await?;
     if subjects_are_ours(whose, made, ready) {
-        let tables = match publisher {
+        let mut tables = match publisher {
             Some(publisher) => copied::published(config, publisher).await?,
             None => Vec::new(),
         };
+        tables.push((SHARED.0.to_owned(), SHARED.1.to_owned()));
         let subjects = config
             .registry(&stream.topic)?
             .remove_subjects(&tables)

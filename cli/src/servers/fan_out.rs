@@ -2,6 +2,9 @@
 //!
 //! The subscriber whose setup created the slot needs no registration, so it can be older than this
 //! feature. The first one to join registers it as [`FIRST`].
+//!
+//! Kafka gives a user without privileges the same error for a hidden roster as for a missing one.
+//! So joining also creates a subject in the schema registry, which every teardown can read.
 
 use walbraid_consumer::fan_out::subscriber_id;
 use walbraid_consumer::policy::Failure;
@@ -9,14 +12,27 @@ use walbraid_kafka::snapshot::{Roster, Subscriber};
 use walbraid_producer::join;
 use walbraid_producer::slot::{self, Slot};
 use walbraid_schemas::chain::Position;
-use walbraid_schemas::{Incarnation, Lsn, Stop};
+use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind, names};
 
 use crate::config::Config;
-use crate::servers::session::{self, Session};
+use crate::servers::session::{self, OrStop, Session};
 use crate::servers::unknown_stream;
 
 /// The id of the subscriber whose setup created the slot.
 pub(crate) const FIRST: &str = "first";
+
+/// The schema and name under which the registry records that a stream is shared. No table of this
+/// schema is replicated.
+pub(crate) const SHARED: (&str, &str) = (names::OWN_SCHEMA, "subscribers");
+const SHARED_AVRO: &str = r#"{"type":"record","name":"subscribers","fields":[]}"#;
+
+/// Prepared transactions that hold a lock which only DDL takes.
+const PREPARED_DDL: &str = "
+SELECT p.gid FROM pg_prepared_xacts p
+JOIN pg_locks own ON own.transactionid = p.transaction AND own.pid IS NULL
+JOIN pg_locks l ON l.virtualtransaction = own.virtualtransaction AND l.pid IS NULL
+WHERE p.database = current_database() AND l.locktype IN ('relation', 'object')
+  AND l.mode IN ('AccessExclusiveLock', 'ShareUpdateExclusiveLock') LIMIT 1";
 
 /// An existing stream that this subscriber can join.
 pub(crate) struct Joinable {
@@ -141,5 +157,57 @@ pub(crate) async fn register(config: &Config, id: &str, producer_stream: &str) -
     let roster = roster(config);
     let mut entries = Vec::from_iter(roster.read().await?.is_empty().then(|| entry(FIRST, None)));
     entries.push(entry(id, Some(config.consumer.group_id())));
-    Ok(roster.write(&entries).await?)
+    roster.write(&entries).await?;
+    let topic = &config.producer.kafka.topic;
+    let subject = names::table_subject(topic, SHARED.0, SHARED.1);
+    if let Err(error) = config
+        .registry(topic)?
+        .register(&subject, SHARED_AVRO)
+        .await
+    {
+        tracing::warn!(
+            "could not record in the schema registry that the slot is shared ({}); a teardown \
+             that may not read topic \"{}\" will drop the slot",
+            error.stop.message,
+            roster.name()
+        );
+    }
+    Ok(())
+}
+
+/// The stream's subscribers; none if it was never shared. Fails if that cannot be established.
+pub(crate) async fn subscribers(config: &Config) -> Result<Vec<Subscriber>, Stop> {
+    let (roster, topic) = (roster(config), &config.producer.kafka.topic);
+    let subscribers = roster.read().await?;
+    if !subscribers.is_empty() {
+        return Ok(subscribers);
+    }
+    let subject = names::table_subject(topic, SHARED.0, SHARED.1);
+    let found = config.registry(topic)?.schemas_of(&subject).await;
+    if found.as_ref().is_ok_and(Vec::is_empty) {
+        return Ok(subscribers);
+    }
+    let (kind, problem) = match (found, roster.is_hidden().await?) {
+        (Err(_), false) => return Ok(subscribers),
+        (Err(error), true) => return Err(error.stop),
+        (Ok(_), true) => (StopKind::KafkaAuthorization, "needs READ and WRITE"),
+        (Ok(_), false) => (StopKind::TopicMissing, "is missing or empty"),
+    };
+    let name = roster.name();
+    let message = format!("the slot is shared, but the list of subscribers, \"{name}\", {problem}");
+    Err(Stop::new(kind, message))
+}
+
+/// Fails if a prepared transaction may have created or published a table. A subscriber that starts
+/// after the PREPARE would neither copy that table nor receive the transaction's rows.
+///
+/// Call it after the start is chosen, and before the tables are listed.
+pub(crate) async fn refuse_prepared_ddl(publisher: &Session) -> Result<(), Stop> {
+    let found = publisher.query_opt(PREPARED_DDL, &[]).await;
+    let Some(row) = found.or_stop("publisher")? else {
+        return Ok(());
+    };
+    let gid: &str = row.get(0);
+    let message = format!("prepared transaction \"{gid}\" may change the published tables");
+    Err(Stop::new(StopKind::Usage, message).hint("Commit it or roll it back, then try again."))
 }

@@ -20,7 +20,7 @@ pub(crate) use self::diagnosis::diagnose;
 use crate::config::Config;
 use crate::report::output::line;
 use crate::servers::session::{self, OrStop, Session};
-use crate::servers::{copy_targets, out_of_sync};
+use crate::servers::{copy_targets, fan_out, out_of_sync};
 
 const APPLICATION: &str = "walbraid resync";
 /// A failing producer can append a notice to the topic just after it was emptied.
@@ -80,7 +80,10 @@ impl Recovery {
         let publisher = session::primary(config, APPLICATION).await?;
         let identity = session::identify(config).await?;
         let start = match recovery {
-            Some(Self::Rejoin(start)) => start,
+            Some(Self::Rejoin(start)) => {
+                fan_out::refuse_prepared_ddl(&publisher).await?;
+                start
+            }
             Some(Self::Recreate {
                 cause,
                 producer_stream,

@@ -12,6 +12,7 @@ use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::{Message, Offset};
 use serde::{Deserialize, Serialize};
+use walbraid_schemas::StopKind;
 
 use super::clients::{self, Client, REQUEST_TIMEOUT, check_read_error, partition_list};
 use super::topics::{Admin, SideTopics, options, until_propagated, visible};
@@ -57,6 +58,14 @@ impl Roster {
     /// The name of the topic that holds the list.
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Whether the ACLs hide the topic. Kafka then does not reveal whether it exists.
+    pub async fn is_hidden(&self) -> Result<bool, Error> {
+        let found = Admin::new(&self.topics.config())?
+            .replicas(&self.name)
+            .await;
+        Ok(found.is_err_and(|error| error.stop.kind == StopKind::KafkaAuthorization))
     }
 
     /// All subscribers; none if the topic does not exist or the ACLs hide it.

@@ -183,6 +183,15 @@ mod long {
         second.assert_equal(&bed).await;
         second.pipeline.terminate().await;
         first.terminate().await;
+
+        let mut roster = bed.topic.clone();
+        roster.name += ".subscribers";
+        roster.empty(0).await;
+        publisher.until_free(&bed.name).await;
+        let refused = first.run(&["teardown", "--yes"]).await.stderr;
+        assert!(refused.contains("the slot is shared"), "{refused}");
+        let forced = first.run(&["teardown", "--yes", "--all-subscribers"]).await;
+        assert!(forced.expect(0).stdout.contains("removed slot"));
     }
 
     #[tokio::test]
@@ -203,6 +212,15 @@ mod long {
             let (publisher, name) = (bed.publisher().await, &bed.name);
             publisher.run("INSERT INTO t VALUES (3)").await;
             first.catch_up().await;
+            if lanes == 1 {
+                let prepare = format!("BEGIN; CREATE TABLE u (); PREPARE TRANSACTION '{name} ddl'");
+                publisher.run(&prepare).await;
+                let refused = copied.pipeline.run(&["setup"]).await.stops(2);
+                assert!(refused.contains("may change the published"), "{refused}");
+                publisher
+                    .run(&format!("ROLLBACK PREPARED '{name} ddl'"))
+                    .await;
+            }
             for id in [1, 2] {
                 publisher
                     .run(&format!(

@@ -208,6 +208,16 @@ mod long {
             .wait_for_log(warning)
             .await;
         pipeline.terminate().await;
+
+        let second = Bed::new().await;
+        second.subscriber().await.run(TABLES).await;
+        kafka.configure(&mut config, "admin");
+        config
+            .text("subscriber", "url", &second.subscriber_url)
+            .text("kafka", "group.id", "second");
+        second.set_up(&config).await;
+        let refused = pipeline.run(&["teardown", "--yes"]).await.stops(38);
+        assert!(refused.contains("the slot is shared"), "{refused}");
     }
 
     #[tokio::test]

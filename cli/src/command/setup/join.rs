@@ -46,6 +46,9 @@ impl Setup<'_> {
                 "To join it with a fresh copy, omit --copy and set snapshot.mode = \"initial\".",
             ));
         }
+        if self.copies_through_kafka() {
+            fan_out::refuse_prepared_ddl(self.publisher).await?;
+        }
         self.compare_publications(&joinable).await?;
         Ok(Some(joinable))
     }

@@ -34,15 +34,13 @@ impl Sharing {
         let id = fan_out::joined_as(&config, subscriber).await?;
         // A first subscriber whose setup never finished may have been refused another's topic.
         let is_member = id.is_some() || !stream.start_lsn.is_invalid();
-        let roster =
-            match fan_out::roster(&config).read().await {
-                Ok(roster) if is_member => roster,
-                Err(error) if is_member && !is_forced => return Err(error.stop.hint(
-                    "Teardown needs Kafka to tell whether other subscribers use the slot. If none \
-                     does, add --all-subscribers.",
-                )),
-                _ => Vec::new(),
-            };
+        let hint = "Teardown must know whether other subscribers use the slot. If none does, add \
+                    --all-subscribers.";
+        let roster = match fan_out::subscribers(&config).await {
+            Ok(roster) if is_member => roster,
+            Err(stop) if is_member && !is_forced => return Err(stop.hint(hint)),
+            _ => Vec::new(),
+        };
         Ok(Self {
             is_forced,
             id: id.unwrap_or_else(|| FIRST.to_owned()),
