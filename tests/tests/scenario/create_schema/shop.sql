@@ -5,6 +5,7 @@ CREATE SCHEMA private;
 CREATE EXTENSION citext;
 CREATE EXTENSION pg_trgm;
 CREATE EXTENSION fuzzystrmatch;
+CREATE EXTENSION btree_gist;
 CREATE EXTENSION hstore;
 CREATE TYPE lib.mood AS ENUM ('sad', 'glad');
 CREATE TYPE lib.span AS RANGE (subtype = float8);
@@ -28,6 +29,7 @@ CREATE TABLE customers (
     twice int GENERATED ALWAYS AS (id * 2) STORED
 );
 CREATE INDEX secondary ON customers USING gin (name gin_trgm_ops);
+ALTER TABLE customers ADD EXCLUDE USING gist (ticket WITH =, span WITH &&);
 CREATE INDEX ON customers (lib.sort_key(name));
 CREATE TRIGGER touch BEFORE UPDATE ON customers FOR EACH ROW EXECUTE FUNCTION lib.touch();
 CREATE TRIGGER unwanted_trigger BEFORE INSERT ON customers FOR EACH ROW

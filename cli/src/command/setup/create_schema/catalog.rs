@@ -68,11 +68,21 @@ FROM (
     UNION ALL SELECT tableoid, oid, 1259, stxrelid, '', NULL, NULL, false FROM pg_statistic_ext
     UNION ALL SELECT tableoid, oid, 1259, tgrelid, '', NULL, NULL, tgenabled IN ('A', 'R')
               FROM pg_trigger WHERE NOT tgisinternal AND tgparentid = 0
+                AND NOT starts_with(tgname, 'walbraid_track_')
     UNION ALL SELECT classid, objid, 1259, refobjid, '', NULL, NULL, false
               FROM pg_depend JOIN pg_sequence ON classid = 1259 AND seqrelid = objid
               WHERE refclassid = 1259 AND deptype IN ('a', 'i')
 ) p LEFT JOIN pg_index i ON i.indexrelid = p.index
 WHERE p.oid >= 16384";
+
+/// What the index of an exclusion constraint or temporal key needs, such as the extension of an
+/// operator class. The dump does not list these as dependencies of the constraint.
+const INDEX_NEEDS: &str = "
+SELECT k.tableoid, k.oid, coalesce(e.refclassid, d.refclassid), coalesce(e.refobjid, d.refobjid)
+FROM pg_constraint k
+JOIN pg_depend d ON d.classid = 1259 AND d.objid = k.conindid AND d.deptype = 'n'
+LEFT JOIN pg_depend e ON e.classid = d.refclassid AND e.objid = d.refobjid AND e.deptype = 'e'
+WHERE k.conexclop IS NOT NULL AND k.contype <> 'f'";
 
 /// The names by which a function body can refer to a function or type, or to their extension.
 const NAMES: &str = "
@@ -93,6 +103,8 @@ pub(super) struct Catalog {
     /// For each replicated table and each of its partitions, the replicated table.
     pub(super) targets: HashMap<u32, u32>,
     pub(super) parts: HashMap<Address, Part>,
+    /// Dependencies that the dump omits.
+    pub(super) needs: HashMap<Address, Vec<Address>>,
     pub(super) names: HashMap<String, Vec<Address>>,
 }
 
@@ -189,6 +201,14 @@ pub(super) async fn read(
             .entry(row.get(2))
             .or_default()
             .push(address(&row));
+    }
+    for row in publisher
+        .query(INDEX_NEEDS, &[])
+        .await
+        .or_stop("publisher")?
+    {
+        let needs = catalog.needs.entry(address(&row)).or_default();
+        needs.push((row.get(2), row.get(3)));
     }
     Ok(catalog)
 }

@@ -108,10 +108,12 @@ impl<'a> Planner<'a> {
     }
 
     fn dependencies(&self, entry: &Entry) -> Vec<usize> {
+        let needs = self.catalog.needs.get(&entry.address).into_iter().flatten();
         entry
             .dependencies
             .iter()
             .filter_map(|id| self.by_id.get(id).copied())
+            .chain(needs.filter_map(|address| self.by_address.get(address).copied()))
             .collect()
     }
 
