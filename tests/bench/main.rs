@@ -17,6 +17,7 @@ mod canary;
 mod conflicts;
 mod distance;
 mod drain;
+mod end_to_end;
 mod identity;
 mod lanes;
 mod latency;
@@ -57,6 +58,15 @@ async fn main() -> ExitCode {
         Some("conflicts") => conflicts::run(number(1).unwrap_or(3)).await,
         Some("distance") => distance::run(number(1).unwrap_or(3)).await,
         Some("drain") => drain::run(number(1).unwrap_or(3)).await,
+        Some("end-to-end") => {
+            let parts = arguments.get(1).map_or("standard", String::as_str);
+            let (rounds, percent) = (number(2).unwrap_or(3), number(3).unwrap_or(100));
+            let Some(passed) = end_to_end::run(parts, rounds.max(1), percent.max(1)).await else {
+                eprintln!("unknown part in \"{parts}\"; bin/bench without arguments lists them");
+                return ExitCode::from(2);
+            };
+            passed
+        }
         Some("identity") => identity::run(number(1).unwrap_or(3)).await,
         Some("lanes") => {
             lanes::run(number(1).unwrap_or(3), u64::from(number(2).unwrap_or(100))).await

@@ -72,6 +72,30 @@ impl Bed {
         }
     }
 
+    /// Another stream from the same publisher database, into a copy of the subscriber's database.
+    /// No session may be connected to the latter. The slot is dropped with `self`.
+    pub async fn with_copied_subscriber(&self) -> Self {
+        let name = format!("{}_{:08x}", self.name, random::<u32>());
+        let server = &self.stack.addresses.subscriber_url;
+        let create = format!(
+            "CREATE DATABASE {name} TEMPLATE {} STRATEGY FILE_COPY",
+            self.name
+        );
+        Session::open(server).await.run(&create).await;
+        Self {
+            stack: self.stack.between(&self.stack, &self.stack),
+            publisher_url: self.publisher_url.clone(),
+            subscriber_url: with_database(server, &name),
+            topic: Topic {
+                kafka: self.topic.kafka.clone(),
+                name: format!("walbraid.{name}"),
+            },
+            name,
+            is_watched: false,
+            folder: TempDir::new().unwrap(),
+        }
+    }
+
     /// Its pipelines have a witness (`witness`).
     pub fn watched(mut self) -> Self {
         self.is_watched = true;

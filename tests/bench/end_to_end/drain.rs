@@ -1,0 +1,161 @@
+//! One timed drain of the backlog into a copy of the subscriber's database.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use std::{fmt, fs};
+
+use walbraid_tests::bed::Bed;
+use walbraid_tests::process::Process;
+use walbraid_tests::session::Session;
+use walbraid_tests::wait::until;
+
+use super::report::Measurement;
+use super::workload::Workload;
+use crate::machine::{Reading, between, peak_resident_bytes};
+use crate::native;
+
+/// Row 1 is written before the backlog, and row 2 after it.
+pub(super) const MARKERS: &str = "CREATE TABLE marker (id int PRIMARY KEY)";
+const DEADLINE: Duration = Duration::from_secs(1200);
+
+/// What replicates the backlog.
+pub(super) enum System {
+    Native,
+    /// With these `key=value` overrides, separated by spaces.
+    Walbraid(String),
+}
+
+impl fmt::Display for System {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Native => f.write_str("native"),
+            Self::Walbraid(settings) if settings.is_empty() => f.write_str("walbraid"),
+            Self::Walbraid(settings) => write!(f, "walbraid with {settings}"),
+        }
+    }
+}
+
+/// A stream or a native subscription that is set up and not started.
+pub(super) struct Replica {
+    bed: Bed,
+    /// `None` for a native subscription.
+    config: Option<PathBuf>,
+}
+
+impl Replica {
+    pub(super) async fn new(source: &Bed, system: &System, workload: Workload) -> Self {
+        let bed = source.with_copied_subscriber().await;
+        let System::Walbraid(settings) = system else {
+            native::subscribe(&bed).await;
+            return Self { bed, config: None };
+        };
+        let mut config = bed.config();
+        if workload == Workload::Trigger {
+            config.text("consumer", "parallel_safe", "public.pgbench_accounts");
+        }
+        for setting in settings.split_whitespace() {
+            let (key, value) = setting.split_once('=').expect("section.key=value");
+            let (section, key) = key.split_once('.').expect("section.key=value");
+            if value.parse::<i64>().is_ok() || value.parse::<bool>().is_ok() {
+                config.set(section, key, value);
+            } else {
+                config.text(section, key, value);
+            }
+        }
+        let config = Some(bed.set_up(&config).await.config);
+        Self { bed, config }
+    }
+
+    /// Drains the backlog, compares the tables with `expected`, and drops the database.
+    pub(super) async fn drain(self, servers: &[(&str, u32)], expected: &[String]) -> Measurement {
+        let subscriber = self.bed.subscriber().await;
+        let (before, started) = (Reading::take(), Instant::now());
+        let mut processes = Vec::new();
+        match &self.config {
+            Some(config) => processes.extend(start(config)),
+            None => native::enable(&self.bed).await,
+        }
+        await_marker(&subscriber, 1, &mut processes).await;
+        let first_row = started.elapsed();
+        await_marker(&subscriber, 2, &mut processes).await;
+        let usage = between(&before, &Reading::take(), &roots(servers, &processes));
+
+        let mut peak_bytes = Vec::new();
+        for (name, process) in processes {
+            peak_bytes.push((name, peak_resident_bytes(process.pid()).unwrap()));
+            process.terminate().await;
+        }
+        if self.config.is_none() {
+            native::unsubscribe(&self.bed).await;
+        }
+        assert_eq!(checksums(&subscriber).await, expected, "the tables differ");
+        Measurement {
+            usage,
+            first_row,
+            peak_bytes,
+            topic_bytes: topic_bytes(&self.bed.topic.name),
+        }
+    }
+}
+
+/// Starts the producer and the consumer.
+pub(super) fn start(config: &Path) -> [(&'static str, Process); 2] {
+    [("producer", "produce"), ("consumer", "consume")].map(|(name, command)| {
+        let mut process = Process::start(config, &[command]);
+        // Warnings are printed with the log, and do not invalidate a measurement.
+        process.expect_in_log(" WARN ");
+        (name, process)
+    })
+}
+
+/// All process trees whose CPU time is reported.
+pub(super) fn roots<'a>(
+    servers: &[(&'a str, u32)],
+    processes: &[(&'a str, Process)],
+) -> Vec<(&'a str, u32)> {
+    let mut roots = servers.to_vec();
+    roots.extend(
+        processes
+            .iter()
+            .map(|(name, process)| (*name, process.pid())),
+    );
+    roots
+}
+
+pub(super) async fn await_marker(subscriber: &Session, id: i32, processes: &mut [(&str, Process)]) {
+    let query = subscriber.prepare("SELECT FROM marker WHERE id = $1").await;
+    let query = query.unwrap();
+    until("the marker row arrives", DEADLINE, async || {
+        for (name, process) in processes.iter_mut() {
+            assert!(process.is_running(), "the {name} exited");
+        }
+        subscriber.query_opt(&query, &[&id]).await.unwrap()
+    })
+    .await;
+}
+
+/// The name, row count and sum of 64-bit row hashes of every table.
+pub(super) async fn checksums(session: &Session) -> Vec<String> {
+    let tables = "SELECT tablename FROM pg_tables WHERE schemaname = 'public' ORDER BY 1";
+    let mut checksums = Vec::new();
+    for table in session.rows(tables).await.into_iter().flatten().flatten() {
+        let query = format!(
+            "SELECT concat_ws(' ', '{table}', count(*), sum(hash_record_extended(t, 0)))
+             FROM {table} t"
+        );
+        checksums.push(session.value(&query).await);
+    }
+    checksums
+}
+
+/// The size of the topic's segment files on the broker.
+fn topic_bytes(topic: &str) -> u64 {
+    let stack = std::env::var("WALBRAID_STACK_DIR").expect("a stack started by bin/stack");
+    (0..64)
+        .filter_map(|lane| fs::read_dir(format!("{stack}/home/kafka/{topic}-{lane}")).ok())
+        .flatten()
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.extension().is_some_and(|extension| extension == "log"))
+        .map(|path| path.metadata().unwrap().len())
+        .sum()
+}

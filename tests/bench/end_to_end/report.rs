@@ -1,0 +1,70 @@
+//! The measurements of one system over all rounds.
+
+use std::time::Duration;
+
+use crate::machine::Usage;
+use crate::summary::Samples;
+
+/// The result of one drain.
+pub(super) struct Measurement {
+    pub(super) usage: Usage,
+    pub(super) first_row: Duration,
+    /// Peak resident memory of each walbraid process.
+    pub(super) peak_bytes: Vec<(&'static str, u64)>,
+    pub(super) topic_bytes: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Series(Vec<Measurement>);
+
+impl Series {
+    pub(super) fn push(&mut self, measurement: Measurement) {
+        self.0.push(measurement);
+    }
+
+    pub(super) fn seconds(&self) -> Samples {
+        self.samples(|round| round.usage.elapsed.as_secs_f64())
+    }
+
+    pub(super) fn topic_megabytes(&self) -> Samples {
+        self.samples(|round| round.topic_bytes as f64 / 1e6)
+    }
+
+    /// The highest peak of any process in any round.
+    pub(super) fn peak_megabytes(&self) -> f64 {
+        let peaks = self.0.iter().flat_map(|round| &round.peak_bytes);
+        peaks.map(|(_, bytes)| *bytes).max().unwrap_or(0) as f64 / 1e6
+    }
+
+    pub(super) fn print(&self) {
+        let Some(first) = self.0.first() else { return };
+        let row = |label: &str, samples: Samples| {
+            let [low, median, high] = [0.0, 0.5, 1.0].map(|share| samples.quantile(share));
+            println!("  {label:<22}{median:>7.2} ({low:.2}–{high:.2})");
+        };
+        row("drain, s", self.seconds());
+        row(
+            "first row, s",
+            self.samples(|round| round.first_row.as_secs_f64()),
+        );
+        for (index, (name, _)) in first.usage.named.iter().enumerate() {
+            let seconds = self.samples(|round| round.usage.named[index].1);
+            row(&format!("{name} CPU, s"), seconds);
+        }
+        for (index, (name, _)) in first.peak_bytes.iter().enumerate() {
+            let megabytes = self.samples(|round| round.peak_bytes[index].1 as f64 / 1e6);
+            row(&format!("{name} memory, MB"), megabytes);
+        }
+        if first.topic_bytes > 0 {
+            row("topic, MB", self.topic_megabytes());
+        }
+    }
+
+    fn samples(&self, figure: impl Fn(&Measurement) -> f64) -> Samples {
+        let mut samples = Samples::default();
+        for round in &self.0 {
+            samples.push(figure(round));
+        }
+        samples
+    }
+}

@@ -1,0 +1,183 @@
+//! The workloads: their tables, their backlog and their thresholds.
+
+use tokio::process::Command;
+use tokio_postgres::config::Host;
+use walbraid_tests::bed::Bed;
+use walbraid_tests::clients::Client;
+
+use crate::summary::Verdict;
+
+/// Concurrent sessions of pgbench and sysbench.
+const CLIENTS: u64 = 4;
+
+const STALLING_TRIGGER: &str = "
+    CREATE FUNCTION stall() RETURNS trigger LANGUAGE plpgsql
+        AS 'BEGIN PERFORM pg_sleep(0.002); RETURN NEW; END';
+    CREATE TRIGGER stall BEFORE UPDATE ON pgbench_accounts FOR EACH ROW EXECUTE FUNCTION stall();
+    ALTER TABLE pgbench_accounts ENABLE REPLICA TRIGGER stall";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Workload {
+    Pgbench,
+    Sysbench,
+    Mix,
+    Insert,
+    Trigger,
+    Cold,
+}
+
+impl Workload {
+    pub(super) const ALL: [Self; 6] = [
+        Self::Pgbench,
+        Self::Sysbench,
+        Self::Mix,
+        Self::Insert,
+        Self::Trigger,
+        Self::Cold,
+    ];
+
+    pub(super) fn named(name: &str) -> Option<Self> {
+        Self::ALL
+            .into_iter()
+            .find(|workload| workload.name() == name)
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Pgbench => "pgbench",
+            Self::Sysbench => "sysbench",
+            Self::Mix => "mix",
+            Self::Insert => "insert",
+            Self::Trigger => "trigger",
+            Self::Cold => "cold",
+        }
+    }
+
+    pub(super) fn title(self) -> &'static str {
+        match self {
+            Self::Pgbench => "pgbench, default script",
+            Self::Sysbench => "sysbench oltp_write_only",
+            Self::Mix => "Application-like mix",
+            Self::Insert => "One large INSERT",
+            Self::Trigger => "Replica trigger of 2 ms",
+            Self::Cold => "16 MB of cache, direct I/O",
+        }
+    }
+
+    pub(super) fn verdict(self, ratio: f64) -> Verdict<'static> {
+        let (floor, target) = match self {
+            Self::Pgbench => (1.3, 2.0),
+            Self::Sysbench | Self::Mix => (1.2, 1.6),
+            Self::Insert => (1.0, 1.2),
+            Self::Trigger => (5.0, 5.0),
+            Self::Cold => (2.0, 2.0),
+        };
+        Verdict {
+            name: self.name(),
+            ratio,
+            floor,
+            target,
+        }
+    }
+
+    /// Creates the same tables and rows on both sides.
+    pub(super) async fn prepare(self, bed: &Bed) {
+        let initialize = async |url: &str| match self {
+            Self::Sysbench => sysbench(url, "prepare").await,
+            Self::Cold => pgbench(url, "--initialize --scale=10").await,
+            _ => pgbench(url, "--initialize --scale=5").await,
+        };
+        match self {
+            Self::Mix => bed.both(include_str!("mix.sql")).await,
+            Self::Insert => {
+                let create = "CREATE TABLE readings (id bigint PRIMARY KEY, sensor int,
+                                  value numeric(12, 2), note text, at timestamptz)";
+                bed.both(create).await;
+            }
+            _ => {
+                tokio::join!(
+                    initialize(&bed.publisher_url),
+                    initialize(&bed.subscriber_url)
+                );
+            }
+        }
+        if self == Self::Trigger {
+            bed.subscriber().await.run(STALLING_TRIGGER).await;
+        }
+    }
+
+    pub(super) async fn write_backlog(self, bed: &Bed, percent: u32) {
+        let full_size = match self {
+            Self::Pgbench | Self::Sysbench | Self::Mix | Self::Cold => 60_000,
+            Self::Insert => 900_000,
+            Self::Trigger => 10_000,
+        };
+        let size = full_size * u64::from(percent) / 100;
+        let url = &bed.publisher_url;
+        let script = async |name: &str| {
+            let each = size / CLIENTS;
+            let options = format!("-n -M prepared --random-seed=1 -c {CLIENTS} -j 2 -t {each}");
+            pgbench(url, &format!("{options} -b {name}")).await;
+        };
+        match self {
+            Self::Pgbench => script("tpcb-like").await,
+            Self::Trigger | Self::Cold => script("simple-update").await,
+            Self::Sysbench => {
+                let options = format!("--threads={CLIENTS} --events={size} --time=0 run");
+                sysbench(url, &options).await;
+            }
+            Self::Mix => {
+                let publisher = bed.publisher().await;
+                publisher.run("SET synchronous_commit = off").await;
+                publisher.run(&format!("CALL run_mix({size})")).await;
+            }
+            Self::Insert => {
+                let insert = format!(
+                    "INSERT INTO readings SELECT n, n % 1000, n * 0.37, md5(n::text),
+                         clock_timestamp() FROM generate_series(1, {size}) n"
+                );
+                bed.publisher().await.run(&insert).await;
+            }
+        }
+    }
+}
+
+async fn pgbench(url: &str, options: &str) {
+    let mut command = Command::new(Client::find("pgbench").await.path);
+    execute(command.args(options.split(' ')).arg(url)).await;
+}
+
+/// The fixed seed makes `prepare` write the same rows on both sides.
+async fn sysbench(url: &str, options: &str) {
+    let server: tokio_postgres::Config = url.parse().unwrap();
+    let Host::Tcp(host) = &server.get_hosts()[0] else {
+        panic!("sysbench needs a TCP address");
+    };
+    let mut command = Command::new("sysbench");
+    command
+        .args(["oltp_write_only", "--db-driver=pgsql", "--rand-seed=1"])
+        .args(["--tables=4", "--table-size=50000"])
+        .arg(format!("--pgsql-host={host}"))
+        .arg(format!("--pgsql-port={}", server.get_ports()[0]))
+        .arg(format!("--pgsql-user={}", server.get_user().unwrap()))
+        .arg(format!("--pgsql-db={}", server.get_dbname().unwrap()));
+    execute(command.args(options.split(' '))).await;
+}
+
+/// Runs a load generator. These settings only shorten its run, which is not timed.
+async fn execute(command: &mut Command) {
+    command
+        .env(
+            "PGOPTIONS",
+            "-c synchronous_commit=off -c deadlock_timeout=20ms",
+        )
+        .env("PGSSLMODE", "disable");
+    let output = command.output().await;
+    let output = output.unwrap_or_else(|error| panic!("cannot run {command:?}: {error}"));
+    assert!(
+        output.status.success(),
+        "{command:?} failed:\n{}{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    );
+}
