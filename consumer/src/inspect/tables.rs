@@ -96,8 +96,7 @@ fn exclusion(published: &Published, options: &Options) -> Finding {
 }
 
 async fn open(subscriber: Sql) -> Result<Session, Failure> {
-    subscriber.batch_execute("SET jit = off").await?;
-    Session::new(subscriber).await
+    Session::for_lookups(subscriber).await
 }
 
 async fn map_all(

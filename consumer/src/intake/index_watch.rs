@@ -6,11 +6,12 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use tokio_postgres::Row;
 use tokio_postgres::types::Oid;
-use tokio_postgres::{Client, Row};
 use walbraid_apply::mapping::Mapped;
 
 use crate::intake::relation_cache::Known;
+use crate::subscriber::catalog::Session;
 
 const INTERVAL: Duration = Duration::from_secs(3);
 
@@ -32,7 +33,8 @@ SELECT i.indexrelid::regclass::text AS index, i.indrelid::regclass::text AS tabl
            UNION ALL
            SELECT format('xid %s (prepared as %L)', transaction, gid) FROM pg_prepared_xacts
            WHERE age(transaction) >= age(i.xmin)), ', ') AS older
-FROM indexes i WHERE i.hidden";
+FROM indexes i WHERE i.hidden
+  AND i.indexrelid = ANY (ARRAY(SELECT indexrelid FROM pg_index WHERE indcheckxmin))";
 
 /// Remembers which indexes were reported, so that each is reported once.
 #[derive(Default)]
@@ -43,14 +45,14 @@ pub(crate) struct IndexWatch {
 
 impl IndexWatch {
     /// Checks the mapped tables if a check is due. A failure only delays the warning.
-    pub(crate) async fn check(&mut self, sql: &Client, known: &Known) {
+    pub(crate) async fn check(&mut self, sql: &Session, known: &Known) {
         if self.checked.is_some_and(|at| at.elapsed() < INTERVAL) {
             return;
         }
         self.checked = Some(Instant::now());
-        let rows = match sql.query_typed(HIDDEN, &[]).await {
+        let rows = match sql.query(HIDDEN, &[]).await {
             Ok(rows) => rows,
-            Err(error) => return tracing::debug!(%error, "could not check for unusable indexes"),
+            Err(error) => return tracing::debug!(?error, "could not check for unusable indexes"),
         };
         self.reported.retain(|index| {
             let is_hidden = rows.iter().any(|row| row.get::<_, &str>("index") == index);

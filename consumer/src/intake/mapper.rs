@@ -508,7 +508,7 @@ impl RecordMapper {
 
     async fn open(&self) -> Result<catalog::Session, Failure> {
         let sql = side_session::open(&self.options, &self.application_name).await?;
-        catalog::Session::new(sql).await
+        catalog::Session::for_lookups(sql).await
     }
 
     /// Reads a relation that is watched from here on. One snapshot for all of it: what changes

@@ -13,6 +13,8 @@
 //! transaction has ended, which may wait for just this: what a later part of it says of another.
 
 mod fingerprint;
+mod fragments;
+mod invalidation;
 mod keys;
 mod keys_sql;
 pub(crate) mod leaves;
@@ -30,6 +32,7 @@ use walbraid_apply::relation::{
     UniqueIndex, Whole,
 };
 
+use self::fragments::{referencing, tree};
 use crate::error::Failure;
 
 pub use fingerprint::fingerprints;
@@ -220,23 +223,6 @@ fn index(row: &Row, numbers: &HashMap<i16, usize>) -> Result<Option<UniqueIndex>
     Ok((!columns.is_empty()).then_some(UniqueIndex { columns }))
 }
 
-/// A table and the partitions below it; `pg_partition_tree` would lock them.
-macro_rules! tree {
-    ($root:literal) => {
-        concat!(
-            "(WITH RECURSIVE below (oid) AS (
-        SELECT ",
-            $root,
-            "
-        UNION ALL
-        SELECT i.inhrelid FROM below
-        JOIN pg_catalog.pg_inherits i ON i.inhparent = below.oid
-        JOIN pg_catalog.pg_class p ON p.oid = i.inhrelid AND p.relispartition
-    ) SELECT below.oid FROM below)"
-        )
-    };
-}
-
 /// Trigger bits: 1 = FOR EACH ROW, 2 = BEFORE, 4 = INSERT, 8 = DELETE, 16 = UPDATE; enabled R or A
 /// fires in replica mode.
 const CLASS: &str = concat!(
@@ -283,8 +269,15 @@ WHERE n.nspname = $1 AND c.relname = $2"
 /// A foreign key acts on the table that references and on its partitions, and from there on.
 const ACTS_ON: &str = concat!(
     "
-WITH RECURSIVE acts (parent, child) AS MATERIALIZED (
-    SELECT DISTINCT k.confrelid, kin.oid FROM pg_catalog.pg_constraint k
+WITH RECURSIVE reach (oid, is_changed) AS (
+    SELECT oid, false FROM (",
+    tree!("$1::pg_catalog.oid"),
+    "
+        UNION SELECT relid::pg_catalog.oid FROM pg_catalog.pg_partition_ancestors($1)) kin
+    UNION
+    SELECT kin.oid, true FROM reach CROSS JOIN ",
+    referencing!("reach.oid"),
+    " k
     JOIN pg_catalog.pg_trigger t ON t.tgconstraint = k.oid AND t.tgrelid = k.confrelid
         AND t.tgenabled IN ('R', 'A')
     CROSS JOIN LATERAL (",
@@ -292,17 +285,9 @@ WITH RECURSIVE acts (parent, child) AS MATERIALIZED (
     "
         UNION SELECT relid::pg_catalog.oid FROM pg_catalog.pg_partition_ancestors(k.conrelid)
     ) kin (oid)
-    WHERE k.contype = 'f' AND (k.confdeltype IN ('c', 'n', 'd') OR k.confupdtype IN ('c', 'n', 'd'))
-), reach (oid) AS (",
-    tree!("$1::pg_catalog.oid"),
-    "
-    UNION SELECT relid::pg_catalog.oid FROM pg_catalog.pg_partition_ancestors($1)
-), changed (oid) AS (
-    SELECT acts.child FROM reach JOIN acts ON acts.parent = reach.oid
-    UNION
-    SELECT acts.child FROM changed JOIN acts ON acts.parent = changed.oid
+    WHERE k.confdeltype IN ('c', 'n', 'd') OR k.confupdtype IN ('c', 'n', 'd')
 )
-SELECT oid FROM changed"
+SELECT oid FROM reach WHERE is_changed"
 );
 
 /// The tables above a partition that have a foreign key of their own, the topmost first.
@@ -330,7 +315,7 @@ SELECT EXISTS (
     SELECT FROM pg_catalog.pg_trigger t
     JOIN pg_catalog.pg_constraint k ON k.oid = t.tgconstraint AND k.contype = 't'
     WHERE t.tginitdeferred AND t.tgenabled IN ('R', 'A')
-      AND (t.tgrelid = ANY ($2::pg_catalog.oid[]) OR t.tgrelid IN ",
+      AND t.tgrelid = ANY ($2::pg_catalog.oid[] || ARRAY ",
     tree!("$1::pg_catalog.oid"),
     "))"
 );
@@ -357,7 +342,7 @@ WITH RECURSIVE attribute AS (
         SELECT r.rngsubtype FROM pg_catalog.pg_range r
         WHERE r.rngtypid = t.oid OR r.rngmultitypid = t.oid
     ) below
-), class AS MATERIALIZED (
+), class AS NOT MATERIALIZED (
     SELECT c.oid, c.opcmethod, c.opcintype, i.typispreferred, o.oprname, n.nspname
     FROM pg_catalog.pg_opclass c
     JOIN pg_catalog.pg_type i ON i.oid = c.opcintype
@@ -374,16 +359,15 @@ WITH RECURSIVE attribute AS (
     LEFT JOIN LATERAL (
         SELECT c.oprname, c.nspname
         FROM class c
-        WHERE c.opcintype = t.oid
-            OR (c.opcintype = 'pg_catalog.anyenum'::regtype AND t.typtype = 'e')
-            OR (c.opcintype = 'pg_catalog.anyrange'::regtype AND t.typtype = 'r')
-            OR (c.opcintype = 'pg_catalog.anymultirange'::regtype AND t.typtype = 'm')
-            OR (c.opcintype = 'pg_catalog.record'::regtype AND t.typtype = 'c')
-            OR (c.opcintype = 'pg_catalog.anyarray'::regtype
-                AND t.typcategory = 'A' AND t.typelem <> 0)
-            OR EXISTS (SELECT FROM pg_catalog.pg_cast k
-                       WHERE k.castsource = t.oid AND k.casttarget = c.opcintype
-                         AND k.castmethod = 'b' AND k.castcontext = 'i')
+        WHERE c.opcintype = ANY (ARRAY[t.oid, CASE
+                WHEN t.typtype = 'e' THEN 'pg_catalog.anyenum'::regtype
+                WHEN t.typtype = 'r' THEN 'pg_catalog.anyrange'::regtype
+                WHEN t.typtype = 'm' THEN 'pg_catalog.anymultirange'::regtype
+                WHEN t.typtype = 'c' THEN 'pg_catalog.record'::regtype
+                WHEN t.typcategory = 'A' AND t.typelem <> 0 THEN 'pg_catalog.anyarray'::regtype
+            END::oid] || ARRAY (
+                SELECT k.casttarget FROM pg_catalog.pg_cast k
+                WHERE k.castsource = t.oid AND k.castmethod = 'b' AND k.castcontext = 'i'))
         ORDER BY c.opcmethod, c.opcintype <> t.oid, NOT c.typispreferred, c.oid
         LIMIT 1
     ) op ON true
@@ -434,7 +418,7 @@ JOIN pg_catalog.pg_am m ON m.oid = c.relam AND m.amname = 'btree'
 CROSS JOIN LATERAL (
     SELECT x.indkey[place] AS attnum, x.indclass[place] AS class,
            x.indcollation[place] AS collation, place
-    FROM generate_series(0, x.indnkeyatts - 1) place
+    FROM (SELECT n::int - 1 FROM unnest(x.indclass) WITH ORDINALITY u (class, n)) places (place)
 ) k
 LEFT JOIN pg_catalog.pg_attribute a ON a.attrelid = x.indrelid AND a.attnum = k.attnum
 LEFT JOIN pg_catalog.pg_collation l ON l.oid = k.collation

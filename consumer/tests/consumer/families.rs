@@ -31,7 +31,7 @@ impl Place {
         sql.batch_execute(objects).await.unwrap();
         Self {
             sql,
-            reader: Session::new(reader).await.unwrap(),
+            reader: Session::for_lookups(reader).await.unwrap(),
             database,
         }
     }

@@ -94,7 +94,16 @@ async fn a_fingerprint_changes_with_what_conflict_keys_rest_on() {
         names.insert(row.get::<_, u32>(0), *name);
     }
     let oids: Vec<u32> = names.keys().copied().collect();
-    let fingerprints = async || catalogue::fingerprints(&reader, &oids).await.unwrap();
+    let session = catalogue::Session::for_lookups(connect(&bed.url).await)
+        .await
+        .unwrap();
+    // Enough nonexistent relations to make the session use its cache, in more than one group.
+    let many: Vec<u32> = (u32::MAX - 300..u32::MAX).chain(oids.clone()).collect();
+    let fingerprints = async || {
+        let fresh = catalogue::fingerprints(&reader, &oids).await.unwrap();
+        assert_eq!(session.fingerprints(&many).await.unwrap(), fresh);
+        fresh
+    };
     let mut before = fingerprints().await;
     assert_eq!(before.len(), WATCHED.len());
     let mut findings = Vec::new();

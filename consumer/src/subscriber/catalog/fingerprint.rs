@@ -1,11 +1,11 @@
-//! A fingerprint for each relation of all that its statements and conflict keys rest on, cheap
-//! enough to be asked of all of them every second.
+//! A fingerprint for each relation of all that its statements and conflict keys rest on.
 
 use std::collections::HashMap;
 
 use tokio_postgres::types::Oid;
 use tokio_postgres::{Client, Row};
 
+use super::fragments::referencing;
 use super::session::Session;
 use crate::error::Failure;
 
@@ -35,18 +35,33 @@ pub async fn fingerprints(
 }
 
 impl Session {
-    /// Like [`fingerprints`]. For a few relations, planning costs more than execution, so the plan
-    /// is kept. For many, it is made each time and follows the size of the catalog.
-    pub(crate) async fn fingerprints(
-        &self,
-        relations: &[Oid],
-    ) -> Result<HashMap<Oid, String>, Failure> {
-        const KEPT_PLAN_RELATIONS_MAX: usize = 64;
-        if relations.len() > KEPT_PLAN_RELATIONS_MAX {
-            return fingerprints(self, relations).await;
+    /// Like [`fingerprints`]. Many relations are served from a cache while their definitions are
+    /// unchanged; that must happen outside a transaction.
+    pub async fn fingerprints(&self, relations: &[Oid]) -> Result<HashMap<Oid, String>, Failure> {
+        const UNCACHED_RELATIONS_MAX: usize = 8;
+        let mut cache = self.fingerprint_cache.lock().await;
+        if relations.len() > UNCACHED_RELATIONS_MAX {
+            return cache.get(self, relations).await;
         }
-        by_relation(&self.query(FINGERPRINTS, &[&relations]).await?)
+        // The cache must never return something older than this result.
+        cache.expire(relations);
+        read(self, relations).await
     }
+}
+
+pub(super) async fn read(
+    session: &Session,
+    relations: &[Oid],
+) -> Result<HashMap<Oid, String>, Failure> {
+    by_relation(&session.query(FINGERPRINTS, &[&relations]).await?)
+}
+
+/// The tables and indexes whose definitions enter the fingerprints of `relations`, sorted.
+pub(super) async fn sources(session: &Session, relations: &[Oid]) -> Result<Vec<Oid>, Failure> {
+    Ok(session
+        .query_one(SOURCES, &[&relations])
+        .await?
+        .try_get(0)?)
 }
 
 fn by_relation(rows: &[Row]) -> Result<HashMap<Oid, String>, Failure> {
@@ -55,11 +70,11 @@ fn by_relation(rows: &[Row]) -> Result<HashMap<Oid, String>, Failure> {
         .collect()
 }
 
-/// Each table has a number of its own; a relation's fingerprint is the sum over the partitions of
-/// its topmost table, all that reference one of them at whatever distance, and their partitions.
-///
-/// A row version is named by its xmin, but not in pg_class and pg_index, where new files count.
-const FINGERPRINTS: &str = "
+/// The tables that partitions and foreign keys lead to (`wanted`), and the steps there (`step`).
+macro_rules! wanted {
+    () => {
+        concat!(
+            "
 WITH RECURSIVE above (relation, oid) AS (
     SELECT c.oid, c.oid FROM pg_catalog.pg_class c WHERE c.oid = ANY ($1::pg_catalog.oid[])
     UNION ALL
@@ -69,19 +84,60 @@ WITH RECURSIVE above (relation, oid) AS (
 ), topmost (relation, root) AS (
     SELECT above.relation, above.oid FROM above
     JOIN pg_catalog.pg_class c ON c.oid = above.oid AND NOT c.relispartition
-), edge (oid, next) AS MATERIALIZED (
-    SELECT DISTINCT k.confrelid, k.conrelid FROM pg_catalog.pg_constraint k WHERE k.contype = 'f'
-    UNION ALL
-    SELECT e.oid, e.next FROM pg_catalog.pg_inherits i
-    JOIN pg_catalog.pg_class c ON c.oid = i.inhrelid AND c.relispartition
-        AND c.relkind IN ('r', 'p', 'f')
-    CROSS JOIN LATERAL (VALUES (i.inhparent, i.inhrelid), (i.inhrelid, i.inhparent)) e (oid, next)
-), reach (root, oid) AS (
-    SELECT DISTINCT root, root FROM topmost
+), step (oid, next) AS (
+    SELECT root, NULL::pg_catalog.oid FROM topmost
     UNION
-    SELECT reach.root, edge.next FROM reach JOIN edge ON edge.oid = reach.oid
+    SELECT e.* FROM step CROSS JOIN LATERAL (
+        SELECT k.conrelid FROM ",
+            referencing!("step.oid"),
+            " k
+        UNION ALL
+        SELECT i.inhrelid FROM pg_catalog.pg_inherits i
+        JOIN pg_catalog.pg_class c ON c.oid = i.inhrelid AND c.relispartition
+        WHERE i.inhparent = step.oid
+        UNION ALL
+        SELECT i.inhparent FROM pg_catalog.pg_inherits i
+        JOIN pg_catalog.pg_class c ON c.oid = i.inhrelid AND c.relispartition
+        WHERE i.inhrelid = step.oid
+    ) found (oid)
+    CROSS JOIN LATERAL (VALUES (step.oid, found.oid), (found.oid, NULL)) e
+    WHERE step.next IS NULL
 ), wanted (oid) AS MATERIALIZED (
-    SELECT DISTINCT oid FROM reach
+    SELECT oid FROM step WHERE next IS NULL
+)"
+        )
+    };
+}
+
+const SOURCES: &str = concat!(
+    wanted!(),
+    "
+SELECT ARRAY (
+    SELECT oid FROM wanted
+    UNION
+    SELECT k.confrelid FROM wanted
+    JOIN pg_catalog.pg_constraint k ON k.conrelid = wanted.oid AND k.contype = 'f'
+    UNION
+    SELECT x.indexrelid FROM wanted JOIN pg_catalog.pg_index x ON x.indrelid = wanted.oid
+    ORDER BY 1)"
+);
+
+/// Each table has a number of its own; a relation's fingerprint is the sum over the partitions of
+/// its topmost table, all that reference one of them at whatever distance, and their partitions.
+///
+/// A row version is named by its xmin, but not in pg_class and pg_index, where new files count.
+/// The jsonb objects serve as lookup tables, because the session does not use hash joins.
+const FINGERPRINTS: &str = concat!(
+    wanted!(),
+    ", edges (by_table) AS MATERIALIZED (
+    SELECT pg_catalog.jsonb_object_agg(oid, next) FROM (
+        SELECT oid, pg_catalog.array_agg(next) AS next FROM step WHERE next IS NOT NULL GROUP BY oid
+    ) grouped
+), reach (root, oid) AS (
+    SELECT root, root::text FROM topmost
+    UNION
+    SELECT reach.root, next FROM reach,
+        pg_catalog.jsonb_array_elements_text((SELECT by_table FROM edges) -> reach.oid) next
 ), seen (oid, version) AS (
     SELECT c.oid, pg_catalog.concat_ws('.', 'c', c.oid, c.relname, n.nspname, c.relkind,
         c.relispartition, c.relhassubclass, c.relrowsecurity, c.relforcerowsecurity,
@@ -123,15 +179,19 @@ WITH RECURSIVE above (relation, oid) AS (
     UNION ALL
     SELECT a.attrelid, pg_catalog.concat_ws('.', 'p', a.attnum, k.oid, k.xmin)
     FROM wanted JOIN pg_catalog.pg_attribute a ON a.attrelid = wanted.oid AND a.attnum > 0
-    JOIN pg_catalog.pg_constraint k ON k.contypid = a.atttypid AND k.contypid <> 0
-), own (oid, rows, sum) AS MATERIALIZED (
-    SELECT oid, pg_catalog.count(*),
-           pg_catalog.sum(pg_catalog.hashtextextended(version COLLATE \"C\", 0))
-    FROM seen GROUP BY oid
-), whole (root, rows, sum) AS (
-    SELECT reach.root, pg_catalog.sum(own.rows), pg_catalog.sum(own.sum)
-    FROM reach JOIN own ON own.oid = reach.oid GROUP BY reach.root
+    JOIN pg_catalog.pg_constraint k ON k.contypid = a.atttypid AND k.contypid > 0
+), own (by_table) AS MATERIALIZED (
+    SELECT pg_catalog.jsonb_object_agg(oid, sum) FROM (
+        SELECT oid, pg_catalog.sum(pg_catalog.hashtextextended(version COLLATE \"C\", 0))
+        FROM seen GROUP BY oid
+    ) grouped
+), whole (by_root) AS MATERIALIZED (
+    SELECT pg_catalog.jsonb_object_agg(root, sum) FROM (
+        SELECT root, pg_catalog.sum(((SELECT by_table FROM own) -> oid)::numeric)
+        FROM reach GROUP BY root
+    ) grouped
 )
-SELECT t.relation, pg_catalog.concat_ws('.', t.root, w.rows, w.sum,
-                                        pg_catalog.row_security_active(t.relation))
-FROM topmost t JOIN whole w ON w.root = t.root";
+SELECT relation, pg_catalog.concat_ws('.', root, (SELECT by_root FROM whole) ->> root::text,
+                                      pg_catalog.row_security_active(relation))
+FROM topmost"
+);

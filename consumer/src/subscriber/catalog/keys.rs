@@ -27,6 +27,7 @@ pub(super) async fn read(session: &Session, oid: Oid, columns: &[Column]) -> Res
     let place = |name: &str| columns.iter().position(|column| column.name == name);
     let root = session.query_one(sql::ROOT, &[&oid]).await?;
     let row_security = root.try_get("row_security")?;
+    let may_fire: bool = root.try_get("may_fire")?;
     let root = root_of(&root)?;
     let mut types: HashMap<String, KeyType> = HashMap::with_capacity(columns.len());
     let mut numbered = Vec::new();
@@ -51,6 +52,12 @@ pub(super) async fn read(session: &Session, oid: Oid, columns: &[Column]) -> Res
     for row in session.query(sql::INDEXES, &[&oid]).await? {
         index_column(&row, &mut keys.indexes, place)?;
     }
+    for row in session.query(sql::TRUNCATES, &[&oid]).await? {
+        keys.truncates.push(root_of(&row)?);
+    }
+    if !may_fire {
+        return Ok(keys);
+    }
     for row in session.query(sql::FOREIGN_KEYS, &[&oid]).await? {
         foreign_key_column(&row, &mut keys.foreign_keys, place)?;
     }
@@ -60,9 +67,6 @@ pub(super) async fn read(session: &Session, oid: Oid, columns: &[Column]) -> Res
             index: row.try_get("index")?,
             cascades: roots(&row)?,
         });
-    }
-    for row in session.query(sql::TRUNCATES, &[&oid]).await? {
-        keys.truncates.push(root_of(&row)?);
     }
     for row in session.query(sql::FIRES, &[&oid]).await? {
         keys.fires.push(firing(&row)?);

@@ -1,5 +1,7 @@
 //! The queries of [`super::keys`]. Each takes the relation's oid.
 
+use super::fragments::{referencing, root, tree};
+
 /// Tables above the relation, itself, and those below it.
 macro_rules! kin {
     () => {
@@ -19,45 +21,53 @@ macro_rules! kin {
     };
 }
 
-/// Every table and its topmost one.
-macro_rules! fold {
-    () => {
-        "fold (oid, root) AS (
-    SELECT oid, oid FROM pg_catalog.pg_class
-    WHERE relkind IN ('r', 'p') AND NOT relispartition
-    UNION ALL
-    SELECT i.inhrelid, fold.root FROM fold
-    JOIN pg_catalog.pg_inherits i ON i.inhparent = fold.oid
-    JOIN pg_catalog.pg_class c ON c.oid = i.inhrelid AND c.relispartition
-)"
-    };
-}
-
-/// Every index of a partition and its topmost one, for those that have one above.
-macro_rules! topmost_index {
-    () => {
-        "topmost_index (oid, top) AS (
-    SELECT oid, oid FROM pg_catalog.pg_class
-    WHERE relkind IN ('i', 'I') AND NOT relispartition
-    UNION ALL
-    SELECT i.inhrelid, t.top FROM topmost_index t
-    JOIN pg_catalog.pg_inherits i ON i.inhparent = t.oid
-)"
-    };
-}
-
-/// Foreign keys by their topmost one, and those of which some trigger fires in replica mode.
+/// The topmost foreign key of one, if a trigger of it or of its partitions fires in replica mode.
 macro_rules! fired {
+    ($key:literal) => {
+        concat!(
+            "LATERAL (
+    WITH RECURSIVE up (oid, parent) AS (
+        SELECT ",
+            $key,
+            ".oid, ",
+            $key,
+            ".conparentid
+        UNION ALL
+        SELECT p.oid, p.conparentid FROM up JOIN pg_catalog.pg_constraint p ON p.oid = up.parent
+    ), down (oid, top) AS (
+        SELECT oid, oid FROM up WHERE parent = 0
+        UNION ALL
+        SELECT p.oid, down.top FROM down
+        JOIN pg_catalog.pg_constraint p ON p.conparentid = down.oid AND p.conparentid > 0
+    )
+    SELECT down.top FROM down
+    WHERE (SELECT pg_catalog.bool_or(t.tgenabled IN ('R', 'A')) FROM pg_catalog.pg_trigger t
+           WHERE t.tgconstraint = down.oid)
+    LIMIT 1)"
+        )
+    };
+}
+
+/// Whether the foreign key `k` changes the referencing rows.
+macro_rules! acts {
     () => {
-        "foreign_key (oid, top) AS (
-    SELECT oid, oid FROM pg_catalog.pg_constraint WHERE contype = 'f' AND conparentid = 0
-    UNION ALL
-    SELECT c.oid, f.top FROM foreign_key f
-    JOIN pg_catalog.pg_constraint c ON c.conparentid = f.oid AND c.contype = 'f'
-), fired AS (
-    SELECT DISTINCT f.top FROM foreign_key f
-    JOIN pg_catalog.pg_trigger t ON t.tgconstraint = f.oid AND t.tgenabled IN ('R', 'A')
+        "(k.confdeltype IN ('c', 'n', 'd') OR k.confupdtype IN ('c', 'n', 'd'))"
+    };
+}
+
+/// The topmost keys that fire, of those in `candidate`. A key whose parent is a candidate has the
+/// same result and is skipped.
+macro_rules! own {
+    () => {
+        concat!(
+            "own AS MATERIALIZED (
+    SELECT c.* FROM pg_catalog.pg_constraint c WHERE c.oid = ANY (ARRAY (
+        SELECT fired.top FROM candidate k CROSS JOIN ",
+            fired!("k"),
+            " fired
+        WHERE k.conparentid NOT IN (SELECT oid FROM candidate)))
 )"
+        )
     };
 }
 
@@ -77,7 +87,7 @@ macro_rules! base {
     JOIN pg_catalog.pg_type t ON t.oid = d.objid AND t.typname = 'citext'
     WHERE d.classid = 'pg_catalog.pg_type'::pg_catalog.regclass AND d.deptype = 'e'
       AND d.refclassid = 'pg_catalog.pg_extension'::pg_catalog.regclass
-), kind AS (
+), kind AS NOT MATERIALIZED (
     SELECT t.oid, t.typname::text AS name, t.typelem AS element,
            t.typcategory = 'A' AND t.typelem <> 0 AS is_array,
            CASE WHEN t.typtype = 'e' THEN 'enum'
@@ -133,7 +143,9 @@ macro_rules! key {
             lowered!(),
             "', 'g') found) END AS columns
     ) lowered
-    CROSS JOIN LATERAL pg_catalog.generate_series(0, x.indnkeyatts - 1) place
+    CROSS JOIN LATERAL (
+        SELECT n::int - 1 AS place FROM pg_catalog.unnest(x.indclass) WITH ORDINALITY u (class, n)
+    ) places
 ), compared AS (
     SELECT key.*, b.name, b.modifier, b.collated AS column_collation,
            key.number = 0 AS lower, o.opcfamily, o.opcdefault, own.keeps,
@@ -182,13 +194,20 @@ macro_rules! key {
     };
 }
 
-/// The topmost table, and whether row level security applies.
+/// The topmost table, whether row level security applies, and whether a trigger, rule or foreign
+/// key may fire in replica mode. The latter is assumed wherever partitions are involved.
 pub(super) const ROOT: &str = concat!(
     "WITH RECURSIVE ",
     kin!(),
     "
 SELECT c.oid AS root, n.nspname || '.' || c.relname AS root_name,
-       pg_catalog.row_security_active($1::pg_catalog.oid) AS row_security
+       pg_catalog.row_security_active($1::pg_catalog.oid) AS row_security,
+       c.relkind = 'p' OR c.relhasrules OR EXISTS (
+           SELECT FROM pg_catalog.pg_trigger t
+           WHERE t.tgrelid = c.oid AND (t.tgenabled IN ('R', 'A') OR t.tgconstrrelid <> 0 AND (
+               pg_catalog.pg_partition_root(t.tgconstrrelid) IS NOT NULL
+               OR (SELECT pg_catalog.bool_or(o.tgenabled IN ('R', 'A'))
+                   FROM pg_catalog.pg_trigger o WHERE o.tgconstraint = t.tgconstraint)))) AS may_fire
 FROM above
 JOIN pg_catalog.pg_class c ON c.oid = above.oid
 JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
@@ -223,16 +242,17 @@ LEFT JOIN pg_catalog.pg_collation l ON l.oid = b.collated"
 pub(super) const INDEXES: &str = concat!(
     "WITH RECURSIVE ",
     kin!(),
-    ", ",
-    topmost_index!(),
     ", wanted_index AS (
-    SELECT t.top AS oid,
+    SELECT x.indexrelid AS oid,
            (SELECT c.conexclop FROM pg_catalog.pg_constraint c
-            WHERE c.conindid = t.top AND c.conexclop IS NOT NULL LIMIT 1) AS operators
-    FROM (SELECT DISTINCT t.top FROM topmost_index t
-          JOIN pg_catalog.pg_index x ON x.indexrelid = t.oid
-          WHERE x.indrelid IN (SELECT oid FROM kin) AND x.indislive
-            AND (x.indisunique OR x.indisexclusion)) t
+            WHERE c.conrelid = x.indrelid AND c.conindid = x.indexrelid
+              AND c.conexclop IS NOT NULL LIMIT 1) AS operators
+    FROM pg_catalog.pg_index x WHERE x.indexrelid = ANY (ARRAY (
+        SELECT ",
+    root!("x.indexrelid"),
+    " FROM pg_catalog.pg_index x
+        WHERE x.indrelid IN (SELECT oid FROM kin) AND x.indislive
+          AND (x.indisunique OR x.indisexclusion)))
 ), wanted AS (
     SELECT x.indrelid AS oid FROM wanted_index w
     JOIN pg_catalog.pg_index x ON x.indexrelid = w.oid
@@ -265,18 +285,12 @@ ORDER BY t.indexrelid, t.place"
 pub(super) const FOREIGN_KEYS: &str = concat!(
     "WITH RECURSIVE ",
     kin!(),
-    ", ",
-    fold!(),
-    ", ",
-    topmost_index!(),
-    ", ",
-    fired!(),
-    ", own AS (
-    SELECT c.* FROM pg_catalog.pg_constraint c
-    WHERE c.oid IN (SELECT top FROM fired) AND c.oid IN (
-        SELECT f.top FROM foreign_key f JOIN pg_catalog.pg_constraint k ON k.oid = f.oid
-        WHERE k.conrelid IN (SELECT oid FROM kin))
-), wanted_index AS (
+    ", candidate AS (
+    SELECT oid, conparentid FROM pg_catalog.pg_constraint
+    WHERE contype = 'f' AND conrelid IN (SELECT oid FROM kin)
+), ",
+    own!(),
+    ", wanted_index AS (
     SELECT DISTINCT conindid AS oid, NULL::pg_catalog.oid[] AS operators FROM own
 ), wanted AS (
     SELECT DISTINCT confrelid AS oid FROM own
@@ -288,17 +302,19 @@ pub(super) const FOREIGN_KEYS: &str = concat!(
 SELECT c.oid AS constraint_oid, c.conname::text AS conname, a.attname::text AS attname,
        pg_catalog.row_number() OVER (PARTITION BY c.oid ORDER BY t.place) = 1 AS first,
        coalesce((pg_catalog.to_jsonb(c) ->> 'conperiod')::bool, false) AS period,
-       fold.root, n.nspname || '.' || r.relname AS root_name,
-       i.top AS index, ir.relname::text AS index_name,
+       r.oid AS root, n.nspname || '.' || r.relname AS root_name,
+       ir.oid AS index, ir.relname::text AS index_name,
        t.key_modifier AS modifier, t.deterministic, t.stock_equality, ",
     described!(),
     "
 FROM own c
-JOIN fold ON fold.oid = c.confrelid
-JOIN pg_catalog.pg_class r ON r.oid = fold.root
+JOIN pg_catalog.pg_class r ON r.oid = ",
+    root!("c.confrelid"),
+    "
 JOIN pg_catalog.pg_namespace n ON n.oid = r.relnamespace
-JOIN topmost_index i ON i.oid = c.conindid
-JOIN pg_catalog.pg_class ir ON ir.oid = i.top
+JOIN pg_catalog.pg_class ir ON ir.oid = ",
+    root!("c.conindid"),
+    "
 JOIN typed t ON t.indexrelid = c.conindid
 JOIN pg_catalog.pg_attribute a ON a.attrelid = c.conrelid
     AND a.attnum = c.conkey[pg_catalog.array_position(c.confkey, t.number)]
@@ -311,57 +327,65 @@ ORDER BY c.oid, t.place"
 pub(super) const REFERENCED: &str = concat!(
     "WITH RECURSIVE ",
     kin!(),
-    ", ",
-    fold!(),
-    ", ",
-    topmost_index!(),
-    ", ",
-    fired!(),
-    ", own AS (
-    SELECT c.* FROM pg_catalog.pg_constraint c
-    WHERE c.oid IN (SELECT top FROM fired) AND c.oid IN (
-        SELECT f.top FROM foreign_key f JOIN pg_catalog.pg_constraint k ON k.oid = f.oid
-        WHERE k.confrelid IN (SELECT oid FROM kin))
-), acts AS (
-    SELECT c.oid, c.confrelid, fold.root FROM pg_catalog.pg_constraint c
-    JOIN fold ON fold.oid = c.conrelid
-    WHERE c.contype = 'f' AND (c.confdeltype IN ('c', 'n', 'd') OR c.confupdtype IN ('c', 'n', 'd'))
-), changed (key, root) AS (
-    SELECT own.oid, acts.root FROM own JOIN acts ON acts.oid = own.oid
+    ", candidate AS (
+    SELECT k.oid, k.conparentid FROM kin CROSS JOIN ",
+    referencing!("kin.oid"),
+    " k
+), ",
+    own!(),
+    ", changed (key, root) AS (
+    SELECT k.oid, ",
+    root!("k.conrelid"),
+    " FROM own k WHERE ",
+    acts!(),
+    "
     UNION
-    SELECT changed.key, acts.root FROM changed
-    JOIN fold ON fold.root = changed.root
-    JOIN acts ON acts.confrelid = fold.oid
+    SELECT changed.key, ",
+    root!("k.conrelid"),
+    "
+    FROM changed CROSS JOIN LATERAL ",
+    tree!("changed.root"),
+    " part CROSS JOIN ",
+    referencing!("part.oid"),
+    " k WHERE ",
+    acts!(),
+    "
 )
-SELECT c.conname::text AS conname, i.top AS index,
+SELECT c.conname::text AS conname, ",
+    root!("c.conindid"),
+    " AS index,
        ARRAY (SELECT root FROM changed WHERE key = c.oid ORDER BY root) AS cascades,
        ARRAY (SELECT n.nspname || '.' || r.relname FROM changed
               JOIN pg_catalog.pg_class r ON r.oid = changed.root
               JOIN pg_catalog.pg_namespace n ON n.oid = r.relnamespace
               WHERE key = c.oid ORDER BY root) AS cascade_names
-FROM own c JOIN topmost_index i ON i.oid = c.conindid
+FROM own c
 ORDER BY c.oid"
 );
 
 /// Topmost tables that reference the relation's, at whatever distance.
 pub(super) const TRUNCATES: &str = concat!(
-    "WITH RECURSIVE ",
-    fold!(),
-    ", edge (parent, child) AS MATERIALIZED (
-    SELECT DISTINCT parent.root, child.root FROM pg_catalog.pg_constraint c
-    JOIN fold parent ON parent.oid = c.confrelid
-    JOIN fold child ON child.oid = c.conrelid
-    WHERE c.contype = 'f'
-), reach (root) AS (
-    SELECT root FROM fold WHERE oid = $1
+    "WITH RECURSIVE reach (root) AS (
+    SELECT ",
+    root!("$1::pg_catalog.oid"),
+    "
     UNION
-    SELECT edge.child FROM reach JOIN edge ON edge.parent = reach.root
+    SELECT ",
+    root!("k.conrelid"),
+    "
+    FROM reach CROSS JOIN LATERAL ",
+    tree!("reach.root"),
+    " part CROSS JOIN ",
+    referencing!("part.oid"),
+    " k
 )
 SELECT r.oid AS root, n.nspname || '.' || r.relname AS root_name
 FROM reach
 JOIN pg_catalog.pg_class r ON r.oid = reach.root
 JOIN pg_catalog.pg_namespace n ON n.oid = r.relnamespace
-WHERE r.oid <> (SELECT root FROM fold WHERE oid = $1)
+WHERE r.oid <> ",
+    root!("$1"),
+    "
 ORDER BY r.oid"
 );
 
@@ -370,22 +394,18 @@ ORDER BY r.oid"
 pub(super) const FIRES: &str = concat!(
     "WITH RECURSIVE ",
     kin!(),
-    ", ",
-    fold!(),
-    ", ",
-    fired!(),
-    ", acts AS (
-    SELECT c.confrelid, c.conrelid FROM pg_catalog.pg_constraint c
-    JOIN foreign_key f ON f.oid = c.oid
-    WHERE f.top IN (SELECT top FROM fired)
-      AND (c.confdeltype IN ('c', 'n', 'd') OR c.confupdtype IN ('c', 'n', 'd'))
-), changed (oid) AS (
-    SELECT acts.conrelid FROM acts WHERE acts.confrelid IN (SELECT oid FROM kin)
+    ", reach (oid, is_changed) AS (
+    SELECT oid, false FROM kin
     UNION
-    SELECT acts.conrelid FROM changed
-    JOIN fold one ON one.oid = changed.oid
-    JOIN fold other ON other.root = one.root
-    JOIN acts ON acts.confrelid = other.oid
+    SELECT part.oid, true FROM reach CROSS JOIN ",
+    referencing!("reach.oid"),
+    " k CROSS JOIN ",
+    fired!("k"),
+    " fired CROSS JOIN LATERAL ",
+    tree!(root!("k.conrelid")),
+    " part WHERE ",
+    acts!(),
+    "
 )
 SELECT t.tgname::text AS name, t.tgtype::int AS bits
 FROM pg_catalog.pg_trigger t
@@ -396,11 +416,9 @@ FROM pg_catalog.pg_rewrite r
 WHERE r.ev_class = $1 AND r.ev_enabled IN ('R', 'A') AND r.ev_type <> '1'
 UNION
 SELECT t.tgname::text, 24
-FROM changed
-JOIN fold one ON one.oid = changed.oid
-JOIN fold other ON other.root = one.root
-JOIN pg_catalog.pg_trigger t ON t.tgrelid = other.oid
-WHERE NOT t.tgisinternal AND t.tgenabled IN ('R', 'A')
+FROM pg_catalog.pg_trigger t
+WHERE t.tgrelid = ANY (ARRAY (SELECT oid FROM reach WHERE is_changed))
+  AND NOT t.tgisinternal AND t.tgenabled IN ('R', 'A')
 ORDER BY name"
 );
 
@@ -419,8 +437,8 @@ pub(super) const CALLS: &str = concat!(
 ), expression (class, oid, default_of) AS (
     SELECT 'pg_catalog.pg_constraint'::pg_catalog.regclass, c.oid, NULL::name
     FROM pg_catalog.pg_constraint c
-    WHERE c.contype = 'c' AND (c.conrelid IN (SELECT oid FROM kin)
-                               OR c.contypid IN (SELECT oid FROM domain))
+    WHERE c.contype = 'c' AND (c.conrelid = ANY (ARRAY (SELECT oid FROM kin))
+                               OR c.contypid = ANY (ARRAY (SELECT oid FROM domain)))
     UNION ALL
     SELECT 'pg_catalog.pg_class'::pg_catalog.regclass, x.indexrelid, NULL
     FROM pg_catalog.pg_index x WHERE x.indrelid IN (SELECT oid FROM kin)

@@ -11,12 +11,22 @@ use tokio_postgres::types::ToSql;
 use tokio_postgres::{Row, Statement};
 use walbraid_wire::Sql;
 
+use super::invalidation::FingerprintCache;
 use crate::error::Failure;
+
+/// The planner overestimates recursive queries, and would scan whole catalogs to find a few rows.
+/// With these settings, it joins in the written order and minimizes the index entries it reads.
+const PLANNER_SETTINGS: &str = "
+SET jit = off; SET max_parallel_workers_per_gather = 0;
+SET enable_seqscan = off; SET enable_hashjoin = off; SET enable_mergejoin = off;
+SET enable_material = off; SET enable_memoize = off; SET join_collapse_limit = 1;
+SET random_page_cost = 0.01; SET seq_page_cost = 0.01; SET cpu_index_tuple_cost = 1";
 
 /// The session, and what is prepared on it.
 pub struct Session {
     sql: Sql,
     prepared: Mutex<HashMap<&'static str, Statement>>,
+    pub(super) fingerprint_cache: tokio::sync::Mutex<FingerprintCache>,
 }
 
 impl Session {
@@ -28,13 +38,22 @@ impl Session {
     pub async fn new(sql: Sql) -> Result<Self, Failure> {
         sql.batch_execute("SET plan_cache_mode = force_generic_plan")
             .await?;
-        let prepared = Mutex::default();
-        Ok(Self { sql, prepared })
+        Ok(Self {
+            sql,
+            prepared: Mutex::default(),
+            fingerprint_cache: Default::default(),
+        })
+    }
+
+    /// Like [`Self::new`], for a session that reads no user table. It plans only index lookups.
+    pub async fn for_lookups(sql: Sql) -> Result<Self, Failure> {
+        sql.batch_execute(PLANNER_SETTINGS).await?;
+        Self::new(sql).await
     }
 
     /// Ends the session, once the server has heard of everything.
     pub async fn close(self) {
-        drop(self.prepared);
+        drop((self.prepared, self.fingerprint_cache));
         // It is not used any more, however it ends.
         let _ = self.sql.close().await;
     }
