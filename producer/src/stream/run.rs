@@ -46,6 +46,9 @@ pub(crate) use routing::Routing;
 /// Messages taken in one go before reports and the clock are looked at again.
 const MESSAGES_PER_TURN: usize = 256;
 
+/// PostgreSQL's epoch, the year 2000, in microseconds since 1970.
+const POSTGRES_EPOCH_US: i64 = 946_684_800_000_000;
+
 /// What the loop is told.
 #[derive(Debug, Clone)]
 pub(crate) struct Course {
@@ -115,6 +118,9 @@ pub(crate) struct Carrier<'a> {
     names: &'a mut Names,
     received: Lsn,
     heard: Instant,
+    /// The publisher's clock at the last commit and at the last message, since 1970.
+    commit_time_us: i64,
+    sent_time_us: i64,
     watcher: Watcher,
     /// An inventory that waits for the end of the open transaction.
     inventory: Option<Arc<Inventory>>,
@@ -156,6 +162,8 @@ impl<'a> Carrier<'a> {
             parts: Vec::new(),
             names,
             heard: Instant::now(),
+            commit_time_us: i64::MAX,
+            sent_time_us: 0,
             watcher: Watcher::start(publisher, walsender),
             inventory: None,
         }
@@ -321,6 +329,8 @@ impl<'a> Carrier<'a> {
         }
         // A part that waited for room, or a shape for the registry, is no silence of the publisher.
         self.heard = Instant::now();
+        let lag_us = self.sent_time_us.saturating_sub(self.commit_time_us);
+        receiver.set_lag(Duration::from_micros(lag_us.try_into().unwrap_or(0)));
         self.metrics.set_received(self.received);
         self.spools.tell(&self.metrics);
         Ok(())
@@ -345,6 +355,7 @@ impl<'a> Carrier<'a> {
 
     async fn data(&mut self, message: XLogData) -> Result<(), Failure> {
         self.received = self.received.max(message.start);
+        self.sent_time_us = message.server_time_us.saturating_add(POSTGRES_EPOCH_US);
         if let Some(routing) = &mut self.routing
             && message.data.starts_with(b"R")
         {
@@ -373,7 +384,10 @@ impl<'a> Carrier<'a> {
     async fn event(&mut self, event: Event<'_>) -> Result<(), Failure> {
         match event {
             Event::Relation(relation) => return self.register(&relation).await,
-            Event::Begin(ref begin) => self.left_out = self.leaves_out(begin),
+            Event::Begin(ref begin) => {
+                self.left_out = self.leaves_out(begin);
+                self.commit_time_us = begin.commit_time_us;
+            }
             // Its LSN is where its record ends.
             Event::Message(ref message) if message.lsn <= self.course.confirmed => return Ok(()),
             Event::Settled(ref settled) => {
