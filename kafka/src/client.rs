@@ -15,14 +15,18 @@ use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::{ClientConfig, ClientContext};
 
 pub use events::{Verbosity, log_line, on_error};
-pub use lifecycle::{Client, prompt_producer_id};
+pub use lifecycle::{Client, close, prompt_producer_id};
 pub use native::Handle;
 pub use probe::{LastError, Probe, request};
 pub use sasl::{SASL_PROPERTIES, validate_sasl};
 
 /// Defaults that the user's properties override. The timeouts bound how long a broker that hangs
 /// with its connections open can stall a client; librdkafka's own are 60 s and 30 s.
-const DEFAULTS: [(&str, &str); 3] = [
+///
+/// A new client closes its bootstrap connection and waits half of `reconnect.backoff.ms` before it
+/// opens the next, so that value adds to every start.
+const DEFAULTS: [(&str, &str); 4] = [
+    ("reconnect.backoff.ms", "20"),
     ("reconnect.backoff.max.ms", "2000"),
     ("socket.timeout.ms", "10000"),
     ("socket.connection.setup.timeout.ms", "7000"),
@@ -57,6 +61,21 @@ pub fn configure_reading(config: &mut ClientConfig, group_id: &str) {
         .set("enable.auto.commit", "false")
         .set("enable.auto.offset.store", "false")
         .set("auto.offset.reset", "error");
+}
+
+/// Limits the size of a fetch response. The broker still returns a single batch that is larger.
+///
+/// The limit counts compressed bytes, and librdkafka decompresses a whole response at once. With
+/// lz4, the result can be up to 255 times as large.
+pub fn limit_fetch(config: &mut ClientConfig, bytes: usize) {
+    // librdkafka refuses a `fetch.max.bytes` below `message.max.bytes`.
+    for name in [
+        "message.max.bytes",
+        "fetch.max.bytes",
+        "fetch.message.max.bytes",
+    ] {
+        config.set(name, bytes.to_string());
+    }
 }
 
 /// Creates a client, and keeps its token or password current until it is dropped.

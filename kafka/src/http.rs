@@ -50,6 +50,10 @@ pub(crate) fn client(urls: &[String], tls: &Tls, timeout: Duration) -> Result<Cl
     if servers.is_local() {
         builder = builder.no_proxy();
     }
+    if servers.is_local() && urls.iter().all(|url| url.starts_with("http://")) {
+        // Loading the system's certificates takes tens of milliseconds.
+        builder = builder.tls_certs_only([]);
+    }
     let authorities = Certificate::from_pem_bundle(&tls.authorities)
         .map_err(|error| format!("invalid CA certificate: {}", describe(error)))?;
     for authority in authorities {

@@ -69,10 +69,7 @@ fn producer(
     let options = resume::producer_options(&config);
     let pipeline =
         walbraid_producer::run_with_options(config.producer, options, registry, shutdown);
-    async move {
-        early::of_publisher(&early).await;
-        pipeline.await
-    }
+    async move { early::alongside(early::of_publisher(&early), pipeline).await }
 }
 
 fn consumer(
@@ -92,10 +89,7 @@ fn consumer(
         metrics,
         shutdown,
     );
-    async move {
-        early::of_subscriber(&early).await;
-        pipeline.await
-    }
+    async move { early::alongside(early::of_subscriber(&early), pipeline).await }
 }
 
 async fn run(

@@ -14,17 +14,18 @@ use super::last_error::Recorder;
 use crate::args::LogFormat;
 use crate::config::Invalid;
 
-/// What is logged when nothing is asked for.
+/// What is not logged unless `WALBRAID_LOG` names it.
 ///
 /// What Kafka's clients say comes through their contexts. The wrapper's own lines are of clients
 /// that are being dropped, which is nothing to look at.
-const DEFAULT: &str = "info,rdkafka::consumer::base_consumer=off";
+const SILENCED: &str = "rdkafka::consumer::base_consumer=off";
 
 /// Starts logging. Called once.
 pub(crate) fn start(format: LogFormat) {
     let asked = std::env::var("WALBRAID_LOG").unwrap_or_default();
-    let filter = EnvFilter::try_new(if asked.is_empty() { DEFAULT } else { &asked })
-        .unwrap_or_else(|_| EnvFilter::new(DEFAULT));
+    let level = if asked.is_empty() { "info" } else { &asked };
+    let filter = EnvFilter::try_new(format!("{SILENCED},{level}"))
+        .unwrap_or_else(|_| EnvFilter::new(format!("{SILENCED},info")));
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(io::stderr)

@@ -32,9 +32,8 @@ pub const FORCED: &[&str] = &[
     "group.protocol",
 ];
 
-/// A record larger than this is not asked for: brokers answer with at least one record anyway, so
-/// the bound is librdkafka's own for a whole response.
-const RESPONSE_OVERHEAD_BYTES: usize = 64 * 1024;
+/// The fetch size of the clients that need few records or none.
+const SMALL_FETCH_BYTES: usize = 16 * 1024;
 
 /// What both clients are built from.
 #[derive(Clone, Debug)]
@@ -61,6 +60,7 @@ impl Clients {
         }
         self.shared(&mut config);
         // It holds nothing, should a broker send it something before it has paused.
+        client::limit_fetch(&mut config, SMALL_FETCH_BYTES);
         config
             .set("queued.max.messages.kbytes", "1")
             .set("queued.min.messages", "1");
@@ -77,15 +77,9 @@ impl Clients {
             .set("fetch.error.backoff.ms", "100");
         config.set("fetch.wait.max.ms", "100");
         self.shared(&mut config);
-        let response = (self.queue_bytes / 2).clamp(256 * 1024, 32 * 1024 * 1024);
         let queue = (self.queue_bytes / 2 / 1024).max(256);
         config.set("queued.max.messages.kbytes", queue.to_string());
-        // librdkafka refuses a fetch smaller than what its producer side could write.
-        config.set("message.max.bytes", response.to_string());
-        config.set("fetch.max.bytes", response.to_string());
-        config.set("fetch.message.max.bytes", response.to_string());
-        let receive = (response + RESPONSE_OVERHEAD_BYTES).max(100_000_000);
-        config.set("receive.message.max.bytes", receive.to_string());
+        client::limit_fetch(&mut config, self.fetch_bytes());
         config.remove("group.instance.id");
         config
     }
@@ -96,7 +90,8 @@ impl Clients {
         if lanes > 1 {
             let bytes = (self.queue_bytes / 2 / lanes).clamp(64 * 1024, 32 * 1024 * 1024);
             config.set("queued.max.messages.kbytes", (bytes / 1024).to_string());
-            config.set("fetch.message.max.bytes", bytes.to_string());
+            let fetch_bytes = (self.fetch_bytes() / lanes).max(SMALL_FETCH_BYTES);
+            config.set("fetch.message.max.bytes", fetch_bytes.to_string());
             // A busy partition whose queue has drained waits for the fetch of the idle ones.
             if !self.properties.contains_key("fetch.wait.max.ms") {
                 config.set("fetch.wait.max.ms", "20");
@@ -108,14 +103,19 @@ impl Clients {
     /// The configuration of a client that looks at single records: it fetches little at a time.
     pub fn looker(&self) -> ClientConfig {
         let mut config = self.reader();
+        client::limit_fetch(&mut config, SMALL_FETCH_BYTES);
         config
-            .set("message.max.bytes", "65536")
-            .set("fetch.message.max.bytes", "65536")
-            .set("fetch.max.bytes", "65536");
-        config
+            // Each look waits until the previous one's last fetch has returned.
+            .set("fetch.wait.max.ms", "5")
             .set("queued.min.messages", "1")
             .set("queued.max.messages.kbytes", "64");
         config
+    }
+
+    /// The compressed size of a response. It fits its half of the budget up to a compression ratio
+    /// of 64, and takes twice `queue_bytes` at the highest ratio of lz4.
+    fn fetch_bytes(&self) -> usize {
+        (self.queue_bytes / 128).clamp(SMALL_FETCH_BYTES, 32 * 1024 * 1024)
     }
 
     fn shared(&self, config: &mut ClientConfig) {
@@ -241,6 +241,6 @@ mod tests {
             .parse()
             .unwrap();
         let response: usize = config.get("fetch.max.bytes").unwrap().parse().unwrap();
-        assert!(queue * 1024 + response <= 16 << 20);
+        assert!(queue * 1024 + response * 64 <= 16 << 20);
     }
 }

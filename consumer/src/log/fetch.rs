@@ -293,11 +293,12 @@ impl Reader {
         end: i64,
         search: impl FnOnce(&Looker) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Failure> {
-        let consumer = client::create(&self.clients.looker(), ReaderContext::running())?;
+        let consumer: Arc<BaseConsumer<_>> =
+            client::create(&self.clients.looker(), ReaderContext::running())?;
         let given_up = CancellationToken::new();
         let _guard = given_up.clone().drop_guard();
         let looker = Looker {
-            consumer,
+            consumer: consumer.into(),
             topic: self.topic.clone(),
             partition: self.partition,
             end,
@@ -325,7 +326,7 @@ impl Reader {
     /// Closes the client; one that looks a broker's name up may take long, and is not waited for.
     pub async fn close(self) {
         let consumer = self.consumer;
-        let closing = tokio::task::spawn_blocking(move || drop(consumer));
+        let closing = tokio::task::spawn_blocking(move || client::close(consumer));
         let _ = tokio::time::timeout(Duration::from_millis(CLOSE_MS), closing).await;
     }
 }
@@ -511,7 +512,7 @@ fn is_out_of_range(error: &KafkaError) -> bool {
 
 /// Looks at single records.
 struct Looker {
-    consumer: Arc<BaseConsumer<ReaderContext>>,
+    consumer: client::Client<BaseConsumer<ReaderContext>>,
     topic: String,
     partition: i32,
     end: i64,

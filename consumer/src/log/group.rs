@@ -129,7 +129,7 @@ impl Group {
                 if consumer.context().leaves.load(Ordering::Relaxed) {
                     unsubscribe(&consumer);
                 }
-                drop(consumer);
+                client::close(consumer);
                 // Its number is free for another member, and whoever waits goes on.
                 drop((place, ends));
             }

@@ -10,7 +10,7 @@ use super::native::Handle;
 const PROMPTS: u32 = 4;
 const PROMPT_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// A client that is destroyed on a blocking thread, because that takes 100 ms or more.
+/// A client that is destroyed on a blocking thread, because that can take 100 ms or more.
 pub struct Client<T: Handle>(Option<Arc<T>>);
 
 impl<T: Handle> From<Arc<T>> for Client<T> {
@@ -29,8 +29,16 @@ impl<T: Handle> Deref for Client<T> {
 
 impl<T: Handle> Drop for Client<T> {
     fn drop(&mut self) {
-        let client = self.0.take();
-        in_background(move || drop(client));
+        if let Some(client) = self.0.take() {
+            in_background(move || close(client));
+        }
+    }
+}
+
+/// Drops a reference to a client. The last reference blocks until the client is closed.
+pub fn close(client: Arc<impl Handle>) {
+    if let Some(client) = Arc::into_inner(client) {
+        client.shut_down();
     }
 }
 

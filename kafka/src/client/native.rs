@@ -6,6 +6,7 @@
 #![allow(unsafe_code)]
 
 use std::ffi::{CStr, CString};
+use std::time::Duration;
 
 use rdkafka::admin::AdminClient;
 use rdkafka::client::Client;
@@ -20,11 +21,25 @@ use crate::auth::token::Token;
 pub trait Handle: Send + Sync + 'static {
     /// The underlying client.
     fn handle(&self) -> &Client<impl ClientContext>;
+
+    /// Does the part of closing the client that is slow if it is left to `drop`.
+    fn shut_down(&self) {}
 }
 
 impl<C: ConsumerContext + 'static> Handle for BaseConsumer<C> {
     fn handle(&self) -> &Client<impl ClientContext> {
         self.client()
+    }
+
+    /// rdkafka does the same in steps of 100 ms.
+    fn shut_down(&self) {
+        if self.close_queue().is_ok() {
+            while !self.closed() {
+                if self.poll(Duration::ZERO).is_none() {
+                    std::thread::sleep(Duration::from_millis(1));
+                }
+            }
+        }
     }
 }
 

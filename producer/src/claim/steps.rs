@@ -73,6 +73,8 @@ pub(crate) struct Steps<'a> {
 impl Steps<'_> {
     pub(crate) async fn preflight(&self, options: &RegistryOptions) -> Result<Preflight, Failure> {
         let kafka = &self.config.kafka;
+        // Created first, so that it connects in the meantime.
+        let reader = Arc::new(LaneReader::new(kafka)?);
         let topic = topic::look(kafka).await?;
         let unfit = match self.options.lane_count(kafka) {
             1 => topic::unfit,
@@ -86,10 +88,9 @@ impl Steps<'_> {
             return Err(stop.into());
         }
         let registry = Arc::new(SchemaRegistry::new(self.config, options)?);
-        let envelope_schema_id = registry.envelope().await?;
-        let reader = Arc::new(LaneReader::new(kafka)?);
-        let mut before =
-            last_claim::read(&reader, self.config, self.options.resume.as_ref()).await?;
+        let last_claim = last_claim::read(&reader, self.config, self.options.resume.as_ref());
+        let (envelope_schema_id, before) = tokio::join!(registry.envelope(), last_claim);
+        let (envelope_schema_id, mut before) = (envelope_schema_id?, before?);
         let is_version_1 = before.envelope_schema_id == envelope_schema_id;
         before.envelope_schema_id = envelope_schema_id;
         let topic = topic.unwrap_or_default();

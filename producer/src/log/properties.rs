@@ -39,6 +39,12 @@ pub(crate) const RECORD_BYTES_DEFAULT: usize = 900_000;
 /// with 0, 37 with 0.5, 26 with 1, 20 with 5.
 const LINGER_MS: &str = "1";
 
+/// Unlike zstd, lz4 has a maximum ratio, which bounds the memory that a fetch needs.
+const CODEC: &str = "lz4";
+
+/// The compressed size of a fetch response; see [`client::limit_fetch`].
+const FETCH_BYTES: usize = 128 * 1024;
+
 struct Forced {
     names: &'static [&'static str],
     value: &'static str,
@@ -225,18 +231,17 @@ pub(crate) fn producer(
         }
         config.set(forced.names[0], forced.value);
     }
-    if !IN_FLIGHT
-        .iter()
-        .any(|name| kafka.properties.contains_key(*name))
-    {
-        config.set(IN_FLIGHT[0], "5");
-    }
-    let linger = ["linger.ms", "queue.buffering.max.ms"];
-    if !linger
-        .iter()
-        .any(|name| kafka.properties.contains_key(*name))
-    {
-        config.set("linger.ms", LINGER_MS);
+    for (names, default) in [
+        (IN_FLIGHT, "5"),
+        (["linger.ms", "queue.buffering.max.ms"], LINGER_MS),
+        (["compression.codec", "compression.type"], CODEC),
+    ] {
+        if !names
+            .iter()
+            .any(|name| kafka.properties.contains_key(*name))
+        {
+            config.set(names[0], default);
+        }
     }
     // The pipeline itself counts what is pending and stops reading in time; librdkafka's own limit
     // is the second wall behind it, never reached in a healthy process.
@@ -266,11 +271,13 @@ pub(crate) fn reader(kafka: &Kafka) -> Result<ClientConfig, Stop> {
         config.remove(name);
     }
     client::configure_reading(&mut config, &format!("walbraid-producer-{}", kafka.topic));
+    client::limit_fetch(&mut config, FETCH_BYTES);
     config
         .set("enable.partition.eof", "true")
         .set("allow.auto.create.topics", "false")
         .set("isolation.level", "read_uncommitted")
-        .set("fetch.wait.max.ms", "100")
+        // The next request on the connection waits until the last fetch has returned.
+        .set("fetch.wait.max.ms", "5")
         .set("fetch.queue.backoff.ms", "10")
         .set("queued.max.messages.kbytes", "8192");
     Ok(config)

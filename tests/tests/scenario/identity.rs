@@ -290,14 +290,6 @@ async fn a_partition_keeps_its_identity_when_its_root_becomes_full() {
     assert!(check.contains(told), "{check}");
     assert!(!check.contains("have no replica identity"), "{check}");
     let told = "may stop the stream: public.keyless, public.root";
-    // The startup check has a time limit, which a busy machine can exceed.
-    for _ in 0..5 {
-        pipeline.producer().wait_for_log("claimed lane").await;
-        if pipeline.producer().count_in_log(told) > 0 {
-            break;
-        }
-        pipeline.restart_producer().await;
-    }
     pipeline.producer().wait_for_log(told).await;
     publisher
         .run(

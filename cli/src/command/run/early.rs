@@ -1,5 +1,5 @@
-//! What is said when a process starts, before the first row: published tables that cannot be
-//! applied right.
+//! Warns at startup of published tables that cannot be applied correctly. Replication does not
+//! wait for these checks.
 //!
 //! Each process says what it can see: the producer what the publisher refuses or logs otherwise
 //! than it says, the consumer what is slow on the subscriber, where it can ask the publisher too.
@@ -19,10 +19,28 @@ use crate::servers::tables;
 /// Tables that are named in a line.
 const NAMED_MAX: usize = 20;
 
-/// How long a start waits for a server that may be out of this process's reach.
-const CONNECT_PATIENCE_MS: u64 = 2_000;
+/// How long a check waits for a server that may be out of this process's reach.
+const CONNECT_PATIENCE_MS: u64 = 10_000;
 /// How long it waits for all answers.
-const PATIENCE_MS: u64 = 5_000;
+const PATIENCE_MS: u64 = 60_000;
+/// How long the checks leave the servers to the starting pipeline.
+const DELAY_MS: u64 = 500;
+
+/// Runs `checks` while `pipeline` runs, and abandons them when it ends.
+pub(crate) async fn alongside<T>(
+    checks: impl Future<Output = ()>,
+    pipeline: impl Future<Output = T>,
+) -> T {
+    let mut pipeline = Box::pin(pipeline);
+    let checks = Box::pin(async {
+        tokio::time::sleep(Duration::from_millis(DELAY_MS)).await;
+        checks.await;
+    });
+    tokio::select! {
+        ended = &mut pipeline => ended,
+        () = checks => pipeline.await,
+    }
+}
 
 /// Warns of published tables whose changes the publisher may refuse.
 pub(crate) async fn of_publisher(config: &Config) {
