@@ -13,9 +13,11 @@ use bytes::BytesMut;
 use futures_util::future::try_join_all;
 use tokio_util::sync::CancellationToken;
 use walbraid_kafka::topic::SchemaScan;
-use walbraid_schemas::{Incarnation, Lsn, Part, Stop, StopKind, Table, envelope};
+use walbraid_schemas::chain::{self, Position};
+use walbraid_schemas::merge::Merge;
+use walbraid_schemas::{Body, Incarnation, Lsn, Part, Stop, StopKind, Table, envelope};
 
-use self::lane::{Head, Lane};
+use self::lane::Lane;
 use self::partition::Partition;
 use crate::config::{Config, Options};
 use crate::error::{Failure, Trouble};
@@ -62,6 +64,7 @@ pub struct Tail {
     start: Start,
     follows: bool,
     lanes: Vec<Lane>,
+    merge: Merge<()>,
     fragments: BytesMut,
     tables: Tables,
     trouble: Trouble,
@@ -97,6 +100,7 @@ impl Tail {
             start,
             follows,
             lanes: Vec::new(),
+            merge: Merge::new([]),
             fragments: BytesMut::new(),
             tables: tables.seen(trouble.clone()),
             trouble,
@@ -105,7 +109,10 @@ impl Tail {
         tail.widen(newest.lane_count).await?;
         if let Start::Recent(_) = start {
             // Start where every lane is complete, so that the output has no gaps.
-            tail.start = Start::Lsn(Lsn(tail.merged().0 + 1));
+            tail.fill().await?;
+            let complete = tail.lanes.iter().filter_map(|lane| lane.first).max();
+            tail.start = Start::Lsn(Lsn(complete.unwrap_or_default().0 + 1));
+            tail.place_empty_lanes();
         }
         Ok(Some(tail))
     }
@@ -113,18 +120,40 @@ impl Tail {
     /// The next piece, or `None` at the end of a topic that is not followed.
     pub async fn next_piece(&mut self) -> Result<Option<Piece>, Failure> {
         loop {
-            for lane in &mut self.lanes {
-                lane.fill().await?;
-            }
-            let count = self.lanes.iter().map(|lane| lane.lane_count).max();
-            self.widen(count.unwrap_or_default()).await?;
-            match self.pop() {
-                Some((_, head)) if self.is_too_old(&head) => {}
-                Some((lane, head)) => return self.resolve(lane, head).await.map(Some),
-                None if self.follows => tokio::time::sleep(FOLLOW_POLL).await,
-                None => return Ok(None),
+            self.fill().await?;
+            let Some(merged) = self.merge.pop() else {
+                if !self.follows {
+                    return Ok(None);
+                }
+                tokio::time::sleep(FOLLOW_POLL).await;
+                continue;
+            };
+            let end_lsn = merged.envelope.end_lsn;
+            if let (Some(source), Body::Part(part)) = (merged.source, merged.envelope.body) {
+                // A restarted producer can repeat a link from before the start.
+                let is_too_old = part.number == 0 && part.last && end_lsn < self.start_lsn();
+                if !is_too_old {
+                    return self
+                        .resolve(source.input as u32, part, end_lsn)
+                        .await
+                        .map(Some);
+                }
             }
         }
+    }
+
+    /// Offers the merge the next records of all lanes, including those that the records announce.
+    async fn fill(&mut self) -> Result<(), Failure> {
+        let (start, mut input) = (self.start_lsn(), 0);
+        while let Some(lane) = self.lanes.get_mut(input) {
+            lane.fill(&mut self.merge, input, start).await?;
+            let count = lane.lane_count;
+            if count as usize > self.lanes.len() {
+                self.widen(count).await?;
+            }
+            input += 1;
+        }
+        Ok(())
     }
 
     /// Opens the lanes below `count` that are not open yet.
@@ -135,42 +164,29 @@ impl Tail {
         };
         let added = try_join_all((0..count).skip(self.lanes.len()).map(open)).await?;
         self.lanes.extend(added);
+        self.place_empty_lanes();
         Ok(())
     }
 
-    /// Whether the part is a whole link before the start, such as one that a restart repeated.
-    fn is_too_old(&self, head: &Head) -> bool {
-        let is_whole = head.part.number == 0 && head.part.last;
-        is_whole && matches!(self.start, Start::Lsn(lsn) if head.end_lsn < lsn)
-    }
-
-    fn merged(&self) -> Lsn {
-        self.lanes
-            .iter()
-            .map(|lane| lane.taken)
-            .max()
-            .unwrap_or_default()
-    }
-
-    /// Takes the oldest part, unless its predecessor may still arrive in another lane.
-    fn pop(&mut self) -> Option<(u32, Head)> {
-        let heads = (0..)
-            .zip(&self.lanes)
-            .filter_map(|(n, lane)| Some((n, lane.head.as_ref()?)));
-        let (number, head) = heads.min_by_key(|(_, head)| head.part.commit_lsn)?;
-        let previous = head.wal_previous;
-        let is_first = matches!(self.start, Start::Lsn(lsn) if previous < lsn);
-        let is_next = is_first || previous <= self.merged();
-        if !is_next && !self.lanes.iter().all(|lane| lane.covers(previous)) {
-            return None;
+    /// Keeps the merge from waiting for links before the start in lanes that had no record yet.
+    fn place_empty_lanes(&mut self) {
+        let position = Position::start(self.incarnation, Lsn(self.start_lsn().0.saturating_sub(1)));
+        for (input, lane) in self.lanes.iter().enumerate() {
+            if lane.first.is_none() {
+                self.merge
+                    .set_input(input, position, chain::Start::LogStart);
+            }
         }
-        Some((number, self.lanes[number as usize].take()?))
     }
 
-    async fn resolve(&mut self, lane: u32, head: Head) -> Result<Piece, Failure> {
-        let Head {
-            mut part, end_lsn, ..
-        } = head;
+    fn start_lsn(&self) -> Lsn {
+        match self.start {
+            Start::Lsn(lsn) => lsn,
+            Start::Recent(_) => Lsn::INVALID,
+        }
+    }
+
+    async fn resolve(&mut self, lane: u32, mut part: Part, end_lsn: Lsn) -> Result<Piece, Failure> {
         if part.number == 0 {
             self.fragments.clear();
         }

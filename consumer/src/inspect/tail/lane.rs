@@ -1,7 +1,8 @@
-//! One lane of a tail: finds its start, and drops duplicate and void records.
+//! One lane of a tail: finds its start, and feeds its records to the merge.
 
-use walbraid_schemas::chain::{self, Position, Verdict};
+use walbraid_schemas::chain::{self, Position};
 use walbraid_schemas::envelope::NO_CLAIM;
+use walbraid_schemas::merge::{Merge, Refused};
 use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Part, Stop, StopKind};
 
 use super::Start;
@@ -11,22 +12,11 @@ use crate::error::Failure;
 /// Reading this many records is faster than another step of the search.
 const SEARCH_RECORDS_MIN: i64 = 500;
 
-/// The next part of a lane.
-pub(super) struct Head {
-    pub(super) part: Part,
-    pub(super) end_lsn: Lsn,
-    /// The end of the previous link in any lane.
-    pub(super) wal_previous: Lsn,
-}
-
 pub(super) struct Lane {
     partition: Partition,
     incarnation: Incarnation,
-    /// Created at the first record that starts a link or is a heartbeat.
-    chain: Option<chain::Reader>,
-    pub(super) head: Option<Head>,
-    /// The end of the last link that was taken, or that precedes the start.
-    pub(super) taken: Lsn,
+    /// The end of the link before the first record that starts a link or is a heartbeat.
+    pub(super) first: Option<Lsn>,
     /// The highest number of lanes that a record has announced.
     pub(super) lane_count: u32,
 }
@@ -53,22 +43,22 @@ impl Lane {
             }
         }
         partition.seek(low, follows)?;
-        let (chain, head, taken) = (None, None, Lsn::INVALID);
-        let mut lane = Self {
+        Ok(Self {
             partition,
             incarnation,
-            chain,
-            head,
-            taken,
+            first: None,
             lane_count: 1,
-        };
-        lane.fill().await?;
-        Ok(lane)
+        })
     }
 
-    /// Reads until the lane has a head or no more records.
-    pub(super) async fn fill(&mut self) -> Result<(), Failure> {
-        while self.head.is_none()
+    /// Reads until this input of the merge is full or the lane has no more records.
+    pub(super) async fn fill(
+        &mut self,
+        merge: &mut Merge<()>,
+        input: usize,
+        start: Lsn,
+    ) -> Result<(), Failure> {
+        while merge.wants(input)
             && let Some(record) = self.partition.read().await?
         {
             let envelope = record.envelope;
@@ -80,46 +70,38 @@ impl Lane {
                 }
                 continue;
             }
-            if self.chain.is_none() && can_start_at(&envelope) {
-                self.taken = envelope.previous_end_lsn;
-                let mut position = Position::start(self.incarnation, self.taken);
-                position.claim_offset = envelope.claim_offset;
-                self.chain = Some(chain::Reader::new(position, chain::Start::LogStart));
-            }
-            let Some(chain) = &mut self.chain else {
-                continue;
-            };
-            match (chain.offer(record.offset, &envelope).verdict, envelope.body) {
-                (Verdict::Stop(stop), _) => return Err(Failure::Definite(stop)),
-                (Verdict::Part | Verdict::Link(_), Body::Part(part)) => {
-                    let (end_lsn, wal_previous) = (envelope.end_lsn, record.wal_previous);
-                    self.head = Some(Head {
-                        part,
-                        end_lsn,
-                        wal_previous,
-                    });
+            if self.first.is_none() {
+                if !can_start_at(&envelope) {
+                    continue;
                 }
-                (Verdict::Quiet(_), _) => {}
-                _ => continue,
+                let mut position = Position::start(self.incarnation, envelope.previous_end_lsn);
+                position.claim_offset = envelope.claim_offset;
+                merge.set_input(input, position, chain::Start::LogStart);
+                self.first = Some(position.end_lsn);
             }
             self.lane_count = self.lane_count.max(record.lane_count);
+            let is_early = matches!(&envelope.body, Body::Part(part) if part.commit_lsn < start);
+            match merge.offer(
+                input,
+                record.offset,
+                envelope,
+                Some(record.wal_previous),
+                (),
+            ) {
+                Err(Refused::Stop(stop)) => return Err(Failure::Definite(stop)),
+                Err(_) if !is_early => {
+                    let message = format!(
+                        "record {} of partition {input} precedes a transaction that was read",
+                        record.offset
+                    );
+                    let stop = Stop::new(StopKind::Incarnation, message)
+                        .detail("The publisher may have been restored to an earlier state.");
+                    return Err(Failure::Definite(stop.hint("Run the command again.")));
+                }
+                _ => {}
+            }
         }
         Ok(())
-    }
-
-    /// Whether no unread link of this lane ends at or before `lsn`, apart from its head.
-    pub(super) fn covers(&self, lsn: Lsn) -> bool {
-        self.head.is_some()
-            || self
-                .chain
-                .as_ref()
-                .is_some_and(|chain| chain.quiet_until() >= lsn)
-    }
-
-    pub(super) fn take(&mut self) -> Option<Head> {
-        let head = self.head.take()?;
-        self.taken = self.taken.max(head.end_lsn);
-        Some(head)
     }
 }
 
