@@ -7,11 +7,14 @@
 mod align;
 mod at_rest;
 mod compare;
+mod in_flight;
 mod outcome;
 mod plan;
+mod recheck;
 mod repair;
 mod side;
 mod snapshot;
+mod standby;
 
 use std::process::ExitCode;
 
@@ -47,10 +50,13 @@ pub(crate) async fn is_equal(config: &Config, options: &Verify) -> Result<bool, 
     let pair = Pair::connect(config, options).await?;
     let mut tables = plan::read(&pair).await?;
     let mut lsn = compare_pending(&pair, &mut tables).await?;
+    if pair.is_two_way() {
+        in_flight::clear(&pair, &mut tables).await?;
+    }
     let differs = |tables: &[Outcome]| tables.iter().any(|one| one.status == Status::Different);
     if options.repair && differs(&tables) {
         if !options.json {
-            outcome::print(&tables, lsn, options);
+            outcome::print(&pair, &tables, lsn);
         }
         prompt::confirm("repair", &outcome::describe_repair(&tables), options.yes).await?;
         for table in tables
@@ -64,7 +70,7 @@ pub(crate) async fn is_equal(config: &Config, options: &Verify) -> Result<bool, 
         }
         lsn = compare_pending(&pair, &mut tables).await?.max(lsn);
     }
-    outcome::print(&tables, lsn, options);
+    outcome::print(&pair, &tables, lsn);
     match tables.iter().find_map(|table| table.error.clone()) {
         Some(stop) => Err(stop),
         None => Ok(!differs(&tables)),

@@ -339,7 +339,120 @@ mod long {
             () = write(slow, insert) => {}
             () = write("SET synchronous_commit = off", paced) => {}
         }
+        a_commit_that_waits_for_a_standby_is_not_undone(&bed, &mut pipeline).await;
         pipeline.terminate().await;
+    }
+
+    async fn a_commit_that_waits_for_a_standby_is_not_undone(bed: &Bed, pipeline: &mut Pipeline) {
+        let (admin, writer) = (bed.publisher().await, bed.publisher().await);
+        let role = &bed.name;
+        admin
+            .run(&format!(
+                "CREATE USER {role} REPLICATION IN ROLE auth_trust; GRANT SELECT ON t TO {role}"
+            ))
+            .await;
+        let url = bed
+            .publisher_url
+            .replace("//postgres@", &format!("//{role}@"));
+        let unprivileged = format!("--set=publisher.url={url}");
+        let name_standby = async |name: &str| {
+            admin
+                .run(&format!(
+                    "ALTER SYSTEM SET synchronous_standby_names = '{name}'"
+                ))
+                .await;
+            admin.run("SELECT pg_reload_conf()").await;
+        };
+        name_standby("nobody").await;
+        let is_done = Cell::new(false);
+        let write = async {
+            while !is_done.get() {
+                writer.run("INSERT INTO t VALUES (3)").await;
+            }
+        };
+        let check = async {
+            let waits = "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep')";
+            until_true(&admin, waits).await;
+            pipeline.catch_up().await;
+            pipeline.restart_consumer().await;
+            pipeline.run(&["verify", "--timeout=3"]).await.expect(3);
+            let report = pipeline
+                .run(&["verify", &unprivileged])
+                .await
+                .expect(7)
+                .stdout;
+            assert!(report.contains("synchronous standby"), "{report}");
+            let repair = ["verify", "--repair", "--yes", "--timeout=3", &unprivileged];
+            pipeline.run(&repair).await.expect(3);
+            is_done.set(true);
+            name_standby("").await;
+        };
+        tokio::join!(write, check);
+        verify(pipeline, &[], 0).await;
+    }
+
+    #[tokio::test]
+    async fn a_two_way_stream_reports_only_the_differences_that_persist() {
+        let bed = Bed::new().await;
+        bed.both("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1), (2)")
+            .await;
+        let mut pipeline = bed
+            .pipeline_with(bed.config().text("publisher", "origin", "none"))
+            .await;
+        let publisher = bed.publisher().await;
+        bed.subscriber().await.run("UPDATE t SET n = 1").await;
+        for (id, code, texts) in [
+            (1, 7, [" 1 changed", "changed id=\"2\"", "two-way"]),
+            (2, 0, ["2 rows", "1 were in flight", "1 of 1 tables"]),
+        ] {
+            let mut process = Process::start(&pipeline.config, &["verify"]);
+            process.wait_for_log("changes in flight").await;
+            // This has the effect of the opposite stream.
+            publisher
+                .run(&format!("UPDATE t SET n = 1 WHERE id = {id}"))
+                .await;
+            assert_eq!(process.end().await, code, "{:?}", process.log());
+            for text in texts {
+                process.wait_for_log(text).await;
+            }
+        }
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn values_that_hash_alike_in_an_index_are_differences() {
+        let bed = Bed::new().await;
+        bed.both(
+            "CREATE DOMAIN code AS varchar(9) COLLATE \"POSIX\" CHECK (VALUE <> '');
+             CREATE TABLE t (id int PRIMARY KEY, i int8, j int2, a text, b code, c char(3),
+                             d bpchar, u uuid, n numeric);
+             INSERT INTO t SELECT generate_series(0, 20), 1, 0, 'a', 'bc', '', 'd', NULL, 1.0",
+        )
+        .await;
+        let pipeline = bed.set_up(&bed.config()).await;
+        let changes = [
+            "i = 4294967296",
+            "i = 0, j = 1",
+            "j = NULL",
+            "a = 'ab', b = 'c'",
+            "a = 'a '",
+            "b = NULL",
+            "c = NULL",
+            "c = 'c'",
+            "d = 'd '",
+            "u = repeat('0', 32)::uuid",
+            "n = 1.00",
+        ];
+        let subscriber = bed.subscriber().await;
+        for (id, change) in changes.iter().enumerate() {
+            subscriber
+                .run(&format!("UPDATE t SET {change} WHERE id = {id}"))
+                .await;
+        }
+        assert_eq!(
+            verify(&pipeline, &[], 7).await["t"]["changed"],
+            changes.len()
+        );
     }
 
     #[tokio::test]

@@ -13,6 +13,7 @@ use walbraid_producer::slot;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use super::side::{Meter, Side};
+use super::standby::{self, Wait, Waiters};
 use super::{at_rest, snapshot};
 use crate::args::diagnosis::Verify;
 use crate::config::Config;
@@ -55,6 +56,7 @@ const INEXACT: Abort = Abort::Retry(
     "Transactions became visible out of commit order. That needs a free replication slot and no \
      long transaction on the publisher; see walbraid doctor.",
 );
+const STANDBY: &str = "A commit on the publisher is waiting for a synchronous standby.";
 const LOCKED: Abort = Abort::Retry("Another session has locked the table on the subscriber.");
 
 /// All sessions of a run.
@@ -69,6 +71,8 @@ pub(super) struct Pair<'a> {
     control: Session,
     /// The last snapshot was an ordinary one that matched no LSN.
     needs_slot: Cell<bool>,
+    /// A snapshot may have missed a commit that waits for a synchronous standby.
+    pub(super) is_in_doubt: Cell<bool>,
 }
 
 impl<'a> Pair<'a> {
@@ -109,7 +113,13 @@ impl<'a> Pair<'a> {
             source,
             control,
             needs_slot: Cell::new(false),
+            is_in_doubt: Cell::new(false),
         })
+    }
+
+    /// Whether the subscriber's own writes may be replicated to the publisher.
+    pub(super) fn is_two_way(&self) -> bool {
+        self.config.consumer_options.require_origins
     }
 
     pub(super) fn sides(&self) -> [&Side; 2] {
@@ -129,6 +139,7 @@ impl<'a> Pair<'a> {
         let attempts = async {
             let (mut seen_running, mut pause) = (Instant::now(), POLL);
             loop {
+                let waiters = Waiters::read(&self.source).await?;
                 let attempt = match self.stopped_process().await? {
                     None => {
                         let attempt = self.align_running(lock).await;
@@ -143,7 +154,15 @@ impl<'a> Pair<'a> {
                     Some(_) => self.align_at_rest(lock).await,
                 };
                 match attempt {
-                    Ok(progress) => return Ok(progress),
+                    Ok(progress) => match waiters.hidden_from(&self.publisher).await? {
+                        Some(Wait::Certain) => reason.set(STANDBY),
+                        // A repair would undo that commit on the subscriber.
+                        Some(Wait::Possible) if lock.is_some() => reason.set(standby::NOTE),
+                        wait => {
+                            self.is_in_doubt.update(|was| was || wait.is_some());
+                            return Ok(progress);
+                        }
+                    },
                     Err(Abort::Failed(stop)) => return Err(stop),
                     Err(Abort::Retry(why)) => reason.set(why),
                 }

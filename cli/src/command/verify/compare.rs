@@ -16,6 +16,7 @@ const BATCH_ROWS: i64 = 500_000;
 /// The search of a table stops after this many differences, or after this many further scans.
 const DIFFERENCES_MAX: usize = 100_000;
 const BATCHES_MAX: usize = 20;
+const RECHECKED_ROWS_MAX: i64 = 20_000;
 /// Characters shown of each value of a row without a key.
 const VALUE_CHARS_MAX: usize = 80;
 
@@ -108,6 +109,13 @@ pub(super) struct Comparison {
     pub(super) is_partial: bool,
 }
 
+impl Comparison {
+    /// Whether all differences are known, and are few enough to be compared repeatedly.
+    pub(super) fn can_be_rechecked(&self) -> bool {
+        !self.is_partial && self.counts.iter().sum::<i64>() <= RECHECKED_ROWS_MAX
+    }
+}
+
 /// Runs `work` for both sides. Neither is canceled, so that each releases its locks.
 pub(super) async fn on_both<T>(
     work: impl AsyncFn(usize) -> Result<T, Stop>,
@@ -188,11 +196,12 @@ pub(super) async fn table(pair: &Pair<'_>, plan: &Plan) -> Result<Option<Compari
     }
     found.differences.sort_by_key(|one| (one.kind, one.places));
     let listed = found.differences.len().min(pair.options.max_keys);
-    if !pair.options.repair {
+    let is_rechecked = pair.is_two_way() && found.can_be_rechecked();
+    if !pair.options.repair && !is_rechecked {
         found.differences.truncate(listed);
         found.differences.shrink_to_fit();
     }
-    let named = if plan.has_key {
+    let named = if plan.has_key || is_rechecked {
         found.differences.len()
     } else {
         listed

@@ -4,8 +4,10 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 use walbraid_schemas::{Lsn, Stop};
 
+use super::align::Pair;
 use super::compare::{Comparison, Difference, Kind};
 use super::plan::Plan;
+use super::standby;
 use crate::args::diagnosis::Verify;
 use crate::report::output::{self, line, printable};
 
@@ -22,6 +24,10 @@ pub(super) enum Status {
 
 const SKIPPED: &str = "its publication omits INSERT, UPDATE or DELETE; --table compares it anyway";
 
+const TWO_WAY: &str = "This stream can be two-way (publisher.origin = \"none\"). A row \
+    also differs while another stream lags, or if another node writes it constantly. To be sure, \
+    stop those writes, run \"walbraid wait\" for every stream, and verify again.";
+
 #[derive(Default)]
 pub(super) struct Outcome {
     pub(super) name: String,
@@ -29,6 +35,8 @@ pub(super) struct Outcome {
     pub(super) plan: Option<Plan>,
     pub(super) comparison: Comparison,
     pub(super) repaired: u64,
+    /// Rows of a two-way stream that differed at first, and were equal later.
+    pub(super) in_flight: i64,
     pub(super) error: Option<Stop>,
 }
 
@@ -78,6 +86,7 @@ impl Outcome {
             "partial": self.comparison.is_partial,
             "differences": Value::from_iter(listed),
             "repaired": self.repaired,
+            "in_flight": self.in_flight,
             "error": self.error.as_ref().map(|stop| &stop.message),
         })
     }
@@ -94,6 +103,10 @@ impl Outcome {
             say("repaired", &format!("{} rows", self.repaired));
         }
         match self.status {
+            Status::Equal if self.in_flight > 0 => say(
+                "equal",
+                &format!("{rows} rows, {} were in flight", self.in_flight),
+            ),
             Status::Equal => say("equal", &format!("{rows} rows")),
             Status::Skipped => say("skipped", SKIPPED),
             Status::Different => {
@@ -128,13 +141,20 @@ impl Outcome {
     }
 }
 
-pub(super) fn print(tables: &[Outcome], lsn: Lsn, options: &Verify) {
+pub(super) fn print(pair: &Pair<'_>, tables: &[Outcome], lsn: Lsn) {
+    let options = pair.options;
     let count = |status| tables.iter().filter(|table| table.status == status).count();
     let (equal, different) = (count(Status::Equal), count(Status::Different));
+    let notes = [
+        pair.is_two_way().then_some(TWO_WAY),
+        pair.is_in_doubt.get().then_some(standby::NOTE),
+    ];
+    let notes = Vec::from_iter(notes.into_iter().flatten().filter(|_| different > 0));
     if options.json {
         return output::json(&json!({
             "equal": different + count(Status::Error) == 0,
             "lsn": lsn.to_string(),
+            "notes": notes,
             "tables": Value::from_iter(tables.iter().map(|table| table.json(options))),
         }));
     }
@@ -145,7 +165,10 @@ pub(super) fn print(tables: &[Outcome], lsn: Lsn, options: &Verify) {
         "{equal} of {} tables are equal at LSN {lsn}",
         tables.len()
     ));
-    if different > 0 && !options.repair {
+    for note in &notes {
+        line(note);
+    }
+    if different > 0 && !options.repair && notes.is_empty() {
         line("Fix rows with \"walbraid verify --repair\", or a table with \"walbraid resync\".");
     }
 }

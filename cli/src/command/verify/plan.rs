@@ -56,6 +56,7 @@ pub(super) struct Column {
     pub(super) name: String,
     /// The values to compare.
     values: [String; 2],
+    direct: Option<Direct>,
     pub(super) is_key: bool,
     /// The subscriber's type, in a form that a cast does not truncate to.
     pub(super) target_type: String,
@@ -110,33 +111,74 @@ impl Plan {
         self.hash(self.key(), side)
     }
 
-    /// A number from 0 to `mask` that depends only on the key. It is computed for every row in both
-    /// passes, so integer keys skip the conversion to text.
+    /// A number from 0 to `mask` that depends only on the key.
     pub(super) fn bucket(&self, side: usize, mask: usize) -> String {
-        let integer = |column: &Column| {
-            let is_integer = column.is_searchable && INTEGERS.contains(&&*column.target_type);
-            is_integer.then(|| column.sql())
-        };
-        let hash = match self.key().map(integer).collect::<Option<Vec<_>>>() {
-            Some(columns) => columns.iter().fold("0::int8".to_owned(), |seed, column| {
-                format!("hashint8extended(coalesce({column}, 0), {seed})")
-            }),
-            None => self.key_hash(side),
-        };
-        format!("({hash} & {mask})")
+        format!("({} & {mask})", self.key_hash(side))
     }
 
+    /// Printing a row costs more than reading it. So only the columns without a [`Direct`] hash
+    /// are printed, and the hash of that text seeds the others.
     fn hash<'a>(&self, columns: impl Iterator<Item = &'a Column>, side: usize) -> String {
-        let values = Vec::from_iter(columns.map(|column| column.values[side].as_str()));
-        let text = format!("ROW({})::text", values.join(", "));
-        match self.has_fast_hash {
+        let (mut direct, mut printed) = (Vec::new(), Vec::new());
+        for column in columns {
+            match column.direct.filter(|_| direct.len() < DIRECT_COLUMNS_MAX) {
+                Some(kind) if self.has_fast_hash || kind == Direct::Integer => {
+                    direct.push((kind, column.sql()));
+                }
+                _ => printed.push(column.values[side].as_str()),
+            }
+        }
+        let text = format!("ROW({})::text", printed.join(", "));
+        let seed = match self.has_fast_hash {
+            _ if printed.is_empty() => "0::int8".to_owned(),
             true => format!("hashtextextended({text} COLLATE \"C\", 0)"),
             false => {
                 format!("('x' || encode(sha256(convert_to({text}, 'UTF8')), 'hex'))::bit(64)::int8")
             }
-        }
+        };
+        direct
+            .iter()
+            .fold(seed, |seed, (kind, value)| kind.hash(value, &seed))
     }
 }
+
+/// The types whose stored values are equal exactly if their texts are.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Direct {
+    Integer,
+    Text,
+    Padded,
+    Uuid,
+}
+
+impl Direct {
+    fn of(base: &str, exact: &str) -> Option<Self> {
+        match base {
+            "text" | "character varying" => Some(Self::Text),
+            // Without a length, trailing spaces can differ, and the hash ignores them.
+            "bpchar" if exact != base => Some(Self::Padded),
+            "uuid" => Some(Self::Uuid),
+            _ => INTEGERS.contains(&base).then_some(Self::Integer),
+        }
+    }
+
+    fn hash(self, value: &str, seed: &str) -> String {
+        let is_null = format!("({value} IS NULL)::int4");
+        let (function, empty) = match self {
+            // hashint8extended folds its argument to 32 bits. All 64 bits of a seed count.
+            Self::Integer => {
+                return format!("hashint4extended({is_null}, {seed} # coalesce({value}::int8, 0))");
+            }
+            Self::Text => ("hashtextextended", "'' COLLATE \"C\""),
+            Self::Padded => ("hashbpcharextended", "'' COLLATE \"C\""),
+            Self::Uuid => ("uuid_hash_extended", "'00000000000000000000000000000000'"),
+        };
+        format!("{function}(coalesce({value}, {empty}), {seed} # {is_null})")
+    }
+}
+
+/// Bounds the nesting of a hash expression.
+const DIRECT_COLUMNS_MAX: usize = 100;
 
 const INTEGERS: [&str; 3] = ["smallint", "integer", "bigint"];
 
@@ -297,6 +339,7 @@ fn column(name: &str, source: &Row, target: &Row, may_narrow: bool) -> Column {
     Column {
         name: name.to_owned(),
         values,
+        direct: Direct::of(base[1], exact[1]).filter(|_| is_alike && is_builtin),
         is_key: source.get("key"),
         target_type: base[1].to_owned(),
         is_searchable: is_builtin && (is_alike || base[0] == base[1] && !may_narrow),

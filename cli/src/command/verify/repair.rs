@@ -8,13 +8,12 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use walbraid_schemas::{Stop, quote};
 
 use super::align::Pair;
-use super::compare::{self, Difference, Entry, Kind};
+use super::compare::{Difference, Kind};
 use super::outcome::Outcome;
 use super::plan::Plan;
+use super::recheck::{self, BATCH_ROWS};
 use crate::servers::session::OrStop;
 
-/// Rows for each transaction. The consumer cannot write to the table during one.
-const BATCH_ROWS: usize = 2_000;
 const PIPELINED_MAX: usize = 32;
 
 pub(super) async fn run(pair: &Pair<'_>, table: &mut Outcome) -> Result<(), Stop> {
@@ -44,15 +43,9 @@ async fn repair_batch(pair: &Pair<'_>, plan: &Plan, batch: &[Difference]) -> Res
         plan.relations[0]
     );
     publisher.batch_execute(&lock).await.or_stop("publisher")?;
-    let rows = compare::on_both(async |side| {
-        let select = Entry::select(plan, side, &condition(plan, side, batch));
-        pair.sides()[side].query(&select).await
-    });
-    let entries = rows.await?.iter().flatten().map(Entry::of).collect();
-    if compare::was_rewritten(pair, plan).await? {
+    let Some(mut differences) = recheck::rows(pair, plan, batch).await? else {
         return Ok(0);
-    }
-    let mut differences = compare::differences(entries, pair.options.ignore_extra);
+    };
     differences.sort_by_key(|one| one.kind);
     let mut repaired = 0;
     for group in differences.chunk_by(|one, other| one.kind == other.kind) {
@@ -63,34 +56,6 @@ async fn repair_batch(pair: &Pair<'_>, plan: &Plan, batch: &[Difference]) -> Res
         .await
         .or_stop("subscriber")?;
     Ok(repaired)
-}
-
-/// Selects the rows with the keys of `batch`, through an index where the key's type allows it.
-fn condition(plan: &Plan, side: usize, batch: &[Difference]) -> String {
-    let hashes = Vec::from_iter(batch.iter().map(|one| one.key_hash.to_string())).join(",");
-    let by_hash = format!("{} = ANY ('{{{hashes}}}'::int8[])", plan.key_hash(side));
-    let columns = plan
-        .key()
-        .enumerate()
-        .filter(|(_, one)| plan.has_key && one.is_searchable);
-    let columns = Vec::from_iter(columns);
-    let tuple = |row: &Difference| {
-        let values = columns.iter().map(|(at, column)| {
-            let value = quote::literal(row.key.get(*at)?.as_ref()?);
-            Some(format!("{value}::{}", column.target_type))
-        });
-        Some(values.collect::<Option<Vec<_>>>()?.join(", "))
-    };
-    match batch.iter().map(tuple).collect::<Option<Vec<_>>>() {
-        Some(tuples) if !columns.is_empty() => {
-            let names = Vec::from_iter(columns.iter().map(|(_, one)| one.sql())).join(", ");
-            format!(
-                "({names}) IN (VALUES ({})) AND {by_hash}",
-                tuples.join("), (")
-            )
-        }
-        _ => by_hash,
-    }
 }
 
 /// Repairs differences of one kind. Columns that only the subscriber has keep their values.

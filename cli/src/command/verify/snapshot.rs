@@ -20,6 +20,12 @@ const TRANSACTIONS: &str = "
 SELECT pg_snapshot_xmax(s)::xid::text::oid, ARRAY(SELECT pg_snapshot_xip(s)::xid::text::oid)
 FROM pg_current_snapshot() s";
 
+/// The xmax of the open snapshot, and the transactions below it that were in progress.
+pub(super) async fn transactions(publisher: &Side) -> Result<(u32, Vec<u32>), Stop> {
+    let row = publisher.main().query_one(TRANSACTIONS, &[]).await;
+    row.map(|row| (row.get(0), row.get(1))).or_stop("publisher")
+}
+
 /// `outside` is a session of the publisher that is in no transaction.
 pub(super) async fn ordinary(
     publisher: &Side,
@@ -27,12 +33,8 @@ pub(super) async fn ordinary(
     request: &mut Request,
 ) -> Result<(), Stop> {
     publisher.begin(None).await?;
-    let row = publisher
-        .main()
-        .query_one(TRANSACTIONS, &[])
-        .await
-        .or_stop("publisher")?;
-    (request.xmax, request.in_progress) = (row.get(0), row.get(1));
+    let (xmax, in_progress) = transactions(publisher).await?;
+    (request.xmax, request.in_progress) = (Some(xmax), in_progress);
     request.wal_end = inspect::committed_lsn(outside).await.or_stop("publisher")?;
     Ok(())
 }
