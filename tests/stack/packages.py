@@ -48,6 +48,7 @@ BROWSER = (
 LINTING = (
     Package("git", "it lists the files to check", "git"),
     Package("shellcheck", "it checks shell scripts", "shellcheck"),
+    Package("npm", "it installs and runs the JavaScript checkers", "npm"),
 )
 
 

@@ -13,7 +13,17 @@ const LINE_COLUMNS_MAX: usize = 100;
 
 /// Folders with text that we write.
 const FOLDERS: &[&str] = &[
-    "bin", "cli", "compose", "consumer", "docs", "kafka", "producer", "schemas", "tests", "wire",
+    "bin",
+    "cli",
+    "compose",
+    "consumer",
+    "docs",
+    "kafka",
+    "packaging",
+    "producer",
+    "schemas",
+    "tests",
+    "wire",
     ".ci",
 ];
 

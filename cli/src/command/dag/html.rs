@@ -57,21 +57,7 @@ th, td { text-align: left; vertical-align: top; padding: 4px 10px 4px 0;
 .key.undone { background: var(--undone); } .key.open { background: var(--open); }
 ";
 
-const SCRIPT: &str = "
-for (const section of document.querySelectorAll('section')) {
-  const mark = (unit, on) => {
-    for (const one of section.querySelectorAll('[data-unit=\"' + unit + '\"]'))
-      one.classList.toggle('marked', on);
-    for (const edge of section.querySelectorAll('.edge'))
-      if (edge.dataset.from === unit || edge.dataset.to === unit)
-        edge.classList.toggle('marked', on);
-  };
-  for (const one of section.querySelectorAll('[data-unit]')) {
-    one.addEventListener('mouseenter', () => mark(one.dataset.unit, true));
-    one.addEventListener('mouseleave', () => mark(one.dataset.unit, false));
-  }
-}
-";
+const SCRIPT: &str = include_str!("highlight.js");
 
 /// The page.
 pub(super) fn page(stream: &str, lanes: &[Recorded], notes: &[String]) -> String {

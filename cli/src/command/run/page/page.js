@@ -1,5 +1,4 @@
 // Renders the status page. Names and messages enter the document only as text nodes.
-"use strict";
 
 const REFRESH_MS = 2000;
 const ROWS_MAX = 200;
@@ -7,15 +6,22 @@ const ROWS_MAX = 200;
 /** @typedef {{name: string, labels: Record<string, string>, value: number}} Series */
 /** @typedef {{time_s: number} & Record<string, number | null>} Sample */
 /** @typedef {{time: string, level: string, message: string, hint: string | null}} LogEntry */
+/**
+ * @typedef {{stream: string, role: string, version: string, history: Sample[],
+ *   last_error: LogEntry | null}} Page
+ */
 
-/** @param {string} tag @param {...(Node | string)} children */
+/** @param {string} tag @param {...(Node | string)} children @returns {HTMLElement} */
 function element(tag, ...children) {
   const node = document.createElement(tag);
   node.append(...children);
   return node;
 }
 
-/** @param {string} tag @param {Record<string, string | number>} attributes */
+/**
+ * @param {string} tag @param {Record<string, string | number>} attributes @param {string} text
+ * @returns {SVGElement}
+ */
 function shape(tag, attributes, text = "") {
   const node = document.createElementNS("http://www.w3.org/2000/svg", tag);
   for (const [name, value] of Object.entries(attributes)) node.setAttribute(name, String(value));
@@ -23,13 +29,13 @@ function shape(tag, attributes, text = "") {
   return node;
 }
 
-/** @param {string} id @param {...(Node | string)} children */
+/** @param {string} id @param {...(Node | string)} children @returns {void} */
 const show = (id, ...children) => document.getElementById(id)?.replaceChildren(...children);
 
-/** @param {string} text */
+/** @param {string} text @returns {HTMLElement} */
 const note = (text) => Object.assign(element("p", text), { className: "muted" });
 
-/** @param {number | undefined} value */
+/** @param {number | undefined} value @returns {string} */
 const number = (value) => value?.toLocaleString("en", { maximumFractionDigits: 1 }) ?? "–";
 
 /** @param {string} text @returns {Series[]} */
@@ -49,6 +55,7 @@ function parseMetrics(text) {
  * @returns {Map<string, number>}
  */
 function sumBy(metrics, name, label) {
+  /** @type {Map<string, number>} */
   const sums = new Map();
   for (const { labels, value } of metrics.filter((series) => series.name === name)) {
     sums.set(labels[label], (sums.get(labels[label]) ?? 0) + value);
@@ -56,7 +63,10 @@ function sumBy(metrics, name, label) {
   return sums;
 }
 
-/** @param {string} id @param {string[]} headings @param {string[][]} rows @param {string} empty */
+/**
+ * @param {string} id @param {string[]} headings @param {string[][]} rows @param {string} empty
+ * @returns {void}
+ */
 function showTable(id, headings, rows, empty) {
   if (rows.length === 0) return show(id, note(empty));
   const lines = [headings, ...rows.slice(0, ROWS_MAX)].map((cells, index) =>
@@ -65,7 +75,10 @@ function showTable(id, headings, rows, empty) {
   show(id, element("table", ...lines), more);
 }
 
-/** @param {string} id @param {string} title @param {string} unit @param {number[][]} points */
+/**
+ * @param {string} id @param {string} title @param {string} unit @param {number[][]} points
+ * @returns {void}
+ */
 function showChart(id, title, unit, points) {
   if (points.length < 2) return show(id, note("Collecting samples."));
   const [start] = points[0];
@@ -90,7 +103,7 @@ function showChart(id, title, unit, points) {
   show(id, chart);
 }
 
-/** @param {Sample[]} history @param {boolean} applies */
+/** @param {Sample[]} history @param {boolean} applies @returns {void} */
 function showCharts(history, applies) {
   const [count, lag] = applies ? ["applied", "lag_ms"] : ["produced", "producer_lag_bytes"];
   const rates = history.slice(1).map((sample, index) => {
@@ -103,19 +116,19 @@ function showCharts(history, applies) {
   showChart("lag", "Lag", applies ? "ms" : "bytes of WAL", lags);
 }
 
-/** @param {Series[]} metrics */
+/** @param {Series[]} metrics @returns {void} */
 function showLanes(metrics) {
   const columns = ["lag_milliseconds", "transactions_total", "workers"]
     .map((name) => sumBy(metrics, `consumer_${name}`, "lane"));
   const rows = [...sumBy(metrics, "consumer_running", "lane")]
     .sort(([left], [right]) => Number(left) - Number(right))
     .map(([lane, running]) =>
-      [lane, running ? "running" : "standby", ...columns.map((sums) => number(sums.get(lane)))]);
+      [lane, running ? "running" : "not running", ...columns.map((sums) => number(sums.get(lane)))]);
   const headings = ["Lane", "State", "Lag (ms)", "Transactions", "Workers"];
   showTable("lanes", headings, rows, "No lane is assigned to this process.");
 }
 
-/** @param {Series[]} metrics */
+/** @param {Series[]} metrics @returns {void} */
 function showCopies(metrics) {
   const columns = ["rows", "bytes", "seconds_left"]
     .map((name) => sumBy(metrics, `consumer_copy_${name}`, "table"));
@@ -128,7 +141,7 @@ function showCopies(metrics) {
   showTable("copies", headings, rows, "This process is not copying a table.");
 }
 
-/** @param {Series[]} metrics */
+/** @param {Series[]} metrics @returns {void} */
 function showConflicts(metrics) {
   const rows = [...sumBy(metrics, "consumer_conflicts_total", "type")]
     .filter(([, count]) => count > 0)
@@ -136,22 +149,24 @@ function showConflicts(metrics) {
   showTable("conflicts", ["Type", "Count"], rows.sort(), "None since the process started.");
 }
 
-/** @param {LogEntry | null} entry */
+/** @param {LogEntry | null} entry @returns {void} */
 function showError(entry) {
   if (!entry) return show("error", note("None since the process started."));
   const heading = note(`${entry.level} at ${entry.time}`);
   show("error", heading, element("p", entry.message), note(entry.hint ?? ""));
 }
 
-/** @param {string} path */
+/** @param {string} path @returns {Promise<string>} */
 async function load(path) {
   const response = await fetch(path, { cache: "no-store", signal: AbortSignal.timeout(10000) });
   if (!response.ok) throw new Error(`HTTP ${response.status}`);
   return response.text();
 }
 
+/** @returns {Promise<void>} */
 async function refresh() {
   try {
+    /** @type {Page} */
     const page = JSON.parse(await load("page.json"));
     const metrics = parseMetrics(await load("metrics"));
     const applies = page.role !== "producer";
