@@ -24,7 +24,6 @@ use crate::error::{Failure, Trouble};
 use crate::log::client::Clients;
 use crate::log::fetch::Reader;
 use crate::log::table_cache::Tables;
-use crate::log::topic;
 use crate::metrics::{LaneMetrics, Metrics};
 
 const QUEUE_BYTES: usize = 2 << 20;
@@ -86,7 +85,15 @@ impl Tail {
             queue_bytes: QUEUE_BYTES,
         };
         let partitions = Reader::open(&clients, &topic, 0)?.partitions().await?;
-        topic::check_partitions(&topic, partitions, 1)?;
+        if partitions == 0 {
+            let stop = Stop::new(
+                StopKind::TopicMissing,
+                format!("topic \"{topic}\" does not exist"),
+            );
+            return Err(Failure::Definite(
+                stop.hint("Check \"kafka.topic\", or run walbraid setup."),
+            ));
+        }
         let Some(newest) = Partition::open(&clients, &topic, 0).await?.newest().await? else {
             return Ok(None);
         };
