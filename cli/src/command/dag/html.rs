@@ -19,12 +19,19 @@ const WIDTH: f64 = 1_600.0;
 const LEFT: f64 = 80.0;
 
 /// Height of a lane, and of the bar in it.
-const LANE: f64 = 40.0;
-const BAR: f64 = 24.0;
+const LANE: f64 = 52.0;
+const BAR: f64 = 32.0;
+
+/// Distances from the top of a bar. Edges attach below the number, so that it stays legible.
+const NUMBER_Y: f64 = 14.0;
+const EDGE_Y: f64 = 24.0;
 
 /// The smallest bar that can be seen, and the smallest that holds a number.
 const SEEN: f64 = 3.0;
 const NUMBERED: f64 = 22.0;
+
+/// The space between consecutive bars.
+const GAP: f64 = 1.5;
 
 /// Continues a path that ends pointing right.
 const ARROWHEAD: &str = "m-6 -4 l6 4 l-6 4";
@@ -40,7 +47,7 @@ body { margin: 24px; background: var(--ground); color: var(--text);
   font: 14px/1.5 system-ui, sans-serif; }
 h1 { font-size: 20px; } h2 { font-size: 16px; margin-top: 32px; }
 p, .quiet { color: var(--quiet); }
-.lanes { overflow-x: auto; border: 1px solid var(--line); border-radius: 6px; }
+.lanes { overflow-x: auto; border: 1px solid var(--line); border-radius: 6px; margin: 16px 0; }
 svg { display: block; width: 100%; min-width: 1100px; height: auto; }
 svg text { fill: var(--text); font: 12px system-ui, sans-serif; }
 svg .name { fill: var(--quiet); } svg .rule { stroke: var(--line); }
@@ -172,8 +179,8 @@ fn edges(recording: &Recording, lanes: &Lanes, page: &mut String) {
             let Some(from) = last(before) else {
                 continue;
             };
-            let (x1, y1) = (x(lanes, from.to_ms), y(from.worker) + BAR / 2.0);
-            let (x2, y2) = (x(lanes, to.from_ms), y(to.worker) + BAR / 2.0);
+            let (x1, y1) = (x(lanes, from.to_ms), y(from.worker) + EDGE_Y);
+            let (x2, y2) = (x(lanes, to.from_ms), y(to.worker) + EDGE_Y);
             let bend = ((x2 - x1).abs() / 2.0).max(16.0);
             let key = edge.key.as_deref().unwrap_or("order");
             let _ = writeln!(
@@ -193,7 +200,7 @@ fn edges(recording: &Recording, lanes: &Lanes, page: &mut String) {
 
 fn bar(bar: &Bar, unit: Option<&Unit>, lanes: &Lanes, page: &mut String) {
     let (from, top) = (x(lanes, bar.from_ms), y(bar.worker));
-    let to = x(lanes, bar.to_ms).max(from + SEEN);
+    let to = (x(lanes, bar.to_ms) - GAP).max(from + SEEN);
     let counted = x(lanes, bar.counted_ms).clamp(from, to);
     let number = bar.unit;
     let what = unit.map(text::transactions).unwrap_or_default();
@@ -226,7 +233,7 @@ fn bar(bar: &Bar, unit: Option<&Unit>, lanes: &Lanes, page: &mut String) {
             page,
             "<text class=\"number\" x=\"{:.1}\" y=\"{}\">{number}</text>",
             from + 4.0,
-            top + BAR / 2.0 + 4.0
+            top + NUMBER_Y
         );
     }
     page.push_str("</g>\n");
