@@ -21,6 +21,7 @@ pub(crate) struct Entry {
     time: String,
     level: &'static str,
     message: String,
+    detail: Option<String>,
     hint: Option<String>,
 }
 
@@ -56,6 +57,7 @@ impl Visit for Entry {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         match field.name() {
             "message" => self.message = format!("{value:?}"),
+            "detail" => self.detail = Some(format!("{value:?}")),
             "hint" => self.hint = Some(format!("{value:?}")),
             _ => {}
         }

@@ -5,8 +5,9 @@ const ROWS_MAX = 200;
 
 /** @typedef {{name: string, labels: Record<string, string>, value: number}} Series */
 /** @typedef {{time_s: number} & Record<string, number | null>} Sample */
-/** @typedef {{time: string, level: string, message: string, hint: string | null}} LogEntry */
 /**
+ * @typedef {{time: string, level: string, message: string, detail: string | null,
+ *   hint: string | null}} LogEntry
  * @typedef {{stream: string, role: string, version: string, history: Sample[],
  *   last_error: LogEntry | null}} Page
  */
@@ -34,6 +35,9 @@ const show = (id, ...children) => document.getElementById(id)?.replaceChildren(.
 
 /** @param {string} text @returns {HTMLElement} */
 const note = (text) => Object.assign(element("p", text), { className: "muted" });
+
+/** @param {string} text @returns {HTMLElement} */
+const warning = (text) => element("strong", text);
 
 /** @param {number | undefined} value @returns {string} */
 const number = (value) => value?.toLocaleString("en", { maximumFractionDigits: 1 }) ?? "–";
@@ -64,8 +68,8 @@ function sumBy(metrics, name, label) {
 }
 
 /**
- * @param {string} id @param {string[]} headings @param {string[][]} rows @param {string} empty
- * @returns {void}
+ * @param {string} id @param {string[]} headings @param {(Node | string)[][]} rows
+ * @param {string} empty @returns {void}
  */
 function showTable(id, headings, rows, empty) {
   if (rows.length === 0) return show(id, note(empty));
@@ -122,8 +126,10 @@ function showLanes(metrics) {
     .map((name) => sumBy(metrics, `consumer_${name}`, "lane"));
   const rows = [...sumBy(metrics, "consumer_running", "lane")]
     .sort(([left], [right]) => Number(left) - Number(right))
-    .map(([lane, running]) =>
-      [lane, running ? "running" : "not running", ...columns.map((sums) => number(sums.get(lane)))]);
+    .map(([lane, running]) => {
+      const state = running ? "running" : warning("stopped or on standby");
+      return [lane, state, ...columns.map((sums) => number(sums.get(lane)))];
+    });
   const headings = ["Lane", "State", "Lag (ms)", "Transactions", "Workers"];
   showTable("lanes", headings, rows, "No lane is assigned to this process.");
 }
@@ -132,11 +138,15 @@ function showLanes(metrics) {
 function showCopies(metrics) {
   const columns = ["rows", "bytes", "seconds_left"]
     .map((name) => sumBy(metrics, `consumer_copy_${name}`, "table"));
+  const failures = sumBy(metrics, "consumer_copy_failures", "table");
   const rows = metrics
     .filter(({ name, value }) => name === "consumer_copy_state" && value)
-    .map(({ labels: { table, state } }) =>
-      [table, state, ...columns.map((sums) => number(sums.get(table)))])
-    .sort((left, right) => left[1].localeCompare(right[1]) || left[0].localeCompare(right[0]));
+    .map(({ labels }) => labels)
+    .sort((a, b) => a.state.localeCompare(b.state) || a.table.localeCompare(b.table))
+    .map(({ table, state }) => {
+      const shown = failures.get(table) ? warning(`${state}, failing`) : state;
+      return [table, shown, ...columns.map((sums) => number(sums.get(table)))];
+    });
   const headings = ["Table", "State", "Rows", "Bytes", "Seconds left"];
   showTable("copies", headings, rows, "This process is not copying a table.");
 }
@@ -152,8 +162,9 @@ function showConflicts(metrics) {
 /** @param {LogEntry | null} entry @returns {void} */
 function showError(entry) {
   if (!entry) return show("error", note("None since the process started."));
-  const heading = note(`${entry.level} at ${entry.time}`);
-  show("error", heading, element("p", entry.message), note(entry.hint ?? ""));
+  const heading = warning(`${entry.level} at ${entry.time}`);
+  const notes = [entry.detail, entry.hint].map((text) => note(text ?? ""));
+  show("error", heading, element("p", entry.message), ...notes);
 }
 
 /** @param {string} path @returns {Promise<string>} */
