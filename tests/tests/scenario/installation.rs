@@ -40,6 +40,8 @@ async fn the_configuration_and_grants_of_init_are_enough_to_replicate() {
     let (first, second) = sql.split_at(sql.find("-- On the subscriber").unwrap());
     publisher.run(first).await;
     subscriber.run(second).await;
+    bed.both("CREATE TABLE later (id int PRIMARY KEY)").await;
+    publisher.run("INSERT INTO later VALUES (1)").await;
 
     run(
         &file,

@@ -3,6 +3,8 @@
 use walbraid_schemas::quote::identifier;
 use walbraid_wire::ConnectOptions;
 
+const FUTURE: &str = "-- For tables created later. If another role creates them, add FOR ROLE.\n";
+
 /// The statements for the publisher.
 pub(super) fn publisher(
     server: &ConnectOptions,
@@ -12,7 +14,8 @@ pub(super) fn publisher(
     let (role, schemas) = (identifier(server.user()), list(schemas));
     let publication = new_publication.map(|name| {
         format!(
-            "-- On PostgreSQL 14, list the tables with FOR TABLE.\n\
+            "-- UPDATE and DELETE fail on a published table without a primary key, unless it has\n\
+             -- REPLICA IDENTITY FULL. On PostgreSQL 14, list the tables with FOR TABLE.\n\
              CREATE PUBLICATION {} FOR TABLES IN SCHEMA {schemas};\n",
             identifier(name)
         )
@@ -22,7 +25,10 @@ pub(super) fn publisher(
          ALTER ROLE {role} REPLICATION;\n\
          GRANT USAGE ON SCHEMA {schemas} TO {role};\n\
          GRANT SELECT ON ALL TABLES IN SCHEMA {schemas} TO {role};\n\
-         GRANT SELECT ON ALL SEQUENCES IN SCHEMA {schemas} TO {role};\n{}",
+         GRANT SELECT ON ALL SEQUENCES IN SCHEMA {schemas} TO {role};\n\
+         {FUTURE}\
+         ALTER DEFAULT PRIVILEGES IN SCHEMA {schemas} GRANT SELECT ON TABLES TO {role};\n\
+         ALTER DEFAULT PRIVILEGES IN SCHEMA {schemas} GRANT SELECT ON SEQUENCES TO {role};\n{}",
         publication.unwrap_or_default()
     )
 }
@@ -56,7 +62,12 @@ pub(super) fn subscriber(server: &ConnectOptions, schemas: &[String]) -> String 
          GRANT USAGE, CREATE ON SCHEMA {schemas} TO {role};\n\
          GRANT SELECT, INSERT, UPDATE, DELETE, TRUNCATE ON ALL TABLES IN SCHEMA {schemas} \
          TO {role};\n\
-         GRANT SELECT, USAGE, UPDATE ON ALL SEQUENCES IN SCHEMA {schemas} TO {role};\n"
+         GRANT SELECT, USAGE, UPDATE ON ALL SEQUENCES IN SCHEMA {schemas} TO {role};\n\
+         {FUTURE}\
+         ALTER DEFAULT PRIVILEGES IN SCHEMA {schemas} \
+         GRANT SELECT, INSERT, UPDATE, DELETE, TRUNCATE ON TABLES TO {role};\n\
+         ALTER DEFAULT PRIVILEGES IN SCHEMA {schemas} \
+         GRANT SELECT, USAGE, UPDATE ON SEQUENCES TO {role};\n"
     )
 }
 
