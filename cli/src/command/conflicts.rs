@@ -52,6 +52,12 @@ pub(crate) async fn run(config: &Config, options: &args::Conflicts) -> Result<()
             types.join(", ")
         ));
     }
+    if !options.json && !config.consumer_options.conflicts.reads_origins() {
+        line(
+            "To also detect changes to rows that were written or deleted on the subscriber, set \
+             conflicts.track_deletes = true.",
+        );
+    }
     Ok(())
 }
 

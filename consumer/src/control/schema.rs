@@ -34,6 +34,7 @@ pub const STEPS: [&str; VERSION as usize] = [
         include_str!("schema/version_4/fan_out.sql"),
         include_str!("schema/version_4/conflicts.sql"),
         include_str!("schema/version_4/tombstones.sql"),
+        include_str!("schema/version_4/row_versions.sql"),
         include_str!("schema/version_4/resolution.sql"),
         include_str!("schema/version_4/finish.sql"),
     ),

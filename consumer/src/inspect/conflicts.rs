@@ -26,7 +26,8 @@ WITH RECURSIVE tree (root, member) AS (
 const IDENTITIES: &str = "
 SELECT c.oid::regclass::text, c.relreplident = 'f', c.reltoastrelid <> 0,
        count(*) FILTER (WHERE i.indimmediate AND (i.indisprimary OR i.indisreplident)),
-       count(*) FILTER (WHERE i.indisunique OR i.indisexclusion)
+       count(*) FILTER (WHERE i.indisunique OR i.indisexclusion),
+       bool_or(NOT i.indimmediate) IS TRUE
 FROM pg_class c LEFT JOIN pg_index i ON i.indrelid = c.oid
 WHERE c.relkind = 'r' AND c.oid IN (SELECT member FROM tree)
 GROUP BY 1, 2, 3 ORDER BY 1";
@@ -197,7 +198,7 @@ async fn identities(
     tables: &[&Published],
     findings: &mut Vec<Finding>,
 ) -> Result<(), Failure> {
-    const SUBJECT: &str = "conflicts: replica identity";
+    const SUBJECT: &str = "publisher: replica identity for last_update_wins";
     const UNIQUE: &str = "conflicts: unique indexes";
     for row in query(publisher, IDENTITIES, tables).await? {
         let table: &str = row.try_get(0)?;
@@ -221,7 +222,13 @@ async fn identities(
         }
         if unique > 1 {
             let message = format!("table {table} has a unique index besides its key");
-            let hint = "If two nodes give the same value to different rows, the stream stops.";
+            let hint = match row.try_get(5)? {
+                true => {
+                    "DEFERRABLE constraints do not check replicated rows, so two nodes can \
+                         give the same value to different rows."
+                }
+                false => "If two nodes give the same value to different rows, the stream stops.",
+            };
             let finding = Finding::warning(UNIQUE, message, hint);
             findings.push(finding.grouped(UNIQUE, "tables have several unique indexes", table));
         }

@@ -119,7 +119,7 @@ async fn seeded_rows_are_resolved_by_type_and_table() {
     let bed = Bed::new().await;
     bed.both(
         "CREATE TABLE history (rank int PRIMARY KEY, version text UNIQUE, side text);
-         CREATE TABLE kept (id int PRIMARY KEY, side text);
+         CREATE TABLE kept (id int, side text, g int GENERATED ALWAYS AS (-id) STORED UNIQUE);
          CREATE TABLE \"it's 100%\" (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
              \"e'mail\" varchar(9), live boolean, b bytea, c char(3), j json, a int[],
              twice int GENERATED ALWAYS AS (2 * id) STORED);
@@ -175,7 +175,7 @@ async fn seeded_rows_are_resolved_by_type_and_table() {
         "it's 100% multiple_unique_conflicts applied",
     ];
     assert_eq!(brief(&recorded(&pipeline).await), expected);
-    assert_eq!(rows(&subscriber, "kept").await, "(1,here)");
+    assert_eq!(rows(&subscriber, "kept").await, "(1,here,-1)");
     subscriber.run("UPDATE kept SET side = 'there'").await;
     bed.assert_equal().await;
     until("the conflicts are counted", PATIENCE, async || {

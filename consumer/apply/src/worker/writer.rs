@@ -174,6 +174,7 @@ impl Writer {
         if let Some(failure) = self.encoder.folding.failure.take() {
             return Err(failure);
         }
+        self.encoder.write_insert_check(out);
         self.release_extension(out.sink);
         self.stage = match (&self.ending, self.commit) {
             (None, _) => Stage::Open,

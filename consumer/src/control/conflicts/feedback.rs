@@ -9,6 +9,8 @@
 //! 2. *A transaction takes its commit time before it writes its commit record,* so an older change
 //!    could follow the report. A report waits for the transactions, prepared ones included, that
 //!    were writing when its positions were read.
+//! 3. *Any role can write a logical message.* A request carries a secret token, which only readers
+//!    of the stream learn, and a report counts only if it repeats the token.
 
 use serde::{Deserialize, Serialize};
 use tokio_postgres::Client;
@@ -43,8 +45,13 @@ WHERE locktype = 'transactionid' AND mode = 'ExclusiveLock' AND virtualtransacti
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Message {
-    Request,
-    Report(Vec<Applied>),
+    Request {
+        token: String,
+    },
+    Report {
+        token: String,
+        streams: Vec<Applied>,
+    },
 }
 
 /// How far the sender has applied one stream.
@@ -60,7 +67,7 @@ impl Message {
     pub(super) fn parse(content: &[u8]) -> Option<Self> {
         let content = Some(content).filter(|content| content.len() <= MESSAGE_BYTES_MAX)?;
         let mut message = serde_json::from_slice(content).ok()?;
-        if let Self::Report(streams) = &mut message {
+        if let Self::Report { streams, .. } = &mut message {
             for applied in streams {
                 applied.lsn = applied.lsn.parse::<Lsn>().ok()?.to_string();
             }
@@ -79,7 +86,8 @@ impl Message {
 /// Stores the reports that arrive in one stream, and answers its requests.
 #[derive(Default)]
 pub(super) struct Exchange {
-    is_requested: bool,
+    /// The token of the newest unanswered request.
+    request: Option<String>,
     /// A report, and the transactions that must end before it is sent.
     held: Option<(Message, Vec<String>)>,
 }
@@ -94,19 +102,23 @@ impl Exchange {
         if inbox.has_feedback() {
             for message in inbox.take_feedback(status::reached(client, stream).await?) {
                 match message {
-                    Message::Request => self.is_requested = true,
-                    Message::Report(streams) => store(client, stream, &streams).await?,
+                    Message::Request { token } => self.request = Some(token),
+                    Message::Report { token, streams } => {
+                        store(client, stream, &token, &streams).await?;
+                    }
                 }
             }
         }
-        if self.held.is_none() && std::mem::take(&mut self.is_requested) {
+        if self.held.is_none()
+            && let Some(token) = self.request.take()
+        {
             let mut streams = Vec::new();
             for row in client.query(POSITIONS, &[]).await? {
                 let (node, slot, lsn) = (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
                 streams.push(Applied { node, slot, lsn });
             }
             if !streams.is_empty() {
-                self.held = Some((Message::Report(streams), writers(client).await?));
+                self.held = Some((Message::Report { token, streams }, writers(client).await?));
             }
         }
         if let Some((report, awaited)) = &self.held
@@ -127,9 +139,17 @@ async fn writers(client: &Client) -> Result<Vec<String>, Failure> {
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
-async fn store(client: &Client, stream: &str, streams: &[Applied]) -> Result<(), Failure> {
-    let update = "UPDATE walbraid.tracking_writer SET feedback = $2::text::jsonb WHERE stream = $1";
+async fn store(
+    client: &Client,
+    stream: &str,
+    token: &str,
+    streams: &[Applied],
+) -> Result<(), Failure> {
+    // In a mesh, the request may have come from the pruner of another incoming stream.
+    let update = "
+        UPDATE walbraid.tracking_writer SET feedback = $2::text::jsonb
+        WHERE stream = $1 AND $3::text IN (SELECT token::text FROM walbraid.tracking_writer)";
     let report = serde_json::json!(streams).to_string();
-    client.execute(update, &[&stream, &report]).await?;
+    client.execute(update, &[&stream, &report, &token]).await?;
     Ok(())
 }

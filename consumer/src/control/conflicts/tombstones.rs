@@ -184,7 +184,7 @@ impl Pruner {
         // Above 100,000 the count is the planner's estimate.
         let state = "
             SELECT CASE WHEN n < 100000 THEN n ELSE greatest(n, c.reltuples::bigint) END,
-                   t.expired_through IS NOT NULL
+                   t.expired_through IS NOT NULL, t.token::text
             FROM (SELECT count(*) AS n
                   FROM (SELECT FROM walbraid.tombstones_writer LIMIT 100000) s) s,
                  walbraid.tracking_writer t, pg_class c
@@ -199,7 +199,8 @@ impl Pruner {
             let is_due = self.idle_rounds.is_power_of_two()
                 || self.idle_rounds.is_multiple_of(REQUEST_ROUNDS_MAX);
             if is_due && (count > 0 || has_expired) {
-                Message::Request.send(&sql).await?;
+                let token = row.try_get(2)?;
+                Message::Request { token }.send(&sql).await?;
             }
             if has_expired && !self.has_expired {
                 tracing::warn!(

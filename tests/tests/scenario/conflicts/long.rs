@@ -306,6 +306,50 @@ async fn what_cannot_converge_fails_check_and_stops_the_stream() {
         ))
         .await;
     pipeline.terminate().await;
+
+    publisher.run("UPDATE t SET v = 10 WHERE id = 2").await;
+    subscriber.run("ALTER TABLE t ALTER v TYPE bigint").await;
+    pipeline.start_producer();
+    pipeline.start_consumer();
+    let message = pipeline.consumer().stops(40).await;
+    assert!(message.contains("ALTER TABLE rewrote"), "{message}");
+}
+
+/// The local INSERT has committed, but stays invisible while it waits for a synchronous standby.
+#[tokio::test]
+async fn a_delete_waits_for_an_older_invisible_insert() {
+    let bed = Bed::on(Stack::own(14, 14).await).await;
+    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    publisher.run("INSERT INTO t VALUES (1)").await;
+    let mut config = bed.config();
+    config.text("conflicts", "policy", "last_update_wins");
+    let pipeline = bed.pipeline_with(&config).await;
+    pipeline.catch_up().await;
+    let set = async |setting: &str| {
+        subscriber.run(&format!("ALTER SYSTEM SET {setting}")).await;
+        subscriber.run("SELECT pg_reload_conf()").await;
+        // The checkpointer is the process that enables synchronous replication.
+        subscriber.run("CHECKPOINT").await;
+    };
+    set("synchronous_commit = local").await;
+    set("synchronous_standby_names = absent").await;
+    let waits_in = async |event: &str| {
+        let query =
+            format!("SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = '{event}'");
+        until_holds(&subscriber, &query).await;
+    };
+    let writer = bed.subscriber().await;
+    let insert = writer.run("SET synchronous_commit = on; INSERT INTO t VALUES (1)");
+    let delete = async {
+        waits_in("SyncRep").await;
+        publisher.run("DELETE FROM t").await;
+        waits_in("PgSleep").await;
+        set("synchronous_standby_names = ''").await;
+    };
+    tokio::join!(insert, delete);
+    pipeline.catch_up().await;
+    assert_eq!(rows(&subscriber, "t").await, "");
 }
 
 #[tokio::test]

@@ -81,6 +81,16 @@ mod long {
         let mut mesh = mesh(2, ONE_ROW).await;
         let (a, b) = (mesh.node(A).await, mesh.node(B).await);
         a.run("DELETE FROM t").await;
+        // A report without the token of A's request must be ignored.
+        let report = serde_json::json!({"report": {"token": "guess", "streams": [{
+            "node": a.value("SELECT walbraid.node_of(NULL)").await,
+            "slot": mesh.beds[0].name,
+            "lsn": "FFFF/0",
+        }]}});
+        b.run(&format!(
+            "SELECT pg_logical_emit_message(true, 'walbraid.feedback', '{report}')"
+        ))
+        .await;
         mesh.start(B, A).catch_up().await;
         assert_kept(&a).await;
         b.run("UPDATE t SET v = 2").await;
@@ -107,19 +117,24 @@ mod long {
         })
         .await;
         mesh.stream(B, A).terminate().await;
-        mesh.node(B).await.run("UPDATE t SET v = 2").await;
-        mesh.node(A).await.run("DELETE FROM t").await;
+        let (a, b) = (mesh.node(A).await, mesh.node(B).await);
+        b.run("UPDATE t SET v = 2").await;
+        b.run("INSERT INTO t VALUES (2, 2)").await;
+        b.run("INSERT INTO t VALUES (3, 3)").await;
+        a.run("INSERT INTO t VALUES (3, 0); DELETE FROM t").await;
         mesh.start(B, A)
             .consumer()
             .expect_in_log("conflicts.max_retention removed");
         mesh.until_pruned(A).await;
         mesh.stream(B, A).start_producer();
-        skip_error(mesh.stream(B, A), 40, "the row may have been deleted").await;
-        mesh.stream(B, A)
-            .consumer()
-            .expect_in_log("conflicts.max_retention removed");
+        for error in ["the row may have been deleted", "inserting into public.t"] {
+            skip_error(mesh.stream(B, A), 40, error).await;
+            mesh.stream(B, A)
+                .consumer()
+                .expect_in_log("conflicts.max_retention removed");
+        }
         mesh.drain().await;
-        assert_eq!(mesh.agreed("t").await, "");
+        assert_eq!(mesh.agreed("t").await, "(2,2)");
         mesh.finish().await;
     }
 
@@ -157,12 +172,19 @@ mod long {
             ALTER TABLE doc REPLICA IDENTITY FULL, ALTER body SET STORAGE EXTERNAL;
             INSERT INTO doc VALUES (1, 1, repeat('a', 9000)), (2, 1, repeat('b', 9000));
             CREATE TABLE log (v int);
+            CREATE EXTENSION citext; CREATE DOMAIN amount numeric;
+            CREATE TABLE spelled (c citext, n amount, i interval, PRIMARY KEY (c, n, i));
+            ALTER TABLE spelled REPLICA IDENTITY FULL;
             CREATE TABLE queue (id int PRIMARY KEY); INSERT INTO queue VALUES (1);
             CREATE TABLE day (c char(4), at timestamptz, v int, PRIMARY KEY (at, c));
             INSERT INTO day VALUES ('é', '2001-02-03 04:05+00', 1)";
         let mut mesh = mesh(2, schema).await;
         let (a, b) = (mesh.node(A).await, mesh.node(B).await);
         mesh.stream(A, B).run(&["check"]).await.expect(0);
+        a.run("INSERT INTO spelled VALUES ('A', 1.0, '1 day')")
+            .await;
+        b.run("INSERT INTO spelled VALUES ('a', 1.00, '24 hours'); DELETE FROM spelled")
+            .await;
         a.run("UPDATE doc SET body = repeat('z', 9000); DELETE FROM doc WHERE id = 2")
             .await;
         b.run("UPDATE doc SET v = 2; UPDATE day SET v = 2; INSERT INTO log VALUES (1)")
@@ -176,6 +198,7 @@ mod long {
         let docs = "(SELECT v, left(body, 1), length(body) FROM doc)";
         assert_eq!(mesh.agreed(docs).await, "(2,a,9000) (2,b,9000)");
         assert_eq!(mesh.agreed("day").await, "");
+        assert_eq!(mesh.agreed("spelled").await, "");
         // An echo would duplicate rows in this table, which has no key.
         mesh.drain().await;
         assert_eq!(mesh.agreed("log").await, "(2)");

@@ -10,7 +10,7 @@
 use serde_json::{Map, Value, json};
 
 use super::{Expect, Mask, Statement, Text, assign, move_sql};
-use crate::resolution::{ConflictType, Handling, Uniqueness, VALUE_CHARS_MAX};
+use crate::resolution::{ConflictType, Handling, Resolution, Uniqueness, VALUE_CHARS_MAX};
 use crate::sql::condition::{condition, conjunction, equal, followed};
 use crate::sql::generated::Generated;
 use crate::sql::locator;
@@ -25,6 +25,9 @@ const SOURCE_TYPES: [u32; 3] = [20, 3220, 1184];
 
 /// int8, int2, int4, text, varchar and uuid, whose text depends on no setting.
 const PLAIN_TYPES: [u32; 6] = [20, 21, 23, 25, 1043, 2950];
+
+/// int8, int2, int4 and uuid, whose equal values have the same text.
+const EXACT_TYPES: [u32; 4] = [20, 21, 23, 2950];
 
 const BPCHAR: u32 = 1042;
 
@@ -77,8 +80,8 @@ struct Guarded<'a> {
     inner: Operands,
     /// The elements of that array.
     texts: Vec<String>,
-    /// Each column's position in the array, for the new row and for the key.
-    positions: [Map<String, Value>; 2],
+    /// The names of those elements, quoted for an array literal: the new row's, then the key's.
+    names: [Vec<String>; 2],
 }
 
 /// The guarded statement for changes of this shape.
@@ -91,7 +94,7 @@ pub(crate) fn guarded(map: &ColumnMap, handling: &Handling, shape: &GuardedShape
         outer: Operands::default(),
         inner: Operands::default(),
         texts: Vec::new(),
-        positions: Default::default(),
+        names: Default::default(),
     };
     for place in 0..map.columns().len() {
         let (outer, inner) = match shape.verb == Verb::Delete || shape.absent.contains(place) {
@@ -137,6 +140,21 @@ pub(crate) fn store_skipped() -> Statement {
     Statement::new(Text::of_types(sql.to_owned(), vec![0; 3]), Expect::Anything)
 }
 
+/// Ends a transaction whose INSERTs were plain. It requests a rerun if one of their tables has, or
+/// may have had, a later delete, or if another stream could be deleting concurrently. Its
+/// parameters are the stream, the tables' OIDs, the allowed clock skew, and the source.
+pub(crate) fn check_inserts() -> Statement {
+    let sql = "SELECT WHERE CASE \
+        WHEN EXISTS (SELECT FROM walbraid.delete_times \
+            WHERE relation = ANY ($2) AND time_bound >= $6 AND origin IS DISTINCT FROM $1) \
+        OR EXISTS (SELECT FROM walbraid.expiry_times \
+            WHERE stream <> $1 OR expired_through >= $6) THEN walbraid.request_rerun() \
+        WHEN $6 >= clock_timestamp() THEN walbraid.await_clock($6, $3) END";
+    let mut text = Text::of_types(sql.to_owned(), vec![0; 3]);
+    add_source(&mut text);
+    Statement::new(text, Expect::Anything)
+}
+
 fn add_source(text: &mut Text) {
     text.parameter_types.extend(SOURCE_TYPES);
     text.binary.extend([true; 3]);
@@ -173,7 +191,8 @@ impl Guarded<'_> {
             _ => format!("{outer}::text COLLATE \"default\""),
         });
         let position = self.texts.len();
-        self.positions[usize::from(is_key)].insert(column.name.clone(), position.into());
+        let name = column.name.replace('\\', "\\\\").replace('"', "\\\"");
+        self.names[usize::from(is_key)].push(format!("\"{name}\""));
         (outer, format!("($1[{position}]::{})", cast_type(column)))
     }
 
@@ -311,7 +330,7 @@ impl Guarded<'_> {
         let lookup = self.map.lookup().columns();
         let value = |place: &usize| {
             let at = lookup.iter().position(|one| one.column == *place)?;
-            Some(relation.columns[*place].held(&key[at]))
+            Some(self.canonical(&relation.columns[*place], &key[at]))
         };
         let row = places
             .iter()
@@ -323,6 +342,24 @@ impl Guarded<'_> {
             true => format!("sha256(convert_to(ROW({row})::text, getdatabaseencoding()))"),
             false => format!("walbraid.key_hash(ROW({row}))"),
         })
+    }
+
+    /// A key value in the form that all values equal to it share.
+    fn canonical(&self, column: &Column, value: &str) -> String {
+        let value = column.held(value);
+        if EXACT_TYPES.contains(&column.type_oid) {
+            return value;
+        }
+        // CASE yields the base type of a domain. The unused branch supplies the column's collation.
+        let collation = match &column.collation {
+            Some(collation) => format!("COLLATE {collation}"),
+            None => format!(
+                "WHEN false THEN (NULL::{}).{}",
+                self.map.relation().sql(),
+                quote::identifier(&column.name)
+            ),
+        };
+        format!("walbraid.canonical(CASE WHEN true THEN {value} {collation} END)")
     }
 
     /// The published columns that have a value, and are or are not writable.
@@ -370,8 +407,8 @@ impl Guarded<'_> {
             "schema": relation.schema,
             "table": relation.name,
             "operation": operation,
-            "row": self.positions[0],
-            "key": self.positions[1],
+            "row": format!("{{{}}}", self.names[0].join(",")),
+            "key": format!("{{{}}}", self.names[1].join(",")),
             "resolutions": ConflictType::ALL.iter().map(resolution).collect::<Map<_, _>>(),
             "converges": rules.is_convergent(),
             "reads_origins": rules.reads_origins(),
@@ -393,6 +430,8 @@ impl Guarded<'_> {
         }
         if self.shape.verb != Verb::Insert {
             self.add_lookup(&mut plan);
+        } else if self.resolves_by_key() {
+            plan["occupant"] = self.find(&condition(self.map, &self.inner.key)).into();
         }
         if self.shape.verb != Verb::Delete {
             self.add_writes(&mut plan);
@@ -437,9 +476,23 @@ impl Guarded<'_> {
             true => followed(self.map, key, &self.new_key(&self.inner)),
             false => condition(self.map, key),
         };
-        let (version, target) = (self.version(), relation.target_sql());
-        plan["find"] =
-            format!("SELECT {version} FROM {target} AS t WHERE {found} FOR NO KEY UPDATE").into();
+        plan["find"] = self.find(&found).into();
+    }
+
+    /// Locks the row that meets the condition, and yields its version.
+    fn find(&self, condition: &str) -> String {
+        let (version, target) = (self.version(), self.map.relation().target_sql());
+        format!("SELECT {version} FROM {target} AS t WHERE {condition} FOR NO KEY UPDATE")
+    }
+
+    /// Whether an INSERT can collide only with the row that has its key, and that is no error.
+    fn resolves_by_key(&self) -> bool {
+        let hindrances = &self.map.relation().hindrances;
+        let chosen = self.handling.rules.chosen(ConflictType::InsertExists);
+        matches!(self.map.lookup(), Lookup::Unique(_))
+            && !hindrances.several_unique
+            && !hindrances.trigger
+            && chosen.is_some_and(|resolution| resolution != Resolution::Error)
     }
 
     fn add_writes(&self, plan: &mut Value) {

@@ -15,7 +15,7 @@ use crate::mapping::{Mapped, Target};
 use crate::resolution::{FEEDBACK_PREFIX, Uniqueness};
 use crate::sql::statement::Statement;
 use crate::sql::statement::guarded::{
-    GuardedShape, Verb, guarded, guarded_truncate, store_skipped,
+    GuardedShape, Verb, check_inserts, guarded, guarded_truncate, store_skipped,
 };
 use crate::table::lookup::Lookup;
 use crate::transaction::unit::Unit;
@@ -29,6 +29,10 @@ const STATEMENTS_MAX: usize = 1_000;
 /// After a rerun, so many units expect further conflicts of INSERTs.
 const CAUTIOUS_UNITS: u32 = 1_000;
 
+/// After a rerun, so many units check each INSERT instead of all at their end.
+const ROW_CHECK_UNITS: u32 = 10_000;
+
+static CHECK_INSERTS: LazyLock<Statement> = LazyLock::new(check_inserts);
 static STORE_SKIPPED: LazyLock<Statement> = LazyLock::new(store_skipped);
 
 /// An encoder's state for guarded statements.
@@ -42,6 +46,12 @@ pub(in crate::worker) struct Guards {
     examines: bool,
     /// Units until INSERTs are optimistic again.
     cautious_units: u32,
+    /// Units until the check of INSERTs is deferred again.
+    row_check_units: u32,
+    /// The unit's INSERTs are plain, and one statement checks them at its end.
+    defers_check: bool,
+    /// The tables that have received such INSERTs.
+    unchecked: Vec<Arc<Mapped>>,
 }
 
 impl Guards {
@@ -54,6 +64,13 @@ impl Guards {
             .sources
             .first()
             .is_some_and(|(_, lsn, _)| *lsn <= self.examine_until);
+        self.row_check_units = match self.examines {
+            true => ROW_CHECK_UNITS,
+            false => self.row_check_units.saturating_sub(1),
+        };
+        // An open unit is too large to risk a rerun at its end.
+        self.defers_check = self.row_check_units == 0 && self.sources.len() == 1 && !unit.is_open();
+        self.unchecked.clear();
         self.cautious_units = match self.examines {
             true => CAUTIOUS_UNITS,
             false => self.cautious_units.saturating_sub(1),
@@ -117,6 +134,13 @@ impl Encoder {
         if !is_guarded && !self.guards.examines {
             return Ok(false);
         }
+        if verb == Verb::Insert && self.guards.defers_check {
+            let unchecked = &mut self.guards.unchecked;
+            if !unchecked.iter().any(|other| other.id() == mapped.id()) {
+                unchecked.push(Arc::clone(mapped));
+            }
+            return Ok(false);
+        }
         let old = old.map(|old| &old.row);
         let changes_key = old.zip(new).is_some_and(|(old, new)| {
             differs(mapped, old, new, |column| column.compared).unwrap_or(true)
@@ -155,6 +179,30 @@ impl Encoder {
         };
         self.execute(&statement, operation, mapped, place, out);
         Ok(true)
+    }
+
+    /// Writes the deferred check of the unit's INSERTs, all of which must have been written.
+    pub(in crate::worker) fn write_insert_check(&mut self, out: &mut Output<'_, impl Sink>) {
+        let unchecked = &self.guards.unchecked;
+        let Some(handling) = unchecked.first().and_then(|mapped| mapped.handling()) else {
+            return;
+        };
+        let oids = Vec::from_iter(unchecked.iter().map(|one| one.relation().oid.to_string()));
+        let place = Place {
+            transaction: 0,
+            change: 0,
+        };
+        let (xid, commit_lsn, commit_time_us) = self.guards.source(place);
+        self.builder.forget_parameters();
+        self.builder.bind_text(&handling.stream);
+        self.builder.bind_text(&format!("{{{}}}", oids.join(",")));
+        self.builder.bind_text(&handling.clock_skew_ms.to_string());
+        self.builder.bind_source(xid, commit_lsn, commit_time_us);
+        let prepared = self.cache.prepare(&CHECK_INSERTS, out);
+        out.expecting(Step::Control)
+            .change(prepared, self.builder.parameters(), place);
+        self.builder.forget_parameters();
+        self.guards.unchecked.clear();
     }
 
     fn write_truncate(

@@ -5,125 +5,6 @@
 -- crate). In those statements $1 is the change's values, and $2 and $3 are a row's tableoid and
 -- ctid. Every function runs with its caller's privileges.
 
--- A local row, or the delete of one. The origin is NULL for a local write.
-CREATE TYPE walbraid.row_version AS (
-    partition oid, place tid, writer xid, content jsonb, has_new_key boolean,
-    origin text, commit_time timestamptz
-);
-
-CREATE VIEW walbraid.stream_origins AS
-    SELECT o.roident, s.stream, o.roname
-    FROM pg_replication_origin o LEFT JOIN walbraid.streams s ON starts_with(o.roname, concat_ws(
-        '_', 'walbraid', (SELECT oid FROM pg_database WHERE datname = current_database()),
-        s.stream, s.incarnation));
-GRANT SELECT ON walbraid.stream_origins TO PUBLIC;
-
--- Adds the origin and commit time of the row's writer, if the server knows them. The origins of
--- `applying` are cached in a setting, which the optimistic statements read.
-CREATE FUNCTION walbraid.with_commit(version walbraid.row_version, applying text)
-RETURNS walbraid.row_version LANGUAGE plpgsql AS $$
-DECLARE
-    committed record;
-    known oid[] := coalesce(nullif(current_setting('walbraid.origins', true), ''), '{}');
-BEGIN
-    IF current_setting('track_commit_timestamp') = 'off' THEN
-        RETURN version;
-    END IF;
-    committed := pg_xact_commit_timestamp_origin(version.writer);
-    version.commit_time := committed.timestamp;
-    IF committed.roident = ANY (known) THEN
-        version.origin := applying;
-    ELSIF committed.roident <> 0 THEN
-        SELECT coalesce(min(coalesce(stream, roname)), 'dropped origin ' || committed.roident)
-        INTO version.origin FROM walbraid.stream_origins WHERE roident = committed.roident;
-        IF version.origin = applying THEN
-            PERFORM set_config('walbraid.origins', (known || committed.roident)::text, false);
-        END IF;
-    ELSE
-        SELECT stream INTO version.origin FROM walbraid.streams
-        WHERE stream = applying AND copied_at >= version.commit_time;
-    END IF;
-    RETURN version;
-END
-$$;
-
--- Changes of one stream never compete. A row without a commit time is very old, or was written by
--- the current transaction.
-CREATE FUNCTION walbraid.remote_wins(
-    stream text, remote_time timestamptz, version walbraid.row_version
-) RETURNS boolean LANGUAGE plpgsql AS $$
-BEGIN
-    IF version.commit_time IS NULL OR version.origin = stream THEN
-        RETURN true;
-    ELSIF version.commit_time <> remote_time THEN
-        RETURN remote_time > version.commit_time;
-    END IF;
-    RETURN walbraid.node_of(stream) COLLATE "C" >= walbraid.node_of(version.origin);
-END
-$$;
-
--- The newest delete of a key, or TRUNCATE of its table. All fields are NULL if there is none.
-CREATE FUNCTION walbraid.last_delete(tracked oid, hash bytea) RETURNS walbraid.row_version
-LANGUAGE plpgsql AS $$
-DECLARE
-    newest walbraid.row_version;
-    one record;
-BEGIN
-    FOR one IN
-        SELECT origin, xid,
-            coalesce(commit_time, pg_xact_commit_timestamp(writer), created_at) AS commit_time
-        FROM walbraid.tombstones_writer WHERE relation = tracked AND key_hash IN (hash, '')
-    LOOP
-        CONTINUE WHEN one.commit_time < newest.commit_time;
-        IF walbraid.remote_wins(one.origin, one.commit_time, newest) THEN
-            newest := (NULL, NULL, one.xid::text::xid, NULL, NULL, one.origin, one.commit_time);
-        END IF;
-    END LOOP;
-    RETURN newest;
-END
-$$;
-
--- A missing row cannot be locked, so one stream's INSERT and another's DELETE of it would not see
--- each other. The first takes this advisory lock shared, the second exclusively. Keys share 128
--- locks, so that a large transaction cannot fill the lock table.
-CREATE FUNCTION walbraid.key_lock(hash bytea) RETURNS bigint LANGUAGE sql IMMUTABLE AS $$
-    SELECT x'77616c626b657900'::bigint + get_byte(hash, 0) % 128
-$$;
-
--- Called after a key was written; fails with `code` if the key has a later delete. Another
--- transaction may have deleted it in the meantime, and only a new snapshot shows its tombstone.
-CREATE FUNCTION walbraid.recheck_deletes(
-    stream text, tracked oid, hash bytea, remote_time timestamptz, code text DEFAULT '40001'
-) RETURNS void LANGUAGE plpgsql AS $$
-BEGIN
-    PERFORM pg_advisory_xact_lock_shared(walbraid.key_lock(hash));
-    PERFORM FROM walbraid.tombstones_writer WHERE relation = tracked AND key_hash IN (hash, '');
-    IF FOUND THEN
-        IF NOT walbraid.remote_wins(stream, remote_time, walbraid.last_delete(tracked, hash)) THEN
-            RAISE USING ERRCODE = code, MESSAGE = 'the row was deleted concurrently';
-        END IF;
-    END IF;
-END
-$$;
-
--- Waits until the local clock has passed a remote commit. Otherwise a later local write of the same
--- row could get an earlier time, and lose on the other nodes.
-CREATE FUNCTION walbraid.await_clock(remote_time timestamptz, limit_ms bigint) RETURNS boolean
-LANGUAGE plpgsql AS $$
-DECLARE
-    ahead interval := remote_time - clock_timestamp();
-BEGIN
-    IF ahead > limit_ms * interval '1 ms' THEN
-        RAISE SQLSTATE 'WB010' USING
-            MESSAGE = format('clock skew: the commit time is %s in the future', ahead),
-            HINT = 'Synchronize the clocks of both servers, or raise conflicts.max_clock_skew.';
-    ELSIF ahead >= '0' THEN
-        PERFORM pg_sleep_for(ahead + '1 ms');
-    END IF;
-    RETURN true;
-END
-$$;
-
 -- Records a conflict and returns whether to apply the remote change. `obstacle` is a reason why it
 -- cannot be applied. An INFO message reports each conflict to the worker. Before an error, which
 -- would roll the record back, that message carries the record.
@@ -149,6 +30,12 @@ BEGIN
         OR entry.resolution = 'last_update_wins' AND NOT wins
     THEN
         entry.outcome := 'skipped';
+        IF entry.resolution = 'last_update_wins' AND (plan -> 'tracks_deletes')::boolean
+            AND walbraid.is_rewritten((plan ->> 'relation')::oid, version)
+        THEN
+            entry.outcome := 'stopped';
+            entry.note := 'ALTER TABLE rewrote the local row, so its commit time is unknown';
+        END IF;
     ELSIF obstacle IS NULL THEN
         entry.outcome := 'applied';
     ELSE
@@ -214,10 +101,19 @@ DECLARE
     unique_index record;
     version walbraid.row_version;
     versions walbraid.row_version[] := '{}';
+    candidate text;
 BEGIN
+    -- Adds the values of generated columns.
+    SELECT format('SELECT %s FROM (%s) sent', string_agg(concat(
+        '(' || pg_get_expr(adbin, adrelid) || ')::' || format_type(atttypid, atttypmod) || ' AS ',
+        quote_ident(attname)), ', '), plan ->> 'candidate')
+    INTO candidate
+    FROM pg_attribute
+    LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum) AND attgenerated <> ''
+    WHERE attrelid = (plan ->> 'relation')::oid AND attnum > 0 AND NOT attisdropped;
     FOR unique_index IN SELECT * FROM walbraid.collision_conditions((plan ->> 'relation')::oid) LOOP
         EXECUTE format('WITH candidate AS (%s) SELECT %s FROM %s AS t WHERE %s FOR UPDATE OF t',
-            plan ->> 'candidate', plan ->> 'version', unique_index.covered, unique_index.condition)
+            candidate, plan ->> 'version', unique_index.covered, unique_index.condition)
             INTO version USING change, target.partition, target.place;
         CONTINUE WHEN version.place IS NULL
             OR (version.partition, version.place) = (target.partition, target.place);
@@ -259,6 +155,18 @@ DECLARE
 BEGIN
     IF target.place IS NOT NULL AND NOT (plan -> 'may_collide')::boolean THEN
         RETURN walbraid.run_on(plan ->> 'update', change, target);
+    END IF;
+    -- If the key is the only unique index, a lookup is far cheaper than a failed INSERT.
+    IF plan ? 'occupant' THEN
+        EXECUTE plan ->> 'occupant' INTO version USING change;
+        IF version.place IS NOT NULL THEN
+            version := walbraid.with_commit(version, entry.stream);
+            wins := walbraid.remote_wins(entry.stream, entry.remote_commit_time, version);
+            IF walbraid.resolve(entry, plan, 'insert_exists', version, wins) THEN
+                RETURN walbraid.run_on(plan ->> 'update', change, version);
+            END IF;
+            RETURN nullif(plan -> 'resolutions' ->> 'insert_exists' = 'last_update_wins', true);
+        END IF;
     END IF;
     -- Local transactions can add and remove colliding rows between two attempts.
     FOR attempt IN 1..8 LOOP
@@ -333,7 +241,9 @@ BEGIN
         IF expired IS NOT NULL THEN
             entry.note := 'the row may have been deleted: '
                 'conflicts.max_retention has removed tombstones that were still needed';
-            IF (plan -> 'converges')::boolean AND entry.remote_commit_time <= expired THEN
+            IF (plan -> 'converges')::boolean AND walbraid.delete_expired(
+                entry.stream, (plan ->> 'relation')::oid, hash, entry.remote_commit_time)
+            THEN
                 obstacle := 'inserting it could undo a later delete';
             END IF;
         END IF;
@@ -367,15 +277,6 @@ BEGIN
 END
 $$;
 
--- The values at the positions that `columns` gives for each name.
-CREATE FUNCTION walbraid.named_values(columns jsonb, change text[]) RETURNS jsonb
-LANGUAGE plpgsql IMMUTABLE AS $$
-BEGIN
-    RETURN (SELECT jsonb_object_agg(key, left(change[value::integer], 2048))
-            FROM jsonb_each(columns));
-END
-$$;
-
 -- Applies one change with full detection. Returns whether it wrote a row.
 --
 -- Under last_update_wins, a key change is a delete of the old key and an insert of the new one,
@@ -391,13 +292,18 @@ DECLARE
     relation oid := plan ->> 'relation';
     changes_key boolean := coalesce(old_hash <> new_hash, false);
     applies boolean := true;
+    names text[] := plan ->> 'row';
+    shortened text[] := change;
 BEGIN
     entry.stream := plan ->> 'stream';
     entry.table_schema := plan ->> 'schema';
     entry.table_name := plan ->> 'table';
     entry.operation := plan ->> 'operation';
-    entry.key := coalesce(walbraid.named_values(plan -> 'key', change), '{}');
-    entry.remote_row := walbraid.named_values(plan -> 'row', change);
+    IF pg_column_size(change) > 2048 THEN
+        shortened := change::varchar(2048)[];
+    END IF;
+    entry.key := jsonb_object((plan ->> 'key')::text[], shortened[cardinality(names) + 1:]);
+    entry.remote_row := nullif(jsonb_object(names, shortened[:cardinality(names)]), '{}');
     entry.remote_xid := remote_xid;
     entry.remote_commit_lsn := remote_lsn;
     entry.remote_commit_time := remote_time;
@@ -418,6 +324,7 @@ BEGIN
         ELSIF target.place IS NULL AND (plan -> 'deletes_compete')::boolean
             AND (entry.operation = 'delete' OR changes_key)
         THEN
+            PERFORM walbraid.await_commits(remote_time);
             PERFORM pg_advisory_xact_lock(walbraid.key_lock(old_hash));
             EXECUTE plan ->> 'find' INTO target USING change;
         END IF;

@@ -10,12 +10,15 @@ CREATE TABLE walbraid.tracking (
     feedback_slots  text[]   NOT NULL,
     max_retention   interval NOT NULL,
     feedback        jsonb    NOT NULL DEFAULT '[]',
+    token           uuid     NOT NULL DEFAULT gen_random_uuid(),
     expired_through timestamptz,
     expired_lsn     pg_lsn
 );
 
 COMMENT ON COLUMN walbraid.tracking.feedback IS
     'the publisher''s last report: the node, slot and applied LSN of each of its incoming streams';
+COMMENT ON COLUMN walbraid.tracking.token IS
+    'sent with each request for feedback; a report that does not repeat it is ignored';
 COMMENT ON COLUMN walbraid.tracking.expired_through IS
     'commit time of the newest tombstone that max_retention removed before it was confirmed';
 
@@ -36,6 +39,7 @@ CREATE TABLE walbraid.tombstones (
     lsn         pg_lsn
 ) WITH (vacuum_truncate = off);
 CREATE INDEX ON walbraid.tombstones (relation, key_hash);
+CREATE INDEX ON walbraid.tombstones (relation, coalesce(commit_time, 'infinity'));
 CREATE INDEX ON walbraid.tombstones (source, lsn);
 ALTER TABLE walbraid.tombstones REPLICA IDENTITY FULL;
 
@@ -44,14 +48,60 @@ COMMENT ON COLUMN walbraid.tombstones.origin IS 'the stream that deleted the row
 COMMENT ON COLUMN walbraid.tombstones.source IS
     'the stream in whose WAL peers must pass lsn; empty for the WAL of this server';
 
+-- A bounded summary of the tombstones that max_retention removed before a peer confirmed them: the
+-- newest commit time for the first two bytes of each key hash.
+CREATE TABLE walbraid.expired_deletes (
+    relation    oid,
+    hash_prefix bytea,
+    commit_time timestamptz NOT NULL,
+    PRIMARY KEY (relation, hash_prefix)
+);
+
+CREATE VIEW walbraid.expired_deletes_writer WITH (security_barrier) AS
+    SELECT * FROM walbraid.expired_deletes
+    WHERE has_table_privilege('walbraid.lanes'::regclass, 'UPDATE') WITH CHECK OPTION;
 CREATE VIEW walbraid.tracking_writer WITH (security_barrier) AS
     SELECT * FROM walbraid.tracking
     WHERE has_table_privilege('walbraid.lanes'::regclass, 'UPDATE') WITH CHECK OPTION;
 CREATE VIEW walbraid.tombstones_writer WITH (security_barrier) AS
     SELECT *, xmin AS writer FROM walbraid.tombstones
     WHERE has_table_privilege('walbraid.lanes'::regclass, 'UPDATE') WITH CHECK OPTION;
-GRANT SELECT, INSERT, UPDATE, DELETE
-    ON walbraid.tracking_writer, walbraid.tombstones_writer TO PUBLIC;
+GRANT SELECT, INSERT, UPDATE, DELETE ON walbraid.tracking_writer, walbraid.tombstones_writer,
+    walbraid.expired_deletes_writer TO PUBLIC;
+
+-- Read for every transaction. They hide keys and tokens, so they need no costly security barrier.
+CREATE VIEW walbraid.delete_times AS
+    SELECT relation, origin, coalesce(commit_time, 'infinity') AS time_bound
+    FROM walbraid.tombstones;
+CREATE VIEW walbraid.expiry_times AS SELECT stream, expired_through FROM walbraid.tracking;
+GRANT SELECT ON walbraid.delete_times, walbraid.expiry_times TO PUBLIC;
+
+-- Maps values that a unique index treats as equal, such as 1.0 and 1.00, to one value. The argument
+-- must not be of a domain type.
+CREATE FUNCTION walbraid.canonical(value anyelement) RETURNS anyelement
+LANGUAGE plpgsql STABLE STRICT AS $$
+DECLARE
+    kind regtype := pg_typeof(value);
+BEGIN
+    IF kind = ANY ('{text,varchar,bpchar}'::regtype[]) THEN
+        -- The hashes differ only in a nondeterministic collation.
+        IF hashtextextended(value, 0) <> hashtextextended(value COLLATE "C", 0) THEN
+            RETURN hashtextextended(value, 0)::text;
+        END IF;
+        RETURN value::text;
+    ELSIF kind = 'numeric'::regtype THEN
+        RETURN trim_scale(value);
+    ELSIF kind = 'interval'::regtype THEN
+        RETURN justify_interval(value);
+    ELSIF kind >= 16384 THEN
+        -- Only a superuser can create a base type, so its casts are safe in walbraid.track_delete.
+        IF (SELECT typname = 'citext' AND typtype = 'b' FROM pg_type WHERE oid = kind) THEN
+            RETURN lower(value::text COLLATE "default");
+        END IF;
+    END IF;
+    RETURN value;
+END
+$$;
 
 -- The same for every session, whatever its settings.
 CREATE FUNCTION walbraid.key_hash(key record) RETURNS bytea LANGUAGE plpgsql STABLE
@@ -83,7 +133,7 @@ DECLARE
     hash bytea;
 BEGIN
     FOREACH name IN ARRAY names LOOP
-        fields := fields || ('$1.' || quote_ident(name));
+        fields := fields || format('walbraid.canonical(CASE WHEN true THEN $1.%I END)', name);
     END LOOP;
     EXECUTE 'SELECT walbraid.key_hash(ROW(' || array_to_string(fields, ', ') || '))'
         INTO hash USING source;
@@ -199,7 +249,13 @@ BEGIN
                 SELECT ctid, lsn, created_at FROM walbraid.tombstones
                 WHERE source = wanted AND lsn IS NOT NULL ORDER BY lsn LIMIT batch) oldest
             WHERE lsn < horizon OR created_at < cutoff))
-        RETURNING lsn, commit_time)
+        RETURNING relation, key_hash, lsn, commit_time),
+    summarized AS (
+        INSERT INTO walbraid.expired_deletes AS e
+        SELECT relation, substr(key_hash, 1, 2), max(commit_time) FROM pruned
+        WHERE lsn >= horizon GROUP BY 1, 2
+        ON CONFLICT (relation, hash_prefix)
+        DO UPDATE SET commit_time = greatest(e.commit_time, excluded.commit_time))
     SELECT count(*), max(lsn) AS lsn, max(commit_time) AS commit_time INTO expired FROM pruned;
     UPDATE walbraid.tracking t
     SET expired_through = greatest(expired_through, expired.commit_time),
@@ -211,7 +267,7 @@ $$;
 
 -- One round of maintenance. Returns the number of tombstones that it changed or pruned.
 CREATE FUNCTION walbraid.prune_tombstones(batch integer) RETURNS bigint LANGUAGE plpgsql
-SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $$
+SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
 DECLARE
     current text := '';
     changed bigint;
@@ -232,6 +288,8 @@ BEGIN
     END LOOP;
     UPDATE walbraid.tracking t SET expired_through = NULL, expired_lsn = NULL
     FROM walbraid.confirmed('') c WHERE c.stream = t.stream AND c.lsn > t.expired_lsn;
+    DELETE FROM walbraid.expired_deletes
+    WHERE NOT EXISTS (SELECT FROM walbraid.tracking WHERE expired_through IS NOT NULL);
     RETURN changed;
 END
 $$;
