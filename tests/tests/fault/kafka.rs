@@ -4,7 +4,7 @@ use walbraid_tests::bank;
 use walbraid_tests::bed::Bed;
 use walbraid_tests::process::Process;
 use walbraid_tests::stack::{Server, Stack};
-use walbraid_tests::trouble::{ACKNOWLEDGEMENT, CARRYING, GROUP, LOG, START};
+use walbraid_tests::trouble::{ACKNOWLEDGEMENT, CARRYING, GROUP, LANE, LOG, START};
 use walbraid_tests::wait::{PATIENCE, until};
 
 #[tokio::test]
@@ -204,4 +204,58 @@ async fn a_member_replaced_in_an_outage_joins_anew_and_one_replaced_without_stop
     pipeline.catch_up().await;
     bed.assert_equal().await;
     pipeline.terminate().await;
+}
+
+mod long {
+    use walbraid_tests::watch::Watch;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn lanes_of_two_members_survive_a_kafka_crash_under_load() {
+        let bed = Bed::on(Stack::exclusive().await)
+            .await
+            .unwatched("dependency order shows no prefix");
+        bed.both(bank::SCHEMA).await;
+        let mut config = bed.config();
+        config
+            .set("kafka", "partitions", 4)
+            .text("lanes", "key", "id")
+            .text("lanes", "order", "dependency")
+            // Each member then merges its two lanes, as total order does.
+            .set("consumer", "workers", 1)
+            .set("consumer", "workers_total", 1);
+        let mut pipeline = bed.pipeline_with(&config).await;
+        let mut other = Process::start(&pipeline.config, &["consume"]);
+        pipeline.producer().expect(&[ACKNOWLEDGEMENT, CARRYING]);
+        for member in [pipeline.consumer(), &mut other] {
+            member.expect(&[LOG, GROUP, LANE]);
+        }
+        bank::open(&bed.publisher().await).await;
+        let subscriber = bed.subscriber().await;
+        let reach = async |sql: &str| {
+            until(sql, PATIENCE, async || {
+                subscriber.holds(sql).await.then_some(())
+            })
+            .await;
+        };
+        reach("SELECT count(DISTINCT member) = 2 FROM walbraid.lanes WHERE state = 'running'")
+            .await;
+        let watch = Watch::start(&bed.subscriber_url, bank::INVARIANT).await;
+        let crash = async {
+            reach("SELECT count(*) > 0 FROM transfer").await;
+            bed.stack.kill(Server::Kafka).await;
+        };
+        tokio::join!(
+            crash,
+            bank::load(&bed.publisher_url, rand::random(), 1, 300)
+        );
+        bank::load(&bed.publisher_url, rand::random(), 1, 50).await;
+        bed.stack.start(Server::Kafka).await;
+        pipeline.catch_up().await;
+        watch.finish().await;
+        bed.assert_equal().await;
+        other.terminate().await;
+        pipeline.terminate().await;
+    }
 }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::config::Config;
 use walbraid_tests::stack::{Server, Stack};
 use walbraid_tests::trouble::CARRYING;
 
@@ -16,11 +17,17 @@ struct Snapshot {
 
 impl Snapshot {
     async fn take() -> Snapshot {
+        Self::take_with(|_| {}).await
+    }
+
+    async fn take_with(configure: impl FnOnce(&mut Config)) -> Snapshot {
         let bed = Bed::on(Stack::own(18, 18).await)
             .await
             .unwatched("the restore would discard the witness's rows");
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
-        let mut pipeline = bed.pipeline().await;
+        let mut config = bed.config();
+        configure(&mut config);
+        let mut pipeline = bed.pipeline_with(&config).await;
         pipeline.producer().expect(&[CARRYING]);
         bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
         pipeline.catch_up().await;
@@ -136,6 +143,52 @@ async fn a_failover_that_discards_only_heartbeats_needs_no_new_copy() {
 
 mod long {
     use super::*;
+
+    /// Restores the publisher of four lanes, and moves the row through all of them in WAL that old
+    /// heartbeats cover. Each update depends on the previous one. The producer is left stopped.
+    async fn restored_with_lanes(order: &str, promote: bool) -> Snapshot {
+        let mut test = Snapshot::take_with(|config| {
+            config
+                .set("kafka", "partitions", 4)
+                .text("lanes", "key", "id")
+                .text("lanes", "order", order);
+        })
+        .await;
+        test.advance().await;
+        test.pipeline.producer.take().unwrap().terminate().await;
+        test.restore(promote).await;
+        let publisher = test.bed.publisher().await;
+        for _ in 0..20 {
+            publisher.run("UPDATE t SET id = id + 1").await;
+        }
+        test
+    }
+
+    #[tokio::test]
+    async fn lanes_keep_their_order_after_a_failover() {
+        for order in ["total", "dependency"] {
+            let mut test = restored_with_lanes(order, true).await;
+            test.pipeline.start_producer();
+            test.assert_equal().await;
+        }
+    }
+
+    #[tokio::test]
+    async fn lanes_need_a_resync_after_a_restore_on_the_same_timeline() {
+        let mut test = restored_with_lanes("dependency", false).await;
+        test.pad(40_000).await;
+        test.pipeline.start_producer();
+        test.pipeline.consumer().stops(28).await;
+        test.pipeline.start_consumer();
+        let message = test.pipeline.consumer().stops(28).await;
+        assert!(message.contains("without a new timeline"), "{message}");
+        test.pipeline
+            .run(&["resync", "--all", "--yes"])
+            .await
+            .expect(0);
+        test.pipeline.start_consumer();
+        test.assert_equal().await;
+    }
 
     #[tokio::test]
     async fn a_running_producer_stops_until_the_restored_wal_passes_the_topic() {

@@ -21,7 +21,7 @@ use walbraid_schemas::chain::{self, Position};
 use walbraid_schemas::envelope::{self, DecodeError};
 use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::merge::{Merge, Refused};
-use walbraid_schemas::{Body, Envelope, Lsn, Stop, StopKind, frame};
+use walbraid_schemas::{Body, Envelope, LinkKind, Lsn, Stop, StopKind, frame};
 
 use super::{
     BATCH_BYTES_MAX, BATCH_RECORDS_MAX, BATCHES_MAX, Batch, HEARTBEAT_BYTES_MAX, PIECE_MS, POLL_MS,
@@ -85,6 +85,8 @@ pub(crate) struct LaneStart {
     pub(crate) start: Start,
     /// Heartbeats were skipped as if they had expired, so an error calls for reading them.
     has_skipped: bool,
+    /// An earlier epoch found no link between the position and this LSN.
+    quiet_until: Lsn,
 }
 
 impl Reader {
@@ -145,6 +147,7 @@ impl Reader {
                     is_beginning: true,
                 }),
                 has_skipped: skipped.is_some(),
+                quiet_until,
             })
         });
         let found = search.await?;
@@ -214,6 +217,26 @@ fn place(start: Start) -> chain::Start {
         true => chain::Start::LogStart,
         false => chain::Start::Offset,
     }
+}
+
+/// The commit LSN of a part, unless it holds only logical messages, which a producer may omit.
+fn commit_with_rows(envelope: &Envelope) -> Option<Lsn> {
+    let Body::Part(part) = &envelope.body else {
+        return None;
+    };
+    (part.kind != LinkKind::Transaction || !part.tables.is_empty()).then_some(part.commit_lsn)
+}
+
+/// A link lies in WAL that heartbeats of the same timeline reported as empty. A single lane can
+/// take those heartbeats back, but other lanes may have relied on them and overtaken the link.
+fn restored(commit_lsn: Lsn) -> Stop {
+    let message = format!("the transaction at {commit_lsn} is in WAL that was reported as empty");
+    Stop::new(StopKind::ChainBreak, message)
+        .detail(
+            "The publisher was restored without a new timeline, so the order between lanes \
+             cannot be kept.",
+        )
+        .hint("Run \"walbraid resync --all\".")
 }
 
 struct Input {
@@ -392,11 +415,21 @@ impl Merger {
         }
         let layout = info.as_ref().map(|info| info.layout);
         let previous = info.as_ref().map(|info| info.wal_previous_lsn);
+        let commit_lsn = layout.and(commit_with_rows(&envelope));
+        let start = &self.inputs[number].lane;
+        let quiet = start.position.end_lsn..start.quiet_until;
+        if start.has_skipped && commit_lsn.is_some_and(|lsn| quiet.contains(&lsn)) {
+            // Only the skipped heartbeats show whether the timeline has changed.
+            return Err(Refused::SeekBack);
+        }
         let before = self.merge.read_until(number);
         self.merge
             .offer(number, offset, envelope, previous, (payload, info))?;
         let is_accepted = !self.merge.wants(number) || self.merge.read_until(number) != before;
-        if let Some(layout) = layout.filter(|one| is_accepted && one.lanes > self.lane_count) {
+        if let Some(lsn) = commit_lsn.filter(|lsn| *lsn < before && !self.merge.wants(number)) {
+            self.fail(number, restored(lsn));
+        } else if let Some(layout) = layout.filter(|one| is_accepted && one.lanes > self.lane_count)
+        {
             self.ledger.widen(layout);
             self.stop = Some(reload());
         }
