@@ -534,6 +534,7 @@ impl Lanes<'_> {
                 tracing::info!(lane, "moving a blocked or failed lane to a separate engine");
                 self.assignment.isolated.insert(lane);
             }
+            Some(Replan::IsolateOnly(lane)) => self.assignment.isolated.retain(|one| *one == lane),
             Some(Replan::Recovered) => self.assignment.isolated.clear(),
             None => {}
         }

@@ -2,6 +2,7 @@
 //!
 //! A lane that fails is retried while the process keeps running. If it shares an engine, it first
 //! moves to the member's isolation bundle, and returns once that bundle has worked for a while.
+//! If that bundle stays stuck, the lanes that only wait behind its failing lane return on trial.
 
 use std::time::{Duration, Instant};
 
@@ -26,6 +27,8 @@ pub(crate) enum Replan {
     Layout(Layout),
     /// This lane holds up the others of its bundle.
     Isolate(u32),
+    /// This lane holds up the other isolated lanes, which return to their bundles.
+    IsolateOnly(u32),
     /// The isolated lanes work again.
     Recovered,
 }
@@ -44,9 +47,15 @@ pub(super) fn is_confined(lane: &LaneContext, stop: &Stop) -> bool {
 /// Isolates the lane whose link follows `applied`, if that frees other lanes.
 pub(super) fn isolate(lane: &LaneContext, ledger: &Ledger, applied: Lsn) -> Option<Replan> {
     let bundle = &lane.bundle;
-    let helps =
-        bundle.order == LaneOrder::Dependency && bundle.lanes.len() > 1 && !lane.is_isolated;
-    helps.then(|| ledger.lane_after(applied).map(Replan::Isolate))?
+    if bundle.order != LaneOrder::Dependency || bundle.lanes.len() == 1 {
+        return None;
+    }
+    let stuck = ledger.lane_after(applied)?;
+    if !lane.is_isolated {
+        return Some(Replan::Isolate(stuck));
+    }
+    let age = Duration::from_millis(lane.now_ms());
+    (age >= RECOVERED_AFTER).then_some(Replan::IsolateOnly(stuck))
 }
 
 /// Notices an engine that is blocked, or has not been for a while.

@@ -52,7 +52,7 @@ impl Epoch<'_> {
         };
         let limit = match &end {
             // The oldest unit is blocked, so nothing in flight would finish.
-            Ok(EpochEnd::Replan(Replan::Isolate(_))) => Duration::ZERO,
+            Ok(EpochEnd::Replan(Replan::Isolate(_) | Replan::IsolateOnly(_))) => Duration::ZERO,
             _ => self.lane.config.shutdown_timeout(),
         };
         match state {
