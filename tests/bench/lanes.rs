@@ -6,7 +6,9 @@
 
 use std::time::{Duration, Instant};
 
+use tokio::process::Command;
 use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::clients::Client;
 use walbraid_tests::process::Process;
 use walbraid_tests::session::Session;
 use walbraid_tests::wait::until;
@@ -46,33 +48,7 @@ CREATE FUNCTION stall() RETURNS trigger LANGUAGE plpgsql AS
 CREATE TRIGGER stall BEFORE INSERT ON sale FOR EACH ROW EXECUTE FUNCTION stall();
 ALTER TABLE sale ENABLE ALWAYS TRIGGER stall";
 
-/// The tables and writes of pgbench's default script at scale 1. The delta is always 1, so the
-/// branch's balance counts the transactions.
-const PGBENCH: &str = "
-CREATE TABLE pgbench_accounts (aid int PRIMARY KEY, bid int, abalance int, filler char(84));
-CREATE TABLE pgbench_tellers (tid int PRIMARY KEY, bid int, tbalance int, filler char(84));
-CREATE TABLE pgbench_branches (bid int PRIMARY KEY, bbalance int, filler char(88));
-CREATE TABLE pgbench_history (
-    tid int, bid int, aid int, delta int, mtime timestamp, filler char(22));
-INSERT INTO pgbench_accounts SELECT i, 1, 0, '' FROM generate_series(1, 100000) i;
-INSERT INTO pgbench_tellers SELECT i, 1, 0 FROM generate_series(1, 10) i;
-INSERT INTO pgbench_branches VALUES (1, 0);
-CREATE PROCEDURE work(count bigint) LANGUAGE plpgsql AS $$
-DECLARE
-    account int;
-    teller int;
-BEGIN
-    FOR i IN 1..count LOOP
-        account := 1 + floor(random() * 100000);
-        teller := 1 + floor(random() * 10);
-        UPDATE pgbench_accounts SET abalance = abalance + 1 WHERE aid = account;
-        UPDATE pgbench_tellers SET tbalance = tbalance + 1 WHERE tid = teller;
-        UPDATE pgbench_branches SET bbalance = bbalance + 1 WHERE bid = 1;
-        INSERT INTO pgbench_history VALUES (teller, 1, account, 1, now());
-        COMMIT;
-    END LOOP;
-END $$;
-CREATE VIEW done AS SELECT sum(bbalance) FROM pgbench_branches";
+const PGBENCH_DONE: &str = "CREATE VIEW done AS SELECT count(*) FROM pgbench_history";
 
 #[derive(Clone, Copy)]
 enum Work {
@@ -80,6 +56,7 @@ enum Work {
     Stalling(f64),
     /// 64 tenants with rows of about 2 kB.
     Wide,
+    /// pgbench's default script at scale 1.
     Pgbench,
 }
 
@@ -159,7 +136,10 @@ async fn set_up(work: Work, layout: Layout) -> (Bed, Pipeline) {
         .set("kafka", "partitions", layout.partitions)
         .text("lanes", "order", layout.order);
     if let Work::Pgbench = work {
-        bed.both(PGBENCH).await;
+        for url in [&bed.publisher_url, &bed.subscriber_url] {
+            pgbench(url, "--initialize --init-steps=tGvp").await;
+        }
+        bed.both(PGBENCH_DONE).await;
     } else {
         bed.both(TENANTS).await;
         config.text("lanes", "key", "tenant_id");
@@ -174,16 +154,38 @@ async fn set_up(work: Work, layout: Layout) -> (Bed, Pipeline) {
     (bed, pipeline)
 }
 
-async fn write(publisher: &Session, work: Work, count: u64) {
-    let call = match work {
-        Work::Stalling(crossing) => format!("CALL work({count}, {crossing}, 1)"),
-        Work::Wide => format!("CALL work({count}, 0.05, 60)"),
-        Work::Pgbench => format!("CALL work({count})"),
-    };
+async fn pgbench(url: &str, arguments: &str) {
+    let output = Command::new(&Client::find("pgbench").await.path)
+        .env("PGOPTIONS", "-c synchronous_commit=off")
+        .args(arguments.split(' '))
+        .arg(url)
+        .output()
+        .await
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+async fn write(bed: &Bed, work: Work, count: u64) {
+    let publisher = bed.publisher().await;
     publisher
         .run("SET synchronous_commit = off; SELECT setseed(0.5)")
         .await;
-    publisher.run(&call).await;
+    match work {
+        Work::Stalling(crossing) => {
+            publisher
+                .run(&format!("CALL work({count}, {crossing}, 1)"))
+                .await;
+        }
+        Work::Wide => {
+            publisher
+                .run(&format!("CALL work({count}, 0.05, 60)"))
+                .await;
+        }
+        Work::Pgbench => {
+            let arguments = format!("--no-vacuum --protocol=prepared --random-seed=1 -t {count}");
+            pgbench(&bed.publisher_url, &arguments).await;
+        }
+    }
     publisher.run("CHECKPOINT").await;
 }
 
@@ -201,7 +203,7 @@ async fn drain(work: Work, layout: Layout, count: u64) -> f64 {
     let (bed, mut pipeline) = set_up(work, layout).await;
     let start = |_| Process::start(&pipeline.config, &["consume"]);
     let members: Vec<Process> = (0..layout.members).map(start).collect();
-    write(&bed.publisher().await, work, count).await;
+    write(&bed, work, count).await;
     let subscriber = bed.subscriber().await;
     let shared = format!(
         "SELECT count(DISTINCT member) = {} AND bool_and(state = 'running') FROM walbraid.lanes",
@@ -232,7 +234,7 @@ async fn memory(order: &'static str, count: u64) -> u64 {
     };
     let (bed, mut pipeline) = set_up(Work::Wide, layout).await;
     let publisher = bed.publisher().await;
-    write(&publisher, Work::Wide, count).await;
+    write(&bed, Work::Wide, count).await;
     pipeline.start_producer();
     until_in_kafka(&bed, &publisher, LONGEST).await;
     pipeline.start_consumer();
