@@ -35,6 +35,29 @@ groups:
           summary: >-
             No consumer is applying stream {{ $labels.stream }}, so the subscriber is falling
             behind. Run `walbraid status` for the cause and remedy.
+      # The producer lists the lanes, including those whose member has died.
+      - alert: WalbraidLaneNotApplying
+        expr: >-
+          (count by (stream, lane)
+          (walbraid_producer_lane_transactions_total or walbraid_consumer_running)
+          unless max by (stream, lane) (walbraid_consumer_running) == 1)
+          and on (stream) walbraid_consumer_running == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            Lane {{ $labels.lane }} of stream {{ $labels.stream }} is stopped or has no consumer.
+            Run `walbraid status` for the cause and remedy.
+      - alert: WalbraidLaneWaiting
+        expr: >-
+          max by (stream, lane) (walbraid_consumer_cross_lane_blocked_milliseconds
+          and walbraid_consumer_running == 1) / 1000 > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Lane {{ $labels.lane }} of stream {{ $labels.stream }} has waited
+            {{ $value | humanizeDuration }} for another lane. `walbraid status` names that lane.
 
       - alert: WalbraidKafkaStalled
         expr: max by (stream) (walbraid_producer_state{state="Stalled"}) == 1
@@ -75,7 +98,8 @@ groups:
       - alert: WalbraidBehindBytes
         expr: >-
           max by (stream) (walbraid_producer_published_lsn)
-          - max by (stream) (walbraid_consumer_applied_lsn) > 1024 * 1024 * 1024
+          - min by (stream) (max by (stream, lane) (walbraid_consumer_applied_lsn))
+          > 1024 * 1024 * 1024
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -154,4 +178,33 @@ groups:
         annotations:
           summary: >-
             Stream {{ $labels.stream }} has {{ $value }} table(s) out of sync. `walbraid status`
-            lists them with the reasons. Repair them, then run `walbraid mark-synced`.
+            lists them with the reasons. Run `walbraid resync` to copy them again.
+      - alert: WalbraidCopyFailing
+        expr: max by (stream, table) (walbraid_consumer_copy_failures) >= 3
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The copy of table {{ $labels.table }} in stream {{ $labels.stream }} has failed
+            {{ $value }} times. `walbraid status` shows the error.
+
+      # WalbraidMissingRows covers the types that are left out.
+      - alert: WalbraidConflicts
+        expr: >-
+          sum by (stream, type)
+          (increase(walbraid_consumer_conflicts_total{type!~".*_missing"}[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Stream {{ $labels.stream }} had conflicts of type {{ $labels.type }}. Run
+            `walbraid conflicts` to see the rows and their resolutions.
+      - alert: WalbraidTombstonesGrowing
+        expr: >-
+          max by (stream)
+          (walbraid_consumer_tombstones > 100000 and delta(walbraid_consumer_tombstones[1h]) > 0)
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The subscriber of stream {{ $labels.stream }} keeps {{ $value | humanize }} tombstones,
+            and their number grows. Check that every stream into this database is running.

@@ -115,3 +115,56 @@ tests:
         eval_time: 15m
         exp_samples:
           - {labels: '{alertname="WalbraidTableOutOfSync", stream="marked"}', value: 1}
+
+  - name: lane 0 has moved and waits, lane 1 is stopped and behind, lane 2 has no member
+    interval: 1m
+    input_series:
+      - series: walbraid_producer_state{stream="s", state="Streaming"}
+        values: 1x20
+      - series: walbraid_producer_published_lsn{stream="s"}
+        values: 3000000000x20
+      - series: walbraid_producer_lane_transactions_total{stream="s", lane="2", instance="p"}
+        values: 5x20
+      - series: walbraid_consumer_running{stream="s", lane="0", instance="a"}
+        values: 0x20
+      - series: walbraid_consumer_running{stream="s", lane="0", instance="b"}
+        values: 1x20
+      - series: walbraid_consumer_running{stream="s", lane="1", instance="a"}
+        values: 0x20
+      - series: walbraid_consumer_applied_lsn{stream="s", lane="0", instance="b"}
+        values: 3000000000x20
+      - series: walbraid_consumer_applied_lsn{stream="s", lane="1", instance="a"}
+        values: 1000x20
+      - series: walbraid_consumer_cross_lane_blocked_milliseconds{stream="s", lane="0", instance="b"}
+        values: 0+60000x20
+    promql_expr_test:
+      - expr: count by (alertname, lane) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="WalbraidBehindBytes"}', value: 1}
+          - {labels: '{alertname="WalbraidLaneWaiting", lane="0"}', value: 1}
+          - {labels: '{alertname="WalbraidLaneNotApplying", lane="1"}', value: 1}
+          - {labels: '{alertname="WalbraidLaneNotApplying", lane="2"}', value: 1}
+
+  - name: copies, conflicts and tombstones
+    interval: 1m
+    input_series:
+      - series: walbraid_consumer_copy_failures{stream="bad"}
+        values: 0+1x90
+      - series: walbraid_consumer_copy_failures{stream="good"}
+        values: 1x90
+      - series: walbraid_consumer_conflicts_total{stream="bad", type="insert_exists"}
+        values: 0x80 1x10
+      - series: walbraid_consumer_conflicts_total{stream="good", type="insert_exists"}
+        values: 7x90
+      - series: walbraid_consumer_tombstones{stream="bad"}
+        values: 200000+100x90
+      - series: walbraid_consumer_tombstones{stream="good"}
+        values: 200000-100x90
+    promql_expr_test:
+      - expr: count by (alertname, stream) (ALERTS{alertstate="firing"})
+        eval_time: 90m
+        exp_samples:
+          - {labels: '{alertname="WalbraidCopyFailing", stream="bad"}', value: 1}
+          - {labels: '{alertname="WalbraidConflicts", stream="bad"}', value: 1}
+          - {labels: '{alertname="WalbraidTombstonesGrowing", stream="bad"}', value: 1}

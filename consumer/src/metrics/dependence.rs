@@ -180,10 +180,12 @@ fn add<K: Eq + Hash>(told: &mut HashMap<K, u64>, key: K, now: u64, count: impl F
 #[cfg(test)]
 mod tests {
     use prometheus_client::encoding::text::encode;
+    use walbraid_apply::resolution::ConflictType;
 
     use super::*;
     use crate::error::Cause;
     use crate::metrics::Metrics;
+    use crate::metrics::copies::CopySample;
 
     #[test]
     fn alerts_and_dashboard_ask_for_what_is_exposed() {
@@ -195,6 +197,17 @@ mod tests {
         let lane = Metrics::new("shop", &mut registry).lane(0);
         // What has labels of its own is exposed once it has counted.
         lane.retried(Cause::Lock);
+        lane.conflicts(ConflictType::InsertExists).inc();
+        lane.tombstones().set(1);
+        let copy = CopySample {
+            table: "public.t".to_owned(),
+            state: "copying",
+            rows: 1,
+            bytes: 1,
+            time_left: Some(std::time::Duration::ZERO),
+            failures: 0,
+        };
+        lane.copies.replace("shop", [copy]);
         let LaneLabels {
             stream,
             lane: number,
