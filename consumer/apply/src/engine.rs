@@ -504,7 +504,16 @@ impl Engine {
         let patience = self.patience.until_ms();
         let reads = self.pending.resolver.until_ms();
         let spare = self.crew.until_ms();
-        let alarms = [retry, idle, patience, reads, spare, self.filling.until_ms];
+        let lanes = self.pending.lanes.retry_at_ms();
+        let alarms = [
+            retry,
+            lanes,
+            idle,
+            patience,
+            reads,
+            spare,
+            self.filling.until_ms,
+        ];
         let alarms = alarms.into_iter().flatten();
         // What is due is done; if not, it is looked at again soon, not at once and for ever.
         let at_ms = alarms.min().map(|at_ms| at_ms.max(now_ms + 1));

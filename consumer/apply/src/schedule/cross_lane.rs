@@ -26,6 +26,10 @@ use crate::transaction::buffer::Buffer;
 use crate::transaction::record::Record;
 use crate::transaction::unit::Piece;
 
+/// How long a failed link waits for its peers before it runs again anyway. Its error may have been
+/// fixed meanwhile, while an unrelated lane stays stopped.
+const RETRY_UNSETTLED_MS: u64 = 5_000;
+
 /// The progress that a lane reports to its peers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -75,6 +79,8 @@ struct Link {
     after: Vec<Dependency>,
     /// Why the link is not released until it is settled.
     waits_for_all: Option<WaitReason>,
+    /// A failed attempt is known to be the only cause of `waits_for_all`.
+    may_retry: bool,
     is_whole: bool,
 }
 
@@ -215,6 +221,7 @@ impl CrossLane {
             floor: info.floor_lsn.min(settled_at),
             after,
             waits_for_all: deferred.map(|(_, reason)| reason.clone()).or(barrier),
+            may_retry: false,
             is_whole: part.last,
         };
         Some(Offered {
@@ -266,10 +273,11 @@ impl CrossLane {
     /// Makes the newest link wait for all peers if the subscriber needs more ordering for this
     /// piece of it than the producer tracked.
     pub(crate) fn inspect(&mut self, piece: &Piece) {
-        if let Some(link) = self.links.back_mut()
-            && link.peers != 0
-            && link.waits_for_all.is_none()
-        {
+        let Some(link) = self.links.back_mut() else {
+            return;
+        };
+        link.may_retry = false;
+        if link.peers != 0 && link.waits_for_all.is_none() {
             link.waits_for_all = self.coverage.untracked(piece);
             self.released = self.released.min(self.links.len() - 1);
         }
@@ -280,6 +288,7 @@ impl CrossLane {
         if let Some(link) = self.links.front_mut() {
             let reason = WaitReason::new(table, RETRY);
             self.deferred = Some((link.commit_lsn, reason.clone()));
+            link.may_retry = link.is_whole && link.waits_for_all.is_none();
             link.waits_for_all = Some(reason);
             self.released = 0;
         }
@@ -295,8 +304,22 @@ impl CrossLane {
         true
     }
 
+    /// When the oldest link runs again after a failure, even if it is not settled.
+    pub(crate) fn retry_at_ms(&self) -> Option<u64> {
+        let wait = self.waits.current.as_ref()?;
+        self.links
+            .front()?
+            .may_retry
+            .then_some(wait.since_ms + RETRY_UNSETTLED_MS)
+    }
+
     /// Releases the links whose waits are met.
     pub(crate) fn release(&mut self, now_ms: u64) {
+        if self.retry_at_ms().is_some_and(|at_ms| at_ms <= now_ms)
+            && let Some(link) = self.links.front_mut()
+        {
+            (link.waits_for_all, link.may_retry) = (None, false);
+        }
         let mut unmet = None;
         while let Some(link) = self.links.get(self.released) {
             unmet = self.unmet(link);

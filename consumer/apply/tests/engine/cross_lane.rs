@@ -112,6 +112,24 @@ fn an_error_or_a_missing_row_is_retried_after_all_lanes() {
 }
 
 #[test]
+fn a_failed_transaction_runs_again_while_another_lane_stays_behind() {
+    let mut lane = shared(config());
+    follows(&mut lane, 103);
+    lane.transaction();
+    for _ in 0..3 {
+        let actions = lane.fail("23514");
+        assert!(stop(&actions).is_none());
+        lane.now_ms += 4_999;
+        assert_eq!(commit_mode(&lane.step(Event::Tick)), None);
+        lane.now_ms += 1;
+        assert_eq!(
+            commit_mode(&lane.step(Event::Tick)),
+            Some(Commit::WhenCounted)
+        );
+    }
+}
+
+#[test]
 fn a_running_large_transaction_rolls_back_at_an_unmet_wait() {
     let mut lane = shared(Config {
         transaction_memory_bytes: 100,
