@@ -16,6 +16,9 @@ use crate::log::client::Clients;
 use crate::log::group::Group;
 use crate::metrics::{LaneMetrics, Metrics};
 
+/// Sharing the flush rate does not lengthen an engine's interval beyond this.
+const SHARED_FLUSH_MS_MAX: u64 = 100;
+
 /// A bundle and its part of the member's resources.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct Share {
@@ -126,6 +129,13 @@ impl LaneContext {
     /// The clock that the engine is given.
     pub(crate) fn now_ms(&self) -> u64 {
         u64::try_from(self.born.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// The interval at which the engines of a stream together flush as often as a single one.
+    pub(crate) fn flush_interval_ms(&self) -> u64 {
+        let configured = self.config.apply.flush_interval_ms;
+        let engines = u64::from(self.bundle.lane_count) / self.bundle.lanes.len() as u64;
+        configured.max(configured.saturating_mul(engines).min(SHARED_FLUSH_MS_MAX))
     }
 
     /// Sets the `running` gauge of every lane.

@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::sync::{mpsc, watch};
-use tokio_postgres::types::PgLsn;
+use tokio_postgres::types::{PgLsn, Type};
 use walbraid_apply::event::Event;
 use walbraid_apply::scheduler::WorkerId;
 use walbraid_schemas::lsn::Lsn;
@@ -253,7 +253,12 @@ impl Flusher {
             return Ok(());
         };
         let ask = "SELECT pg_catalog.pg_replication_origin_progress($1, true)";
-        let answer = async { Ok(self.sql.query_one(ask, &[&origin]).await?) };
+        let answer = async {
+            Ok(self
+                .sql
+                .query_typed_one(ask, &[(&origin, Type::TEXT)])
+                .await?)
+        };
         let row = in_time(self.answer_limit, answer).await?;
         if let Some(lsn) = row.try_get::<_, Option<PgLsn>>(0)? {
             // What was sent behind it may have moved the origin already, without being committed.

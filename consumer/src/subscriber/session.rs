@@ -62,9 +62,12 @@ pub(crate) const PRUNE: &str = "prune";
 /// Name of the prepared COMMIT.
 pub(crate) const COMMIT: &str = "commit";
 /// Name of the prepared statement that says where the target transaction ends: its parameters are
-/// end LSN, commit time, claim offset and options hash. In a merged bundle, four arrays with
-/// the columns of the progress rows replace the last two.
+/// end LSN, commit time, claim offset and options hash. In a merged bundle, the lane's id follows.
 pub(crate) const PROGRESS: &str = "progress";
+
+/// Like [`PROGRESS`], for a unit with several lanes: four arrays follow the commit time. The server
+/// plans it for each execution.
+pub(crate) const MERGED_PROGRESS: &str = "merged_progress";
 
 /// Oids of pg_lsn and timestamptz.
 const PG_LSN: u32 = 3220;
@@ -201,17 +204,25 @@ impl Session {
             Some(_) => " FROM pg_catalog.pg_replication_origin_xact_setup($1, $2)",
             None => "",
         };
-        let values = match is_merged {
-            true => "unnest($3::int4[]), unnest($4::pg_lsn[]), unnest($5::int8[]), \
-                     unnest($6::int8[])"
-                .to_owned(),
-            false => format!("{}, $1, $3::int8, $4::int8", ownership.lane_id),
+        let mut parse = |name: &str, values: &str| {
+            let progress = format!(
+                "INSERT INTO walbraid.progress (lane_id, end_lsn, claim_offset, options_hash) \
+                 SELECT {values}{set_origin}"
+            );
+            sender.parse(name, &progress, &[PG_LSN, TIMESTAMPTZ]);
         };
-        let progress = format!(
-            "INSERT INTO walbraid.progress (lane_id, end_lsn, claim_offset, options_hash) \
-             SELECT {values}{set_origin}"
-        );
-        sender.parse(PROGRESS, &progress, &[PG_LSN, TIMESTAMPTZ]);
+        if is_merged {
+            parse(PROGRESS, "$5::int4, $1, $3::int8, $4::int8");
+            parse(
+                MERGED_PROGRESS,
+                "unnest($3::int4[]), unnest($4::pg_lsn[]), unnest($5::int8[]), unnest($6::int8[])",
+            );
+        } else {
+            parse(
+                PROGRESS,
+                &format!("{}, $1, $3::int8, $4::int8", ownership.lane_id),
+            );
+        }
         self.sync().await.map(|_| ())
     }
 

@@ -16,7 +16,9 @@ use walbraid_wire::Format;
 
 use crate::log::ledger::Ledger;
 use crate::prepared::statements::Statements;
-use crate::subscriber::session::{BEGIN, COMMIT, PROGRESS, PRUNE, Session, commit_time};
+use crate::subscriber::session::{
+    BEGIN, COMMIT, MERGED_PROGRESS, PROGRESS, PRUNE, Session, commit_time,
+};
 use crate::worker::reporter::Reporter;
 
 /// Buffered bytes at which a burst is sent although it is not complete.
@@ -60,7 +62,7 @@ impl SessionSink {
     fn merged_progress(&mut self, ending: &Ending, rows: &[(i32, Position)]) {
         use Format::{Binary, Text};
         let formats = [Binary, Binary, Text, Text, Text, Text];
-        let mut bind = self.session.sender.bind_with(PROGRESS, &formats);
+        let mut bind = self.session.sender.bind_with(MERGED_PROGRESS, &formats);
         bind.value(&ending.end_lsn.0.to_be_bytes());
         bind.value(&commit_time(ending.commit_time_us));
         let mut array = |column: fn(&(i32, Position)) -> String| {
@@ -190,11 +192,13 @@ impl Sink for SessionSink {
     }
 
     fn progress(&mut self, ending: &Ending) {
-        if let Some(ledger) = &self.ledger {
-            let rows = ledger.progress_rows(ending.last_offset);
-            return self.merged_progress(ending, &rows);
-        }
-        let position = &ending.position;
+        let ledger = self.ledger.as_ref();
+        let rows = ledger.map(|ledger| ledger.progress_rows(ending.last_offset));
+        let (lane_id, position) = match rows.as_deref() {
+            None => (None, &ending.position),
+            Some([(id, position)]) if position.end_lsn == ending.end_lsn => (Some(*id), position),
+            Some(rows) => return self.merged_progress(ending, rows),
+        };
         let mut bind = self.session.sender.bind_with(PROGRESS, &[Format::Binary]);
         bind.value(&ending.end_lsn.0.to_be_bytes());
         bind.value(&commit_time(ending.commit_time_us));
@@ -202,6 +206,9 @@ impl Sink for SessionSink {
         match position.options_hash {
             Some(hash) => bind.value(&hash.to_be_bytes()),
             None => bind.null(),
+        }
+        if let Some(lane_id) = lane_id {
+            bind.value(&lane_id.to_be_bytes());
         }
         bind.finish();
         self.session.sender.execute(0);

@@ -111,7 +111,7 @@ impl<'a> Epoch<'a> {
             ownership: taken.ownership,
             bundle: bundle_rows(lane, retained, owned),
             ack: lane.config.apply.ack,
-            interval: Duration::from_millis(lane.config.apply.flush_interval_ms),
+            interval: Duration::from_millis(lane.flush_interval_ms()),
             answer_limit: lane.config.subscriber.answer_limit(),
             flushed: taken.applied_lsn,
             applied: applied_seen,
