@@ -54,7 +54,7 @@ const PGBENCH_DONE: &str = "CREATE VIEW done AS SELECT count(*) FROM pgbench_his
 enum Work {
     /// 64 tenants with 2 ms stalls. This share of the transactions changes a second tenant.
     Stalling(f64),
-    /// 64 tenants with rows of about 2 kB.
+    /// 64 tenants with rows of 8 kB.
     Wide,
     /// pgbench's default script at scale 1.
     Pgbench,
@@ -96,21 +96,25 @@ pub(crate) async fn run(rounds: u32, percent: u64) -> bool {
     for round in 1..=rounds {
         let mut rates = Vec::new();
         for work in [Work::Stalling(0.0), Work::Stalling(0.05)] {
-            let single = drain(work, SINGLE, 20 * percent).await;
-            rates.push((drain(work, SHARED, 80 * percent).await, single));
+            let single = measure(work, &[SINGLE], 30 * percent).await[0];
+            rates.push((measure(work, &[SHARED], 100 * percent).await[0], single));
         }
-        let single = drain(Work::Pgbench, SINGLE, 300 * percent).await;
-        for layout in [MERGED, SHARED] {
-            rates.push((drain(Work::Pgbench, layout, 300 * percent).await, single));
-        }
+        let all = measure(Work::Pgbench, &[SINGLE, MERGED, SHARED], 300 * percent).await;
+        rates.extend([(all[1], all[0]), (all[2], all[0])]);
         for (((name, ..), samples), (rate, single)) in ROWS.iter().zip(&mut ratios).zip(rates) {
             println!("round {round}: {name} {rate:.0} against {single:.0} transactions/s");
             samples.push(rate / single);
         }
     }
-    let mut peak = 0;
-    for order in ["total", "dependency"] {
-        peak = peak.max(memory(order, 1_200 * percent).await);
+    let layouts = ["total", "dependency"].map(|order| Layout {
+        partitions: 16,
+        members: 1,
+        order,
+    });
+    let (mut peak, count) = (0, 300 * percent);
+    let mut streams = backlog(Work::Wide, &layouts, count).await;
+    for ((bed, pipeline), layout) in streams.iter_mut().zip(layouts) {
+        peak = peak.max(memory(bed, pipeline, layout.order, count).await);
     }
     let (megabytes, ceiling) = (peak / 1_000_000, CEILING_BYTES / 1_000_000);
     println!("lanes memory {megabytes} MB (ceiling {ceiling} MB)");
@@ -129,19 +133,38 @@ pub(crate) async fn run(rounds: u32, percent: u64) -> bool {
     passed
 }
 
-async fn set_up(work: Work, layout: Layout) -> (Bed, Pipeline) {
-    let bed = Bed::new().await;
+/// One stream for each layout. They all read the same `count` transactions from one database.
+async fn backlog(work: Work, layouts: &[Layout], count: u64) -> Vec<(Bed, Pipeline)> {
+    let mut streams: Vec<(Bed, Pipeline)> = Vec::new();
+    for &layout in layouts {
+        let mut bed = Bed::new().await;
+        match streams.first() {
+            Some((first, _)) => bed.publisher_url.clone_from(&first.publisher_url),
+            None => create_tables(&bed.publisher_url, work).await,
+        }
+        create_tables(&bed.subscriber_url, work).await;
+        streams.push(set_up(bed, work, layout).await);
+    }
+    write(&streams[0].0, work, count).await;
+    streams
+}
+
+async fn create_tables(url: &str, work: Work) {
+    let session = Session::open(url).await;
+    if let Work::Pgbench = work {
+        pgbench(url, "--initialize --init-steps=tGvp").await;
+        session.run(PGBENCH_DONE).await;
+    } else {
+        session.run(TENANTS).await;
+    }
+}
+
+async fn set_up(bed: Bed, work: Work, layout: Layout) -> (Bed, Pipeline) {
     let mut config = bed.config();
     config
         .set("kafka", "partitions", layout.partitions)
         .text("lanes", "order", layout.order);
-    if let Work::Pgbench = work {
-        for url in [&bed.publisher_url, &bed.subscriber_url] {
-            pgbench(url, "--initialize --init-steps=tGvp").await;
-        }
-        bed.both(PGBENCH_DONE).await;
-    } else {
-        bed.both(TENANTS).await;
+    if !matches!(work, Work::Pgbench) {
         config.text("lanes", "key", "tenant_id");
     }
     if let Work::Stalling(_) = work {
@@ -178,7 +201,7 @@ async fn write(bed: &Bed, work: Work, count: u64) {
         }
         Work::Wide => {
             publisher
-                .run(&format!("CALL work({count}, 0.05, 60)"))
+                .run(&format!("CALL work({count}, 0.05, 250)"))
                 .await;
         }
         Work::Pgbench => {
@@ -198,12 +221,19 @@ async fn applied(subscriber: &Session, count: u64) -> u64 {
     .await
 }
 
+/// The rate of each layout on one backlog.
+async fn measure(work: Work, layouts: &[Layout], count: u64) -> Vec<f64> {
+    let (mut streams, mut rates) = (backlog(work, layouts, count).await, Vec::new());
+    for ((bed, pipeline), layout) in streams.iter_mut().zip(layouts) {
+        rates.push(drain(bed, pipeline, *layout, count).await);
+    }
+    rates
+}
+
 /// Transactions a second, from the first that is visible to the last.
-async fn drain(work: Work, layout: Layout, count: u64) -> f64 {
-    let (bed, mut pipeline) = set_up(work, layout).await;
+async fn drain(bed: &Bed, pipeline: &mut Pipeline, layout: Layout, count: u64) -> f64 {
     let start = |_| Process::start(&pipeline.config, &["consume"]);
     let members: Vec<Process> = (0..layout.members).map(start).collect();
-    write(&bed, work, count).await;
     let subscriber = bed.subscriber().await;
     let shared = format!(
         "SELECT count(DISTINCT member) = {} AND bool_and(state = 'running') FROM walbraid.lanes",
@@ -214,6 +244,8 @@ async fn drain(work: Work, layout: Layout, count: u64) -> f64 {
     })
     .await;
     pipeline.start_producer();
+    // pgbench_history has no primary key.
+    pipeline.producer().expect_in_log("no replica identity");
     let first = applied(&subscriber, 1).await;
     let started = Instant::now();
     applied(&subscriber, count).await;
@@ -221,22 +253,15 @@ async fn drain(work: Work, layout: Layout, count: u64) -> f64 {
     for member in members {
         member.terminate().await;
     }
-    finish(&bed, pipeline).await;
+    finish(bed, pipeline).await;
     rate
 }
 
 /// The larger peak of the producer and one consumer with a backlog in 16 partitions, in bytes.
-async fn memory(order: &'static str, count: u64) -> u64 {
-    let layout = Layout {
-        partitions: 16,
-        members: 1,
-        order,
-    };
-    let (bed, mut pipeline) = set_up(Work::Wide, layout).await;
+async fn memory(bed: &Bed, pipeline: &mut Pipeline, order: &str, count: u64) -> u64 {
     let publisher = bed.publisher().await;
-    write(&bed, Work::Wide, count).await;
     pipeline.start_producer();
-    until_in_kafka(&bed, &publisher, LONGEST).await;
+    until_in_kafka(bed, &publisher, LONGEST).await;
     pipeline.start_consumer();
     applied(&bed.subscriber().await, count).await;
     let pids = [pipeline.producer().pid(), pipeline.consumer().pid()];
@@ -246,11 +271,11 @@ async fn memory(order: &'static str, count: u64) -> u64 {
         producer / 1_000_000,
         consumer / 1_000_000
     );
-    finish(&bed, pipeline).await;
+    finish(bed, pipeline).await;
     producer.max(consumer)
 }
 
-async fn finish(bed: &Bed, mut pipeline: Pipeline) {
+async fn finish(bed: &Bed, pipeline: &mut Pipeline) {
     pipeline.terminate().await;
     bed.assert_equal().await;
     pipeline.run(&["teardown"]).await.expect(0);
