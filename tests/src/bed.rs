@@ -243,7 +243,7 @@ impl Drop for Bed {
 
 /// Takes away what a test may have left; what cannot be reached is left.
 async fn clear(name: String, publisher_url: String, subscriber_url: String, topic: Topic) {
-    topic.delete().await;
+    topic.delete_with_side_topics().await;
     for url in [with_database(&publisher_url, &name), publisher_url.clone()] {
         roll_back_prepared(&url, &name).await;
     }

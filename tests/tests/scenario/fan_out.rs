@@ -74,6 +74,8 @@ async fn a_second_subscriber_replays_the_topic_and_outlives_the_first() {
 }
 
 mod long {
+    use walbraid_tests::wait::{PATIENCE, until};
+
     use super::*;
 
     fn copying(config: &mut Config) -> &mut Config {
@@ -186,7 +188,11 @@ mod long {
 
         let mut roster = bed.topic.clone();
         roster.name += ".subscribers";
-        roster.empty(0).await;
+        roster.delete().await;
+        until("the topic is deleted", PATIENCE, async || {
+            (!roster.exists().await).then_some(())
+        })
+        .await;
         publisher.until_free(&bed.name).await;
         let refused = first.run(&["teardown", "--yes"]).await.stderr;
         assert!(refused.contains("the slot is shared"), "{refused}");
