@@ -128,7 +128,13 @@ impl<'a> Coordinator<'a> {
             };
             let ended = tokio::select! {
                 Some(ended) = self.jobs.join_next() => ended,
-                received = received => { received?; continue }
+                received = received => {
+                    received?;
+                    if let Some(feed) = self.feed.as_mut().filter(|feed| feed.is_awaiting_start()) {
+                        feed.update(&mut self.tables).await?;
+                    }
+                    continue;
+                }
                 () = tokio::time::sleep_until(tick_at.into()) => continue,
             };
             let (request, session, result) = ended.map_err(|error| {

@@ -113,7 +113,13 @@ impl Feed {
         Ok(())
     }
 
-    /// Waits for a chunk, and reads the control topic meanwhile. Cancel-safe.
+    /// Whether no copy was on offer at the last [`Self::update`].
+    pub(super) fn is_awaiting_start(&self) -> bool {
+        self.reader.is_none()
+    }
+
+    /// Waits for a chunk, and reads the control topic meanwhile. Until the first copy is announced,
+    /// it also returns after control messages. Cancel-safe.
     pub(super) async fn receive(&mut self, tables: &Tables) -> Result<(), Failure> {
         let is_wanted = |header: &ChunkHeader| {
             tables.get(&header.request).is_some_and(|table| {
@@ -125,6 +131,9 @@ impl Feed {
         loop {
             let Some(reader) = self.reader.as_mut().filter(|_| has_room) else {
                 self.control.changed().await?;
+                if self.is_awaiting_start() {
+                    return Ok(());
+                }
                 continue;
             };
             tokio::select! {

@@ -12,8 +12,11 @@ use walbraid_schemas::snapshot::{Chunk, ChunkHeader, Joiner, Manifest, PieceKey}
 
 use super::clients::{self, REQUEST_TIMEOUT, Reader, check_read_error, partition_list};
 use super::topics::SideTopics;
+use crate::client::limit_fetch;
 use crate::error::Error;
 
+/// A whole fetch response is decompressed at once, and rows can shrink a hundredfold.
+const COMPRESSED_FETCH_BYTES: usize = 256 << 10;
 const IDLE: Duration = Duration::from_millis(500);
 /// After this long without a record, the reader checks whether its offsets were deleted.
 const SILENCE: Duration = Duration::from_secs(3);
@@ -44,10 +47,17 @@ impl ChunkReader {
         let mut config = topics.reader_config();
         config
             .set("auto.offset.reset", "earliest")
-            .set("max.partition.fetch.bytes", "2097152")
             .set("fetch.wait.max.ms", "100")
             // Chunks have their own checksum.
             .set("check.crcs", "false");
+        let codec = config
+            .get("compression.codec")
+            .or(config.get("compression.type"));
+        if codec.is_some_and(|codec| codec != "none") {
+            limit_fetch(&mut config, COMPRESSED_FETCH_BYTES);
+        } else {
+            config.set("max.partition.fetch.bytes", "2097152");
+        }
         let start: Vec<_> = offsets.iter().copied().map(Offset::Offset).collect();
         let reader = clients::read(&config, topics.snapshot(), &start)?;
         reader.replicas(topics.snapshot()).await?;
