@@ -1,5 +1,7 @@
 //! The workloads: their tables, their backlog and their thresholds.
 
+use bytes::Bytes;
+use futures_util::StreamExt;
 use tokio::process::Command;
 use tokio_postgres::config::Host;
 use walbraid_tests::bed::Bed;
@@ -9,6 +11,9 @@ use crate::summary::Verdict;
 
 /// Concurrent sessions of pgbench and sysbench.
 const CLIENTS: u64 = 4;
+
+const SYSBENCH_TABLES: u32 = 4;
+const SYSBENCH_ROWS: &str = "--table-size=50000";
 
 const STALLING_TRIGGER: &str = "
     CREATE FUNCTION stall() RETURNS trigger LANGUAGE plpgsql
@@ -83,11 +88,11 @@ impl Workload {
     /// Creates the same tables and rows on both sides.
     pub(super) async fn prepare(self, bed: &Bed) {
         let initialize = async |url: &str| match self {
-            Self::Sysbench => sysbench(url, "prepare").await,
             Self::Cold => pgbench(url, "--initialize --scale=10").await,
             _ => pgbench(url, "--initialize --scale=5").await,
         };
         match self {
+            Self::Sysbench => prepare_sysbench(bed).await,
             Self::Mix => bed.both(include_str!("mix.sql")).await,
             Self::Insert => {
                 let create = "CREATE TABLE readings (id bigint PRIMARY KEY, sensor int,
@@ -123,7 +128,8 @@ impl Workload {
             Self::Pgbench => script("tpcb-like").await,
             Self::Trigger | Self::Cold => script("simple-update").await,
             Self::Sysbench => {
-                let options = format!("--threads={CLIENTS} --events={size} --time=0 run");
+                let options =
+                    format!("{SYSBENCH_ROWS} --threads={CLIENTS} --events={size} --time=0 run");
                 sysbench(url, &options).await;
             }
             Self::Mix => {
@@ -147,7 +153,25 @@ async fn pgbench(url: &str, options: &str) {
     execute(command.args(options.split(' ')).arg(url)).await;
 }
 
-/// The fixed seed makes `prepare` write the same rows on both sides.
+/// `sysbench prepare` writes different rows each time, so the subscriber gets a copy.
+async fn prepare_sysbench(bed: &Bed) {
+    sysbench(&bed.publisher_url, &format!("{SYSBENCH_ROWS} prepare")).await;
+    sysbench(&bed.subscriber_url, "--table-size=1 prepare").await;
+    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    for number in 1..=SYSBENCH_TABLES {
+        subscriber.run(&format!("TRUNCATE sbtest{number}")).await;
+        let rows = publisher
+            .copy_out(&format!("COPY sbtest{number} TO STDOUT"))
+            .await
+            .unwrap();
+        let sink = subscriber
+            .copy_in::<_, Bytes>(&format!("COPY sbtest{number} FROM STDIN"))
+            .await
+            .unwrap();
+        rows.forward(sink).await.unwrap();
+    }
+}
+
 async fn sysbench(url: &str, options: &str) {
     let server: tokio_postgres::Config = url.parse().unwrap();
     let Host::Tcp(host) = &server.get_hosts()[0] else {
@@ -156,7 +180,7 @@ async fn sysbench(url: &str, options: &str) {
     let mut command = Command::new("sysbench");
     command
         .args(["oltp_write_only", "--db-driver=pgsql", "--rand-seed=1"])
-        .args(["--tables=4", "--table-size=50000"])
+        .arg(format!("--tables={SYSBENCH_TABLES}"))
         .arg(format!("--pgsql-host={host}"))
         .arg(format!("--pgsql-port={}", server.get_ports()[0]))
         .arg(format!("--pgsql-user={}", server.get_user().unwrap()))
