@@ -12,6 +12,8 @@ mod case;
 mod check;
 #[path = "scenario/commands.rs"]
 mod commands;
+#[path = "scenario/compression.rs"]
+mod compression;
 #[path = "scenario/conflicts.rs"]
 mod conflicts;
 #[path = "scenario/copier.rs"]

@@ -318,6 +318,25 @@ mod tests {
     }
 
     #[test]
+    fn the_default_codec_yields_to_either_name_of_the_property() {
+        let codec = |name: &str, value: &str| {
+            let kafka = Kafka {
+                properties: BTreeMap::from([(name.to_owned(), value.to_owned())]),
+                topic: "t".to_owned(),
+                lane: 0,
+                partitions: 1,
+                replication_factor: 1,
+                retention_ms: -1,
+            };
+            let config = producer(&kafka, &Limits::default(), 100_000).unwrap();
+            config.get("compression.codec").map(str::to_owned)
+        };
+        assert_eq!(codec("linger.ms", "5").as_deref(), Some("lz4"));
+        assert_eq!(codec("compression.codec", "none").as_deref(), Some("none"));
+        assert_eq!(codec("compression.type", "zstd"), None);
+    }
+
+    #[test]
     fn what_contradicts_a_forced_property_is_refused() {
         check("acks", "all", None);
         check("acks", "-1", None);

@@ -355,7 +355,10 @@ async fn records_that_the_topic_refuses_are_a_stop() {
     while place.gets(count).await[count - 1].parts <= 3 {
         assert!(count < 200, "the broker takes what is too large");
         publisher
-            .run("INSERT INTO a (b) VALUES (repeat('x', 200000))")
+            .run(
+                "INSERT INTO a (b) SELECT string_agg(md5(n::text), '')
+                 FROM generate_series(1, 6250) n",
+            )
             .await;
         count += 1;
     }
