@@ -44,8 +44,12 @@ pub(crate) async fn warn(
             continue;
         }
         let name = qualified(&table);
-        match (rows(publisher, &name).await, rows(subscriber, &name).await) {
-            (Ok(left), Ok(right)) if left > 0 && left != right => {
+        let published_rows = rows(publisher, &name).await;
+        if matches!(published_rows, Ok(0)) {
+            continue;
+        }
+        match (published_rows, rows(subscriber, &name).await) {
+            (Ok(left), Ok(right)) if left != right => {
                 differ += 1;
                 if differ > NAMED_MAX {
                     continue;
@@ -57,8 +61,6 @@ pub(crate) async fn warn(
                 );
             }
             (Ok(_), Ok(_)) => {}
-            // Without rows nothing can be missing.
-            (Ok(0), Err(_)) => {}
             (Err(error), _) => uncounted.push((name, session::stop("publisher", &error.into()))),
             (_, Err(error)) => uncounted.push((name, session::stop("subscriber", &error.into()))),
         }

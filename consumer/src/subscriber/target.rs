@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use tokio_postgres::Client;
-use tokio_postgres::types::Type;
 use walbraid_apply::mapping::{LeafIdentity, Mapped, Narrowing, Target, ValueType};
 use walbraid_apply::relation::Relation;
 use walbraid_apply::resolution::{Handling, Resolution, Uniqueness};
@@ -17,7 +15,7 @@ use crate::subscriber::catalog::{Session, leaves};
 /// pg_partition_tree would lock every partition.
 const ARE_IMMEDIATE: &str = "
 WITH RECURSIVE tree (oid) AS (
-    SELECT $1 UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = tree.oid)
+    SELECT $1::oid UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = tree.oid)
 SELECT bool_and(indimmediate) FROM pg_index
 WHERE indrelid = ANY (ARRAY(SELECT oid FROM tree)) AND (indisunique OR indisexclusion)";
 
@@ -61,15 +59,13 @@ pub(crate) async fn map(
 
 /// Gives a mapped table its conflict rules.
 pub(crate) async fn set_handling(
-    client: &Client,
+    session: &Session,
     config: &Config,
     options: &Options,
     mapped: &Mapped,
 ) -> Result<(), Failure> {
     let (relation, settings) = (mapped.relation(), &options.conflicts);
-    let rows = client
-        .query_typed(ARE_IMMEDIATE, &[(&relation.oid, Type::OID)])
-        .await?;
+    let rows = session.query(ARE_IMMEDIATE, &[&relation.oid]).await?;
     let are_immediate = rows.first().map(|row| row.try_get::<_, Option<bool>>(0));
     let uniqueness = match are_immediate.transpose()?.flatten() {
         None => Uniqueness::None,

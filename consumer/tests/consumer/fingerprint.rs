@@ -10,7 +10,9 @@ const TABLES: &str = "
     CREATE DOMAIN short AS text;
     CREATE TABLE parent (id int PRIMARY KEY, code text, note short);
     CREATE TABLE child (id int PRIMARY KEY, parent int REFERENCES parent);
-    CREATE TABLE other (id int PRIMARY KEY, v int DEFAULT 1, w text);
+    -- An automatic ANALYZE would reset relhassubclass at an unpredictable moment.
+    CREATE TABLE other (id int PRIMARY KEY, v int DEFAULT 1, w text)
+        WITH (autovacuum_enabled = false);
     CREATE INDEX other_w ON other (w);
     CREATE TABLE parted (id int PRIMARY KEY, v text) PARTITION BY RANGE (id);
     CREATE TABLE leaf PARTITION OF parted FOR VALUES FROM (0) TO (10);

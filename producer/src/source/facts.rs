@@ -113,11 +113,12 @@ impl Facts {
 }
 
 const FACTS: &str = "\
+with settings as materialized (select name, setting, source from pg_catalog.pg_settings)
 select pg_catalog.current_setting('server_version_num')::pg_catalog.int4,
        pg_catalog.current_database()::pg_catalog.text,
        pg_catalog.current_setting('wal_level'),
        pg_catalog.current_setting('server_encoding'),
-       (select s.setting::pg_catalog.int8 from pg_catalog.pg_settings s
+       (select s.setting::pg_catalog.int8 from settings s
          where s.name = 'wal_sender_timeout'),
        current_user::pg_catalog.text,
        (select r.rolsuper or r.rolreplication from pg_catalog.pg_roles r
@@ -130,12 +131,12 @@ select pg_catalog.current_setting('server_version_num')::pg_catalog.int4,
        pg_catalog.current_setting('max_replication_slots')::pg_catalog.int8,
        (select pg_catalog.count(*) from pg_catalog.pg_stat_replication),
        pg_catalog.current_setting('max_wal_senders')::pg_catalog.int8,
-       (select s.setting::pg_catalog.int8 from pg_catalog.pg_settings s
+       (select s.setting::pg_catalog.int8 from settings s
          where s.name = 'max_slot_wal_keep_size'),
-       coalesce((select s.setting::pg_catalog.int8 from pg_catalog.pg_settings s
+       coalesce((select s.setting::pg_catalog.int8 from settings s
                   where s.name = 'idle_replication_slot_timeout'), 0),
        pg_catalog.pg_is_in_recovery(),
-       (select s.source = 'default' from pg_catalog.pg_settings s
+       (select s.source = 'default' from settings s
          where s.name = 'logical_decoding_work_mem'),
        pg_catalog.current_setting('synchronous_standby_names')";
 

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use tokio_postgres::Client;
 use walbraid_apply::mapping::{Mapped, Target};
 use walbraid_schemas::envelope::Part;
 
@@ -11,6 +10,7 @@ use super::outlet::Outlet;
 use crate::config::Config;
 use crate::control::conflicts::Skip;
 use crate::error::Failure;
+use crate::subscriber::catalog::Session;
 use crate::subscriber::target::set_handling;
 
 /// Present if the subscriber's schema can hold conflicts.
@@ -33,7 +33,7 @@ impl RecordMapper {
 
     pub(super) async fn add_handling(
         &self,
-        client: &Client,
+        session: &Session,
         target: &Target,
     ) -> Result<(), Failure> {
         let (Some(Detection { config, .. }), Ok(mapped)) = (&self.detection, target) else {
@@ -42,7 +42,7 @@ impl RecordMapper {
         if mapped.is_parking() || mapped.is_excluded() {
             return Ok(());
         }
-        set_handling(client, config, &self.rules.options, mapped).await
+        set_handling(session, config, &self.rules.options, mapped).await
     }
 
     /// The stream's name, if the part belongs to a transaction to skip.

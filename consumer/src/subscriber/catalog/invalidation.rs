@@ -8,6 +8,7 @@
 //! VACUUM, ANALYZE and TRUNCATE invalidate a table too. The relations are therefore split into
 //! groups, and only the affected group is read again.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
@@ -50,15 +51,7 @@ impl FingerprintCache {
             group.relations.retain(|oid| missing.remove(oid));
             !group.relations.is_empty()
         });
-        for oid in missing {
-            let has_room = |group: &Group| group.relations.len() < GROUP_RELATIONS_MAX;
-            let index = self.groups.iter().position(has_room).unwrap_or_else(|| {
-                self.groups.push(Group::default());
-                self.groups.len() - 1
-            });
-            self.groups[index].relations.push(oid);
-            self.groups[index].sentinel = None;
-        }
+        self.add(missing.into_iter().collect());
         let refreshes: Vec<_> = self
             .groups
             .iter_mut()
@@ -70,6 +63,26 @@ impl FingerprintCache {
             .iter()
             .flat_map(|group| group.fingerprints.clone())
             .collect())
+    }
+
+    /// Merging a group means reading it again, so new relations absorb only groups of similar size.
+    fn add(&mut self, mut relations: Vec<Oid>) {
+        self.groups
+            .sort_by_key(|group| Reverse(group.relations.len()));
+        while let Some(small) = self
+            .groups
+            .pop_if(|group| group.relations.len() < GROUP_RELATIONS_MAX.min(relations.len() * 4))
+        {
+            relations.extend(small.relations);
+        }
+        self.groups.extend(
+            relations
+                .chunks(GROUP_RELATIONS_MAX)
+                .map(|relations| Group {
+                    relations: relations.to_vec(),
+                    ..Group::default()
+                }),
+        );
     }
 
     /// Makes the next call of [`Self::get`] read `relations` again.

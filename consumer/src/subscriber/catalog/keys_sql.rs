@@ -207,7 +207,8 @@ SELECT c.oid AS root, n.nspname || '.' || c.relname AS root_name,
            WHERE t.tgrelid = c.oid AND (t.tgenabled IN ('R', 'A') OR t.tgconstrrelid <> 0 AND (
                pg_catalog.pg_partition_root(t.tgconstrrelid) IS NOT NULL
                OR (SELECT pg_catalog.bool_or(o.tgenabled IN ('R', 'A'))
-                   FROM pg_catalog.pg_trigger o WHERE o.tgconstraint = t.tgconstraint)))) AS may_fire
+                   FROM pg_catalog.pg_trigger o WHERE o.tgconstraint = t.tgconstraint)))
+       ) AS may_fire
 FROM above
 JOIN pg_catalog.pg_class c ON c.oid = above.oid
 JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
