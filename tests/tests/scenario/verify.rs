@@ -340,7 +340,6 @@ mod long {
             () = write("SET synchronous_commit = off", paced) => {}
         }
         a_commit_that_waits_for_a_standby_is_not_undone(&bed, &mut pipeline).await;
-        pipeline.terminate().await;
     }
 
     async fn a_commit_that_waits_for_a_standby_is_not_undone(bed: &Bed, pipeline: &mut Pipeline) {
@@ -348,7 +347,8 @@ mod long {
         let role = &bed.name;
         admin
             .run(&format!(
-                "CREATE USER {role} REPLICATION IN ROLE auth_trust; GRANT SELECT ON t TO {role}"
+                "CREATE USER {role} REPLICATION IN ROLE auth_trust; GRANT SELECT ON t TO {role};
+                 ALTER ROLE postgres SET synchronous_commit = local"
             ))
             .await;
         let url = bed
@@ -374,7 +374,8 @@ mod long {
             let waits = "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep')";
             until_true(&admin, waits).await;
             pipeline.catch_up().await;
-            pipeline.restart_consumer().await;
+            // A running consumer would remember the transaction.
+            pipeline.terminate().await;
             pipeline.run(&["verify", "--timeout=3"]).await.expect(3);
             let report = pipeline
                 .run(&["verify", &unprivileged])

@@ -53,8 +53,8 @@ impl From<Stop> for Abort {
 
 const EXPIRED: Abort = Abort::Retry("The consumer would have been paused for too long.");
 const INEXACT: Abort = Abort::Retry(
-    "Transactions became visible out of commit order. That needs a free replication slot and no \
-     long transaction on the publisher; see walbraid doctor.",
+    "Transactions became visible out of commit order. That needs a free replication slot, and no \
+     long transaction or stalled synchronous standby on the publisher; see walbraid doctor.",
 );
 const STANDBY: &str = "A commit on the publisher is waiting for a synchronous standby.";
 const LOCKED: Abort = Abort::Retry("Another session has locked the table on the subscriber.");
