@@ -51,7 +51,14 @@ pub(crate) async fn run_on(url: &str, options: &Doctor) -> Result<ExitCode, Stop
         Stop::new(StopKind::Usage, format!("invalid --url: {error}"))
             .hint("Use the form postgres://user@host:5432/database.")
     })?;
-    examine_all(&[("server", &connect, None)], options).await
+    let result = examine_all(&[("server", &connect, None)], options).await;
+    result.map_err(|mut stop| {
+        // Connection errors name the configuration key of the server's address.
+        stop.hint = stop
+            .hint
+            .map(|hint| hint.replace("\"server.url\"", "--url"));
+        stop
+    })
 }
 
 async fn examine(target: Target<'_>, options: &Doctor) -> Result<Report, Stop> {
