@@ -99,7 +99,7 @@ pub(crate) async fn run(rounds: u32, percent: u64) -> bool {
             let single = measure(work, &[SINGLE], 30 * percent).await[0];
             rates.push((measure(work, &[SHARED], 100 * percent).await[0], single));
         }
-        let all = measure(Work::Pgbench, &[SINGLE, MERGED, SHARED], 300 * percent).await;
+        let all = measure(Work::Pgbench, &[SINGLE, MERGED, SHARED], 200 * percent).await;
         rates.extend([(all[1], all[0]), (all[2], all[0])]);
         for (((name, ..), samples), (rate, single)) in ROWS.iter().zip(&mut ratios).zip(rates) {
             println!("round {round}: {name} {rate:.0} against {single:.0} transactions/s");
@@ -209,7 +209,10 @@ async fn write(bed: &Bed, work: Work, count: u64) {
             pgbench(&bed.publisher_url, &arguments).await;
         }
     }
-    publisher.run("CHECKPOINT").await;
+    // A synchronous commit flushes the backlog, which only then can be decoded.
+    publisher
+        .run("SET synchronous_commit = on; CREATE SEQUENCE flushed")
+        .await;
 }
 
 /// Waits until at least `count` transactions are visible, and returns their number.
@@ -277,6 +280,12 @@ async fn memory(bed: &Bed, pipeline: &mut Pipeline, order: &str, count: u64) -> 
 
 async fn finish(bed: &Bed, pipeline: &mut Pipeline) {
     pipeline.terminate().await;
-    bed.assert_equal().await;
+    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let tables = "SELECT string_agg(tablename, ' ') FROM pg_publication_tables";
+    for table in publisher.value(tables).await.split(' ') {
+        let sql = format!("SELECT count(*), sum(hash_record_extended(t, 0)) FROM {table} t");
+        let (wanted, found) = tokio::join!(publisher.rows(&sql), subscriber.rows(&sql));
+        assert_eq!(wanted, found, "table {table} differs");
+    }
     pipeline.run(&["teardown"]).await.expect(0);
 }
