@@ -137,7 +137,7 @@ fn what_runs_again_is_not_counted_again() {
     pool.fails(2, "23505");
     pool.commits(1);
     assert_eq!(lines(pool.lane.engine.tally()), before);
-    assert_eq!(pool.lane.engine.tally().busy_us, 10_000);
+    assert_eq!(pool.lane.engine.tally().busy_us, 200_000);
 }
 
 #[test]
