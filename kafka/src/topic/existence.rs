@@ -3,7 +3,7 @@
 //! A broker that has just started may not know its topics yet, so a topic counts as missing only
 //! after two consecutive responses say so.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
@@ -12,6 +12,9 @@ use crate::error::is_unknown_topic;
 
 /// The pause before the second request.
 pub const RECHECK_DELAY: Duration = Duration::from_secs(1);
+
+/// The pause before a broker that does not lead its partition yet is asked again.
+const LEADER_PAUSE: Duration = Duration::from_millis(50);
 
 /// Counts consecutive "unknown topic" responses.
 #[derive(Debug, Default)]
@@ -59,7 +62,17 @@ pub fn watermarks<C: ConsumerContext>(
     partition: i32,
     timeout: Duration,
 ) -> KafkaResult<(i64, i64)> {
-    let response = consumer.fetch_watermarks(topic, partition, timeout);
+    let began = Instant::now();
+    let mut response = consumer.fetch_watermarks(topic, partition, timeout);
+    // A new partition is listed before its leader has opened it.
+    let not_leader = Some(RDKafkaErrorCode::NotLeaderForPartition);
+    while matches!(&response, Err(error) if error.rdkafka_error_code() == not_leader)
+        && began.elapsed() + LEADER_PAUSE < timeout
+    {
+        std::thread::sleep(LEADER_PAUSE);
+        let left = timeout.saturating_sub(began.elapsed()).max(LEADER_PAUSE);
+        response = consumer.fetch_watermarks(topic, partition, left);
+    }
     if !response.as_ref().is_err_and(is_unknown_topic) {
         return response;
     }
