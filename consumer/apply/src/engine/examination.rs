@@ -6,6 +6,7 @@ use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::notice::{Stop, StopKind};
 
 use super::Engine;
+use crate::change::batch::Sharing;
 use crate::change::failure::Failure;
 use crate::resolution::offer_skip;
 use crate::transaction::unit::{Transaction, Unit};
@@ -46,7 +47,13 @@ impl Engine {
         else {
             return false;
         };
+        // Folding alone violates an index if rows swap unique values. Plain statements rule that
+        // out at a fraction of the cost of detection.
+        let may_be_folded = matches!(failure, Failure::Batch { .. })
+            && !unit.is_open()
+            && Sharing::of(unit, false) == Sharing::All;
         let starts = error.sqlstate == UNIQUE_VIOLATION
+            && !may_be_folded
             && self.pending.examine_until.is_some()
             && self.examines(unit).is_none();
         if starts {
