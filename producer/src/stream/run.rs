@@ -386,7 +386,11 @@ impl<'a> Carrier<'a> {
             Event::Relation(relation) => return self.register(&relation).await,
             Event::Begin(ref begin) => {
                 self.left_out = self.leaves_out(begin);
-                self.commit_time_us = begin.commit_time_us;
+                // A forwarded transaction has its origin's commit time, which says nothing of lag.
+                self.commit_time_us = match begin.origin {
+                    Some(_) => i64::MAX,
+                    None => begin.commit_time_us,
+                };
             }
             // Its LSN is where its record ends.
             Event::Message(ref message) if message.lsn <= self.course.confirmed => return Ok(()),
