@@ -60,6 +60,22 @@ async fn a_crash_that_takes_back_commits_leaves_neither_hole_nor_double() {
         pipeline.consumer().recovers(LANE, 1..=CRASHES / 2).await;
         pipeline.consumer().tells(CATALOGUE, 0..=CRASHES / 2);
     }
+    // On a busy machine a flush can precede every kill, but a frozen consumer requests none.
+    for _ in 0..10 {
+        if taken_back > 0 {
+            break;
+        }
+        let frozen = pipeline.consumer.take().unwrap();
+        let there = crash(&bed, Some(&frozen)).await;
+        frozen.kill().await;
+        pipeline.start_consumer();
+        pipeline
+            .consumer()
+            .expect(&[LANE, CATALOGUE])
+            .expect_in_log("could not query lock waits");
+        let position = taken_at(pipeline.consumer(), 1).await;
+        taken_back += usize::from(is_before(&bed, &position, &there).await);
+    }
     // An owner that sleeps while its commits are lost; the next one goes on before them.
     let zombie = pipeline.consumer.take().unwrap();
     let there = crash(&bed, Some(&zombie)).await;
