@@ -62,6 +62,9 @@ const CHEAP_UNITS: u32 = 64;
 const SERIAL_UNIT: (f64, usize) = (200_000.0, 256);
 const SHORT_UNIT: (f64, usize) = (15_000.0, 4);
 
+/// How fast units may grow. One cheap transaction says little about the next two thousand.
+const GROWTH: usize = 8;
+
 /// The most that this work costs a server that does not wait.
 pub(crate) fn cheap_us(transactions: f64, changes: f64) -> f64 {
     CHEAP_US.0 * transactions + CHEAP_US.1 * changes
@@ -81,6 +84,8 @@ pub struct Pace {
     changes: f64,
     /// Time per transaction of the newest unit.
     latest_us: f64,
+    /// The size of the largest recent unit.
+    largest: usize,
     effective: usize,
     cheap_units: u32,
 }
@@ -93,6 +98,7 @@ impl Pace {
             transaction_us: None,
             changes: 0.0,
             latest_us: 0.0,
+            largest: 0,
             effective: workers.initial(),
             cheap_units: 0,
         }
@@ -101,6 +107,7 @@ impl Pace {
     /// Takes in how long a unit of that many transactions and changes kept its connection busy;
     /// `behind` while others wait.
     pub fn worked(&mut self, transactions: usize, changes: usize, busy_us: u64, behind: bool) {
+        self.largest = transactions.max(self.largest * 7 / 8);
         let transactions = transactions.max(1) as f64;
         let (us, changes) = (busy_us as f64 / transactions, changes as f64 / transactions);
         let (us_before, changes_before) = match self.transaction_us {
@@ -153,7 +160,11 @@ impl Pace {
     pub(crate) fn serial_group(&self, may_grow: bool) -> usize {
         let is_short = may_grow && is_slow(self.latest_us, cheap_us(1.0, self.changes));
         let (unit_us, least) = if is_short { SHORT_UNIT } else { SERIAL_UNIT };
-        ((unit_us / self.latest_us.max(1.0)) as usize).max(least)
+        let fitting = ((unit_us / self.latest_us.max(1.0)) as usize).max(least);
+        match may_grow {
+            true => fitting.min(self.largest.max(2) * GROWTH),
+            false => fitting,
+        }
     }
 
     /// Time that a transaction keeps its connection busy, microseconds; none before the first.
@@ -192,6 +203,17 @@ mod tests {
         );
         assert_eq!(after(&mut pace, 200, 60, true), 1);
         assert_eq!(after(&mut pace, 200, 1_000, true), 4);
+    }
+
+    #[test]
+    fn a_single_workers_units_grow_in_steps_and_shrink_when_it_stalls() {
+        let mut pace = Pace::new(AUTO);
+        let units = [(1, 100), (16, 100), (128, 100), (1_024, 100), (100, 3_000)];
+        let next = units.map(|(size, us)| {
+            pace.worked(size, size, size as u64 * us, true);
+            pace.serial_group(true)
+        });
+        assert_eq!(next, [16, 128, 1_024, 2_000, 5]);
     }
 
     #[test]
