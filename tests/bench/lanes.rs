@@ -99,7 +99,7 @@ pub(crate) async fn run(rounds: u32, percent: u64) -> bool {
             let single = measure(work, &[SINGLE], 30 * percent).await[0];
             rates.push((measure(work, &[SHARED], 100 * percent).await[0], single));
         }
-        let all = measure(Work::Pgbench, &[SINGLE, MERGED, SHARED], 200 * percent).await;
+        let all = measure(Work::Pgbench, &[SINGLE, MERGED, SHARED], 600 * percent).await;
         rates.extend([(all[1], all[0]), (all[2], all[0])]);
         for (((name, ..), samples), (rate, single)) in ROWS.iter().zip(&mut ratios).zip(rates) {
             println!("round {round}: {name} {rate:.0} against {single:.0} transactions/s");
