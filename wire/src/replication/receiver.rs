@@ -33,10 +33,11 @@ use crate::protocol::receiver::Receiver;
 /// How long a reader that is behind lets messages gather.
 const PAUSE: Duration = Duration::from_millis(1);
 /// The longest pause, and the fraction of the lag that a pause may add to it.
-const PAUSE_MAX: Duration = Duration::from_millis(32);
+const PAUSE_MAX: Duration = Duration::from_millis(64);
 const LAG_PER_PAUSE: u32 = 16;
-/// A pause is shortened if more than this gathers, so that a full socket does not limit the rate.
-const GATHERED_BYTES_MAX: usize = 384 * 1024;
+/// A pause is shortened if more than a quarter of the socket's buffer gathers, so that a full
+/// buffer does not limit the rate. The low-water mark makes the kernel provide at least this much.
+const GATHER_LIMIT_MIN_BYTES: usize = 384 * 1024;
 /// Reads in a row, each within a pause of the one before, that make a reader coalesce.
 const BUSY_READS: u32 = 16;
 /// Room for each read: what a walsender writes in a pause and more.
@@ -296,7 +297,9 @@ impl ReplicationReceiver {
 
     fn pause(&mut self, now: Instant) -> Pace {
         let gathered_bytes = std::mem::take(&mut self.gathered_bytes);
-        self.last_pause = next_pause(self.last_pause, gathered_bytes, self.lag);
+        let is_filling = gathered_bytes > GATHER_LIMIT_MIN_BYTES
+            && gathered_bytes > SockRef::from(&self.socket).recv_buffer_size().unwrap_or(0) / 4;
+        self.last_pause = next_pause(self.last_pause, is_filling, self.lag);
         set_low_water(&self.socket, PAUSED_LOW_WATER_BYTES);
         Pace::Pausing {
             until: now + self.last_pause,
@@ -304,10 +307,10 @@ impl ReplicationReceiver {
     }
 }
 
-fn next_pause(last: Duration, gathered_bytes: usize, lag: Duration) -> Duration {
-    let pause = match gathered_bytes > GATHERED_BYTES_MAX {
+fn next_pause(last: Duration, is_filling: bool, lag: Duration) -> Duration {
+    let pause = match is_filling {
         true => last * 3 / 4,
-        false => last + PAUSE,
+        false => last * 5 / 4 + PAUSE,
     };
     pause.min(lag / LAG_PER_PAUSE).clamp(PAUSE, PAUSE_MAX)
 }
@@ -347,14 +350,14 @@ mod tests {
 
     #[test]
     fn a_pause_is_long_only_while_lag_is_high_and_the_socket_has_room() {
-        let settled = |bytes, lag_ms| {
+        let settled = |is_filling, lag_ms| {
             let lag = Duration::from_millis(lag_ms);
-            (0..100).fold(PAUSE * 8, |last, _| next_pause(last, bytes, lag))
+            (0..100).fold(PAUSE * 8, |last, _| next_pause(last, is_filling, lag))
         };
-        assert_eq!(settled(1000, 5), PAUSE);
-        assert_eq!(settled(1000, 160), PAUSE * 10);
-        assert_eq!(settled(1000, 60_000), PAUSE_MAX);
-        assert_eq!(settled(READ_BYTES, 60_000), PAUSE);
+        assert_eq!(settled(false, 5), PAUSE);
+        assert_eq!(settled(false, 160), PAUSE * 10);
+        assert_eq!(settled(false, 60_000), PAUSE_MAX);
+        assert_eq!(settled(true, 60_000), PAUSE);
     }
 
     #[test]
