@@ -34,11 +34,6 @@ const BPCHAR: u32 = 1042;
 /// Finds the row that `walbraid.apply_change` has locked.
 const LOCKED: &str = "t.tableoid = $2 AND t.ctid = $3";
 
-/// True if this stream wrote the row, or if its writer is unknown. No origin has the id 65536; an
-/// empty array would make the comparison false for NULL.
-const OWN_ROW: &str = "coalesce((pg_xact_commit_timestamp_origin(t.xmin)).roident = ANY (\
-    coalesce(nullif(current_setting('walbraid.origins', true), ''), '{65536}')::oid[]), true)";
-
 /// The kind of a row change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Verb {
@@ -57,7 +52,7 @@ pub(crate) struct GuardedShape {
     pub(crate) may_collide: bool,
     /// The plain change is not tried first.
     pub(crate) is_direct: bool,
-    /// An INSERT fails with a unique violation on any conflict, which is cheaper without one.
+    /// The change fails with a unique violation on any conflict, which is cheaper without one.
     pub(crate) is_optimistic: bool,
 }
 
@@ -142,15 +137,13 @@ pub(crate) fn store_skipped() -> Statement {
 
 /// Ends a transaction whose INSERTs were plain. It requests a rerun if one of their tables has, or
 /// may have had, a later delete, or if another stream could be deleting concurrently. Its
-/// parameters are the stream, the tables' OIDs, the allowed clock skew, and the source.
-pub(crate) fn check_inserts() -> Statement {
-    let sql = "SELECT WHERE CASE \
-        WHEN EXISTS (SELECT FROM walbraid.delete_times \
-            WHERE relation = ANY ($2) AND time_bound >= $6 AND origin IS DISTINCT FROM $1) \
-        OR EXISTS (SELECT FROM walbraid.expiry_times \
-            WHERE stream <> $1 OR expired_through >= $6) THEN walbraid.request_rerun() \
-        WHEN $6 >= clock_timestamp() THEN walbraid.await_clock($6, $3) END";
-    let mut text = Text::of_types(sql.to_owned(), vec![0; 3]);
+/// parameters are the source.
+pub(crate) fn check_inserts(handling: &Handling, tables: &[u32]) -> Statement {
+    let (stream, skew_ms) = (quote::literal(&handling.stream), handling.clock_skew_ms);
+    let tables = Vec::from_iter(tables.iter().map(u32::to_string)).join(",");
+    let mut text = Text::new(format!(
+        "SELECT FROM walbraid.check_inserts({stream}, '{{{tables}}}', {skew_ms}, $3)"
+    ));
     add_source(&mut text);
     Statement::new(text, Expect::Anything)
 }
@@ -223,7 +216,7 @@ impl Guarded<'_> {
             quote::literal(&self.handling.stream),
             self.map.relation().oid,
         );
-        if self.shape.is_optimistic && rules.deletes_compete() {
+        if verb == Verb::Insert && self.shape.is_optimistic && rules.deletes_compete() {
             return format!(
                 "{} RETURNING {time} < clock_timestamp() OR walbraid.await_clock({time}, {}), \
                  walbraid.recheck_deletes({stream}, '{oid}', {new_hash}, {time}, '23505')",
@@ -240,7 +233,8 @@ impl Guarded<'_> {
         );
         if verb != Verb::Insert {
             guards.push(condition(self.map, &self.outer.key));
-            guards.extend(rules.reads_origins().then(|| OWN_ROW.to_owned()));
+            let is_own = format!("walbraid.is_own_row(t.xmin, {stream})");
+            guards.extend(rules.reads_origins().then_some(is_own));
         } else if rules.deletes_compete() {
             guards.push(format!(
                 "NOT EXISTS (SELECT FROM walbraid.tombstones_writer \
@@ -266,6 +260,11 @@ impl Guarded<'_> {
                  RETURNING walbraid.add_tombstone({stream}, '{oid}', {old_hash}, {source})",
                 self.map.relation().target_sql()
             ),
+        };
+        // The server copies a statement's text for each execution, and the plan is long.
+        let call = match verb != Verb::Insert && self.shape.is_optimistic {
+            true => "walbraid.request_rerun()",
+            false => call.as_str(),
         };
         format!(
             "WITH plain AS ({plain}) \

@@ -12,7 +12,7 @@ use crate::change::failure::Place;
 use crate::change::json;
 use crate::change::referenced_key::differs;
 use crate::mapping::{Mapped, Target};
-use crate::resolution::{FEEDBACK_PREFIX, Uniqueness};
+use crate::resolution::{FEEDBACK_PREFIX, Handling, Uniqueness};
 use crate::sql::statement::Statement;
 use crate::sql::statement::guarded::{
     GuardedShape, Verb, check_inserts, guarded, guarded_truncate, store_skipped,
@@ -26,13 +26,12 @@ use crate::worker::summary::Operation;
 /// Beyond this many guarded statements, all are generated again.
 const STATEMENTS_MAX: usize = 1_000;
 
-/// After a rerun, so many units expect further conflicts of INSERTs.
+/// After a rerun, so many units expect further conflicts.
 const CAUTIOUS_UNITS: u32 = 1_000;
 
 /// After a rerun, so many units check each INSERT instead of all at their end.
 const ROW_CHECK_UNITS: u32 = 10_000;
 
-static CHECK_INSERTS: LazyLock<Statement> = LazyLock::new(check_inserts);
 static STORE_SKIPPED: LazyLock<Statement> = LazyLock::new(store_skipped);
 
 /// An encoder's state for guarded statements.
@@ -44,6 +43,10 @@ pub(in crate::worker) struct Guards {
     /// Up to this commit LSN, every change that can violate a unique index is guarded.
     pub(in crate::worker) examine_until: Lsn,
     examines: bool,
+    /// The deferred checks, by the OIDs of their tables.
+    checks: HashMap<Vec<u32>, Statement>,
+    /// Units until UPDATEs and DELETEs are optimistic again.
+    cautious_lookup_units: u32,
     /// Units until INSERTs are optimistic again.
     cautious_units: u32,
     /// Units until the check of INSERTs is deferred again.
@@ -64,17 +67,40 @@ impl Guards {
             .sources
             .first()
             .is_some_and(|(_, lsn, _)| *lsn <= self.examine_until);
-        self.row_check_units = match self.examines {
-            true => ROW_CHECK_UNITS,
-            false => self.row_check_units.saturating_sub(1),
-        };
+        // A first rerun is attributed to an UPDATE or DELETE, and one soon after it to an INSERT.
+        let suspects_insert =
+            self.examines && (self.cautious_lookup_units > 0 || self.row_check_units > 0);
+        for (units, restarts, full) in [
+            (
+                &mut self.cautious_lookup_units,
+                self.examines,
+                CAUTIOUS_UNITS,
+            ),
+            (&mut self.cautious_units, suspects_insert, CAUTIOUS_UNITS),
+            (&mut self.row_check_units, suspects_insert, ROW_CHECK_UNITS),
+        ] {
+            *units = if restarts {
+                full
+            } else {
+                units.saturating_sub(1)
+            };
+        }
         // An open unit is too large to risk a rerun at its end.
-        self.defers_check = self.row_check_units == 0 && self.sources.len() == 1 && !unit.is_open();
+        self.defers_check = !self.examines
+            && self.row_check_units == 0
+            && self.sources.len() == 1
+            && !unit.is_open();
         self.unchecked.clear();
-        self.cautious_units = match self.examines {
-            true => CAUTIOUS_UNITS,
-            false => self.cautious_units.saturating_sub(1),
-        };
+    }
+
+    /// Whether a conflict of this change reruns the unit instead of being resolved in place.
+    fn is_optimistic(&self, verb: Verb, handling: &Handling) -> bool {
+        match verb {
+            Verb::Insert => !self.examines && self.cautious_units == 0,
+            Verb::Update | Verb::Delete => {
+                handling.guards_inserts && self.defers_check && self.cautious_lookup_units == 0
+            }
+        }
     }
 
     /// Whether some change of this table may need a guarded statement.
@@ -159,7 +185,7 @@ impl Encoder {
             verb,
             absent: self.builder.bind_rows(mapped, handling, old, new)?,
             may_collide,
-            is_optimistic: verb == Verb::Insert && self.guards.cautious_units == 0,
+            is_optimistic: self.guards.is_optimistic(verb, handling),
             is_direct: changes_key || verb == Verb::Update && may_collide && self.guards.examines,
         };
         let statements = &mut self.guards.statements;
@@ -187,18 +213,23 @@ impl Encoder {
         let Some(handling) = unchecked.first().and_then(|mapped| mapped.handling()) else {
             return;
         };
-        let oids = Vec::from_iter(unchecked.iter().map(|one| one.relation().oid.to_string()));
+        let mut oids = Vec::from_iter(unchecked.iter().map(|one| one.relation().oid));
+        oids.sort_unstable();
         let place = Place {
             transaction: 0,
             change: 0,
         };
         let (xid, commit_lsn, commit_time_us) = self.guards.source(place);
         self.builder.forget_parameters();
-        self.builder.bind_text(&handling.stream);
-        self.builder.bind_text(&format!("{{{}}}", oids.join(",")));
-        self.builder.bind_text(&handling.clock_skew_ms.to_string());
         self.builder.bind_source(xid, commit_lsn, commit_time_us);
-        let prepared = self.cache.prepare(&CHECK_INSERTS, out);
+        let checks = &mut self.guards.checks;
+        if checks.len() >= STATEMENTS_MAX {
+            checks.clear();
+        }
+        let check: &Statement = checks
+            .entry(oids)
+            .or_insert_with_key(|oids| check_inserts(handling, oids));
+        let prepared = self.cache.prepare(check, out);
         out.expecting(Step::Control)
             .change(prepared, self.builder.parameters(), place);
         self.builder.forget_parameters();

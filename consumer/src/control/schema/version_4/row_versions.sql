@@ -42,6 +42,23 @@ BEGIN
 END
 $$;
 
+-- Whether the transaction used an origin of the stream, which is then cached.
+CREATE FUNCTION walbraid.is_stream_writer(writer xid, applying text) RETURNS boolean
+LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN (pg_xact_commit_timestamp_origin(writer)).roident <> 0 AND applying
+        = (walbraid.with_commit((NULL, NULL, writer, NULL, NULL, NULL, NULL), applying)).origin;
+END
+$$;
+
+-- Whether the stream wrote the row, or its writer is unknown. The planner inlines this function. No
+-- origin has the id 65536; an empty array would make the comparison false for NULL.
+CREATE FUNCTION walbraid.is_own_row(writer xid, applying text) RETURNS boolean LANGUAGE sql AS $$
+    SELECT ((pg_xact_commit_timestamp_origin(writer)).roident = ANY (coalesce(
+            nullif(current_setting('walbraid.origins', true), ''), '{65536}')::oid[])) IS NOT FALSE
+        OR walbraid.is_stream_writer(writer, applying)
+$$;
+
 -- Changes of one stream never compete. A row without a commit time is very old, or was written by
 -- the current transaction.
 CREATE FUNCTION walbraid.remote_wins(
@@ -199,4 +216,22 @@ BEGIN
     END IF;
     RETURN true;
 END
+$$;
+
+-- Requests a rerun unless plain INSERTs into these tables were safe. It is declared STABLE so that
+-- the planner inlines it, and drops the unused branch of the inner CASE.
+CREATE FUNCTION walbraid.check_inserts(
+    applying text, tables oid[], skew_ms bigint, remote_time timestamptz
+) RETURNS SETOF boolean LANGUAGE sql STABLE AS $$
+    SELECT true WHERE CASE
+        WHEN EXISTS (
+            SELECT FROM walbraid.delete_times
+            WHERE CASE WHEN cardinality(tables) = 1
+                    THEN relation = tables[1] ELSE relation = ANY (tables) END
+                AND time_bound >= remote_time AND origin IS DISTINCT FROM applying)
+        OR EXISTS (
+            SELECT FROM walbraid.expiry_times
+            WHERE stream <> applying OR expired_through >= remote_time)
+        THEN walbraid.request_rerun()
+        WHEN remote_time >= clock_timestamp() THEN walbraid.await_clock(remote_time, skew_ms) END
 $$;
