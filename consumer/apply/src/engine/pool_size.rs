@@ -84,7 +84,7 @@ impl Engine {
     pub(super) fn measure(&mut self, now_ms: u64, work: Work) {
         let behind = !self.window.is_empty();
         if self.pace.workers().min(self.pending.scheduler.effective()) == 1 {
-            self.trial.serial(work);
+            self.trial.serial(now_ms, work);
         } else {
             let has_backlog = behind && self.pending.lanes.held_from().is_none();
             self.trial.parallel(now_ms, work, has_backlog);

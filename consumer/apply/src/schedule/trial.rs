@@ -16,6 +16,9 @@ const GAIN_MIN: f64 = 1.1;
 /// The pause after the first failed trial. It grows fourfold with each further one.
 const PAUSE_MS: u64 = 1_000;
 const PAUSE_MAX_MS: u64 = 60_000;
+/// On a busy host, small units look slow. A cheap unit of this size outweighs them for a while.
+const LARGE_UNIT: usize = 256;
+const CHEAP_MS: u64 = 3_000;
 
 /// A committed unit.
 #[derive(Clone, Copy, Debug)]
@@ -43,12 +46,13 @@ pub(crate) struct Trial {
     samples: u32,
     pause_ms: u64,
     paused_until_ms: u64,
+    cheap_until_ms: u64,
 }
 
 impl Trial {
     /// Whether several workers were recently found not to help.
     pub(crate) fn is_paused(&self, now_ms: u64) -> bool {
-        now_ms < self.paused_until_ms
+        now_ms < self.paused_until_ms.max(self.cheap_until_ms)
     }
 
     /// Whether several workers may run.
@@ -59,7 +63,11 @@ impl Trial {
     }
 
     /// Records a commit of the only worker.
-    pub(crate) fn serial(&mut self, work: Work) {
+    pub(crate) fn serial(&mut self, now_ms: u64, work: Work) {
+        if work.transactions >= LARGE_UNIT {
+            let is_cheap = !is_slow(work.busy_us as f64, work.size());
+            self.cheap_until_ms = if is_cheap { now_ms + CHEAP_MS } else { 0 };
+        }
         let kept = BASELINE_US / self.baseline_us.max(BASELINE_US);
         self.baseline_size = self.baseline_size * kept + work.size();
         self.baseline_us = self.baseline_us.min(BASELINE_US) + work.busy_us as f64;
@@ -114,7 +122,7 @@ mod tests {
                 trial.parallel(now_ms, SLOW, true);
             } else {
                 now_ms += SLOW.busy_us / 1_000;
-                trial.serial(SLOW);
+                trial.serial(now_ms, SLOW);
             }
         }
         parallel_ms as f64 / now_ms as f64
@@ -127,18 +135,39 @@ mod tests {
     }
 
     #[test]
+    fn slow_small_units_start_no_trial_soon_after_a_cheap_large_one() {
+        let mut trial = Trial::default();
+        trial.serial(
+            0,
+            Work {
+                transactions: LARGE_UNIT,
+                ..SLOW
+            },
+        );
+        (0..200).for_each(|_| trial.serial(1, SLOW));
+        assert!(!trial.is_open(1));
+        assert!(trial.is_open(CHEAP_MS));
+    }
+
+    #[test]
     fn a_slow_first_unit_starts_no_trial() {
         let mut trial = Trial::default();
-        trial.serial(Work {
-            busy_us: 50_000,
-            ..SLOW
-        });
+        trial.serial(
+            0,
+            Work {
+                busy_us: 50_000,
+                ..SLOW
+            },
+        );
         for _ in 0..5_000 {
             assert!(!trial.is_open(0));
-            trial.serial(Work {
-                busy_us: 100,
-                ..SLOW
-            });
+            trial.serial(
+                0,
+                Work {
+                    busy_us: 100,
+                    ..SLOW
+                },
+            );
         }
     }
 }
