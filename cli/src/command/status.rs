@@ -307,12 +307,18 @@ async fn ask_subscriber(config: &Config) -> Result<Subscriber, Stop> {
     let stream = unknown_stream::require(config, &session).await?;
     let holders = settled_holders(&session, &stream.name).await;
     let rows = status::read(&session, &stream.name).await;
+    let rows = rows.map_err(Failure::into_stop)?;
+    let positions = progress::applied_by_lane(&session, &stream.name).await?;
     let mut lanes = Vec::new();
-    for mut row in rows.map_err(Failure::into_stop)? {
+    for mut row in rows {
         // The row may be a second old.
-        let applied = progress::applied(&session, &stream.name, row.lane).await?;
+        let applied = positions.get(&row.lane).copied();
         row.applied_lsn = row.applied_lsn.max(applied.unwrap_or_default());
-        let prepared = status::prepared(&session, &stream.name, row.lane).await;
+        // Lane 0 stores the prepared transactions of all lanes.
+        let prepared = match row.lane {
+            0 => status::prepared(&session, &stream.name, 0).await,
+            _ => Ok(PreparedStatus::default()),
+        };
         lanes.push((row, prepared.map_err(Failure::into_stop)?));
     }
     let marks = marks::read(&session, &stream.name).await;

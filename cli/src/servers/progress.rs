@@ -3,6 +3,8 @@
 //! The lane's row is written about once a second; the progress that each target transaction leaves
 //! is as new as its rows. Both commands that tell where a lane is ask for it here.
 
+use std::collections::BTreeMap;
+
 use tokio_postgres::types::PgLsn;
 use walbraid_consumer::origin::{OriginPrivileges, flush_wal};
 use walbraid_consumer::stream::{self, Stream};
@@ -13,6 +15,10 @@ use crate::servers::session::{OrStop, Session};
 const PROGRESS: &str = "
 SELECT max(p.end_lsn) FROM walbraid.progress p JOIN walbraid.lanes l ON l.id = p.lane_id
 WHERE l.stream = $1 AND l.lane = $2";
+
+const PROGRESS_BY_LANE: &str = "
+SELECT l.lane, max(p.end_lsn) FROM walbraid.progress p JOIN walbraid.lanes l ON l.id = p.lane_id
+WHERE l.stream = $1 GROUP BY l.lane";
 
 const FLUSH: &str = "
 SELECT max(pg_catalog.pg_replication_origin_progress(roname, true))
@@ -53,4 +59,20 @@ pub(crate) async fn flushed(subscriber: &Session, stream: &Stream, lane: u32) ->
     }
     flush_wal(subscriber, &stream.name, lane).await.ok()?;
     Some(applied)
+}
+
+/// Like [`applied`], for all lanes in one query.
+pub(crate) async fn applied_by_lane(
+    subscriber: &Session,
+    stream: &str,
+) -> Result<BTreeMap<u32, Lsn>, Stop> {
+    let rows = subscriber
+        .query(PROGRESS_BY_LANE, &[&stream])
+        .await
+        .or_stop("subscriber")?;
+    let positions = rows.iter().map(|row| {
+        let (lane, lsn): (i32, PgLsn) = (row.get(0), row.get(1));
+        (lane.unsigned_abs(), Lsn(lsn.into()))
+    });
+    Ok(positions.collect())
 }
