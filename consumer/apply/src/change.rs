@@ -6,6 +6,7 @@ pub(crate) mod copy_filter;
 pub(crate) mod failure;
 pub(crate) mod fold;
 pub(crate) mod json;
+pub(crate) mod key_effect;
 pub(crate) mod missing;
 pub(crate) mod referenced_key;
 pub(crate) mod truncate;

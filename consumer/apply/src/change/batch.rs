@@ -72,6 +72,11 @@ pub enum Sharing {
 }
 
 impl Sharing {
+    /// Whether the unit is folded. One that is still arriving is not, as a rerun must reread it.
+    pub(crate) fn folds(self, unit: &Unit) -> bool {
+        self == Self::All && !unit.is_open()
+    }
+
     /// What of a unit may; nothing where `singly` says so.
     pub fn of(unit: &Unit, singly: bool) -> Self {
         match (unit.is_open(), unit.change_count()) {
@@ -81,6 +86,11 @@ impl Sharing {
             _ => Self::Inserts,
         }
     }
+}
+
+/// Whether the order between changes of these tables matters.
+pub(crate) fn interact(one: &Mapped, other: &Mapped) -> bool {
+    one.relation().oid == other.relation().oid || one.reach().meets(other.reach())
 }
 
 /// The form that a change could have among others of its table, and that table; none if it has to

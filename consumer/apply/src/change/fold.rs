@@ -16,7 +16,7 @@ use crate::change::binding::Builder;
 use crate::change::failure::Place;
 use crate::mapping::Mapped;
 
-/// What the changes of one row amount to. The order is the order of the statements.
+/// The net effect of a row's changes. Statements are written in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Effect {
     /// Inserted and deleted. The subscriber must not have the key, or the INSERT was a conflict.

@@ -49,9 +49,8 @@ impl Engine {
         };
         // Folding alone violates an index if rows swap unique values. Plain statements rule that
         // out at a fraction of the cost of detection.
-        let may_be_folded = matches!(failure, Failure::Batch { .. })
-            && !unit.is_open()
-            && Sharing::of(unit, false) == Sharing::All;
+        let may_be_folded =
+            matches!(failure, Failure::Batch { .. }) && Sharing::of(unit, false).folds(unit);
         let starts = error.sqlstate == UNIQUE_VIOLATION
             && !may_be_folded
             && self.pending.examine_until.is_some()

@@ -19,6 +19,7 @@ use crate::change::binding::{BuildError, Builder};
 use crate::change::failure::Place;
 use crate::change::referenced_key::uproots;
 use crate::mapping::Target;
+use crate::transaction::unit::Unit;
 
 /// Turns the changes of one unit at a time into statements.
 #[derive(Debug)]
@@ -45,9 +46,9 @@ impl Encoder {
         }
     }
 
-    /// Starts the next unit. One that is still arriving is not folded, as a rerun must reread it.
-    pub(super) fn begin(&mut self, sharing: Sharing, is_open: bool) {
-        self.folding = Folding::new(sharing == Sharing::All && !is_open);
+    /// Starts the next unit.
+    pub(super) fn begin(&mut self, sharing: Sharing, unit: &Unit) {
+        self.folding = Folding::new(sharing.folds(unit));
         self.gathering.clear();
         self.sharing = sharing;
         self.wrote_join = false;

@@ -10,13 +10,11 @@ use walbraid_schemas::envelope::Change;
 use walbraid_schemas::lsn::Lsn;
 
 use crate::change::binding::{BuildError, Builder};
-use crate::change::referenced_key::differs;
+use crate::change::key_effect::KeyEffect;
 use crate::change::truncate::truncate_or_delete;
 use crate::mapping::Mapped;
-use crate::resolution::Uniqueness;
 use crate::sql::statement::Statement;
 use crate::sql::statement::guarded::{GuardedShape, Verb, guarded, guarded_truncate};
-use crate::table::lookup::Lookup;
 
 /// The guarded statements of one batch of parked changes.
 #[derive(Debug, Default)]
@@ -55,13 +53,10 @@ impl ReplayStatements {
             return Ok(plain);
         };
         let old = old.map(|old| &old.row);
-        let changes_key = old.zip(new).is_some_and(|(old, new)| {
-            differs(mapped, old, new, |column| column.compared).unwrap_or(true)
-        });
-        let has_other_unique = mapped.relation().hindrances.several_unique
-            || !matches!(mapped.lookup(), Lookup::Unique(_));
-        let may_collide = handling.uniqueness != Uniqueness::None
-            && (verb == Verb::Insert || verb == Verb::Update && (changes_key || has_other_unique));
+        let KeyEffect {
+            changes_key,
+            may_collide,
+        } = KeyEffect::of(mapped, handling, verb, old, new);
         let shape = GuardedShape {
             verb,
             absent: builder.bind_rows(mapped, handling, old, new)?,

@@ -102,8 +102,7 @@ impl Writer {
         self.ending = unit.ending().cloned();
         self.uses_custom_plans = false;
         self.encoder.guards.begin(unit);
-        self.encoder
-            .begin(Sharing::of(unit, singly), unit.is_open());
+        self.encoder.begin(Sharing::of(unit, singly), unit);
         out.expecting(Step::Control).begin(unit.id);
         set_lock_timeout(self.lock_timeout.begin(lock_timeouts), out);
         for (index, transaction) in unit.transactions.iter().enumerate() {

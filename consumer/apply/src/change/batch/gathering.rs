@@ -11,6 +11,7 @@ use walbraid_schemas::envelope::Change;
 
 use super::{
     COPY_ROWS_MIN, Form, JOIN_ROWS_MAX, JOIN_ROWS_MIN, ROW_BYTES_MAX, Rows, Sharing, form_of,
+    interact,
 };
 use crate::change::binding::{BuildError, Builder};
 use crate::change::failure::Place;
@@ -81,8 +82,7 @@ impl Run {
     /// True if the order matters between these changes and one of that table, of which there is
     /// another mapping for each shape that the publisher's table has had.
     fn meets(&self, mapped: &Mapped) -> bool {
-        let is_one_table = self.mapped.relation().oid == mapped.relation().oid;
-        is_one_table || self.mapped.reach().meets(mapped.reach())
+        interact(&self.mapped, mapped)
     }
 
     pub(crate) fn new(

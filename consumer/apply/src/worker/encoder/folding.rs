@@ -7,7 +7,7 @@ use std::sync::Arc;
 use walbraid_schemas::envelope::Change;
 
 use super::Encoder;
-use crate::change::batch::Form;
+use crate::change::batch::{Form, interact};
 use crate::change::failure::{Failure, Place};
 use crate::change::fold::{NetRun, TableFold};
 use crate::mapping::{Mapped, Target};
@@ -36,11 +36,6 @@ impl Folding {
             ..Self::default()
         }
     }
-}
-
-/// Whether the order between changes of these tables matters.
-fn interact(one: &Mapped, other: &Mapped) -> bool {
-    one.relation().oid == other.relation().oid || one.reach().meets(other.reach())
 }
 
 impl Encoder {

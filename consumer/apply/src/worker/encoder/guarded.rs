@@ -10,14 +10,13 @@ use super::Encoder;
 use crate::change::binding::BuildError;
 use crate::change::failure::Place;
 use crate::change::json;
-use crate::change::referenced_key::differs;
+use crate::change::key_effect::KeyEffect;
 use crate::mapping::{Mapped, Target};
-use crate::resolution::{FEEDBACK_PREFIX, Handling, Uniqueness};
+use crate::resolution::{FEEDBACK_PREFIX, Handling};
 use crate::sql::statement::Statement;
 use crate::sql::statement::guarded::{
     GuardedShape, Verb, check_inserts, guarded, guarded_truncate, store_skipped,
 };
-use crate::table::lookup::Lookup;
 use crate::transaction::unit::Unit;
 use crate::worker::pending::{Output, Step};
 use crate::worker::sink::Sink;
@@ -168,13 +167,10 @@ impl Encoder {
             return Ok(false);
         }
         let old = old.map(|old| &old.row);
-        let changes_key = old.zip(new).is_some_and(|(old, new)| {
-            differs(mapped, old, new, |column| column.compared).unwrap_or(true)
-        });
-        let has_other_unique = mapped.relation().hindrances.several_unique
-            || !matches!(mapped.lookup(), Lookup::Unique(_));
-        let may_collide = handling.uniqueness != Uniqueness::None
-            && (verb == Verb::Insert || verb == Verb::Update && (changes_key || has_other_unique));
+        let KeyEffect {
+            changes_key,
+            may_collide,
+        } = KeyEffect::of(mapped, handling, verb, old, new);
         if !is_guarded && !may_collide {
             return Ok(false);
         }
