@@ -14,7 +14,7 @@ use super::last_error::Recorder;
 use crate::args::LogFormat;
 use crate::config::Invalid;
 
-/// What is not logged unless `WALBRAID_LOG` names it.
+/// The log target that is off unless `WALBRAID_LOG` names it.
 ///
 /// What Kafka's clients say comes through their contexts. The wrapper's own lines are of clients
 /// that are being dropped, which is nothing to look at.

@@ -18,7 +18,7 @@ use crate::native;
 pub(super) const MARKERS: &str = "CREATE TABLE marker (id int PRIMARY KEY)";
 const DEADLINE: Duration = Duration::from_secs(1200);
 
-/// What replicates the backlog.
+/// The replication system under test.
 pub(super) enum System {
     Native,
     /// With these `key=value` overrides, separated by spaces.

@@ -103,7 +103,7 @@ async fn overlapping(
     rows.iter().map(|row| table_name(sql, row)).collect()
 }
 
-/// What a table of the subscriber holds.
+/// The result of checking a subscriber table for rows.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Content {
     /// The table does not exist.

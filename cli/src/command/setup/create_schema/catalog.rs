@@ -75,7 +75,7 @@ FROM (
 ) p LEFT JOIN pg_index i ON i.indexrelid = p.index
 WHERE p.oid >= 16384";
 
-/// What the index of an exclusion constraint or temporal key needs, such as the extension of an
+/// Dependencies of an exclusion constraint's or temporal key's index, such as the extension of an
 /// operator class. The dump does not list these as dependencies of the constraint.
 const INDEX_NEEDS: &str = "
 SELECT k.tableoid, k.oid, coalesce(e.refclassid, d.refclassid), coalesce(e.refobjid, d.refobjid)
