@@ -228,7 +228,7 @@ fn index(row: &Row, numbers: &HashMap<i16, usize>) -> Result<Option<UniqueIndex>
 const CLASS: &str = concat!(
     "
 SELECT c.oid, c.relkind::text AS kind, c.relhassubclass AS has_children,
-       c.relispartition AS is_partition, c.relrowsecurity AS row_security,
+       c.relispartition AS is_partition, pg_catalog.row_security_active(c.oid) AS row_security,
        (SELECT r.rulename::text FROM pg_catalog.pg_rewrite r
         WHERE r.ev_class = c.oid AND r.ev_enabled IN ('R', 'A') AND r.ev_type <> '1'
         ORDER BY r.rulename LIMIT 1) AS rule,

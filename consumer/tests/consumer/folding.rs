@@ -134,3 +134,44 @@ async fn folding_hides_neither_an_existing_key_nor_a_value_that_is_too_long() {
         bed.done().await;
     }
 }
+
+/// Each transaction hands unique values on, misses a row, and updates a counter with wide rows.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_whose_batches_fail_does_not_stop_the_others_from_folding() {
+    let create = |name| {
+        format!("CREATE TABLE {name} ({COLUMNS}); INSERT INTO {name} VALUES (0, 0), (1, 1);")
+    };
+    let names = ["swapped", "sparse", "hot"];
+    let secured = "ALTER TABLE hot ENABLE ROW LEVEL SECURITY";
+    let bed = Bed::new("fallback", &(names.map(create).concat() + secured)).await;
+    let shapes = names.map(shape);
+    let mut tables = Vec::new();
+    for shape in &shapes {
+        tables.push(bed.log.table(shape).await);
+    }
+    let set = |table: u32, id, code, body| {
+        let row = [Value::Int(id), Value::Int(code), Value::Null, body];
+        update(table, &shapes[table as usize], &row)
+    };
+    let wide = "x".repeat(2_000);
+    let mut config = bed.config();
+    config.apply.group_transactions_max = 1;
+    let (consumer, metrics) = consume(&bed, config);
+    for round in 0..6 {
+        let (first, second) = (round % 2, 1 - round % 2);
+        let swap = [(0, 2), (1, first), (0, second)];
+        let mut changes = Vec::from(swap.map(|(id, code)| set(0, id, code, Value::Null)));
+        changes.push(set(1, 9, 9, Value::Null));
+        changes.extend((0..300).map(|n| set(2, 0, 2 + n, Value::Text(&wide))));
+        bed.log.transaction(&tables, changes).await;
+    }
+    bed.drained().await;
+    // One transaction is rerun for each of the two tables.
+    assert_eq!(metrics.batched_rows.get(), 4 * 300);
+    assert_eq!(metrics.missing_updates.get(), 6);
+    let codes = "SELECT string_agg(code::text, ' ' ORDER BY id) FROM swapped";
+    assert_eq!(bed.value(codes).await, "0 1");
+    assert_eq!(bed.value("SELECT max(code) FROM hot").await, "301");
+    consumer.stop().await;
+    bed.done().await;
+}

@@ -53,6 +53,9 @@ pub const JOIN_ROWS_MIN: usize = 8;
 /// round trip is more than they save.
 const JOIN_UNIT_CHANGES_MIN: usize = 1_000;
 
+/// A unit of wide rows reaches its size limit first. From this size on it has joins too.
+const JOIN_UNIT_BYTES_MIN: usize = 400 * 1024;
+
 /// UPDATEs or DELETEs in one statement; behind that there is nothing to be gained.
 pub const JOIN_ROWS_MAX: usize = 1_000;
 
@@ -83,6 +86,7 @@ impl Sharing {
             _ if singly => Self::Nothing,
             (true, _) | (_, JOIN_UNIT_CHANGES_MIN..) => Self::All,
             (_, ..COPY_ROWS_MIN) => Self::Nothing,
+            _ if unit.size_bytes() >= JOIN_UNIT_BYTES_MIN => Self::All,
             _ => Self::Inserts,
         }
     }

@@ -88,7 +88,7 @@ impl Failure {
             Self::Missing { missing, .. } => missing.error_message(),
             Self::Batch { error, relation } => match error {
                 Some(error) => error.words_about(Some(relation)),
-                None => format!("rows of relation {relation} were not found"),
+                None => format!("a batch on relation {relation} found too few or too many rows"),
             },
             Self::Build { error, .. } => error.to_string(),
         }

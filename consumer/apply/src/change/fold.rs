@@ -3,6 +3,9 @@
 //! A table's net changes are written as DELETEs, then UPDATEs, then INSERTs, so that unique values
 //! are released before they are reused. Each statement must affect an exact number of rows. Any
 //! other result, or any error, reruns the unit row by row.
+//!
+//! A net UPDATE stands at the place of the row's last change, so another row can take a unique
+//! value before this one has released it. A fold that keeps every UPDATE avoids that.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -54,6 +57,14 @@ pub(crate) struct Folded {
     pub(crate) inserts: u64,
     pub(crate) updates: u64,
     pub(crate) deletes: u64,
+    /// They need fewer statements than one each.
+    pub(crate) is_batched: bool,
+}
+
+impl Folded {
+    pub(crate) fn total(self) -> u64 {
+        self.inserts + self.updates + self.deletes
+    }
 }
 
 /// Net changes that can share a statement.
@@ -64,20 +75,30 @@ pub(crate) struct NetRun {
     pub(crate) expects_no_rows: bool,
 }
 
+impl NetRun {
+    pub(crate) fn statement_count(&self) -> u64 {
+        let single = self.run.rows().len() as u64;
+        self.run.statement().map_or(single, |_| 1)
+    }
+}
+
 /// The net changes of one table.
 #[derive(Debug)]
 pub(crate) struct TableFold {
     pub(crate) mapped: Arc<Mapped>,
     pub(crate) folded: Folded,
     rows: HashMap<Vec<u8>, NetRow>,
+    /// No two changes are combined into an UPDATE.
+    keeps_updates: bool,
 }
 
 impl TableFold {
-    pub(crate) fn new(mapped: &Arc<Mapped>) -> Self {
+    pub(crate) fn new(mapped: &Arc<Mapped>, keeps_updates: bool) -> Self {
         Self {
             mapped: Arc::clone(mapped),
             folded: Folded::default(),
             rows: HashMap::new(),
+            keeps_updates,
         }
     }
 
@@ -107,6 +128,9 @@ impl TableFold {
         };
         if let Some(earlier) = self.rows.get_mut(&key) {
             net.effect = earlier.effect.then(effect)?;
+            if self.keeps_updates && net.effect == Effect::Update {
+                return None;
+            }
             if effect == Effect::Update && !is_complete {
                 net.row = overlay(&self.mapped, &earlier.row, row)?;
             }

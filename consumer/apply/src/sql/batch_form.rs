@@ -44,8 +44,12 @@ pub(crate) enum Reach {
     /// Anywhere: something fires or is called that may look at other tables.
     #[default]
     Anything,
-    /// The tables above and below it, whose rows may be its own.
-    Tree,
+    /// The rows of its partitions. It is not a partition itself.
+    Root,
+    /// The rows of its partitions, which are also those of the tables above it.
+    Branch,
+    /// Its own rows, which are also those of the tables above it.
+    Leaf,
     /// Its own rows, which nothing else reaches.
     Own,
 }
@@ -53,10 +57,13 @@ pub(crate) enum Reach {
 impl Reach {
     /// True if changes of two different tables may meet.
     pub(crate) fn meets(self, other: Self) -> bool {
-        matches!(
-            (self, other),
-            (Self::Anything, _) | (_, Self::Anything) | (Self::Tree, Self::Tree)
-        )
+        match (self, other) {
+            (Self::Anything, _) | (_, Self::Anything) => true,
+            (Self::Own, _) | (_, Self::Own) => false,
+            // Neither can be above the other.
+            (Self::Root, Self::Root) | (Self::Leaf, Self::Leaf) => false,
+            _ => true,
+        }
     }
 }
 
@@ -88,7 +95,7 @@ impl Allowed {
         let assigns = columns.iter().any(|mapped| !mapped.always);
         // A join looks into all partitions: the server cannot know the values when it plans it.
         let by_key = matches!(lookup, Lookup::Unique(_)) && !hindrances.many_partitions;
-        let is_in_tree = hindrances.is_partition || relation.kind == RelationKind::Partitioned;
+        let is_partitioned = relation.kind == RelationKind::Partitioned;
         let joins = |operation: Operation| {
             let taken = |mapped: &&MappedColumn| match operation {
                 Operation::Delete => mapped.compared,
@@ -120,9 +127,11 @@ impl Allowed {
                 && !hindrances.several_unique
                 && joins(Operation::UpdateByNew),
             delete: joins(Operation::Delete),
-            reach: match (looks(true), is_in_tree) {
-                (true, _) => Reach::Anything,
-                (false, true) => Reach::Tree,
+            reach: match (is_partitioned, hindrances.is_partition) {
+                _ if looks(true) => Reach::Anything,
+                (true, false) => Reach::Root,
+                (true, true) => Reach::Branch,
+                (false, true) => Reach::Leaf,
                 (false, false) => Reach::Own,
             },
         }

@@ -123,7 +123,7 @@ pub struct Hindrances {
     /// A trigger fires in replica mode, on the relation or on a partition of it; a foreign key's
     /// counts too.
     pub trigger: bool,
-    /// Row level security is on.
+    /// Row-level security applies to the consumer's role.
     pub row_security: bool,
     /// A partition is a foreign table.
     pub foreign_partition: bool,

@@ -1,5 +1,6 @@
 //! Writes a unit's changes as statements: one for each change, or one for a batch of changes.
 
+mod fallback;
 mod folding;
 mod guarded;
 
@@ -7,6 +8,7 @@ use std::sync::Arc;
 
 use walbraid_schemas::envelope::Change;
 
+use self::fallback::{Fallback, Fallbacks};
 use self::folding::Folding;
 use self::guarded::Guards;
 use super::pending::{Output, Step};
@@ -18,7 +20,7 @@ use crate::change::batch::{Form, Gathering, Run, Sharing};
 use crate::change::binding::{BuildError, Builder};
 use crate::change::failure::Place;
 use crate::change::referenced_key::uproots;
-use crate::mapping::Target;
+use crate::mapping::{Mapped, Target};
 use crate::transaction::unit::Unit;
 
 /// Turns the changes of one unit at a time into statements.
@@ -31,6 +33,7 @@ pub(super) struct Encoder {
     wrote_join: bool,
     pub(super) guards: Guards,
     pub(super) folding: Folding,
+    pub(super) fallbacks: Fallbacks,
 }
 
 impl Encoder {
@@ -43,12 +46,16 @@ impl Encoder {
             wrote_join: false,
             guards: Guards::default(),
             folding: Folding::default(),
+            fallbacks: Fallbacks::default(),
         }
     }
 
     /// Starts the next unit.
     pub(super) fn begin(&mut self, sharing: Sharing, unit: &Unit) {
         self.folding = Folding::new(sharing.folds(unit));
+        if sharing == Sharing::All {
+            self.fallbacks.age();
+        }
         self.gathering.clear();
         self.sharing = sharing;
         self.wrote_join = false;
@@ -72,14 +79,20 @@ impl Encoder {
         place: Place,
         out: &mut Output<'_, impl Sink>,
     ) -> Result<(), BuildError> {
-        if self.fold(change, targets, place, out)
+        let mapped = table_of(change, targets);
+        let fallback = mapped.and_then(|mapped| self.fallbacks.get(mapped.relation().oid));
+        if self.fold(change, targets, fallback, place, out)
             || self.write_guarded(change, targets, place, out)?
         {
             return Ok(());
         }
+        let sharing = match (self.sharing, fallback) {
+            (Sharing::All, Some(Fallback::Unfolded)) => Sharing::Inserts,
+            (sharing, _) => sharing,
+        };
         let held = self
             .gathering
-            .take(change, targets, self.sharing, &mut self.builder, place);
+            .take(change, targets, sharing, &mut self.builder, place);
         self.write_ready(out);
         if !held? {
             self.write_single(change, targets, place, out)?;
@@ -104,13 +117,13 @@ impl Encoder {
         let Some(statement) = self.builder.build(change, targets)? else {
             return Ok(());
         };
-        let (operation, table) = match change {
-            Change::Insert { table, .. } => (Operation::Insert, Some(*table)),
-            Change::Update { table, .. } => (Operation::Update, Some(*table)),
-            Change::Delete { table, .. } => (Operation::Delete, Some(*table)),
-            Change::Truncate { .. } | Change::Message { .. } => (Operation::Truncate, None),
+        let operation = match change {
+            Change::Insert { .. } => Operation::Insert,
+            Change::Update { .. } => Operation::Update,
+            Change::Delete { .. } => Operation::Delete,
+            Change::Truncate { .. } | Change::Message { .. } => Operation::Truncate,
         };
-        let mapped = table.and_then(|table| targets.get(table as usize)?.as_ref().ok());
+        let mapped = table_of(change, targets);
         let all = self.builder.parameters();
         if let (Some(locator), Some(mapped)) = (statement.locator(), mapped) {
             let prepared = self.cache.prepare(locator.statement(), out);
@@ -171,6 +184,16 @@ impl Encoder {
             };
             out.expecting(step).text_change(prepared, row, place);
         }
+    }
+}
+
+/// The table of a row change, if it is mapped.
+fn table_of<'a>(change: &Change, targets: &'a [Target]) -> Option<&'a Arc<Mapped>> {
+    match change {
+        Change::Insert { table, .. }
+        | Change::Update { table, .. }
+        | Change::Delete { table, .. } => targets.get(*table as usize)?.as_ref().ok(),
+        Change::Truncate { .. } | Change::Message { .. } => None,
     }
 }
 

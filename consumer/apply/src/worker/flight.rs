@@ -96,7 +96,9 @@ impl Flight {
                 counts.inserts += folded.inserts;
                 counts.updates += folded.updates;
                 counts.deletes += folded.deletes;
-                counts.batched += folded.inserts + folded.updates + folded.deletes;
+                if folded.is_batched {
+                    counts.batched += folded.total();
+                }
                 expect_rows(rows, counted, &mapped)?;
             }
         }

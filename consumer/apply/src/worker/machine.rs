@@ -274,6 +274,7 @@ impl Worker {
         now_us: u64,
         sink: &mut impl Sink,
     ) -> Result<(), OutOfStep> {
+        let batched = self.pending.front().and_then(Step::batched_relation);
         let (rows, tag) = match reply {
             Reply::Completed(rows) => (rows, CommitTag::RollBack),
             Reply::Committed => (0, CommitTag::Commit),
@@ -293,7 +294,9 @@ impl Worker {
                 let rollback = self.rollback.get_or_insert_default();
                 rollback.is_aborted = true;
                 rollback.is_lock_timeout = error.is_lock_timeout();
-                rollback.failure = Some(Box::new(error.into_failure(self.pending.front())));
+                let failure = error.into_failure(self.pending.front());
+                self.writer.statement_failed(batched, &failure);
+                rollback.failure = Some(Box::new(failure));
                 return Ok(());
             }
         };
@@ -301,6 +304,7 @@ impl Worker {
             (Some(Step::Commit), Some(_)) => self.committed(tag, now_us, sink),
             (Some(step), Some(flight)) => {
                 if let Err(failure) = flight.count(step, rows) {
+                    self.writer.statement_failed(batched, &failure);
                     self.fail(failure);
                 }
             }

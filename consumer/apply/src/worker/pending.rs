@@ -53,6 +53,16 @@ pub(super) enum Step {
     Commit,
 }
 
+impl Step {
+    /// The OID of the relation, if this is a statement of a batch or a fold.
+    pub(super) fn batched_relation(&self) -> Option<u32> {
+        match self {
+            Self::Batch { mapped, .. } | Self::Net { mapped, .. } => Some(mapped.relation().oid),
+            _ => None,
+        }
+    }
+}
+
 /// The statements that were written and not yet answered.
 #[derive(Debug, Default)]
 pub(super) struct Pending {

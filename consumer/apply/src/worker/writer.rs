@@ -84,6 +84,13 @@ impl Writer {
         self.encoder.guards.examine_until = commit_lsn;
     }
 
+    /// Reports a failed statement. `batched` is its relation if it was part of a batch or a fold.
+    pub(super) fn statement_failed(&mut self, batched: Option<u32>, failure: &Failure) {
+        if let Some(relation) = batched {
+            self.encoder.fallbacks.record(relation, failure);
+        }
+    }
+
     pub(super) fn stage(&self) -> Stage {
         self.stage
     }

@@ -219,6 +219,19 @@ fn a_partition_and_its_table_take_turns() {
     assert_eq!(turns_of(&table, &targets), [one, other].repeat(9));
 }
 
+#[test]
+fn two_partitions_or_two_partitioned_tables_need_not_take_turns() {
+    let table = table(Identity::Default, &COLUMNS);
+    let partition = || hindered(|one| one.is_partition = true);
+    let root = || with(|one| one.kind = RelationKind::Partitioned);
+    for (one, mut other) in [(partition(), partition()), (root(), root())] {
+        other.oid = 2;
+        let targets = [mapped(&table, one), mapped(&table, other)];
+        let both = [0, 1].map(|place| (Some(Form::Copy), place, 9, true));
+        assert_eq!(turns_of(&table, &targets), both);
+    }
+}
+
 /// A relation, and which forms its rows may have.
 type Case = (&'static str, fn() -> Relation, &'static [Form]);
 

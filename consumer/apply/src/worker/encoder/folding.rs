@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use walbraid_schemas::envelope::Change;
 
-use super::Encoder;
+use super::fallback::Fallback;
+use super::{Encoder, table_of};
 use crate::change::batch::{Form, interact};
 use crate::change::failure::{Failure, Place};
 use crate::change::fold::{NetRun, TableFold};
@@ -44,18 +45,14 @@ impl Encoder {
         &mut self,
         change: &Change,
         targets: &[Target],
+        fallback: Option<Fallback>,
         place: Place,
         out: &mut Output<'_, impl Sink>,
     ) -> bool {
-        let target = match change {
-            _ if !self.folding.is_enabled => return false,
-            Change::Message { .. } => return false,
-            Change::Truncate { .. } => None,
-            Change::Insert { table, .. }
-            | Change::Update { table, .. }
-            | Change::Delete { table, .. } => targets.get(*table as usize),
-        };
-        let Some(Ok(mapped)) = target else {
+        if !self.folding.is_enabled || matches!(change, Change::Message { .. }) {
+            return false;
+        }
+        let Some(mapped) = table_of(change, targets) else {
             self.write_folds(|_| true, out);
             return false;
         };
@@ -63,7 +60,10 @@ impl Encoder {
             self.folding.bytes = 0;
             self.write_folds(|_| true, out);
         }
-        if !mapped.batch().allowed.fold || self.guards.apply_to(mapped) {
+        if !mapped.batch().allowed.fold
+            || fallback == Some(Fallback::Unfolded)
+            || self.guards.apply_to(mapped)
+        {
             self.write_folds(|other| interact(mapped, other), out);
             return false;
         }
@@ -76,7 +76,9 @@ impl Encoder {
             self.gathering.make_way(change, targets);
             self.write_ready(out);
             self.write_folds(|other| interact(mapped, other), out);
-            self.folding.tables.push(TableFold::new(mapped));
+            let keeps_updates = fallback == Some(Fallback::Ordered);
+            let fold = TableFold::new(mapped, keeps_updates);
+            self.folding.tables.push(fold);
             self.folding.tables.len() - 1
         });
         let added = self.folding.tables[index].add(change, place);
@@ -112,6 +114,8 @@ impl Encoder {
             }));
             return;
         };
+        let statements = runs.iter().map(NetRun::statement_count);
+        folded.is_batched = statements.sum::<u64>() < folded.total();
         for NetRun {
             run,
             expects_no_rows,

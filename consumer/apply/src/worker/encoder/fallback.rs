@@ -1,0 +1,95 @@
+//! Remembers the tables whose batches failed recently.
+//!
+//! A failed batch reruns its whole unit row by row. The cause, such as missing rows or unique
+//! values that move between rows, usually recurs. So that table is batched more carefully for a
+//! while, and the other tables keep their batches.
+
+use std::collections::HashMap;
+
+use crate::change::failure::Failure;
+
+/// The number of large units for which a fallback lasts.
+const UNITS: u32 = 32;
+
+/// unique_violation and exclusion_violation.
+const COLLISIONS: [&str; 2] = ["23505", "23P01"];
+
+/// How a table is applied after a failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fallback {
+    /// Folded, but every UPDATE is kept, in its order.
+    Ordered,
+    /// Not folded. Only INSERTs are batched.
+    Unfolded,
+}
+
+/// The fallbacks of one worker, by relation OID, each with the units that it still lasts.
+#[derive(Debug, Default)]
+pub(in crate::worker) struct Fallbacks(HashMap<u32, (Fallback, u32)>);
+
+impl Fallbacks {
+    /// Records the failure of a statement on this relation. Errors that batching does not cause
+    /// are ignored.
+    pub(in crate::worker) fn record(&mut self, relation: u32, failure: &Failure) {
+        let Failure::Batch { error, .. } = failure else {
+            return;
+        };
+        let fallback = match error {
+            Some(error) if !COLLISIONS.contains(&error.sqlstate.as_str()) => return,
+            Some(_) if !self.0.contains_key(&relation) => Fallback::Ordered,
+            _ => Fallback::Unfolded,
+        };
+        self.0.insert(relation, (fallback, UNITS));
+    }
+
+    pub(super) fn get(&self, relation: u32) -> Option<Fallback> {
+        self.0.get(&relation).map(|(fallback, _)| *fallback)
+    }
+
+    /// Counts a large unit.
+    pub(super) fn age(&mut self) {
+        self.0.retain(|_, (_, units)| {
+            *units -= 1;
+            *units > 0
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::change::failure::ServerFailure;
+
+    fn failure(sqlstate: Option<&str>) -> Failure {
+        Failure::Batch {
+            error: sqlstate.map(|sqlstate| ServerFailure {
+                sqlstate: sqlstate.to_owned(),
+                ..ServerFailure::default()
+            }),
+            relation: String::new(),
+        }
+    }
+
+    #[test]
+    fn a_fallback_fits_the_failure_and_expires() {
+        let mut fallbacks = Fallbacks::default();
+        let failures = [
+            (1, Some("55P03")),
+            (2, Some("23505")),
+            (3, Some("23505")),
+            (3, Some("23505")),
+            (4, None),
+        ];
+        for (relation, sqlstate) in failures {
+            fallbacks.record(relation, &failure(sqlstate));
+        }
+        let (ordered, unfolded) = (Some(Fallback::Ordered), Some(Fallback::Unfolded));
+        (1..UNITS).for_each(|_| fallbacks.age());
+        assert_eq!(
+            [1, 2, 3, 4].map(|relation| fallbacks.get(relation)),
+            [None, ordered, unfolded, unfolded]
+        );
+        fallbacks.age();
+        assert!(fallbacks.0.is_empty());
+    }
+}
