@@ -363,6 +363,7 @@ impl Engine {
         let transactions = unit.transactions.len();
         self.measure(
             now_ms,
+            unit.id,
             Work {
                 transactions,
                 changes,
@@ -414,7 +415,7 @@ impl Engine {
             let formed = limits
                 .is_some_and(|limits| self.pending.form(now_ms, &mut self.window, limits, actions));
             if formed {
-                self.filling.formed_ms = now_ms;
+                self.unit_formed(now_ms);
             }
             let sent = self.dispatch(now_ms, actions);
             let turned = self.phase == Phase::Applying && self.pending.commit_turns(actions);

@@ -14,6 +14,7 @@ use super::Engine;
 use crate::protocol::action::Action;
 use crate::schedule::pace::Workers;
 use crate::schedule::trial::Work;
+use crate::transaction::unit::UnitId;
 
 /// How long no further session is asked for after one was refused.
 const CONNECT_AGAIN_MS: u64 = 10_000;
@@ -80,10 +81,11 @@ impl Crew {
 }
 
 impl Engine {
-    /// Updates the wanted number of workers after a commit.
-    pub(super) fn measure(&mut self, now_ms: u64, work: Work) {
+    /// Updates the wanted number of workers after a commit. Units that were formed for a single
+    /// worker run alone even after others have joined, so they do not count against those.
+    pub(super) fn measure(&mut self, now_ms: u64, unit: UnitId, work: Work) {
         let behind = !self.window.is_empty();
-        if self.pace.workers().min(self.pending.scheduler.effective()) == 1 {
+        if Some(unit) <= self.filling.last_serial || self.pace.workers() == 1 {
             self.trial.serial(now_ms, work);
         } else {
             let has_backlog = behind && self.pending.lanes.held_from().is_none();

@@ -5,7 +5,9 @@
 //! conditions are needed: a skewed clock alone must not add latency.
 
 use super::Engine;
+use crate::dependency::analyzer::Dependence;
 use crate::schedule::pace::Workers;
+use crate::transaction::unit::UnitId;
 use crate::transaction::window::GroupLimits;
 
 /// The lag from which a unit may wait to fill.
@@ -14,7 +16,8 @@ const LAG_US: i64 = 1_000_000;
 const FILL_MS: u64 = 100;
 /// Records per [`FILL_MS`] that make waiting worthwhile.
 const BURST_RECORDS: u32 = 100;
-/// Transactions that keep a single worker busy. More would only delay a change in the pool's size.
+/// Transactions that keep a single worker busy, unless two of its units have fewer. More would only
+/// delay a change in the pool's size.
 const QUEUED_MAX: usize = 2_048;
 
 /// Tracks how fast records arrive.
@@ -24,7 +27,9 @@ pub(super) struct Filling {
     records: u32,
     burst_until_ms: u64,
     /// When the last unit was formed.
-    pub(super) formed_ms: u64,
+    formed_ms: u64,
+    /// The last unit that was formed for a single worker.
+    pub(super) last_serial: Option<UnitId>,
     /// Set while the next unit waits for more transactions.
     pub(super) until_ms: Option<u64>,
     /// The Unix time at which the engine's clock was 0.
@@ -58,24 +63,38 @@ impl Engine {
         let workers = self.pending.scheduler.effective();
         limits.transactions_max = self.pace.group(workers, limits.transactions_max);
         if workers > 1 {
+            // A short backlog is shared among the workers.
+            let share = self.window.len().div_ceil(workers);
+            limits.transactions_max = limits.transactions_max.min(share).max(1);
             return Some(limits);
         }
+        let may_grow = matches!(self.config.workers, Workers::Auto { most: 2.. })
+            && self.crew.may_connect(now_ms)
+            && !self.trial.is_paused(now_ms);
+        let group = self.pace.serial_group(may_grow);
         let units = &self.pending.units;
         let queued: usize = units
             .iter()
             .map(|entry| entry.unit.transactions.len())
             .sum();
-        if units.len() > 1 && queued >= QUEUED_MAX {
+        if units.len() > 1 && queued >= QUEUED_MAX.min(group.saturating_mul(2)) {
             return None;
         }
-        let may_grow = matches!(self.config.workers, Workers::Auto { most: 2.. })
-            && self.crew.may_connect(now_ms)
-            && !self.trial.is_paused(now_ms);
-        limits.transactions_max = limits
-            .transactions_max
-            .min(self.pace.serial_group(may_grow));
+        limits.transactions_max = limits.transactions_max.min(group);
         self.filling.until_ms = self.fill_deadline(now_ms, limits);
         self.filling.until_ms.is_none().then_some(limits)
+    }
+
+    /// Notes the unit that was just formed.
+    pub(super) fn unit_formed(&mut self, now_ms: u64) {
+        self.filling.formed_ms = now_ms;
+        let Some(entry) = self.pending.units.back() else {
+            return;
+        };
+        match self.pending.scheduler.effective() {
+            1 => self.filling.last_serial = Some(entry.unit.id),
+            _ => self.pace.formed(entry.dependence == Dependence::NoConflict),
+        }
     }
 
     fn fill_deadline(&self, now_ms: u64, limits: GroupLimits) -> Option<u64> {

@@ -40,16 +40,20 @@ impl Workers {
     }
 }
 
-/// What a transaction costs a server that need not wait, at most: what it costs by itself, and for
-/// each change. Microseconds.
+/// The most that a server which need not wait spends on a target transaction, and on each change.
+/// Microseconds.
 const CHEAP_US: (f64, f64) = (150.0, 40.0);
 
-/// A worker more for each of these in a transaction's time. Microseconds.
-const PER_WORKER_US: f64 = 250.0;
+/// Workers for each multiple of that cost.
+const WORKERS_PER_COST: f64 = 2.0;
 
-/// About how long a unit on several connections is to take, microseconds: long beside the round
-/// trip of its commit, short enough that two units seldom touch the same row.
-const UNIT_US: f64 = 2_000.0;
+/// The shortest and longest time for a unit on several connections, in microseconds. Long units
+/// need fewer commits and round trips, but touch the same rows more often.
+const UNIT_US: (f64, f64) = (2_000.0, 32_000.0);
+
+/// The factors for that time after an independent and after a dependent unit. They balance when
+/// about one unit in ten is dependent.
+const UNIT_STEPS: (f64, f64) = (1.02, 0.83);
 
 /// Weight of the newest unit in the averages.
 const WEIGHT: f64 = 1.0 / 16.0;
@@ -66,8 +70,8 @@ const SHORT_UNIT: (f64, usize) = (15_000.0, 4);
 const GROWTH: usize = 8;
 
 /// The most that this work costs a server that does not wait.
-pub(crate) fn cheap_us(transactions: f64, changes: f64) -> f64 {
-    CHEAP_US.0 * transactions + CHEAP_US.1 * changes
+pub(crate) fn cheap_us(commits: f64, changes: f64) -> f64 {
+    CHEAP_US.0 * commits + CHEAP_US.1 * changes
 }
 
 /// Whether work took so long that the server may have been waiting.
@@ -81,9 +85,12 @@ pub struct Pace {
     workers: Workers,
     /// Averages over units, of one transaction.
     transaction_us: Option<f64>,
-    changes: f64,
-    /// Time per transaction of the newest unit.
+    cheap_us: f64,
+    /// Time per transaction of the newest unit, and whether that unit was slow.
     latest_us: f64,
+    is_latest_slow: bool,
+    /// How long a unit on several connections should take.
+    unit_us: f64,
     /// The size of the largest recent unit.
     largest: usize,
     effective: usize,
@@ -96,8 +103,10 @@ impl Pace {
         Self {
             workers,
             transaction_us: None,
-            changes: 0.0,
+            cheap_us: 0.0,
             latest_us: 0.0,
+            is_latest_slow: false,
+            unit_us: UNIT_US.0,
             largest: 0,
             effective: workers.initial(),
             cheap_units: 0,
@@ -109,20 +118,20 @@ impl Pace {
     pub fn worked(&mut self, transactions: usize, changes: usize, busy_us: u64, behind: bool) {
         self.largest = transactions.max(self.largest * 7 / 8);
         let transactions = transactions.max(1) as f64;
-        let (us, changes) = (busy_us as f64 / transactions, changes as f64 / transactions);
-        let (us_before, changes_before) = match self.transaction_us {
-            Some(before) => (before, self.changes),
-            None => (us, changes),
+        let us = busy_us as f64 / transactions;
+        let cheap = cheap_us(1.0, changes as f64) / transactions;
+        let (us_before, cheap_before) = match self.transaction_us {
+            Some(before) => (before, self.cheap_us),
+            None => (us, cheap),
         };
         self.transaction_us = Some(us_before + (us - us_before) * WEIGHT);
-        self.changes = changes_before + (changes - changes_before) * WEIGHT;
-        self.latest_us = us;
+        self.cheap_us = cheap_before + (cheap - cheap_before) * WEIGHT;
+        (self.latest_us, self.is_latest_slow) = (us, is_slow(us, cheap));
         let Workers::Auto { most } = self.workers else {
             return;
         };
-        let cheap_us = cheap_us(1.0, self.changes);
         let average_us = self.transaction_us.unwrap_or_default();
-        if average_us < cheap_us {
+        if average_us < self.cheap_us {
             self.cheap_units += 1;
             if self.cheap_units >= CHEAP_UNITS {
                 self.effective = 1;
@@ -130,10 +139,19 @@ impl Pace {
             return;
         }
         self.cheap_units = 0;
-        if is_slow(average_us, cheap_us) && behind {
-            let wanted = (average_us / PER_WORKER_US).ceil().min(most as f64) as usize;
-            self.effective = self.effective.max(wanted);
+        if is_slow(average_us, self.cheap_us) && behind {
+            let wanted = (WORKERS_PER_COST * average_us / self.cheap_us).ceil();
+            self.effective = self.effective.max(wanted.min(most as f64) as usize);
         }
+    }
+
+    /// Adjusts the size of units on several connections after one was formed.
+    pub(crate) fn formed(&mut self, is_independent: bool) {
+        let step = match is_independent {
+            true => UNIT_STEPS.0,
+            false => UNIT_STEPS.1,
+        };
+        self.unit_us = (self.unit_us * step).clamp(UNIT_US.0, UNIT_US.1);
     }
 
     /// Lowers the number of workers to what was needed lately.
@@ -151,14 +169,16 @@ impl Pace {
         if workers == 1 {
             return most;
         }
-        let fitting = self.transaction_us.map_or(1.0, |us| UNIT_US / us.max(1.0));
+        let fitting = self
+            .transaction_us
+            .map_or(1.0, |us| self.unit_us / us.max(1.0));
         (fitting as usize).clamp(1, most.max(1))
     }
 
     /// How many transactions a single worker should take at once. `may_grow` says that other
     /// workers will join if transactions stay slow.
     pub(crate) fn serial_group(&self, may_grow: bool) -> usize {
-        let is_short = may_grow && is_slow(self.latest_us, cheap_us(1.0, self.changes));
+        let is_short = may_grow && self.is_latest_slow;
         let (unit_us, least) = if is_short { SHORT_UNIT } else { SERIAL_UNIT };
         let fitting = ((unit_us / self.latest_us.max(1.0)) as usize).max(least);
         match may_grow {
@@ -197,23 +217,33 @@ mod tests {
         );
         assert_eq!(after(&mut pace, 10, 2_000, true), 8);
         assert_eq!(
-            after(&mut pace, 200, 400, true),
+            after(&mut pace, 200, 300, true),
             8,
             "between the bounds nothing changes"
         );
         assert_eq!(after(&mut pace, 200, 60, true), 1);
-        assert_eq!(after(&mut pace, 200, 1_000, true), 4);
+        assert_eq!(after(&mut pace, 200, 450, true), 5);
     }
 
     #[test]
     fn a_single_workers_units_grow_in_steps_and_shrink_when_it_stalls() {
         let mut pace = Pace::new(AUTO);
-        let units = [(1, 100), (16, 100), (128, 100), (1_024, 100), (100, 3_000)];
+        let units = [(1, 50), (16, 50), (128, 50), (1_024, 50), (100, 3_000)];
         let next = units.map(|(size, us)| {
             pace.worked(size, size, size as u64 * us, true);
             pace.serial_group(true)
         });
-        assert_eq!(next, [16, 128, 1_024, 2_000, 5]);
+        assert_eq!(next, [16, 128, 1_024, 4_000, 5]);
+    }
+
+    #[test]
+    fn parallel_units_grow_only_while_they_are_independent() {
+        let mut pace = Pace::new(Workers::Fixed(4));
+        after(&mut pace, 1, 2_000, true);
+        (0..200).for_each(|_| pace.formed(true));
+        assert_eq!(pace.group(4, 256), 16);
+        (0..200).for_each(|unit| pace.formed(unit % 4 != 0));
+        assert_eq!(pace.group(4, 256), 1);
     }
 
     #[test]

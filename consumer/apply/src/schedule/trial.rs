@@ -33,6 +33,11 @@ impl Work {
     fn size(self) -> f64 {
         cheap_us(self.transactions as f64, self.changes as f64)
     }
+
+    /// The most that it takes without waiting. Its transactions share one commit.
+    fn cheap_us(self) -> f64 {
+        cheap_us(1.0, self.changes as f64)
+    }
 }
 
 /// Compares the throughput of several workers with that of one.
@@ -40,6 +45,7 @@ impl Work {
 pub(crate) struct Trial {
     /// Recent work of a single worker, and how long it took.
     baseline_size: f64,
+    baseline_cheap_us: f64,
     baseline_us: f64,
     /// When the current sample began, and the work since then.
     sample: Option<(u64, f64)>,
@@ -59,17 +65,18 @@ impl Trial {
     pub(crate) fn is_open(&self, now_ms: u64) -> bool {
         !self.is_paused(now_ms)
             && self.baseline_us >= BASELINE_US
-            && is_slow(self.baseline_us, self.baseline_size)
+            && is_slow(self.baseline_us, self.baseline_cheap_us)
     }
 
-    /// Records a commit of the only worker.
+    /// Records the commit of a unit that was formed for a single worker.
     pub(crate) fn serial(&mut self, now_ms: u64, work: Work) {
         if work.transactions >= LARGE_UNIT {
-            let is_cheap = !is_slow(work.busy_us as f64, work.size());
+            let is_cheap = !is_slow(work.busy_us as f64, work.cheap_us());
             self.cheap_until_ms = if is_cheap { now_ms + CHEAP_MS } else { 0 };
         }
         let kept = BASELINE_US / self.baseline_us.max(BASELINE_US);
         self.baseline_size = self.baseline_size * kept + work.size();
+        self.baseline_cheap_us = self.baseline_cheap_us * kept + work.cheap_us();
         self.baseline_us = self.baseline_us.min(BASELINE_US) + work.busy_us as f64;
         self.sample = None;
     }
@@ -141,6 +148,7 @@ mod tests {
             0,
             Work {
                 transactions: LARGE_UNIT,
+                changes: LARGE_UNIT,
                 ..SLOW
             },
         );

@@ -2,6 +2,7 @@
 
 use walbraid_apply::engine::Config;
 use walbraid_apply::event::Event;
+use walbraid_apply::pace::Workers;
 
 use crate::lane::{Lane, part};
 
@@ -31,4 +32,20 @@ fn a_unit_waits_to_fill_only_with_both_lag_and_a_high_rate() {
     assert_eq!(largest_unit(5_000_000, 1), 100);
     assert_eq!(largest_unit(0, 1), 1);
     assert_eq!(largest_unit(5_000_000, 5), 1);
+}
+
+#[test]
+fn a_cheap_first_transaction_queues_little_work_for_a_single_worker() {
+    let mut lane = Lane::new(Config {
+        workers: Workers::Auto { most: 8 },
+        ..Config::default()
+    });
+    for _ in 0..2_000 {
+        lane.transaction();
+    }
+    for _ in 0..8 {
+        lane.commit();
+    }
+    let queued = lane.runs.iter().map(|(_, unit)| unit.transactions.len());
+    assert!((16..48).contains(&queued.sum::<usize>()));
 }
