@@ -2,6 +2,7 @@
 
 use walbraid_schemas::{Change, Value};
 
+use crate::batches::consume;
 use crate::bed::{Bed, connect};
 use crate::growing::{self, Growing};
 use crate::log::{insert, table};
@@ -81,6 +82,27 @@ async fn a_unit_that_was_too_late_waits_longer_the_next_time() {
     reader.close().await.unwrap();
     bed.drained().await;
     assert_eq!(bed.value("SELECT count(*) FROM n").await, "0");
+    consumer.stop().await;
+    bed.done().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_lag_grows_while_the_first_transaction_is_blocked() {
+    let bed = Bed::new("lag", "CREATE TABLE blocked (id int8 PRIMARY KEY)").await;
+    let shape = table("blocked", &["id int8*"]);
+    let holder = connect(&bed.url).await;
+    let insert_first = "BEGIN; INSERT INTO blocked VALUES (1)";
+    holder.batch_execute(insert_first).await.unwrap();
+    let changes = vec![insert(0, &shape, &[Value::Int(1)])];
+    let tables = [bed.log.table(&shape).await];
+    bed.log.transaction(&tables, changes).await;
+    let (consumer, metrics) = consume(&bed, bed.config());
+    bed.until("the lag is reported", async || metrics.lag_ms.get() > 0)
+        .await;
+    holder.batch_execute("ROLLBACK").await.unwrap();
+    bed.drained().await;
+    bed.until("the lag is gone", async || metrics.lag_ms.get() == 0)
+        .await;
     consumer.stop().await;
     bed.done().await;
 }

@@ -66,6 +66,16 @@ impl Engine {
         &self.pending.tally
     }
 
+    /// The publisher's commit time of the oldest transaction that was read and is not committed.
+    pub fn oldest_commit_time_us(&self) -> Option<i64> {
+        let oldest = match self.pending.head() {
+            Some((unit, _)) => unit.transactions.first(),
+            None => self.window.get(0),
+        };
+        // A logical message outside a transaction has no time.
+        Some(oldest?.ending.as_ref()?.commit_time_us).filter(|time| *time != 0)
+    }
+
     /// The lane as it is now.
     pub fn status(&self) -> Status {
         let waiting = self.retry.as_ref().map(|retry| Waiting {

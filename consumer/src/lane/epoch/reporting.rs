@@ -88,7 +88,9 @@ impl<'a> Reporter<'a> {
         reported: &mut Reported,
     ) {
         self.status_at = Instant::now();
-        self.tell_status(&engine.status(), reader, reported);
+        let status = engine.status();
+        self.report_lag(engine, &status);
+        self.tell_status(&status, reader, reported);
         self.tell_lane_wait(engine, reported);
         self.flusher.recorder.look(engine, self.lane.now_ms());
         if self.explained_at.elapsed() >= Duration::from_millis(EXPLAIN_MS) {
@@ -105,6 +107,7 @@ impl<'a> Reporter<'a> {
         reported: &mut Reported,
     ) {
         let status = engine.status();
+        self.report_lag(engine, &status);
         self.fill_row(&status, state, reported);
         self.explain(engine, reported);
         reported.dependence.set_blocked(0);
@@ -113,6 +116,15 @@ impl<'a> Reporter<'a> {
         // Replacing the sender closes the flusher's channel.
         let last = self.flusher.applied.borrow().clone();
         self.flusher.applied = watch::Sender::new(last);
+    }
+
+    /// Sets the lag in time. A transaction that is still arriving has no commit time yet.
+    fn report_lag(&self, engine: &Engine, status: &Status) {
+        let is_behind = status.units + status.window_transactions > 0;
+        let applied_us = status.applied_commit_time_us.filter(|_| is_behind);
+        let since_us = engine.oldest_commit_time_us().or(applied_us);
+        let lag_us = since_us.map_or(0, |since_us| (unix_us() - since_us).max(0));
+        self.lane.metrics.lag_ms.set(lag_us / 1_000);
     }
 
     /// Reports a wait for another lane. No large transaction runs meanwhile, so the wait takes its
@@ -160,10 +172,6 @@ impl<'a> Reporter<'a> {
         metrics
             .workers
             .set(i64::try_from(status.workers).unwrap_or(i64::MAX));
-        metrics.lag_ms.set(match status.applied_commit_time_us {
-            Some(commit_us) if is_behind => (unix_us() - commit_us).max(0) / 1_000,
-            _ => 0,
-        });
         for (cause, (now, before)) in Cause::ALL
             .iter()
             .zip(status.retries.iter().zip(&mut reported.retries))
