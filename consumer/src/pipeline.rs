@@ -527,15 +527,19 @@ impl Lanes<'_> {
             Stop::new(StopKind::Internal, format!("a lane's task failed: {error}"))
         })?;
         // Tells the group, if it waits.
-        self.running.remove(&life);
+        let lanes = self.running.remove(&life).map(|one| one.share.bundle.lanes);
+        let (lanes, isolated) = (lanes.unwrap_or_default(), &mut self.assignment.isolated);
         match end? {
             Some(Replan::Layout(layout)) => self.adopt(layout, false),
             Some(Replan::Isolate(lane)) => {
                 tracing::info!(lane, "moving a blocked or failed lane to a separate engine");
-                self.assignment.isolated.insert(lane);
+                isolated.retain(|one| *one != lane);
+                isolated.push(lane);
             }
-            Some(Replan::IsolateOnly(lane)) => self.assignment.isolated.retain(|one| *one == lane),
-            Some(Replan::Recovered) => self.assignment.isolated.clear(),
+            Some(Replan::IsolateOnly(lane)) => {
+                isolated.retain(|one| *one == lane || !lanes.contains(one));
+            }
+            Some(Replan::Recovered) => isolated.retain(|one| !lanes.contains(one)),
             None => {}
         }
         Ok(())

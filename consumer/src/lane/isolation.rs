@@ -1,8 +1,8 @@
 //! In dependency order, keeps a failed or blocked lane from holding up independent lanes.
 //!
 //! A lane that fails is retried while the process keeps running. If it shares an engine, it first
-//! moves to the member's isolation bundle, and returns once that bundle has worked for a while.
-//! If that bundle stays stuck, the lanes that only wait behind its failing lane return on trial.
+//! moves to an isolation bundle, and returns once that bundle has worked for a while. If a shared
+//! isolation bundle stays stuck, the lanes that only wait behind its failing lane return on trial.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ use crate::log::ledger::Ledger;
 /// How long an engine may have work without committing any before it counts as blocked.
 const BLOCKED_AFTER: Duration = Duration::from_secs(5);
 
-/// How long the isolation bundle must run unblocked before its lanes return.
+/// How long an isolation bundle must run unblocked before its lanes return.
 const RECOVERED_AFTER: Duration = Duration::from_secs(30);
 
 /// Why a bundle ended for its member to plan again.
@@ -27,9 +27,9 @@ pub(crate) enum Replan {
     Layout(Layout),
     /// This lane holds up the others of its bundle.
     Isolate(u32),
-    /// This lane holds up the other isolated lanes, which return to their bundles.
+    /// This lane holds up the others of its isolation bundle, which return to their own.
     IsolateOnly(u32),
-    /// The isolated lanes work again.
+    /// The lanes of this isolation bundle work again.
     Recovered,
 }
 

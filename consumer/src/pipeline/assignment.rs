@@ -28,7 +28,8 @@ const LEADER_WRITES: u32 = 4;
 pub(super) struct Assignment {
     pub(super) layout: Layout,
     pub(super) partitions: BTreeSet<u32>,
-    pub(super) isolated: BTreeSet<u32>,
+    /// In the order of their isolation.
+    pub(super) isolated: Vec<u32>,
     /// Whether the stored order is known to come from a running member.
     pub(super) is_confirmed: bool,
 }
@@ -38,7 +39,7 @@ impl Assignment {
         Self {
             layout,
             partitions: BTreeSet::new(),
-            isolated: BTreeSet::new(),
+            isolated: Vec::new(),
             is_confirmed: false,
         }
     }

@@ -3,8 +3,6 @@
 //! Every engine needs a worker, a replication origin and several connections. The subscriber's
 //! limits apply to all members together, so a member's part is its part of the lanes.
 
-use std::collections::BTreeSet;
-
 use crate::config::{Apply, Bundle, LaneOrder, Workers};
 use crate::control::layout::Layout;
 use crate::lane::context::Share;
@@ -16,6 +14,9 @@ const WORKERS_TOTAL: usize = 8;
 const CONNECTIONS_PER_BUNDLE: usize = 10;
 
 const BUNDLE_BYTES_MIN: usize = 2 << 20;
+
+/// Additional bundles for isolated lanes.
+const ISOLATION_BUNDLES_MAX: usize = 4;
 
 /// One bundle with all lanes and everything that is configured.
 pub(super) fn whole(apply: &Apply, lane_count: u32, order: LaneOrder) -> Share {
@@ -31,14 +32,14 @@ pub(super) fn whole(apply: &Apply, lane_count: u32, order: LaneOrder) -> Share {
     }
 }
 
-/// The bundles for dependency order. Isolating a lane changes no bundle but its own, and all
-/// isolated lanes share one additional bundle with one worker.
+/// The bundles for dependency order. Isolating a lane changes no bundle but its own. Each isolated
+/// lane gets an additional bundle with one worker while origins last, and the newest share one.
 pub(super) fn divide(
     apply: &Apply,
     workers_total: Option<usize>,
     layout: &Layout,
     lanes: &[u32],
-    isolated: &BTreeSet<u32>,
+    isolated: &[u32],
 ) -> Vec<Share> {
     let own_part = |of_all: usize| of_all * lanes.len() / layout.lane_count as usize;
     let workers_total = workers_total.unwrap_or(apply.workers.most().max(WORKERS_TOTAL));
@@ -69,8 +70,16 @@ pub(super) fn divide(
         let own = own.filter(|lane| !isolated.contains(lane)).collect();
         shares.push(share(own, (workers - index).div_ceil(count), false));
     }
-    let apart = lanes.iter().copied().filter(|lane| isolated.contains(lane));
-    shares.push(share(apart.collect(), 1, true));
+    let spare_origins = own_part(layout.origins).saturating_sub(workers);
+    let extra = spare_origins.clamp(1, ISOLATION_BUNDLES_MAX);
+    let (alone, rest) = isolated.split_at(isolated.len().min(extra - 1));
+    for apart in alone.chunks(1).chain([rest]) {
+        let own = lanes.iter().copied().filter(|lane| apart.contains(lane));
+        shares.push(Share {
+            memory_bytes: (apply.memory_bytes / count / extra).max(BUNDLE_BYTES_MIN),
+            ..share(own.collect(), 1, true)
+        });
+    }
     shares.retain(|share| !share.bundle.lanes.is_empty());
     shares
 }
@@ -79,6 +88,32 @@ pub(super) fn divide(
 mod tests {
     use super::*;
 
+    fn layout(lane_count: u32) -> Layout {
+        Layout {
+            leader_id: 1,
+            leader_seen: std::time::UNIX_EPOCH,
+            order: LaneOrder::Dependency,
+            lane_count,
+            has_new_lanes: false,
+            origins: 10,
+            max_connections: 100,
+        }
+    }
+
+    #[test]
+    fn isolated_lanes_have_their_own_bundles_while_origins_last() {
+        let lanes = Vec::from_iter(0..16);
+        let isolation_bundles = |workers_total| -> Vec<Vec<u32>> {
+            let apply = Apply::default();
+            let shares = divide(&apply, workers_total, &layout(16), &lanes, &[9, 7, 2]);
+            let isolated = shares.into_iter().filter(|share| share.is_isolated);
+            isolated.map(|share| share.bundle.lanes).collect()
+        };
+        assert_eq!(isolation_bundles(Some(2)), [[9], [7], [2]]);
+        assert_eq!(isolation_bundles(Some(8)), [&[9][..], &[2, 7]]);
+        assert_eq!(isolation_bundles(Some(10)), [[2, 7, 9]]);
+    }
+
     #[test]
     fn members_cover_each_lane_once_within_the_default_limits() {
         let apply = Apply {
@@ -86,19 +121,11 @@ mod tests {
             ..Apply::default()
         };
         for (lane_count, members) in (2..=64).flat_map(|lanes| (1..=5).map(move |n| (lanes, n))) {
-            let layout = Layout {
-                leader_id: 1,
-                leader_seen: std::time::UNIX_EPOCH,
-                order: LaneOrder::Dependency,
-                lane_count,
-                has_new_lanes: false,
-                origins: 10,
-                max_connections: 100,
-            };
+            let layout = layout(lane_count);
             let (mut covered, mut origins) = (Vec::new(), 0);
             for member in 0..members {
                 let own: Vec<u32> = (0..lane_count).filter(|n| n % members == member).collect();
-                let shares = divide(&apply, None, &layout, &own, &BTreeSet::new());
+                let shares = divide(&apply, None, &layout, &own, &[]);
                 let workers: usize = shares.iter().map(|one| one.workers.most()).sum();
                 let memory: usize = shares.iter().map(|one| one.memory_bytes).sum();
                 assert!(workers <= 8 && memory <= apply.memory_bytes);

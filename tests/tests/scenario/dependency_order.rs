@@ -162,8 +162,11 @@ mod long {
     async fn the_subscribers_own_indexes_and_triggers_wait_for_all_lanes_unless_declared_safe() {
         let bed = Bed::new().await;
         bed.both(TABLES).await;
-        bed.both("CREATE TABLE audited (tenant int); CREATE TABLE safe (tenant int)")
-            .await;
+        bed.both(
+            "CREATE EXTENSION citext;
+             CREATE TABLE audited (tenant int); CREATE TABLE safe (tenant int, mail citext UNIQUE)",
+        )
+        .await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let own = "CREATE UNIQUE INDEX ON note (body);
             CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
@@ -178,14 +181,14 @@ mod long {
             .text("consumer", "parallel_safe", "public.safe");
         let pipeline = start(&bed, &config).await;
         let holder = block_lane_0(&bed).await;
-        publisher.run("INSERT INTO safe VALUES (1)").await;
+        publisher.run("INSERT INTO safe VALUES (1, 'a')").await;
         publisher.run("INSERT INTO audited VALUES (1)").await;
         publisher
             .run("INSERT INTO note VALUES (2, 1, 'second')")
             .await;
         waits_for_lane_0(&subscriber, 1, "public.audited (subscriber_trigger)").await;
         waits_for_lane_0(&subscriber, 2, "public.note (subscriber_index)").await;
-        assert_eq!(subscriber.value("TABLE safe").await, "1");
+        assert_eq!(subscriber.value("SELECT tenant FROM safe").await, "1");
         holder.run("COMMIT").await;
         finish(&bed, pipeline).await;
     }

@@ -322,7 +322,9 @@ mod tests {
     #[test]
     fn a_page_of_an_idle_lane_says_so() {
         let page = page("shop", &[idle()], &[]);
-        assert!(page.contains("<p>nothing happened for 10000 ms; the lane is idle.</p>"));
+        assert!(
+            page.contains("<p>nothing happened for 10000 ms; the lane is idle or blocked.</p>")
+        );
         assert!(!page.contains("<svg"));
     }
 }

@@ -30,7 +30,7 @@ pub(super) fn lane(stream: &str, recorded: &Recorded) -> String {
 pub(super) fn sum(recording: &Recording) -> String {
     let ms = recording.duration_ms;
     if recording.units.is_empty() {
-        return format!("nothing happened for {ms} ms; the lane is idle");
+        return format!("nothing happened for {ms} ms; the lane is idle or blocked");
     }
     let whole = recording.units.iter().filter(|unit| !unit.split);
     let transactions: usize = whole.map(|unit| unit.transactions.len()).sum();
@@ -187,7 +187,8 @@ workers from 100 to 140 ms: = statements, - waits for its turn and commits, x ro
 
     #[test]
     fn an_idle_lane_is_told_so() {
-        let expected = "stream shop lane 0: nothing happened for 10000 ms; the lane is idle";
+        let expected =
+            "stream shop lane 0: nothing happened for 10000 ms; the lane is idle or blocked";
         assert_eq!(lane("shop", &idle()), expected);
     }
 }

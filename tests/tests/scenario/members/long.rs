@@ -205,6 +205,36 @@ async fn a_failed_or_blocked_lane_does_not_hold_up_lanes_that_share_its_engine()
 }
 
 #[tokio::test]
+async fn two_failed_lanes_of_one_engine_stop_and_recover_separately() {
+    let stream = Tenants::start(4).await;
+    let mut member = stream.member(&[DEPENDENCY, "consumer.workers_total=1"]);
+    member.expect_in_log("other lanes continue");
+    let insert = async |tenant: u32, id: u32| {
+        let sql = format!("INSERT INTO note VALUES ({tenant}, {id})");
+        stream.publisher.run(&sql).await;
+    };
+    insert(0, 0).await;
+    stream.pipeline.catch_up().await;
+    let refuse = "ALTER TABLE note ADD CONSTRAINT one CHECK (tenant <> 1),
+                                   ADD CONSTRAINT two CHECK (tenant <> 2)";
+    stream.subscriber.run(refuse).await;
+    insert(1, 1).await;
+    insert(2, 2).await;
+    // The second error is not final while the first lane is behind.
+    for (lane, reason) in [(1, "constraint \"one\""), (2, "public.note (retry)")] {
+        let sql = format!("SELECT reason LIKE '%{reason}%' IS TRUE FROM walbraid.lanes");
+        stream.until(&format!("{sql} WHERE lane = {lane}")).await;
+    }
+    for (constraint, rows) in [("two", 2), ("one", 3)] {
+        let accept = format!("ALTER TABLE note DROP CONSTRAINT {constraint}");
+        stream.subscriber.run(&accept).await;
+        let applied = format!("SELECT count(*) = {rows} FROM note");
+        stream.until(&applied).await;
+    }
+    stream.finish([member]).await;
+}
+
+#[tokio::test]
 async fn a_conflict_in_a_lane_that_is_behind_can_be_skipped_in_either_order() {
     let stream = Tenants::start(2).await;
     stream

@@ -146,7 +146,9 @@ fn compares_alike(mapped: &Mapped, slot: &Slot) -> bool {
             let own = mapped.relation().keys.columns.get(slot.column);
             let own = own.map(|key_type| &*key_type.name);
             let same_type = published.type_name.rsplit('.').next() == own;
-            same_type && kind.exact() && !mapped.columns()[slot.source].rounds
+            // The producer's comparison of citext holds in every locale.
+            let is_comparable = kind.exact() || own == Some("citext");
+            same_type && is_comparable && !mapped.columns()[slot.source].rounds
         }
     }
 }
