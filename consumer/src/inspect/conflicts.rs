@@ -1,5 +1,7 @@
 //! Checks what conflict detection and two-way replication need.
 
+mod publications;
+
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
@@ -27,7 +29,8 @@ const IDENTITIES: &str = "
 SELECT c.oid::regclass::text, c.relreplident = 'f', c.reltoastrelid <> 0,
        count(*) FILTER (WHERE i.indimmediate AND (i.indisprimary OR i.indisreplident)),
        count(*) FILTER (WHERE i.indisunique OR i.indisexclusion),
-       bool_or(NOT i.indimmediate) IS TRUE
+       bool_or(NOT i.indimmediate) IS TRUE,
+       bool_or(i.indisprimary AND c.relreplident = 'i' AND NOT i.indisreplident) IS TRUE
 FROM pg_class c LEFT JOIN pg_index i ON i.indrelid = c.oid
 WHERE c.relkind = 'r' AND c.oid IN (SELECT member FROM tree)
 GROUP BY 1, 2, 3 ORDER BY 1";
@@ -91,9 +94,9 @@ pub async fn subscriber(
     }
     if marks::is_available(sql).await? {
         for (table, _) in conflicts::missing_triggers(sql, stream, options).await? {
-            let message = format!("local deletes from table {table} are not tracked yet");
+            let message = format!("local deletes from table {table} are not tracked");
             let finding = Finding::warning(TRIGGERS, message, "Run `walbraid setup`.");
-            findings.push(finding.grouped(TRIGGERS, "tables have no triggers yet", table));
+            findings.push(finding.grouped(TRIGGERS, "tables lack enabled triggers", table));
         }
     }
     Ok(findings)
@@ -118,6 +121,9 @@ pub async fn pair(
     }
     if is_two_way(options) && settings.any(Rules::compares_times) {
         findings.push(commit_times(publisher, "publisher").await);
+    }
+    if is_two_way(options) {
+        findings.extend(publications::differences(subscriber, &tables).await?);
     }
     if is_two_way(options) || settings.any(Rules::is_convergent) {
         let theirs = sequences(publisher, &tables).await?;
@@ -204,6 +210,7 @@ async fn identities(
         let table: &str = row.try_get(0)?;
         let (is_full, has_toast): (bool, bool) = (row.try_get(1)?, row.try_get(2)?);
         let (keys, unique): (i64, i64) = (row.try_get(3)?, row.try_get(4)?);
+        let omits_key: bool = row.try_get(6)?;
         let error = |problem: &str, hint: &str| {
             let message = format!("last_update_wins cannot converge on table {table}: {problem}");
             Finding::error(
@@ -214,9 +221,12 @@ async fn identities(
         if keys == 0 {
             let finding = error("it has no primary key", "Add one on every node.");
             findings.push(finding.grouped(SUBJECT, "tables have no primary key", table));
-        } else if has_toast && !is_full {
-            let hint = "Set REPLICA IDENTITY FULL on every node.";
-            let finding = error("its UPDATEs omit unchanged TOAST values", hint)
+        } else if omits_key || has_toast && !is_full {
+            let problem = match omits_key {
+                true => "its replica identity is not its primary key",
+                false => "its UPDATEs omit unchanged TOAST values",
+            };
+            let finding = error(problem, "Set REPLICA IDENTITY FULL on every node.")
                 .sql(format!("ALTER TABLE {table} REPLICA IDENTITY FULL;"));
             findings.push(finding.grouped(SUBJECT, "tables need REPLICA IDENTITY FULL", table));
         }

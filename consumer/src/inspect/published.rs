@@ -22,12 +22,13 @@ const COLUMNS: &str = "
 WITH published AS MATERIALIZED (
     SELECT t.schemaname, t.tablename, bool_or(p.pubinsert) AS inserts,
            bool_or(p.pubupdate) AS updates, bool_or(p.pubdelete) AS deletes,
-           bool_or(p.pubtruncate) AS truncates, max(to_jsonb(t) ->> 'attnames')::jsonb AS listed
+           bool_or(p.pubtruncate) AS truncates, max(to_jsonb(t) ->> 'attnames')::jsonb AS listed,
+           bool_and(to_jsonb(t) ->> 'rowfilter' IS NOT NULL) AS filtered
     FROM pg_publication p JOIN pg_publication_tables t ON t.pubname = p.pubname
     WHERE p.pubname = ANY ($1) AND t.schemaname <> $2
     GROUP BY 1, 2
 )
-SELECT t.schemaname, t.tablename, t.inserts, t.updates, t.deletes, t.truncates, c.oid,
+SELECT t.schemaname, t.tablename, t.inserts, t.updates, t.deletes, t.truncates, t.filtered, c.oid,
        c.relreplident::text, c.relkind = 'p' AS partitioned, a.attname, a.atttypid, a.atttypmod,
        format_type(a.atttypid, a.atttypmod) AS type_sql,
        (SELECT y.typnamespace::regnamespace || '.' || y.typname FROM pg_type y
@@ -55,6 +56,8 @@ pub struct Published {
     pub(super) operations: Vec<&'static str>,
     /// The columns that UPDATE and DELETE identify a row by; empty if neither is published.
     pub(super) key: Vec<String>,
+    /// A row filter applies.
+    pub(super) is_filtered: bool,
 }
 
 /// What the publisher's catalog adds to the topic's description of a column.
@@ -134,6 +137,7 @@ impl Published {
             columns: details,
             operations: operations.map(|(operation, _)| operation).collect(),
             key: Vec::new(),
+            is_filtered: first.get("filtered"),
         }
     }
 

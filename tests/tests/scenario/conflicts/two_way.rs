@@ -6,6 +6,7 @@ mod long {
     use futures_util::future::join_all;
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
+    use walbraid_tests::bed::PUBLICATION;
     use walbraid_tests::session::Session;
     use walbraid_tests::stack::Stack;
     use walbraid_tests::wait::moment;
@@ -173,7 +174,8 @@ mod long {
             INSERT INTO doc VALUES (1, 1, repeat('a', 9000)), (2, 1, repeat('b', 9000));
             CREATE TABLE log (v int);
             CREATE EXTENSION citext; CREATE DOMAIN amount numeric;
-            CREATE TABLE spelled (c citext, n amount, i interval, PRIMARY KEY (c, n, i));
+            CREATE TABLE spelled (c citext, n amount, i interval, f float8, j jsonb,
+                                  PRIMARY KEY (c, n, i, f, j));
             ALTER TABLE spelled REPLICA IDENTITY FULL;
             CREATE TABLE queue (id int PRIMARY KEY); INSERT INTO queue VALUES (1);
             CREATE TABLE day (c char(4), at timestamptz, v int, PRIMARY KEY (at, c));
@@ -181,9 +183,9 @@ mod long {
         let mut mesh = mesh(2, schema).await;
         let (a, b) = (mesh.node(A).await, mesh.node(B).await);
         mesh.stream(A, B).run(&["check"]).await.expect(0);
-        a.run("INSERT INTO spelled VALUES ('A', 1.0, '1 day')")
+        a.run("INSERT INTO spelled VALUES ('A', 1.0, '1 day', '-0', '[1.0]')")
             .await;
-        b.run("INSERT INTO spelled VALUES ('a', 1.00, '24 hours'); DELETE FROM spelled")
+        b.run("INSERT INTO spelled VALUES ('a', 1.00, '24 hours', 0, '[1]'); DELETE FROM spelled")
             .await;
         a.run("UPDATE doc SET body = repeat('z', 9000); DELETE FROM doc WHERE id = 2")
             .await;
@@ -203,6 +205,53 @@ mod long {
         mesh.drain().await;
         assert_eq!(mesh.agreed("log").await, "(2)");
         assert_eq!(mesh.agreed("queue").await, "(3)");
+        mesh.finish().await;
+    }
+
+    #[tokio::test]
+    async fn a_delete_that_left_no_tombstone_is_not_undone() {
+        let mut mesh = mesh(2, ONE_ROW).await;
+        let (a, b) = (mesh.node(A).await, mesh.node(B).await);
+        a.run("ALTER TABLE t DISABLE TRIGGER ALL").await;
+        let report = mesh.stream(B, A).run(&["check"]).await.stdout;
+        assert!(report.contains("public.t are not tracked"), "{report}");
+        b.run("UPDATE t SET v = 2").await;
+        a.run("DELETE FROM t").await;
+        mesh.start(B, A);
+        skip_error(mesh.stream(B, A), 40, "before deletes were tracked").await;
+        mesh.drain().await;
+        assert_eq!(mesh.agreed("t").await, "");
+        let enabled =
+            "SELECT bool_and(tgenabled = 'O') FROM pg_trigger WHERE tgrelid = 't'::regclass";
+        assert!(a.holds(enabled).await);
+        mesh.finish().await;
+    }
+
+    #[tokio::test]
+    async fn check_reports_partial_publications_and_an_identity_that_is_not_the_key() {
+        let schema = "
+            CREATE TABLE t (id int PRIMARY KEY, v int NOT NULL UNIQUE);
+            ALTER TABLE t REPLICA IDENTITY USING INDEX t_v_key;
+            CREATE TABLE u (id int PRIMARY KEY, v int)";
+        let mut mesh = mesh(2, schema).await;
+        for pipeline in mesh.streams.values_mut() {
+            pipeline.terminate().await;
+        }
+        let replace = format!(
+            "DROP PUBLICATION {PUBLICATION};
+             CREATE PUBLICATION {PUBLICATION} FOR TABLE u (id) WITH (publish = 'insert')"
+        );
+        mesh.node(B).await.run(&replace).await;
+        let report = mesh.stream(A, B).run(&["check"]).await.expect(26).stdout;
+        for problem in [
+            "public.t: its replica identity is not its primary key",
+            "public.t can differ between nodes: the subscriber does not publish it",
+            "public.u can differ between nodes: the nodes publish different columns",
+        ] {
+            assert!(report.contains(problem), "{problem}: {report}");
+        }
+        let report = mesh.stream(B, A).run(&["check"]).await.stdout;
+        assert!(report.contains("the publication omits"), "{report}");
         mesh.finish().await;
     }
 

@@ -56,6 +56,10 @@ BEGIN
         'duplicate key value violates unique constraint "' || index_name || '"', entry.note);
     remedy := format('`walbraid conflicts` shows the row. Fix it on the subscriber or set '
         'conflicts.%s, and restart the consumer.', kind);
+    IF entry.resolution = 'last_update_wins' AND index_name IS NOT NULL THEN
+        remedy := '`walbraid conflicts` shows both rows. Change or delete one of them on the node '
+            'that wrote it, and skip the transaction that replicates that row.';
+    END IF;
     IF index_name IS NULL THEN
         RAISE SQLSTATE 'WB010' USING MESSAGE = problem, HINT = remedy;
     END IF;
@@ -234,6 +238,14 @@ BEGIN
             version := NULL;
         ELSIF version.commit_time IS NOT NULL THEN
             kind := 'update_deleted';
+        ELSIF walbraid.was_untracked((plan ->> 'relation')::oid, entry.remote_commit_time) THEN
+            entry.note := 'the row may have been deleted before deletes were tracked on this table';
+            -- A node without a slot has no peer that could have applied the delete.
+            IF (plan -> 'converges')::boolean
+                AND EXISTS (SELECT FROM pg_replication_slots WHERE database = current_database())
+            THEN
+                obstacle := 'inserting it could undo a later delete';
+            END IF;
         ELSE
             SELECT expired_through INTO expired
             FROM walbraid.tracking_writer WHERE stream = entry.stream;
@@ -271,8 +283,9 @@ BEGIN
         RAISE SQLSTATE 'WB010' USING
             MESSAGE = format('relation "%s.%s" cannot converge under last_update_wins: %s',
                 plan ->> 'schema', plan ->> 'table', obstacle),
-            HINT = 'Give the table a primary key and REPLICA IDENTITY FULL on every node, or set '
-                'policy = "default" for it in [conflicts.tables].';
+            HINT = 'Give the table the same primary key and REPLICA IDENTITY FULL on every node. '
+                'To apply the changes that are already queued, set policy = "default" for the '
+                'table in [conflicts.tables] until they have drained.';
     END IF;
 END
 $$;

@@ -93,6 +93,10 @@ BEGIN
         RETURN trim_scale(value);
     ELSIF kind = 'interval'::regtype THEN
         RETURN justify_interval(value);
+    ELSIF kind = ANY ('{float4,float8}'::regtype[]) THEN
+        RETURN CASE WHEN value = 0 THEN abs(value) ELSE value END;
+    ELSIF kind = 'jsonb'::regtype THEN
+        RETURN to_jsonb(jsonb_hash_extended(value, 0));
     ELSIF kind >= 16384 THEN
         -- Only a superuser can create a base type, so its casts are safe in walbraid.track_delete.
         IF (SELECT typname = 'citext' AND typtype = 'b' FROM pg_type WHERE oid = kind) THEN
@@ -167,7 +171,7 @@ BEGIN
 END
 $$;
 
--- The statements that create a table's triggers, or NULL if they are up to date.
+-- The statements that create or enable a table's triggers, or NULL if they are up to date.
 CREATE FUNCTION walbraid.missing_triggers(relation regclass) RETURNS text
 LANGUAGE sql STABLE SET search_path = pg_catalog AS $$
     SELECT string_agg(format(
@@ -191,7 +195,21 @@ LANGUAGE sql STABLE SET search_path = pg_catalog AS $$
     WHERE (k.is_unique OR wanted.event <> 'UPDATE') AND NOT EXISTS (
         SELECT FROM pg_trigger t
         WHERE t.tgrelid = relation AND t.tgname = wanted.name::name
-            AND (t.tgargs = a.stored OR t.tgparentid <> 0))
+            AND (t.tgparentid <> 0 OR t.tgargs = a.stored AND t.tgenabled IN ('O', 'A')
+                AND NOT EXISTS (
+                    SELECT FROM pg_inherits i JOIN pg_trigger c ON c.tgrelid = i.inhrelid
+                    WHERE i.inhparent = relation AND c.tgname = t.tgname AND c.tgparentid = t.oid
+                        AND c.tgenabled NOT IN ('O', 'A'))))
+$$;
+
+-- Whether a local delete at or after this time could have left no tombstone, because the table's
+-- trigger was created or enabled later.
+CREATE FUNCTION walbraid.was_untracked(relation oid, since timestamptz) RETURNS boolean
+LANGUAGE sql AS $$
+    SELECT NOT EXISTS (
+        SELECT FROM pg_trigger
+        WHERE tgrelid = relation AND tgname = 'walbraid_track_delete' AND tgenabled IN ('O', 'A')
+            AND coalesce(pg_xact_commit_timestamp(xmin) < since, true))
 $$;
 
 CREATE FUNCTION walbraid.add_tombstone(
