@@ -83,6 +83,16 @@ pub(crate) async fn writing_subscriber(
     Ok(session)
 }
 
+/// The default time zone of the subscriber's database and role, which the other sessions override.
+pub(crate) async fn subscriber_zone(config: &Config) -> Result<String, Stop> {
+    let session = walbraid_wire::sql(&config.consumer.subscriber.connect, &[]).await;
+    let session = session.or_stop("subscriber")?;
+    let row = session.query_one("SHOW TimeZone", &[]).await;
+    let zone = row.or_stop("subscriber")?.get(0);
+    session.close().await.or_stop("subscriber")?;
+    Ok(zone)
+}
+
 /// An error of a server, in its own words.
 pub(crate) fn stop(server: &str, error: &Error) -> Stop {
     error.to_stop(server, ServerRole::Administered)

@@ -23,6 +23,32 @@ async fn verify(pipeline: &Pipeline, options: &[&str], code: i32) -> Value {
 }
 
 #[tokio::test]
+async fn values_without_a_zone_are_compared_and_repaired_in_the_subscribers_zone() {
+    let bed = Bed::new().await;
+    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let table = "CREATE TABLE t (id int PRIMARY KEY, at timestamp, day date, list timestamp[])";
+    publisher.run(table).await;
+    let zoned = table.replace("timestamp", "timestamptz");
+    subscriber.run(&zoned.replace("date", "timestamptz")).await;
+    let zone = format!("ALTER DATABASE {} SET TimeZone = 'America/Lima'", bed.name);
+    subscriber.run(&zone).await;
+    let mut pipeline = bed.pipeline().await;
+    let rows = "INSERT INTO t SELECT id, '2026-01-01 12:00', '2026-01-01', '{2026-01-01,NULL}'
+                FROM generate_series(1, 3) id; INSERT INTO t VALUES (4)";
+    publisher.run(rows).await;
+    pipeline.catch_up().await;
+    verify(&pipeline, &[], 0).await;
+    subscriber
+        .run("DELETE FROM t WHERE id = 1; UPDATE t SET list = '{}' WHERE id = 2")
+        .await;
+    let report = verify(&pipeline, &["--repair", "--yes"], 0).await;
+    assert_eq!(report["t"]["repaired"], 2);
+    let same = "SELECT count(*) = 3 FROM t WHERE at = '2026-01-01 17:00+00'";
+    assert!(subscriber.holds(same).await);
+    pipeline.terminate().await;
+}
+
+#[tokio::test]
 async fn a_stream_at_rest_is_compared_and_repaired() {
     let bed = Bed::new().await;
     bed.both(

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use walbraid_consumer::hold::{self, Answer, Phase, Progress, Request};
 use walbraid_consumer::marks::UPGRADE_HINT;
 use walbraid_producer::slot;
-use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_schemas::{Lsn, Stop, StopKind, quote};
 
 use super::side::{Meter, Side};
 use super::standby::{self, Wait, Waiters};
@@ -66,6 +66,8 @@ pub(super) struct Pair<'a> {
     pub(super) publisher: Side,
     pub(super) subscriber: Side,
     pub(super) meter: Meter,
+    /// The time zone in which the consumer reads values that have none, as a literal.
+    pub(super) zone: String,
     /// Sessions outside the snapshots, on the publisher and on the subscriber.
     source: Session,
     control: Session,
@@ -110,6 +112,7 @@ impl<'a> Pair<'a> {
             publisher,
             subscriber,
             meter,
+            zone: quote::literal(&session::subscriber_zone(config).await?),
             source,
             control,
             needs_slot: Cell::new(false),

@@ -170,6 +170,11 @@ pub(super) fn print(pair: &Pair<'_>, tables: &[Outcome], lsn: Lsn) {
     }
     if different > 0 && !options.repair && notes.is_empty() {
         line("Fix rows with \"walbraid verify --repair\", or a table with \"walbraid resync\".");
+    } else if tables
+        .iter()
+        .any(|one| one.repaired > 0 && one.status == Status::Different)
+    {
+        line("One run repairs about 100,000 rows of a table. Run it again, or use resync.");
     }
 }
 

@@ -182,6 +182,9 @@ const DIRECT_COLUMNS_MAX: usize = 100;
 
 const INTEGERS: [&str; 3] = ["smallint", "integer", "bigint"];
 
+/// The suffix of an array type's name.
+const ARRAY: [char; 2] = ['[', ']'];
+
 /// The value's text as replication sends it, which a cast to text does not always give.
 fn output(value: &str) -> String {
     format!("(CASE WHEN num_nulls({value}) = 0 THEN concat({value}) COLLATE \"C\" END)")
@@ -298,7 +301,7 @@ fn build(
         };
         let options = &pair.config.consumer_options;
         let narrows = options.allows_narrowing(&table.schema, &table.name, published);
-        columns.push(column(published, source, target, narrows));
+        columns.push(column(published, source, target, narrows, &pair.zone));
     }
     let key_width = catalogs[0].iter().filter(|row| row.get("key")).count();
     let pages = |row: &Row| {
@@ -322,14 +325,23 @@ fn build(
 }
 
 /// Different types are compared by value: a wider column is equal, and one that rounded is not.
-fn column(name: &str, source: &Row, target: &Row, may_narrow: bool) -> Column {
+fn column(name: &str, source: &Row, target: &Row, may_narrow: bool, zone: &str) -> Column {
     let both = |field: &str| [source, target].map(|row| row.get::<_, &str>(field));
     let (base, exact, category) = (both("base"), both("exact"), both("category"));
     let (sql, is_builtin): (String, bool) = (quote::identifier(name), target.get("builtin"));
     let is_alike = exact[0] == exact[1] || base.iter().all(|base| INTEGERS.contains(base));
     let converted = |to: &str| [format!("{}::{to}", output(&sql)), sql.clone()];
+    let has_no_zone =
+        ["date", "timestamp without time zone"].contains(&base[0].trim_matches(ARRAY));
+    let zoned = |value: &str| {
+        let target = if may_narrow { exact[1] } else { base[1] }.trim_matches(ARRAY);
+        format!("({value}::timestamp AT TIME ZONE {zone})::{target}")
+    };
     let values = match base[1] {
         _ if is_alike || !is_builtin => [sql.clone(), sql.clone()],
+        "timestamp with time zone" if has_no_zone => [zoned(&sql), sql.clone()],
+        "timestamp with time zone[]" if has_no_zone => [zoned("e"), "e".to_owned()]
+            .map(|e| format!("ROW(array_dims({sql}), ARRAY(SELECT {e} FROM unnest({sql}) e))")),
         _ if may_narrow || category[1] == "A" => converted(exact[1]),
         "numeric" => converted("numeric").map(|value| format!("trim_scale({value})")),
         "bpchar" => converted("bpchar").map(|value| format!("{value}::text")),

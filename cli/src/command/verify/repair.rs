@@ -87,6 +87,11 @@ async fn write(pair: &Pair<'_>, plan: &Plan, group: &[Difference]) -> Result<u64
             quote::qualified(&plan.name.schema, &plan.name.name)
         ),
     };
+    if kind != Kind::Extra {
+        // Values are read in the consumer's time zone. Extra rows come first, and need the hashes.
+        let set = format!("SET LOCAL TimeZone = {}", pair.zone);
+        subscriber.batch_execute(&set).await.or_stop("subscriber")?;
+    }
     let change = subscriber.prepare(&change).await.or_stop("subscriber")?;
     let select = format!("SELECT ARRAY[{texts}]::text[] FROM {source} {AT}");
     let select = publisher.prepare(&select).await.or_stop("publisher")?;
