@@ -24,6 +24,8 @@ mod copy;
 mod copy_commands;
 #[path = "scenario/create_schema.rs"]
 mod create_schema;
+#[path = "scenario/cutover.rs"]
+mod cutover;
 #[path = "scenario/demo.rs"]
 mod demo;
 #[path = "scenario/dependence.rs"]

@@ -7,10 +7,11 @@ mod writes;
 
 use std::process::ExitCode;
 
+use tokio_postgres::error::SqlState;
 use walbraid_consumer::inspect::Published;
 use walbraid_producer::inspect;
 use walbraid_schemas::finding::{Finding, Standing};
-use walbraid_schemas::{Lsn, Stop};
+use walbraid_schemas::{Lsn, Stop, Table, quote};
 
 use super::{verify, wait};
 use crate::args::diagnosis::{Cutover, Verify};
@@ -21,6 +22,8 @@ use crate::servers::session::{self, OrStop, Session};
 use crate::servers::{out_of_sync, unknown_stream};
 
 const STOP_WRITES: &str = "Stop the applications that write to the publisher, and try again.";
+const LOCKED: &str = "an open or prepared transaction holds an exclusive lock on a published \
+    table. \"walbraid doctor\" names it.";
 
 struct Procedure<'a> {
     config: &'a Config,
@@ -37,9 +40,12 @@ pub(crate) async fn run(config: &Config, options: &Cutover) -> Result<ExitCode, 
     let subscriber = session::writing_subscriber(config, "walbraid cutover").await?;
     unknown_stream::require(config, &subscriber).await?;
     let publications = &config.producer.publisher.publications;
-    let tables = Published::read(&publisher, publications)
-        .await
-        .or_stop("publisher")?;
+    let tables = match Published::read(&publisher, publications).await {
+        Err(error) if error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE) => {
+            return conclude(Ok(vec![LOCKED.to_owned()]));
+        }
+        tables => tables.or_stop("publisher")?,
+    };
     let start = inspect::committed_lsn(&publisher)
         .await
         .or_stop("publisher")?;
@@ -51,7 +57,11 @@ pub(crate) async fn run(config: &Config, options: &Cutover) -> Result<ExitCode, 
         tables,
         start,
     };
-    let obstacles = procedure.run().await;
+    conclude(procedure.run().await)
+}
+
+/// Prints the obstacles and the verdict.
+fn conclude(obstacles: Result<Vec<String>, Stop>) -> Result<ExitCode, Stop> {
     for obstacle in obstacles.iter().flatten() {
         line(format_args!("refused   {}", printable(obstacle)));
     }
@@ -98,13 +108,32 @@ impl Procedure<'_> {
         Ok(found.into_iter().map(describe).collect())
     }
 
+    /// Describes the replicated tables that `verify` skips.
+    fn not_compared(&self) -> impl Iterator<Item = String> {
+        let partial = self.tables.iter().filter(|table| !table.is_mirrored());
+        partial
+            .map(Published::table)
+            .filter(|one| {
+                !self
+                    .config
+                    .consumer_options
+                    .excludes(&one.schema, &one.name)
+            })
+            .map(|Table { schema, name, .. }| {
+                format!(
+                    "table {} was not compared, because its publication omits INSERT, UPDATE or \
+                     DELETE. Check it with \"walbraid verify --table\", and omit --verify.",
+                    quote::readable(schema, name)
+                )
+            })
+    }
+
     async fn check_tables(&self) -> Result<Vec<String>, Stop> {
         if self.options.verify {
             let options = Verify::with_timeout(self.options.timeout);
             let is_equal = verify::is_equal(self.config, &options).await?;
-            return Ok(Vec::from_iter(
-                (!is_equal).then(|| "tables differ".to_owned()),
-            ));
+            let differ = (!is_equal).then(|| "tables differ".to_owned());
+            return Ok(differ.into_iter().chain(self.not_compared()).collect());
         }
         line("skipped   the comparison of rows (--verify)");
         let describe = |finding: &Finding| {

@@ -1,6 +1,7 @@
 //! Advances the subscriber's sequences past the publisher's, and past the replicated rows.
 //!
-//! A sequence never moves backwards unless it cycles, so the step is safe to repeat.
+//! Sequences correspond by their owning column, or else by name. A sequence never moves backwards
+//! unless it cycles, so the step is safe to repeat.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use tokio_postgres::{Error, Row};
 use walbraid_consumer::inspect::{self, Published};
 use walbraid_schemas::finding::Statement;
 use walbraid_schemas::names::OWN_SCHEMA;
-use walbraid_schemas::{Stop, quote};
+use walbraid_schemas::{Stop, Table, quote};
 
 use crate::config::Config;
 use crate::report::output::{line, printable};
@@ -17,9 +18,14 @@ use crate::servers::session::{OrStop, Session};
 
 const SEQUENCES: &str = "
 SELECT n.nspname, c.relname, s.seqincrement, s.seqcycle,
-       has_sequence_privilege(s.seqrelid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE')
+       has_sequence_privilege(s.seqrelid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE'),
+       t.relname, a.attname
 FROM pg_sequence s JOIN pg_class c ON c.oid = s.seqrelid
 JOIN pg_namespace n ON n.oid = c.relnamespace
+LEFT JOIN (pg_depend d JOIN pg_class t ON t.oid = d.refobjid
+           JOIN pg_attribute a ON (a.attrelid, a.attnum) = (d.refobjid, d.refobjsubid))
+    ON d.classid = 'pg_class'::regclass AND d.refclassid = d.classid AND d.objid = c.oid
+    AND d.deptype IN ('a', 'i')
 WHERE c.relpersistence <> 't' AND n.nspname <> $1";
 
 #[derive(Clone, Copy)]
@@ -39,8 +45,29 @@ impl Sequence {
     }
 }
 
-/// All sequences by quoted name. The value is `None` if the role may not read it.
-async fn read(sql: &Session) -> Result<BTreeMap<String, Option<Sequence>>, Error> {
+/// A sequence in the catalog.
+struct Entry {
+    schema: String,
+    /// The table and column that own it. They are in the same schema.
+    owner: Option<(String, String)>,
+    /// `None` if the role may not read it.
+    state: Option<Sequence>,
+}
+
+impl Entry {
+    /// Whether it has handed out numbers that applications of these tables may rely on.
+    fn serves(&self, tables: &[Published]) -> bool {
+        let is_related = |table: &Table| {
+            let is_owner = |(name, _): &(String, String)| *name == table.name;
+            table.schema == self.schema && self.owner.as_ref().is_none_or(is_owner)
+        };
+        self.state.is_none_or(|state| state.is_called)
+            && tables.iter().map(Published::table).any(is_related)
+    }
+}
+
+/// All sequences by quoted name.
+async fn read(sql: &Session) -> Result<BTreeMap<String, Entry>, Error> {
     let state = async |row: &Row| -> Result<_, Error> {
         let name = quote::qualified(row.get(0), row.get(1));
         let states = match row.get(4) {
@@ -56,7 +83,12 @@ async fn read(sql: &Session) -> Result<BTreeMap<String, Option<Sequence>>, Error
             increment: row.get(2),
             cycles: row.get(3),
         });
-        Ok((name, sequence))
+        let entry = Entry {
+            schema: row.get(0),
+            owner: Option::zip(row.get(5), row.get(6)),
+            state: sequence,
+        };
+        Ok((name, entry))
     };
     let rows = sql.query(SEQUENCES, &[&OWN_SCHEMA]).await?;
     Ok(try_join_all(rows.iter().map(state))
@@ -77,14 +109,21 @@ pub(super) async fn advance(
     let mut statements = Vec::new();
     let mut unreadable = Vec::new();
     let mut has_interleaved = false;
-    for (name, target) in &targets {
-        let (source, target) = match (sources.get(name), *target) {
-            (None, _) => continue,
-            (Some(Some(source)), Some(target)) => (*source, target),
-            _ => {
-                unreadable.push(name.as_str());
-                continue;
-            }
+    let mut unmatched = Vec::new();
+    let by_owner: BTreeMap<_, _> = targets
+        .iter()
+        .filter_map(|(name, one)| Some(((&one.schema, one.owner.as_ref()?), (name, one))))
+        .collect();
+    for (name, source) in &sources {
+        let owner = source.owner.as_ref();
+        let owned = owner.and_then(|owner| by_owner.get(&(&source.schema, owner)).copied());
+        let Some((name, target)) = owned.or_else(|| targets.get_key_value(name)) else {
+            unmatched.extend(source.serves(tables).then_some(name.as_str()));
+            continue;
+        };
+        let (Some(source), Some(target)) = (source.state, target.state) else {
+            unreadable.push(name.as_str());
+            continue;
         };
         // The nodes of a two-way pair can each own every n-th number.
         if config.consumer_options.require_origins && target.increment.unsigned_abs() > 1 {
@@ -114,6 +153,12 @@ pub(super) async fn advance(
             "warning   without SELECT on both servers, these sequences are only advanced past the \
              rows that use them: {}",
             unreadable.join(", ")
+        )));
+    }
+    if !unmatched.is_empty() {
+        line(printable(&format!(
+            "warning   these sequences exist only on the publisher: {}",
+            unmatched.join(", ")
         )));
     }
     line(format_args!(
