@@ -12,12 +12,12 @@
 use std::time::{Duration, Instant};
 
 use walbraid_tests::bed::Bed;
-use walbraid_tests::process::{Process, run as command};
+use walbraid_tests::process::{Process, peak_resident_bytes, run as command};
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::Server;
 use walbraid_tests::wait::until;
 
-use crate::machine::{Reading, between, peak_resident_bytes};
+use crate::machine::{Reading, between};
 use crate::native;
 use crate::row;
 use crate::summary::{Samples, Verdict};

@@ -15,6 +15,7 @@ use walbraid_tests::stack::{Server, Stack};
 use self::drain::{Replica, System};
 use self::report::Series;
 use self::workload::Workload;
+use crate::database::checksums;
 
 /// Runs the comma-separated `parts`. Returns whether all reached their floors, or `None` if a name
 /// is unknown.
@@ -99,7 +100,7 @@ async fn measure(workload: Workload, systems: &[System], rounds: u32, percent: u
     publisher.run("INSERT INTO marker VALUES (2)").await;
     // Otherwise autovacuum and writeback would compete with the first drain only.
     publisher.run("VACUUM ANALYZE").await;
-    let expected = drain::checksums(&publisher).await;
+    let expected = checksums(&publisher).await;
     source.both("CHECKPOINT").await;
     if workload == Workload::Cold {
         limit_cache(&source).await;

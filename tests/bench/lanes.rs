@@ -6,14 +6,12 @@
 
 use std::time::{Duration, Instant};
 
-use tokio::process::Command;
 use walbraid_tests::bed::{Bed, Pipeline};
-use walbraid_tests::clients::Client;
-use walbraid_tests::process::Process;
+use walbraid_tests::process::{Process, peak_resident_bytes};
 use walbraid_tests::session::Session;
 use walbraid_tests::wait::until;
 
-use crate::machine::peak_resident_bytes;
+use crate::database::{checksums, pgbench};
 use crate::small::until_in_kafka;
 use crate::summary::{Samples, Verdict};
 
@@ -177,17 +175,6 @@ async fn set_up(bed: Bed, work: Work, layout: Layout) -> (Bed, Pipeline) {
     (bed, pipeline)
 }
 
-async fn pgbench(url: &str, arguments: &str) {
-    let output = Command::new(&Client::find("pgbench").await.path)
-        .env("PGOPTIONS", "-c synchronous_commit=off")
-        .args(arguments.split(' '))
-        .arg(url)
-        .output()
-        .await
-        .unwrap();
-    assert!(output.status.success(), "{output:?}");
-}
-
 async fn write(bed: &Bed, work: Work, count: u64) {
     let publisher = bed.publisher().await;
     publisher
@@ -281,11 +268,7 @@ async fn memory(bed: &Bed, pipeline: &mut Pipeline, order: &str, count: u64) -> 
 async fn finish(bed: &Bed, pipeline: &mut Pipeline) {
     pipeline.terminate().await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
-    let tables = "SELECT string_agg(tablename, ' ') FROM pg_publication_tables";
-    for table in publisher.value(tables).await.split(' ') {
-        let sql = format!("SELECT count(*), sum(hash_record_extended(t, 0)) FROM {table} t");
-        let (wanted, found) = tokio::join!(publisher.rows(&sql), subscriber.rows(&sql));
-        assert_eq!(wanted, found, "table {table} differs");
-    }
+    let (wanted, found) = tokio::join!(checksums(&publisher), checksums(&subscriber));
+    assert_eq!(wanted, found, "the tables differ");
     pipeline.run(&["teardown"]).await.expect(0);
 }

@@ -105,15 +105,6 @@ impl std::fmt::Display for Usage {
     }
 }
 
-/// Peak resident memory of a process so far, in bytes (`VmHWM`); none when it is gone.
-#[must_use]
-pub(crate) fn peak_resident_bytes(pid: u32) -> Option<u64> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let line = status.lines().find(|line| line.starts_with("VmHWM:"))?;
-    let kilobytes: u64 = line.split_whitespace().nth(1)?.parse().ok()?;
-    Some(kilobytes * 1024)
-}
-
 fn process(pid: u32) -> Option<Process> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     // The command name is in parentheses and may hold anything; the fields follow the last one.

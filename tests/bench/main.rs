@@ -15,6 +15,7 @@ mod beside;
 mod bulk;
 mod canary;
 mod conflicts;
+mod database;
 mod distance;
 mod drain;
 mod end_to_end;

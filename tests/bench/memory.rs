@@ -6,10 +6,9 @@
 use std::time::Duration;
 
 use walbraid_tests::bed::Bed;
-use walbraid_tests::process::{Process, run as command};
+use walbraid_tests::process::{Process, peak_resident_bytes, run as command};
 use walbraid_tests::wait::until;
 
-use crate::machine::peak_resident_bytes;
 use crate::small;
 
 const CEILING_BYTES: u64 = 200_000_000;

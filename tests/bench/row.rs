@@ -4,10 +4,8 @@
 use std::time::Duration;
 
 use walbraid_tests::bed::Bed;
-use walbraid_tests::process::{Process, run as command};
+use walbraid_tests::process::{Process, peak_resident_bytes, run as command};
 use walbraid_tests::wait::until;
-
-use crate::machine::peak_resident_bytes;
 
 const CEILING_BYTES: u64 = 600_000_000;
 const LONGEST: Duration = Duration::from_secs(900);

@@ -8,9 +8,9 @@ mod disturbed;
 use std::time::{Duration, Instant};
 
 use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
+use walbraid_tests::process::peak_resident_bytes;
 use walbraid_tests::session::Session;
 
-use crate::machine::peak_resident_bytes;
 use crate::summary::{Samples, Verdict};
 
 const LARGE_ROWS: u32 = 3_000_000;

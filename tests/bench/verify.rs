@@ -8,10 +8,9 @@ use std::time::{Duration, Instant};
 use tokio::process::Command;
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::clients::Client;
-use walbraid_tests::process::Process;
+use walbraid_tests::process::{Process, peak_resident_bytes};
 use walbraid_tests::session::Session;
 
-use crate::machine::peak_resident_bytes;
 use crate::summary::Samples;
 
 const ROUNDS: u32 = 3;

@@ -282,6 +282,15 @@ impl Process {
     }
 }
 
+/// Peak resident memory of a process so far, in bytes (`VmHWM`); none when it is gone.
+#[must_use]
+pub fn peak_resident_bytes(pid: u32) -> Option<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let line = status.lines().find(|line| line.starts_with("VmHWM:"))?;
+    let kilobytes: u64 = line.split_whitespace().nth(1)?.parse().ok()?;
+    Some(kilobytes * 1024)
+}
+
 impl Drop for Process {
     fn drop(&mut self) {
         // Shown for a test that fails, now or later.

@@ -5,13 +5,14 @@ use std::time::{Duration, Instant};
 use std::{fmt, fs};
 
 use walbraid_tests::bed::Bed;
-use walbraid_tests::process::Process;
+use walbraid_tests::process::{Process, peak_resident_bytes};
 use walbraid_tests::session::Session;
 use walbraid_tests::wait::until;
 
 use super::report::Measurement;
 use super::workload::Workload;
-use crate::machine::{Reading, between, peak_resident_bytes};
+use crate::database::checksums;
+use crate::machine::{Reading, between};
 use crate::native;
 
 /// Row 1 is written before the backlog, and row 2 after it.
@@ -132,20 +133,6 @@ pub(super) async fn await_marker(subscriber: &Session, id: i32, processes: &mut 
         subscriber.query_opt(&query, &[&id]).await.unwrap()
     })
     .await;
-}
-
-/// The name, row count and sum of 64-bit row hashes of every table.
-pub(super) async fn checksums(session: &Session) -> Vec<String> {
-    let tables = "SELECT tablename FROM pg_tables WHERE schemaname = 'public' ORDER BY 1";
-    let mut checksums = Vec::new();
-    for table in session.rows(tables).await.into_iter().flatten().flatten() {
-        let query = format!(
-            "SELECT concat_ws(' ', '{table}', count(*), sum(hash_record_extended(t, 0)))
-             FROM {table} t"
-        );
-        checksums.push(session.value(&query).await);
-    }
-    checksums
 }
 
 /// The size of the topic's segment files on the broker.

@@ -6,6 +6,7 @@ use walbraid_tests::bed::Bed;
 use walbraid_tests::wait::moment;
 
 use super::drain::{self, await_marker};
+use crate::database::checksums;
 use crate::machine::{Reading, Usage, between};
 
 const TABLES: u32 = 3000;
@@ -60,8 +61,7 @@ pub(super) async fn run(percent: u32) -> (String, bool) {
     for (_, process) in processes {
         process.terminate().await;
     }
-    let (expected, actual) =
-        tokio::join!(drain::checksums(&publisher), drain::checksums(&subscriber));
+    let (expected, actual) = tokio::join!(checksums(&publisher), checksums(&subscriber));
     assert!(expected == actual, "the tables differ");
     (
         format!(

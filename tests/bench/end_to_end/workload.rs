@@ -5,8 +5,8 @@ use futures_util::StreamExt;
 use tokio::process::Command;
 use tokio_postgres::config::Host;
 use walbraid_tests::bed::Bed;
-use walbraid_tests::clients::Client;
 
+use crate::database::{execute, pgbench};
 use crate::summary::Verdict;
 
 /// Concurrent sessions of pgbench and sysbench.
@@ -148,11 +148,6 @@ impl Workload {
     }
 }
 
-async fn pgbench(url: &str, options: &str) {
-    let mut command = Command::new(Client::find("pgbench").await.path);
-    execute(command.args(options.split(' ')).arg(url)).await;
-}
-
 /// `sysbench prepare` writes different rows each time, so the subscriber gets a copy.
 async fn prepare_sysbench(bed: &Bed) {
     sysbench(&bed.publisher_url, &format!("{SYSBENCH_ROWS} prepare")).await;
@@ -186,22 +181,4 @@ async fn sysbench(url: &str, options: &str) {
         .arg(format!("--pgsql-user={}", server.get_user().unwrap()))
         .arg(format!("--pgsql-db={}", server.get_dbname().unwrap()));
     execute(command.args(options.split(' '))).await;
-}
-
-/// Runs a load generator. These settings only shorten its run, which is not timed.
-async fn execute(command: &mut Command) {
-    command
-        .env(
-            "PGOPTIONS",
-            "-c synchronous_commit=off -c deadlock_timeout=20ms",
-        )
-        .env("PGSSLMODE", "disable");
-    let output = command.output().await;
-    let output = output.unwrap_or_else(|error| panic!("cannot run {command:?}: {error}"));
-    assert!(
-        output.status.success(),
-        "{command:?} failed:\n{}{}",
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr)
-    );
 }

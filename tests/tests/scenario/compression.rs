@@ -2,6 +2,7 @@
 
 mod long {
     use walbraid_tests::bed::Bed;
+    use walbraid_tests::process::peak_resident_bytes;
 
     /// Uncompressed, the backlog is 320 MB. It compresses by more than 200 to 1.
     #[tokio::test]
@@ -23,16 +24,8 @@ mod long {
         pipeline.start_consumer();
         pipeline.catch_up().await;
 
-        let path = format!("/proc/{}/status", pipeline.consumer().pid());
-        let status = std::fs::read_to_string(path).unwrap();
-        let peak = status
-            .split_once("VmHWM:")
-            .unwrap()
-            .1
-            .split_whitespace()
-            .next();
-        let kilobytes: u64 = peak.unwrap().parse().unwrap();
-        assert!(kilobytes < 200_000, "the consumer used {kilobytes} kB");
+        let bytes = peak_resident_bytes(pipeline.consumer().pid()).unwrap();
+        assert!(bytes < 200_000 * 1024, "the consumer used {bytes} bytes");
         let count = "SELECT count(*) FROM t WHERE v = repeat('x', 800000)";
         assert_eq!(bed.subscriber().await.value(count).await, "400");
         pipeline.terminate().await;
