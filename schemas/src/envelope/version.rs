@@ -58,10 +58,13 @@ impl Version {
 
     /// The version with this schema, however a registry has formatted the text.
     pub fn of_schema(text: &str) -> Option<Version> {
-        let canonical = |text| Some(apache_avro::Schema::parse_str(text).ok()?.canonical_form());
+        let canonical = |text: &str| {
+            let schema: serde_avro_fast::Schema = text.parse().ok()?;
+            Some(*schema.rabin_fingerprint())
+        };
         let wanted = canonical(text)?;
         let mut all = Version::ALL.iter().copied();
-        all.find(|version| canonical(version.schema()).as_ref() == Some(&wanted))
+        all.find(|version| canonical(version.schema()) == Some(wanted))
     }
 
     /// The version that the header of the record at `offset` declares. Fails if it is unknown.

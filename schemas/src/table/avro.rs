@@ -126,7 +126,7 @@ impl Table {
     /// The table that a registered schema describes.
     pub fn from_avro(text: &str) -> Result<Table, SchemaError> {
         let refused = |reason: String| Err(SchemaError(reason));
-        if let Err(error) = apache_avro::Schema::parse_str(text) {
+        if let Err(error) = text.parse::<serde_avro_fast::Schema>() {
             return refused(error.to_string());
         }
         let form: RecordForm = match serde_json::from_str(text) {

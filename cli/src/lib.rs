@@ -1,0 +1,189 @@
+//! The walbraid command: one binary for both sides and for everything around them.
+//!
+//! Owns the way from a command line to an exit code. Every failure is a [`Stop`], told once, here;
+//! its kind is the exit code. What commands do is in the module of their name.
+
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+mod args;
+mod command;
+mod config;
+mod demo;
+mod report;
+mod servers;
+mod signals;
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Parser;
+use walbraid_schemas::{Stop, StopKind};
+
+use crate::command::check;
+use crate::command::cutover;
+use crate::command::dag;
+use crate::command::doctor;
+use crate::command::explain;
+use crate::command::generate;
+use crate::command::init;
+use crate::command::mark_synced;
+use crate::command::resync;
+use crate::command::run;
+use crate::command::setup;
+use crate::command::status;
+use crate::command::tail;
+use crate::command::teardown;
+use crate::command::verify;
+use crate::command::wait;
+use crate::config::Sides;
+use crate::report::log;
+use args::{Arguments, Command};
+
+/// How long the end waits for calls that nobody waits for any more.
+const LEFT_BEHIND_MS: u64 = 1_000;
+
+/// Runs the command line of this process, and returns its exit code.
+pub fn main() -> ExitCode {
+    let Arguments { command, shared } = Arguments::parse();
+    let format = shared.log_format;
+    log::start(format);
+    let runtime = match tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()
+    {
+        Ok(runtime) => runtime,
+        Err(error) => {
+            let stop = Stop::new(StopKind::Internal, format!("cannot start: {error}"));
+            return end(format, Err(stop));
+        }
+    };
+    let code = execute(&runtime, command, &shared, format);
+    // A question to a Kafka that is away may still be waiting for its answer; nobody needs it.
+    runtime.shutdown_timeout(Duration::from_millis(LEFT_BEHIND_MS));
+    code
+}
+
+fn execute(
+    runtime: &tokio::runtime::Runtime,
+    command: Command,
+    shared: &args::Shared,
+    format: args::LogFormat,
+) -> ExitCode {
+    if let Command::Doctor(options) = &command
+        && let Some(url) = &options.url
+    {
+        return end(format, runtime.block_on(doctor::run_on(url, options)));
+    }
+    let result = match command {
+        Command::Demo(options) if options.only.is_none() => runtime
+            .block_on(demo::run(&options))
+            .map(|()| ExitCode::SUCCESS),
+        Command::Init(options) => init::run(&shared.file(), &options).map(|()| ExitCode::SUCCESS),
+        Command::Completions(options) => {
+            generate::completions(options.shell);
+            Ok(ExitCode::SUCCESS)
+        }
+        Command::Man(options) => generate::man(&options.directory).map(|()| ExitCode::SUCCESS),
+        command => match config::load(&shared.file(), &shared.settings, needs(&command)) {
+            Ok(mut config) => {
+                if matches!(command, Command::Produce | Command::Consume | Command::Run) {
+                    config::rotate_credentials(&mut config, &shared.file(), &shared.settings);
+                }
+                return end(format, runtime.block_on(run(command, config)));
+            }
+            Err(invalid) => {
+                log::invalid(format, &invalid);
+                return ExitCode::from(StopKind::Usage.exit_code());
+            }
+        },
+    };
+    end(format, result)
+}
+
+/// The PostgreSQL servers that a command cannot do without.
+fn needs(command: &Command) -> Sides {
+    match command {
+        Command::Check(_) | Command::Status(_) => Sides::EITHER,
+        Command::Init(_) | Command::Completions(_) | Command::Man(_) => Sides::EITHER,
+        Command::Run => Sides::BOTH,
+        Command::Verify(_) | Command::Cutover(_) => Sides::BOTH,
+        Command::Tail(_) => Sides::NEITHER,
+        Command::Doctor(_) => Sides::EITHER,
+        Command::Produce => Sides::PUBLISHER,
+        Command::Consume | Command::Explain(_) | Command::Dag(_) | Command::MarkSynced(_) => {
+            Sides::SUBSCRIBER
+        }
+        Command::Resync(_) => Sides::SUBSCRIBER,
+        Command::Conflicts(_) | Command::Skip(_) => Sides::SUBSCRIBER,
+        Command::Wait(options) if options.lsn.is_some() => Sides::SUBSCRIBER,
+        Command::Teardown(options) if options.without_slot => Sides::SUBSCRIBER,
+        Command::Setup(_) | Command::Wait(_) | Command::Teardown(_) | Command::Demo(_) => {
+            Sides::BOTH
+        }
+    }
+}
+
+async fn run(command: Command, config: config::Config) -> Result<ExitCode, Stop> {
+    let done = match command {
+        // Its errors are in its report already.
+        Command::Check(options) => return check::run(&config, &options).await,
+        Command::Setup(options) => setup::run(&config, &options).await,
+        Command::Init(_) | Command::Completions(_) | Command::Man(_) => {
+            unreachable!("these commands read no configuration")
+        }
+        Command::Run => run::both(config).await,
+        Command::Produce => run::produce(config).await,
+        Command::Consume => run::consume(config).await,
+        Command::Status(options) => status::run(&config, &options).await,
+        Command::Explain(report) => explain::run(&config, report.json).await,
+        Command::Conflicts(options) => command::conflicts::run(&config, &options).await,
+        Command::Skip(options) => command::skip::run(&config, options.lsn).await,
+        Command::Dag(options) => dag::run(&config, &options).await,
+        Command::Verify(options) => return verify::run(&config, &options).await,
+        Command::Cutover(options) => return cutover::run(&config, &options).await,
+        Command::Tail(options) => tail::run(&config, &options).await,
+        Command::Doctor(options) => return doctor::run(&config, &options).await,
+        Command::Wait(options) => wait::run(&config, &options).await,
+        Command::Resync(options) => resync::run(&config, &options).await,
+        Command::MarkSynced(options) => mark_synced::run(&config, &options).await,
+        Command::Teardown(options) => teardown::run(&config, &options).await,
+        Command::Demo(options) => match options.only {
+            Some(part) => demo::run_part(&options, part, &config).await,
+            None => demo::run(&options).await,
+        },
+    };
+    done.map(|()| ExitCode::SUCCESS)
+}
+
+fn end(format: args::LogFormat, result: Result<ExitCode, Stop>) -> ExitCode {
+    match result {
+        Ok(code) => code,
+        Err(stop) => {
+            log::stop(format, &stop);
+            ExitCode::from(stop.exit_code())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_documentation_lists_exactly_the_exit_codes_there_are() {
+        let text = include_str!("../../docs/errors.md");
+        let (_, text) = text.split_once("<!-- exit codes -->").unwrap();
+        let (text, _) = text.split_once("<!-- /exit codes -->").unwrap();
+        let rows = text.lines().filter_map(|line| {
+            let cells: Vec<&str> = line.split('|').map(str::trim).collect();
+            let code: u8 = cells.get(1)?.parse().ok()?;
+            Some((code, cells.get(2)?.trim_matches('`')))
+        });
+        let documented: Vec<(u8, &str)> = rows.filter(|(code, _)| *code != 0).collect();
+        let known: Vec<(u8, &str)> = StopKind::ALL
+            .iter()
+            .map(|kind| (kind.exit_code(), kind.name()))
+            .collect();
+        assert_eq!(documented, known);
+    }
+}
