@@ -195,7 +195,7 @@ impl Config {
             on_missing: apply.on_missing,
             group: GroupLimits {
                 transactions_max: apply.group_transactions_max,
-                bytes_max: (in_flight_bytes / 4).min(1 << 20),
+                bytes_max: in_flight_bytes / 4,
             },
             in_flight: InFlightLimits {
                 units_max: 8,

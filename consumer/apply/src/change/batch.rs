@@ -54,7 +54,7 @@ pub const JOIN_ROWS_MIN: usize = 8;
 const JOIN_UNIT_CHANGES_MIN: usize = 1_000;
 
 /// A unit of wide rows reaches its size limit first. From this size on it has joins too.
-const JOIN_UNIT_BYTES_MIN: usize = 400 * 1024;
+const JOIN_UNIT_BYTES_MIN: usize = 200 * 1024;
 
 /// UPDATEs or DELETEs in one statement; behind that there is nothing to be gained.
 pub const JOIN_ROWS_MAX: usize = 1_000;

@@ -16,7 +16,7 @@ use crate::worker::pending::{Output, Step};
 use crate::worker::sink::Sink;
 
 /// Row bytes after which all folds are written. It bounds what enters the sink at once.
-const BYTES_MAX: usize = 1024 * 1024;
+const BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Each change searches the folds linearly.
 const TABLES_MAX: usize = 128;
 
