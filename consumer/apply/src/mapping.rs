@@ -13,6 +13,7 @@ pub(crate) mod parking;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use walbraid_schemas::envelope::Change;
 use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_schemas::row::Reader;
 use walbraid_schemas::table::{Identity, Table};
@@ -32,6 +33,21 @@ use crate::text::quote;
 
 /// What a change's table is on the subscriber.
 pub type Target = Result<Arc<Mapped>, Arc<MappingError>>;
+
+/// The table with this index in a transaction, if it is mapped.
+pub(crate) fn target(targets: &[Target], table: u32) -> Option<&Arc<Mapped>> {
+    targets.get(table as usize)?.as_ref().ok()
+}
+
+/// The table of a row change, if it is mapped.
+pub(crate) fn table_of<'a>(change: &Change, targets: &'a [Target]) -> Option<&'a Arc<Mapped>> {
+    match change {
+        Change::Insert { table, .. }
+        | Change::Update { table, .. }
+        | Change::Delete { table, .. } => target(targets, *table),
+        Change::Truncate { .. } | Change::Message { .. } => None,
+    }
+}
 
 /// A table of the publisher on its relation of the subscriber.
 #[derive(Debug)]

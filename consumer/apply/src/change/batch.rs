@@ -37,7 +37,7 @@ use walbraid_schemas::envelope::Change;
 pub use self::gathering::{Gathering, Run};
 pub use self::rows::{Rows, copy_row};
 
-use crate::mapping::{Mapped, Target};
+use crate::mapping::{Mapped, Target, target};
 pub use crate::sql::batch_form::{Allowed, Form};
 use crate::transaction::unit::Unit;
 
@@ -113,7 +113,7 @@ fn form_of<'a>(
         Change::Delete { table, .. } => (Form::Delete, table),
         Change::Update { .. } | Change::Truncate { .. } | Change::Message { .. } => return None,
     };
-    let mapped = targets.get(*table as usize)?.as_ref().ok()?;
+    let mapped = target(targets, *table)?;
     let may = match form {
         Form::Copy => sharing != Sharing::Nothing,
         Form::Update | Form::Delete => sharing == Sharing::All,

@@ -20,7 +20,7 @@ use crate::change::batch::{Form, Gathering, Run, Sharing};
 use crate::change::binding::{BuildError, Builder};
 use crate::change::failure::Place;
 use crate::change::referenced_key::uproots;
-use crate::mapping::{Mapped, Target};
+use crate::mapping::{Target, table_of};
 use crate::transaction::unit::Unit;
 
 /// Turns the changes of one unit at a time into statements.
@@ -184,16 +184,6 @@ impl Encoder {
             };
             out.expecting(step).text_change(prepared, row, place);
         }
-    }
-}
-
-/// The table of a row change, if it is mapped.
-fn table_of<'a>(change: &Change, targets: &'a [Target]) -> Option<&'a Arc<Mapped>> {
-    match change {
-        Change::Insert { table, .. }
-        | Change::Update { table, .. }
-        | Change::Delete { table, .. } => targets.get(*table as usize)?.as_ref().ok(),
-        Change::Truncate { .. } | Change::Message { .. } => None,
     }
 }
 

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::change::binding::{BuildError, Builder};
 use crate::change::failure::Place;
-use crate::mapping::{Mapped, Target};
+use crate::mapping::{Mapped, Target, table_of};
 use crate::sql::statement::{Mask, Statement};
 
 /// Bytes of rows in one statement.
@@ -208,16 +208,12 @@ impl Gathering {
 
     /// What has to stand before a change that does not wait is ready.
     pub(crate) fn make_way(&mut self, change: &Change, targets: &[Target]) {
-        let table = match change {
-            Change::Insert { table, .. }
-            | Change::Update { table, .. }
-            | Change::Delete { table, .. } => targets.get(*table as usize),
-            Change::Truncate { .. } => None,
-            Change::Message { .. } => return,
-        };
-        match table {
-            Some(Ok(mapped)) => self.release(|run| run.meets(mapped)),
-            _ => self.end(),
+        if matches!(change, Change::Message { .. }) {
+            return;
+        }
+        match table_of(change, targets) {
+            Some(mapped) => self.release(|run| run.meets(mapped)),
+            None => self.end(),
         }
     }
 

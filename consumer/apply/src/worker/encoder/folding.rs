@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use walbraid_schemas::envelope::Change;
 
+use super::Encoder;
 use super::fallback::Fallback;
-use super::{Encoder, table_of};
 use crate::change::batch::{Form, interact};
 use crate::change::failure::{Failure, Place};
 use crate::change::fold::{NetRun, TableFold};
-use crate::mapping::{Mapped, Target};
+use crate::mapping::{Mapped, Target, table_of};
 use crate::worker::pending::{Output, Step};
 use crate::worker::sink::Sink;
 

@@ -11,7 +11,7 @@ use crate::change::binding::BuildError;
 use crate::change::failure::Place;
 use crate::change::json;
 use crate::change::key_effect::KeyEffect;
-use crate::mapping::{Mapped, Target};
+use crate::mapping::{Mapped, Target, target};
 use crate::resolution::{FEEDBACK_PREFIX, Handling};
 use crate::sql::statement::Statement;
 use crate::sql::statement::guarded::{
@@ -115,10 +115,6 @@ impl Guards {
             .copied()
             .unwrap_or_default()
     }
-}
-
-fn target(targets: &[Target], table: u32) -> Option<&Arc<Mapped>> {
-    targets.get(table as usize)?.as_ref().ok()
 }
 
 impl Encoder {
