@@ -1,10 +1,7 @@
 //! Apply conflicts: detection, resolution, skipping, and two-way replication.
 
-#[path = "conflicts/long.rs"]
 mod long;
-#[path = "conflicts/mesh.rs"]
 mod mesh;
-#[path = "conflicts/two_way.rs"]
 mod two_way;
 
 use std::io::{Read, Write};

@@ -1,6 +1,5 @@
 //! The producer's table copies, as they appear in the side topics.
 
-#[path = "copier/client.rs"]
 mod client;
 
 use serde_json::json;

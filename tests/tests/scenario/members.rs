@@ -1,8 +1,6 @@
 //! Several partitions and several members of the consumer group, in both orders.
 
-#[path = "members/long.rs"]
 mod long;
-#[path = "members/tenants.rs"]
 mod tenants;
 
 use self::tenants::{DEPENDENCY, IS_PREFIX, TOTAL, Tenants};

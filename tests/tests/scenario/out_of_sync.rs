@@ -1,6 +1,5 @@
 //! Tables are marked out of sync when rows enter or leave the published set without WAL.
 
-#[path = "out_of_sync/cases.rs"]
 mod cases;
 
 use std::collections::BTreeSet;

@@ -1,8 +1,6 @@
 //! The subscriber's side of table copies: parking, loading, staging and the handover.
 
-#[path = "table_sync/long.rs"]
 mod long;
-#[path = "table_sync/other_writers.rs"]
 mod other_writers;
 
 use walbraid_tests::bed::{Bed, Pipeline};

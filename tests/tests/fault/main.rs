@@ -1,0 +1,28 @@
+//! Faults: processes, servers and networks that fail while the pipeline runs.
+//!
+//! Tests that stop servers use the stack that is held by one test at a time; the others have a
+//! place on the shared stack, like scenarios.
+
+#![allow(clippy::unwrap_used)]
+
+mod connections;
+mod hosted_registry;
+mod kafka;
+mod large;
+mod limits;
+mod network;
+mod processes;
+mod publisher;
+mod registry;
+mod restored;
+mod secured_kafka;
+mod settings;
+mod standby;
+mod stops;
+mod streamed;
+mod subscriber;
+mod table_sync;
+mod topic;
+mod twophase;
+mod without_origins;
+mod zombies;
