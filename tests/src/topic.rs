@@ -28,6 +28,8 @@ impl Topic {
     fn client(&self) -> ClientConfig {
         let mut config = ClientConfig::new();
         config.set("bootstrap.servers", &self.kafka);
+        // A new client waits for half of this before its first request.
+        config.set("reconnect.backoff.ms", "20");
         config
     }
 

@@ -3,9 +3,12 @@
 use std::future::pending;
 use std::time::Duration;
 
-use tokio::time::{Instant, interval, timeout};
+use tokio::time::{Instant, timeout};
 
-const POLL_MS: u64 = 20;
+/// Bounds of the pause between two checks. Within them it is as long as the last check took, so a
+/// check that starts a process or reads a topic does not take a core from the processes under test.
+const PAUSE_MIN_MS: u64 = 20;
+const PAUSE_MAX_MS: u64 = 100;
 
 /// How long a test waits for something that takes moments when nothing is wrong: long enough for
 /// a machine that is busy with other things.
@@ -18,13 +21,14 @@ pub async fn until<T>(
     mut condition: impl AsyncFnMut() -> Option<T>,
 ) -> T {
     let end = Instant::now() + deadline;
-    let mut ticks = interval(Duration::from_millis(POLL_MS));
+    let [shortest, longest] = [PAUSE_MIN_MS, PAUSE_MAX_MS].map(Duration::from_millis);
     loop {
-        ticks.tick().await;
+        let began = Instant::now();
         if let Some(value) = condition().await {
             return value;
         }
         assert!(Instant::now() < end, "not within {deadline:?}: {what}");
+        moment(began.elapsed().clamp(shortest, longest)).await;
     }
 }
 
