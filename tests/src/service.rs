@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::stack::server_directory;
 use crate::workspace::root;
 
 /// A running server. Dropping it stops the server.
@@ -20,7 +21,7 @@ pub struct Service {
 impl Service {
     /// Starts the Python module `stack.<module>` and waits until it is ready.
     pub async fn start(module: &str, arguments: &[&str]) -> Self {
-        let folder = TempDir::new().unwrap();
+        let folder = server_directory();
         let mut child = Command::new("python3")
             .current_dir(root().join("tests"))
             .args(["-B", "-m", &format!("stack.{module}")])

@@ -146,7 +146,7 @@ impl Stack {
     /// PostgreSQL servers of its own, of these major versions, with what else the tests share.
     pub async fn own(publisher: u32, subscriber: u32) -> Self {
         let shared = Self::shared().await.addresses.clone();
-        let directory = TempDir::new().unwrap();
+        let directory = server_directory();
         let path = directory.path().to_owned();
         let own = blocking(move || {
             let (publisher, subscriber) = (publisher.to_string(), subscriber.to_string());
@@ -179,7 +179,7 @@ impl Stack {
     /// The shared stack with an empty Schema Registry of its own.
     pub async fn with_empty_registry() -> Self {
         let shared = Self::shared().await.addresses.clone();
-        let directory = TempDir::new().unwrap();
+        let directory = server_directory();
         let path = directory.path().to_owned();
         let own = blocking(move || up(&path, &["--only", "registry"])).await;
         Self {
@@ -275,6 +275,12 @@ impl Drop for Stack {
             _ => {}
         }
     }
+}
+
+/// A directory for the servers of one test. `bin/test` provides a parent that is in memory.
+pub(crate) fn server_directory() -> TempDir {
+    let parent = std::env::var_os("WALBRAID_TEST_SERVERS_DIR");
+    TempDir::new_in(parent.map_or_else(std::env::temp_dir, PathBuf::from)).unwrap()
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
