@@ -1,4 +1,5 @@
-//! The public Rust API of release dd11ea2. The compiler checks this module.
+//! The public Rust API of release dd11ea2, and in `dfd883b` that of the next release. The compiler
+//! checks this module.
 //!
 //! The patterns are exhaustive wherever a caller's could be, so a new field or variant fails here
 //! as it would in the caller. Add a new `#[non_exhaustive]` type instead; never edit these lists.
@@ -33,6 +34,7 @@ macro_rules! methods {
 mod apply;
 mod consumer;
 mod decode;
+mod dfd883b;
 mod producer;
 mod schemas;
 mod wire;

@@ -1,5 +1,5 @@
 //! The commands, flags, configuration keys, exit codes, JSON fields, metrics and routes of the
-//! release. Each list in `dd11ea2/` must remain a subset of what the current build offers.
+//! releases. Each list in their folders must remain a subset of what the current build offers.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -7,11 +7,13 @@ use std::path::Path;
 use serde_json::Value;
 use walbraid_schemas::StopKind;
 use walbraid_tests::bed::{Bed, Pipeline};
-use walbraid_tests::process::{Process, run};
+use walbraid_tests::process::run;
 use walbraid_tests::stack::Stack;
 use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::workspace::root;
 
-use crate::released;
+use crate::offered::{add_fields, assert_offered, json, metrics};
+use crate::{DFD883B, RELEASES};
 
 /// Makes the changes of one table serial.
 const TRIGGER: &str = "
@@ -19,22 +21,16 @@ const TRIGGER: &str = "
     CREATE TRIGGER audit BEFORE INSERT ON audited FOR EACH ROW EXECUTE FUNCTION audit();
     ALTER TABLE audited ENABLE ALWAYS TRIGGER audit";
 
-fn assert_offered(list: &str, offered: &BTreeSet<String>) {
-    let pinned = released(list);
-    assert!(!pinned.is_empty(), "{list} is empty");
-    let missing: Vec<_> = pinned
-        .lines()
-        .filter(|line| !offered.contains(*line))
-        .collect();
-    assert!(
-        missing.is_empty(),
-        "entries of {list} are gone: {missing:#?}"
-    );
+/// The lines of a list in any release, each once.
+fn released_lines(list: &str) -> BTreeSet<String> {
+    let texts = RELEASES.map(|release| release.read(list));
+    let lines = texts.iter().flat_map(|text| text.lines());
+    lines.map(str::to_owned).collect()
 }
 
 #[tokio::test]
 async fn released_commands_and_flags_are_accepted() {
-    for line in released("commands.txt").lines() {
+    for line in released_lines("commands.txt") {
         // The parser validates every argument before `--help`, and nothing is executed.
         let arguments: Vec<&str> = line.split(' ').chain(["--help"]).collect();
         let outcome = run(Path::new("unused.toml"), &arguments).await;
@@ -48,7 +44,63 @@ async fn released_commands_and_flags_are_accepted() {
 #[test]
 fn released_exit_codes_keep_their_names() {
     let line = |kind: &StopKind| format!("{} {}", kind.exit_code(), kind.name());
-    assert_offered("exit-codes.txt", &StopKind::ALL.iter().map(line).collect());
+    let offered = StopKind::ALL.iter().map(line).collect();
+    for release in RELEASES {
+        assert_offered(release, "exit-codes.txt", &offered);
+    }
+}
+
+#[tokio::test]
+async fn released_flags_keep_their_defaults() {
+    let lines = released_lines("commands.txt");
+    let commands = BTreeSet::from_iter(lines.iter().filter_map(|line| line.split(' ').next()));
+    let mut defaults = BTreeSet::new();
+    for command in commands {
+        let help = run(Path::new("unused.toml"), &[command, "-h"]).await;
+        let help = help.expect(0).stdout;
+        // A description can wrap anywhere. Only the line that declares a flag is barely indented.
+        let (mut flag, mut previous) = ("", "");
+        for line in help.lines() {
+            if !line.starts_with("       ") {
+                let declared = line.split(' ').find(|word| word.starts_with("--"));
+                flag = declared.unwrap_or_default();
+            }
+            for word in line.split_whitespace() {
+                if let ("[default:", Some(value)) = (previous, word.strip_suffix(']')) {
+                    defaults.insert(format!("{command} {flag} {value}"));
+                }
+                previous = word;
+            }
+        }
+    }
+    assert_offered(DFD883B, "flag-defaults.txt", &defaults);
+}
+
+/// The page of the manual that has the table of keys, wherever it is below `folder`.
+fn page_of_keys(folder: &Path) -> Option<String> {
+    std::fs::read_dir(folder).unwrap().find_map(|entry| {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            return page_of_keys(&path);
+        }
+        let text = std::fs::read_to_string(path).ok()?;
+        let (_, rest) = text.split_once("<!-- keys -->")?;
+        Some(rest.split_once("<!-- /keys -->")?.0.to_owned())
+    })
+}
+
+/// The code's table of keys is private. A unit test in `config::key` proves that the manual has
+/// the same defaults.
+#[test]
+fn released_configuration_keys_keep_their_defaults() {
+    let page = page_of_keys(&root().join("docs")).expect("the manual lists the keys");
+    let key_and_default = |row: &str| {
+        let cells = Vec::from_iter(row.split('|').map(str::trim));
+        format!("{} {}", cells[1].trim_matches('`'), cells[3])
+    };
+    let rows = page.lines().filter(|line| line.starts_with("| `"));
+    let defaults = rows.map(key_and_default).collect();
+    assert_offered(DFD883B, "key-defaults.txt", &defaults);
 }
 
 #[tokio::test]
@@ -56,7 +108,7 @@ async fn released_configuration_keys_are_accepted() {
     let bed = Bed::new().await;
     let config = bed.write(&bed.config(), "walbraid");
     let not_set_up = i32::from(StopKind::NotSetUp.exit_code());
-    for line in released("keys.txt").lines() {
+    for line in released_lines("keys.txt") {
         let settings = line.split(' ').flat_map(|setting| ["--set", setting]);
         let arguments: Vec<&str> = ["explain"].into_iter().chain(settings).collect();
         let outcome = run(&config, &arguments).await;
@@ -65,60 +117,6 @@ async fn released_configuration_keys_are_accepted() {
     run(&config, &["explain", "--set", "consumer.unknown=1"])
         .await
         .expect(2);
-}
-
-fn add_fields(path: &str, value: &Value, fields: &mut BTreeSet<String>) {
-    match value {
-        Value::Object(members) => {
-            for (name, member) in members {
-                let path = format!("{path}.{name}");
-                add_fields(&path, member, fields);
-                fields.insert(path);
-            }
-        }
-        Value::Array(items) => {
-            for item in items {
-                add_fields(&format!("{path}[]"), item, fields);
-            }
-        }
-        _ => {}
-    }
-}
-
-async fn json(pipeline: &Pipeline, arguments: &[&str]) -> Value {
-    let outcome = pipeline.run(&[arguments, &["--json"]].concat()).await;
-    serde_json::from_str(&outcome.expect(0).stdout).unwrap()
-}
-
-/// The name and type of each metric that the process serves.
-async fn metrics(process: &Process) -> Vec<String> {
-    let port = |line: &String| {
-        let (_, rest) = line.split_once("127.0.0.2:")?;
-        Some(
-            rest.chars()
-                .take_while(char::is_ascii_digit)
-                .collect::<String>(),
-        )
-    };
-    let port = process.log().iter().find_map(port).unwrap();
-    let client = reqwest::Client::builder().no_proxy().build().unwrap();
-    let get = async |route: &str| {
-        let response = client.get(format!("http://127.0.0.2:{port}{route}")).send();
-        response
-            .await
-            .unwrap()
-            .error_for_status()
-            .unwrap()
-            .text()
-            .await
-            .unwrap()
-    };
-    assert_eq!(get("/health").await, "ok\n");
-    let text = get("/metrics").await;
-    text.lines()
-        .filter_map(|line| line.strip_prefix("# TYPE "))
-        .map(str::to_owned)
-        .collect()
 }
 
 /// Records two transactions, of which the second waits for the first.
@@ -174,7 +172,16 @@ async fn released_json_fields_metrics_and_routes_are_served() {
     for command in ["status", "explain", "check"] {
         add_fields(command, &json(&pipeline, &[command]).await, &mut fields);
     }
-    assert_offered("json-fields.txt", &fields);
+    // The prepared transaction is a finding. Whether it is a warning depends on its age.
+    let doctor = pipeline.run(&["doctor", "--json"]).await.stdout;
+    add_fields(
+        "doctor",
+        &serde_json::from_str(&doctor).unwrap(),
+        &mut fields,
+    );
+    for release in RELEASES {
+        assert_offered(release, "json-fields.txt", &fields);
+    }
 
     // The retry counters appear with the first retry.
     pipeline.producer().expect_in_log("WARN");
@@ -186,8 +193,10 @@ async fn released_json_fields_metrics_and_routes_are_served() {
     .await;
     bed.publisher().await.run("UPDATE t SET v = 0").await;
     pipeline.catch_up().await;
-    let mut served = BTreeSet::from_iter(metrics(pipeline.producer()).await);
+    let mut served = metrics(pipeline.producer()).await;
     served.extend(metrics(pipeline.consumer()).await);
-    assert_offered("metrics.txt", &served);
+    for release in RELEASES {
+        assert_offered(release, "metrics.txt", &served);
+    }
     pipeline.terminate().await;
 }

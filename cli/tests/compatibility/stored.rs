@@ -1,84 +1,33 @@
-//! The current consumer resumes a stream that release dd11ea2 wrote and partly applied.
+//! The current consumer resumes the streams that the releases wrote and partly applied.
 //!
-//! `dd11ea2/README.md` describes the fixture.
+//! The `README.md` in each release's folder describes its fixture.
 
-use std::time::Duration;
-
-use rdkafka::ClientConfig;
-use rdkafka::message::{Header, OwnedHeaders};
-use rdkafka::producer::{FutureProducer, FutureRecord};
-use serde_json::{Value, json};
+use serde_json::Value;
 use walbraid_tests::bed::Bed;
-use walbraid_tests::process::Process;
+use walbraid_tests::process::{Process, run};
+use walbraid_tests::session::Session;
 use walbraid_tests::stack::Stack;
-use walbraid_tests::topic::Topic;
 use walbraid_tests::wait::{PATIENCE, until};
 
-use crate::released;
+use crate::restore::{json_lines, restore_offsets, restore_records, restore_schemas};
+use crate::{DD11EA2, DFD883B};
 
-fn json_lines(name: &str) -> Vec<Value> {
-    let parse = |line| serde_json::from_str(line).unwrap();
-    released(name).lines().map(parse).collect()
-}
-
-fn from_hex(value: &Value) -> Vec<u8> {
-    let text = value.as_str().unwrap();
-    let byte = |at| u8::from_str_radix(&text[at..at + 2], 16).unwrap();
-    (0..text.len()).step_by(2).map(byte).collect()
-}
-
-/// An empty registry assigns the original ids if the schemas arrive in the original order.
-async fn restore_schemas(registry_url: &str) {
-    let client = reqwest::Client::new();
-    for schema in json_lines("schemas.jsonl") {
-        let subject = schema["subject"].as_str().unwrap();
-        let request = client.post(format!("{registry_url}/subjects/{subject}/versions"));
-        let response = request.json(&json!({ "schema": schema["schema"] })).send();
-        let answer: Value = response.await.unwrap().json().await.unwrap();
-        assert_eq!(answer["id"], schema["id"], "{answer}");
-    }
-}
-
-async fn restore_records(topic: &Topic) {
-    topic.create(1).await;
-    let producer: FutureProducer = ClientConfig::new()
-        .set("bootstrap.servers", &topic.kafka)
-        .set("enable.idempotence", "true")
-        .create()
-        .unwrap();
-    for record in json_lines("records.jsonl") {
-        let mut headers = OwnedHeaders::new();
-        for (key, value) in record["headers"].as_object().unwrap() {
-            headers = headers.insert(Header {
-                key,
-                value: value.as_str(),
-            });
-        }
-        let value = from_hex(&record["value"]);
-        let key = record["key"].as_str().unwrap();
-        let record = FutureRecord::to(&topic.name)
-            .key(key)
-            .payload(&value)
-            .headers(headers);
-        producer.send(record, Duration::ZERO).await.unwrap();
-    }
-}
+const PENDING: &str = "SELECT coalesce(string_agg(gid, ' ' ORDER BY gid), '')
+                       FROM walbraid.prepared WHERE commit_end_lsn IS NULL";
 
 #[tokio::test]
 async fn a_released_stream_with_pending_prepared_transactions_is_resumed() {
     let bed = Bed::on(Stack::with_empty_registry().await).await;
-    restore_schemas(&bed.stack.addresses.registry_url).await;
-    restore_records(&bed.topic).await;
+    restore_schemas(DD11EA2, &bed.stack.addresses.registry_url).await;
+    restore_records(&bed.topic, 1, &json_lines(DD11EA2, "records.jsonl")).await;
     bed.subscriber()
         .await
-        .run(&released("subscriber.sql"))
+        .run(&DD11EA2.read("subscriber.sql"))
         .await;
     let subscriber = bed.subscriber().await;
     let rename = format!("UPDATE walbraid.streams SET topic = '{}'", bed.topic.name);
     subscriber.run(&rename).await;
-    let pending = "SELECT coalesce(string_agg(gid, ' ' ORDER BY gid), '') FROM walbraid.prepared
-                   WHERE commit_end_lsn IS NULL";
-    assert_eq!(subscriber.value(pending).await, "commits rolls_back stays");
+    assert_eq!(subscriber.value(PENDING).await, "commits rolls_back stays");
 
     let mut config = bed.config();
     config
@@ -98,7 +47,167 @@ async fn a_released_stream_with_pending_prepared_transactions_is_resumed() {
                       UNION ALL SELECT event::text FROM event) AS rows (r)"#;
     assert_eq!(
         subscriber.value(rows).await,
-        released("rows.txt").trim_end()
+        DD11EA2.read("rows.txt").trim_end()
     );
-    assert_eq!(subscriber.value(pending).await, "stays");
+    assert_eq!(subscriber.value(PENDING).await, "stays");
+}
+
+/// Undoes what a dump and the passing of time do to the fixture, but an upgrade does not: the
+/// tables have new OIDs, and the tombstones and conflict records would have expired.
+const AS_IF_IN_PLACE: &str = "
+    UPDATE walbraid.tombstones t SET relation = restored FROM dumped d
+    WHERE d.relation = t.relation;
+    UPDATE walbraid.table_sync t SET relation = restored FROM dumped d
+    WHERE d.relation = t.relation;
+    UPDATE walbraid.found_empty t SET relation = restored FROM dumped d
+    WHERE d.relation = t.relation;
+    UPDATE walbraid.inventories SET baseline = (
+        SELECT convert_to(jsonb_set(stored, '{copies}', (
+            SELECT jsonb_object_agg(key, restored::oid::int8)
+            FROM jsonb_each_text(stored -> 'copies') JOIN dumped ON relation = value::oid
+        ))::text, 'UTF8')
+        FROM CAST(convert_from(baseline, 'UTF8') AS jsonb) AS stored);
+    UPDATE walbraid.tombstones SET created_at = now();
+    UPDATE walbraid.conflicts SET detected_at = now()";
+
+/// A dump also loses the origin of each row, which would make the next update a conflict.
+const AS_IF_REPLICATED: &str = "
+    SELECT pg_replication_origin_session_setup(min(roname)) FROM walbraid.stream_origins
+    WHERE stream = 'released';
+    BEGIN; UPDATE public.note SET body = body; COMMIT;
+    SELECT pg_replication_origin_session_reset()";
+
+const COPIES: &str = "SELECT string_agg(table_name || ' ' || state, ', ' ORDER BY table_name)
+                      FROM walbraid.table_sync";
+const COPY_LEFTOVERS: &str = "SELECT format('%s chunks, %s parked',
+                                  (SELECT count(*) FROM walbraid.copy_chunks),
+                                  (SELECT count(*) FROM walbraid.parked))";
+const TOMBSTONES: &str = "SELECT string_agg(t::text, ' ' ORDER BY key_hash)
+                          FROM walbraid.tombstones t";
+const ROWS: &str = r#"SELECT string_agg(r, E'\n' ORDER BY r COLLATE "C") FROM (
+                          SELECT 'item' || (id, price, tags, md5(body))::text FROM item
+                          UNION ALL SELECT 'note' || note::text FROM note
+                          UNION ALL SELECT 'price' || price::text FROM price
+                          UNION ALL SELECT 'stock' || stock::text FROM stock) AS rows (r)"#;
+
+/// Restores the topics and the subscriber of dfd883b, with the bed's name as the consumer group.
+async fn restore_dfd883b(bed: &Bed) -> Session {
+    let restore = async |suffix: &str, partitions, records: Vec<Value>| {
+        let mut topic = bed.topic.clone();
+        topic.name += suffix;
+        restore_records(&topic, partitions, &records).await;
+    };
+    let mut control = json_lines(DFD883B, "control.jsonl");
+    for record in &mut control {
+        let text = record["text"].as_str().unwrap();
+        record["text"] = text.replace("walbraid.released", &bed.name).into();
+    }
+    tokio::join!(
+        restore("", 3, json_lines(DFD883B, "records.jsonl")),
+        restore(".control", 1, control),
+        restore(".snapshot", 2, json_lines(DFD883B, "snapshot.jsonl")),
+    );
+    let restoring = bed.subscriber().await;
+    restoring.run(&DFD883B.read("subscriber.sql")).await;
+    restoring.run(AS_IF_IN_PLACE).await;
+    restoring.run(AS_IF_REPLICATED).await;
+    let rename = format!("UPDATE walbraid.streams SET topic = '{}'", bed.topic.name);
+    restoring.run(&rename).await;
+    bed.subscriber().await
+}
+
+/// Resumes the fixture of dfd883b in one `lanes.order`, and checks the end state.
+async fn resume_dfd883b(bed: &Bed, subscriber: &Session, order: &str) {
+    let in_flight = "item ready, note ready, price copying, stock copying";
+    assert_eq!(subscriber.value(COPIES).await, in_flight);
+    assert_eq!(subscriber.value(COPY_LEFTOVERS).await, "2 chunks, 4 parked");
+    assert_eq!(subscriber.value(PENDING).await, "commits rolls_back stays");
+    let tombstones = subscriber.value(TOMBSTONES).await;
+
+    let mut config = bed.config();
+    config
+        .text("kafka", "group.id", &bed.name)
+        .set("kafka", "partitions", 3)
+        .text("publisher", "slot", "released")
+        .text("snapshot", "mode", "initial")
+        .set("consumer", "prepared_age_warning_ms", 0)
+        .text("lanes", "order", order);
+    let note = r#"conflicts.tables."public.note""#;
+    config
+        .set(note, "track_deletes", true)
+        .text(note, "insert_exists", "apply_remote")
+        .text(note, "update_deleted", "skip")
+        .text(note, "update_missing", "apply_or_skip");
+    let config = bed.write(&config, "walbraid");
+    let command = async |arguments: &[&str]| {
+        let arguments = [arguments, &["--set", "stream=released"]].concat();
+        run(&config, &arguments).await.expect(0).stdout
+    };
+    let conflicts = async || {
+        let report: Value = serde_json::from_str(&command(&["conflicts", "--json"]).await).unwrap();
+        report["conflicts"].as_array().unwrap().clone()
+    };
+    let stored_conflicts = conflicts().await;
+
+    let consumer = Process::start(&config, &["consume", "--set", "stream=released"]);
+    let end = DFD883B.read("end-lsn.txt");
+    command(&["wait", "--lsn", end.trim_end(), "--timeout", "100"]).await;
+    until("the copies are ready", PATIENCE, async || {
+        let ready = "item ready, note ready, price ready, stock ready";
+        (subscriber.value(COPIES).await == ready).then_some(())
+    })
+    .await;
+    consumer.terminate().await;
+
+    // The subscriber deleted notes 1 and 2. Without their tombstones, an update would insert them.
+    let published = DFD883B.read("rows.txt");
+    let is_deleted = |row: &&str| row.starts_with("note(1,") || row.starts_with("note(2,");
+    let expected = Vec::from_iter(published.lines().filter(|row| !is_deleted(row)));
+    assert_eq!(subscriber.value(ROWS).await, expected.join("\n"));
+    assert_eq!(subscriber.value(COPY_LEFTOVERS).await, "0 chunks, 0 parked");
+    assert_eq!(subscriber.value(PENDING).await, "stays");
+    assert_eq!(subscriber.value(TOMBSTONES).await, tombstones);
+    let marks = "SELECT count(*) FROM walbraid.out_of_sync";
+    assert_eq!(subscriber.value(marks).await, "0");
+
+    let conflicts = conflicts().await;
+    assert!(stored_conflicts.iter().all(|one| conflicts.contains(one)));
+    let summary = |one: &Value| {
+        let fields = [&one["conflict_type"], &one["key"]["id"], &one["outcome"]];
+        fields.map(|field| field.as_str().unwrap()).join(" ")
+    };
+    let mut summaries = Vec::from_iter(conflicts.iter().map(summary));
+    summaries.sort();
+    let expected = [
+        "insert_exists 4 applied",
+        "update_deleted 1 skipped",
+        "update_deleted 2 skipped",
+    ];
+    assert_eq!(
+        (stored_conflicts.len(), summaries),
+        (2, expected.map(String::from).into())
+    );
+
+    subscriber.run("DELETE FROM note WHERE id = 3").await;
+    let tracked = "SELECT count(*) FROM walbraid.tombstones WHERE relation = 'note'::regclass";
+    assert_eq!(subscriber.value(tracked).await, "3");
+}
+
+/// The two cases are one test because they share a registry, which is slow to start.
+#[tokio::test]
+async fn a_released_stream_with_lanes_copies_and_conflicts_is_resumed() {
+    let stack = Stack::with_empty_registry().await;
+    restore_schemas(DFD883B, &stack.addresses.registry_url).await;
+    let as_it_was = async {
+        let bed = Bed::on(stack.between(&stack, &stack)).await;
+        let subscriber = restore_dfd883b(&bed).await;
+        restore_offsets(DFD883B, &bed.topic, &bed.name).await;
+        resume_dfd883b(&bed, &subscriber, "dependency").await;
+    };
+    let in_total_order_after_the_offsets_expired = async {
+        let bed = Bed::on(stack.between(&stack, &stack)).await;
+        let subscriber = restore_dfd883b(&bed).await;
+        resume_dfd883b(&bed, &subscriber, "total").await;
+    };
+    tokio::join!(as_it_was, in_total_order_after_the_offsets_expired);
 }

@@ -1,0 +1,31 @@
+//! The SQL of each released version of the `walbraid` schema never changes.
+//!
+//! A subscriber runs a step only once, so an edit would never reach the existing ones.
+
+use walbraid_consumer::schema::STEPS;
+
+use crate::DFD883B;
+
+/// 64-bit FNV-1a, which does not depend on the code under test.
+fn checksum(text: &str) -> u64 {
+    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    })
+}
+
+#[test]
+fn released_schema_steps_never_change_in_place() {
+    let pinned = DFD883B.read("schema-steps.txt");
+    let pinned = Vec::from_iter(pinned.lines());
+    assert_eq!(pinned.len(), 4);
+    for (index, pinned) in pinned.into_iter().enumerate() {
+        let (version, step) = (index + 1, STEPS[index]);
+        assert_eq!(
+            format!("{version} {} {:016x}", step.len(), checksum(step)),
+            pinned,
+            "the SQL of version {version} of the walbraid schema is released and must not change, \
+             not even in a comment. Restore it, and make the change in version 5, with a migration \
+             from version 4."
+        );
+    }
+}
