@@ -66,7 +66,7 @@ impl fmt::Display for Invalid {
         }
         write!(
             f,
-            "\nHINT:  Every key is described in docs/configuration.md."
+            "\nHINT:  Every key is described in docs/reference/configuration.md."
         )
     }
 }

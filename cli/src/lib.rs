@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn the_documentation_lists_exactly_the_exit_codes_there_are() {
-        let text = include_str!("../../docs/errors.md");
+        let text = include_str!("../../docs/reference/errors.md");
         let (_, text) = text.split_once("<!-- exit codes -->").unwrap();
         let (text, _) = text.split_once("<!-- /exit codes -->").unwrap();
         let rows = text.lines().filter_map(|line| {

@@ -6,7 +6,7 @@
 //! read ([`chain`]). It does not own how records get to Kafka or schemas to a registry, nor what
 //! a consumer does with a change.
 //!
-//! `docs/log-format.md` tells the same in words, for someone who writes a consumer of their own.
+//! `docs/reference/formats.md` specifies the same formats for authors of other consumers.
 
 pub mod backoff;
 pub mod chain;

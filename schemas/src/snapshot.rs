@@ -1,4 +1,4 @@
-//! The formats of table copies, specified in `docs/snapshot-format.md`.
+//! The formats of table copies, specified in `docs/reference/formats.md`.
 //!
 //! The control topic holds [`Message`]s, which every process folds into the same [`Ledger`]. The
 //! snapshot topic holds the rows as [`Chunk`]s. Neither is part of the chain.

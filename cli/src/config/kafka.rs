@@ -307,7 +307,7 @@ mod tests {
 
     #[test]
     fn the_documentation_lists_what_is_forced() {
-        let text = include_str!("../../../docs/configuration.md");
+        let text = include_str!("../../../docs/reference/configuration.md");
         let (_, text) = text.split_once("<!-- properties -->").expect("begins");
         let (text, _) = text.split_once("<!-- /properties -->").expect("ends");
         let rows = text.lines().filter(|line| line.starts_with("| `"));

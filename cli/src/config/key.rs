@@ -1,8 +1,8 @@
 //! Every key of the configuration file that is ours, in one table.
 //!
-//! Owns names, kinds, limits, defaults and units. docs/configuration.md must list exactly these,
-//! with the same defaults and units; a test compares them. What a value means is said there; what
-//! is done with it is in [`super`]. Properties of librdkafka are in [`super::kafka`].
+//! Owns names, kinds, limits, defaults and units. docs/reference/configuration.md must list exactly
+//! these, with the same defaults and units; a test compares them. What a value means is said there;
+//! what is done with it is in [`super`]. Properties of librdkafka are in [`super::kafka`].
 
 /// One key.
 pub(crate) struct Key {
@@ -437,7 +437,7 @@ pub(crate) fn table_override(name: &str) -> Option<(&str, &'static Key)> {
 mod tests {
     use super::*;
 
-    const DOCUMENTATION: &str = include_str!("../../../docs/configuration.md");
+    const DOCUMENTATION: &str = include_str!("../../../docs/reference/configuration.md");
 
     /// The cells of the rows between two markers.
     fn rows(marker: &str) -> Vec<Vec<&'static str>> {

@@ -396,7 +396,7 @@ mod tests {
 
     #[test]
     fn every_property_that_is_set_is_in_the_documentation() {
-        let text = include_str!("../../../docs/configuration.md");
+        let text = include_str!("../../../docs/reference/configuration.md");
         let kafka = Kafka {
             properties: BTreeMap::new(),
             topic: "t".to_owned(),
