@@ -241,11 +241,6 @@ impl Metrics {
         self.set_lag();
     }
 
-    /// The LSN up to which all lanes are in Kafka. The copier waits for it.
-    pub(crate) fn confirmed(&self) -> Lsn {
-        Lsn(self.confirmed_lsn.get())
-    }
-
     fn set_lag(&self) {
         let lag = self
             .received_lsn

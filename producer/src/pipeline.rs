@@ -10,11 +10,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::{Assembler, Decoder, Encoder, Protocol};
 use walbraid_schemas::backoff::Attempts;
-use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::claim::plan::Plan;
 use crate::claim::session::{self, Log, Session};
@@ -64,6 +65,7 @@ pub fn run_with_options(
         shutdown,
         backoff,
         copier: Copier::default(),
+        confirmed: watch::Sender::new(Lsn::INVALID),
         trouble: None,
         has_logged_in: false,
         settled: None,
@@ -105,6 +107,8 @@ struct Producer {
     shutdown: CancellationToken,
     backoff: Attempts,
     copier: Copier,
+    /// The confirmed LSN, from each claim's [`Confirmer`] to the copier, which outlives claims.
+    confirmed: watch::Sender<Lsn>,
     /// What was warned of and is not over.
     trouble: Option<String>,
     /// Kafka and the registry have accepted this process, so a refused login is retried.
@@ -321,7 +325,8 @@ impl Producer {
                 self.is_well();
                 if !is_draining {
                     let copier = std::mem::take(&mut self.copier);
-                    self.copier = copier.serving(&self.steps(), preflight, &session);
+                    let confirmed = self.confirmed.subscribe();
+                    self.copier = copier.serving(&self.steps(), preflight, &session, confirmed);
                 }
                 let since = Instant::now();
                 let mut names = std::mem::take(&mut self.names);
@@ -426,7 +431,12 @@ impl Producer {
             horizon,
         } = placed;
         self.metrics.claims.inc();
-        self.metrics.set_confirmed(confirmed);
+        let confirmer = Confirmer::new(
+            session.status.teller(),
+            self.confirmed.clone(),
+            self.metrics.clone(),
+        );
+        confirmer.start_at(confirmed);
         self.metrics.set_state(State::Streaming);
         ClaimedLanes::new(LaneStart {
             record_bytes_max: preflight.topic.record_bytes_max(&self.config.limits),
@@ -436,7 +446,7 @@ impl Producer {
             horizon,
             writer,
             reader: Arc::clone(&preflight.reader),
-            confirmer: Confirmer::new(session.status.teller(), self.metrics.clone()),
+            confirmer,
             metrics: self.metrics.clone(),
             shutdown: self.shutdown.clone(),
         })

@@ -16,9 +16,10 @@ mod throttle;
 
 use std::sync::Arc;
 
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use walbraid_kafka::snapshot::{SideTopics, VALUE_BYTES_MAX};
-use walbraid_schemas::Incarnation;
+use walbraid_schemas::{Incarnation, Lsn};
 
 use self::throttle::Throttle;
 use crate::claim::session::Session;
@@ -42,6 +43,8 @@ struct Context {
     workers: usize,
     value_bytes_max: usize,
     throttle: Throttle,
+    /// The LSN up to which all lanes are in Kafka.
+    confirmed: watch::Receiver<Lsn>,
     metrics: Metrics,
 }
 
@@ -56,6 +59,7 @@ impl Copier {
         steps: &Steps<'_>,
         preflight: &Preflight,
         session: &Session,
+        confirmed: watch::Receiver<Lsn>,
     ) -> Self {
         let history = History {
             incarnation: preflight.before.incarnation,
@@ -81,6 +85,7 @@ impl Copier {
                 .record_bytes_max(&config.limits)
                 .min(VALUE_BYTES_MAX),
             throttle: Throttle::new(settings.max_bytes_per_second),
+            confirmed,
             metrics: steps.metrics.clone(),
         })));
         Self(Some((history, task)))

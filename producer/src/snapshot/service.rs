@@ -269,7 +269,7 @@ impl Service {
     }
 
     async fn publish(&mut self) -> Result<(), Error> {
-        let confirmed = self.context.metrics.confirmed();
+        let confirmed = *self.context.confirmed.borrow();
         let mut messages = Vec::new();
         for request in self.requests.values_mut() {
             let ready = request.outcome.take_if(|(lsn, _)| *lsn <= confirmed);

@@ -83,7 +83,11 @@ fn lane(kafka: &Kafka) -> ClaimedLanes {
         horizon: Lsn(1),
         writer: Writer::new(&client, &kafka.topic, 0).unwrap(),
         reader: Arc::new(LaneReader::new(kafka).unwrap()),
-        confirmer: Confirmer::new(Teller::default(), Metrics::default()),
+        confirmer: Confirmer::new(
+            Teller::default(),
+            tokio::sync::watch::Sender::new(Lsn::INVALID),
+            Metrics::default(),
+        ),
         metrics: Metrics::default(),
         shutdown: CancellationToken::new(),
     })
