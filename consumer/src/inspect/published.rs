@@ -23,14 +23,15 @@ WITH published AS MATERIALIZED (
     SELECT t.schemaname, t.tablename, bool_or(p.pubinsert) AS inserts,
            bool_or(p.pubupdate) AS updates, bool_or(p.pubdelete) AS deletes,
            bool_or(p.pubtruncate) AS truncates, max(to_jsonb(t) ->> 'attnames')::jsonb AS listed,
-           bool_and(to_jsonb(t) ->> 'rowfilter' IS NOT NULL) AS filtered
+           bool_and(to_jsonb(t) ->> 'rowfilter' IS NOT NULL) AS filtered,
+           string_agg('(' || (to_jsonb(t) ->> 'rowfilter') || ')', ' OR ') AS row_filter
     FROM pg_publication p JOIN pg_publication_tables t ON t.pubname = p.pubname
     WHERE p.pubname = ANY ($1) AND t.schemaname <> $2
     GROUP BY 1, 2
 )
 SELECT t.schemaname, t.tablename, t.inserts, t.updates, t.deletes, t.truncates, t.filtered, c.oid,
-       c.relreplident::text, c.relkind = 'p' AS partitioned, a.attname, a.atttypid, a.atttypmod,
-       format_type(a.atttypid, a.atttypmod) AS type_sql,
+       t.row_filter, c.relreplident::text, c.relkind = 'p' AS partitioned, a.attname, a.atttypid,
+       a.atttypmod, format_type(a.atttypid, a.atttypmod) AS type_sql,
        (SELECT y.typnamespace::regnamespace || '.' || y.typname FROM pg_type y
         WHERE y.oid = a.atttypid) AS type_name,
        a.atthasdef OR a.atthasmissing OR a.attnotnull AS filled,
@@ -58,6 +59,8 @@ pub struct Published {
     pub(super) key: Vec<String>,
     /// A row filter applies.
     pub(super) is_filtered: bool,
+    /// The row filters of the publications that have one, joined with OR.
+    row_filters: Option<String>,
 }
 
 /// What the publisher's catalog adds to the topic's description of a column.
@@ -138,6 +141,7 @@ impl Published {
             operations: operations.map(|(operation, _)| operation).collect(),
             key: Vec::new(),
             is_filtered: first.get("filtered"),
+            row_filters: first.get("row_filter"),
         }
     }
 
@@ -151,6 +155,13 @@ impl Published {
     /// The name and the published columns.
     pub fn table(&self) -> &Table {
         &self.table
+    }
+
+    /// The SQL condition that a row must meet to be published, or `None` if all rows are.
+    ///
+    /// A row is published if any publication's filter accepts it. PostgreSQL 14 has no filters.
+    pub fn row_filter(&self) -> Option<&str> {
+        self.row_filters.as_deref().filter(|_| self.is_filtered)
     }
 
     /// Whether UPDATE or DELETE is published.

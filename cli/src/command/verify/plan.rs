@@ -2,8 +2,6 @@
 //!
 //! Arrays of two hold the publisher's item first.
 
-use std::collections::BTreeMap;
-
 use futures_util::future::try_join_all;
 use tokio_postgres::Row;
 use walbraid_consumer::config::is_work_table;
@@ -41,12 +39,6 @@ LEFT JOIN LATERAL (
     WHERE indrelid = c.oid AND (indisprimary OR indisreplident)
     ORDER BY indisreplident DESC LIMIT 1) k (columns) ON true
 WHERE c.oid = to_regclass($1) AND c.relkind IN ('r', 'p')";
-
-/// A row is published if any publication's filter accepts it. PostgreSQL 14 has no filters.
-const FILTERS: &str = "
-SELECT schemaname, tablename, string_agg('(' || filter || ')', ' OR ')
-FROM pg_publication_tables t, LATERAL (SELECT to_jsonb(t) ->> 'rowfilter') AS f (filter)
-WHERE pubname = ANY ($1) GROUP BY 1, 2 HAVING bool_and(filter IS NOT NULL)";
 
 /// PostgreSQL's fast hash function depends on the encoding and the byte order.
 const HASH_PROBE: &str =
@@ -215,14 +207,6 @@ pub(super) async fn read(pair: &Pair<'_>) -> Result<Vec<Outcome>, Stop> {
                 .hint("Check \"publisher.publication\" and \"consumer.exclude_tables\"."),
         );
     }
-    let filters = publisher
-        .query(FILTERS, &[publications])
-        .await
-        .or_stop("publisher")?;
-    let filters: BTreeMap<(&str, &str), &str> = filters
-        .iter()
-        .map(|row| ((row.get(0), row.get(1)), row.get(2)))
-        .collect();
     let ((source_hash, sources), (target_hash, targets)) = tokio::try_join!(
         describe(&pair.publisher, &tables),
         describe(&pair.subscriber, &tables)
@@ -237,7 +221,7 @@ pub(super) async fn read(pair: &Pair<'_>) -> Result<Vec<Outcome>, Stop> {
             name: quote::readable(schema, name),
             ..Outcome::default()
         };
-        let filter = filters.get(&(&**schema, &**name)).unwrap_or(&"true");
+        let filter = published.row_filter().unwrap_or("true");
         match build(
             pair,
             table,
