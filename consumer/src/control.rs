@@ -6,6 +6,7 @@ pub mod fan_out;
 pub mod hold;
 pub(crate) mod layout;
 pub mod marks;
+pub mod queries;
 pub(crate) mod reason;
 pub(crate) mod recording;
 pub mod recovery;

@@ -26,6 +26,7 @@ pub use control::conflicts;
 pub use control::fan_out;
 pub use control::hold;
 pub use control::marks;
+pub use control::queries;
 pub use control::recovery as stream_recovery;
 pub use control::table_sync;
 pub use pipeline::{run, run_with, run_with_options};

@@ -2,6 +2,7 @@
 
 use walbraid_consumer::marks::{self, Mark};
 use walbraid_consumer::policy::Failure;
+use walbraid_consumer::queries;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::args;
@@ -25,9 +26,7 @@ pub(crate) async fn run(config: &Config, options: &args::MarkSynced) -> Result<(
         return Err(Stop::new(StopKind::Usage, message).hint(hint));
     }
     // Without this privilege the DELETE would match no row, and report no error.
-    let privileged = "UPDATE walbraid.lanes SET lane = lane WHERE false";
-    subscriber
-        .execute(privileged, &[])
+    queries::require_lane_update(&subscriber)
         .await
         .or_stop("subscriber")?;
     marks.retain(|mark| options.all || options.tables.contains(&name(mark)));

@@ -7,18 +7,11 @@ use std::collections::BTreeMap;
 
 use tokio_postgres::types::PgLsn;
 use walbraid_consumer::origin::{OriginPrivileges, flush_wal};
+use walbraid_consumer::queries;
 use walbraid_consumer::stream::{self, Stream};
 use walbraid_schemas::{Lsn, Stop};
 
 use crate::servers::session::{OrStop, Session};
-
-const PROGRESS: &str = "
-SELECT max(p.end_lsn) FROM walbraid.progress p JOIN walbraid.lanes l ON l.id = p.lane_id
-WHERE l.stream = $1 AND l.lane = $2";
-
-const PROGRESS_BY_LANE: &str = "
-SELECT l.lane, max(p.end_lsn) FROM walbraid.progress p JOIN walbraid.lanes l ON l.id = p.lane_id
-WHERE l.stream = $1 GROUP BY l.lane";
 
 const FLUSH: &str = "
 SELECT max(pg_catalog.pg_replication_origin_progress(roname, true))
@@ -31,11 +24,9 @@ pub(crate) async fn applied(
     lane: u32,
 ) -> Result<Option<Lsn>, Stop> {
     let lane = i32::try_from(lane).unwrap_or_default();
-    let row = subscriber
-        .query_one(PROGRESS, &[&stream, &lane])
+    queries::applied_lsn(subscriber, stream, lane)
         .await
-        .or_stop("subscriber")?;
-    Ok(row.get::<_, Option<PgLsn>>(0).map(|lsn| Lsn(lsn.into())))
+        .or_stop("subscriber")
 }
 
 /// The same, once the subscriber has flushed it, which asking brings about. None if the role may
@@ -66,13 +57,7 @@ pub(crate) async fn applied_by_lane(
     subscriber: &Session,
     stream: &str,
 ) -> Result<BTreeMap<u32, Lsn>, Stop> {
-    let rows = subscriber
-        .query(PROGRESS_BY_LANE, &[&stream])
+    queries::applied_lsn_by_lane(subscriber, stream)
         .await
-        .or_stop("subscriber")?;
-    let positions = rows.iter().map(|row| {
-        let (lane, lsn): (i32, PgLsn) = (row.get(0), row.get(1));
-        (lane.unsigned_abs(), Lsn(lsn.into()))
-    });
-    Ok(positions.collect())
+        .or_stop("subscriber")
 }

@@ -5,6 +5,7 @@
 //! stream on this subscriber uses it.
 
 use walbraid_consumer::policy::Failure;
+use walbraid_consumer::queries;
 use walbraid_consumer::schema;
 use walbraid_consumer::stream::{self, Stream};
 use walbraid_producer::slot::Slot;
@@ -30,18 +31,12 @@ pub(crate) async fn require(config: &Config, subscriber: &Session) -> Result<Str
 
 /// A hint naming another stream with the same slot or topic, or the same name in another case.
 pub(crate) async fn suggestion(config: &Config, subscriber: &Session) -> Option<String> {
-    let sql = "SELECT stream, slot FROM walbraid.streams
-               WHERE stream <> $1 AND (lower(stream) = lower($1) OR slot = $2 OR topic = $3)
-               ORDER BY slot = $2 DESC, stream LIMIT 1";
     let (slot, topic) = (
         &config.producer.publisher.slot,
         &config.producer.kafka.topic,
     );
-    let row = subscriber
-        .query_opt(sql, &[&config.stream, slot, topic])
-        .await
-        .ok()??;
-    let (name, slot): (&str, &str) = (row.get(0), row.get(1));
+    let similar = queries::similar_stream(subscriber, &config.stream, slot, topic).await;
+    let (name, slot) = similar.ok()??;
     Some(format!(
         "Stream \"{name}\" on this subscriber uses slot \"{slot}\". If you meant that stream, set \
          stream = \"{name}\"; names are case-sensitive. A new stream needs its own slot and topic."

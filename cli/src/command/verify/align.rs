@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use walbraid_consumer::hold::{self, Answer, Phase, Progress, Request};
 use walbraid_consumer::marks::UPGRADE_HINT;
+use walbraid_consumer::queries;
 use walbraid_producer::slot;
 use walbraid_schemas::{Lsn, Stop, StopKind, quote};
 
@@ -26,14 +27,6 @@ const SILENCE: Duration = Duration::from_secs(5);
 /// How long a stream that is not running gets to start.
 const STARTUP: Duration = Duration::from_secs(20);
 const RETRY_MAX: Duration = Duration::from_secs(1);
-
-/// Whether every lane has a consumer, which holds the lane's advisory lock.
-const CONSUMED: &str = "
-SELECT bool_and(stop_kind IS NULL AND id::oid IN (
-    SELECT objid FROM pg_locks JOIN pg_database d ON d.oid = database
-    WHERE locktype = 'advisory' AND classid = $2::int4::oid AND datname = current_database())
-) IS TRUE
-FROM walbraid.lanes WHERE stream = $1";
 
 /// Control statements commit at once, whatever the defaults and the standbys.
 const CONTROL: &str = "SET synchronous_commit = off; SET jit = off;
@@ -98,8 +91,8 @@ impl<'a> Pair<'a> {
             let message = "cannot verify: schema \"walbraid\" is out of date";
             return Err(Stop::new(StopKind::NotSetUp, message).hint(UPGRADE_HINT));
         }
-        let may_hold = "SELECT WHERE has_table_privilege('walbraid.lanes', 'UPDATE')";
-        if control.execute(may_hold, &[]).await.or_stop("subscriber")? == 0 {
+        let may_hold = queries::may_update_lanes(&control).await;
+        if !may_hold.or_stop("subscriber")? {
             let message = "cannot pause the consumer without UPDATE on walbraid.lanes";
             return Err(Stop::new(StopKind::MissingRight, message).hint("Use the consumer's role."));
         }
@@ -197,12 +190,8 @@ impl<'a> Pair<'a> {
         {
             return Ok(Some("producer"));
         }
-        let class = walbraid_consumer::fence::LOCK_CLASS;
-        let row = self
-            .control
-            .query_one(CONSUMED, &[&self.config.stream, &class])
-            .await;
-        Ok((!row.or_stop("subscriber")?.get::<_, bool>(0)).then_some("consumer"))
+        let is_consumed = queries::is_every_lane_consumed(&self.control, &self.config.stream).await;
+        Ok((!is_consumed.or_stop("subscriber")?).then_some("consumer"))
     }
 
     async fn progress(&self, session: &Session) -> Result<Progress, Stop> {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use walbraid_consumer::hold::Progress;
+use walbraid_consumer::queries;
 use walbraid_producer::{inspect, lane, slot};
 use walbraid_schemas::Stop;
 
@@ -12,11 +13,6 @@ use crate::servers::refusal::PATIENCE;
 use crate::servers::session::{OrStop, Session};
 
 const POLL: Duration = Duration::from_millis(50);
-
-/// The slot shows no rows for the COMMIT PREPARED of these transactions.
-const PREPARED: &str = "
-SELECT FROM walbraid.prepared p JOIN walbraid.lanes l ON l.id = p.lane_id
-WHERE l.stream = $1 AND p.commit_end_lsn IS NULL";
 
 /// Whether neither the slot nor the topic has a transaction after `progress`.
 pub(super) async fn is_drained(
@@ -48,13 +44,13 @@ pub(super) async fn is_drained(
             Some(slot) if slot.confirmed_flush_lsn >= Some(wal_end) => break,
             Some(slot) if slot.active_pid.is_none() && is_flushed => {
                 let applied = progress.values().min().copied().unwrap_or_default();
-                let prepared = subscriber
-                    .execute(PREPARED, &[&config.stream])
+                // The slot shows no rows for the COMMIT PREPARED of these transactions.
+                let has_prepared = queries::has_pending_prepared(subscriber, &config.stream)
                     .await
                     .or_stop("subscriber")?;
                 // This fails if a producer has just taken the slot.
                 match inspect::slot_has_changes(publisher, settings, applied).await {
-                    Ok(Some(false)) if prepared == 0 => break,
+                    Ok(Some(false)) if !has_prepared => break,
                     _ => return Ok(false),
                 }
             }
