@@ -17,15 +17,15 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::{Error, ServerRole, SqlState};
 
 use crate::hints;
-use crate::metrics::Cause;
+use crate::metrics::RetryCause;
 
 /// What ended a claim or an attempt at one.
 #[derive(Debug)]
-pub(crate) enum Failure {
+pub(crate) enum ProducerFailure {
     /// It will pass: try again.
     Transient {
         /// For the metric.
-        cause: Cause,
+        cause: RetryCause,
         /// What happened, for the one warning, and for those who try only once.
         stop: Stop,
     },
@@ -35,27 +35,27 @@ pub(crate) enum Failure {
     Shutdown,
 }
 
-impl From<Stop> for Failure {
-    fn from(stop: Stop) -> Failure {
-        Failure::Definite(stop)
+impl From<Stop> for ProducerFailure {
+    fn from(stop: Stop) -> ProducerFailure {
+        ProducerFailure::Definite(stop)
     }
 }
 
-impl From<Undecodable> for Failure {
-    fn from(error: Undecodable) -> Failure {
-        Failure::Definite(Stop::from(error))
+impl From<Undecodable> for ProducerFailure {
+    fn from(error: Undecodable) -> ProducerFailure {
+        ProducerFailure::Definite(Stop::from(error))
     }
 }
 
 /// An error of the publisher, in the producer that runs.
-pub(crate) fn publisher(error: &Error) -> Failure {
+pub(crate) fn publisher(error: &Error) -> ProducerFailure {
     let stop = stop(error, "publisher");
     match error.is_transient() {
-        true => Failure::Transient {
-            cause: Cause::Publisher,
+        true => ProducerFailure::Transient {
+            cause: RetryCause::Publisher,
             stop,
         },
-        false => Failure::Definite(stop),
+        false => ProducerFailure::Definite(stop),
     }
 }
 
@@ -86,43 +86,45 @@ pub(crate) fn with_words(stop: Stop, error: &Error) -> Stop {
     stop
 }
 
-impl From<walbraid_kafka::Error> for Failure {
-    fn from(error: walbraid_kafka::Error) -> Failure {
+impl From<walbraid_kafka::Error> for ProducerFailure {
+    fn from(error: walbraid_kafka::Error) -> ProducerFailure {
         let cause = match is_from_registry(&error.stop) {
-            true => Cause::Registry,
-            false => Cause::Kafka,
+            true => RetryCause::Registry,
+            false => RetryCause::Kafka,
         };
         match error.is_temporary {
-            true => Failure::Transient {
+            true => ProducerFailure::Transient {
                 cause,
                 stop: error.stop,
             },
-            false => Failure::Definite(error.stop),
+            false => ProducerFailure::Definite(error.stop),
         }
     }
 }
 
 /// Makes a refused Kafka or registry login transient.
-pub(crate) fn retrying_login(failure: Failure) -> Failure {
+pub(crate) fn retrying_login(failure: ProducerFailure) -> ProducerFailure {
     match failure {
-        Failure::Definite(stop) => walbraid_kafka::Error::from(stop).retrying_login().into(),
+        ProducerFailure::Definite(stop) => {
+            walbraid_kafka::Error::from(stop).retrying_login().into()
+        }
         other => other,
     }
 }
 
 /// An error that a Kafka client reported.
-pub(crate) fn kafka(code: RDKafkaErrorCode, reason: &str, topic: &str) -> Failure {
+pub(crate) fn kafka(code: RDKafkaErrorCode, reason: &str, topic: &str) -> ProducerFailure {
     classify(code, reason, Some(topic)).into()
 }
 
 /// An error of a Kafka client call.
-pub(crate) fn kafka_call(error: &KafkaError, topic: &str) -> Failure {
+pub(crate) fn kafka_call(error: &KafkaError, topic: &str) -> ProducerFailure {
     classify_call(error, Some(topic)).into()
 }
 
 /// What is done to a topic as a whole.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Deed {
+pub(crate) enum TopicOperation {
     /// `setup` makes it.
     Make,
     /// Partitions are added to it.
@@ -132,11 +134,11 @@ pub(crate) enum Deed {
 }
 
 /// A topic that Kafka did not make, or not remove.
-pub(crate) fn topic_refused(code: RDKafkaErrorCode, deed: Deed, topic: &str) -> Stop {
+pub(crate) fn topic_refused(code: RDKafkaErrorCode, deed: TopicOperation, topic: &str) -> Stop {
     let (done, right) = match deed {
-        Deed::Make => ("created", "CREATE"),
-        Deed::Grow => ("given more partitions", "ALTER"),
-        Deed::Remove => ("removed", "DELETE"),
+        TopicOperation::Make => ("created", "CREATE"),
+        TopicOperation::Grow => ("given more partitions", "ALTER"),
+        TopicOperation::Remove => ("removed", "DELETE"),
     };
     let mut stop = once(kafka(code, "", topic));
     stop.message = format!("topic \"{topic}\" could not be {done}: {code}");
@@ -147,10 +149,10 @@ pub(crate) fn topic_refused(code: RDKafkaErrorCode, deed: Deed, topic: &str) -> 
 }
 
 /// A failure as a stop, for those who try once.
-pub(crate) fn once(failure: Failure) -> Stop {
+pub(crate) fn once(failure: ProducerFailure) -> Stop {
     match failure {
-        Failure::Transient { stop, .. } | Failure::Definite(stop) => stop,
-        Failure::Shutdown => Stop::new(StopKind::Internal, "interrupted"),
+        ProducerFailure::Transient { stop, .. } | ProducerFailure::Definite(stop) => stop,
+        ProducerFailure::Shutdown => Stop::new(StopKind::Internal, "interrupted"),
     }
 }
 
@@ -236,18 +238,28 @@ mod tests {
         };
         let (right, usage) = (StopKind::KafkaAuthorization, StopKind::Usage);
         let copies = "kafka.replication_factor";
-        check(Code::InvalidReplicationFactor, Deed::Make, usage, copies);
-        check(Code::PolicyViolation, Deed::Make, usage, copies);
-        check(Code::TopicAuthorizationFailed, Deed::Make, right, "CREATE");
+        check(
+            Code::InvalidReplicationFactor,
+            TopicOperation::Make,
+            usage,
+            copies,
+        );
+        check(Code::PolicyViolation, TopicOperation::Make, usage, copies);
+        check(
+            Code::TopicAuthorizationFailed,
+            TopicOperation::Make,
+            right,
+            "CREATE",
+        );
         check(
             Code::ClusterAuthorizationFailed,
-            Deed::Make,
+            TopicOperation::Make,
             right,
             "CREATE",
         );
         check(
             Code::TopicAuthorizationFailed,
-            Deed::Remove,
+            TopicOperation::Remove,
             right,
             "DELETE",
         );
@@ -260,9 +272,9 @@ mod tests {
     #[test]
     fn a_login_that_was_cut_off_is_tried_again() {
         use RDKafkaErrorCode as Code;
-        let check = |failure: Failure, definite: bool| {
+        let check = |failure: ProducerFailure, definite: bool| {
             assert_eq!(
-                matches!(failure, Failure::Definite(_)),
+                matches!(failure, ProducerFailure::Definite(_)),
                 definite,
                 "{failure:?}"
             );

@@ -17,11 +17,11 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use walbraid_schemas::Lsn;
 
-use crate::metrics::latency::Took;
+use crate::metrics::latency::LinkLatency;
 
 /// What the producer is doing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, EncodeLabelValue)]
-pub(crate) enum State {
+pub(crate) enum ProducerState {
     /// Reaching publisher, Kafka and registry, and waiting for the slot.
     Connecting,
     /// Writing its claim and looking for the slot's place in the log.
@@ -38,21 +38,21 @@ pub(crate) enum State {
     Standby,
 }
 
-impl State {
-    const ALL: [State; 7] = [
-        State::Connecting,
-        State::Claiming,
-        State::Streaming,
-        State::Stalled,
-        State::Waiting,
-        State::Stopped,
-        State::Standby,
+impl ProducerState {
+    const ALL: [ProducerState; 7] = [
+        ProducerState::Connecting,
+        ProducerState::Claiming,
+        ProducerState::Streaming,
+        ProducerState::Stalled,
+        ProducerState::Waiting,
+        ProducerState::Stopped,
+        ProducerState::Standby,
     ];
 }
 
 /// Why something was tried again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, EncodeLabelValue)]
-pub(crate) enum Cause {
+pub(crate) enum RetryCause {
     /// The publisher's connection.
     Publisher,
     /// The slot is held by another walsender.
@@ -67,29 +67,29 @@ pub(crate) enum Cause {
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct StateLabel {
-    state: State,
+    state: ProducerState,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct CauseLabel {
-    cause: Cause,
+    cause: RetryCause,
 }
 
 type LsnGauge = Gauge<u64, AtomicU64>;
 
 /// A histogram of seconds, from 1 ms to 65 s.
 #[derive(Debug, Clone)]
-struct Seconds(Histogram);
+struct SecondsHistogram(Histogram);
 
-impl Default for Seconds {
+impl Default for SecondsHistogram {
     fn default() -> Self {
-        Seconds(Histogram::new(exponential_buckets(0.001, 2.0, 17)))
+        SecondsHistogram(Histogram::new(exponential_buckets(0.001, 2.0, 17)))
     }
 }
 
 /// The producer's metrics.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Metrics {
+pub(crate) struct ProducerMetrics {
     pub(crate) transactions: Counter,
     pub(crate) rows: Counter,
     pub(crate) bytes: Counter,
@@ -103,21 +103,21 @@ pub(crate) struct Metrics {
     pub(crate) spool_memory_bytes: LsnGauge,
     pub(crate) spool_disk_bytes: LsnGauge,
     pub(crate) snapshot: snapshot::SnapshotMetrics,
-    pub(crate) lanes: lanes::LaneMetrics,
+    pub(crate) lanes: lanes::ProducerLaneMetrics,
     received_lsn: LsnGauge,
     published_lsn: LsnGauge,
     confirmed_lsn: LsnGauge,
     lag_bytes: LsnGauge,
-    latency: Seconds,
-    acknowledgement: Seconds,
+    latency: SecondsHistogram,
+    acknowledgement: SecondsHistogram,
     retries: Family<CauseLabel, Counter>,
     state: Family<StateLabel, Gauge>,
 }
 
-impl Metrics {
+impl ProducerMetrics {
     /// Makes the metrics of a stream known to `registry`.
-    pub(crate) fn register(registry: &mut Registry, stream: &str) -> Metrics {
-        let metrics = Metrics::default();
+    pub(crate) fn register(registry: &mut Registry, stream: &str) -> ProducerMetrics {
+        let metrics = ProducerMetrics::default();
         let labels = [("stream".into(), stream.to_owned().into())];
         let registry = registry
             .sub_registry_with_prefix("walbraid_producer")
@@ -203,23 +203,23 @@ impl Metrics {
         registry.register("state", "1 for the producer's current state", state);
         metrics.lanes.register(registry);
         metrics.snapshot.register(registry);
-        metrics.set_state(State::Connecting);
+        metrics.set_state(ProducerState::Connecting);
         metrics
     }
 
-    pub(crate) fn set_state(&self, now: State) {
-        for state in State::ALL {
+    pub(crate) fn set_state(&self, now: ProducerState) {
+        for state in ProducerState::ALL {
             let gauge = self.state.get_or_create(&StateLabel { state });
             gauge.set(i64::from(state == now));
         }
     }
 
-    pub(crate) fn retry(&self, cause: Cause) {
+    pub(crate) fn retry(&self, cause: RetryCause) {
         self.retries.get_or_create(&CauseLabel { cause }).inc();
     }
 
     /// Kafka has acknowledged a link.
-    pub(crate) fn took(&self, took: &Took) {
+    pub(crate) fn took(&self, took: &LinkLatency) {
         if let Some(since_commit) = took.since_commit {
             self.latency.0.observe(since_commit.as_secs_f64());
         }
@@ -264,7 +264,7 @@ mod tests {
         ];
         let mut registry = Registry::default();
         // What has labels of its own is exposed once it has counted.
-        Metrics::register(&mut registry, "shop").retry(Cause::Kafka);
+        ProducerMetrics::register(&mut registry, "shop").retry(RetryCause::Kafka);
         let mut text = String::new();
         encode(&mut text, &registry).unwrap();
         let words = ASKING

@@ -17,27 +17,29 @@ use walbraid_decode::{Assembler, Decoder, Encoder, Protocol};
 use walbraid_schemas::backoff::Attempts;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
-use crate::claim::plan::Plan;
-use crate::claim::session::{self, Log, Session};
-use crate::claim::steps::{Claimed, Placed, Preflight, Steps};
+use crate::claim::plan::ClaimPlan;
+use crate::claim::session::{self, TopicFacts, WalsenderSession};
+use crate::claim::steps::{AcknowledgedClaim, ClaimPreflight, ClaimSteps, PlacedClaim};
 use crate::claim::{lanes, recheck};
 use crate::config::{Config, Options};
-use crate::error::{self, Failure};
+use crate::error::{self, ProducerFailure};
 use crate::log::growth;
 use crate::log::topic::Topic;
-use crate::metrics::{Cause, Metrics, State};
+use crate::metrics::{ProducerMetrics, ProducerState, RetryCause};
 use crate::retry;
-use crate::snapshot::Copier;
+use crate::snapshot::TableCopier;
 use crate::source::facts;
 use crate::source::failover;
 use crate::source::publication;
 use crate::source::slot;
 use crate::source::standby;
-use crate::source::two_phase::{self, Decoding, Settled};
-use crate::stream::run::{Carrier, CarrierStart, Course, Ended, Names, Routing};
-use crate::stream::spool::{self, Spools};
+use crate::source::two_phase::{self, SettledClaim, TwoPhaseDecoding};
+use crate::stream::run::{
+    ClaimEnd, LoopConfig, ReplicationLoop, ReplicationLoopStart, RoutingState, SeenTableNames,
+};
+use crate::stream::spool::{self, SpoolSet};
 use crate::writer::confirm::Confirmer;
-use crate::writer::lane_writer::{ClaimedLanes, LaneStart};
+use crate::writer::lane_writer::{ClaimedLanes, ClaimedLanesStart};
 
 /// Makes the producer's metrics known to `registry`, and returns what carries the slot's
 /// transactions into the lane until the shutdown, or until a person must act.
@@ -56,7 +58,7 @@ pub fn run_with_options(
     registry: &mut prometheus_client::registry::Registry,
     shutdown: CancellationToken,
 ) -> impl Future<Output = Result<(), Stop>> + Send + use<> {
-    let metrics = Metrics::register(registry, &config.stream);
+    let metrics = ProducerMetrics::register(registry, &config.stream);
     let backoff = Attempts::new(config.intervals.retry_backoff_max_ms);
     let mut producer = Producer {
         config,
@@ -64,7 +66,7 @@ pub fn run_with_options(
         metrics,
         shutdown,
         backoff,
-        copier: Copier::default(),
+        copier: TableCopier::default(),
         confirmed: watch::Sender::new(Lsn::INVALID),
         trouble: None,
         has_logged_in: false,
@@ -72,11 +74,11 @@ pub fn run_with_options(
         told_of_two_phase: false,
         told_of_commits: false,
         checked_failover: false,
-        names: Names::default(),
+        names: SeenTableNames::default(),
     };
     on_worker(async move {
         let ended = producer.claim_after_claim().await;
-        producer.metrics.set_state(State::Stopped);
+        producer.metrics.set_state(ProducerState::Stopped);
         ended
     })
 }
@@ -103,10 +105,10 @@ const END_TIME: Duration = Duration::from_secs(1);
 struct Producer {
     config: Config,
     options: Options,
-    metrics: Metrics,
+    metrics: ProducerMetrics,
     shutdown: CancellationToken,
     backoff: Attempts,
-    copier: Copier,
+    copier: TableCopier,
     /// The confirmed LSN, from each claim's [`Confirmer`] to the copier, which outlives claims.
     confirmed: watch::Sender<Lsn>,
     /// What was warned of and is not over.
@@ -114,21 +116,21 @@ struct Producer {
     /// Kafka and the registry have accepted this process, so a refused login is retried.
     has_logged_in: bool,
     /// The last claim, if it ended with everything in the log confirmed.
-    settled: Option<Settled>,
+    settled: Option<SettledClaim>,
     told_of_two_phase: bool,
     told_of_commits: bool,
     checked_failover: bool,
-    names: Names,
+    names: SeenTableNames,
 }
 
 impl Producer {
     async fn claim_after_claim(&mut self) -> Result<(), Stop> {
         loop {
             let ended = match self.one_claim().await {
-                Err(Failure::Definite(stop))
+                Err(ProducerFailure::Definite(stop))
                     if self.options.standby && stop.kind == StopKind::SlotInUse =>
                 {
-                    self.copier = Copier::default();
+                    self.copier = TableCopier::default();
                     let free = standby::until_free(&self.config, &self.metrics, stop);
                     match self.steps().until_shutdown(free).await {
                         Ok(()) => continue,
@@ -138,12 +140,12 @@ impl Producer {
                 ended => ended,
             };
             match ended {
-                Ok(Ended::Settled(_)) => continue,
-                Ok(Ended::Shutdown) | Err(Failure::Shutdown) => return Ok(()),
-                Err(Failure::Definite(stop)) => return Err(stop),
-                Err(Failure::Transient { cause, stop }) => {
+                Ok(ClaimEnd::Settled(_)) => continue,
+                Ok(ClaimEnd::Shutdown) | Err(ProducerFailure::Shutdown) => return Ok(()),
+                Err(ProducerFailure::Definite(stop)) => return Err(stop),
+                Err(ProducerFailure::Transient { cause, stop }) => {
                     self.metrics.retry(cause);
-                    self.metrics.set_state(State::Waiting);
+                    self.metrics.set_state(ProducerState::Waiting);
                     if self.trouble.is_none() {
                         tracing::warn!("{}; trying again until it works", stop.message);
                         self.trouble = Some(stop.message);
@@ -165,13 +167,13 @@ impl Producer {
     }
 
     /// One claim, from its preparations to whatever ends it.
-    async fn one_claim(&mut self) -> Result<Ended, Failure> {
-        self.metrics.set_state(State::Connecting);
+    async fn one_claim(&mut self) -> Result<ClaimEnd, ProducerFailure> {
+        self.metrics.set_state(ProducerState::Connecting);
         let preflight = self.steps().until_shutdown(self.preflight()).await;
         let preflight = match self.second_look(None, preflight).await {
-            Err(Failure::Definite(stop)) => {
+            Err(ProducerFailure::Definite(stop)) => {
                 self.steps().leave_word(&stop).await;
-                return Err(Failure::Definite(stop));
+                return Err(ProducerFailure::Definite(stop));
             }
             preflight => preflight?,
         };
@@ -180,14 +182,14 @@ impl Producer {
         let ended = self.hold_slot(&preflight, &mut claimed).await;
         let ended = self.second_look(Some(&preflight.topic), ended).await;
         self.settled = match (&ended, &claimed) {
-            (Ok(Ended::Settled(confirmed)), Some(claimed)) => Some(Settled {
+            (Ok(ClaimEnd::Settled(confirmed)), Some(claimed)) => Some(SettledClaim {
                 claim_offset: claimed.number,
                 confirmed: *confirmed,
             })
             .filter(|settled| !settled.confirmed.is_invalid()),
             _ => None,
         };
-        if let Err(Failure::Definite(stop)) = &ended {
+        if let Err(ProducerFailure::Definite(stop)) = &ended {
             self.steps().leave_notice(&preflight, claimed, stop).await;
         }
         if let Some(reader) = Arc::into_inner(preflight.reader) {
@@ -199,8 +201,8 @@ impl Producer {
     async fn second_look<T>(
         &self,
         then: Option<&Topic>,
-        ended: Result<T, Failure>,
-    ) -> Result<T, Failure> {
+        ended: Result<T, ProducerFailure>,
+    ) -> Result<T, ProducerFailure> {
         let ended = match self.has_logged_in {
             true => ended.map_err(error::retrying_login),
             false => ended,
@@ -208,8 +210,8 @@ impl Producer {
         recheck::take(&self.config, &self.shutdown, then, ended).await
     }
 
-    fn steps(&self) -> Steps<'_> {
-        Steps {
+    fn steps(&self) -> ClaimSteps<'_> {
+        ClaimSteps {
             config: &self.config,
             options: &self.options,
             metrics: &self.metrics,
@@ -217,7 +219,7 @@ impl Producer {
         }
     }
 
-    async fn preflight(&self) -> Result<Preflight, Failure> {
+    async fn preflight(&self) -> Result<ClaimPreflight, ProducerFailure> {
         if self.config.publisher.may_come_early() {
             spool::probe(&self.config.limits.spool_directory).await?;
         }
@@ -227,9 +229,9 @@ impl Producer {
     /// Takes the slot, claims the lane, finds the slot's place in the log, and carries from there.
     async fn hold_slot(
         &mut self,
-        preflight: &Preflight,
-        claimed: &mut Option<Claimed>,
-    ) -> Result<Ended, Failure> {
+        preflight: &ClaimPreflight,
+        claimed: &mut Option<AcknowledgedClaim>,
+    ) -> Result<ClaimEnd, ProducerFailure> {
         let steps = self.steps();
         let plan = steps
             .until_shutdown(steps.plan(preflight, self.settled, None))
@@ -247,8 +249,8 @@ impl Producer {
                     && publication::is_missed(&config.publisher.publications, &failure)
                     && !publication::is_missed(&self.config.publisher.publications, &failure) =>
             {
-                Err(Failure::Transient {
-                    cause: Cause::Publisher,
+                Err(ProducerFailure::Transient {
+                    cause: RetryCause::Publisher,
                     stop: error::once(failure),
                 })
             }
@@ -259,15 +261,15 @@ impl Producer {
     /// Claims the lanes as planned. The slot's previous holder may have changed them since.
     async fn claim(
         &self,
-        planned: Option<Plan>,
-        preflight: &Preflight,
-        session: &Session,
-        claimed: &mut Option<Claimed>,
-    ) -> Result<Placed, Failure> {
+        planned: Option<ClaimPlan>,
+        preflight: &ClaimPreflight,
+        session: &WalsenderSession,
+        claimed: &mut Option<AcknowledgedClaim>,
+    ) -> Result<PlacedClaim, ProducerFailure> {
         let steps = self.steps();
         let planning = steps.plan(preflight, self.settled, planned.as_ref());
         let plan = steps.until_shutdown(planning).await?;
-        let essence = |plan: &Plan| (plan.is_draining, plan.rules.fingerprint());
+        let essence = |plan: &ClaimPlan| (plan.is_draining, plan.rules.fingerprint());
         match plan {
             _ if planned.map(|one| essence(&one)) != plan.as_ref().map(essence) => {
                 Err(lanes::contended())
@@ -284,10 +286,10 @@ impl Producer {
     async fn hold_slot_with(
         &mut self,
         config: &Config,
-        plan: Option<Plan>,
-        preflight: &Preflight,
-        claimed: &mut Option<Claimed>,
-    ) -> Result<Ended, Failure> {
+        plan: Option<ClaimPlan>,
+        preflight: &ClaimPreflight,
+        claimed: &mut Option<AcknowledgedClaim>,
+    ) -> Result<ClaimEnd, ProducerFailure> {
         let is_draining = plan.as_ref().is_some_and(|plan| plan.is_draining);
         let rules = plan.as_ref().map(|plan| plan.rules.clone());
         let log = self.log(preflight, is_draining);
@@ -310,11 +312,11 @@ impl Producer {
         }
         let ended = match self.claim(plan, preflight, &session, claimed).await {
             Ok(placed) => {
-                let layout = placed.terms.layout;
+                let layout = placed.writer_config.layout;
                 let lane = self.lane(preflight, &session, placed);
                 let routing = layout
                     .zip(rules)
-                    .map(|(layout, rules)| Routing::new(layout, rules, lane.last_link_lsn()));
+                    .map(|(layout, rules)| RoutingState::new(layout, rules, lane.last_link_lsn()));
                 let (incarnation, count) = (preflight.before.incarnation, lane.count());
                 let drain = async {
                     if !is_draining {
@@ -330,9 +332,10 @@ impl Producer {
                 }
                 let since = Instant::now();
                 let mut names = std::mem::take(&mut self.names);
-                let carrier = self.carrier(config, preflight, &session, lane, routing, &mut names);
-                let ended = carrier
-                    .carry(&mut session.receiver, &mut session.status, drain)
+                let replication_loop =
+                    self.replication_loop(config, preflight, &session, lane, routing, &mut names);
+                let ended = replication_loop
+                    .run(&mut session.receiver, &mut session.status, drain)
                     .await;
                 self.names = names;
                 // A claim that did not live long was no recovery.
@@ -344,7 +347,7 @@ impl Producer {
             }
             Err(failure) => Err(failure),
         };
-        let confirmed = session.status.teller().confirmed();
+        let confirmed = session.status.feedback().confirmed();
         session.status.close().await;
         session.receiver.end(END_TIME).await;
         if let Err(failure) = &ended
@@ -365,13 +368,13 @@ impl Producer {
     /// What is known of the log before the slot is taken.
     fn log<'a>(
         &self,
-        Preflight { before, reader, .. }: &'a Preflight,
+        ClaimPreflight { before, reader, .. }: &'a ClaimPreflight,
         is_draining: bool,
-    ) -> Log<'a> {
+    ) -> TopicFacts<'a> {
         let settled = self
             .settled
             .filter(|settled| settled.claim_offset == before.claim_offset);
-        Log {
+        TopicFacts {
             is_draining,
             reader,
             claim_offset: before.claim_offset,
@@ -382,7 +385,7 @@ impl Producer {
     }
 
     /// Says that the publisher waits for us, if it does.
-    fn tell_of_commits(&mut self, session: &Session) {
+    fn tell_of_commits(&mut self, session: &WalsenderSession) {
         let application = self.config.publisher.connect.application_name();
         if session.facts.awaits(application) && !std::mem::replace(&mut self.told_of_commits, true)
         {
@@ -391,26 +394,26 @@ impl Producer {
         }
     }
 
-    fn tell_of_two_phase(&mut self, session: &Session) {
+    fn tell_of_two_phase(&mut self, session: &WalsenderSession) {
         let slot = &self.config.publisher.slot;
         match session.decoding {
-            Decoding::AtCommit if self.config.publisher.two_phase => {
+            TwoPhaseDecoding::AtCommit if self.config.publisher.two_phase => {
                 if !std::mem::replace(&mut self.told_of_two_phase, true) {
                     let (message, detail, hint) = two_phase::not_switched(slot);
                     tracing::warn!("{message}. {detail} {hint}");
                 }
             }
-            Decoding::AtCommit => {}
-            Decoding::NotYet => tracing::info!(
+            TwoPhaseDecoding::AtCommit => {}
+            TwoPhaseDecoding::NotYet => tracing::info!(
                 "slot \"{slot}\" will decode at PREPARE once it is confirmed up to {}",
                 session.timelines.wal_end
             ),
-            Decoding::Switching => tracing::info!(
+            TwoPhaseDecoding::Switching => tracing::info!(
                 "slot \"{slot}\" decodes at PREPARE from {} on",
                 session.two_phase_lsn
             ),
-            Decoding::AtPrepare if self.config.publisher.two_phase => {}
-            Decoding::AtPrepare => {
+            TwoPhaseDecoding::AtPrepare if self.config.publisher.two_phase => {}
+            TwoPhaseDecoding::AtPrepare => {
                 if !std::mem::replace(&mut self.told_of_two_phase, true) {
                     tracing::warn!(
                         "slot \"{slot}\" decodes at PREPARE, though \"publisher.two_phase\" is \
@@ -422,9 +425,14 @@ impl Producer {
     }
 
     /// Starts writing to a lane that has been claimed.
-    fn lane(&self, preflight: &Preflight, session: &Session, placed: Placed) -> ClaimedLanes {
-        let Placed {
-            terms,
+    fn lane(
+        &self,
+        preflight: &ClaimPreflight,
+        session: &WalsenderSession,
+        placed: PlacedClaim,
+    ) -> ClaimedLanes {
+        let PlacedClaim {
+            writer_config,
             writer,
             lanes,
             confirmed,
@@ -432,15 +440,15 @@ impl Producer {
         } = placed;
         self.metrics.claims.inc();
         let confirmer = Confirmer::new(
-            session.status.teller(),
+            session.status.feedback(),
             self.confirmed.clone(),
             self.metrics.clone(),
         );
         confirmer.start_at(confirmed);
-        self.metrics.set_state(State::Streaming);
-        ClaimedLanes::new(LaneStart {
+        self.metrics.set_state(ProducerState::Streaming);
+        ClaimedLanes::new(ClaimedLanesStart {
             record_bytes_max: preflight.topic.record_bytes_max(&self.config.limits),
-            terms,
+            config: writer_config,
             lanes,
             confirmed,
             horizon,
@@ -452,15 +460,15 @@ impl Producer {
         })
     }
 
-    fn carrier<'a>(
+    fn replication_loop<'a>(
         &self,
         config: &'a Config,
-        preflight: &Preflight,
-        session: &Session,
+        preflight: &ClaimPreflight,
+        session: &WalsenderSession,
         lane: ClaimedLanes,
-        routing: Option<Routing>,
-        names: &'a mut Names,
-    ) -> Carrier<'a> {
+        routing: Option<RoutingState>,
+        names: &'a mut SeenTableNames,
+    ) -> ReplicationLoop<'a> {
         let Config {
             publisher,
             limits,
@@ -473,18 +481,18 @@ impl Producer {
             two_phase: session.options.two_phase,
         };
         let silence_ms = 2 * session.facts.wal_sender_timeout_ms;
-        let course = Course {
+        let loop_config = LoopConfig {
             record_bytes_max: preflight.topic.record_bytes_max(limits),
             confirmed: lane.confirmed(),
-            until: (session.decoding == Decoding::NotYet || session.is_behind)
+            until: (session.decoding == TwoPhaseDecoding::NotYet || session.is_behind)
                 .then_some(session.timelines.wal_end),
             local_origin_only: publisher.local_origin_only,
             silence: Duration::from_millis(silence_ms.max(intervals.receive_timeout_ms)),
             retry_backoff_max_ms: intervals.retry_backoff_max_ms,
             shutdown_timeout: Duration::from_millis(intervals.shutdown_timeout_ms),
         };
-        Carrier::new(CarrierStart {
-            course,
+        ReplicationLoop::new(ReplicationLoopStart {
+            loop_config,
             publisher,
             walsender: session.pid,
             assembler: Assembler::new(Decoder::new(protocol), session.confirmed),
@@ -493,11 +501,11 @@ impl Producer {
                 None => Encoder::new(preflight.topic.record_bytes_max(limits)),
             },
             routing,
-            spools: Spools::new(limits),
+            spools: SpoolSet::new(limits),
             registry: Arc::clone(&preflight.registry),
             names,
             lane,
-            teller: session.status.teller(),
+            feedback: session.status.feedback(),
             metrics: self.metrics.clone(),
             shutdown: self.shutdown.clone(),
         })

@@ -8,25 +8,25 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use walbraid_schemas::backoff::Attempts;
 
-use crate::error::Failure;
-use crate::metrics::Metrics;
+use crate::error::ProducerFailure;
+use crate::metrics::ProducerMetrics;
 
 /// Tries until it works, until it never will, or until the shutdown.
-pub(crate) async fn until_done<T, F: Future<Output = Result<T, Failure>>>(
+pub(crate) async fn until_done<T, F: Future<Output = Result<T, ProducerFailure>>>(
     shutdown: &CancellationToken,
-    metrics: &Metrics,
+    metrics: &ProducerMetrics,
     backoff_max_ms: u64,
     mut attempt: impl FnMut() -> F,
-) -> Result<T, Failure> {
+) -> Result<T, ProducerFailure> {
     let mut backoff = Attempts::new(backoff_max_ms);
     let mut trouble: Option<String> = None;
     loop {
         let result = tokio::select! {
-            () = shutdown.cancelled() => return Err(Failure::Shutdown),
+            () = shutdown.cancelled() => return Err(ProducerFailure::Shutdown),
             result = attempt() => result,
         };
         let (cause, stop) = match result {
-            Err(Failure::Transient { cause, stop }) => (cause, stop),
+            Err(ProducerFailure::Transient { cause, stop }) => (cause, stop),
             Ok(done) => {
                 if let Some(trouble) = trouble {
                     tracing::info!("recovered from: {trouble}");
@@ -45,9 +45,12 @@ pub(crate) async fn until_done<T, F: Future<Output = Result<T, Failure>>>(
 }
 
 /// Waits, unless the shutdown comes first.
-pub(crate) async fn pause(shutdown: &CancellationToken, time: Duration) -> Result<(), Failure> {
+pub(crate) async fn pause(
+    shutdown: &CancellationToken,
+    time: Duration,
+) -> Result<(), ProducerFailure> {
     tokio::select! {
-        () = shutdown.cancelled() => Err(Failure::Shutdown),
+        () = shutdown.cancelled() => Err(ProducerFailure::Shutdown),
         () = tokio::time::sleep(time) => Ok(()),
     }
 }

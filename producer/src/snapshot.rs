@@ -5,12 +5,12 @@
 //! Kafka. No state survives a restart: a request without a manifest is copied again under a new id.
 //! An error in here never stops the stream.
 
+mod copy_error;
 mod export;
 mod plan;
 mod reader;
 mod round;
 mod service;
-mod setback;
 mod statement;
 mod throttle;
 
@@ -21,47 +21,47 @@ use tokio::task::JoinSet;
 use walbraid_kafka::snapshot::{SideTopics, VALUE_BYTES_MAX};
 use walbraid_schemas::{Incarnation, Lsn};
 
-use self::throttle::Throttle;
-use crate::claim::session::Session;
-use crate::claim::steps::{Preflight, Steps};
+use self::throttle::CopyThrottle;
+use crate::claim::session::WalsenderSession;
+use crate::claim::steps::{ClaimPreflight, ClaimSteps};
 use crate::config::Publisher;
-use crate::metrics::Metrics;
+use crate::metrics::ProducerMetrics;
 
 /// The WAL history that the stream reads. A snapshot's LSN has no meaning in any other.
 #[derive(Clone, PartialEq)]
-struct History {
+struct WalHistory {
     incarnation: Incarnation,
     system_identifier: String,
     timeline: u32,
 }
 
 /// What all parts of the copier share.
-struct Context {
-    history: History,
+struct CopierContext {
+    history: WalHistory,
     publisher: Publisher,
     topics: SideTopics,
     workers: usize,
     value_bytes_max: usize,
-    throttle: Throttle,
+    throttle: CopyThrottle,
     /// The LSN up to which all lanes are in Kafka.
     confirmed: watch::Receiver<Lsn>,
-    metrics: Metrics,
+    metrics: ProducerMetrics,
 }
 
 /// Owns the copier's task. Dropping it abandons the running copies.
 #[derive(Default)]
-pub(crate) struct Copier(Option<(History, JoinSet<()>)>);
+pub(crate) struct TableCopier(Option<(WalHistory, JoinSet<()>)>);
 
-impl Copier {
+impl TableCopier {
     /// Serves requests after a claim. Running copies continue unless the history has changed.
     pub(crate) fn serving(
         self,
-        steps: &Steps<'_>,
-        preflight: &Preflight,
-        session: &Session,
+        steps: &ClaimSteps<'_>,
+        preflight: &ClaimPreflight,
+        session: &WalsenderSession,
         confirmed: watch::Receiver<Lsn>,
     ) -> Self {
-        let history = History {
+        let history = WalHistory {
             incarnation: preflight.before.incarnation,
             system_identifier: session.system_identifier.clone(),
             timeline: session.timelines.current,
@@ -75,7 +75,7 @@ impl Copier {
         }
         let (config, settings) = (steps.config, &steps.options.snapshot);
         let mut task = JoinSet::new();
-        task.spawn(service::run(Arc::new(Context {
+        task.spawn(service::run(Arc::new(CopierContext {
             history: history.clone(),
             publisher: config.publisher.clone(),
             topics: SideTopics::new(&config.kafka.topic, &config.kafka.properties),
@@ -84,7 +84,7 @@ impl Copier {
                 .topic
                 .record_bytes_max(&config.limits)
                 .min(VALUE_BYTES_MAX),
-            throttle: Throttle::new(settings.max_bytes_per_second),
+            throttle: CopyThrottle::new(settings.max_bytes_per_second),
             confirmed,
             metrics: steps.metrics.clone(),
         })));

@@ -36,16 +36,16 @@ use std::sync::Arc;
 use walbraid_schemas::{LinkKind, Lsn, Origin};
 
 use crate::assembler::event::{Begin, Change, ChangeKind, Commit, Event, Events, LogicalMessage};
-use crate::assembler::streams::Streams;
+use crate::assembler::streams::StreamedTransactions;
 use crate::decoder::Decoder;
 use crate::decoder::relation::Relation;
-use crate::decoder::relations::Relations;
+use crate::decoder::relations::CurrentRelations;
 use crate::error::Undecodable;
 use crate::pgoutput::message::Message;
 
 /// Where the assembler is in the stream.
 #[derive(Debug)]
-enum State {
+enum AssemblerState {
     /// Between transactions.
     Idle,
     /// Behind a Begin, before the first change.
@@ -55,9 +55,9 @@ enum State {
     /// In a block of this streamed transaction.
     Block(u32),
     /// Behind the begin of a transaction that was prepared before the slot decoded at PREPARE.
-    Late(two_phase::Late),
+    Late(two_phase::LatePrepare),
     /// Behind its PREPARE.
-    Prepared(two_phase::Late),
+    Prepared(two_phase::LatePrepare),
 }
 
 /// Makes events of the messages of one replication stream.
@@ -66,8 +66,8 @@ pub struct Assembler {
     decoder: Decoder,
     /// The slot's confirmed LSN when it was taken. A PREPARE below it was not sent at its time.
     confirmed: Lsn,
-    state: State,
-    streams: Streams,
+    state: AssemblerState,
+    streams: StreamedTransactions,
     /// Where the PREPARE ended that came of a transaction, and not what became of it, by xid.
     prepared: HashMap<u32, Lsn>,
     /// By number of shape: the first change that uses it came already.
@@ -80,8 +80,8 @@ impl Assembler {
         Self {
             decoder,
             confirmed,
-            state: State::Idle,
-            streams: Streams::default(),
+            state: AssemblerState::Idle,
+            streams: StreamedTransactions::default(),
             prepared: HashMap::new(),
             announced: Vec::new(),
         }
@@ -89,7 +89,7 @@ impl Assembler {
 
     /// Whether the next message stands between transactions, and outside of a stream block.
     pub fn is_idle(&self) -> bool {
-        matches!(self.state, State::Idle)
+        matches!(self.state, AssemblerState::Idle)
     }
 
     /// Takes the next message, which the walsender sent with WAL position `lsn`.
@@ -154,9 +154,11 @@ impl Assembler {
         bytes: &'a [u8],
     ) -> Result<Events<'a>, Undecodable> {
         match self.state {
-            State::Begun(_) | State::Open(_) => {}
-            State::Block(_) | State::Late(_) => return self.keep_message(lsn, message, bytes),
-            State::Idle | State::Prepared(_) => {
+            AssemblerState::Begun(_) | AssemblerState::Open(_) => {}
+            AssemblerState::Block(_) | AssemblerState::Late(_) => {
+                return self.keep_message(lsn, message, bytes);
+            }
+            AssemblerState::Idle | AssemblerState::Prepared(_) => {
                 return Err(Undecodable::OutOfOrder {
                     lsn,
                     kind: message.kind(),
@@ -168,9 +170,9 @@ impl Assembler {
             return Ok(Events::default());
         };
         let first = match &self.state {
-            State::Begun(begin) => {
+            AssemblerState::Begun(begin) => {
                 let begin = begin.clone();
-                self.state = State::Open(begin.clone());
+                self.state = AssemblerState::Open(begin.clone());
                 Some(Event::Begin(begin))
             }
             _ => None,
@@ -227,8 +229,8 @@ impl Assembler {
 
     fn idle(&self, lsn: Lsn, kind: &'static str) -> Result<(), Undecodable> {
         let state = match self.state {
-            State::Idle => return Ok(()),
-            State::Prepared(_) => "the commit of the prepared transaction is expected",
+            AssemblerState::Idle => return Ok(()),
+            AssemblerState::Prepared(_) => "the commit of the prepared transaction is expected",
             _ => "a transaction is open",
         };
         Err(Undecodable::OutOfOrder { lsn, kind, state })
@@ -236,7 +238,7 @@ impl Assembler {
 
     fn begin<'a>(&mut self, lsn: Lsn, begin: Begin) -> Result<Events<'a>, Undecodable> {
         self.idle(lsn, "Begin")?;
-        self.state = State::Begun(begin);
+        self.state = AssemblerState::Begun(begin);
         Ok(Events::default())
     }
 
@@ -248,9 +250,9 @@ impl Assembler {
     ) -> Result<Events<'a>, Undecodable> {
         const KIND: &str = "Origin";
         let origin = match &mut self.state {
-            State::Begun(begin) => &mut begin.origin,
-            State::Late(late) => &mut late.begin.origin,
-            State::Block(xid) => &mut self.streams.get(lsn, KIND, *xid)?.origin,
+            AssemblerState::Begun(begin) => &mut begin.origin,
+            AssemblerState::Late(late) => &mut late.begin.origin,
+            AssemblerState::Block(xid) => &mut self.streams.get(lsn, KIND, *xid)?.origin,
             _ => {
                 return Err(Undecodable::OutOfOrder {
                     lsn,
@@ -281,9 +283,9 @@ impl Assembler {
         commit_time_us: i64,
     ) -> Result<Events<'a>, Undecodable> {
         let commit = Commit { end_lsn };
-        let (begin, event) = match std::mem::replace(&mut self.state, State::Idle) {
-            State::Begun(begin) if begin.gid.is_none() => (begin, Event::Empty(commit)),
-            State::Open(begin) if begin.gid.is_none() => (begin, Event::Commit(commit)),
+        let (begin, event) = match std::mem::replace(&mut self.state, AssemblerState::Idle) {
+            AssemblerState::Begun(begin) if begin.gid.is_none() => (begin, Event::Empty(commit)),
+            AssemblerState::Open(begin) if begin.gid.is_none() => (begin, Event::Commit(commit)),
             _ => {
                 return Err(Undecodable::OutOfOrder {
                     lsn,
@@ -315,7 +317,7 @@ impl Assembler {
 fn change_of<'a>(
     lsn: Lsn,
     message: &Message<'a>,
-    relations: &Relations,
+    relations: &CurrentRelations,
 ) -> Result<Option<ChangeKind<'a>>, Undecodable> {
     let kind = message.kind();
     let named = |oid| relations.named(lsn, kind, oid).map(Arc::clone);

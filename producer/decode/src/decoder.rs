@@ -27,7 +27,7 @@ use std::sync::Arc;
 use walbraid_schemas::Lsn;
 
 use crate::decoder::relation::{Relation, table};
-use crate::decoder::relations::{Relations, Shapes};
+use crate::decoder::relations::{CurrentRelations, ShapeHistory};
 use crate::decoder::type_names::TypeNames;
 use crate::error::Undecodable;
 use crate::pgoutput::message::{Framing, Message, RelationBody};
@@ -59,8 +59,8 @@ pub enum Streaming {
 pub struct Decoder {
     protocol: Protocol,
     in_stream: bool,
-    relations: Relations,
-    shapes: Shapes,
+    relations: CurrentRelations,
+    shapes: ShapeHistory,
     types: TypeNames,
 }
 
@@ -70,8 +70,8 @@ impl Decoder {
         Self {
             protocol,
             in_stream: false,
-            relations: Relations::default(),
-            shapes: Shapes::default(),
+            relations: CurrentRelations::default(),
+            shapes: ShapeHistory::default(),
             types: TypeNames::default(),
         }
     }
@@ -100,7 +100,7 @@ impl Decoder {
     }
 
     /// The present shapes of all relations.
-    pub(crate) fn relations(&self) -> &Relations {
+    pub(crate) fn relations(&self) -> &CurrentRelations {
         &self.relations
     }
 

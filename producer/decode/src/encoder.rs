@@ -28,9 +28,11 @@ use walbraid_schemas::{
 
 use crate::assembler::event::{Begin, Change, ChangeKind, Event, LogicalMessage, Settled};
 use crate::decoder::relation::Relation;
-use crate::encoder::rows::{Form, Rows};
+use crate::encoder::rows::{RowEncoder, TupleForm};
 pub use crate::encoder::run::LinkPart;
-use crate::encoder::run::{CHANGE_BYTES, Head, INDEX_BYTES, Run, Tables, first};
+use crate::encoder::run::{
+    CHANGE_BYTES, INDEX_BYTES, LinkHeader, LinkRun, RegisteredTables, first,
+};
 use crate::error::Undecodable;
 use crate::pgoutput::tuple::{OldTuple, Tuple};
 
@@ -46,9 +48,9 @@ pub struct Encoder {
     /// What the events lie in, if that has room for a large row; else empty.
     message: Bytes,
     record_bytes_max: usize,
-    tables: Tables,
-    rows: Rows,
-    run: Option<Run>,
+    tables: RegisteredTables,
+    rows: RowEncoder,
+    run: Option<LinkRun>,
 }
 
 impl Encoder {
@@ -65,8 +67,8 @@ impl Encoder {
         Self {
             message: Bytes::new(),
             record_bytes_max,
-            tables: Tables::default(),
-            rows: Rows::default(),
+            tables: RegisteredTables::default(),
+            rows: RowEncoder::default(),
             run: None,
         }
     }
@@ -108,7 +110,7 @@ impl Encoder {
         match event {
             Event::Begin(begin) => {
                 let head = transaction_head(begin);
-                self.run = Some(Run::new(head, self.record_bytes_max, &mut self.tables));
+                self.run = Some(LinkRun::new(head, self.record_bytes_max, &mut self.tables));
                 Ok(())
             }
             Event::Change(change) => {
@@ -124,7 +126,7 @@ impl Encoder {
             }
             Event::Message(message) => {
                 let head = message_head(&message);
-                let mut run = Run::new(head, self.record_bytes_max, &mut self.tables);
+                let mut run = LinkRun::new(head, self.record_bytes_max, &mut self.tables);
                 self.message(&mut run, &message, out)?;
                 run.finish(message.lsn, out);
                 Ok(())
@@ -132,7 +134,7 @@ impl Encoder {
             Event::Settled(settled) => {
                 let end_lsn = settled.end_lsn;
                 let head = settled_head(settled);
-                let run = Run::new(head, self.record_bytes_max, &mut self.tables);
+                let run = LinkRun::new(head, self.record_bytes_max, &mut self.tables);
                 run.finish(end_lsn, out);
                 Ok(())
             }
@@ -145,7 +147,7 @@ impl Encoder {
 
     fn change(
         &mut self,
-        run: &mut Run,
+        run: &mut LinkRun,
         change: Change<'_>,
         out: &mut Vec<LinkPart>,
     ) -> Result<(), Undecodable> {
@@ -156,7 +158,7 @@ impl Encoder {
         let tables = &mut self.tables;
         match change.kind {
             ChangeKind::Insert { relation, new } => {
-                let new = self.rows.write(lsn, &relation, new, Form::Inserted)?;
+                let new = self.rows.write(lsn, &relation, new, TupleForm::Inserted)?;
                 let size = CHANGE_BYTES + new.len();
                 let make = |index: &[u32]| LogChange::Insert {
                     table: first(index),
@@ -167,7 +169,7 @@ impl Encoder {
             ChangeKind::Update { relation, old, new } => {
                 let old = old.map(|old| old_tuple(&mut self.rows, lsn, &relation, old));
                 let old = old.transpose()?;
-                let new = self.rows.write(lsn, &relation, new, Form::Whole)?;
+                let new = self.rows.write(lsn, &relation, new, TupleForm::Whole)?;
                 let old_bytes = old.as_ref().map_or(0, |old| old.row.len());
                 let size = CHANGE_BYTES + old_bytes + new.len();
                 let make = |index: &[u32]| LogChange::Update {
@@ -206,7 +208,7 @@ impl Encoder {
     /// Writes a change of large rows. Any other is given back.
     fn large<'a>(
         &mut self,
-        run: &mut Run,
+        run: &mut LinkRun,
         change: Change<'a>,
         out: &mut Vec<LinkPart>,
     ) -> Result<Option<Change<'a>>, Undecodable> {
@@ -219,7 +221,7 @@ impl Encoder {
         };
         let (relation, change) = match change.kind {
             ChangeKind::Insert { relation, new } => {
-                let new = write(&relation, new, Form::Inserted)?;
+                let new = write(&relation, new, TupleForm::Inserted)?;
                 (relation, LargeChange::Insert(new))
             }
             ChangeKind::Update { relation, old, new } => {
@@ -227,7 +229,7 @@ impl Encoder {
                     Some((kind, tuple, form)) => Some((kind, write(&relation, tuple, form)?)),
                     None => None,
                 };
-                let new = write(&relation, new, Form::Whole)?;
+                let new = write(&relation, new, TupleForm::Whole)?;
                 (relation, LargeChange::Update(old, new))
             }
             ChangeKind::Delete { relation, old } => {
@@ -243,7 +245,7 @@ impl Encoder {
 
     fn message(
         &mut self,
-        run: &mut Run,
+        run: &mut LinkRun,
         message: &LogicalMessage<'_>,
         out: &mut Vec<LinkPart>,
     ) -> Result<(), Undecodable> {
@@ -258,15 +260,15 @@ impl Encoder {
     }
 }
 
-fn form_of(old: OldTuple<'_>) -> (OldKind, Tuple<'_>, Form) {
+fn form_of(old: OldTuple<'_>) -> (OldKind, Tuple<'_>, TupleForm) {
     match old {
-        OldTuple::Key(tuple) => (OldKind::Key, tuple, Form::Key),
-        OldTuple::Full(tuple) => (OldKind::Full, tuple, Form::Whole),
+        OldTuple::Key(tuple) => (OldKind::Key, tuple, TupleForm::Key),
+        OldTuple::Full(tuple) => (OldKind::Full, tuple, TupleForm::Whole),
     }
 }
 
 fn old_tuple(
-    rows: &mut Rows,
+    rows: &mut RowEncoder,
     lsn: Lsn,
     relation: &Relation,
     old: OldTuple<'_>,
@@ -278,8 +280,8 @@ fn old_tuple(
     })
 }
 
-fn transaction_head(begin: Begin) -> Head {
-    Head {
+fn transaction_head(begin: Begin) -> LinkHeader {
+    LinkHeader {
         kind: begin.kind,
         xid: begin.xid,
         commit_lsn: begin.commit_lsn,
@@ -290,8 +292,8 @@ fn transaction_head(begin: Begin) -> Head {
     }
 }
 
-fn settled_head(settled: Settled) -> Head {
-    Head {
+fn settled_head(settled: Settled) -> LinkHeader {
+    LinkHeader {
         kind: settled.kind,
         xid: settled.xid,
         commit_lsn: settled.commit_lsn,
@@ -302,8 +304,8 @@ fn settled_head(settled: Settled) -> Head {
     }
 }
 
-fn message_head(message: &LogicalMessage<'_>) -> Head {
-    Head {
+fn message_head(message: &LogicalMessage<'_>) -> LinkHeader {
+    LinkHeader {
         kind: LinkKind::Message,
         xid: 0,
         // Inside of the message's record, where no commit record can start.

@@ -16,8 +16,8 @@ use walbraid_schemas::lanes::{Dependency, LaneInfo, Layout, Rules, TRACKED_MAX, 
 use walbraid_schemas::{LinkKind, Lsn, TableRef};
 
 pub use self::catalog::{ForeignKey, TableKeys, UniqueKey};
-use self::history::{Access, History};
-use self::plan::{Plan, Scratch};
+use self::history::{KeyAccess, WriteHistory};
+use self::plan::{KeyScratch, TableRoutePlan};
 pub use self::value::lane_of_value;
 use crate::assembler::event::{ChangeKind, Event, Settled};
 use crate::decoder::relation::Relation;
@@ -41,26 +41,26 @@ pub struct Router {
     rules: Rules,
     catalog: HashMap<u32, TableKeys>,
     /// By shape number.
-    plans: Vec<Option<Plan>>,
+    plans: Vec<Option<TableRoutePlan>>,
     /// By schema fingerprint.
     tracked: HashMap<i64, Vec<TrackedKey>>,
-    history: History,
+    history: WriteHistory,
     /// By xid.
-    prepared: HashMap<u32, Vec<Access>>,
+    prepared: HashMap<u32, Vec<KeyAccess>>,
     /// How many more accesses `prepared` may hold.
     prepared_room: usize,
     wal_previous_lsn: Lsn,
     floor_lsn: Lsn,
     /// The history was recorded with other keys, so the next commit is a barrier.
     keys_changed: bool,
-    link: Link,
-    accesses: Vec<Access>,
-    scratch: Scratch,
+    link: RoutedLink,
+    accesses: Vec<KeyAccess>,
+    scratch: KeyScratch,
 }
 
 /// The link that is being written.
 #[derive(Debug, Default)]
-struct Link {
+struct RoutedLink {
     lane: Option<u32>,
     /// One above its commit LSN. The end LSN is not known before the last change.
     lsn: Lsn,
@@ -82,15 +82,15 @@ impl Router {
             catalog: HashMap::new(),
             plans: Vec::new(),
             tracked: HashMap::new(),
-            history: History::new(keys_max),
+            history: WriteHistory::new(keys_max),
             prepared: HashMap::new(),
             prepared_room: keys_max / 8,
             wal_previous_lsn: last_link_lsn,
             floor_lsn: last_link_lsn,
             keys_changed: false,
-            link: Link::default(),
+            link: RoutedLink::default(),
             accesses: Vec::new(),
-            scratch: Scratch::default(),
+            scratch: KeyScratch::default(),
         }
     }
 
@@ -98,7 +98,7 @@ impl Router {
     /// tracked. A registered table that has since been dropped keeps its keys.
     pub fn set_catalog(&mut self, catalog: HashMap<u32, TableKeys>) {
         self.catalog = catalog;
-        let is_stale = |plan: &&Plan| {
+        let is_stale = |plan: &&TableRoutePlan| {
             let keys = self.catalog.get(&plan.relation.oid);
             keys.is_some_and(|keys| *keys != plan.keys)
         };
@@ -123,7 +123,7 @@ impl Router {
     fn add_plan(&mut self, relation: Arc<Relation>, table: i64) {
         let shape = relation.shape as usize;
         let keys = self.catalog.get(&relation.oid).cloned().unwrap_or_default();
-        let plan = Plan::new(relation, table, keys, &self.rules, &mut self.history);
+        let plan = TableRoutePlan::new(relation, table, keys, &self.rules, &mut self.history);
         self.tracked.insert(table, plan.tracked());
         if self.plans.len() <= shape {
             self.plans.resize_with(shape + 1, || None);
@@ -156,11 +156,11 @@ impl Router {
 
     fn begin(&mut self, commit_lsn: Lsn, gid: Option<&str>) {
         self.accesses.clear();
-        self.link = Link {
+        self.link = RoutedLink {
             lane: gid.map(|gid| lane_of_value(gid.as_bytes(), self.layout.prepared_lanes)),
             lsn: Lsn(commit_lsn.0 + 1),
             is_barrier: self.keys_changed,
-            ..Link::default()
+            ..RoutedLink::default()
         };
     }
 

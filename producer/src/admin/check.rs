@@ -209,7 +209,7 @@ async fn publication_findings(sql: &Sql, facts: &Facts, config: &Config) -> Vec<
         14 => publication::partitioned(sql, names).await,
         _ => Ok(Vec::new()),
     };
-    let doubts = [
+    let warnings = [
         (&PARTITIONED, partitioned),
         (&FOLDED, publication::folded(sql, names).await),
         (&FILTERED, publication::filtered(sql, names).await),
@@ -223,20 +223,20 @@ async fn publication_findings(sql: &Sql, facts: &Facts, config: &Config) -> Vec<
             publication::identified_otherwise(sql, names).await,
         ),
     ];
-    for (doubt, tables) in doubts {
+    for (warning, tables) in warnings {
         let failed = |error| {
             Some(Finding::error(
-                doubt.subject,
+                warning.subject,
                 error::stop(&error, "publisher"),
             ))
         };
-        findings.extend(doubt.of(sql, tables).await.unwrap_or_else(failed));
+        findings.extend(warning.of(sql, tables).await.unwrap_or_else(failed));
     }
     findings
 }
 
-/// What is to be said of some published tables.
-struct Doubt {
+/// The text of a warning about some published tables.
+struct TableWarning {
     subject: &'static str,
     /// What the tables' names stand behind.
     message: &'static str,
@@ -247,7 +247,7 @@ struct Doubt {
 }
 
 /// Partitions that a walsender of 14 may say nothing of.
-const PARTITIONED: Doubt = Doubt {
+const PARTITIONED: TableWarning = TableWarning {
     subject: "publisher: partitions",
     message: "published tables are partitioned",
     detail: "If a table with replicated rows is attached as a partition, PostgreSQL 14 stops \
@@ -258,7 +258,7 @@ const PARTITIONED: Doubt = Doubt {
 };
 
 /// Partitions that cannot be truncated alone.
-const FOLDED: Doubt = Doubt {
+const FOLDED: TableWarning = TableWarning {
     subject: "publisher: TRUNCATE of partitions",
     message: "partitioned tables are published under their own name",
     detail: "PostgreSQL does not send a TRUNCATE of one of their partitions: its rows stay on the \
@@ -268,7 +268,7 @@ const FOLDED: Doubt = Doubt {
 };
 
 /// Row filters that a value stored apart may pass by.
-const FILTERED: Doubt = Doubt {
+const FILTERED: TableWarning = TableWarning {
     subject: "publisher: row filters",
     message: "tables with a row filter may hold large values",
     detail: "If an UPDATE moves a row into the filter without changing a TOASTed value, the \
@@ -277,7 +277,7 @@ const FILTERED: Doubt = Doubt {
     needs_full_identity: true,
 };
 
-const UNIDENTIFIED: Doubt = Doubt {
+const UNIDENTIFIED: TableWarning = TableWarning {
     subject: "publisher: replica identity",
     message: "published tables have no replica identity",
     detail: "The publisher refuses UPDATE and DELETE on them while they are published.",
@@ -286,7 +286,7 @@ const UNIDENTIFIED: Doubt = Doubt {
     needs_full_identity: true,
 };
 
-const IDENTIFIED_BY_HIDDEN: Doubt = Doubt {
+const IDENTIFIED_BY_HIDDEN: TableWarning = TableWarning {
     subject: "publisher: replica identity",
     message: "published tables have columns in their replica identity that are not published",
     detail: "The publisher refuses UPDATE and DELETE on them while they are published. \
@@ -298,7 +298,7 @@ const IDENTIFIED_BY_HIDDEN: Doubt = Doubt {
     needs_full_identity: false,
 };
 
-const IDENTIFIED_OTHERWISE: Doubt = Doubt {
+const IDENTIFIED_OTHERWISE: TableWarning = TableWarning {
     subject: "publisher: replica identity",
     message: "partitions have a different replica identity from their root",
     detail: "Their changes are published under the root's name, but with the partition's \
@@ -309,7 +309,7 @@ const IDENTIFIED_OTHERWISE: Doubt = Doubt {
     needs_full_identity: false,
 };
 
-impl Doubt {
+impl TableWarning {
     async fn of(
         &self,
         sql: &Sql,

@@ -6,7 +6,7 @@ use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Stop, StopKind, headers
 
 use super::setup::first_record;
 use crate::config::{Config, Kafka};
-use crate::error::{self, Failure};
+use crate::error::{self, ProducerFailure};
 use crate::log::reader::{Found, LaneReader};
 use crate::log::{last_claim, topic};
 
@@ -44,7 +44,7 @@ pub async fn topic_owner(
             // Retention removed the claim that names the slot.
             None => last_link(&reader, incarnation, confirmed).await?.is_some(),
         };
-        Ok::<_, Failure>(is_ours.then_some((config.stream, incarnation)))
+        Ok::<_, ProducerFailure>(is_ours.then_some((config.stream, incarnation)))
     }
     .await;
     reader.close().await;
@@ -136,10 +136,11 @@ async fn last_link(
     reader: &LaneReader,
     incarnation: Incarnation,
     limit: Lsn,
-) -> Result<Option<Position>, Failure> {
+) -> Result<Option<Position>, ProducerFailure> {
     let offsets = reader.offsets().await?;
-    let (mut search, mut end, mut window) = (Search::default(), offsets.end, WINDOW_RECORDS);
-    let see = move |search: &mut Search, found: Found| {
+    let (mut search, mut end, mut window) =
+        (LastLinkSearch::default(), offsets.end, WINDOW_RECORDS);
+    let see = move |search: &mut LastLinkSearch, found: Found| {
         if found.envelope.incarnation == incarnation {
             search.see(&found.envelope, limit);
         }
@@ -160,13 +161,13 @@ async fn last_link(
 /// Records can repeat and zombies can append old ones, so the last record below the limit is not
 /// necessarily the last link. The record that spans the limit names it.
 #[derive(Default)]
-struct Search {
+struct LastLinkSearch {
     wanted: Option<Lsn>,
     /// The end and claim of the highest link seen at or below the limit.
     highest: Option<(Lsn, i64)>,
 }
 
-impl Search {
+impl LastLinkSearch {
     fn see(&mut self, record: &Envelope, limit: Lsn) {
         let is_link = match &record.body {
             Body::Part(part) if part.last => true,

@@ -12,7 +12,7 @@ use walbraid_schemas::finding::Finding;
 use walbraid_schemas::{Body, Incarnation, Lsn, Stop, StopKind, Table};
 
 use crate::config::Kafka;
-use crate::error::{self, Failure};
+use crate::error::{self, ProducerFailure};
 use crate::log::properties;
 use crate::log::reader::{Found, LaneReader};
 
@@ -39,7 +39,7 @@ impl Sample {
         sample.map_err(error::once)
     }
 
-    async fn read_with(kafka: &Kafka, reader: &LaneReader) -> Result<Self, Failure> {
+    async fn read_with(kafka: &Kafka, reader: &LaneReader) -> Result<Self, ProducerFailure> {
         let keep = |records: &mut Vec<Found>, mut found: Found| {
             if let Body::Part(part) = &mut found.envelope.body {
                 (part.changes, part.fragment) = (Vec::new(), None);

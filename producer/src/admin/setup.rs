@@ -8,12 +8,12 @@ use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::{Envelope, Incarnation, Lsn, Stop, StopKind};
 
 use crate::config::{Config, Options, RegistryOptions};
-use crate::error::{self, Failure};
+use crate::error::{self, ProducerFailure};
 use crate::hints::BEGIN_ANEW;
 use crate::log::properties;
-use crate::log::publish::Writer;
+use crate::log::publish::KafkaWriter;
 use crate::log::reader::{Found, LaneReader};
-use crate::log::record::{self, Life, Terms};
+use crate::log::record::{self, StreamIdentity, WriterConfig};
 use crate::log::registry::SchemaRegistry;
 use crate::log::topic;
 
@@ -45,12 +45,12 @@ pub async fn first_heartbeat_with_options(
     timeline: u32,
     consistent_point: Lsn,
 ) -> Result<(), Stop> {
-    let life = Life {
+    let identity = StreamIdentity {
         incarnation,
         timeline,
         options_hash: 0,
     };
-    write(config, options, life, consistent_point)
+    write(config, options, identity, consistent_point)
         .await
         .map_err(error::once)
 }
@@ -75,7 +75,7 @@ pub async fn log_start(config: &Config, incarnation: Incarnation) -> Result<Lsn,
 pub(super) async fn first_record(
     reader: &LaneReader,
     incarnation: Incarnation,
-) -> Result<Option<Envelope>, Failure> {
+) -> Result<Option<Envelope>, ProducerFailure> {
     let offsets = reader.offsets().await?;
     let few = offsets.start..offsets.end.min(offsets.start + FIRST_RECORDS);
     let keep = move |first: &mut Option<Envelope>, found: Found| {
@@ -105,9 +105,9 @@ pub async fn drop_subjects(
 async fn write(
     config: &Config,
     options: &Options,
-    life: Life,
+    identity: StreamIdentity,
     consistent_point: Lsn,
-) -> Result<(), Failure> {
+) -> Result<(), ProducerFailure> {
     let Config { kafka, limits, .. } = config;
     let topic = topic::look(kafka).await?;
     if let Some(stop) = topic::unfit(topic.as_ref(), kafka, limits) {
@@ -116,13 +116,14 @@ async fn write(
     let registry = SchemaRegistry::new(config, &options.registry)?;
     let lanes = options.lane_count(kafka);
     let version = if lanes > 1 { Version::V2 } else { Version::V1 };
-    let mut terms = Terms::new(config, life, registry.envelope_of(version).await?);
-    terms.layout = (lanes > 1).then(|| Layout::first(lanes, consistent_point));
+    let mut writer_config =
+        WriterConfig::new(config, identity, registry.envelope_of(version).await?);
+    writer_config.layout = (lanes > 1).then(|| Layout::first(lanes, consistent_point));
     let record_bytes_max = topic.unwrap_or_default().record_bytes_max(limits);
     let client = properties::producer(kafka, limits, record_bytes_max)?;
-    let mut writer = Writer::new(&client, &kafka.topic, kafka.lane)
+    let mut writer = KafkaWriter::new(&client, &kafka.topic, kafka.lane)
         .map_err(|error| error::kafka_call(&error, &kafka.topic))?;
-    let written = record::write_first(&terms, &mut writer, consistent_point).await;
+    let written = record::write_first(&writer_config, &mut writer, consistent_point).await;
     writer.close().await;
     written
 }

@@ -12,29 +12,31 @@ use walbraid_schemas::envelope::{NO_CLAIM, Version};
 use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::{Body, Claim, Envelope, Heartbeat, Stop, StopKind, chain, fingerprint};
 
-use crate::claim::plan::{self, Plan};
-use crate::claim::session::Session;
-use crate::claim::slot_position::{Location, SlotPosition};
-use crate::claim::steps::{Claimed, Placed, Preflight, Steps};
-use crate::error::Failure;
-use crate::log::publish::Writer;
+use crate::claim::plan::{self, ClaimPlan};
+use crate::claim::session::WalsenderSession;
+use crate::claim::slot_position::{ResumeLocation, SlotPosition};
+use crate::claim::steps::{AcknowledgedClaim, ClaimPreflight, ClaimSteps, PlacedClaim};
+use crate::error::ProducerFailure;
+use crate::log::publish::KafkaWriter;
 use crate::log::reader::LaneReader;
-use crate::log::record::{self, Addressed, Opened, Terms};
-use crate::metrics::{Cause, State};
+use crate::log::record::{self, AddressedRecord, OpenedLane, WriterConfig};
+use crate::metrics::{ProducerState, RetryCause};
 
-impl Steps<'_> {
-    /// Like [`Steps::claim`], for all lanes of the plan.
+impl ClaimSteps<'_> {
+    /// Like [`ClaimSteps::claim`], for all lanes of the plan.
     pub(crate) async fn claim_lanes(
         &self,
-        preflight: &Preflight,
-        session: &Session,
-        mut plan: Plan,
-        claimed: &mut Option<Claimed>,
-    ) -> Result<Placed, Failure> {
-        self.metrics.set_state(State::Claiming);
+        preflight: &ClaimPreflight,
+        session: &WalsenderSession,
+        mut plan: ClaimPlan,
+        claimed: &mut Option<AcknowledgedClaim>,
+    ) -> Result<PlacedClaim, ProducerFailure> {
+        self.metrics.set_state(ProducerState::Claiming);
         let topic = &self.config.kafka.topic;
-        let mut terms = self.terms(preflight, session);
-        let layout = self.layout(preflight, session, &plan, &mut terms).await?;
+        let mut writer_config = self.writer_config(preflight, session);
+        let layout = self
+            .layout(preflight, session, &plan, &mut writer_config)
+            .await?;
         // A crash of the publisher can move the slot back to WAL that had another layout.
         let confirmed = session.confirmed.max(layout.since_lsn);
         let position = SlotPosition {
@@ -50,8 +52,8 @@ impl Steps<'_> {
         locations.resize(plan.lanes as usize, None);
         let mut claim = self.claimant(preflight, session).claim(rand::random());
         claim.confirmed_lsn = confirmed;
-        let mut opening = Opening {
-            terms: &terms,
+        let mut opening = LaneOpening {
+            writer_config: &writer_config,
             plan: &plan,
             reader,
             writer: self.writer(&preflight.topic)?,
@@ -59,14 +61,14 @@ impl Steps<'_> {
             lanes: Vec::new(),
         };
         let opened = opening.all(&locations).await;
-        let Opening { writer, lanes, .. } = opening;
+        let LaneOpening { writer, lanes, .. } = opening;
         if let Err(failure) = opened {
             writer.close().await;
             return Err(failure);
         }
-        *claimed = lanes.first().map(|first| Claimed {
+        *claimed = lanes.first().map(|first| AcknowledgedClaim {
             number: first.claim_number,
-            terms: terms.clone(),
+            writer_config: writer_config.clone(),
         });
         let (count, slot) = (plan.lanes, &self.config.publisher.slot);
         match plan.is_draining {
@@ -78,8 +80,8 @@ impl Steps<'_> {
                 "claimed {count} lanes of topic \"{topic}\"; slot \"{slot}\" is at {confirmed}"
             ),
         }
-        Ok(Placed {
-            terms,
+        Ok(PlacedClaim {
+            writer_config,
             writer,
             lanes,
             confirmed,
@@ -87,50 +89,53 @@ impl Steps<'_> {
         })
     }
 
-    /// Keeps or replaces the layout, and enters it into `terms`.
+    /// Keeps or replaces the layout, and enters it into `writer_config`.
     async fn layout(
         &self,
-        preflight: &Preflight,
-        session: &Session,
-        plan: &Plan,
-        terms: &mut Terms,
-    ) -> Result<Layout, Failure> {
+        preflight: &ClaimPreflight,
+        session: &WalsenderSession,
+        plan: &ClaimPlan,
+        writer_config: &mut WriterConfig,
+    ) -> Result<Layout, ProducerFailure> {
         if plan.lanes == 1 {
             return Ok(plan.layout);
         }
-        let (options, rules) = (terms.life.options_hash, plan.rules.fingerprint());
+        let (options, rules) = (
+            writer_config.identity.options_hash,
+            plan.rules.fingerprint(),
+        );
         let hash = fingerprint::of(&format!("{options};{rules};{}", plan.lanes));
         let layout = match plan.closed_at {
             _ if plan.options_hash == Some(hash) => plan.layout,
             Some(lsn) => plan
                 .layout
                 .next(plan.lanes, &plan.rules, lsn.max(session.confirmed)),
-            None => return Err(plan::cannot_change(&terms.topic).into()),
+            None => return Err(plan::cannot_change(&writer_config.topic).into()),
         };
-        terms.life.options_hash = hash;
-        terms.layout = Some(layout);
-        terms.envelope_schema_id = preflight.registry.envelope_of(Version::V2).await?;
+        writer_config.identity.options_hash = hash;
+        writer_config.layout = Some(layout);
+        writer_config.envelope_schema_id = preflight.registry.envelope_of(Version::V2).await?;
         Ok(layout)
     }
 }
 
 /// The lanes while their first records are written.
-struct Opening<'a> {
-    terms: &'a Terms,
-    plan: &'a Plan,
+struct LaneOpening<'a> {
+    writer_config: &'a WriterConfig,
+    plan: &'a ClaimPlan,
     reader: &'a LaneReader,
-    writer: Writer,
+    writer: KafkaWriter,
     claim: Claim,
-    lanes: Vec<Opened>,
+    lanes: Vec<OpenedLane>,
 }
 
-impl Opening<'_> {
+impl LaneOpening<'_> {
     /// Opens every lane. One without a location has no start heartbeat yet.
-    async fn all(&mut self, locations: &[Option<Location>]) -> Result<(), Failure> {
+    async fn all(&mut self, locations: &[Option<ResumeLocation>]) -> Result<(), ProducerFailure> {
         let confirmed = self.claim.confirmed_lsn;
         let (mut existing, mut added) = (Vec::new(), Vec::new());
         for ((lane, location), window) in (0..).zip(locations).zip(&self.plan.survey.windows) {
-            self.lanes.push(Opened {
+            self.lanes.push(OpenedLane {
                 last_offset: window.offsets.end - 1,
                 claim_number: location.map_or(NO_CLAIM, |one| one.highest_claim),
                 seq: 1,
@@ -142,18 +147,18 @@ impl Opening<'_> {
             }
         }
         self.open(&existing).await?;
-        let start = |lane: &u32| record::start(self.terms, *lane, confirmed, false);
+        let start = |lane: &u32| record::start(self.writer_config, *lane, confirmed, false);
         let starts = added.iter().map(start).collect();
         self.append(starts).await?;
         self.open(&added).await
     }
 
-    async fn open(&mut self, lanes: &[u32]) -> Result<(), Failure> {
-        let terms = self.terms;
-        let claim = record::plain(terms, NO_CLAIM, Body::Claim(self.claim.clone()));
+    async fn open(&mut self, lanes: &[u32]) -> Result<(), ProducerFailure> {
+        let writer_config = self.writer_config;
+        let claim = record::plain(writer_config, NO_CLAIM, Body::Claim(self.claim.clone()));
         let mut claims: Vec<_> = lanes
             .iter()
-            .map(|lane| terms.address(*lane, claim.clone()))
+            .map(|lane| writer_config.address(*lane, claim.clone()))
             .collect();
         for info in claims.iter_mut().filter_map(|claim| claim.info.as_mut()) {
             info.rules = Some(Box::new(self.plan.rules.clone()));
@@ -167,16 +172,21 @@ impl Opening<'_> {
                 seq: opened.seq,
                 end_lsn: self.claim.confirmed_lsn,
                 previous_end_lsn: opened.previous_end_lsn,
-                ..record::plain(terms, opened.claim_number, Body::Heartbeat(Heartbeat {}))
+                ..record::plain(
+                    writer_config,
+                    opened.claim_number,
+                    Body::Heartbeat(Heartbeat {}),
+                )
             };
-            heartbeats.push(terms.address(lane, heartbeat));
+            heartbeats.push(writer_config.address(lane, heartbeat));
         }
         self.append(heartbeats).await
     }
 
     /// Writes one record per lane, and fails if another producer has written since the last one.
-    async fn append(&mut self, records: Vec<Addressed>) -> Result<(), Failure> {
-        let offsets = record::write_all(self.terms, &mut self.writer, &records, true).await?;
+    async fn append(&mut self, records: Vec<AddressedRecord>) -> Result<(), ProducerFailure> {
+        let offsets =
+            record::write_all(self.writer_config, &mut self.writer, &records, true).await?;
         let mut gaps = Vec::new();
         for (record, offset) in records.iter().zip(offsets) {
             let last = &mut self.lanes[record.lane as usize].last_offset;
@@ -187,7 +197,7 @@ impl Opening<'_> {
         }
         let between = self.reader.skim(&gaps).await?.into_values().flatten();
         let is_contended = between.map(|one| one.found.envelope).any(|other| {
-            other.incarnation == self.terms.life.incarnation
+            other.incarnation == self.writer_config.identity.incarnation
                 && !matches!(other.body, Body::Notice(_))
         });
         match is_contended {
@@ -198,9 +208,9 @@ impl Opening<'_> {
 }
 
 /// The lanes changed while they were being claimed.
-pub(crate) fn contended() -> Failure {
-    Failure::Transient {
-        cause: Cause::Claim,
+pub(crate) fn contended() -> ProducerFailure {
+    ProducerFailure::Transient {
+        cause: RetryCause::Claim,
         stop: Stop::new(
             StopKind::SlotInUse,
             "a lane was claimed by another producer",

@@ -14,7 +14,7 @@ use crate::config::Publisher;
 
 /// What is asked of pgoutput, as far as it decides which links come.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Options {
+pub(crate) struct PgoutputOptions {
     pub protocol: u32,
     pub publications: Vec<String>,
     pub local_origin_only: bool,
@@ -22,13 +22,13 @@ pub(crate) struct Options {
     pub two_phase: bool,
 }
 
-impl Options {
+impl PgoutputOptions {
     /// The options of a publisher that speaks `protocol`.
-    pub(crate) fn new(publisher: &Publisher, protocol: u32, two_phase: bool) -> Options {
+    pub(crate) fn new(publisher: &Publisher, protocol: u32, two_phase: bool) -> PgoutputOptions {
         let mut publications = publisher.publications.clone();
         publications.sort();
         publications.dedup();
-        Options {
+        PgoutputOptions {
             protocol,
             publications,
             local_origin_only: publisher.local_origin_only,
@@ -58,7 +58,7 @@ impl Options {
 /// Who claims what.
 #[derive(Debug, Clone)]
 pub(crate) struct Claimant<'a> {
-    pub options: &'a Options,
+    pub options: &'a PgoutputOptions,
     pub system_identifier: &'a str,
     pub database: &'a str,
     pub slot: &'a str,
@@ -105,9 +105,9 @@ mod tests {
         options(publications, protocol, local_origin_only).hash()
     }
 
-    fn options(publications: &[&str], protocol: u32, local_origin_only: bool) -> Options {
+    fn options(publications: &[&str], protocol: u32, local_origin_only: bool) -> PgoutputOptions {
         let publications = publications.iter().map(|name| (*name).to_owned()).collect();
-        Options {
+        PgoutputOptions {
             protocol,
             publications,
             local_origin_only,
@@ -124,7 +124,7 @@ mod tests {
             hash(&["a;1:b"], 4, false),
             hash(&["a", "b"], 3, false),
             hash(&["a", "b"], 4, true),
-            Options {
+            PgoutputOptions {
                 two_phase: true,
                 ..options(&["a", "b"], 4, false)
             }

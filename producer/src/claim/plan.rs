@@ -10,17 +10,17 @@ use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::lanes::{Layout, Rules};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
-use crate::claim::steps::{Preflight, Steps};
+use crate::claim::steps::{ClaimPreflight, ClaimSteps};
 use crate::config::{Config, ResumeSource};
-use crate::error::Failure;
-use crate::log::survey::Survey;
+use crate::error::ProducerFailure;
+use crate::log::survey::PartitionSurvey;
 use crate::log::{growth, last_claim};
-use crate::source::two_phase::Settled;
+use crate::source::two_phase::SettledClaim;
 
 /// How a claim on a stream with several lanes, or one that is about to have them, begins.
 #[derive(Debug, Clone)]
-pub(crate) struct Plan {
-    pub survey: Survey,
+pub(crate) struct ClaimPlan {
+    pub survey: PartitionSurvey,
     /// The layout in force. A single lane has [`Layout::first`].
     pub layout: Layout,
     /// The options hash of the layout's records.
@@ -33,7 +33,7 @@ pub(crate) struct Plan {
     pub is_draining: bool,
 }
 
-impl Plan {
+impl ClaimPlan {
     /// The configuration with the publications and the origin filter of the plan's rules.
     pub(crate) fn apply_to(&self, config: &mut Config) {
         config
@@ -44,22 +44,24 @@ impl Plan {
     }
 }
 
-impl Steps<'_> {
+impl ClaimSteps<'_> {
     /// Plans the next claim; `None` for a stream that has one lane and keeps it. An `earlier` plan
     /// saves reading the lanes that have not changed.
     pub(crate) async fn plan(
         &self,
-        preflight: &Preflight,
-        settled: Option<Settled>,
-        earlier: Option<&Plan>,
-    ) -> Result<Option<Plan>, Failure> {
+        preflight: &ClaimPreflight,
+        settled: Option<SettledClaim>,
+        earlier: Option<&ClaimPlan>,
+    ) -> Result<Option<ClaimPlan>, ProducerFailure> {
         let (reader, before, kafka) = (&preflight.reader, &preflight.before, &self.config.kafka);
         let configured = self.options.lane_count(kafka);
         let is_single = configured == 1 && preflight.is_version_1;
         if kafka.lane != 0 || is_single && reader.partitions().await? <= 1 {
             return Ok(None);
         }
-        let mut survey = earlier.map_or(Survey::new(before.incarnation), |one| one.survey.clone());
+        let mut survey = earlier.map_or(PartitionSurvey::new(before.incarnation), |one| {
+            one.survey.clone()
+        });
         survey.refresh(reader).await?;
         if configured > 1 && growth::request(self.config, &preflight.registry, &survey).await? {
             survey.refresh(reader).await?;
@@ -91,7 +93,7 @@ impl Steps<'_> {
             let old = survey.rules(reader, &layout).await?;
             rules = old.ok_or_else(|| cannot_change(&kafka.topic))?;
         }
-        Ok(Some(Plan {
+        Ok(Some(ClaimPlan {
             options_hash: survey.layout().map(|(_, hash)| hash),
             survey,
             layout,
@@ -121,9 +123,9 @@ impl Steps<'_> {
     /// subscriber has read; locating the slot then checks that it has read every lane that far.
     async fn expired(
         &self,
-        survey: &Survey,
+        survey: &PartitionSurvey,
         source: &dyn ResumeSource,
-    ) -> Result<(Layout, Option<Lsn>), Failure> {
+    ) -> Result<(Layout, Option<Lsn>), ProducerFailure> {
         let used = survey
             .windows
             .iter()

@@ -9,9 +9,9 @@ use walbraid_kafka::topic::RECHECK_DELAY;
 use walbraid_schemas::StopKind;
 
 use crate::config::Config;
-use crate::error::Failure;
+use crate::error::ProducerFailure;
 use crate::log::topic::{self, Topic};
-use crate::metrics::Cause;
+use crate::metrics::RetryCause;
 use crate::retry;
 use crate::source::publication;
 
@@ -21,9 +21,9 @@ pub(crate) async fn take<T>(
     config: &Config,
     shutdown: &CancellationToken,
     then: Option<&Topic>,
-    ended: Result<T, Failure>,
-) -> Result<T, Failure> {
-    let Err(Failure::Definite(stop)) = ended else {
+    ended: Result<T, ProducerFailure>,
+) -> Result<T, ProducerFailure> {
+    let Err(ProducerFailure::Definite(stop)) = ended else {
         return ended;
     };
     let passes = match (stop.kind, then) {
@@ -41,11 +41,11 @@ pub(crate) async fn take<T>(
         _ => false,
     };
     Err(match passes {
-        true => Failure::Transient {
-            cause: Cause::Kafka,
+        true => ProducerFailure::Transient {
+            cause: RetryCause::Kafka,
             stop,
         },
-        false => Failure::Definite(stop),
+        false => ProducerFailure::Definite(stop),
     })
 }
 
@@ -54,7 +54,7 @@ pub(crate) async fn take<T>(
 async fn is_there(config: &Config) -> bool {
     !matches!(
         topic::look(&config.kafka).await,
-        Ok(None) | Err(Failure::Definite(_))
+        Ok(None) | Err(ProducerFailure::Definite(_))
     )
 }
 

@@ -29,21 +29,21 @@ use walbraid_wire::replication::{
 };
 use walbraid_wire::{Error, Sql, SqlState};
 
-use crate::claim::ownership::Options;
+use crate::claim::ownership::PgoutputOptions;
 use crate::config::Config;
-use crate::error::{self, Failure};
+use crate::error::{self, ProducerFailure};
 use crate::hints;
 use crate::log::last_claim;
 use crate::log::reader::LaneReader;
-use crate::metrics::{Cause, Metrics};
+use crate::metrics::{ProducerMetrics, RetryCause};
 use crate::retry;
-use crate::source::connect::{Timelines, connect, sql, timelines};
+use crate::source::connect::{PublisherTimelines, connect, sql, timelines};
 use crate::source::facts::{self, Facts};
 use crate::source::failover;
-use crate::source::feedback::Status;
+use crate::source::feedback::FeedbackTask;
 use crate::source::publication;
 use crate::source::slot::{self, Slot};
-use crate::source::two_phase::{self, Decoding};
+use crate::source::two_phase::{self, TwoPhaseDecoding};
 
 const SLOT_POLL_MAX_MS: u64 = 1_000;
 /// From how much WAL on a slot counts as far behind: it takes seconds to decode, more than one more
@@ -56,15 +56,15 @@ const OWN_END_MS: u64 = 5_000;
 const OWN_END_POLL_MS: u64 = 20;
 
 /// A walsender that reads our slot.
-pub(crate) struct Session {
+pub(crate) struct WalsenderSession {
     pub receiver: ReplicationReceiver,
     /// The walsender's process.
     pub pid: i32,
-    pub status: Status,
-    pub options: Options,
+    pub status: FeedbackTask,
+    pub options: PgoutputOptions,
     pub facts: Facts,
     pub system_identifier: String,
-    pub timelines: Timelines,
+    pub timelines: PublisherTimelines,
     /// Where the slot stands.
     pub confirmed: Lsn,
     /// How large transactions come.
@@ -72,14 +72,14 @@ pub(crate) struct Session {
     /// They come whole until the slot has reached the end that the WAL has now.
     pub is_behind: bool,
     /// How prepared ones come.
-    pub decoding: Decoding,
+    pub decoding: TwoPhaseDecoding,
     /// From where on the slot decodes at PREPARE.
     pub two_phase_lsn: Lsn,
 }
 
 /// What is known of the log when the slot is taken.
 #[derive(Clone, Copy)]
-pub(crate) struct Log<'a> {
+pub(crate) struct TopicFacts<'a> {
     /// Reads it.
     pub reader: &'a LaneReader,
     /// Where its newest claim lies.
@@ -97,14 +97,14 @@ pub(crate) struct Log<'a> {
 /// Takes the slot.
 pub(crate) async fn open(
     config: &Config,
-    metrics: &Metrics,
+    metrics: &ProducerMetrics,
     shutdown: &CancellationToken,
-    log: Log<'_>,
-) -> Result<Session, Failure> {
+    log: TopicFacts<'_>,
+) -> Result<WalsenderSession, ProducerFailure> {
     let sql = sql(&config.publisher)
         .await
         .map_err(|error| error::publisher(&error))?;
-    let opening = Opening {
+    let opening = SessionOpening {
         config,
         metrics,
         shutdown,
@@ -118,16 +118,16 @@ pub(crate) async fn open(
     session
 }
 
-struct Opening<'a> {
+struct SessionOpening<'a> {
     config: &'a Config,
-    metrics: &'a Metrics,
+    metrics: &'a ProducerMetrics,
     shutdown: &'a CancellationToken,
-    log: Log<'a>,
+    log: TopicFacts<'a>,
     sql: &'a Sql,
 }
 
-impl Opening<'_> {
-    async fn run(&self) -> Result<Session, Failure> {
+impl SessionOpening<'_> {
+    async fn run(&self) -> Result<WalsenderSession, ProducerFailure> {
         let facts = self.fit().await?;
         if self.log.settled.is_some() {
             self.own_end().await?;
@@ -135,16 +135,16 @@ impl Opening<'_> {
         let publisher = &self.config.publisher;
         let slot = self.slot_fit(&facts).await?;
         let may_switch = publisher.two_phase && !two_phase::is_forgotten(&slot, facts.major());
-        let decoding = Decoding::of(&slot, may_switch, self.log.settled);
-        if decoding == Decoding::Switching {
+        let decoding = TwoPhaseDecoding::of(&slot, may_switch, self.log.settled);
+        if decoding == TwoPhaseDecoding::Switching {
             self.expect_no_other_claim().await?;
         }
         let is_at_prepare = decoding.is_at_prepare();
         if let Some(stop) = facts::blind_to_origins(&facts, publisher, is_at_prepare) {
             return Err(stop.into());
         }
-        let asked = Asked {
-            options: Options::new(publisher, facts.protocol(), is_at_prepare),
+        let asked = PgoutputRequest {
+            options: PgoutputOptions::new(publisher, facts.protocol(), is_at_prepare),
             streaming: facts.streaming(publisher),
             confirmed: slot.confirmed_flush_lsn,
             may_come_whole: publisher.streaming.is_none() && self.log.settled.is_none(),
@@ -153,7 +153,7 @@ impl Opening<'_> {
         let (receiver, sender, pid) = started;
         let is_awaited = facts.awaits(publisher.connect.application_name());
         let interval_ms = self.config.intervals.status_interval_ms;
-        let status = Status::spawn(sender, &publisher.connect, interval_ms, is_awaited);
+        let status = FeedbackTask::spawn(sender, &publisher.connect, interval_ms, is_awaited);
         let (slot, confirmed, wal_end) = match self.held(pid).await {
             Ok(held) => held,
             Err(failure) => {
@@ -161,13 +161,13 @@ impl Opening<'_> {
                 return Err(let_go(receiver, failure).await);
             }
         };
-        status.teller().confirm(confirmed);
+        status.feedback().confirm(confirmed);
         let (streaming, is_behind) = asked.streaming_at(timelines.wal_end);
         // Whoever had the slot before may have written more since the walsender was asked.
         timelines.wal_end = timelines.wal_end.max(wal_end);
         let system_identifier = identity.system_identifier;
         let options = asked.options;
-        Ok(Session {
+        Ok(WalsenderSession {
             receiver,
             pid,
             status,
@@ -184,7 +184,7 @@ impl Opening<'_> {
     }
 
     /// Waits, for a while, for the walsender that the claim before this one has told to end.
-    async fn own_end(&self) -> Result<(), Failure> {
+    async fn own_end(&self) -> Result<(), ProducerFailure> {
         let until = Instant::now() + Duration::from_millis(OWN_END_MS);
         let name = &self.config.publisher.slot;
         while Instant::now() < until {
@@ -200,27 +200,27 @@ impl Opening<'_> {
 
     /// Fails if another producer claimed the lane since it was read: the log may reach further now
     /// than the slot is confirmed, and a slot is switched for good.
-    async fn expect_no_other_claim(&self) -> Result<(), Failure> {
+    async fn expect_no_other_claim(&self) -> Result<(), ProducerFailure> {
         let now = last_claim::read(self.log.reader, self.config, None).await?;
         if now.claim_offset == self.log.claim_offset {
             return Ok(());
         }
         let message = "another producer claimed the lane before the slot was switched";
-        Err(Failure::Transient {
-            cause: Cause::Claim,
+        Err(ProducerFailure::Transient {
+            cause: RetryCause::Claim,
             stop: Stop::new(StopKind::SlotInUse, message),
         })
     }
 
     /// Looks whether publisher and publications can serve at all. In what it returns, the time-out
     /// is that of our walsender.
-    async fn fit(&self) -> Result<Facts, Failure> {
+    async fn fit(&self) -> Result<Facts, ProducerFailure> {
         let failed = |error: Error| error::publisher(&error);
         let mut facts = facts::facts(self.sql).await.map_err(failed)?;
         // What a stand-by says of slots is not to be believed.
         if facts.in_recovery {
-            return Err(Failure::Transient {
-                cause: Cause::Publisher,
+            return Err(ProducerFailure::Transient {
+                cause: RetryCause::Publisher,
                 stop: facts::stand_by(),
             });
         }
@@ -244,7 +244,7 @@ impl Opening<'_> {
         Ok(facts)
     }
 
-    async fn slot_fit(&self, facts: &Facts) -> Result<Slot, Failure> {
+    async fn slot_fit(&self, facts: &Facts) -> Result<Slot, ProducerFailure> {
         let name = &self.config.publisher.slot;
         let slot = slot::inspect(self.sql, name)
             .await
@@ -262,9 +262,9 @@ impl Opening<'_> {
     async fn start(
         &self,
         facts: &Facts,
-        asked: &Asked,
-        decoding: Decoding,
-    ) -> Result<(Started, SystemIdentity, Timelines), Failure> {
+        asked: &PgoutputRequest,
+        decoding: TwoPhaseDecoding,
+    ) -> Result<(StartedReplication, SystemIdentity, PublisherTimelines), ProducerFailure> {
         let mut wait = SlotWait::new(facts.wal_sender_timeout_ms);
         loop {
             match self.try_start(facts, asked).await {
@@ -275,7 +275,7 @@ impl Opening<'_> {
                     return Ok(started);
                 }
                 Err(error)
-                    if decoding == Decoding::Switching
+                    if decoding == TwoPhaseDecoding::Switching
                         && error.sqlstate() == Some(SqlState::OBJECT_IN_USE) =>
                 {
                     return Err(self.slot_taken());
@@ -289,7 +289,7 @@ impl Opening<'_> {
     }
 
     /// Whether the slot's holder has what is missing: the slot, or the last of the walsenders.
-    async fn is_for_the_holder(&self, error: &Error) -> Result<bool, Failure> {
+    async fn is_for_the_holder(&self, error: &Error) -> Result<bool, ProducerFailure> {
         match error.sqlstate() {
             Some(SqlState::OBJECT_IN_USE) => Ok(true),
             Some(SqlState::TOO_MANY_CONNECTIONS) => {
@@ -304,8 +304,8 @@ impl Opening<'_> {
     async fn try_start(
         &self,
         facts: &Facts,
-        told: &Asked,
-    ) -> Result<(Started, SystemIdentity, Timelines), Error> {
+        told: &PgoutputRequest,
+    ) -> Result<(StartedReplication, SystemIdentity, PublisherTimelines), Error> {
         let publisher = &self.config.publisher;
         if failover::enable_failover(self.sql, publisher).await? {
             tracing::info!("enabled failover on slot \"{}\"", publisher.slot);
@@ -320,7 +320,7 @@ impl Opening<'_> {
                 .simple_query("SET logical_decoding_work_mem = '1MB'")
                 .await?;
         }
-        let Asked { options, .. } = told;
+        let PgoutputRequest { options, .. } = told;
         let mut asked = ReplicationOptions::new(
             connection.server_version(),
             &publisher.slot,
@@ -341,9 +341,9 @@ impl Opening<'_> {
         Ok(((receiver, sender, pid), identity, timelines))
     }
 
-    async fn wait_for_slot(&self, wait: &mut SlotWait) -> Result<(), Failure> {
+    async fn wait_for_slot(&self, wait: &mut SlotWait) -> Result<(), ProducerFailure> {
         let name = &self.config.publisher.slot;
-        self.metrics.retry(Cause::Slot);
+        self.metrics.retry(RetryCause::Slot);
         let holder = slot::holder(self.sql, name)
             .await
             .map_err(|error| error::publisher(&error))?;
@@ -357,15 +357,15 @@ impl Opening<'_> {
     }
 
     /// Another session has the slot: the claim ends, and the next one begins anew.
-    fn slot_taken(&self) -> Failure {
-        Failure::Transient {
-            cause: Cause::Slot,
+    fn slot_taken(&self) -> ProducerFailure {
+        ProducerFailure::Transient {
+            cause: RetryCause::Slot,
             stop: slot::in_use(&self.config.publisher.slot, None),
         }
     }
 
     /// Why the replication could not be started, in the best words that can be had.
-    async fn not_started(&self, error: Error, facts: &Facts) -> Failure {
+    async fn not_started(&self, error: Error, facts: &Facts) -> ProducerFailure {
         if let Err(failure) = self.slot_fit(facts).await {
             return failure;
         }
@@ -388,7 +388,7 @@ impl Opening<'_> {
     }
 
     /// The slot and where it stands, and how far the WAL is written, read while we hold it.
-    async fn held(&self, pid: i32) -> Result<(Slot, Lsn, Lsn), Failure> {
+    async fn held(&self, pid: i32) -> Result<(Slot, Lsn, Lsn), ProducerFailure> {
         let name = &self.config.publisher.slot;
         let asked = async {
             let slot = slot::inspect(self.sql, name).await?;
@@ -413,7 +413,7 @@ const LAST_WORDS_TIME: Duration = Duration::from_secs(1);
 
 /// Why a walsender that was started does not hold the slot any more. It may have failed at the
 /// first change that it read, and says so behind what it has sent; if not, `failure` stands.
-async fn let_go(receiver: ReplicationReceiver, failure: Failure) -> Failure {
+async fn let_go(receiver: ReplicationReceiver, failure: ProducerFailure) -> ProducerFailure {
     match receiver.end(LAST_WORDS_TIME).await {
         Some(error) if error.server_error().is_some() => error::publisher(&error),
         _ => failure,
@@ -421,8 +421,8 @@ async fn let_go(receiver: ReplicationReceiver, failure: Failure) -> Failure {
 }
 
 /// What is asked of pgoutput.
-struct Asked {
-    options: Options,
+struct PgoutputRequest {
+    options: PgoutputOptions,
     streaming: Streaming,
     /// Where the slot stands.
     confirmed: Option<Lsn>,
@@ -430,7 +430,7 @@ struct Asked {
     may_come_whole: bool,
 }
 
-impl Asked {
+impl PgoutputRequest {
     /// How large transactions are asked for while the WAL ends at `wal_end`, and whether they come
     /// whole because the slot is far behind.
     fn streaming_at(&self, wal_end: Lsn) -> (Streaming, bool) {
@@ -462,7 +462,7 @@ impl Asked {
     }
 }
 
-type Started = (ReplicationReceiver, StatusSender, i32);
+type StartedReplication = (ReplicationReceiver, StatusSender, i32);
 
 /// The waiting for a slot that is held.
 struct SlotWait {

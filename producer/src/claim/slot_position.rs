@@ -11,14 +11,14 @@ use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_wire::replication::SystemIdentity;
 
 use crate::config::{Config, Options, ResumeSource};
-use crate::error::{self, Failure};
+use crate::error::{self, ProducerFailure};
 use crate::hints::BEGIN_ANEW;
-use crate::log::last_claim::{self, Before};
+use crate::log::last_claim::{self, PreviousClaim};
 use crate::log::reader::LaneReader;
-use crate::log::survey::Survey;
+use crate::log::survey::PartitionSurvey;
 use crate::log::tail;
-use crate::metrics::Cause;
-use crate::source::connect::{self, Timelines};
+use crate::metrics::RetryCause;
+use crate::source::connect::{self, PublisherTimelines};
 use crate::source::facts;
 use crate::source::slot;
 
@@ -38,12 +38,16 @@ pub async fn look_with_options(config: &Config, options: &Options) -> Result<Opt
     reader.close().await;
     match looked {
         Ok(()) => Ok(None),
-        Err(Failure::Definite(stop)) => Ok(Some(stop)),
+        Err(ProducerFailure::Definite(stop)) => Ok(Some(stop)),
         Err(failure) => Err(error::once(failure)),
     }
 }
 
-async fn compare(config: &Config, options: &Options, reader: &LaneReader) -> Result<(), Failure> {
+async fn compare(
+    config: &Config,
+    options: &Options,
+    reader: &LaneReader,
+) -> Result<(), ProducerFailure> {
     let failed = |error: &walbraid_wire::Error| error::publisher(error);
     let name = &config.publisher.slot;
     let sql = connect::sql(&config.publisher)
@@ -54,8 +58,8 @@ async fn compare(config: &Config, options: &Options, reader: &LaneReader) -> Res
     if let Err(error) = sql.close().await {
         tracing::debug!("session of the publisher ended: {error}");
     }
-    is_primary.map_err(|stop| Failure::Transient {
-        cause: Cause::Publisher,
+    is_primary.map_err(|stop| ProducerFailure::Transient {
+        cause: RetryCause::Publisher,
         stop,
     })?;
     let found = found.map_err(|error| failed(&error))?;
@@ -75,7 +79,7 @@ async fn compare(config: &Config, options: &Options, reader: &LaneReader) -> Res
         confirmed,
         timelines: &timelines,
     };
-    let mut survey = Survey::new(before.incarnation);
+    let mut survey = PartitionSurvey::new(before.incarnation);
     if reader.partitions().await? > 1 {
         survey.refresh(reader).await?;
     }
@@ -93,7 +97,10 @@ async fn compare(config: &Config, options: &Options, reader: &LaneReader) -> Res
 }
 
 /// Runs [`connect::timelines`] on a connection of its own.
-async fn identify(config: &Config, known: u32) -> Result<(SystemIdentity, Timelines), Failure> {
+async fn identify(
+    config: &Config,
+    known: u32,
+) -> Result<(SystemIdentity, PublisherTimelines), ProducerFailure> {
     let failed = |error| error::publisher(&error);
     let mut connection = connect::connect(&config.publisher, None)
         .await
@@ -110,12 +117,12 @@ pub(crate) struct SlotPosition<'a> {
     pub config: &'a Config,
     pub system_identifier: &'a str,
     pub confirmed: Lsn,
-    pub timelines: &'a Timelines,
+    pub timelines: &'a PublisherTimelines,
 }
 
 /// Where the chain resumes.
 #[derive(Clone, Copy)]
-pub(crate) struct Location {
+pub(crate) struct ResumeLocation {
     /// The end of the link before the slot's confirmed LSN.
     pub previous_end_lsn: Lsn,
     /// The highest claim number in use.
@@ -127,9 +134,9 @@ impl SlotPosition<'_> {
     pub(crate) async fn locate(
         &self,
         reader: &LaneReader,
-        before: &Before,
+        before: &PreviousClaim,
         end: i64,
-    ) -> Result<Location, Failure> {
+    ) -> Result<ResumeLocation, ProducerFailure> {
         let name = &self.config.publisher.slot;
         if let Some(stop) = before.foreign(self.system_identifier, name) {
             return Err(stop.into());
@@ -143,7 +150,7 @@ impl SlotPosition<'_> {
             timelines.left = identify(self.config, 1).await?.1.left;
         }
         match tail::previous_end_lsn(&scan, &timelines, name) {
-            Ok(previous_end_lsn) => Ok(Location {
+            Ok(previous_end_lsn) => Ok(ResumeLocation {
                 previous_end_lsn,
                 highest_claim: scan.highest_claim,
             }),
@@ -158,11 +165,11 @@ impl SlotPosition<'_> {
     pub(crate) async fn locate_lanes(
         &self,
         reader: &LaneReader,
-        before: &Before,
+        before: &PreviousClaim,
         resume: Option<&Arc<dyn ResumeSource>>,
-        survey: &mut Survey,
+        survey: &mut PartitionSurvey,
         layout: Layout,
-    ) -> Result<Vec<Option<Location>>, Failure> {
+    ) -> Result<Vec<Option<ResumeLocation>>, ProducerFailure> {
         survey.reach(reader, self.confirmed).await?;
         let (mut config, mut before) = (self.config.clone(), before.clone());
         let mut locations = Vec::new();
@@ -183,7 +190,7 @@ impl SlotPosition<'_> {
                 timelines: self.timelines,
             };
             match position.locate(&reader, &before, offsets.end).await {
-                Err(Failure::Definite(mut stop)) if lane > 0 => {
+                Err(ProducerFailure::Definite(mut stop)) if lane > 0 => {
                     stop.message = format!("lane {lane}: {}", stop.message);
                     return Err(stop.into());
                 }
@@ -194,7 +201,10 @@ impl SlotPosition<'_> {
     }
 
     /// The topic has expired. Nothing is lost if the subscriber has read as far as the slot.
-    async fn locate_on_subscriber(&self, source: &dyn ResumeSource) -> Result<Location, Failure> {
+    async fn locate_on_subscriber(
+        &self,
+        source: &dyn ResumeSource,
+    ) -> Result<ResumeLocation, ProducerFailure> {
         let (name, confirmed) = (self.config.publisher.slot.as_str(), self.confirmed);
         let mut point = last_claim::resume_point(source, self.config).await?;
         let stored = (point.system_identifier.as_str(), point.slot.as_str());
@@ -219,7 +229,7 @@ impl SlotPosition<'_> {
             let message = format!("the subscriber is at {applied}, past the publisher's WAL");
             Stop::new(StopKind::Timeline, message).detail("The publisher was restored.")
         } else {
-            return Ok(Location {
+            return Ok(ResumeLocation {
                 previous_end_lsn: applied.min(confirmed),
                 highest_claim: point.claim_number,
             });

@@ -18,44 +18,44 @@ use walbraid_schemas::lanes::LANES_MAX;
 use walbraid_schemas::{Lsn, Stop, StopKind, chain};
 
 use crate::claim::ownership::Claimant;
-use crate::claim::session::Session;
+use crate::claim::session::WalsenderSession;
 use crate::claim::slot_position::SlotPosition;
 use crate::config::{Config, Options};
-use crate::error::{self, Failure};
-use crate::log::last_claim::{self, Before};
+use crate::error::{self, ProducerFailure};
+use crate::log::last_claim::{self, PreviousClaim};
 use crate::log::notice;
 use crate::log::properties;
-use crate::log::publish::Writer;
+use crate::log::publish::KafkaWriter;
 use crate::log::reader::LaneReader;
-use crate::log::record::{self, Life, Opened, Terms};
+use crate::log::record::{self, OpenedLane, StreamIdentity, WriterConfig};
 use crate::log::registry::SchemaRegistry;
 use crate::log::survey;
 use crate::log::topic::{self, Topic};
-use crate::metrics::{Metrics, State};
+use crate::metrics::{ProducerMetrics, ProducerState};
 
 /// What is in order before the slot is taken.
-pub(crate) struct Preflight {
+pub(crate) struct ClaimPreflight {
     pub topic: Topic,
     pub registry: Arc<SchemaRegistry>,
     pub envelope_schema_id: i32,
     pub reader: Arc<LaneReader>,
-    pub before: Before,
+    pub before: PreviousClaim,
     /// The newest record is known to be that of a single lane.
     pub is_version_1: bool,
 }
 
 /// A claim that Kafka acknowledged. It is known as soon as it is written: whatever fails behind it,
 /// the notice goes under it.
-pub(crate) struct Claimed {
+pub(crate) struct AcknowledgedClaim {
     pub number: i64,
-    pub terms: Terms,
+    pub writer_config: WriterConfig,
 }
 
 /// An acknowledged claim, with the position at which the chain continues.
-pub(crate) struct Placed {
-    pub terms: Terms,
-    pub writer: Writer,
-    pub lanes: Vec<Opened>,
+pub(crate) struct PlacedClaim {
+    pub writer_config: WriterConfig,
+    pub writer: KafkaWriter,
+    pub lanes: Vec<OpenedLane>,
     /// Every link that ends at or below this LSN is in the topic.
     pub confirmed: Lsn,
     /// No earlier producer has written beyond this LSN.
@@ -63,15 +63,18 @@ pub(crate) struct Placed {
 }
 
 /// The context that the steps share.
-pub(crate) struct Steps<'a> {
+pub(crate) struct ClaimSteps<'a> {
     pub config: &'a Config,
     pub options: &'a Options,
-    pub metrics: &'a Metrics,
+    pub metrics: &'a ProducerMetrics,
     pub shutdown: &'a CancellationToken,
 }
 
-impl Steps<'_> {
-    pub(crate) async fn preflight(&self, options: &RegistryOptions) -> Result<Preflight, Failure> {
+impl ClaimSteps<'_> {
+    pub(crate) async fn preflight(
+        &self,
+        options: &RegistryOptions,
+    ) -> Result<ClaimPreflight, ProducerFailure> {
         let kafka = &self.config.kafka;
         // Created first, so that it connects in the meantime.
         let reader = Arc::new(LaneReader::new(kafka)?);
@@ -94,7 +97,7 @@ impl Steps<'_> {
         let is_version_1 = before.envelope_schema_id == envelope_schema_id;
         before.envelope_schema_id = envelope_schema_id;
         let topic = topic.unwrap_or_default();
-        Ok(Preflight {
+        Ok(ClaimPreflight {
             topic,
             registry,
             envelope_schema_id,
@@ -107,14 +110,14 @@ impl Steps<'_> {
     /// Writes the claim and finds the slot's place in the log behind it.
     pub(crate) async fn claim(
         &self,
-        preflight: &Preflight,
-        session: &Session,
-        claimed: &mut Option<Claimed>,
-    ) -> Result<Placed, Failure> {
-        self.metrics.set_state(State::Claiming);
-        let terms = self.terms(preflight, session);
+        preflight: &ClaimPreflight,
+        session: &WalsenderSession,
+        claimed: &mut Option<AcknowledgedClaim>,
+    ) -> Result<PlacedClaim, ProducerFailure> {
+        self.metrics.set_state(ProducerState::Claiming);
+        let writer_config = self.writer_config(preflight, session);
         let mut writer = self.writer(&preflight.topic)?;
-        let placing = self.place(preflight, session, &terms, &mut writer, claimed);
+        let placing = self.place(preflight, session, &writer_config, &mut writer, claimed);
         let (claim_offset, claim_number, previous_end_lsn) =
             match self.until_shutdown(placing).await {
                 Ok(placed) => placed,
@@ -123,10 +126,10 @@ impl Steps<'_> {
                     return Err(failure);
                 }
             };
-        Ok(Placed {
-            terms,
+        Ok(PlacedClaim {
+            writer_config,
             writer,
-            lanes: vec![Opened {
+            lanes: vec![OpenedLane {
                 last_offset: claim_offset,
                 seq: 0,
                 claim_number,
@@ -141,13 +144,13 @@ impl Steps<'_> {
     /// slot's place in the log.
     async fn place(
         &self,
-        preflight: &Preflight,
-        session: &Session,
-        terms: &Terms,
-        writer: &mut Writer,
-        claimed: &mut Option<Claimed>,
-    ) -> Result<(i64, i64, Lsn), Failure> {
-        let Preflight { reader, before, .. } = preflight;
+        preflight: &ClaimPreflight,
+        session: &WalsenderSession,
+        writer_config: &WriterConfig,
+        writer: &mut KafkaWriter,
+        claimed: &mut Option<AcknowledgedClaim>,
+    ) -> Result<(i64, i64, Lsn), ProducerFailure> {
+        let ClaimPreflight { reader, before, .. } = preflight;
         let position = SlotPosition {
             config: self.config,
             system_identifier: &session.system_identifier,
@@ -158,10 +161,10 @@ impl Steps<'_> {
         let mut location = position.locate(reader, before, end).await?;
         let slot = &self.config.publisher.slot;
         let claim = self.claimant(preflight, session).claim(rand::random());
-        let claim_offset = record::write_claim(terms, writer, claim).await?;
-        let claimed = claimed.insert(Claimed {
+        let claim_offset = record::write_claim(writer_config, writer, claim).await?;
+        let claimed = claimed.insert(AcknowledgedClaim {
             number: chain::claim_number(claim_offset, location.highest_claim),
-            terms: terms.clone(),
+            writer_config: writer_config.clone(),
         });
         if claim_offset != end {
             location = position.locate(reader, before, claim_offset).await?;
@@ -178,8 +181,8 @@ impl Steps<'_> {
 
     pub(super) fn claimant<'a>(
         &'a self,
-        preflight: &Preflight,
-        session: &'a Session,
+        preflight: &ClaimPreflight,
+        session: &'a WalsenderSession,
     ) -> Claimant<'a> {
         let last = preflight.before.claim.as_ref();
         Claimant {
@@ -193,38 +196,42 @@ impl Steps<'_> {
         }
     }
 
-    pub(super) fn writer(&self, topic: &Topic) -> Result<Writer, Failure> {
+    pub(super) fn writer(&self, topic: &Topic) -> Result<KafkaWriter, ProducerFailure> {
         let Config { kafka, limits, .. } = self.config;
         let config = properties::producer(kafka, limits, topic.record_bytes_max(limits))?;
-        Writer::new(&config, &kafka.topic, kafka.lane)
+        KafkaWriter::new(&config, &kafka.topic, kafka.lane)
             .map_err(|error| error::kafka_call(&error, &kafka.topic))
     }
 
-    pub(super) fn terms(&self, preflight: &Preflight, session: &Session) -> Terms {
-        let life = Life {
+    pub(super) fn writer_config(
+        &self,
+        preflight: &ClaimPreflight,
+        session: &WalsenderSession,
+    ) -> WriterConfig {
+        let identity = StreamIdentity {
             incarnation: preflight.before.incarnation,
             timeline: session.timelines.current,
             options_hash: session.options.hash(),
         };
-        Terms::new(self.config, life, preflight.envelope_schema_id)
+        WriterConfig::new(self.config, identity, preflight.envelope_schema_id)
             .within(preflight.topic.retention_ms)
     }
 
     /// What a record says that is written under no claim of ours.
-    fn terms_before(&self, before: &Before) -> Terms {
-        let life = Life {
+    fn previous_writer_config(&self, before: &PreviousClaim) -> WriterConfig {
+        let identity = StreamIdentity {
             incarnation: before.incarnation,
             timeline: before.timeline,
             options_hash: before.options_hash,
         };
-        Terms::new(self.config, life, before.envelope_schema_id)
+        WriterConfig::new(self.config, identity, before.envelope_schema_id)
     }
 
     /// Tells the lane why the producer stops, if it can be told and should know.
     pub(crate) async fn leave_notice(
         &self,
-        preflight: &Preflight,
-        claimed: Option<Claimed>,
+        preflight: &ClaimPreflight,
+        claimed: Option<AcknowledgedClaim>,
         stop: &Stop,
     ) {
         let before = &preflight.before;
@@ -233,12 +240,12 @@ impl Steps<'_> {
         if !notice::concerns_lane(stop.kind, is_claimed) {
             return;
         }
-        let (number, terms) = match claimed {
-            Some(claimed) => (claimed.number, claimed.terms),
-            None => (before.claim_offset, self.terms_before(before)),
+        let (number, writer_config) = match claimed {
+            Some(claimed) => (claimed.number, claimed.writer_config),
+            None => (before.claim_offset, self.previous_writer_config(before)),
         };
         if let Ok(writer) = self.writer(&preflight.topic) {
-            notice::write(&terms, writer, number, stop).await;
+            notice::write(&writer_config, writer, number, stop).await;
         }
     }
 
@@ -257,18 +264,18 @@ impl Steps<'_> {
         if let (Ok(Ok(before)), Ok(writer)) = (before, self.writer(&Topic::default())) {
             // The schema id is that of the newest record, so the version must be too.
             let layout = tokio::time::timeout(notice::TIME, survey::layout(&self.config.kafka));
-            let mut terms = self.terms_before(&before);
-            terms.layout = layout.await.ok().and_then(Result::ok).flatten();
-            notice::write(&terms, writer, before.claim_offset, stop).await;
+            let mut writer_config = self.previous_writer_config(&before);
+            writer_config.layout = layout.await.ok().and_then(Result::ok).flatten();
+            notice::write(&writer_config, writer, before.claim_offset, stop).await;
         }
     }
 
     pub(crate) async fn until_shutdown<T>(
         &self,
-        work: impl Future<Output = Result<T, Failure>>,
-    ) -> Result<T, Failure> {
+        work: impl Future<Output = Result<T, ProducerFailure>>,
+    ) -> Result<T, ProducerFailure> {
         tokio::select! {
-            () = self.shutdown.cancelled() => Err(Failure::Shutdown),
+            () = self.shutdown.cancelled() => Err(ProducerFailure::Shutdown),
             result = work => result,
         }
     }

@@ -10,12 +10,12 @@ use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::{Body, Claim, Incarnation, Lsn, Stop};
 
 use crate::config::{Config, Kafka, Options};
-use crate::error::{self, Failure};
-use crate::log::publish::Writer;
+use crate::error::{self, ProducerFailure};
+use crate::log::publish::KafkaWriter;
 use crate::log::reader::LaneReader;
-use crate::log::record::{self, Life, Terms};
+use crate::log::record::{self, StreamIdentity, WriterConfig};
 use crate::log::registry::SchemaRegistry;
-use crate::log::survey::Survey;
+use crate::log::survey::PartitionSurvey;
 use crate::log::{properties, topic};
 
 /// How often a running producer looks for a request.
@@ -35,7 +35,7 @@ pub async fn add_lanes(
     let registry = SchemaRegistry::new(config, &options.registry)?;
     let reader = LaneReader::new(&config.kafka).map_err(error::once)?;
     let added = async {
-        let mut survey = Survey::new(incarnation);
+        let mut survey = PartitionSurvey::new(incarnation);
         survey.refresh(&reader).await?;
         match survey.newest(0) {
             Some(_) => request(config, &registry, &survey).await,
@@ -51,20 +51,21 @@ pub async fn add_lanes(
 pub(crate) async fn request(
     config: &Config,
     registry: &SchemaRegistry,
-    survey: &Survey,
-) -> Result<bool, Failure> {
+    survey: &PartitionSurvey,
+) -> Result<bool, ProducerFailure> {
     let Config { kafka, limits, .. } = config;
     let lanes = kafka.partitions.unsigned_abs();
     if lanes <= survey.requested().max(survey.lanes(&kafka.topic)?) {
         return Ok(false);
     }
-    let life = Life {
+    let identity = StreamIdentity {
         incarnation: survey.incarnation,
         timeline: 0,
         options_hash: 0,
     };
-    let mut terms = Terms::new(config, life, registry.envelope_of(Version::V2).await?);
-    terms.layout = Some(Layout::first(lanes, Lsn::INVALID));
+    let mut writer_config =
+        WriterConfig::new(config, identity, registry.envelope_of(Version::V2).await?);
+    writer_config.layout = Some(Layout::first(lanes, Lsn::INVALID));
     if survey.partitions() < lanes {
         topic::add_partitions(kafka).await?;
     }
@@ -80,14 +81,14 @@ pub(crate) async fn request(
         writer: "request for more lanes".to_owned(),
         two_phase_lsn: Lsn::INVALID,
     };
-    let request = terms.address(
+    let request = writer_config.address(
         lanes - 1,
-        record::plain(&terms, NO_CLAIM, Body::Claim(claim)),
+        record::plain(&writer_config, NO_CLAIM, Body::Claim(claim)),
     );
     let client = properties::producer(kafka, limits, properties::RECORD_BYTES_DEFAULT)?;
-    let mut writer = Writer::new(&client, &kafka.topic, 0)
+    let mut writer = KafkaWriter::new(&client, &kafka.topic, 0)
         .map_err(|error| error::kafka_call(&error, &kafka.topic))?;
-    let written = record::write_all(&terms, &mut writer, &[request], true).await;
+    let written = record::write_all(&writer_config, &mut writer, &[request], true).await;
     writer.close().await;
     written.map(|_| true)
 }
@@ -120,10 +121,10 @@ pub(crate) async fn until_requested(
             if ends == seen {
                 return Ok(false);
             }
-            let mut survey = Survey::new(incarnation);
+            let mut survey = PartitionSurvey::new(incarnation);
             survey.refresh(reader).await?;
             seen = ends;
-            Ok::<_, Failure>(survey.requested() > lanes)
+            Ok::<_, ProducerFailure>(survey.requested() > lanes)
         };
         match check.await {
             Ok(true) => return,

@@ -12,14 +12,14 @@ use walbraid_schemas::notice::SET_UP_OR_RESYNC;
 use walbraid_schemas::{Body, Claim, Incarnation, Stop, StopKind};
 
 use crate::config::{Config, Kafka, ResumePoint, ResumeSource};
-use crate::error::Failure;
+use crate::error::ProducerFailure;
 use crate::hints::BEGIN_ANEW;
 use crate::log::reader::{Found, LaneReader};
-use crate::metrics::Cause;
+use crate::metrics::RetryCause;
 
 /// What the lane says.
 #[derive(Debug, Clone)]
-pub(crate) struct Before {
+pub(crate) struct PreviousClaim {
     /// The life of the stream that the lane is in.
     pub incarnation: Incarnation,
     /// The schema's id under which the newest record was written.
@@ -41,12 +41,12 @@ pub(crate) async fn read(
     reader: &LaneReader,
     config: &Config,
     resume: Option<&Arc<dyn ResumeSource>>,
-) -> Result<Before, Failure> {
+) -> Result<PreviousClaim, ProducerFailure> {
     let end = reader.end_of(Some(&config.stream)).await?;
     let expired = resume.filter(|_| end.offsets.start > 0 && end.published_lsn.is_none());
     let Some(newest) = end.newest else {
         let source = expired.ok_or_else(|| without_record(config, &end.offsets))?;
-        return Ok(Before {
+        return Ok(PreviousClaim {
             incarnation: resume_point(source.as_ref(), config).await?.incarnation,
             envelope_schema_id: 0,
             timeline: 0,
@@ -68,7 +68,7 @@ pub(crate) async fn read(
             claim_of(reader, &newest, end.offsets.start).await?,
         ),
     };
-    Ok(Before {
+    Ok(PreviousClaim {
         incarnation: envelope.incarnation,
         envelope_schema_id,
         timeline: envelope.timeline,
@@ -87,7 +87,7 @@ async fn claim_of(
     reader: &LaneReader,
     newest: &Found,
     start: i64,
-) -> Result<Option<Claim>, Failure> {
+) -> Result<Option<Claim>, ProducerFailure> {
     let (number, incarnation) = (newest.envelope.claim_offset, newest.envelope.incarnation);
     let keep = move |last: &mut Option<Claim>, found: Found| {
         if let Body::Claim(claim) = found.envelope.body
@@ -110,18 +110,18 @@ async fn claim_of(
 pub(crate) async fn resume_point(
     source: &dyn ResumeSource,
     config: &Config,
-) -> Result<ResumePoint, Failure> {
+) -> Result<ResumePoint, ProducerFailure> {
     source.read(config.kafka.lane).await.map_err(|mut stop| {
         stop.message = format!(
             "topic \"{}\" has expired, and the subscriber's position cannot be read: {}",
             config.kafka.topic, stop.message
         );
         match stop.kind {
-            StopKind::ServerUnreachable => Failure::Transient {
-                cause: Cause::Claim,
+            StopKind::ServerUnreachable => ProducerFailure::Transient {
+                cause: RetryCause::Claim,
                 stop,
             },
-            _ => Failure::Definite(stop),
+            _ => ProducerFailure::Definite(stop),
         }
     })
 }
@@ -171,7 +171,7 @@ fn foreign_stream(key: Option<&str>, config: &Config) -> Option<Stop> {
     )
 }
 
-impl Before {
+impl PreviousClaim {
     /// The stop for a log that was written from another server or slot. A slot belongs to one
     /// database of its server, which may have been renamed.
     pub(crate) fn foreign(&self, system_identifier: &str, slot: &str) -> Option<Stop> {

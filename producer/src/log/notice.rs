@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use walbraid_schemas::{Stop, StopKind};
 
-use crate::log::publish::Writer;
-use crate::log::record::{self, Terms};
+use crate::log::publish::KafkaWriter;
+use crate::log::record::{self, WriterConfig};
 
 /// How long the attempt may take.
 pub(crate) const TIME: Duration = Duration::from_secs(5);
@@ -34,8 +34,13 @@ pub(crate) fn concerns_lane(kind: StopKind, is_claimed: bool) -> bool {
 }
 
 /// Writes the notice, under the claim at `claim_offset`.
-pub(crate) async fn write(terms: &Terms, mut writer: Writer, claim_offset: i64, stop: &Stop) {
-    let written = record::write_notice(terms, &mut writer, claim_offset, stop);
+pub(crate) async fn write(
+    writer_config: &WriterConfig,
+    mut writer: KafkaWriter,
+    claim_offset: i64,
+    stop: &Stop,
+) {
+    let written = record::write_notice(writer_config, &mut writer, claim_offset, stop);
     match tokio::time::timeout(TIME, written).await {
         Ok(Ok(())) => {}
         Ok(Err(failure)) => tracing::debug!("notice not written: {failure:?}"),

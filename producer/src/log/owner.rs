@@ -6,7 +6,7 @@ use walbraid_schemas::{Body, Envelope, Incarnation, headers};
 
 /// What a sample of records shows about one incarnation.
 #[derive(Debug)]
-struct Candidate {
+struct OwnerCandidate {
     incarnation: Incarnation,
     /// No key names a stream other than the expected one.
     has_name: bool,
@@ -20,15 +20,15 @@ struct Candidate {
 
 /// A sample of a lane's records.
 #[derive(Debug)]
-pub(crate) struct Sample {
+pub(crate) struct RecordSample {
     stream: Option<String>,
-    candidates: Vec<Candidate>,
+    candidates: Vec<OwnerCandidate>,
 }
 
-impl Sample {
+impl RecordSample {
     /// An empty sample. `stream` is the expected stream, if the caller knows it.
-    pub(crate) fn new(stream: Option<&str>) -> Sample {
-        Sample {
+    pub(crate) fn new(stream: Option<&str>) -> RecordSample {
+        RecordSample {
             stream: stream.map(str::to_owned),
             candidates: Vec::new(),
         }
@@ -41,7 +41,7 @@ impl Sample {
             .iter()
             .position(|one| one.incarnation == incarnation);
         let index = known.unwrap_or_else(|| {
-            self.candidates.push(Candidate {
+            self.candidates.push(OwnerCandidate {
                 incarnation,
                 has_name: true,
                 has_chain: false,
@@ -70,7 +70,7 @@ impl Sample {
 
     /// The most likely owner.
     pub(crate) fn owner(&self) -> Option<Incarnation> {
-        let rank = |one: &&Candidate| {
+        let rank = |one: &&OwnerCandidate| {
             (
                 one.has_name,
                 one.has_chain,

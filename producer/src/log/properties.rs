@@ -45,57 +45,57 @@ const CODEC: &str = "lz4";
 /// The compressed size of a fetch response; see [`client::limit_fetch`].
 const FETCH_BYTES: usize = 128 * 1024;
 
-struct Forced {
+struct ForcedProperty {
     names: &'static [&'static str],
     value: &'static str,
     same: &'static [&'static str],
     reason: &'static str,
 }
 
-const FORCED: &[Forced] = &[
-    Forced {
+const FORCED: &[ForcedProperty] = &[
+    ForcedProperty {
         names: &["acks", "request.required.acks"],
         value: "all",
         same: &["-1"],
         reason: "Nothing may be confirmed to the publisher before all in-sync replicas have it.",
     },
-    Forced {
+    ForcedProperty {
         names: &["enable.idempotence"],
         value: "true",
         same: &[],
         reason: "Without it a retried record can be written twice or out of order.",
     },
-    Forced {
+    ForcedProperty {
         names: &["enable.gapless.guarantee"],
         value: "true",
         same: &[],
         reason: "Without it records after a failed one are appended, leaving a gap.",
     },
-    Forced {
+    ForcedProperty {
         names: &["message.timeout.ms", "delivery.timeout.ms"],
         value: "0",
         same: &[],
         reason: "A record that timed out would leave a gap in the topic.",
     },
-    Forced {
+    ForcedProperty {
         names: &["retries", "message.send.max.retries"],
         value: "2147483647",
         same: &[],
         reason: "An abandoned record would leave a gap in the topic.",
     },
-    Forced {
+    ForcedProperty {
         names: &["queuing.strategy"],
         value: "fifo",
         same: &[],
         reason: "Records must stay in commit order.",
     },
-    Forced {
+    ForcedProperty {
         names: &["delivery.report.only.error"],
         value: "false",
         same: &[],
         reason: "The producer needs delivery reports to confirm WAL to the publisher.",
     },
-    Forced {
+    ForcedProperty {
         names: &["allow.auto.create.topics"],
         value: "false",
         same: &[],

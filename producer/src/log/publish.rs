@@ -28,7 +28,7 @@ pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What the client has to say.
 #[derive(Debug)]
-pub(crate) enum Report {
+pub(crate) enum ClientReport {
     /// Kafka acknowledged a record.
     Acknowledged {
         /// The record's lane.
@@ -58,7 +58,7 @@ pub(crate) enum Report {
 
 /// Why a record was not taken.
 #[derive(Debug)]
-pub(crate) enum Unsent {
+pub(crate) enum SendError {
     /// The client's queue is full: wait for reports.
     Full,
     /// Anything else.
@@ -66,7 +66,7 @@ pub(crate) enum Unsent {
 }
 
 /// A record ready for the log.
-pub(crate) struct Record<'a> {
+pub(crate) struct OutgoingRecord<'a> {
     /// The lane, counted from the writer's first partition.
     pub lane: u32,
     /// Stream and incarnation.
@@ -78,28 +78,32 @@ pub(crate) struct Record<'a> {
 }
 
 /// The writing client of one claim.
-pub(crate) struct Writer {
-    producer: Arc<ThreadedProducer<Reports>>,
+pub(crate) struct KafkaWriter {
+    producer: Arc<ThreadedProducer<ReportForwarder>>,
     topic: String,
     lane: i32,
-    reports: mpsc::UnboundedReceiver<Report>,
+    reports: mpsc::UnboundedReceiver<ClientReport>,
     closing: Arc<AtomicBool>,
 }
 
-impl Writer {
+impl KafkaWriter {
     /// Makes a client. It connects by itself; nothing is tried here.
-    pub(crate) fn new(config: &ClientConfig, topic: &str, lane: i32) -> Result<Writer, KafkaError> {
+    pub(crate) fn new(
+        config: &ClientConfig,
+        topic: &str,
+        lane: i32,
+    ) -> Result<KafkaWriter, KafkaError> {
         let (sender, reports) = mpsc::unbounded_channel();
         let closing = Arc::new(AtomicBool::new(false));
-        let context = Reports {
+        let context = ReportForwarder {
             sender,
             closing: Arc::clone(&closing),
             counted: AtomicI64::new(-1),
             first_partition: lane,
         };
-        let producer: Arc<ThreadedProducer<Reports>> = client::create(config, context)?;
+        let producer: Arc<ThreadedProducer<ReportForwarder>> = client::create(config, context)?;
         client::prompt_producer_id(&producer, topic);
-        Ok(Writer {
+        Ok(KafkaWriter {
             producer,
             topic: topic.to_owned(),
             lane,
@@ -109,7 +113,7 @@ impl Writer {
     }
 
     /// Hands a record to the client, which copies it.
-    pub(crate) fn send(&self, sequence: u64, record: Record<'_>) -> Result<(), Unsent> {
+    pub(crate) fn send(&self, sequence: u64, record: OutgoingRecord<'_>) -> Result<(), SendError> {
         let base: BaseRecord<'_, [u8], [u8], usize> =
             BaseRecord::with_opaque_to(&self.topic, sequence as usize)
                 .partition(self.lane + record.lane.cast_signed())
@@ -119,15 +123,15 @@ impl Writer {
         match self.producer.send(base) {
             Ok(()) => Ok(()),
             Err((error, _)) => match error.rdkafka_error_code() {
-                Some(RDKafkaErrorCode::QueueFull) => Err(Unsent::Full),
-                Some(code) => Err(Unsent::Failed(code)),
-                None => Err(Unsent::Failed(RDKafkaErrorCode::InvalidArgument)),
+                Some(RDKafkaErrorCode::QueueFull) => Err(SendError::Full),
+                Some(code) => Err(SendError::Failed(code)),
+                None => Err(SendError::Failed(RDKafkaErrorCode::InvalidArgument)),
             },
         }
     }
 
     /// The next report; waits for it. Loses nothing when dropped.
-    pub(crate) async fn report(&mut self) -> Report {
+    pub(crate) async fn report(&mut self) -> ClientReport {
         match self.reports.recv().await {
             Some(report) => report,
             // The sender lives in the client, which lives as long as we do.
@@ -136,7 +140,7 @@ impl Writer {
     }
 
     /// The next report if there is one.
-    pub(crate) fn try_report(&mut self) -> Option<Report> {
+    pub(crate) fn try_report(&mut self) -> Option<ClientReport> {
         self.reports.try_recv().ok()
     }
 
@@ -149,7 +153,7 @@ impl Writer {
     ) -> (RDKafkaErrorCode, String) {
         let failed = async {
             loop {
-                if let Report::Failed(code) = self.report().await {
+                if let ClientReport::Failed(code) = self.report().await {
                     return code;
                 }
             }
@@ -176,16 +180,16 @@ impl Writer {
 }
 
 /// Hears the client and passes on what it says.
-struct Reports {
-    sender: mpsc::UnboundedSender<Report>,
+struct ReportForwarder {
+    sender: mpsc::UnboundedSender<ClientReport>,
     closing: Arc<AtomicBool>,
     /// What the client would give as the next offset of a batch that has none; -1 in any other.
     counted: AtomicI64,
     first_partition: i32,
 }
 
-impl Reports {
-    fn pass(&self, report: Report) {
+impl ReportForwarder {
+    fn pass(&self, report: ClientReport) {
         // Nobody listens once the writer is being closed.
         let _ = self.sender.send(report);
     }
@@ -201,7 +205,7 @@ impl Reports {
     }
 }
 
-impl ClientContext for Reports {
+impl ClientContext for ReportForwarder {
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
         client::log_line(Verbosity::Quiet, level, facility, message);
     }
@@ -213,18 +217,18 @@ impl ClientContext for Reports {
         let code = client::on_error(&error, reason);
         let reason = reason.to_owned();
         self.pass(match code {
-            RDKafkaErrorCode::Fatal => Report::Fatal { code, reason },
-            _ => Report::Trouble { code, reason },
+            RDKafkaErrorCode::Fatal => ClientReport::Fatal { code, reason },
+            _ => ClientReport::Trouble { code, reason },
         });
     }
 }
 
-impl ProducerContext for Reports {
+impl ProducerContext for ReportForwarder {
     type DeliveryOpaque = usize;
 
     fn delivery(&self, result: &DeliveryResult<'_>, sequence: usize) {
         self.pass(match result {
-            Ok(message) => Report::Acknowledged {
+            Ok(message) => ClientReport::Acknowledged {
                 lane: message.partition().abs_diff(self.first_partition),
                 sequence: sequence as u64,
                 offset: self.offset(message.offset()),
@@ -232,12 +236,12 @@ impl ProducerContext for Reports {
             Err((error, _)) => match error.rdkafka_error_code() {
                 // The client has given up, and throws away what it had: that is no fault of theirs.
                 Some(RDKafkaErrorCode::PurgeQueue | RDKafkaErrorCode::PurgeInflight) => {
-                    Report::Fatal {
+                    ClientReport::Fatal {
                         code: RDKafkaErrorCode::Fatal,
                         reason: error.to_string(),
                     }
                 }
-                code => Report::Failed(code.unwrap_or(RDKafkaErrorCode::Unknown)),
+                code => ClientReport::Failed(code.unwrap_or(RDKafkaErrorCode::Unknown)),
             },
         });
     }
@@ -287,10 +291,10 @@ mod tests {
             .build()
             .unwrap();
         runtime.block_on(async {
-            let mut writer = Writer::new(&config, "t", 0).unwrap();
+            let mut writer = KafkaWriter::new(&config, "t", 0).unwrap();
             for sequence in 0..RECORDS {
                 let headers = OwnedHeaders::new();
-                let record = Record {
+                let record = OutgoingRecord {
                     lane: 0,
                     key: b"k",
                     headers,
@@ -303,21 +307,21 @@ mod tests {
         })
     }
 
-    async fn reports(writer: &mut Writer) -> (Vec<Option<i64>>, Option<RDKafkaErrorCode>) {
+    async fn reports(writer: &mut KafkaWriter) -> (Vec<Option<i64>>, Option<RDKafkaErrorCode>) {
         let mut offsets = BTreeMap::new();
         while (offsets.len() as u64) < RECORDS {
             match writer.report().await {
-                Report::Acknowledged {
+                ClientReport::Acknowledged {
                     sequence, offset, ..
                 } => {
                     assert!(offsets.insert(sequence, offset).is_none());
                 }
-                Report::Failed(code) => return (offsets.into_values().collect(), Some(code)),
-                Report::Fatal { code, reason } => {
+                ClientReport::Failed(code) => return (offsets.into_values().collect(), Some(code)),
+                ClientReport::Fatal { code, reason } => {
                     let (code, _) = writer.behind_fatal(code, reason).await;
                     return (offsets.into_values().collect(), Some(code));
                 }
-                Report::Trouble { .. } => {}
+                ClientReport::Trouble { .. } => {}
             }
         }
         (offsets.into_values().collect(), None)

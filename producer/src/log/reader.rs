@@ -25,8 +25,8 @@ use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::{Body, Envelope, Lsn, Stop, StopKind, envelope, frame, headers};
 
 use crate::config::Kafka;
-use crate::error::{self, Failure};
-use crate::log::owner::Sample;
+use crate::error::{self, ProducerFailure};
+use crate::log::owner::RecordSample;
 use crate::log::properties;
 use crate::log::publish::CLOSE_TIMEOUT;
 
@@ -52,22 +52,22 @@ pub(crate) struct LaneReader {
     /// Held by who reads: there is one assignment.
     reading: Arc<Mutex<()>>,
     /// Answers the reads that it covers.
-    window: Option<Arc<Window>>,
+    window: Option<Arc<LaneWindow>>,
 }
 
 /// A record without its rows.
 #[derive(Debug, Clone)]
-pub(crate) struct Skimmed {
+pub(crate) struct SkimmedRecord {
     pub found: Found,
     pub info: Option<LaneInfo>,
 }
 
 /// The offsets of a lane at one moment, and its records from offset `from` to the end.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Window {
+pub(crate) struct LaneWindow {
     pub offsets: Range<i64>,
     pub from: i64,
-    pub records: Vec<Skimmed>,
+    pub records: Vec<SkimmedRecord>,
 }
 
 /// A record of the lane.
@@ -135,7 +135,7 @@ pub async fn inspect_within(kafka: &Kafka, patience: Duration) -> Result<LaneEnd
 }
 
 impl LaneReader {
-    pub(crate) fn new(kafka: &Kafka) -> Result<LaneReader, Failure> {
+    pub(crate) fn new(kafka: &Kafka) -> Result<LaneReader, ProducerFailure> {
         Ok(LaneReader {
             consumer: properties::probe(kafka)?.into(),
             topic: kafka.topic.clone(),
@@ -153,7 +153,7 @@ impl LaneReader {
     }
 
     /// A reader of another partition that shares this one's client.
-    pub(crate) fn for_lane(&self, lane: u32, window: Option<Arc<Window>>) -> LaneReader {
+    pub(crate) fn for_lane(&self, lane: u32, window: Option<Arc<LaneWindow>>) -> LaneReader {
         LaneReader {
             consumer: Arc::clone(&self.consumer).into(),
             topic: self.topic.clone(),
@@ -166,16 +166,19 @@ impl LaneReader {
 
     /// Whether Kafka knows the topic; fails when it does not answer. The client is not polled for
     /// the reason: a caller that lost interest may be reading with it by then.
-    pub(crate) async fn is_there(&self) -> Result<bool, Failure> {
+    pub(crate) async fn is_there(&self) -> Result<bool, ProducerFailure> {
         Ok(self.partitions_within(QUESTION_TIMEOUT).await? > 0)
     }
 
     /// The number of the topic's partitions; 0 if Kafka does not know it.
-    pub(crate) async fn partitions(&self) -> Result<u32, Failure> {
+    pub(crate) async fn partitions(&self) -> Result<u32, ProducerFailure> {
         self.partitions_within(self.patience).await
     }
 
-    pub(crate) async fn partitions_within(&self, timeout: Duration) -> Result<u32, Failure> {
+    pub(crate) async fn partitions_within(
+        &self,
+        timeout: Duration,
+    ) -> Result<u32, ProducerFailure> {
         let topic = self.topic.clone();
         self.blocking(move |consumer, _| {
             let metadata = consumer
@@ -188,7 +191,7 @@ impl LaneReader {
     }
 
     /// The offsets that the lane holds.
-    pub(crate) async fn offsets(&self) -> Result<Range<i64>, Failure> {
+    pub(crate) async fn offsets(&self) -> Result<Range<i64>, ProducerFailure> {
         if let Some(window) = &self.window {
             return Ok(window.offsets.clone());
         }
@@ -204,20 +207,20 @@ impl LaneReader {
     }
 
     /// Where the lane begins and ends, and its newest record.
-    pub(crate) async fn end(&self) -> Result<LaneEnd, Failure> {
+    pub(crate) async fn end(&self) -> Result<LaneEnd, ProducerFailure> {
         self.end_of(None).await
     }
 
     /// Like [`LaneReader::end`], preferring the records of `stream`. Only the records of the
     /// incarnation that owns the lane are considered.
-    pub(crate) async fn end_of(&self, stream: Option<&str>) -> Result<LaneEnd, Failure> {
+    pub(crate) async fn end_of(&self, stream: Option<&str>) -> Result<LaneEnd, ProducerFailure> {
         let offsets = self.offsets().await?;
         let last = |records: i64| offsets.start.max(offsets.end - records)..offsets.end;
         let keep = |all: &mut Vec<Found>, found| all.push(found);
         let window = last(NEWEST_RECORDS[0]);
         let newest = self.fold(window.clone(), Vec::new(), keep).await?;
-        let mut sample = Sample::new(stream);
-        let add = |sample: &mut Sample, found: &Found| {
+        let mut sample = RecordSample::new(stream);
+        let add = |sample: &mut RecordSample, found: &Found| {
             sample.add(found.offset, found.key.as_deref(), &found.envelope);
         };
         newest.iter().for_each(|found| add(&mut sample, found));
@@ -256,7 +259,7 @@ impl LaneReader {
         range: Range<i64>,
         mut gathered: S,
         each: impl Fn(&mut S, Found) + Send + 'static,
-    ) -> Result<S, Failure> {
+    ) -> Result<S, ProducerFailure> {
         if let Some(window) = &self.window
             && window.from <= range.start
             && range.end <= window.offsets.end
@@ -275,15 +278,16 @@ impl LaneReader {
     pub(crate) async fn skim(
         &self,
         ranges: &[(u32, Range<i64>)],
-    ) -> Result<BTreeMap<u32, Vec<Skimmed>>, Failure> {
-        let keep = |all: &mut BTreeMap<u32, Vec<Skimmed>>, lane: i32, mut found: Found, info| {
-            if let Body::Part(part) = &mut found.envelope.body {
-                (part.changes, part.fragment) = (Vec::new(), None);
-            }
-            all.entry(lane.unsigned_abs())
-                .or_default()
-                .push(Skimmed { found, info });
-        };
+    ) -> Result<BTreeMap<u32, Vec<SkimmedRecord>>, ProducerFailure> {
+        let keep =
+            |all: &mut BTreeMap<u32, Vec<SkimmedRecord>>, lane: i32, mut found: Found, info| {
+                if let Body::Part(part) = &mut found.envelope.body {
+                    (part.changes, part.fragment) = (Vec::new(), None);
+                }
+                all.entry(lane.unsigned_abs())
+                    .or_default()
+                    .push(SkimmedRecord { found, info });
+            };
         let ranges = ranges
             .iter()
             .map(|(lane, range)| (lane.cast_signed(), range.clone()))
@@ -296,7 +300,7 @@ impl LaneReader {
         mut ranges: BTreeMap<i32, Range<i64>>,
         mut gathered: S,
         each: impl Fn(&mut S, i32, Found, Option<LaneInfo>) + Send + 'static,
-    ) -> Result<S, Failure> {
+    ) -> Result<S, ProducerFailure> {
         ranges.retain(|_, range| range.start < range.end);
         if ranges.is_empty() {
             return Ok(gathered);
@@ -306,7 +310,7 @@ impl LaneReader {
         self.blocking(move |consumer, cancelled| {
             // One that nobody waits for any more ends soon, and takes its assignment away.
             let _alone = reading.lock().unwrap_or_else(PoisonError::into_inner);
-            let read = Read {
+            let read = WindowRead {
                 consumer,
                 cancelled,
                 topic: &topic,
@@ -332,14 +336,14 @@ impl LaneReader {
     async fn blocking<T: Send + 'static>(
         &self,
         call: impl FnOnce(&Probe, &AtomicBool) -> T + Send + 'static,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, ProducerFailure> {
         let cancelled = Arc::new(AtomicBool::new(false));
         let guard = CancelOnDrop(Arc::clone(&cancelled));
         let consumer = Arc::clone(&self.consumer);
         let result = tokio::task::spawn_blocking(move || call(&consumer, &cancelled)).await;
         drop(guard);
         result.map_err(|error| {
-            Failure::Definite(Stop::new(
+            ProducerFailure::Definite(Stop::new(
                 StopKind::Internal,
                 format!("could not read the topic: {error}"),
             ))
@@ -355,7 +359,7 @@ impl Drop for CancelOnDrop {
     }
 }
 
-struct Read<'a> {
+struct WindowRead<'a> {
     consumer: &'a Probe,
     cancelled: &'a AtomicBool,
     topic: &'a str,
@@ -364,8 +368,11 @@ struct Read<'a> {
     patience: Duration,
 }
 
-impl Read<'_> {
-    fn run(mut self, each: impl FnMut(i32, Found, Option<LaneInfo>)) -> Result<(), Failure> {
+impl WindowRead<'_> {
+    fn run(
+        mut self,
+        each: impl FnMut(i32, Found, Option<LaneInfo>),
+    ) -> Result<(), ProducerFailure> {
         let topic = self.topic;
         let failed = |error: KafkaError| error::kafka_call(&error, topic);
         let mut assignment = TopicPartitionList::new();
@@ -383,7 +390,7 @@ impl Read<'_> {
     fn records(
         &mut self,
         mut each: impl FnMut(i32, Found, Option<LaneInfo>),
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ProducerFailure> {
         let mut heard = Instant::now();
         while !self.cancelled.load(Ordering::Relaxed) {
             match self.consumer.poll(POLL) {
@@ -417,11 +424,11 @@ impl Read<'_> {
                 return Err(error::kafka(code, &reason, self.topic));
             }
         }
-        Err(Failure::Shutdown)
+        Err(ProducerFailure::Shutdown)
     }
 
     /// Errors that the client mends by itself, or that do not matter without a group.
-    fn bearable(&self, error: KafkaError) -> Result<(), Failure> {
+    fn bearable(&self, error: KafkaError) -> Result<(), ProducerFailure> {
         match error.rdkafka_error_code() {
             Some(
                 RDKafkaErrorCode::BrokerTransportFailure

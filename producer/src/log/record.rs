@@ -14,24 +14,24 @@ use walbraid_schemas::{
 };
 
 use crate::config::Config;
-use crate::error::{self, Failure};
-use crate::log::publish::{Record, Report, Unsent, Writer};
-use crate::metrics::Cause;
+use crate::error::{self, ProducerFailure};
+use crate::log::publish::{ClientReport, KafkaWriter, OutgoingRecord, SendError};
+use crate::metrics::RetryCause;
 
-/// What every record of a claim says of the stream's life.
+/// The incarnation, timeline and options that every record of a claim is written with.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Life {
+pub(crate) struct StreamIdentity {
     pub incarnation: Incarnation,
     pub timeline: u32,
     pub options_hash: i64,
 }
 
-/// What every record of a claim says, and how the claim is kept.
+/// The fields that all records of a claim share, and the writer's limits and intervals.
 #[derive(Debug, Clone)]
-pub(crate) struct Terms {
+pub(crate) struct WriterConfig {
     pub stream: String,
     pub topic: String,
-    pub life: Life,
+    pub identity: StreamIdentity,
     pub envelope_schema_id: i32,
     pub memory_bytes: usize,
     pub heartbeat_interval_ms: u64,
@@ -43,7 +43,7 @@ pub(crate) struct Terms {
 }
 
 /// A record and its lane.
-pub(crate) struct Addressed {
+pub(crate) struct AddressedRecord {
     pub lane: u32,
     pub envelope: Envelope,
     pub info: Option<LaneInfo>,
@@ -51,7 +51,7 @@ pub(crate) struct Addressed {
 
 /// A lane that has been claimed.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Opened {
+pub(crate) struct OpenedLane {
     /// The offset and the `seq` of the claim's last record.
     pub last_offset: i64,
     pub seq: i64,
@@ -61,13 +61,17 @@ pub(crate) struct Opened {
     pub previous_end_lsn: Lsn,
 }
 
-impl Terms {
-    pub(crate) fn new(config: &Config, life: Life, envelope_schema_id: i32) -> Terms {
+impl WriterConfig {
+    pub(crate) fn new(
+        config: &Config,
+        identity: StreamIdentity,
+        envelope_schema_id: i32,
+    ) -> WriterConfig {
         let intervals = &config.intervals;
-        Terms {
+        WriterConfig {
             stream: config.stream.clone(),
             topic: config.kafka.topic.clone(),
-            life,
+            identity,
             envelope_schema_id,
             memory_bytes: config.limits.publish_memory_bytes,
             heartbeat_interval_ms: intervals.heartbeat_interval_ms,
@@ -79,13 +83,13 @@ impl Terms {
     }
 
     /// Addresses a record that is not part of a link.
-    pub(crate) fn address(&self, lane: u32, envelope: Envelope) -> Addressed {
+    pub(crate) fn address(&self, lane: u32, envelope: Envelope) -> AddressedRecord {
         let info = self.layout.map(|layout| {
             let mut info = LaneInfo::new(lane, layout);
             info.wal_previous_lsn = envelope.end_lsn;
             info
         });
-        Addressed {
+        AddressedRecord {
             lane,
             envelope,
             info,
@@ -93,7 +97,7 @@ impl Terms {
     }
 
     /// The same for a topic that removes what is older than `retention_ms`.
-    pub(crate) fn within(mut self, retention_ms: Option<i64>) -> Terms {
+    pub(crate) fn within(mut self, retention_ms: Option<i64>) -> WriterConfig {
         self.retention_ms = retention_ms;
         self
     }
@@ -101,14 +105,20 @@ impl Terms {
 
 /// Writes the claim and waits until Kafka acknowledged it, as long as it takes; returns its offset.
 pub(crate) async fn write_claim(
-    terms: &Terms,
-    writer: &mut Writer,
+    writer_config: &WriterConfig,
+    writer: &mut KafkaWriter,
     claim: Claim,
-) -> Result<i64, Failure> {
-    let envelope = plain(terms, envelope::NO_CLAIM, Body::Claim(claim));
-    let offsets = write_all(terms, writer, &[terms.address(0, envelope)], true).await?;
-    offsets[0].ok_or_else(|| Failure::Transient {
-        cause: Cause::Kafka,
+) -> Result<i64, ProducerFailure> {
+    let envelope = plain(writer_config, envelope::NO_CLAIM, Body::Claim(claim));
+    let offsets = write_all(
+        writer_config,
+        writer,
+        &[writer_config.address(0, envelope)],
+        true,
+    )
+    .await?;
+    offsets[0].ok_or_else(|| ProducerFailure::Transient {
+        cause: RetryCause::Kafka,
         stop: Stop::new(
             StopKind::KafkaUnreachable,
             "Kafka acknowledged a claim without its offset",
@@ -118,20 +128,20 @@ pub(crate) async fn write_claim(
 
 /// Writes records and returns their offsets. Warns of a stall if they `must` be written.
 pub(crate) async fn write_all(
-    terms: &Terms,
-    writer: &mut Writer,
-    records: &[Addressed],
+    writer_config: &WriterConfig,
+    writer: &mut KafkaWriter,
+    records: &[AddressedRecord],
     must: bool,
-) -> Result<Vec<Option<i64>>, Failure> {
-    let key = headers::key(&terms.stream, terms.life.incarnation);
+) -> Result<Vec<Option<i64>>, ProducerFailure> {
+    let key = headers::key(&writer_config.stream, writer_config.identity.incarnation);
     let mut payload = Vec::new();
     let mut offsets = vec![None; records.len()];
     let mut pending = 0;
     let mut unsent_records = (0..).zip(records).peekable();
     loop {
         while let Some(&(sequence, next)) = unsent_records.peek() {
-            fill(&mut payload, terms.envelope_schema_id, next)?;
-            let record = Record {
+            fill(&mut payload, writer_config.envelope_schema_id, next)?;
+            let record = OutgoingRecord {
                 lane: next.lane,
                 key: key.as_bytes(),
                 headers: headers_of(next),
@@ -139,15 +149,15 @@ pub(crate) async fn write_all(
             };
             match writer.send(sequence, record) {
                 Ok(()) => pending += 1,
-                Err(Unsent::Full) if pending > 0 => break,
-                Err(why) => return Err(unsent(why, &terms.topic)),
+                Err(SendError::Full) if pending > 0 => break,
+                Err(why) => return Err(unsent(why, &writer_config.topic)),
             }
             unsent_records.next();
         }
         if pending == 0 {
             return Ok(offsets);
         }
-        let (sequence, offset) = acknowledged(terms, writer, must).await?;
+        let (sequence, offset) = acknowledged(writer_config, writer, must).await?;
         offsets[sequence as usize] = offset;
         pending -= 1;
     }
@@ -156,11 +166,11 @@ pub(crate) async fn write_all(
 /// Waits for the next acknowledgement: the record's sequence number and offset. With too few
 /// replicas, say, librdkafka tries for ever, and somebody has to hear of it.
 async fn acknowledged(
-    terms: &Terms,
-    writer: &mut Writer,
+    writer_config: &WriterConfig,
+    writer: &mut KafkaWriter,
     must: bool,
-) -> Result<(u64, Option<i64>), Failure> {
-    let stalled = tokio::time::sleep(terms.stall_warning);
+) -> Result<(u64, Option<i64>), ProducerFailure> {
+    let stalled = tokio::time::sleep(writer_config.stall_warning);
     tokio::pin!(stalled);
     let mut warned = false;
     loop {
@@ -173,7 +183,7 @@ async fn acknowledged(
             }
         };
         match report {
-            Report::Acknowledged {
+            ClientReport::Acknowledged {
                 sequence, offset, ..
             } => {
                 if warned {
@@ -181,22 +191,28 @@ async fn acknowledged(
                 }
                 return Ok((sequence, offset));
             }
-            Report::Failed(code) => {
-                return Err(error::kafka(code, &code.to_string(), &terms.topic));
+            ClientReport::Failed(code) => {
+                return Err(error::kafka(code, &code.to_string(), &writer_config.topic));
             }
-            Report::Fatal { code, reason } => {
+            ClientReport::Fatal { code, reason } => {
                 let (code, reason) = writer.behind_fatal(code, reason).await;
-                return Err(error::kafka(code, &reason, &terms.topic));
+                return Err(error::kafka(code, &reason, &writer_config.topic));
             }
-            Report::Trouble { code, reason } => bearable(code, &reason, &terms.topic)?,
+            ClientReport::Trouble { code, reason } => {
+                bearable(code, &reason, &writer_config.topic)?
+            }
         }
     }
 }
 
 /// Fails at trouble that only a person ends, such as a login that is refused: the client itself
 /// tries for ever, and gives no record up.
-pub(crate) fn bearable(code: RDKafkaErrorCode, reason: &str, topic: &str) -> Result<(), Failure> {
-    if let definite @ Failure::Definite(_) = error::kafka(code, reason, topic) {
+pub(crate) fn bearable(
+    code: RDKafkaErrorCode,
+    reason: &str,
+    topic: &str,
+) -> Result<(), ProducerFailure> {
+    if let definite @ ProducerFailure::Definite(_) = error::kafka(code, reason, topic) {
         return Err(definite);
     }
     tracing::debug!("Kafka client: {reason}");
@@ -207,16 +223,17 @@ pub(crate) fn bearable(code: RDKafkaErrorCode, reason: &str, topic: &str) -> Res
 pub(crate) fn fill(
     buffer: &mut Vec<u8>,
     schema_id: i32,
-    record: &Addressed,
-) -> Result<(), Failure> {
+    record: &AddressedRecord,
+) -> Result<(), ProducerFailure> {
     buffer.clear();
     frame::write(schema_id, buffer);
-    envelope::encode_with_lanes(&record.envelope, record.info.as_ref(), buffer)
-        .map_err(|error| Failure::Definite(Stop::new(StopKind::Internal, error.to_string())))
+    envelope::encode_with_lanes(&record.envelope, record.info.as_ref(), buffer).map_err(|error| {
+        ProducerFailure::Definite(Stop::new(StopKind::Internal, error.to_string()))
+    })
 }
 
 /// The headers of a record.
-pub(crate) fn headers_of(record: &Addressed) -> OwnedHeaders {
+pub(crate) fn headers_of(record: &AddressedRecord) -> OwnedHeaders {
     let version = || (headers::VERSION, envelope::Version::V2.number().to_string());
     headers::of(&record.envelope)
         .iter()
@@ -230,42 +247,54 @@ pub(crate) fn headers_of(record: &Addressed) -> OwnedHeaders {
 }
 
 /// What it means that a record was not taken.
-pub(crate) fn unsent(unsent: Unsent, topic: &str) -> Failure {
+pub(crate) fn unsent(unsent: SendError, topic: &str) -> ProducerFailure {
     match unsent {
-        Unsent::Full => Failure::Transient {
-            cause: Cause::Kafka,
+        SendError::Full => ProducerFailure::Transient {
+            cause: RetryCause::Kafka,
             stop: Stop::new(
                 StopKind::KafkaUnreachable,
                 "the queue of the Kafka client is full",
             ),
         },
-        Unsent::Failed(code) => error::kafka(code, &code.to_string(), topic),
+        SendError::Failed(code) => error::kafka(code, &code.to_string(), topic),
     }
 }
 
 /// Writes the first record of a new incarnation: nothing ended up to the slot's consistent point.
 pub(crate) async fn write_first(
-    terms: &Terms,
-    writer: &mut Writer,
+    writer_config: &WriterConfig,
+    writer: &mut KafkaWriter,
     consistent_point: Lsn,
-) -> Result<(), Failure> {
+) -> Result<(), ProducerFailure> {
     // Lane 0 is last, because setup takes its record to mean that all have been written.
-    for lanes in [1..terms.layout.map_or(1, |layout| layout.lanes), 0..1] {
-        let first = |lane| start(terms, lane, consistent_point, true);
+    for lanes in [
+        1..writer_config.layout.map_or(1, |layout| layout.lanes),
+        0..1,
+    ] {
+        let first = |lane| start(writer_config, lane, consistent_point, true);
         let records: Vec<_> = lanes.map(first).collect();
-        write_all(terms, writer, &records, true).await?;
+        write_all(writer_config, writer, &records, true).await?;
     }
     Ok(())
 }
 
 /// The heartbeat with which a lane starts at `lsn`.
-pub(crate) fn start(terms: &Terms, lane: u32, lsn: Lsn, closed: bool) -> Addressed {
+pub(crate) fn start(
+    writer_config: &WriterConfig,
+    lane: u32,
+    lsn: Lsn,
+    closed: bool,
+) -> AddressedRecord {
     let envelope = Envelope {
         end_lsn: lsn,
         previous_end_lsn: lsn,
-        ..plain(terms, envelope::NO_CLAIM, Body::Heartbeat(Heartbeat {}))
+        ..plain(
+            writer_config,
+            envelope::NO_CLAIM,
+            Body::Heartbeat(Heartbeat {}),
+        )
     };
-    let mut record = terms.address(lane, envelope);
+    let mut record = writer_config.address(lane, envelope);
     if let Some(info) = &mut record.info {
         info.closed = closed;
     }
@@ -274,24 +303,33 @@ pub(crate) fn start(terms: &Terms, lane: u32, lsn: Lsn, closed: bool) -> Address
 
 /// Writes why a producer stops.
 pub(crate) async fn write_notice(
-    terms: &Terms,
-    writer: &mut Writer,
+    writer_config: &WriterConfig,
+    writer: &mut KafkaWriter,
     claim_offset: i64,
     stop: &Stop,
-) -> Result<(), Failure> {
-    let envelope = plain(terms, claim_offset, Body::Notice(Notice::from(stop)));
-    write_all(terms, writer, &[terms.address(0, envelope)], false)
-        .await
-        .map(|_| ())
+) -> Result<(), ProducerFailure> {
+    let envelope = plain(
+        writer_config,
+        claim_offset,
+        Body::Notice(Notice::from(stop)),
+    );
+    write_all(
+        writer_config,
+        writer,
+        &[writer_config.address(0, envelope)],
+        false,
+    )
+    .await
+    .map(|_| ())
 }
 
 /// A record that speaks of no interval of the WAL.
-pub(crate) fn plain(terms: &Terms, claim_offset: i64, body: Body) -> Envelope {
+pub(crate) fn plain(writer_config: &WriterConfig, claim_offset: i64, body: Body) -> Envelope {
     Envelope {
-        incarnation: terms.life.incarnation,
-        timeline: terms.life.timeline,
+        incarnation: writer_config.identity.incarnation,
+        timeline: writer_config.identity.timeline,
         claim_offset,
-        options_hash: terms.life.options_hash,
+        options_hash: writer_config.identity.options_hash,
         seq: 0,
         end_lsn: Lsn::INVALID,
         previous_end_lsn: Lsn::INVALID,

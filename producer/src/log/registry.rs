@@ -11,8 +11,8 @@ use walbraid_kafka::registry::{RegistryClient, RegistryOptions};
 use walbraid_schemas::{Stop, StopKind, Table, TableRef, envelope, fingerprint, names};
 
 use crate::config::Config;
-use crate::error::Failure;
-use crate::metrics::Cause;
+use crate::error::ProducerFailure;
+use crate::metrics::RetryCause;
 
 /// How long, and how often, a lagging replica is asked for a schema that was just registered.
 const UNKNOWN_WAIT: Duration = Duration::from_secs(15);
@@ -43,13 +43,16 @@ impl SchemaRegistry {
     }
 
     /// Registers the envelope's schema and returns its id.
-    pub(crate) async fn envelope(&self) -> Result<i32, Failure> {
+    pub(crate) async fn envelope(&self) -> Result<i32, ProducerFailure> {
         let subject = names::envelope_subject(self.client.topic());
         Ok(self.client.register(&subject, envelope::SCHEMA).await?)
     }
 
     /// Registers the envelope's schemas up to `version`, oldest first, and returns its id.
-    pub(crate) async fn envelope_of(&self, version: envelope::Version) -> Result<i32, Failure> {
+    pub(crate) async fn envelope_of(
+        &self,
+        version: envelope::Version,
+    ) -> Result<i32, ProducerFailure> {
         let first = self.envelope().await?;
         if version == envelope::Version::V1 {
             return Ok(first);
@@ -59,7 +62,7 @@ impl SchemaRegistry {
     }
 
     /// Registers a table's schema.
-    pub(crate) async fn table(&self, table: &Table) -> Result<TableRef, Failure> {
+    pub(crate) async fn table(&self, table: &Table) -> Result<TableRef, ProducerFailure> {
         let subject = names::table_subject(self.client.topic(), &table.schema, &table.name);
         let schema = table.to_avro_with_defaults();
         let schema_id = self.client.register(&subject, &schema).await?;
@@ -75,7 +78,7 @@ impl SchemaRegistry {
     /// Returns after the registry has lost its data and the claim's tables are registered again.
     /// The claim must then end, because its schema ids are stale. An unreachable registry is
     /// ignored: replication does not need it between schema changes.
-    pub(crate) async fn watch(&self) -> Failure {
+    pub(crate) async fn watch(&self) -> ProducerFailure {
         loop {
             if self.is_wiped_after(WATCH_INTERVAL).await
                 && self.is_wiped_after(WATCH_RECHECK).await
@@ -83,8 +86,8 @@ impl SchemaRegistry {
             {
                 let message = "schema registry has lost the stream's schemas";
                 let stop = Stop::new(StopKind::RegistryIncompatible, message);
-                return Failure::Transient {
-                    cause: Cause::Registry,
+                return ProducerFailure::Transient {
+                    cause: RetryCause::Registry,
                     stop,
                 };
             }
@@ -97,7 +100,7 @@ impl SchemaRegistry {
     }
 
     /// Returns false if the envelope still looks missing, as behind a proxy that hides subjects.
-    async fn restore(&self) -> Result<bool, Failure> {
+    async fn restore(&self) -> Result<bool, ProducerFailure> {
         let registered = self.registered().clone();
         for (subject, schema) in &registered {
             self.client.register(subject, schema).await?;
@@ -112,7 +115,12 @@ impl SchemaRegistry {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn read_back(&self, subject: &str, id: i32, table: &Table) -> Result<(), Failure> {
+    async fn read_back(
+        &self,
+        subject: &str,
+        id: i32,
+        table: &Table,
+    ) -> Result<(), ProducerFailure> {
         let since = Instant::now();
         let (problem, hint) = loop {
             match self.client.schema(id).await? {

@@ -13,24 +13,24 @@ use tokio::time::Instant;
 use walbraid_kafka::topic::UnknownTopicCount;
 use walbraid_schemas::StopKind;
 
-use crate::error::{Failure, once};
+use crate::error::{ProducerFailure, once};
 use crate::log::reader::LaneReader;
 
 /// How long records go unacknowledged before the first question, and the pause before the next one.
 const PAUSE: Duration = Duration::from_secs(2);
 
-type Asked = Pin<Box<dyn Future<Output = Result<bool, Failure>> + Send + Sync>>;
+type PendingAnswer = Pin<Box<dyn Future<Output = Result<bool, ProducerFailure>> + Send + Sync>>;
 
 /// The question, and what was answered.
-pub(crate) struct Question {
+pub(crate) struct KafkaQuestion {
     due: Instant,
-    asked: Option<Asked>,
+    asked: Option<PendingAnswer>,
     gone: UnknownTopicCount,
 }
 
-impl Default for Question {
-    fn default() -> Question {
-        Question {
+impl Default for KafkaQuestion {
+    fn default() -> KafkaQuestion {
+        KafkaQuestion {
             due: Instant::now() + PAUSE,
             asked: None,
             gone: UnknownTopicCount::default(),
@@ -38,10 +38,10 @@ impl Default for Question {
     }
 }
 
-impl Question {
+impl KafkaQuestion {
     /// Kafka acknowledges: nothing is to be asked for a while.
     pub(crate) fn put_off(&mut self) {
-        *self = Question::default();
+        *self = KafkaQuestion::default();
     }
 
     /// Returns when the topic is gone. Loses nothing when dropped.
@@ -67,8 +67,8 @@ impl Question {
     }
 }
 
-impl std::fmt::Debug for Question {
+impl std::fmt::Debug for KafkaQuestion {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Question({:?})", self.gone)
+        write!(f, "KafkaQuestion({:?})", self.gone)
     }
 }

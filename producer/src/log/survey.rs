@@ -10,8 +10,8 @@ use walbraid_schemas::lanes::{LANES_MAX, Layout, Rules};
 use walbraid_schemas::{Body, Incarnation, Lsn, Stop, StopKind};
 
 use crate::config::Kafka;
-use crate::error::{self, Failure};
-use crate::log::reader::{LaneEnd, LaneReader, READ_TIMEOUT, Skimmed, Window};
+use crate::error::{self, ProducerFailure};
+use crate::log::reader::{LaneEnd, LaneReader, LaneWindow, READ_TIMEOUT, SkimmedRecord};
 use crate::log::tail::{WINDOW_GROWTH, WINDOW_RECORDS};
 
 /// Windows stop growing at this many records in total.
@@ -22,12 +22,12 @@ const GLANCE_RECORDS: i64 = 4;
 
 /// The end of each partition.
 #[derive(Debug, Clone)]
-pub(crate) struct Survey {
+pub(crate) struct PartitionSurvey {
     pub incarnation: Incarnation,
-    pub windows: Vec<Arc<Window>>,
+    pub windows: Vec<Arc<LaneWindow>>,
 }
 
-impl Survey {
+impl PartitionSurvey {
     pub(crate) fn new(incarnation: Incarnation) -> Self {
         Self {
             incarnation,
@@ -36,17 +36,21 @@ impl Survey {
     }
 
     /// Reads the partitions that have changed since the last call.
-    pub(crate) async fn refresh(&mut self, reader: &LaneReader) -> Result<(), Failure> {
+    pub(crate) async fn refresh(&mut self, reader: &LaneReader) -> Result<(), ProducerFailure> {
         self.refresh_with(reader, WINDOW_RECORDS).await
     }
 
-    async fn refresh_with(&mut self, reader: &LaneReader, records: i64) -> Result<(), Failure> {
+    async fn refresh_with(
+        &mut self,
+        reader: &LaneReader,
+        records: i64,
+    ) -> Result<(), ProducerFailure> {
         let partitions = reader.partitions().await?.clamp(1, LANES_MAX);
         self.windows.resize_with(partitions as usize, Arc::default);
         for (lane, window) in (0..).zip(&mut self.windows) {
             let offsets = reader.for_lane(lane, None).offsets().await?;
             if offsets != window.offsets {
-                *window = Arc::new(Window {
+                *window = Arc::new(LaneWindow {
                     from: offsets.end,
                     offsets,
                     records: Vec::new(),
@@ -62,7 +66,7 @@ impl Survey {
         &mut self,
         reader: &LaneReader,
         confirmed: Lsn,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ProducerFailure> {
         let tail = Tail::new(self.incarnation, confirmed);
         let covers = |survey: &Self, lane| {
             let mut records = survey.own(lane);
@@ -76,7 +80,7 @@ impl Survey {
         reader: &LaneReader,
         first_records: i64,
         is_enough: impl Fn(&Self, u32) -> bool,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ProducerFailure> {
         loop {
             let (mut ranges, mut total) = (Vec::new(), 0);
             for (lane, window) in (0..).zip(&self.windows) {
@@ -111,14 +115,14 @@ impl Survey {
         reader.for_lane(lane, self.windows.get(lane as usize).cloned())
     }
 
-    fn own(&self, lane: u32) -> impl Iterator<Item = &Skimmed> {
+    fn own(&self, lane: u32) -> impl Iterator<Item = &SkimmedRecord> {
         let window = self.windows.get(lane as usize);
         let records = window.into_iter().flat_map(|window| &window.records);
         records.filter(|one| one.found.envelope.incarnation == self.incarnation)
     }
 
     /// The last part or heartbeat under the lane's highest claim number.
-    pub(crate) fn newest(&self, lane: u32) -> Option<&Skimmed> {
+    pub(crate) fn newest(&self, lane: u32) -> Option<&SkimmedRecord> {
         self.own(lane)
             .filter(|one| matches!(one.found.envelope.body, Body::Part(_) | Body::Heartbeat(_)))
             .max_by_key(|one| one.found.envelope.claim_offset)
@@ -174,7 +178,7 @@ impl Survey {
         &self,
         reader: &LaneReader,
         layout: &Layout,
-    ) -> Result<Option<Rules>, Failure> {
+    ) -> Result<Option<Rules>, ProducerFailure> {
         // In a mirror, a claim is not at its number, but `seq` records before the newest one.
         for is_mirror in [false, true] {
             let range = |lane| {
@@ -210,13 +214,13 @@ pub async fn layout(kafka: &Kafka) -> Result<Option<Layout>, Stop> {
 async fn glance(
     kafka: &Kafka,
     patience: Duration,
-) -> Result<(Option<Layout>, Vec<LaneEnd>), Failure> {
+) -> Result<(Option<Layout>, Vec<LaneEnd>), ProducerFailure> {
     let reader = LaneReader::new(kafka)?.for_lane(0, None).within(patience);
     let read = async {
         let first = reader.end().await?;
         let mut survey = match &first.newest {
             Some(newest) if reader.partitions().await? > 1 => {
-                Survey::new(newest.envelope.incarnation)
+                PartitionSurvey::new(newest.envelope.incarnation)
             }
             _ => return Ok((None, vec![first])),
         };

@@ -3,7 +3,7 @@
 //! Owns the walk back from our own claim to the record at the slot's confirmed LSN, and the
 //! comparison of what lies on the way with the publisher: is the log ahead of its WAL, or on a
 //! timeline that it left? What that record says is the chain's ([`Tail`]). Does not read Kafka
-//! (`lane`) and does not hold the slot.
+//! (`reader`) and does not hold the slot.
 //!
 //! Everything below the confirmed LSN is in the log, because nothing is confirmed before Kafka has
 //! it. So the record is there, or the slot was moved by others, or the log was lost. What the log
@@ -35,10 +35,10 @@ use walbraid_schemas::chain::{Tail, TailStep};
 use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Stop, StopKind};
 
-use crate::error::Failure;
+use crate::error::ProducerFailure;
 use crate::hints::BEGIN_ANEW;
 use crate::log::reader::{Found, LaneReader};
-use crate::source::connect::Timelines;
+use crate::source::connect::PublisherTimelines;
 
 /// Records in the first window of the walk, few as they may be large, and how windows grow.
 pub(super) const WINDOW_RECORDS: i64 = 32;
@@ -46,7 +46,7 @@ pub(super) const WINDOW_GROWTH: i64 = 8;
 
 /// What the walk saw.
 #[derive(Debug, Clone)]
-pub(crate) struct Scan {
+pub(crate) struct TailScan {
     tail: Tail,
     incarnation: Incarnation,
     confirmed: Lsn,
@@ -74,9 +74,9 @@ pub(crate) struct Scan {
     lowest: Option<Lsn>,
 }
 
-impl Scan {
-    fn new(incarnation: Incarnation, confirmed: Lsn) -> Scan {
-        Scan {
+impl TailScan {
+    fn new(incarnation: Incarnation, confirmed: Lsn) -> TailScan {
+        TailScan {
             tail: Tail::new(incarnation, confirmed),
             incarnation,
             confirmed,
@@ -176,9 +176,9 @@ pub(crate) async fn scan(
     incarnation: Incarnation,
     confirmed: Lsn,
     end: i64,
-) -> Result<Scan, Failure> {
+) -> Result<TailScan, ProducerFailure> {
     let start = reader.offsets().await?.start;
-    let scan = Scan::new(incarnation, confirmed);
+    let scan = TailScan::new(incarnation, confirmed);
     let (found, passed_over) = walk(reader, scan.clone(), start..end, true).await?;
     match found.previous_end_lsn.is_none() && passed_over {
         true => Ok(walk(reader, scan, start..end, false).await?.0),
@@ -189,10 +189,10 @@ pub(crate) async fn scan(
 /// Walks back through a range; also says whether parts of runs were passed over.
 async fn walk(
     reader: &LaneReader,
-    mut scan: Scan,
+    mut scan: TailScan,
     Range { start, end }: Range<i64>,
     pass_over: bool,
-) -> Result<(Scan, bool), Failure> {
+) -> Result<(TailScan, bool), ProducerFailure> {
     let mut passed_over = false;
     let mut records = WINDOW_RECORDS;
     let mut window = window_before(end, records, start);
@@ -225,8 +225,8 @@ fn window_before(end: i64, records: i64, start: i64) -> Range<i64> {
 
 /// The end of the link before the slot's place in the log, or why the log is not this slot's.
 pub(crate) fn previous_end_lsn(
-    scan: &Scan,
-    timelines: &Timelines,
+    scan: &TailScan,
+    timelines: &PublisherTimelines,
     slot: &str,
 ) -> Result<Lsn, Stop> {
     if let Some(stop) = diverged(scan, timelines) {
@@ -257,7 +257,7 @@ pub(crate) fn previous_end_lsn(
     }
 }
 
-fn lost(scan: &Scan, slot: &str) -> Stop {
+fn lost(scan: &TailScan, slot: &str) -> Stop {
     let confirmed = scan.confirmed;
     match scan.highest.values().max() {
         Some(highest) => Stop::new(
@@ -279,7 +279,7 @@ fn lost(scan: &Scan, slot: &str) -> Stop {
 }
 
 /// Whether the log holds what this publisher never wrote.
-fn diverged(scan: &Scan, timelines: &Timelines) -> Option<Stop> {
+fn diverged(scan: &TailScan, timelines: &PublisherTimelines) -> Option<Stop> {
     let current = timelines.current;
     scan.unchecked(current).find_map(|timeline| {
         let (end, link_end) = (scan.highest.get(&timeline)?, scan.links.get(&timeline)?);
@@ -392,8 +392,8 @@ mod tests {
     }
 
     /// Scans `records` as one window that starts at `start` for a slot at `confirmed`.
-    fn scanned(confirmed: u64, start: i64, records: &[Envelope]) -> Scan {
-        let mut scan = Scan::new(OURS, Lsn(confirmed));
+    fn scanned(confirmed: u64, start: i64, records: &[Envelope]) -> TailScan {
+        let mut scan = TailScan::new(OURS, Lsn(confirmed));
         scan.begin_window(start);
         for (index, envelope) in records.iter().enumerate() {
             let offset = start + index as i64;
@@ -483,7 +483,7 @@ mod tests {
         assert!(!claim_further_back.passed);
     }
 
-    fn stops(scan: &Scan, timelines: &Timelines) -> Option<StopKind> {
+    fn stops(scan: &TailScan, timelines: &PublisherTimelines) -> Option<StopKind> {
         previous_end_lsn(scan, timelines, "s")
             .err()
             .map(|stop| stop.kind)
@@ -491,7 +491,7 @@ mod tests {
 
     #[test]
     fn a_log_that_is_not_the_publishers_has_a_name() {
-        let at = |current, wal_end, left: &[(u32, u64)]| Timelines {
+        let at = |current, wal_end, left: &[(u32, u64)]| PublisherTimelines {
             current,
             wal_end: Lsn(wal_end),
             left: left

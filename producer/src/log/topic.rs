@@ -24,7 +24,7 @@ use walbraid_schemas::notice::SET_UP_OR_RESYNC;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::{Kafka, Limits};
-use crate::error::{self, Deed, Failure};
+use crate::error::{self, ProducerFailure, TopicOperation};
 use crate::finding::Finding;
 use crate::log::properties::{self, FRAMING_BYTES, RECORD_BYTES_DEFAULT};
 
@@ -66,8 +66,8 @@ pub async fn inspect(kafka: &Kafka) -> Result<Option<Topic>, Stop> {
 }
 
 /// As [`inspect`], telling transient failures apart.
-pub(crate) async fn look(kafka: &Kafka) -> Result<Option<Topic>, Failure> {
-    let admin = Arc::new(Admin::new(kafka)?);
+pub(crate) async fn look(kafka: &Kafka) -> Result<Option<Topic>, ProducerFailure> {
+    let admin = Arc::new(TopicAdmin::new(kafka)?);
     let Some(mut topic) = metadata(&admin, kafka).await? else {
         return Ok(None);
     };
@@ -186,7 +186,7 @@ pub fn unfit(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Option<St
 /// Makes the topic. Returns false if it was there already: whether it can serve is for [`unfit`] to
 /// say.
 pub async fn create(kafka: &Kafka) -> Result<bool, Stop> {
-    let admin = Arc::new(Admin::new(kafka).map_err(error::once)?);
+    let admin = Arc::new(TopicAdmin::new(kafka).map_err(error::once)?);
     if metadata(&admin, kafka)
         .await
         .map_err(error::once)?
@@ -208,7 +208,7 @@ pub async fn create(kafka: &Kafka) -> Result<bool, Stop> {
     let created = results.map_err(|error| error::once(error::kafka_call(&error, &kafka.topic)))?;
     match created.into_iter().next() {
         Some(Err((_, RDKafkaErrorCode::TopicAlreadyExists))) => Ok(false),
-        Some(Err((name, code))) => Err(error::topic_refused(code, Deed::Make, &name)),
+        Some(Err((name, code))) => Err(error::topic_refused(code, TopicOperation::Make, &name)),
         Some(Ok(_)) | None => listed(&admin, kafka, true)
             .await
             .map_err(error::once)
@@ -218,7 +218,7 @@ pub async fn create(kafka: &Kafka) -> Result<bool, Stop> {
 
 /// Waits until the broker that is asked for the topic knows that it was made, or removed: for
 /// moments after it was it may not. What it still does not know then is for the next who asks.
-async fn listed(admin: &Arc<Admin>, kafka: &Kafka, made: bool) -> Result<(), Failure> {
+async fn listed(admin: &Arc<TopicAdmin>, kafka: &Kafka, made: bool) -> Result<(), ProducerFailure> {
     let end = Instant::now() + PROPAGATION_TIMEOUT;
     while metadata(admin, kafka).await?.is_some() != made && Instant::now() < end {
         tokio::time::sleep(SEEN_PAUSE).await;
@@ -227,8 +227,8 @@ async fn listed(admin: &Arc<Admin>, kafka: &Kafka, made: bool) -> Result<(), Fai
 }
 
 /// Raises the topic's partitions to the configured number, and waits until they are listed.
-pub(crate) async fn add_partitions(kafka: &Kafka) -> Result<(), Failure> {
-    let admin = Arc::new(Admin::new(kafka)?);
+pub(crate) async fn add_partitions(kafka: &Kafka) -> Result<(), ProducerFailure> {
+    let admin = Arc::new(TopicAdmin::new(kafka)?);
     let wanted = NewPartitions::new(&kafka.topic, kafka.partitions.unsigned_abs() as usize);
     let options = AdminOptions::new().operation_timeout(Some(REQUEST_TIMEOUT));
     let results = admin.client.create_partitions([&wanted], &options).await;
@@ -238,7 +238,9 @@ pub(crate) async fn add_partitions(kafka: &Kafka) -> Result<(), Failure> {
         Some(Ok(_) | Err((_, RDKafkaErrorCode::InvalidPartitions))) | None => {}
         Some(Err((name, code))) => {
             return Err(match error::kafka(code, "", &name) {
-                Failure::Definite(_) => error::topic_refused(code, Deed::Grow, &name).into(),
+                ProducerFailure::Definite(_) => {
+                    error::topic_refused(code, TopicOperation::Grow, &name).into()
+                }
                 temporary => temporary,
             });
         }
@@ -253,13 +255,13 @@ pub(crate) async fn add_partitions(kafka: &Kafka) -> Result<(), Failure> {
 
 /// Removes the topic with all it holds. True if there was one.
 pub async fn drop(kafka: &Kafka) -> Result<bool, Stop> {
-    let admin = Arc::new(Admin::new(kafka).map_err(error::once)?);
+    let admin = Arc::new(TopicAdmin::new(kafka).map_err(error::once)?);
     let options = AdminOptions::new().operation_timeout(Some(REQUEST_TIMEOUT));
     let results = admin.client.delete_topics(&[&kafka.topic], &options).await;
     let deleted = results.map_err(|error| error::once(error::kafka_call(&error, &kafka.topic)))?;
     match deleted.into_iter().next() {
         Some(Err((_, RDKafkaErrorCode::UnknownTopicOrPartition))) | None => Ok(false),
-        Some(Err((name, code))) => Err(error::topic_refused(code, Deed::Remove, &name)),
+        Some(Err((name, code))) => Err(error::topic_refused(code, TopicOperation::Remove, &name)),
         Some(Ok(_)) => {
             let gone = listed(&admin, kafka, false).await;
             gone.map_err(error::once).map(|()| true)
@@ -335,7 +337,10 @@ pub fn findings(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Vec<Fi
     findings
 }
 
-async fn metadata(admin: &Arc<Admin>, kafka: &Kafka) -> Result<Option<Topic>, Failure> {
+async fn metadata(
+    admin: &Arc<TopicAdmin>,
+    kafka: &Kafka,
+) -> Result<Option<Topic>, ProducerFailure> {
     let asked = Arc::clone(admin);
     let name = kafka.topic.clone();
     let answer = tokio::task::spawn_blocking(move || {
@@ -373,18 +378,18 @@ async fn metadata(admin: &Arc<Admin>, kafka: &Kafka) -> Result<Option<Topic>, Fa
 }
 
 /// A client that changes topics, and one that is asked about them.
-struct Admin {
+struct TopicAdmin {
     client: Client<AdminClient<DefaultClientContext>>,
     asked: Client<Probe>,
 }
 
-impl Admin {
-    fn new(kafka: &Kafka) -> Result<Admin, Failure> {
+impl TopicAdmin {
+    fn new(kafka: &Kafka) -> Result<TopicAdmin, ProducerFailure> {
         let client: Arc<AdminClient<_>> =
             client::create(&properties::admin(kafka)?, DefaultClientContext)
                 .map_err(|error| error::kafka_call(&error, &kafka.topic))?;
         let asked = properties::probe(kafka)?;
-        Ok(Admin {
+        Ok(TopicAdmin {
             client: client.into(),
             asked: asked.into(),
         })

@@ -9,7 +9,7 @@ use walbraid_schemas::lanes::LaneInfo;
 type ByLane = Family<[(&'static str, u64); 1], Counter>;
 
 #[derive(Debug, Clone, Default)]
-pub(crate) struct LaneMetrics {
+pub(crate) struct ProducerLaneMetrics {
     pub(crate) count: Gauge,
     transactions: ByLane,
     bytes: ByLane,
@@ -23,7 +23,7 @@ pub(crate) struct LaneCounters {
     pub(crate) bytes: Counter,
 }
 
-impl LaneMetrics {
+impl ProducerLaneMetrics {
     pub(super) fn register(&self, registry: &mut Registry) {
         registry.register("lanes", "Lanes that are written", self.count.clone());
         let help = "Transactions and other chain links written to a lane";

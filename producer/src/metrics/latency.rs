@@ -11,12 +11,12 @@ use walbraid_schemas::Lsn;
 
 /// Times of the links that are under way, in the order of the log.
 #[derive(Debug, Default)]
-pub(crate) struct Latency {
-    written: VecDeque<Written>,
+pub(crate) struct LatencyTracker {
+    written: VecDeque<WrittenLink>,
 }
 
 #[derive(Debug)]
-struct Written {
+struct WrittenLink {
     end_lsn: Lsn,
     /// µs since 1970-01-01 UTC; 0 where there is none.
     commit_time_us: i64,
@@ -25,17 +25,17 @@ struct Written {
 
 /// What a link took until Kafka acknowledged it.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Took {
+pub(crate) struct LinkLatency {
     /// Since its commit on the publisher, where that is known.
     pub since_commit: Option<Duration>,
     /// Since its last record was handed to the client.
     pub since_written: Duration,
 }
 
-impl Latency {
+impl LatencyTracker {
     /// A link was handed to Kafka whole.
     pub(crate) fn wrote(&mut self, end_lsn: Lsn, commit_time_us: i64, at: Instant) {
-        self.written.push_back(Written {
+        self.written.push_back(WrittenLink {
             end_lsn,
             commit_time_us,
             at,
@@ -44,13 +44,18 @@ impl Latency {
 
     /// The next link that is acknowledged, when all up to `confirmed` are. It is `now`, and
     /// `now_us` by the clock.
-    pub(crate) fn next(&mut self, confirmed: Lsn, now: Instant, now_us: i64) -> Option<Took> {
-        let Written {
+    pub(crate) fn next(
+        &mut self,
+        confirmed: Lsn,
+        now: Instant,
+        now_us: i64,
+    ) -> Option<LinkLatency> {
+        let WrittenLink {
             commit_time_us, at, ..
         } = self.written.pop_front_if(|one| one.end_lsn <= confirmed)?;
         let since_commit = (commit_time_us != 0)
             .then(|| Duration::from_micros(now_us.saturating_sub(commit_time_us).max(0) as u64));
-        Some(Took {
+        Some(LinkLatency {
             since_commit,
             since_written: now.duration_since(at),
         })
@@ -65,13 +70,13 @@ mod tests {
     fn a_link_takes_until_all_up_to_it_is_acknowledged() {
         let zero = Instant::now();
         let at = |ms| zero + Duration::from_millis(ms);
-        let mut latency = Latency::default();
+        let mut latency = LatencyTracker::default();
         latency.wrote(Lsn(110), 1_000, at(5));
         latency.wrote(Lsn(120), 0, at(6));
         latency.wrote(Lsn(130), 99_000, at(7));
         assert_eq!(latency.next(Lsn(109), at(8), 8_000), None);
         let took = |since_commit: Option<u64>, since_written| {
-            Some(Took {
+            Some(LinkLatency {
                 since_commit: since_commit.map(Duration::from_millis),
                 since_written: Duration::from_millis(since_written),
             })

@@ -9,8 +9,8 @@ use walbraid_schemas::{Lsn, quote};
 use walbraid_wire::replication::{SlotOptions, Snapshot};
 use walbraid_wire::{Connection, Error, SqlState, Startup};
 
-use super::Context;
-use super::setback::Setback;
+use super::CopierContext;
+use super::copy_error::CopyError;
 use crate::config::Publisher;
 use crate::source::facts::PINNED_SETTINGS;
 use crate::source::{connect, slot};
@@ -19,15 +19,15 @@ use crate::source::{connect, slot};
 const SETTINGS: &str = "set row_security = off; set lock_timeout = '5s'; set jit = off; \
     set synchronize_seqscans = off; set max_parallel_workers_per_gather = 0";
 
-pub(super) struct Export {
+pub(super) struct SnapshotExport {
     pub lsn: Lsn,
     name: String,
     walsender: Connection,
 }
 
-impl Export {
-    pub(super) async fn create(context: &Context) -> Result<Self, Setback> {
-        let Context {
+impl SnapshotExport {
+    pub(super) async fn create(context: &CopierContext) -> Result<Self, CopyError> {
+        let CopierContext {
             publisher, history, ..
         } = context;
         let mut walsender = connect::connect(publisher, None).await?;
@@ -35,7 +35,7 @@ impl Export {
         if identity.system_identifier != history.system_identifier
             || identity.timeline != history.timeline
         {
-            return Err(Setback::temporary(
+            return Err(CopyError::temporary(
                 "the publisher has failed over or was replaced",
             ));
         }
@@ -81,9 +81,9 @@ impl Export {
     }
 }
 
-async fn explain(publisher: &Publisher, error: Error) -> Setback {
+async fn explain(publisher: &Publisher, error: Error) -> CopyError {
     match error.sqlstate() {
-        Some(SqlState::CONFIGURATION_LIMIT_EXCEEDED) => Setback::lasting(
+        Some(SqlState::CONFIGURATION_LIMIT_EXCEEDED) => CopyError::lasting(
             FailureKind::Other,
             "the publisher has no free replication slot for the snapshot",
             "Raise max_replication_slots, or drop an inactive slot that nothing needs.",
@@ -96,7 +96,7 @@ async fn explain(publisher: &Publisher, error: Error) -> Setback {
                 message = format!("{message}: {}", blockers.join(", "));
             }
             let hint = "End them, or raise \"publisher.slot_lock_timeout_ms\".";
-            Setback::lasting(FailureKind::Other, message, hint)
+            CopyError::lasting(FailureKind::Other, message, hint)
         }
         _ => error.into(),
     }

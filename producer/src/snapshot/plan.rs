@@ -8,9 +8,9 @@ use walbraid_schemas::snapshot::FailureKind;
 use walbraid_schemas::{Carrier, Column, Identity, Table, quote};
 use walbraid_wire::Sql;
 
-use super::setback::Setback;
+use super::copy_error::CopyError;
 use crate::config::Publisher;
-use crate::source::inventory::{Selection, selections};
+use crate::source::inventory::{TableSelection, selections};
 
 /// The size functions would wait for an exclusive lock, so a locked table uses its statistics.
 const TABLES: &str = "
@@ -73,7 +73,7 @@ select string_agg('(' || pg_get_expr(prqual, prrelid) || ')', ' or ')
   from pg_publication_rel where prrelid = $1 and prpubid = any ($2)";
 
 /// How to read one table.
-pub(super) struct Plan {
+pub(super) struct TableReadPlan {
     pub oid: u32,
     pub definition: Table,
     /// The attribute number of each column in `definition`.
@@ -95,7 +95,7 @@ pub(super) async fn read(
     sql: &Sql,
     publisher: &Publisher,
     names: &[&TableName],
-) -> Result<Vec<Result<Plan, Setback>>, Setback> {
+) -> Result<Vec<Result<TableReadPlan, CopyError>>, CopyError> {
     let selections = selections(sql, publisher).await?;
     let oids: Vec<u32> = names
         .iter()
@@ -115,7 +115,7 @@ pub(super) async fn read(
             .get(name)
             .and_then(|one| Some((one, tables.get(&one.oid)?)));
         let Some((selection, table)) = found else {
-            plans.push(Err(Setback::lasting(
+            plans.push(Err(CopyError::lasting(
                 FailureKind::NotPublished,
                 format!("table {name} is not in the stream's publications"),
                 "Use the name under which its changes are published.",
@@ -129,7 +129,7 @@ pub(super) async fn read(
                 .await?;
             filter = Some(
                 row.try_get::<_, Option<String>>(0)?
-                    .ok_or_else(Setback::altered)?,
+                    .ok_or_else(CopyError::altered)?,
             );
         }
         let all = columns.get(&selection.oid).into_iter().flatten();
@@ -143,7 +143,7 @@ pub(super) async fn read(
     Ok(plans)
 }
 
-fn is_published(column: &Row, selection: &Selection, major: u32) -> bool {
+fn is_published(column: &Row, selection: &TableSelection, major: u32) -> bool {
     let is_listed = selection
         .columns
         .as_ref()
@@ -160,7 +160,7 @@ fn check_privileges(
     publisher: &Publisher,
     table: &Row,
     columns: &[&Row],
-) -> Result<(), Setback> {
+) -> Result<(), CopyError> {
     let role = quote::identifier(publisher.connect.user());
     let (message, remedy) = if !table.get::<_, bool>("is_visible") {
         let schema = quote::identifier(&name.schema);
@@ -183,10 +183,10 @@ fn check_privileges(
         return Ok(());
     };
     let hint = format!("Run on the publisher: {remedy};");
-    Err(Setback::lasting(FailureKind::Denied, message, &hint))
+    Err(CopyError::lasting(FailureKind::Denied, message, &hint))
 }
 
-fn plan(name: &TableName, table: &Row, columns: &[&Row], filter: Option<String>) -> Plan {
+fn plan(name: &TableName, table: &Row, columns: &[&Row], filter: Option<String>) -> TableReadPlan {
     let count = |column: &str| table.get::<_, i64>(column).max(0).unsigned_abs();
     let column = |row: &&Row| Column {
         name: row.get("attname"),
@@ -195,7 +195,7 @@ fn plan(name: &TableName, table: &Row, columns: &[&Row], filter: Option<String>)
         key: row.get("is_key"),
         carrier: Carrier::of(row.get("type_name")),
     };
-    Plan {
+    TableReadPlan {
         oid: table.get("oid"),
         definition: Table {
             schema: name.schema.clone(),

@@ -11,11 +11,11 @@ use walbraid_kafka::snapshot::{Receipt, VALUE_BYTES_MAX, Writer};
 use walbraid_schemas::snapshot::{ChunkHeader, Id};
 use walbraid_wire::{Connection, TextRow};
 
-use super::Context;
-use super::plan::Plan;
-use super::round::Job;
-use super::setback::Setback;
-use super::statement::{self, Blocks};
+use super::CopierContext;
+use super::copy_error::CopyError;
+use super::plan::TableReadPlan;
+use super::round::CopyJob;
+use super::statement::{self, BlockRange};
 
 const SAVEPOINT: &str = "savepoint unlocked";
 const UNLOCK: &str = "rollback to unlocked";
@@ -23,16 +23,16 @@ const UNLOCK: &str = "rollback to unlocked";
 const RANGE_SCAN: &str = "set local enable_tidscan = on; set local enable_seqscan = off;";
 
 /// A table that is being copied.
-pub(super) struct Attempt {
-    pub job: Job,
+pub(super) struct CopyAttempt {
+    pub job: CopyJob,
     pub copy: Id,
-    pub plan: Plan,
+    pub plan: TableReadPlan,
     next_chunk: AtomicU64,
     has_failed: AtomicBool,
 }
 
-impl Attempt {
-    pub(super) fn new(job: Job, plan: Plan) -> Self {
+impl CopyAttempt {
+    pub(super) fn new(job: CopyJob, plan: TableReadPlan) -> Self {
         Self {
             job,
             copy: Id(rand::random()),
@@ -42,38 +42,38 @@ impl Attempt {
         }
     }
 
-    fn check_wanted(&self) -> Result<(), Setback> {
+    fn check_wanted(&self) -> Result<(), CopyError> {
         match self.has_failed.load(Relaxed) || self.job.cancel.is_cancelled() {
-            true => Err(Setback::temporary("the copy was abandoned")),
+            true => Err(CopyError::temporary("the copy was abandoned")),
             false => Ok(()),
         }
     }
 }
 
 /// What a reader reports about an attempt, in order.
-pub(super) enum Output {
+pub(super) enum ReaderOutput {
     Chunk {
         header: ChunkHeader,
         bytes: usize,
         receipts: Vec<Receipt>,
     },
-    RangeEnd(Result<(), Setback>),
+    RangeEnd(Result<(), CopyError>),
 }
 
 /// The work that the readers of a round share.
-pub(super) struct Work {
-    pub attempts: Vec<Attempt>,
+pub(super) struct RoundWork {
+    pub attempts: Vec<CopyAttempt>,
     /// Each range with the index of its attempt.
-    pub ranges: Vec<(usize, Blocks)>,
+    pub ranges: Vec<(usize, BlockRange)>,
     next_range: AtomicUsize,
     sent_bytes: AtomicUsize,
     writer: Writer,
     partitions: usize,
 }
 
-impl Work {
+impl RoundWork {
     /// Small tables go first, so that they do not wait for a large one.
-    pub(super) fn new(mut attempts: Vec<Attempt>, writer: Writer, partitions: usize) -> Self {
+    pub(super) fn new(mut attempts: Vec<CopyAttempt>, writer: Writer, partitions: usize) -> Self {
         attempts.sort_by_key(|attempt| attempt.plan.estimated_bytes);
         let mut ranges = Vec::new();
         for (index, attempt) in attempts.iter().enumerate() {
@@ -95,11 +95,11 @@ impl Work {
 
     async fn send(
         &self,
-        context: &Context,
-        attempt: &Attempt,
+        context: &CopierContext,
+        attempt: &CopyAttempt,
         rows: u64,
         data: &[u8],
-    ) -> Result<Output, Setback> {
+    ) -> Result<ReaderOutput, CopyError> {
         context.throttle.admit(data.len()).await;
         let number = attempt.next_chunk.fetch_add(1, Relaxed);
         let header = ChunkHeader::new(attempt.job.request, attempt.copy, number, rows, data);
@@ -110,7 +110,7 @@ impl Work {
         for (key, value) in header.pieces(data, context.value_bytes_max) {
             receipts.push(self.writer.send(partition, &key.encode(), value).await?);
         }
-        Ok(Output::Chunk {
+        Ok(ReaderOutput::Chunk {
             header,
             bytes: data.len(),
             receipts,
@@ -118,24 +118,27 @@ impl Work {
     }
 }
 
-pub(super) struct Reader<'a> {
-    pub context: &'a Context,
-    pub work: &'a Work,
+pub(super) struct CopyReader<'a> {
+    pub context: &'a CopierContext,
+    pub work: &'a RoundWork,
     pub session: Connection,
-    pub output: mpsc::Sender<(usize, Output)>,
+    pub output: mpsc::Sender<(usize, ReaderOutput)>,
     pub buffer: Vec<u8>,
 }
 
-impl Reader<'_> {
+impl CopyReader<'_> {
     /// Reads ranges until none is left. An error means that the session is lost.
-    pub(super) async fn run(mut self) -> Result<(), Setback> {
+    pub(super) async fn run(mut self) -> Result<(), CopyError> {
         let work = self.work;
         self.session.simple_query(SAVEPOINT).await?;
         while let Some(&(index, blocks)) = work.ranges.get(work.next_range.fetch_add(1, Relaxed)) {
             let result = self.read_range(index, blocks).await;
             let has_failed = result.is_err();
             // The receiver outlives the readers.
-            let _ = self.output.send((index, Output::RangeEnd(result))).await;
+            let _ = self
+                .output
+                .send((index, ReaderOutput::RangeEnd(result)))
+                .await;
             if has_failed {
                 work.attempts[index].has_failed.store(true, Relaxed);
                 self.session.simple_query(UNLOCK).await?;
@@ -144,7 +147,7 @@ impl Reader<'_> {
         Ok(self.session.close().await?)
     }
 
-    async fn read_range(&mut self, index: usize, blocks: Blocks) -> Result<(), Setback> {
+    async fn read_range(&mut self, index: usize, blocks: BlockRange) -> Result<(), CopyError> {
         let (context, work) = (self.context, self.work);
         let attempt = &work.attempts[index];
         attempt.check_wanted()?;
@@ -170,7 +173,7 @@ impl Reader<'_> {
             if result.is_ok() {
                 match work.send(context, attempt, rows, &self.buffer).await {
                     Ok(chunk) => drop(self.output.send((index, chunk)).await),
-                    Err(setback) => result = Err(setback),
+                    Err(error) => result = Err(error),
                 }
             }
             // Streaming shares the runtime's threads.
@@ -185,9 +188,9 @@ impl Reader<'_> {
     }
 }
 
-fn expect_unchanged(rows: &[TextRow]) -> Result<(), Setback> {
+fn expect_unchanged(rows: &[TextRow]) -> Result<(), CopyError> {
     match rows.last().and_then(|row| row.value(0)) {
         Some("t") => Ok(()),
-        _ => Err(Setback::altered()),
+        _ => Err(CopyError::altered()),
     }
 }

@@ -11,17 +11,17 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::snapshot::{Id, Manifest, Message, TableCopy};
 use walbraid_wire::Connection;
 
-use super::export::Export;
-use super::reader::{Attempt, Output, Reader, Work};
-use super::setback::Setback;
-use super::{Context, plan};
+use super::copy_error::CopyError;
+use super::export::SnapshotExport;
+use super::reader::{CopyAttempt, CopyReader, ReaderOutput, RoundWork};
+use super::{CopierContext, plan};
 
 /// Chunks that may await acknowledgement. The writer's queue bounds their bytes.
 const OUTPUTS_MAX: usize = 1_024;
 
 /// A requested table, for the duration of one attempt.
 #[derive(Clone)]
-pub(super) struct Job {
+pub(super) struct CopyJob {
     pub request: Id,
     pub table: TableName,
     /// Set when the request is released, or when the attempt's outcome has been reported.
@@ -29,22 +29,22 @@ pub(super) struct Job {
 }
 
 /// A round's report to the service.
-pub(super) enum Event {
+pub(super) enum RoundEvent {
     /// The round waits until these messages are in the control topic.
     Started(Vec<Message>, oneshot::Sender<()>),
     /// The snapshot's LSN and the `Finish` message.
-    Finished(Job, Lsn, Box<Message>),
-    Failed(Job, Setback),
+    Finished(CopyJob, Lsn, Box<Message>),
+    Failed(CopyJob, CopyError),
 }
 
-pub(super) struct Round {
-    pub context: Arc<Context>,
-    pub jobs: Vec<Job>,
+pub(super) struct CopyRound {
+    pub context: Arc<CopierContext>,
+    pub jobs: Vec<CopyJob>,
     /// Holds at most one event per job, and one more.
-    pub events: mpsc::UnboundedSender<Event>,
+    pub events: mpsc::UnboundedSender<RoundEvent>,
 }
 
-impl Round {
+impl CopyRound {
     /// Reports one outcome for each job that is not cancelled.
     pub(super) async fn run(self) {
         let all_cancelled = async {
@@ -57,14 +57,14 @@ impl Round {
             result = self.copy() => result,
             () = all_cancelled => Ok(()),
         };
-        if let Err(setback) = result {
+        if let Err(error) = result {
             for job in &self.jobs {
-                self.report(job, |job| Event::Failed(job, setback.clone()));
+                self.report(job, |job| RoundEvent::Failed(job, error.clone()));
             }
         }
     }
 
-    fn report(&self, job: &Job, event: impl FnOnce(Job) -> Event) {
+    fn report(&self, job: &CopyJob, event: impl FnOnce(CopyJob) -> RoundEvent) {
         if !job.cancel.is_cancelled() {
             job.cancel.cancel();
             // If the service has ended, this task is being aborted.
@@ -72,12 +72,12 @@ impl Round {
         }
     }
 
-    async fn copy(&self) -> Result<(), Setback> {
+    async fn copy(&self) -> Result<(), CopyError> {
         let context = &*self.context;
         let writer = Writer::for_chunks(&context.topics, context.value_bytes_max)?;
         let offsets: Vec<i64> = writer.offsets().await?.iter().map(|one| one.end).collect();
-        let export = Export::create(context).await?;
-        let work = Work::new(self.plan(&export).await?, writer, offsets.len());
+        let export = SnapshotExport::create(context).await?;
+        let work = RoundWork::new(self.plan(&export).await?, writer, offsets.len());
         let sessions = self
             .connect(&export, context.workers.min(work.ranges.len()))
             .await?;
@@ -95,7 +95,7 @@ impl Round {
         for session in sessions {
             let (work, output, buffer) = (&work, output.clone(), Vec::new());
             readers.push(
-                Reader {
+                CopyReader {
                     context,
                     work,
                     session,
@@ -109,7 +109,7 @@ impl Round {
         tokio::try_join!(try_join_all(readers), self.collect(&work, lsn, outputs)).map(drop)
     }
 
-    async fn plan(&self, export: &Export) -> Result<Vec<Attempt>, Setback> {
+    async fn plan(&self, export: &SnapshotExport) -> Result<Vec<CopyAttempt>, CopyError> {
         let publisher = &self.context.publisher;
         let sql = export.import(publisher).await?.into_sql().await?;
         let names: Vec<_> = self.jobs.iter().map(|job| &job.table).collect();
@@ -118,15 +118,19 @@ impl Round {
         let mut attempts = Vec::new();
         for (job, plan) in self.jobs.iter().zip(plans) {
             match plan {
-                Ok(plan) => attempts.push(Attempt::new(job.clone(), plan)),
-                Err(setback) => self.report(job, |job| Event::Failed(job, setback)),
+                Ok(plan) => attempts.push(CopyAttempt::new(job.clone(), plan)),
+                Err(error) => self.report(job, |job| RoundEvent::Failed(job, error)),
             }
         }
         Ok(attempts)
     }
 
     /// Under a connection limit, fewer sessions than `count` are enough.
-    async fn connect(&self, export: &Export, count: usize) -> Result<Vec<Connection>, Setback> {
+    async fn connect(
+        &self,
+        export: &SnapshotExport,
+        count: usize,
+    ) -> Result<Vec<Connection>, CopyError> {
         let (mut imports, mut sessions) = (Vec::new(), Vec::new());
         imports.resize_with(count, || export.import(&self.context.publisher));
         let results = join_all(imports).await;
@@ -144,9 +148,9 @@ impl Round {
         Ok(sessions)
     }
 
-    async fn announce(&self, work: &Work, lsn: Lsn, offsets: &[i64]) -> Result<(), Setback> {
+    async fn announce(&self, work: &RoundWork, lsn: Lsn, offsets: &[i64]) -> Result<(), CopyError> {
         let mut starts = Vec::new();
-        for Attempt {
+        for CopyAttempt {
             job, copy, plan, ..
         } in &work.attempts
         {
@@ -159,29 +163,29 @@ impl Round {
             });
         }
         let (reply, written) = oneshot::channel();
-        let _ = self.events.send(Event::Started(starts, reply));
+        let _ = self.events.send(RoundEvent::Started(starts, reply));
         written
             .await
-            .map_err(|_| Setback::temporary("the control topic is unavailable"))
+            .map_err(|_| CopyError::temporary("the control topic is unavailable"))
     }
 
     /// Awaits the acknowledgements, so that readers never do, and builds the manifests.
     async fn collect(
         &self,
-        work: &Work,
+        work: &RoundWork,
         lsn: Lsn,
-        mut outputs: mpsc::Receiver<(usize, Output)>,
-    ) -> Result<(), Setback> {
+        mut outputs: mpsc::Receiver<(usize, ReaderOutput)>,
+    ) -> Result<(), CopyError> {
         let metrics = &self.context.metrics.snapshot;
         let mut tables = vec![(Manifest::default(), 0_usize); work.attempts.len()];
         for (index, _) in &work.ranges {
             tables[*index].1 += 1;
         }
         while let Some((index, output)) = outputs.recv().await {
-            let (Attempt { job, copy, .. }, (manifest, ranges_left)) =
+            let (CopyAttempt { job, copy, .. }, (manifest, ranges_left)) =
                 (&work.attempts[index], &mut tables[index]);
             match output {
-                Output::Chunk {
+                ReaderOutput::Chunk {
                     header,
                     bytes,
                     receipts,
@@ -194,16 +198,16 @@ impl Round {
                     metrics.rows.inc_by(header.rows);
                     metrics.bytes.inc_by(bytes as u64);
                 }
-                Output::RangeEnd(Err(setback)) => {
-                    self.report(job, |job| Event::Failed(job, setback));
+                ReaderOutput::RangeEnd(Err(error)) => {
+                    self.report(job, |job| RoundEvent::Failed(job, error));
                 }
-                Output::RangeEnd(Ok(())) if *ranges_left > 1 => *ranges_left -= 1,
-                Output::RangeEnd(Ok(())) => {
+                ReaderOutput::RangeEnd(Ok(())) if *ranges_left > 1 => *ranges_left -= 1,
+                ReaderOutput::RangeEnd(Ok(())) => {
                     let finish = Message::Finish {
                         copy: *copy,
                         manifest: std::mem::take(manifest),
                     };
-                    self.report(job, |job| Event::Finished(job, lsn, Box::new(finish)));
+                    self.report(job, |job| RoundEvent::Finished(job, lsn, Box::new(finish)));
                 }
             }
         }

@@ -19,9 +19,9 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::snapshot::{FailureKind, Id, Message};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
-use super::Context;
-use super::round::{Event, Job, Round};
-use super::setback::Setback;
+use super::CopierContext;
+use super::copy_error::CopyError;
+use super::round::{CopyJob, CopyRound, RoundEvent};
 
 /// More than one, so that a new request does not wait for a long copy.
 const ROUNDS_MAX: usize = 3;
@@ -40,7 +40,7 @@ const RETRY: BackOff = BackOff {
 const REPORT_FROM_ATTEMPT: u32 = 5;
 
 /// Serves requests whenever the side topics exist.
-pub(super) async fn run(context: Arc<Context>) {
+pub(super) async fn run(context: Arc<CopierContext>) {
     let mut last_error = None;
     loop {
         let Err(error) = serve(&context).await;
@@ -68,14 +68,14 @@ fn pause_after(error: &Error) -> Duration {
     }
 }
 
-async fn serve(context: &Arc<Context>) -> Result<Infallible, Error> {
+async fn serve(context: &Arc<CopierContext>) -> Result<Infallible, Error> {
     let watch = context.topics.watch()?;
     while let Err(error) = watch.check().await {
         sleep(pause_after(&error)).await;
     }
     drop(watch);
     let (events, mut inbox) = mpsc::unbounded_channel();
-    let mut service = Service {
+    let mut service = CopyService {
         context: Arc::clone(context),
         control: Control::open(&context.topics, context.history.incarnation).await?,
         requests: HashMap::new(),
@@ -117,29 +117,29 @@ async fn serve(context: &Arc<Context>) -> Result<Infallible, Error> {
 }
 
 /// This producer's work on a request that has no manifest.
-struct Request {
-    phase: Phase,
+struct OpenRequest {
+    phase: RequestPhase,
     failures: u32,
     /// A message to write once the main topic has reached this LSN.
     outcome: Option<(Lsn, Box<Message>)>,
 }
 
-enum Phase {
+enum RequestPhase {
     Due(Instant),
     Running(CancellationToken),
 }
 
-struct Service {
-    context: Arc<Context>,
+struct CopyService {
+    context: Arc<CopierContext>,
     control: Control,
-    requests: HashMap<(Id, TableName), Request>,
+    requests: HashMap<(Id, TableName), OpenRequest>,
     rounds: JoinSet<()>,
-    events: mpsc::UnboundedSender<Event>,
+    events: mpsc::UnboundedSender<RoundEvent>,
     trim_at: Option<Instant>,
     has_trim_failed: bool,
 }
 
-impl Service {
+impl CopyService {
     /// Brings `requests` in line with the ledger, and starts a round for those that are due.
     fn schedule(&mut self) {
         let (mut before, now) = (std::mem::take(&mut self.requests), Instant::now());
@@ -151,17 +151,17 @@ impl Service {
             .filter(|one| one.manifest.is_none())
         {
             let key = (entry.request, entry.table.clone());
-            let new = Request {
-                phase: Phase::Due(now),
+            let new = OpenRequest {
+                phase: RequestPhase::Due(now),
                 failures: 0,
                 outcome: None,
             };
             let mut request = before.remove(&key).unwrap_or(new);
-            let is_due = matches!(request.phase, Phase::Due(at) if at <= now + GATHER);
+            let is_due = matches!(request.phase, RequestPhase::Due(at) if at <= now + GATHER);
             if is_due && request.outcome.is_none() && self.rounds.len() < ROUNDS_MAX {
                 let cancel = CancellationToken::new();
-                request.phase = Phase::Running(cancel.clone());
-                jobs.push(Job {
+                request.phase = RequestPhase::Running(cancel.clone());
+                jobs.push(CopyJob {
                     request: entry.request,
                     table: entry.table.clone(),
                     cancel,
@@ -170,7 +170,7 @@ impl Service {
             self.requests.insert(key, request);
         }
         for released in before.into_values() {
-            if let Phase::Running(cancel) = released.phase {
+            if let RequestPhase::Running(cancel) = released.phase {
                 cancel.cancel();
             }
         }
@@ -182,7 +182,7 @@ impl Service {
         if !jobs.is_empty() {
             let (context, events) = (Arc::clone(&self.context), self.events.clone());
             self.rounds.spawn(
-                Round {
+                CopyRound {
                     context,
                     jobs,
                     events,
@@ -199,50 +199,50 @@ impl Service {
             .values()
             .filter_map(|request| match request.phase {
                 _ if request.outcome.is_some() => Some(soon),
-                Phase::Due(at) if self.rounds.len() < ROUNDS_MAX => Some(at),
+                RequestPhase::Due(at) if self.rounds.len() < ROUNDS_MAX => Some(at),
                 _ => None,
             });
         due.chain(self.trim_at).min()
     }
 
-    async fn handle(&mut self, event: Event) -> Result<(), Error> {
+    async fn handle(&mut self, event: RoundEvent) -> Result<(), Error> {
         match event {
-            Event::Started(starts, reply) => {
+            RoundEvent::Started(starts, reply) => {
                 self.control.send(&starts).await?;
                 // The round has ended if all its requests were released.
                 let _ = reply.send(());
             }
-            Event::Finished(job, lsn, finish) => {
+            RoundEvent::Finished(job, lsn, finish) => {
                 tracing::debug!("copied table {} to Kafka", job.table);
                 self.context.metrics.snapshot.tables.inc();
                 if let Some(request) = self.requests.get_mut(&(job.request, job.table)) {
                     // The request stays open if another producer has replaced the copy.
-                    request.phase = Phase::Due(Instant::now() + RETRY.pause(1));
+                    request.phase = RequestPhase::Due(Instant::now() + RETRY.pause(1));
                     request.outcome = Some((lsn, finish));
                 }
             }
-            Event::Failed(job, setback) => self.fail(job, setback),
+            RoundEvent::Failed(job, error) => self.fail(job, error),
         }
         Ok(())
     }
 
     fn fail(
         &mut self,
-        Job {
+        CopyJob {
             request: id, table, ..
-        }: Job,
-        setback: Setback,
+        }: CopyJob,
+        error: CopyError,
     ) {
         let Some(request) = self.requests.get_mut(&(id, table.clone())) else {
             return;
         };
         self.context.metrics.snapshot.failures.inc();
         request.failures += 1;
-        request.phase = Phase::Due(Instant::now() + RETRY.pause(request.failures));
-        let Setback {
+        request.phase = RequestPhase::Due(Instant::now() + RETRY.pause(request.failures));
+        let CopyError {
             failure,
             is_temporary,
-        } = setback;
+        } = error;
         let message = &failure.message;
         if is_temporary && request.failures < REPORT_FROM_ATTEMPT {
             tracing::info!("restarting the copy of table {table}: {message}");
@@ -319,7 +319,7 @@ impl Service {
     }
 }
 
-impl Drop for Service {
+impl Drop for CopyService {
     fn drop(&mut self) {
         self.context.metrics.snapshot.pending.set(0);
     }

@@ -5,32 +5,32 @@
 
 use walbraid_schemas::quote;
 
-use super::plan::Plan;
+use super::plan::TableReadPlan;
 
 /// DDL on the publisher waits for one range at most.
 const RANGE_BYTES: u64 = 32 << 20;
 
 /// A range of blocks. The last one has no end, so the size estimate need not be right.
 #[derive(Clone, Copy, Default, PartialEq)]
-pub(super) struct Blocks {
+pub(super) struct BlockRange {
     first: u64,
     end: Option<u64>,
 }
 
-impl Blocks {
+impl BlockRange {
     pub(super) fn is_whole(self) -> bool {
         self == Self::default()
     }
 }
 
-pub(super) fn ranges(plan: &Plan) -> Vec<Blocks> {
+pub(super) fn ranges(plan: &TableReadPlan) -> Vec<BlockRange> {
     let blocks = plan.blocks.unwrap_or(0);
     let count = plan
         .estimated_bytes
         .div_ceil(RANGE_BYTES)
         .min(blocks)
         .max(1);
-    let range = |index| Blocks {
+    let range = |index| BlockRange {
         first: index * blocks / count,
         end: (index + 1 < count).then(|| (index + 1) * blocks / count),
     };
@@ -39,7 +39,7 @@ pub(super) fn ranges(plan: &Plan) -> Vec<Blocks> {
 
 /// Takes ACCESS SHARE on the table and its partitions. LOCK TABLE is faster, but it rejects a role
 /// that has only column privileges.
-pub(super) fn lock(plan: &Plan) -> String {
+pub(super) fn lock(plan: &TableReadPlan) -> String {
     match plan.blocks {
         Some(_) => format!("lock table {} in access share mode", source(plan)),
         None => format!("select from {} limit 0", source(plan)),
@@ -48,7 +48,7 @@ pub(super) fn lock(plan: &Plan) -> String {
 
 /// Returns true if the table still has the snapshot's name, files, partitions and columns. These
 /// functions read the current catalog, as COPY does.
-pub(super) fn is_unchanged(plan: &Plan) -> String {
+pub(super) fn is_unchanged(plan: &TableReadPlan) -> String {
     let oid = format!("'{}'::oid", plan.oid);
     let files = match plan.is_partitioned {
         false => format!("concat({oid}, ':', pg_relation_filenode({oid}))"),
@@ -75,7 +75,7 @@ pub(super) fn is_unchanged(plan: &Plan) -> String {
     )
 }
 
-pub(super) fn copy(plan: &Plan, blocks: Blocks) -> String {
+pub(super) fn copy(plan: &TableReadPlan, blocks: BlockRange) -> String {
     let columns = plan
         .definition
         .columns
@@ -99,12 +99,12 @@ pub(super) fn copy(plan: &Plan, blocks: Blocks) -> String {
     }
 }
 
-fn name(plan: &Plan) -> String {
+fn name(plan: &TableReadPlan) -> String {
     quote::qualified(&plan.definition.schema, &plan.definition.name)
 }
 
 /// Inheritance children are published, and copied, under their own names.
-fn source(plan: &Plan) -> String {
+fn source(plan: &TableReadPlan) -> String {
     match plan.is_partitioned {
         true => name(plan),
         false => format!("only {}", name(plan)),

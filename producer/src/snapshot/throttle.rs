@@ -11,13 +11,13 @@ const BURST: Duration = Duration::from_millis(100);
 /// At a low rate, smaller chunks keep the load even and the progress current.
 const CHUNKS_PER_SECOND_MIN: u64 = 4;
 
-pub(super) struct Throttle {
+pub(super) struct CopyThrottle {
     /// 0 is no limit.
     bytes_per_second: u64,
     busy_until: Mutex<Instant>,
 }
 
-impl Throttle {
+impl CopyThrottle {
     pub(super) fn new(bytes_per_second: u64) -> Self {
         Self {
             bytes_per_second,

@@ -11,7 +11,7 @@ use crate::source::facts::{LOCK_LIMIT, PINNED_SETTINGS};
 
 /// The publisher as the log is compared with it.
 #[derive(Debug, Clone)]
-pub(crate) struct Timelines {
+pub(crate) struct PublisherTimelines {
     /// The publisher's timeline.
     pub current: u32,
     /// How far its WAL is written.
@@ -45,14 +45,14 @@ pub(crate) async fn connect(
 pub(crate) async fn timelines(
     connection: &mut Connection,
     known: u32,
-) -> Result<(SystemIdentity, Timelines), Error> {
+) -> Result<(SystemIdentity, PublisherTimelines), Error> {
     let identity = connection.identify_system().await?;
     let history = match (1..identity.timeline).contains(&known) {
         true => connection.timeline_history(identity.timeline).await?,
         false => Vec::new(),
     };
     let left = history.iter().map(|step| (step.timeline, step.switch_lsn));
-    let timelines = Timelines {
+    let timelines = PublisherTimelines {
         current: identity.timeline,
         wal_end: identity.wal_lsn,
         left: left.collect::<BTreeMap<_, _>>(),

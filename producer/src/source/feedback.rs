@@ -34,9 +34,9 @@ const CLOSE_TIME: Duration = Duration::from_secs(2);
 /// How often it is looked whether the publisher is shutting down.
 const LOOK_INTERVAL: Duration = Duration::from_secs(3);
 
-/// What the publisher is told.
+/// The contents of the next status update.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Told {
+struct FeedbackState {
     /// WAL received.
     received: Lsn,
     /// WAL acknowledged by Kafka; zero while it is not known, which the server takes as no news.
@@ -47,11 +47,11 @@ struct Told {
     is_awaited: bool,
 }
 
-/// Changes what the publisher is told.
+/// Sets the positions that the [`FeedbackTask`] reports to the publisher.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Teller(Arc<watch::Sender<Told>>);
+pub(crate) struct FeedbackSender(Arc<watch::Sender<FeedbackState>>);
 
-impl Teller {
+impl FeedbackSender {
     /// What was received. Goes out with the next update.
     pub(crate) fn tell(&self, received: Lsn) {
         // To wake the task costs more than the change.
@@ -86,39 +86,39 @@ impl Teller {
     }
 }
 
-/// The task that sends, and what it is to say.
-pub(crate) struct Status {
-    teller: Teller,
+/// The task that sends status updates.
+pub(crate) struct FeedbackTask {
+    feedback: FeedbackSender,
     stop: CancellationToken,
     task: Option<JoinHandle<Result<StatusSender, Error>>>,
 }
 
-impl Status {
+impl FeedbackTask {
     /// Starts the task.
     pub(crate) fn spawn(
         sender: StatusSender,
         publisher: &ConnectOptions,
         interval_ms: u64,
         is_awaited: bool,
-    ) -> Status {
-        let (told, heard) = watch::channel(Told {
+    ) -> FeedbackTask {
+        let (told, heard) = watch::channel(FeedbackState {
             is_awaited,
-            ..Told::default()
+            ..FeedbackState::default()
         });
         let stop = CancellationToken::new();
         let interval = Duration::from_millis(interval_ms.max(1));
         let end = publisher_ends(publisher.clone(), heard.clone());
         let task = tokio::spawn(send(sender, heard, stop.clone(), interval, end));
-        Status {
-            teller: Teller(Arc::new(told)),
+        FeedbackTask {
+            feedback: FeedbackSender(Arc::new(told)),
             stop,
             task: Some(task),
         }
     }
 
     /// What changes what the publisher is told.
-    pub(crate) fn teller(&self) -> Teller {
-        self.teller.clone()
+    pub(crate) fn feedback(&self) -> FeedbackSender {
+        self.feedback.clone()
     }
 
     /// Waits until the task fails: the connection is lost. Loses nothing when dropped.
@@ -157,7 +157,7 @@ impl Status {
     }
 }
 
-impl Drop for Status {
+impl Drop for FeedbackTask {
     fn drop(&mut self) {
         // Whoever is dropped without a close leaves no task behind, and says nothing more.
         if let Some(task) = &self.task {
@@ -168,7 +168,7 @@ impl Drop for Status {
 
 async fn send(
     mut sender: StatusSender,
-    mut heard: watch::Receiver<Told>,
+    mut heard: watch::Receiver<FeedbackState>,
     stop: CancellationToken,
     interval: Duration,
     end: impl Future<Output = Error>,
@@ -205,7 +205,7 @@ async fn send(
 }
 
 /// Waits until the publisher shuts down with something unconfirmed. Returns its refusal.
-async fn publisher_ends(publisher: ConnectOptions, heard: watch::Receiver<Told>) -> Error {
+async fn publisher_ends(publisher: ConnectOptions, heard: watch::Receiver<FeedbackState>) -> Error {
     let mut confirmed = Lsn::INVALID;
     loop {
         tokio::time::sleep(LOOK_INTERVAL).await;
@@ -232,14 +232,14 @@ mod tests {
     #[test]
     fn what_commits_of_the_publisher_wait_for_goes_out_at_once() {
         let check = |is_awaited: bool| {
-            let (told, heard) = watch::channel(Told {
+            let (told, heard) = watch::channel(FeedbackState {
                 is_awaited,
-                ..Told::default()
+                ..FeedbackState::default()
             });
-            let teller = Teller(Arc::new(told));
-            teller.tell(Lsn(20));
+            let feedback = FeedbackSender(Arc::new(told));
+            feedback.tell(Lsn(20));
             assert!(!heard.has_changed().unwrap());
-            teller.confirm(Lsn(10));
+            feedback.confirm(Lsn(10));
             assert_eq!(heard.has_changed().unwrap(), is_awaited);
             assert_eq!(heard.borrow().asked, u64::from(is_awaited));
         };

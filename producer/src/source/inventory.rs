@@ -10,6 +10,6 @@ mod selection;
 mod survey;
 mod watcher;
 
-pub(crate) use selection::{Selection, selections};
+pub(crate) use selection::{TableSelection, selections};
 pub use survey::take_inventory;
-pub(crate) use watcher::Watcher;
+pub(crate) use watcher::InventoryWatcher;

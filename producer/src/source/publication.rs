@@ -9,7 +9,7 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::Error;
 
 use crate::config;
-use crate::error::Failure;
+use crate::error::ProducerFailure;
 use crate::hints::{BEGIN_ANEW, ONE_LIST};
 use crate::source::connect;
 use crate::source::facts::{self, Facts};
@@ -101,9 +101,9 @@ pub(crate) fn misses_one(names: &[String], stop: &Stop) -> bool {
 }
 
 /// Whether a claim ended with such a stop.
-pub(crate) fn is_missed(names: &[String], failure: &Failure) -> bool {
+pub(crate) fn is_missed(names: &[String], failure: &ProducerFailure) -> bool {
     let missed = |stop: &Stop| stop.kind == StopKind::Publication && misses_one(names, stop);
-    matches!(failure, Failure::Definite(stop) if missed(stop))
+    matches!(failure, ProducerFailure::Definite(stop) if missed(stop))
 }
 
 /// Explains a publication that the walsender misses, though it may be there: pgoutput reads the

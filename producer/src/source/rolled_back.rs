@@ -20,8 +20,8 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::{Error, Sql, SqlState};
 
 use crate::config::Publisher;
-use crate::error::{self, Failure};
-use crate::metrics::Cause;
+use crate::error::{self, ProducerFailure};
+use crate::metrics::RetryCause;
 use crate::source::connect;
 use crate::source::{facts, slot};
 
@@ -69,7 +69,7 @@ pub(crate) async fn among(
     settings: &Publisher,
     walsender: i32,
     subtransactions: &[u32],
-) -> Result<HashSet<u32>, Failure> {
+) -> Result<HashSet<u32>, ProducerFailure> {
     let xids: Vec<i64> = subtransactions.iter().copied().map(i64::from).collect();
     let told = |error: &Error| error::stop(error, "publisher");
     let asking = async {
@@ -88,8 +88,8 @@ pub(crate) async fn among(
         let found: Result<Vec<(i64, bool)>, Error> = rows.iter().map(read).collect();
         found.map_err(|error| told(&error))
     };
-    let found = asking.await.map_err(|stop| Failure::Transient {
-        cause: Cause::Publisher,
+    let found = asking.await.map_err(|stop| ProducerFailure::Transient {
+        cause: RetryCause::Publisher,
         stop,
     })?;
     if let Some((xid, _)) = found.iter().find(|(_, is_known)| !is_known) {

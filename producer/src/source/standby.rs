@@ -9,8 +9,8 @@ use walbraid_schemas::Stop;
 use walbraid_wire::Error;
 
 use crate::config::Config;
-use crate::error::{self, Failure};
-use crate::metrics::{Metrics, State};
+use crate::error::{self, ProducerFailure};
+use crate::metrics::{ProducerMetrics, ProducerState};
 use crate::source::{connect, slot};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -18,9 +18,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Returns when the slot is free. Fails with `in_use` if a different program holds it.
 pub(crate) async fn until_free(
     config: &Config,
-    metrics: &Metrics,
+    metrics: &ProducerMetrics,
     in_use: Stop,
-) -> Result<(), Failure> {
+) -> Result<(), ProducerFailure> {
     let failed = |error: Error| error::publisher(&error);
     let (publisher, name) = (&config.publisher, &config.publisher.slot);
     let sql = connect::sql(publisher).await.map_err(failed)?;
@@ -40,7 +40,7 @@ pub(crate) async fn until_free(
         if is_foreign && is_default(publisher.connect.application_name()) {
             return Err(in_use.into());
         }
-        metrics.set_state(State::Standby);
+        metrics.set_state(ProducerState::Standby);
         tracing::info!(
             pid = holder.pid,
             "this producer stands by: another producer holds slot \"{name}\""

@@ -22,7 +22,7 @@ use crate::source::slot::Slot;
 
 /// How a claim reads the slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Decoding {
+pub(crate) enum TwoPhaseDecoding {
     /// A prepared transaction comes with its COMMIT PREPARED.
     AtCommit,
     /// The same, until the slot can be switched.
@@ -35,30 +35,33 @@ pub(crate) enum Decoding {
 
 /// A claim that ended with everything in the log confirmed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Settled {
+pub(crate) struct SettledClaim {
     /// Where the claim lies in the lane.
     pub claim_offset: i64,
     /// Up to where the log reaches.
     pub confirmed: Lsn,
 }
 
-impl Decoding {
+impl TwoPhaseDecoding {
     /// What to do with a slot; `settled` is how far the log reaches, where that is known.
-    pub(crate) fn of(slot: &Slot, wanted: bool, settled: Option<Lsn>) -> Decoding {
+    pub(crate) fn of(slot: &Slot, wanted: bool, settled: Option<Lsn>) -> TwoPhaseDecoding {
         if slot.two_phase == Some(true) {
-            return Decoding::AtPrepare;
+            return TwoPhaseDecoding::AtPrepare;
         }
         let is_confirmed = |log: Lsn| slot.confirmed_flush_lsn.is_some_and(|lsn| lsn >= log);
         match (wanted, settled) {
-            (false, _) => Decoding::AtCommit,
-            (true, Some(log)) if is_confirmed(log) => Decoding::Switching,
-            (true, _) => Decoding::NotYet,
+            (false, _) => TwoPhaseDecoding::AtCommit,
+            (true, Some(log)) if is_confirmed(log) => TwoPhaseDecoding::Switching,
+            (true, _) => TwoPhaseDecoding::NotYet,
         }
     }
 
     /// Whether two-phase messages come.
     pub(crate) fn is_at_prepare(self) -> bool {
-        matches!(self, Decoding::Switching | Decoding::AtPrepare)
+        matches!(
+            self,
+            TwoPhaseDecoding::Switching | TwoPhaseDecoding::AtPrepare
+        )
     }
 
     /// From where on the slot decodes at PREPARE: as the server says, as the newest claim says, or
@@ -68,7 +71,7 @@ impl Decoding {
             return Lsn::INVALID;
         }
         let known = newest
-            .filter(|_| self == Decoding::AtPrepare)
+            .filter(|_| self == TwoPhaseDecoding::AtPrepare)
             .map(|claim| claim.two_phase_lsn)
             .filter(|lsn| !lsn.is_invalid());
         slot.two_phase_at.or(known).unwrap_or(confirmed)

@@ -2,7 +2,7 @@
 //!
 //! Owns the turn order of messages, delivery reports, heartbeats and time-outs under one claim, and
 //! what is left out on the way. Does not own how a claim begins or what follows its end
-//! (`pipeline`), nor what is confirmed (`claimed`).
+//! (`pipeline`), nor what is confirmed (`writer`).
 //!
 //! Who may wait for whom:
 //!
@@ -11,7 +11,7 @@
 //!    that came in blocks (at its commit), and for nothing else. Reports are taken during the first
 //!    two.
 //! 2. A heartbeat waits for nothing: it is written only while nothing is open and nothing pending.
-//! 3. The status task waits for none of these (`status`).
+//! 3. The status task waits for none of these (`source::feedback`).
 //!
 //! While there is no room the walsender is not read; its own back-pressure stops the decoding.
 
@@ -31,17 +31,17 @@ use walbraid_wire::Error;
 use walbraid_wire::replication::{ReplicationMessage, ReplicationReceiver, XLogData};
 
 use crate::config::Publisher;
-use crate::error::{self, Failure};
+use crate::error::{self, ProducerFailure};
 use crate::log::registry::SchemaRegistry;
-use crate::metrics::{Cause, Metrics};
+use crate::metrics::{ProducerMetrics, RetryCause};
 use crate::retry;
-use crate::source::feedback::{Status, Teller};
-use crate::source::inventory::Watcher;
+use crate::source::feedback::{FeedbackSender, FeedbackTask};
+use crate::source::inventory::InventoryWatcher;
 use crate::source::publication;
-use crate::stream::spool::Spools;
+use crate::stream::spool::SpoolSet;
 use crate::writer::lane_writer::ClaimedLanes;
-pub(crate) use names::Names;
-pub(crate) use routing::Routing;
+pub(crate) use names::SeenTableNames;
+pub(crate) use routing::RoutingState;
 
 /// Messages taken in one go before reports and the clock are looked at again.
 const MESSAGES_PER_TURN: usize = 256;
@@ -49,9 +49,9 @@ const MESSAGES_PER_TURN: usize = 256;
 /// PostgreSQL's epoch, the year 2000, in microseconds since 1970.
 const POSTGRES_EPOCH_US: i64 = 946_684_800_000_000;
 
-/// What the loop is told.
+/// Settings of the loop for one claim.
 #[derive(Debug, Clone)]
-pub(crate) struct Course {
+pub(crate) struct LoopConfig {
     /// The size limit of a record.
     pub record_bytes_max: usize,
     /// Where the slot stood when it was taken: what ends at or below it is in the log.
@@ -70,7 +70,7 @@ pub(crate) struct Course {
 
 /// How a claim ended well.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Ended {
+pub(crate) enum ClaimEnd {
     /// A shutdown was asked for.
     Shutdown,
     /// What the claim was to carry is in the log, of which everything is confirmed.
@@ -78,58 +78,58 @@ pub(crate) enum Ended {
 }
 
 /// What the loop begins with.
-pub(crate) struct CarrierStart<'a> {
-    pub course: Course,
+pub(crate) struct ReplicationLoopStart<'a> {
+    pub loop_config: LoopConfig,
     pub publisher: &'a Publisher,
     /// The publisher's process that sends.
     pub walsender: i32,
     pub assembler: Assembler,
     pub encoder: Encoder,
-    pub spools: Spools,
+    pub spools: SpoolSet,
     pub registry: Arc<SchemaRegistry>,
-    pub names: &'a mut Names,
+    pub names: &'a mut SeenTableNames,
     pub lane: ClaimedLanes,
-    pub routing: Option<Routing>,
-    pub teller: Teller,
-    pub metrics: Metrics,
+    pub routing: Option<RoutingState>,
+    pub feedback: FeedbackSender,
+    pub metrics: ProducerMetrics,
     pub shutdown: CancellationToken,
 }
 
-/// Carries the transactions of one claim.
-pub(crate) struct Carrier<'a> {
-    course: Course,
+/// Replicates the transactions of one claim from the walsender to the lanes.
+pub(crate) struct ReplicationLoop<'a> {
+    loop_config: LoopConfig,
     publisher: &'a Publisher,
     walsender: i32,
     assembler: Assembler,
     encoder: Encoder,
-    spools: Spools,
+    spools: SpoolSet,
     registry: Arc<SchemaRegistry>,
     lane: ClaimedLanes,
     /// `None` for a single lane.
-    routing: Option<Routing>,
+    routing: Option<RoutingState>,
     /// The claim ends as soon as its lanes can be closed.
     is_draining: bool,
-    teller: Teller,
-    metrics: Metrics,
+    feedback: FeedbackSender,
+    metrics: ProducerMetrics,
     shutdown: CancellationToken,
     /// The open transaction is left out.
     left_out: bool,
     parts: Vec<LinkPart>,
-    names: &'a mut Names,
+    names: &'a mut SeenTableNames,
     received: Lsn,
     heard: Instant,
     /// The publisher's clock at the last commit and at the last message, since 1970.
     commit_time_us: i64,
     sent_time_us: i64,
-    watcher: Watcher,
+    watcher: InventoryWatcher,
     /// An inventory that waits for the end of the open transaction.
     inventory: Option<Arc<Inventory>>,
 }
 
-impl<'a> Carrier<'a> {
-    pub(crate) fn new(start: CarrierStart<'a>) -> Carrier<'a> {
-        let CarrierStart {
-            course,
+impl<'a> ReplicationLoop<'a> {
+    pub(crate) fn new(start: ReplicationLoopStart<'a>) -> ReplicationLoop<'a> {
+        let ReplicationLoopStart {
+            loop_config,
             publisher,
             walsender,
             assembler,
@@ -139,13 +139,13 @@ impl<'a> Carrier<'a> {
             names,
             lane,
             routing,
-            teller,
+            feedback,
             metrics,
             shutdown,
         } = start;
-        Carrier {
-            received: course.confirmed,
-            course,
+        ReplicationLoop {
+            received: loop_config.confirmed,
+            loop_config,
             publisher,
             walsender,
             assembler,
@@ -153,7 +153,7 @@ impl<'a> Carrier<'a> {
             encoder,
             registry,
             lane,
-            teller,
+            feedback,
             metrics,
             shutdown,
             routing,
@@ -164,19 +164,19 @@ impl<'a> Carrier<'a> {
             heard: Instant::now(),
             commit_time_us: i64::MAX,
             sent_time_us: 0,
-            watcher: Watcher::start(publisher, walsender),
+            watcher: InventoryWatcher::start(publisher, walsender),
             inventory: None,
         }
     }
 
     /// Carries until something ends the claim; a shutdown ends it well. Once `drain` has
     /// returned, the claim ends at the first point at which the lanes can change.
-    pub(crate) async fn carry(
+    pub(crate) async fn run(
         mut self,
         receiver: &mut ReplicationReceiver,
-        status: &mut Status,
+        status: &mut FeedbackTask,
         drain: impl Future<Output = ()>,
-    ) -> Result<Ended, Failure> {
+    ) -> Result<ClaimEnd, ProducerFailure> {
         let registry = Arc::clone(&self.registry);
         let ended = tokio::select! {
             ended = self.turns(receiver, status, drain) => ended,
@@ -184,7 +184,9 @@ impl<'a> Carrier<'a> {
         };
         let ended = match ended {
             Ok(()) => self.wind_down(false).await.map(|()| self.settled()),
-            Err(Failure::Shutdown) => self.wind_down(false).await.map(|()| Ended::Shutdown),
+            Err(ProducerFailure::Shutdown) => {
+                self.wind_down(false).await.map(|()| ClaimEnd::Shutdown)
+            }
             Err(failure) => {
                 // The slot is to stand behind all that was written with the publications as it was.
                 match publication::is_missed(&self.publisher.publications, &failure) {
@@ -198,30 +200,30 @@ impl<'a> Carrier<'a> {
         ended
     }
 
-    fn settled(&self) -> Ended {
+    fn settled(&self) -> ClaimEnd {
         match self.lane.is_settled() {
-            true => Ended::Settled(self.lane.confirmed()),
+            true => ClaimEnd::Settled(self.lane.confirmed()),
             // Kafka took too long; the next claim tries again.
-            false => Ended::Settled(Lsn::INVALID),
+            false => ClaimEnd::Settled(Lsn::INVALID),
         }
     }
 
     async fn turns(
         &mut self,
         receiver: &mut ReplicationReceiver,
-        status: &mut Status,
+        status: &mut FeedbackTask,
         drain: impl Future<Output = ()>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ProducerFailure> {
         let mut drain = Box::pin(drain);
         loop {
             self.watcher.received(self.received);
             if let Some(inventory) = self.inventory.take_if(|_| self.assembler.is_idle()) {
                 self.lane
-                    .inventory(&inventory, self.course.record_bytes_max)
+                    .inventory(&inventory, self.loop_config.record_bytes_max)
                     .await?;
             }
             let idle = self.assembler.is_idle() && self.lane.is_settled();
-            self.teller.tell(self.received);
+            self.feedback.tell(self.received);
             let now = Instant::now();
             if self.is_done() {
                 return Ok(());
@@ -244,11 +246,11 @@ impl<'a> Carrier<'a> {
             let wake_at = self.wake_at(idle, reading);
             tokio::select! {
                 biased;
-                () = self.shutdown.cancelled() => return Err(Failure::Shutdown),
+                () = self.shutdown.cancelled() => return Err(ProducerFailure::Shutdown),
                 () = &mut drain, if !self.is_draining => {
                     self.is_draining = true;
                     // The reply says how far the publisher has decoded.
-                    self.teller.answer();
+                    self.feedback.answer();
                 }
                 report = self.lane.next_report(), if !self.lane.is_settled() => {
                     self.lane.report(report).await?;
@@ -268,7 +270,7 @@ impl<'a> Carrier<'a> {
 
     fn is_done(&self) -> bool {
         let done = |until| self.assembler.is_idle() && self.lane.confirmed() >= until;
-        self.course.until.is_some_and(done)
+        self.loop_config.until.is_some_and(done)
     }
 
     fn is_drained(&self) -> bool {
@@ -278,7 +280,7 @@ impl<'a> Carrier<'a> {
     fn wake_at(&self, idle: bool, reading: bool) -> Instant {
         const FAR: Duration = Duration::from_secs(3_600);
         let heartbeat = idle.then(|| self.lane.heartbeat_due());
-        let silence = reading.then(|| self.heard + self.course.silence);
+        let silence = reading.then(|| self.heard + self.loop_config.silence);
         [heartbeat, silence, self.lane.align_due()]
             .into_iter()
             .flatten()
@@ -286,8 +288,8 @@ impl<'a> Carrier<'a> {
             .unwrap_or_else(|| Instant::now() + FAR)
     }
 
-    fn check_silence(&self, reading: bool) -> Result<(), Failure> {
-        let limit = self.course.silence;
+    fn check_silence(&self, reading: bool) -> Result<(), ProducerFailure> {
+        let limit = self.loop_config.silence;
         if !reading || self.heard.elapsed() < limit {
             return Ok(());
         }
@@ -298,8 +300,8 @@ impl<'a> Carrier<'a> {
             limit.as_secs()
         );
         let stop = Stop::new(StopKind::ServerUnreachable, message);
-        Err(Failure::Transient {
-            cause: Cause::Publisher,
+        Err(ProducerFailure::Transient {
+            cause: RetryCause::Publisher,
             stop,
         })
     }
@@ -309,7 +311,7 @@ impl<'a> Carrier<'a> {
         &mut self,
         first: ReplicationMessage,
         receiver: &mut ReplicationReceiver,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ProducerFailure> {
         self.heard = Instant::now();
         self.message(first).await?;
         for _ in 1..MESSAGES_PER_TURN {
@@ -336,7 +338,7 @@ impl<'a> Carrier<'a> {
         Ok(())
     }
 
-    async fn message(&mut self, message: ReplicationMessage) -> Result<(), Failure> {
+    async fn message(&mut self, message: ReplicationMessage) -> Result<(), ProducerFailure> {
         match message {
             ReplicationMessage::XLogData(data) => self.data(data).await,
             ReplicationMessage::Keepalive(keepalive) => {
@@ -345,7 +347,7 @@ impl<'a> Carrier<'a> {
                     self.lane.quiet(keepalive.wal_end);
                 }
                 if keepalive.reply_requested {
-                    self.teller.answer();
+                    self.feedback.answer();
                 }
                 Ok(())
             }
@@ -353,7 +355,7 @@ impl<'a> Carrier<'a> {
         }
     }
 
-    async fn data(&mut self, message: XLogData) -> Result<(), Failure> {
+    async fn data(&mut self, message: XLogData) -> Result<(), ProducerFailure> {
         self.received = self.received.max(message.start);
         self.sent_time_us = message.server_time_us.saturating_add(POSTGRES_EPOCH_US);
         if let Some(routing) = &mut self.routing
@@ -381,7 +383,7 @@ impl<'a> Carrier<'a> {
         self.lane.leave_room_for(0);
     }
 
-    async fn event(&mut self, event: Event<'_>) -> Result<(), Failure> {
+    async fn event(&mut self, event: Event<'_>) -> Result<(), ProducerFailure> {
         match event {
             Event::Relation(relation) => return self.register(&relation).await,
             Event::Begin(ref begin) => {
@@ -393,10 +395,12 @@ impl<'a> Carrier<'a> {
                 };
             }
             // Its LSN is where its record ends.
-            Event::Message(ref message) if message.lsn <= self.course.confirmed => return Ok(()),
+            Event::Message(ref message) if message.lsn <= self.loop_config.confirmed => {
+                return Ok(());
+            }
             Event::Settled(ref settled) => {
                 self.received = self.received.max(settled.end_lsn);
-                if settled.end_lsn <= self.course.confirmed {
+                if settled.end_lsn <= self.loop_config.confirmed {
                     return Ok(());
                 }
             }
@@ -418,12 +422,12 @@ impl<'a> Carrier<'a> {
 
     /// Whether a transaction is not carried: it is in the log already, or of foreign origin.
     fn leaves_out(&self, begin: &Begin) -> bool {
-        begin.commit_lsn < self.course.confirmed
-            || self.course.local_origin_only && begin.origin.is_some()
+        begin.commit_lsn < self.loop_config.confirmed
+            || self.loop_config.local_origin_only && begin.origin.is_some()
     }
 
     /// Registers a shape, for as long as it takes, taking reports meanwhile.
-    async fn register(&mut self, relation: &Relation) -> Result<(), Failure> {
+    async fn register(&mut self, relation: &Relation) -> Result<(), ProducerFailure> {
         let name = TableName::new(&relation.table.schema, &relation.table.name);
         self.watcher.relation(relation.oid, name);
         if self.names.is_taken_over(relation) {
@@ -438,7 +442,7 @@ impl<'a> Carrier<'a> {
         let registered = retry::until_done(
             &shutdown,
             &metrics,
-            self.course.retry_backoff_max_ms,
+            self.loop_config.retry_backoff_max_ms,
             || registry.table(&relation.table),
         );
         let table = self.taking_reports(registered).await?;
@@ -454,8 +458,8 @@ impl<'a> Carrier<'a> {
     /// Waits for an answer, for as long as it takes, taking reports meanwhile.
     async fn taking_reports<T>(
         &mut self,
-        answer: impl Future<Output = Result<T, Failure>>,
-    ) -> Result<T, Failure> {
+        answer: impl Future<Output = Result<T, ProducerFailure>>,
+    ) -> Result<T, ProducerFailure> {
         tokio::pin!(answer);
         loop {
             tokio::select! {
@@ -468,15 +472,15 @@ impl<'a> Carrier<'a> {
     }
 
     /// Waits, for a while, until what was written is acknowledged, so that it is confirmed too.
-    async fn wind_down(&mut self, dead_end: bool) -> Result<(), Failure> {
-        let limit = self.course.shutdown_timeout;
+    async fn wind_down(&mut self, dead_end: bool) -> Result<(), ProducerFailure> {
+        let limit = self.loop_config.shutdown_timeout;
         match tokio::time::timeout(limit, self.lane.wind_down(dead_end)).await {
             Ok(ended) => ended?,
             Err(_) => {
                 tracing::info!("ended with records that Kafka did not acknowledge in time");
             }
         }
-        self.teller.tell(self.received);
+        self.feedback.tell(self.received);
         Ok(())
     }
 }

@@ -22,8 +22,8 @@ use walbraid_decode::{Keep, kept};
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::Limits;
-use crate::error::Failure;
-use crate::metrics::Metrics;
+use crate::error::ProducerFailure;
+use crate::metrics::ProducerMetrics;
 
 /// A block takes entries up to this size.
 const BLOCK_BYTES: usize = 64 * 1024;
@@ -32,18 +32,18 @@ const WRITE_BYTES: usize = 1024 * 1024;
 
 /// Everything that is kept.
 #[derive(Debug)]
-pub(crate) struct Spools {
+pub(crate) struct SpoolSet {
     transaction_memory_bytes: usize,
     buffer_memory_bytes: usize,
     directory: PathBuf,
-    by_xid: HashMap<u32, Spool>,
+    by_xid: HashMap<u32, TransactionSpool>,
     memory_bytes: usize,
-    reading: Option<Reading>,
+    reading: Option<SpoolReader>,
 }
 
 /// What is kept of one transaction.
 #[derive(Debug, Default)]
-struct Spool {
+struct TransactionSpool {
     file: Option<Arc<File>>,
     file_bytes: u64,
     blocks: VecDeque<Vec<u8>>,
@@ -52,15 +52,15 @@ struct Spool {
 
 /// A transaction that is given back.
 #[derive(Debug)]
-struct Reading {
-    spool: Spool,
+struct SpoolReader {
+    spool: TransactionSpool,
     position: u64,
 }
 
-impl Spools {
+impl SpoolSet {
     /// No spools yet.
-    pub(crate) fn new(limits: &Limits) -> Spools {
-        Spools {
+    pub(crate) fn new(limits: &Limits) -> SpoolSet {
+        SpoolSet {
             transaction_memory_bytes: limits.transaction_memory_bytes,
             buffer_memory_bytes: limits.buffer_memory_bytes,
             directory: limits.spool_directory.clone(),
@@ -71,7 +71,7 @@ impl Spools {
     }
 
     /// Keeps the next entry of a transaction.
-    pub(crate) async fn keep(&mut self, keep: Keep<'_>) -> Result<(), Failure> {
+    pub(crate) async fn keep(&mut self, keep: Keep<'_>) -> Result<(), ProducerFailure> {
         let spool = self.by_xid.entry(keep.xid).or_default();
         let added = spool.append(keep.kept);
         self.memory_bytes += added;
@@ -96,7 +96,7 @@ impl Spools {
     }
 
     /// Throws away what is kept of a transaction behind its first `length` bytes.
-    pub(crate) async fn cut(&mut self, xid: u32, length: u64) -> Result<(), Failure> {
+    pub(crate) async fn cut(&mut self, xid: u32, length: u64) -> Result<(), ProducerFailure> {
         let Some(spool) = self.by_xid.get_mut(&xid) else {
             return Ok(());
         };
@@ -117,14 +117,14 @@ impl Spools {
         }
     }
 
-    /// What is kept of a transaction is given back from here on, by [`Spools::next`].
+    /// What is kept of a transaction is given back from here on, by [`SpoolSet::next`].
     pub(crate) fn give_back(&mut self, xid: u32) {
         let spool = self.by_xid.remove(&xid).unwrap_or_default();
-        self.reading = Some(Reading { spool, position: 0 });
+        self.reading = Some(SpoolReader { spool, position: 0 });
     }
 
     /// The next whole entries of the transaction that is given back.
-    pub(crate) async fn next(&mut self) -> Result<Option<Vec<u8>>, Failure> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Vec<u8>>, ProducerFailure> {
         let Some(reading) = &mut self.reading else {
             return Ok(None);
         };
@@ -139,7 +139,7 @@ impl Spools {
         Ok(block)
     }
 
-    async fn next_of_file(&mut self) -> Result<Vec<u8>, Failure> {
+    async fn next_of_file(&mut self) -> Result<Vec<u8>, ProducerFailure> {
         let mut wanted = WRITE_BYTES;
         while let Some(reading) = &mut self.reading {
             let position = reading.position;
@@ -170,7 +170,7 @@ impl Spools {
     }
 
     /// Writes to disk what a transaction has in memory.
-    async fn write(&mut self, xid: u32) -> Result<(), Failure> {
+    async fn write(&mut self, xid: u32) -> Result<(), ProducerFailure> {
         let Some(spool) = self.by_xid.get_mut(&xid) else {
             return Ok(());
         };
@@ -203,7 +203,7 @@ impl Spools {
     }
 
     /// Shows what is kept.
-    pub(crate) fn tell(&self, metrics: &Metrics) {
+    pub(crate) fn tell(&self, metrics: &ProducerMetrics) {
         let reading = self.reading.as_ref().map(|reading| &reading.spool);
         let all = || self.by_xid.values().chain(reading);
         metrics.streams_open.set(all().count() as u64);
@@ -212,12 +212,12 @@ impl Spools {
         metrics.spool_disk_bytes.set(on_disk);
     }
 
-    fn failed(&self, doing: &str, error: &Error) -> Failure {
+    fn failed(&self, doing: &str, error: &Error) -> ProducerFailure {
         unusable(&self.directory, doing, error).into()
     }
 }
 
-impl Spool {
+impl TransactionSpool {
     /// Appends an entry; returns its size.
     fn append(&mut self, kept: kept::Kept<'_>) -> usize {
         let size = kept.size_bytes();
@@ -317,7 +317,7 @@ mod tests {
 
     use super::*;
 
-    async fn keep(spools: &mut Spools, size_bytes: usize) -> Result<(), Failure> {
+    async fn keep(spools: &mut SpoolSet, size_bytes: usize) -> Result<(), ProducerFailure> {
         let kept = Kept::Message {
             lsn: Lsn(1),
             bytes: &vec![0; size_bytes],
@@ -328,7 +328,7 @@ mod tests {
     #[tokio::test]
     async fn what_is_kept_takes_no_more_memory_than_is_counted() {
         for size_bytes in [100, 40_000] {
-            let mut spools = Spools::new(&Limits::default());
+            let mut spools = SpoolSet::new(&Limits::default());
             while spools.memory_bytes < 4 << 20 {
                 keep(&mut spools, size_bytes).await.unwrap();
             }
@@ -347,14 +347,14 @@ mod tests {
             transaction_memory_bytes: 1_000,
             ..Limits::default()
         };
-        let mut spools = Spools::new(&limits);
-        let spool = Spool {
+        let mut spools = SpoolSet::new(&limits);
+        let spool = TransactionSpool {
             file: Some(Arc::new(file)),
-            ..Spool::default()
+            ..TransactionSpool::default()
         };
         spools.by_xid.insert(7, spool);
         keep(&mut spools, 500).await.unwrap();
-        let Err(Failure::Definite(stop)) = keep(&mut spools, 500).await else {
+        let Err(ProducerFailure::Definite(stop)) = keep(&mut spools, 500).await else {
             panic!("the disk is full");
         };
         assert_eq!(stop.kind.exit_code(), 36, "{stop}");

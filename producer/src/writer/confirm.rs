@@ -3,25 +3,25 @@
 use tokio::sync::watch;
 use walbraid_schemas::Lsn;
 
-use crate::metrics::Metrics;
-use crate::source::feedback::Teller;
+use crate::metrics::ProducerMetrics;
+use crate::source::feedback::FeedbackSender;
 
 /// Confirms to the publisher what Kafka has acknowledged.
 pub(crate) struct Confirmer {
-    teller: Teller,
+    feedback: FeedbackSender,
     /// Publishes the confirmed LSN to the copier, which holds manifests back until it passes them.
     confirmed: watch::Sender<Lsn>,
-    metrics: Metrics,
+    metrics: ProducerMetrics,
 }
 
 impl Confirmer {
     pub(crate) fn new(
-        teller: Teller,
+        feedback: FeedbackSender,
         confirmed: watch::Sender<Lsn>,
-        metrics: Metrics,
+        metrics: ProducerMetrics,
     ) -> Confirmer {
         Confirmer {
-            teller,
+            feedback,
             confirmed,
             metrics,
         }
@@ -34,7 +34,7 @@ impl Confirmer {
 
     /// Kafka has acknowledged every lane's records up to `lsn`, with no foreign claim among them.
     pub(crate) fn acknowledged(&self, lsn: Lsn) {
-        self.teller.confirm(lsn);
+        self.feedback.confirm(lsn);
         self.publish(lsn);
     }
 

@@ -24,7 +24,7 @@ pub(crate) fn idle_interval_ms(told_ms: u64, interval_ms: u64, retention_ms: Opt
 
 /// Decides when a heartbeat is due.
 #[derive(Debug)]
-pub(crate) struct Heartbeats {
+pub(crate) struct HeartbeatSchedule {
     interval_ms: u64,
     idle_interval_ms: u64,
     last_heartbeat_ms: u64,
@@ -33,15 +33,15 @@ pub(crate) struct Heartbeats {
     quiet_until: Lsn,
 }
 
-impl Heartbeats {
+impl HeartbeatSchedule {
     /// Starts at `now_ms` with a log that covers the WAL up to `covered`.
     pub(crate) fn new(
         interval_ms: u64,
         idle_interval_ms: u64,
         covered: Lsn,
         now_ms: u64,
-    ) -> Heartbeats {
-        Heartbeats {
+    ) -> HeartbeatSchedule {
+        HeartbeatSchedule {
             interval_ms,
             idle_interval_ms,
             last_heartbeat_ms: now_ms,
@@ -88,8 +88,8 @@ impl Heartbeats {
 mod tests {
     use super::*;
 
-    fn beats() -> Heartbeats {
-        Heartbeats::new(1_000, 60_000, Lsn(100), 0)
+    fn beats() -> HeartbeatSchedule {
+        HeartbeatSchedule::new(1_000, 60_000, Lsn(100), 0)
     }
 
     #[test]

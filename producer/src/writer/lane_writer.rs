@@ -6,7 +6,7 @@
 //! Bounds: while the records pending take more than the budget, [`ClaimedLanes::has_room`] is false
 //! and the pipeline stops reading the publisher; a transaction's parts wait for room one by one.
 //!
-//! Confirmed is only what [`Progress`] allows in every lane.
+//! Confirmed is only what [`DeliveryProgress`] allows in every lane.
 //! At a jump of offsets the lane is read between the
 //! record expected and the one found: a claim there is another producer's, which makes everything
 //! we wrote behind it void, and ends this claim. Offsets that go back are those of another log.
@@ -25,47 +25,46 @@ use walbraid_schemas::{
     Body, Change, Envelope, Lsn, Stop, StopKind, Table, TableRef, headers, inventory,
 };
 
-use crate::error::{self, Failure};
-use crate::hints::BEGIN_ANEW;
+use crate::error::{self, ProducerFailure};
 use crate::log::properties::RECORD_OVERHEAD_BYTES;
-use crate::log::publish::{Record, Report, Unsent, Writer};
+use crate::log::publish::{ClientReport, KafkaWriter, OutgoingRecord, SendError};
 use crate::log::reader::LaneReader;
-use crate::log::record::{self, Addressed, Opened, Terms};
-use crate::log::request::Question;
+use crate::log::record::{self, AddressedRecord, OpenedLane, WriterConfig};
+use crate::log::request::KafkaQuestion;
 use crate::metrics::lanes::LaneCounters;
-use crate::metrics::latency::Latency;
-use crate::metrics::{Cause, Metrics, State};
+use crate::metrics::latency::LatencyTracker;
+use crate::metrics::{ProducerMetrics, ProducerState, RetryCause};
 use crate::writer::confirm::Confirmer;
-use crate::writer::heartbeat::{self, Heartbeats};
-use crate::writer::progress::{Progress, Step};
+use crate::writer::heartbeat::{self, HeartbeatSchedule};
+use crate::writer::progress::{DeliveryProgress, DeliveryStep, gone_back};
 use crate::writer::schema_copies::SchemaCopies;
 
 /// What a lane begins with, once the claim's place in the log is known.
-pub(crate) struct LaneStart {
-    pub terms: Terms,
-    pub lanes: Vec<Opened>,
+pub(crate) struct ClaimedLanesStart {
+    pub config: WriterConfig,
+    pub lanes: Vec<OpenedLane>,
     /// What the slot says is confirmed.
     pub confirmed: Lsn,
     /// No earlier producer has written beyond this LSN.
     pub horizon: Lsn,
-    pub writer: Writer,
+    pub writer: KafkaWriter,
     pub record_bytes_max: usize,
     pub reader: Arc<LaneReader>,
     pub confirmer: Confirmer,
-    pub metrics: Metrics,
+    pub metrics: ProducerMetrics,
     pub shutdown: CancellationToken,
 }
 
 /// The lanes that we claimed. They share one Kafka client and one memory budget.
 pub(crate) struct ClaimedLanes {
-    terms: Terms,
+    config: WriterConfig,
     key: String,
-    writer: Writer,
+    writer: KafkaWriter,
     reader: Arc<LaneReader>,
     confirmer: Confirmer,
-    metrics: Metrics,
+    metrics: ProducerMetrics,
     shutdown: CancellationToken,
-    lanes: Vec<Lane>,
+    lanes: Vec<LaneChain>,
     /// Over all lanes.
     pending_bytes: usize,
     /// The end of the newest link in any lane.
@@ -75,23 +74,23 @@ pub(crate) struct ClaimedLanes {
     is_in_run: bool,
     is_closed: bool,
     aligned_at: Instant,
-    heartbeats: Heartbeats,
+    heartbeats: HeartbeatSchedule,
     started: Instant,
-    stall: Stall,
+    stall: StallDetector,
     buffer: Vec<u8>,
     /// Held of the message that parts are made of.
     beside_bytes: usize,
 }
 
 /// The chain of one lane.
-struct Lane {
+struct LaneChain {
     claim_number: i64,
     seq: i64,
     previous_end_lsn: Lsn,
     /// The LSN up to which records have been written.
     covered: Lsn,
-    progress: Progress,
-    latency: Latency,
+    progress: DeliveryProgress,
+    latency: LatencyTracker,
     copies: SchemaCopies,
     counters: LaneCounters,
 }
@@ -100,27 +99,19 @@ struct Lane {
 const LEAST_SHARE: usize = 8;
 
 /// Whether Kafka acknowledges what it was given.
-#[derive(Debug)]
-struct Stall {
+#[derive(Debug, Default)]
+struct StallDetector {
     waiting_since: Option<Instant>,
     warned: bool,
     trouble: Option<String>,
     /// Asked while nothing is acknowledged: is the topic still there?
-    question: Question,
-}
-
-/// What was acknowledged is not in the log any more, whoever has it still to read.
-fn gone_back(topic: &str, expected: i64, found: i64) -> Stop {
-    let message = format!("offsets of topic \"{topic}\" go back from {expected} to {found}");
-    Stop::new(StopKind::LogTruncated, message)
-        .detail("The topic was recreated, or Kafka lost records that it had acknowledged.")
-        .hint(BEGIN_ANEW)
+    question: KafkaQuestion,
 }
 
 impl ClaimedLanes {
-    pub(crate) fn new(start: LaneStart) -> ClaimedLanes {
-        let LaneStart {
-            terms,
+    pub(crate) fn new(start: ClaimedLanesStart) -> ClaimedLanes {
+        let ClaimedLanesStart {
+            config,
             lanes,
             confirmed,
             horizon,
@@ -131,32 +122,32 @@ impl ClaimedLanes {
             shutdown,
             record_bytes_max,
         } = start;
-        let heartbeats = Heartbeats::new(
-            terms.heartbeat_interval_ms,
+        let heartbeats = HeartbeatSchedule::new(
+            config.heartbeat_interval_ms,
             heartbeat::idle_interval_ms(
-                terms.heartbeat_idle_interval_ms,
-                terms.heartbeat_interval_ms,
-                terms.retention_ms,
+                config.heartbeat_idle_interval_ms,
+                config.heartbeat_interval_ms,
+                config.retention_ms,
             ),
             confirmed,
             0,
         );
         let last_link_lsn = lanes.iter().map(|lane| lane.previous_end_lsn).max();
-        let lane = |(number, opened): (u32, Opened)| Lane {
+        let lane = |(number, opened): (u32, OpenedLane)| LaneChain {
             claim_number: opened.claim_number,
             seq: opened.seq,
             previous_end_lsn: opened.previous_end_lsn,
             covered: confirmed,
-            progress: Progress::new(opened.last_offset, confirmed),
-            latency: Latency::default(),
+            progress: DeliveryProgress::new(opened.last_offset, confirmed),
+            latency: LatencyTracker::default(),
             copies: SchemaCopies::new(record_bytes_max, Instant::now()),
             counters: metrics.lanes.of_lane(number),
         };
         metrics.lanes.count.set(lanes.len() as i64);
         ClaimedLanes {
             lanes: (0..).zip(lanes).map(lane).collect(),
-            key: headers::key(&terms.stream, terms.life.incarnation),
-            terms,
+            key: headers::key(&config.stream, config.identity.incarnation),
+            config,
             writer,
             reader,
             confirmer,
@@ -170,12 +161,7 @@ impl ClaimedLanes {
             aligned_at: Instant::now(),
             heartbeats,
             started: Instant::now(),
-            stall: Stall {
-                waiting_since: None,
-                warned: false,
-                trouble: None,
-                question: Question::default(),
-            },
+            stall: StallDetector::default(),
             buffer: Vec::new(),
             beside_bytes: 0,
         }
@@ -184,7 +170,7 @@ impl ClaimedLanes {
     /// Whether the budget allows another record. A large message that is being written takes most
     /// of it.
     pub(crate) fn has_room(&self) -> bool {
-        let memory_bytes = self.terms.memory_bytes;
+        let memory_bytes = self.config.memory_bytes;
         let least = memory_bytes / LEAST_SHARE;
         self.pending_bytes < memory_bytes.saturating_sub(self.beside_bytes).max(least)
     }
@@ -226,7 +212,7 @@ impl ClaimedLanes {
         &mut self,
         link_part: LinkPart,
         info: Option<LaneInfo>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ProducerFailure> {
         while !self.has_room() {
             self.wait_for_reports().await?;
         }
@@ -271,26 +257,29 @@ impl ClaimedLanes {
     }
 
     /// The next report; none when it is time to warn of a stall. Loses nothing when dropped.
-    pub(crate) async fn next_report(&mut self) -> Option<Report> {
+    pub(crate) async fn next_report(&mut self) -> Option<ClientReport> {
         let warning = self.until_stall_warning();
         let waits = self.stall.waiting_since.is_some();
         tokio::select! {
             report = self.writer.report() => Some(report),
             () = self.stall.question.is_gone(&self.reader), if waits => {
-                Some(Report::Failed(RDKafkaErrorCode::UnknownTopicOrPartition))
+                Some(ClientReport::Failed(RDKafkaErrorCode::UnknownTopicOrPartition))
             }
             () = tokio::time::sleep(warning) => None,
         }
     }
 
     /// Takes a report and all that came with it, and confirms what they allow.
-    pub(crate) async fn report(&mut self, report: Option<Report>) -> Result<(), Failure> {
+    pub(crate) async fn report(
+        &mut self,
+        report: Option<ClientReport>,
+    ) -> Result<(), ProducerFailure> {
         self.take_all(report).await?;
         self.settle().await
     }
 
     /// Takes the reports that are there, and waits for none.
-    pub(crate) async fn reports_so_far(&mut self) -> Result<(), Failure> {
+    pub(crate) async fn reports_so_far(&mut self) -> Result<(), ProducerFailure> {
         match self.writer.try_report() {
             Some(report) => self.report(Some(report)).await,
             None => Ok(()),
@@ -305,7 +294,7 @@ impl ClaimedLanes {
 
     /// Waits until all that was written is confirmed. From here on a shutdown ends no wait: how
     /// long this one may take is the caller's to say. See [`Self::finish`] for `dead_end`.
-    pub(crate) async fn wind_down(&mut self, dead_end: bool) -> Result<(), Failure> {
+    pub(crate) async fn wind_down(&mut self, dead_end: bool) -> Result<(), ProducerFailure> {
         self.shutdown = CancellationToken::new();
         self.finish(dead_end).await?;
         // A jump whose reading was cut off has no report to come.
@@ -316,22 +305,22 @@ impl ClaimedLanes {
         Ok(())
     }
 
-    async fn wait_for_reports(&mut self) -> Result<(), Failure> {
+    async fn wait_for_reports(&mut self) -> Result<(), ProducerFailure> {
         self.wait_unsettled().await?;
         self.settle().await
     }
 
     /// Waits for reports and takes them, but confirms nothing yet.
-    async fn wait_unsettled(&mut self) -> Result<(), Failure> {
+    async fn wait_unsettled(&mut self) -> Result<(), ProducerFailure> {
         let shutdown = self.shutdown.clone();
         let report = tokio::select! {
-            () = shutdown.cancelled() => return Err(Failure::Shutdown),
+            () = shutdown.cancelled() => return Err(ProducerFailure::Shutdown),
             report = self.next_report() => report,
         };
         self.take_all(report).await
     }
 
-    async fn take_all(&mut self, report: Option<Report>) -> Result<(), Failure> {
+    async fn take_all(&mut self, report: Option<ClientReport>) -> Result<(), ProducerFailure> {
         if report.is_none() {
             self.warn_of_stall();
         }
@@ -343,9 +332,9 @@ impl ClaimedLanes {
         Ok(())
     }
 
-    async fn take(&mut self, report: Report) -> Result<(), Failure> {
+    async fn take(&mut self, report: ClientReport) -> Result<(), ProducerFailure> {
         match report {
-            Report::Acknowledged {
+            ClientReport::Acknowledged {
                 lane,
                 sequence,
                 offset,
@@ -354,18 +343,23 @@ impl ClaimedLanes {
                 if !lane.is_some_and(|lane| lane.progress.acknowledged(sequence, offset)) {
                     let message =
                         format!("delivery report for record {sequence}, which is not pending");
-                    return Err(Failure::Definite(Stop::new(StopKind::Internal, message)));
+                    return Err(ProducerFailure::Definite(Stop::new(
+                        StopKind::Internal,
+                        message,
+                    )));
                 }
                 self.acknowledged();
                 Ok(())
             }
-            Report::Failed(code) => Err(error::kafka(code, &code.to_string(), &self.terms.topic)),
-            Report::Fatal { code, reason } => {
-                let (code, reason) = self.writer.behind_fatal(code, reason).await;
-                Err(error::kafka(code, &reason, &self.terms.topic))
+            ClientReport::Failed(code) => {
+                Err(error::kafka(code, &code.to_string(), &self.config.topic))
             }
-            Report::Trouble { code, reason } => {
-                record::bearable(code, &reason, &self.terms.topic)?;
+            ClientReport::Fatal { code, reason } => {
+                let (code, reason) = self.writer.behind_fatal(code, reason).await;
+                Err(error::kafka(code, &reason, &self.config.topic))
+            }
+            ClientReport::Trouble { code, reason } => {
+                record::bearable(code, &reason, &self.config.topic)?;
                 if code != RDKafkaErrorCode::AllBrokersDown || self.stall.trouble.is_none() {
                     self.stall.trouble = Some(reason);
                 }
@@ -375,7 +369,7 @@ impl ClaimedLanes {
     }
 
     /// Confirms what the reports allow, reading the lane where offsets jump.
-    async fn settle(&mut self) -> Result<(), Failure> {
+    async fn settle(&mut self) -> Result<(), ProducerFailure> {
         for lane in 0..self.count() {
             self.settle_lane(lane).await?;
         }
@@ -392,25 +386,25 @@ impl ClaimedLanes {
         Ok(())
     }
 
-    async fn settle_lane(&mut self, lane: u32) -> Result<(), Failure> {
+    async fn settle_lane(&mut self, lane: u32) -> Result<(), ProducerFailure> {
         let index = lane as usize;
         let mut step = self.lanes[index].progress.step();
         loop {
             match step {
-                Step::Wait => return Ok(()),
-                Step::Confirm(lsn) => {
+                DeliveryStep::Wait => return Ok(()),
+                DeliveryStep::Confirm(lsn) => {
                     self.confirmer.acknowledged(self.confirmed());
                     self.tell_latency(index, lsn);
                     step = self.lanes[index].progress.step();
                 }
-                Step::Jump { expected, found } => {
+                DeliveryStep::Jump { expected, found } => {
                     self.read_jump(lane, expected, found).await?;
                     step = self.lanes[index].progress.step_over(found);
                 }
-                Step::Back { expected, found } => {
-                    return Err(gone_back(&self.terms.topic, expected, found).into());
+                DeliveryStep::Back { expected, found } => {
+                    return Err(gone_back(&self.config.topic, expected, found).into());
                 }
-                Step::Unplaced => return self.heartbeat_in_place(lane).await,
+                DeliveryStep::Unplaced => return self.heartbeat_in_place(lane).await,
             }
         }
     }
@@ -426,10 +420,10 @@ impl ClaimedLanes {
 
     /// Looks for a foreign claim among the records that lie between ours. Kafka may say nothing for
     /// long: a shutdown ends the reading, and what is not read is not confirmed.
-    async fn read_jump(&self, lane: u32, expected: i64, found: i64) -> Result<(), Failure> {
+    async fn read_jump(&self, lane: u32, expected: i64, found: i64) -> Result<(), ProducerFailure> {
         tracing::debug!("offsets jump from {expected} to {found}: reading the lane there");
         let (incarnation, own) = (
-            self.terms.life.incarnation,
+            self.config.identity.incarnation,
             self.lanes[lane as usize].claim_number,
         );
         let other = (lane > 0).then(|| self.reader.for_lane(lane, None));
@@ -447,55 +441,59 @@ impl ClaimedLanes {
             },
         );
         let foreign = tokio::select! {
-            () = self.shutdown.cancelled() => return Err(Failure::Shutdown),
+            () = self.shutdown.cancelled() => return Err(ProducerFailure::Shutdown),
             foreign = reading => foreign?,
         };
         let Some(writer) = foreign else {
             return Ok(());
         };
-        let message = format!("lane {} was claimed by another producer", self.terms.topic);
+        let message = format!("lane {} was claimed by another producer", self.config.topic);
         let stop = Stop::new(StopKind::SlotInUse, message)
             .detail(format!("The other producer is {writer}."));
-        Err(Failure::Transient {
-            cause: Cause::Claim,
+        Err(ProducerFailure::Transient {
+            cause: RetryCause::Claim,
             stop,
         })
     }
 
-    fn record(&mut self, end_lsn: Lsn, body: Body, info: Option<LaneInfo>) -> Addressed {
+    fn record(&mut self, end_lsn: Lsn, body: Body, info: Option<LaneInfo>) -> AddressedRecord {
         let lane = info.as_ref().map_or(0, |info| info.lane);
         let own = &mut self.lanes[lane as usize];
         own.seq += 1;
         let envelope = Envelope {
-            incarnation: self.terms.life.incarnation,
-            timeline: self.terms.life.timeline,
+            incarnation: self.config.identity.incarnation,
+            timeline: self.config.identity.timeline,
             claim_offset: own.claim_number,
-            options_hash: self.terms.life.options_hash,
+            options_hash: self.config.identity.options_hash,
             seq: own.seq,
             end_lsn,
             previous_end_lsn: own.previous_end_lsn,
             body,
         };
-        Addressed {
+        AddressedRecord {
             lane,
             envelope,
             info,
         }
     }
 
-    async fn send(&mut self, record: &Addressed, covers: Option<Lsn>) -> Result<(), Failure> {
+    async fn send(
+        &mut self,
+        record: &AddressedRecord,
+        covers: Option<Lsn>,
+    ) -> Result<(), ProducerFailure> {
         self.send_with(record, covers, None).await
     }
 
     /// Sends a record, with a `chunk` of an inventory if there is one.
     async fn send_with(
         &mut self,
-        addressed: &Addressed,
+        addressed: &AddressedRecord,
         covers: Option<Lsn>,
         chunk: Option<Vec<u8>>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ProducerFailure> {
         let lane = addressed.lane as usize;
-        record::fill(&mut self.buffer, self.terms.envelope_schema_id, addressed)?;
+        record::fill(&mut self.buffer, self.config.envelope_schema_id, addressed)?;
         let extra = match chunk {
             Some(chunk) => vec![(inventory::HEADER.to_owned(), chunk)],
             None => self.lanes[lane].copies.take(self.buffer.len()),
@@ -510,7 +508,7 @@ impl ClaimedLanes {
                     value: Some(value),
                 })
             });
-            let record = Record {
+            let record = OutgoingRecord {
                 lane: addressed.lane,
                 key: self.key.as_bytes(),
                 headers,
@@ -520,8 +518,8 @@ impl ClaimedLanes {
                 Ok(()) => break,
                 // Settling may write a record of its own, into the buffer that holds this one. The
                 // report on this one settles all.
-                Err(Unsent::Full) => self.wait_unsettled().await?,
-                Err(unsent) => return Err(record::unsent(unsent, &self.terms.topic)),
+                Err(SendError::Full) => self.wait_unsettled().await?,
+                Err(unsent) => return Err(record::unsent(unsent, &self.config.topic)),
             }
         }
         let bytes = self.buffer.len() + extra_bytes + RECORD_OVERHEAD_BYTES;
@@ -549,7 +547,7 @@ impl ClaimedLanes {
         self.stall.trouble = None;
         if std::mem::take(&mut self.stall.warned) {
             tracing::info!("Kafka acknowledges records again");
-            self.metrics.set_state(State::Streaming);
+            self.metrics.set_state(ProducerState::Streaming);
         }
     }
 
@@ -557,7 +555,7 @@ impl ClaimedLanes {
         const FAR: Duration = Duration::from_secs(3_600);
         match self.stall.waiting_since {
             Some(since) if !self.stall.warned && !self.is_settled() => {
-                self.terms.stall_warning.saturating_sub(since.elapsed())
+                self.config.stall_warning.saturating_sub(since.elapsed())
             }
             _ => FAR,
         }
@@ -568,7 +566,7 @@ impl ClaimedLanes {
             return;
         }
         self.stall.warned = true;
-        self.metrics.set_state(State::Stalled);
+        self.metrics.set_state(ProducerState::Stalled);
         let trouble = self
             .stall
             .trouble

@@ -9,7 +9,7 @@
 //! 1. Nothing is covered by the confirmed LSN before every record sent before it is acknowledged.
 //! 2. Nothing is covered while the offsets of the acknowledged records are not dense since our
 //!    claim: a missing offset may be a foreign claim, and what we wrote behind it is void. The
-//!    caller reads the lane there and calls [`Progress::step_over`].
+//!    caller reads the lane there and calls [`DeliveryProgress::step_over`].
 //! 3. Nothing is covered behind an offset lower than the next one can be: the log is another one.
 //! 4. A report can lack its offset (the broker had the batch already). Such records wait for the
 //!    next one with an offset: if it lies just as far behind as their number says, all are dense.
@@ -19,27 +19,29 @@
 
 use std::collections::VecDeque;
 
-use walbraid_schemas::Lsn;
+use walbraid_schemas::{Lsn, Stop, StopKind};
+
+use crate::hints::BEGIN_ANEW;
 
 /// Records sent and not yet confirmed, and how far is confirmed.
 #[derive(Debug)]
-pub(crate) struct Progress {
+pub(crate) struct DeliveryProgress {
     confirmed: Lsn,
     expected_offset: i64,
     first_sequence: u64,
-    pending: VecDeque<Pending>,
+    pending: VecDeque<PendingRecord>,
     pending_bytes: usize,
 }
 
 #[derive(Debug)]
-struct Pending {
+struct PendingRecord {
     covers: Option<Lsn>,
     bytes: usize,
-    report: Report,
+    report: DeliveryState,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Report {
+enum DeliveryState {
     Outstanding,
     At(i64),
     Somewhere,
@@ -47,7 +49,7 @@ enum Report {
 
 /// What the reports that are in allow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum DeliveryStep {
     /// Nothing new; wait for reports.
     Wait,
     /// Everything up to this LSN is acknowledged.
@@ -70,10 +72,10 @@ pub(crate) enum Step {
     Unplaced,
 }
 
-impl Progress {
+impl DeliveryProgress {
     /// Progress of a claim at `claim_offset`, made when the slot stood at `confirmed`.
-    pub(crate) fn new(claim_offset: i64, confirmed: Lsn) -> Progress {
-        Progress {
+    pub(crate) fn new(claim_offset: i64, confirmed: Lsn) -> DeliveryProgress {
+        DeliveryProgress {
             confirmed,
             expected_offset: claim_offset + 1,
             first_sequence: 0,
@@ -107,10 +109,10 @@ impl Progress {
     pub(crate) fn sent(&mut self, covers: Option<Lsn>, bytes: usize) -> u64 {
         let sequence = self.next_sequence();
         self.pending_bytes += bytes;
-        self.pending.push_back(Pending {
+        self.pending.push_back(PendingRecord {
             covers,
             bytes,
-            report: Report::Outstanding,
+            report: DeliveryState::Outstanding,
         });
         sequence
     }
@@ -125,8 +127,8 @@ impl Progress {
             return false;
         };
         match self.pending.get_mut(index as usize) {
-            Some(pending) if pending.report == Report::Outstanding => {
-                pending.report = offset.map_or(Report::Somewhere, Report::At);
+            Some(pending) if pending.report == DeliveryState::Outstanding => {
+                pending.report = offset.map_or(DeliveryState::Somewhere, DeliveryState::At);
                 true
             }
             _ => false,
@@ -134,59 +136,65 @@ impl Progress {
     }
 
     /// Goes as far as the reports allow.
-    pub(crate) fn step(&mut self) -> Step {
+    pub(crate) fn step(&mut self) -> DeliveryStep {
         let mut newest = None;
         let stop = loop {
             match self.leading_run() {
-                Run::Dense(count) => newest = self.take(count).or(newest),
-                Run::Open => break Step::Wait,
-                Run::Jump { expected, found } => break Step::Jump { expected, found },
-                Run::Back { expected, found } => break Step::Back { expected, found },
-                Run::Unplaced => break Step::Unplaced,
+                OffsetRun::Dense(count) => newest = self.take(count).or(newest),
+                OffsetRun::Open => break DeliveryStep::Wait,
+                OffsetRun::Jump { expected, found } => {
+                    break DeliveryStep::Jump { expected, found };
+                }
+                OffsetRun::Back { expected, found } => {
+                    break DeliveryStep::Back { expected, found };
+                }
+                OffsetRun::Unplaced => break DeliveryStep::Unplaced,
             }
         };
         match newest {
-            Some(lsn) => Step::Confirm(lsn),
+            Some(lsn) => DeliveryStep::Confirm(lsn),
             None => stop,
         }
     }
 
     /// The lane was read up to `found` and holds no foreign claim there: the records up to the one
     /// at `found` count as dense.
-    pub(crate) fn step_over(&mut self, found: i64) -> Step {
+    pub(crate) fn step_over(&mut self, found: i64) -> DeliveryStep {
         let count = self
             .pending
             .iter()
-            .position(|p| p.report == Report::At(found));
+            .position(|p| p.report == DeliveryState::At(found));
         match count {
             Some(index) => {
                 self.expected_offset = found - index as i64;
                 self.step()
             }
-            None => Step::Wait,
+            None => DeliveryStep::Wait,
         }
     }
 
-    fn leading_run(&self) -> Run {
+    fn leading_run(&self) -> OffsetRun {
         for (unplaced, pending) in self.pending.iter().enumerate() {
             let lowest = self.expected_offset + unplaced as i64;
             match pending.report {
-                Report::Outstanding => return Run::Open,
-                Report::Somewhere => {}
-                Report::At(offset) if offset == lowest => return Run::Dense(unplaced + 1),
-                Report::At(found) if found < lowest => {
-                    let expected = lowest;
-                    return Run::Back { expected, found };
+                DeliveryState::Outstanding => return OffsetRun::Open,
+                DeliveryState::Somewhere => {}
+                DeliveryState::At(offset) if offset == lowest => {
+                    return OffsetRun::Dense(unplaced + 1);
                 }
-                Report::At(found) => {
+                DeliveryState::At(found) if found < lowest => {
+                    let expected = lowest;
+                    return OffsetRun::Back { expected, found };
+                }
+                DeliveryState::At(found) => {
                     let expected = self.expected_offset;
-                    return Run::Jump { expected, found };
+                    return OffsetRun::Jump { expected, found };
                 }
             }
         }
         match self.pending.is_empty() {
-            true => Run::Open,
-            false => Run::Unplaced,
+            true => OffsetRun::Open,
+            false => OffsetRun::Unplaced,
         }
     }
 
@@ -210,7 +218,7 @@ impl Progress {
     }
 }
 
-enum Run {
+enum OffsetRun {
     Open,
     Dense(usize),
     Jump { expected: i64, found: i64 },
@@ -218,13 +226,21 @@ enum Run {
     Unplaced,
 }
 
+/// What was acknowledged is not in the log any more, whoever has it still to read.
+pub(super) fn gone_back(topic: &str, expected: i64, found: i64) -> Stop {
+    let message = format!("offsets of topic \"{topic}\" go back from {expected} to {found}");
+    Stop::new(StopKind::LogTruncated, message)
+        .detail("The topic was recreated, or Kafka lost records that it had acknowledged.")
+        .hint(BEGIN_ANEW)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     /// A claim at offset 10, records sent with what they cover, then reports and steps expected.
-    fn check(covers: &[u64], reports: &[(u64, Option<i64>, Step)]) {
-        let mut progress = Progress::new(10, Lsn(100));
+    fn check(covers: &[u64], reports: &[(u64, Option<i64>, DeliveryStep)]) {
+        let mut progress = DeliveryProgress::new(10, Lsn(100));
         for lsn in covers {
             progress.sent((*lsn > 0).then_some(Lsn(*lsn)), 7);
         }
@@ -236,12 +252,12 @@ mod tests {
 
     #[test]
     fn confirms_the_dense_prefix_only() {
-        let confirm = |lsn| Step::Confirm(Lsn(lsn));
+        let confirm = |lsn| DeliveryStep::Confirm(Lsn(lsn));
         check(
             &[110, 120, 130],
             &[
                 (0, Some(11), confirm(110)),
-                (2, Some(13), Step::Wait),
+                (2, Some(13), DeliveryStep::Wait),
                 (1, Some(12), confirm(130)),
             ],
         );
@@ -252,56 +268,59 @@ mod tests {
         check(
             &[0, 0, 150],
             &[
-                (0, Some(11), Step::Wait),
-                (1, Some(12), Step::Wait),
-                (2, Some(13), Step::Confirm(Lsn(150))),
+                (0, Some(11), DeliveryStep::Wait),
+                (1, Some(12), DeliveryStep::Wait),
+                (2, Some(13), DeliveryStep::Confirm(Lsn(150))),
             ],
         );
     }
 
     #[test]
     fn a_jump_holds_the_confirmation_back() {
-        let jump = Step::Jump {
+        let jump = DeliveryStep::Jump {
             expected: 12,
             found: 14,
         };
         check(
             &[110, 120],
-            &[(0, Some(11), Step::Confirm(Lsn(110))), (1, Some(14), jump)],
+            &[
+                (0, Some(11), DeliveryStep::Confirm(Lsn(110))),
+                (1, Some(14), jump),
+            ],
         );
     }
 
     #[test]
     fn nothing_is_confirmed_where_offsets_go_back() {
-        let back = |expected, found| Step::Back { expected, found };
+        let back = |expected, found| DeliveryStep::Back { expected, found };
         check(
             &[110, 120],
             &[
-                (0, Some(11), Step::Confirm(Lsn(110))),
+                (0, Some(11), DeliveryStep::Confirm(Lsn(110))),
                 (1, Some(0), back(12, 0)),
             ],
         );
         check(
             &[110, 120],
-            &[(0, None, Step::Wait), (1, Some(11), back(12, 11))],
+            &[(0, None, DeliveryStep::Wait), (1, Some(11), back(12, 11))],
         );
     }
 
     #[test]
     fn a_jump_that_was_read_is_stepped_over() {
-        let mut progress = Progress::new(10, Lsn(100));
+        let mut progress = DeliveryProgress::new(10, Lsn(100));
         progress.sent(Some(Lsn(110)), 1);
         progress.sent(Some(Lsn(120)), 1);
         assert!(progress.acknowledged(0, Some(15)));
         assert!(progress.acknowledged(1, Some(16)));
         assert_eq!(
             progress.step(),
-            Step::Jump {
+            DeliveryStep::Jump {
                 expected: 11,
                 found: 15
             }
         );
-        assert_eq!(progress.step_over(15), Step::Confirm(Lsn(120)));
+        assert_eq!(progress.step_over(15), DeliveryStep::Confirm(Lsn(120)));
         assert_eq!((progress.pending(), progress.pending_bytes()), (0, 0));
     }
 
@@ -310,22 +329,25 @@ mod tests {
         check(
             &[110, 120, 130],
             &[
-                (0, None, Step::Wait),
-                (1, None, Step::Wait),
-                (2, Some(13), Step::Confirm(Lsn(130))),
+                (0, None, DeliveryStep::Wait),
+                (1, None, DeliveryStep::Wait),
+                (2, Some(13), DeliveryStep::Confirm(Lsn(130))),
             ],
         );
-        check(&[110], &[(0, None, Step::Unplaced)]);
-        let jump = Step::Jump {
+        check(&[110], &[(0, None, DeliveryStep::Unplaced)]);
+        let jump = DeliveryStep::Jump {
             expected: 11,
             found: 13,
         };
-        check(&[110, 120], &[(0, None, Step::Wait), (1, Some(13), jump)]);
+        check(
+            &[110, 120],
+            &[(0, None, DeliveryStep::Wait), (1, Some(13), jump)],
+        );
     }
 
     #[test]
     fn a_second_report_of_a_record_is_refused() {
-        let mut progress = Progress::new(10, Lsn(100));
+        let mut progress = DeliveryProgress::new(10, Lsn(100));
         progress.sent(Some(Lsn(110)), 1);
         assert!(progress.acknowledged(0, Some(11)));
         assert!(!progress.acknowledged(0, Some(11)));

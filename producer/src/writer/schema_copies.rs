@@ -22,13 +22,13 @@ const HEADER_OVERHEAD_BYTES: usize = 8;
 pub(crate) struct SchemaCopies {
     record_bytes_max: usize,
     /// By fingerprint.
-    schemas: HashMap<i64, Schema>,
+    schemas: HashMap<i64, CopiedSchema>,
     /// Headers that wait for a record with room.
     queue: VecDeque<(String, Vec<u8>)>,
     repeat_at: Instant,
 }
 
-struct Schema {
+struct CopiedSchema {
     text: Arc<str>,
     is_copied: bool,
     is_used: bool,
@@ -46,7 +46,7 @@ impl SchemaCopies {
 
     /// Adds a schema that later records may use.
     pub(crate) fn add(&mut self, table: TableRef, text: Arc<str>) {
-        let schema = Schema {
+        let schema = CopiedSchema {
             text,
             is_copied: false,
             is_used: false,

@@ -11,7 +11,7 @@ use walbraid_schemas::{LinkKind, Lsn, Origin};
 
 use crate::assembler::kept::Kept;
 use crate::decoder::relation::Relation;
-use crate::decoder::relations::Relations;
+use crate::decoder::relations::CurrentRelations;
 use crate::pgoutput::message::Framing;
 use crate::pgoutput::tuple::{OldTuple, Tuple};
 
@@ -119,7 +119,7 @@ pub struct Sealed {
     /// Those of them that were rolled back all the same: their changes are passed over. For whoever
     /// gives back what was kept to fill in.
     pub rolled_back: HashSet<u32>,
-    pub(crate) relations: Relations,
+    pub(crate) relations: CurrentRelations,
     pub(crate) framing: Framing,
     pub(crate) begun: bool,
 }

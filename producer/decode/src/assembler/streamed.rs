@@ -7,11 +7,11 @@ use std::collections::HashSet;
 
 use walbraid_schemas::{LinkKind, Lsn};
 
-use super::{Assembler, State, two_phase};
+use super::{Assembler, AssemblerState, two_phase};
 use crate::assembler::event::{Begin, Commit, Event, Events, Keep, Sealed};
 use crate::assembler::kept::Kept;
-use crate::assembler::streams::Stream;
-use crate::decoder::relations::Relations;
+use crate::assembler::streams::StreamedTransaction;
+use crate::decoder::relations::CurrentRelations;
 use crate::error::Undecodable;
 use crate::pgoutput::message::{Framing, Message};
 
@@ -32,12 +32,12 @@ impl Assembler {
             Message::StreamStart { xid, first_segment } => {
                 self.idle(lsn, kind)?;
                 self.streams.start(lsn, xid, first_segment)?;
-                self.state = State::Block(xid);
+                self.state = AssemblerState::Block(xid);
                 Ok(Events::default())
             }
             Message::StreamStop => {
                 // The decoder knows that a block is open.
-                self.state = State::Idle;
+                self.state = AssemblerState::Idle;
                 Ok(Events::default())
             }
             Message::StreamAbort { xid, subxid, .. } => {
@@ -97,7 +97,10 @@ impl Assembler {
         subxid: Option<u32>,
     ) -> Result<Events<'a>, Undecodable> {
         const KIND: &str = "Relation";
-        if !matches!(self.state, State::Block(_) | State::Late(_)) {
+        if !matches!(
+            self.state,
+            AssemblerState::Block(_) | AssemblerState::Late(_)
+        ) {
             return Ok(Events::default());
         }
         let shape = self.decoder.relations().named(lsn, KIND, oid)?.shape;
@@ -112,8 +115,8 @@ impl Assembler {
         kept: Kept<'a>,
     ) -> Result<Events<'a>, Undecodable> {
         let xid = match &self.state {
-            State::Late(late) => late.begin.xid,
-            State::Block(xid) => {
+            AssemblerState::Late(late) => late.begin.xid,
+            AssemblerState::Block(xid) => {
                 let stream = self.streams.get(lsn, kind, *xid)?;
                 stream.keep(subxid.unwrap_or(*xid), kept.size_bytes());
                 *xid
@@ -141,13 +144,13 @@ impl Assembler {
         let stream = self.streams.end(lsn, KIND, begin.xid)?;
         ends_behind_its_start(lsn, begin.xid, begin.commit_lsn, end_lsn)?;
         if begin.commit_lsn < self.confirmed {
-            self.state = State::Prepared(two_phase::Late {
+            self.state = AssemblerState::Prepared(two_phase::LatePrepare {
                 subtransactions: stream.subtransactions(begin.xid),
                 begin: Begin {
                     origin: stream.origin,
                     ..begin
                 },
-                relations: Relations::default(),
+                relations: CurrentRelations::default(),
                 framing: IN_STREAM,
             });
             return Ok(Events::default());
@@ -157,7 +160,7 @@ impl Assembler {
     }
 }
 
-fn sealed<'a>(stream: Stream, begin: Begin, end_lsn: Lsn) -> Event<'a> {
+fn sealed<'a>(stream: StreamedTransaction, begin: Begin, end_lsn: Lsn) -> Event<'a> {
     Event::Sealed(Box::new(Sealed {
         xid: begin.xid,
         subtransactions: stream.subtransactions(begin.xid),
@@ -167,7 +170,7 @@ fn sealed<'a>(stream: Stream, begin: Begin, end_lsn: Lsn) -> Event<'a> {
             ..begin
         },
         end: Commit { end_lsn },
-        relations: Relations::default(),
+        relations: CurrentRelations::default(),
         framing: IN_STREAM,
         begun: false,
     }))

@@ -30,13 +30,13 @@ use crate::error::Undecodable;
 
 /// Streamed transactions by their top-level xid.
 #[derive(Debug, Default)]
-pub(crate) struct Streams {
-    open: HashMap<u32, Stream>,
+pub(crate) struct StreamedTransactions {
+    open: HashMap<u32, StreamedTransaction>,
 }
 
 /// One of them.
 #[derive(Debug, Default)]
-pub(crate) struct Stream {
+pub(crate) struct StreamedTransaction {
     /// Where it was replicated from.
     pub(crate) origin: Option<Origin>,
     length: u64,
@@ -45,12 +45,12 @@ pub(crate) struct Stream {
     order: Vec<(u64, u32)>,
 }
 
-impl Streams {
+impl StreamedTransactions {
     /// A block of a transaction opens.
     pub(crate) fn start(&mut self, lsn: Lsn, xid: u32, first: bool) -> Result<(), Undecodable> {
         let state = match (first, self.open.contains_key(&xid)) {
             (true, false) => {
-                self.open.insert(xid, Stream::default());
+                self.open.insert(xid, StreamedTransaction::default());
                 return Ok(());
             }
             (false, true) => return Ok(()),
@@ -69,7 +69,7 @@ impl Streams {
         lsn: Lsn,
         kind: &'static str,
         xid: u32,
-    ) -> Result<&mut Stream, Undecodable> {
+    ) -> Result<&mut StreamedTransaction, Undecodable> {
         self.open.get_mut(&xid).ok_or(unknown(lsn, kind))
     }
 
@@ -79,7 +79,7 @@ impl Streams {
         lsn: Lsn,
         kind: &'static str,
         xid: u32,
-    ) -> Result<Stream, Undecodable> {
+    ) -> Result<StreamedTransaction, Undecodable> {
         self.open.remove(&xid).ok_or(unknown(lsn, kind))
     }
 
@@ -103,7 +103,7 @@ fn unknown(lsn: Lsn, kind: &'static str) -> Undecodable {
     }
 }
 
-impl Stream {
+impl StreamedTransaction {
     /// Something of this subtransaction is kept, at the end.
     pub(crate) fn keep(&mut self, subxid: u32, size_bytes: usize) {
         if !self.first_of.contains_key(&subxid) {

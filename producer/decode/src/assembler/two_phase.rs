@@ -14,7 +14,7 @@
 //!
 //! A transaction that was prepared before the slot decoded at PREPARE, and is committed, comes as a
 //! whole just before its COMMIT PREPARED: it is kept, and both together are a plain transaction
-//! ([`Late`]).
+//! ([`LatePrepare`]).
 //!
 //! A transaction may have come in blocks without its PREPARE, which was sent to an earlier reader
 //! of the slot; what was kept of it goes when its end comes.
@@ -23,19 +23,19 @@ use std::collections::HashSet;
 
 use walbraid_schemas::{LinkKind, Lsn};
 
-use super::{Assembler, State, matches_begin};
+use super::{Assembler, AssemblerState, matches_begin};
 use crate::assembler::event::{Begin, Commit, Event, Events, Sealed, Settled};
-use crate::decoder::relations::Relations;
+use crate::decoder::relations::CurrentRelations;
 use crate::error::Undecodable;
 use crate::pgoutput::message::{Framing, Message, Prepare};
 
 /// A transaction that was prepared before the slot decoded at PREPARE.
 #[derive(Debug)]
-pub(super) struct Late {
+pub(super) struct LatePrepare {
     pub(super) begin: Begin,
     pub(super) subtransactions: Vec<u32>,
     /// The relations as they stood at its begin.
-    pub(super) relations: Relations,
+    pub(super) relations: CurrentRelations,
     pub(super) framing: Framing,
 }
 
@@ -101,30 +101,30 @@ impl Assembler {
         self.idle(lsn, "Begin Prepare")?;
         let begin = begin(prepare);
         self.state = match begin.commit_lsn < self.confirmed {
-            true => State::Late(Late {
+            true => AssemblerState::Late(LatePrepare {
                 begin,
                 subtransactions: Vec::new(),
                 relations: self.decoder.relations().clone(),
                 framing: Framing::default(),
             }),
-            false => State::Begun(begin),
+            false => AssemblerState::Begun(begin),
         };
         Ok(Events::default())
     }
 
     fn prepare<'a>(&mut self, lsn: Lsn, prepare: &Prepare<'_>) -> Result<Events<'a>, Undecodable> {
-        let (first, begun) = match std::mem::replace(&mut self.state, State::Idle) {
-            State::Begun(begun) if begun.gid.is_some() => {
+        let (first, begun) = match std::mem::replace(&mut self.state, AssemblerState::Idle) {
+            AssemblerState::Begun(begun) if begun.gid.is_some() => {
                 (Some(Event::Begin(begun.clone())), begun)
             }
-            State::Open(begun) if begun.gid.is_some() => (None, begun),
-            State::Late(late) => {
+            AssemblerState::Open(begun) if begun.gid.is_some() => (None, begun),
+            AssemblerState::Late(late) => {
                 same(lsn, &late.begin, prepare)?;
-                self.state = State::Prepared(late);
+                self.state = AssemblerState::Prepared(late);
                 return Ok(Events::default());
             }
             // It has no changes.
-            State::Idle if prepare.prepare_lsn >= self.confirmed => {
+            AssemblerState::Idle if prepare.prepare_lsn >= self.confirmed => {
                 let begun = begin(prepare);
                 (Some(Event::Begin(begun.clone())), begun)
             }
@@ -147,7 +147,7 @@ impl Assembler {
         lsn: Lsn,
         settled: Settled,
     ) -> Result<Events<'a>, Undecodable> {
-        if let State::Prepared(late) = &self.state {
+        if let AssemblerState::Prepared(late) = &self.state {
             let of_late = late.begin.xid == settled.xid
                 && late.begin.gid.as_deref() == Some(settled.gid.as_str());
             if of_late {
@@ -177,7 +177,9 @@ impl Assembler {
 
     /// A PREPARE that came late and its COMMIT PREPARED are a plain transaction.
     fn join<'a>(&mut self, lsn: Lsn, settled: Settled) -> Result<Events<'a>, Undecodable> {
-        let State::Prepared(late) = std::mem::replace(&mut self.state, State::Idle) else {
+        let AssemblerState::Prepared(late) =
+            std::mem::replace(&mut self.state, AssemblerState::Idle)
+        else {
             return self.settled(lsn, "Commit Prepared", settled);
         };
         let begin = Begin {

@@ -1,9 +1,9 @@
 //! The relations that a reader of the stream knows at one place, and all shapes they ever had.
 //!
 //! The walsender describes a relation to the plain transactions together, and to each streamed one
-//! for itself, so there are several places at a time ([`Relations`]). The shapes are numbered over
-//! all of them ([`Shapes`]): a shape that was described before, wherever, keeps its number, so that
-//! there are no more numbers than shapes.
+//! for itself, so there are several places at a time ([`CurrentRelations`]). The shapes are
+//! numbered over all of them ([`ShapeHistory`]): a shape that was described before, wherever, keeps
+//! its number, so that there are no more numbers than shapes.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,11 +17,11 @@ use crate::pgoutput::tuple::Tuple;
 
 /// The present shape of each relation.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Relations {
+pub(crate) struct CurrentRelations {
     by_oid: HashMap<u32, Arc<Relation>>,
 }
 
-impl Relations {
+impl CurrentRelations {
     pub(crate) fn get(&self, oid: u32) -> Option<&Arc<Relation>> {
         self.by_oid.get(&oid)
     }
@@ -92,12 +92,12 @@ impl Relations {
 
 /// Every shape of a replication stream, by number.
 #[derive(Debug, Default)]
-pub(crate) struct Shapes {
+pub(crate) struct ShapeHistory {
     all: Vec<Arc<Relation>>,
     of_oid: HashMap<u32, Vec<Arc<Relation>>>,
 }
 
-impl Shapes {
+impl ShapeHistory {
     pub(crate) fn get(&self, number: u32) -> Option<&Arc<Relation>> {
         self.all.get(number as usize)
     }

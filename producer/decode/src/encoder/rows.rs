@@ -24,13 +24,13 @@ const COLUMN_BYTES: usize = 16;
 
 /// Writes rows.
 #[derive(Debug, Default)]
-pub(crate) struct Rows {
+pub(crate) struct RowEncoder {
     buffer: BytesMut,
 }
 
 /// Which tuple a row comes from: it decides what `n` and `u` mean.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Form {
+pub(crate) enum TupleForm {
     /// The new tuple of an INSERT: no value can be unchanged.
     Inserted,
     /// The new tuple of an UPDATE, or a whole old row.
@@ -39,14 +39,14 @@ pub(crate) enum Form {
     Key,
 }
 
-impl Rows {
+impl RowEncoder {
     /// Writes one row.
     pub(crate) fn write(
         &mut self,
         lsn: Lsn,
         relation: &Relation,
         tuple: Tuple<'_>,
-        form: Form,
+        form: TupleForm,
     ) -> Result<Bytes, Undecodable> {
         let columns = &relation.table.columns;
         // No carrier is longer than its text but for the overhead of a column (an int of one
@@ -67,7 +67,7 @@ impl Rows {
         lsn: Lsn,
         relation: &Relation,
         tuple: Tuple<'_>,
-        form: Form,
+        form: TupleForm,
         message: &Bytes,
     ) -> Result<ChangeDatum, Undecodable> {
         let mut row = ChangeDatum::default();
@@ -95,9 +95,9 @@ impl Rows {
         relation: &Relation,
         column: &Column,
         datum: Datum<'_>,
-        form: Form,
+        form: TupleForm,
     ) -> Result<(), Undecodable> {
-        if matches!(datum, Datum::Unchanged) && form == Form::Inserted {
+        if matches!(datum, Datum::Unchanged) && form == TupleForm::Inserted {
             self.buffer.clear();
             return Err(Undecodable::LeftOut {
                 lsn,
@@ -122,7 +122,7 @@ impl Rows {
         &mut self,
         column: &Column,
         datum: Datum<'_>,
-        form: Form,
+        form: TupleForm,
     ) -> Result<(), &'static str> {
         let out = &mut self.buffer;
         match datum {
@@ -132,7 +132,7 @@ impl Rows {
                     None => Err(error),
                 })
                 .map_err(|_| "the text is not valid for this type"),
-            Datum::Null if form == Form::Key && !column.key => {
+            Datum::Null if form == TupleForm::Key && !column.key => {
                 row::write_not_sent(out);
                 Ok(())
             }

@@ -29,7 +29,7 @@ pub struct LinkPart {
 
 /// What every part of a run says about its link.
 #[derive(Clone, Debug)]
-pub(crate) struct Head {
+pub(crate) struct LinkHeader {
     pub(crate) kind: LinkKind,
     pub(crate) xid: u32,
     pub(crate) commit_lsn: Lsn,
@@ -41,28 +41,28 @@ pub(crate) struct Head {
 
 /// The tables of a stream that the registry knows, and which of them the open part holds.
 #[derive(Debug, Default)]
-pub(crate) struct Tables {
-    by_shape: Vec<Option<Registered>>,
+pub(crate) struct RegisteredTables {
+    by_shape: Vec<Option<RegisteredTable>>,
     /// Number of the part being filled, over all runs; 0 is none.
     part: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Registered {
+struct RegisteredTable {
     reference: TableRef,
     /// The part that `index` belongs to.
     part: u64,
     index: u32,
 }
 
-impl Tables {
+impl RegisteredTables {
     pub(crate) fn register(&mut self, relation: &Relation, reference: TableRef) {
         let shape = relation.shape as usize;
         if self.by_shape.len() <= shape {
             self.by_shape.resize(shape + 1, None);
         }
         if let Some(slot) = self.by_shape.get_mut(shape) {
-            *slot = Some(Registered {
+            *slot = Some(RegisteredTable {
                 reference,
                 part: 0,
                 index: 0,
@@ -70,21 +70,21 @@ impl Tables {
         }
     }
 
-    fn get(&mut self, relation: &Relation) -> Option<&mut Registered> {
+    fn get(&mut self, relation: &Relation) -> Option<&mut RegisteredTable> {
         self.by_shape.get_mut(relation.shape as usize)?.as_mut()
     }
 }
 
 /// The part that is being filled.
 #[derive(Debug, Default)]
-struct Filling {
+struct OpenPart {
     tables: Vec<TableRef>,
     changes: Vec<Change>,
     fragment: Option<Fragment>,
     size_bytes: usize,
 }
 
-impl Filling {
+impl OpenPart {
     fn is_empty(&self) -> bool {
         self.changes.is_empty() && self.fragment.is_none()
     }
@@ -92,10 +92,10 @@ impl Filling {
 
 /// A link being written.
 #[derive(Debug)]
-pub(crate) struct Run {
-    head: Head,
+pub(crate) struct LinkRun {
+    head: LinkHeader,
     number: u32,
-    filling: Filling,
+    filling: OpenPart,
     /// Bytes of a record that tables and changes, or a fragment, may take.
     room_bytes: usize,
     record_bytes_max: usize,
@@ -115,8 +115,12 @@ pub(crate) fn first(index: &[u32]) -> u32 {
     index.first().copied().unwrap_or(0)
 }
 
-impl Run {
-    pub(crate) fn new(head: Head, record_bytes_max: usize, tables: &mut Tables) -> Self {
+impl LinkRun {
+    pub(crate) fn new(
+        head: LinkHeader,
+        record_bytes_max: usize,
+        tables: &mut RegisteredTables,
+    ) -> Self {
         let origin_bytes = head.origin.as_ref().map_or(0, |origin| origin.name.len());
         let gid_bytes = head.gid.as_ref().map_or(0, String::len);
         let room_bytes = record_bytes_max.saturating_sub(FRAME_BYTES + origin_bytes + gid_bytes);
@@ -124,7 +128,7 @@ impl Run {
         Self {
             head,
             number: 0,
-            filling: Filling::default(),
+            filling: OpenPart::default(),
             room_bytes,
             record_bytes_max,
         }
@@ -137,7 +141,7 @@ impl Run {
         lsn: Lsn,
         relations: &[Arc<Relation>],
         size_bytes: usize,
-        tables: &mut Tables,
+        tables: &mut RegisteredTables,
         make: impl FnOnce(&[u32]) -> Change,
         out: &mut Vec<LinkPart>,
     ) -> Result<(), Undecodable> {
@@ -173,7 +177,7 @@ impl Run {
         &mut self,
         lsn: Lsn,
         relation: Arc<Relation>,
-        tables: &mut Tables,
+        tables: &mut RegisteredTables,
         change: LargeChange,
         out: &mut Vec<LinkPart>,
     ) -> Result<(), Undecodable> {
@@ -198,7 +202,7 @@ impl Run {
         &mut self,
         lsn: Lsn,
         relations: &[Arc<Relation>],
-        tables: &mut Tables,
+        tables: &mut RegisteredTables,
         make: impl FnOnce(&[u32]) -> Result<ChangeDatum, EncodeError>,
         out: &mut Vec<LinkPart>,
     ) -> Result<(), Undecodable> {
@@ -231,7 +235,7 @@ impl Run {
     fn index<T>(
         &mut self,
         relations: &[Arc<Relation>],
-        tables: &mut Tables,
+        tables: &mut RegisteredTables,
         make: impl FnOnce(&[u32]) -> T,
     ) -> T {
         let part = tables.part;
@@ -261,7 +265,7 @@ impl Run {
         }
     }
 
-    fn close_part(&mut self, tables: &mut Tables, out: &mut Vec<LinkPart>) {
+    fn close_part(&mut self, tables: &mut RegisteredTables, out: &mut Vec<LinkPart>) {
         let part = self.take_part(false);
         out.push(LinkPart {
             end_lsn: Lsn(0),

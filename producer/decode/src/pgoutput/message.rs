@@ -10,7 +10,7 @@
 
 use walbraid_schemas::Lsn;
 
-use crate::pgoutput::cursor::Cursor;
+use crate::pgoutput::cursor::MessageCursor;
 use crate::pgoutput::parse::column;
 use crate::pgoutput::tuple::{OldTuple, Tuple};
 
@@ -259,7 +259,7 @@ impl<'a> RelationBody<'a> {
     /// A relation with the columns that [`RelationBody::build_columns`] wrote; refused like a
     /// message whose columns are not what it says.
     pub fn with_columns(self, count: u16, bytes: &'a [u8]) -> Result<Self, Malformed> {
-        let mut cursor = Cursor::new(bytes);
+        let mut cursor = MessageCursor::new(bytes);
         for _ in 0..count {
             column(&mut cursor)?;
         }
@@ -287,7 +287,7 @@ impl<'a> RelationBody<'a> {
     /// The columns from left to right. Dropped columns, generated ones that are not published, and
     /// columns outside the publication's column list are not among them.
     pub fn columns(&self) -> impl Iterator<Item = ColumnBody<'a>> + use<'a> {
-        let mut cursor = Cursor::new(self.column_bytes);
+        let mut cursor = MessageCursor::new(self.column_bytes);
         // The columns were walked when the message was parsed: a failure cannot come.
         (0..self.columns).map_while(move |_| column(&mut cursor).ok())
     }

@@ -5,7 +5,7 @@
 
 use walbraid_schemas::Lsn;
 
-use crate::pgoutput::cursor::Cursor;
+use crate::pgoutput::cursor::MessageCursor;
 use crate::pgoutput::message::{
     Abort, ColumnBody, EPOCH_OFFSET_US, Framing, Malformed, Message, Oids, Prepare, RelationBody,
 };
@@ -14,7 +14,7 @@ use crate::pgoutput::tuple::{OldTuple, Tuple};
 impl<'a> Message<'a> {
     /// Parses one message, to its last byte.
     pub fn parse(bytes: &'a [u8], framing: Framing) -> Result<Self, Malformed> {
-        let mut cursor = Cursor::new(bytes);
+        let mut cursor = MessageCursor::new(bytes);
         let message = body(&mut cursor, framing)?;
         cursor.end()?;
         Ok(message)
@@ -22,7 +22,7 @@ impl<'a> Message<'a> {
 }
 
 #[inline]
-fn body<'a>(cursor: &mut Cursor<'a>, framing: Framing) -> Result<Message<'a>, Malformed> {
+fn body<'a>(cursor: &mut MessageCursor<'a>, framing: Framing) -> Result<Message<'a>, Malformed> {
     match cursor.u8("kind of message")? {
         b'I' => insert(cursor, framing),
         b'U' => update(cursor, framing),
@@ -62,7 +62,7 @@ fn body<'a>(cursor: &mut Cursor<'a>, framing: Framing) -> Result<Message<'a>, Ma
 
 fn stream_or_two_phase<'a>(
     tag: u8,
-    cursor: &mut Cursor<'a>,
+    cursor: &mut MessageCursor<'a>,
     framing: Framing,
 ) -> Result<Message<'a>, Malformed> {
     match tag {
@@ -131,7 +131,7 @@ fn stream_or_two_phase<'a>(
     }
 }
 
-fn insert<'a>(cursor: &mut Cursor<'a>, framing: Framing) -> Result<Message<'a>, Malformed> {
+fn insert<'a>(cursor: &mut MessageCursor<'a>, framing: Framing) -> Result<Message<'a>, Malformed> {
     let xid = stream_xid(cursor, framing)?;
     let relation = cursor.u32("relation")?;
     new_tuple_tag(cursor.u8("kind of tuple")?)?;
@@ -142,7 +142,7 @@ fn insert<'a>(cursor: &mut Cursor<'a>, framing: Framing) -> Result<Message<'a>, 
     })
 }
 
-fn update<'a>(cursor: &mut Cursor<'a>, framing: Framing) -> Result<Message<'a>, Malformed> {
+fn update<'a>(cursor: &mut MessageCursor<'a>, framing: Framing) -> Result<Message<'a>, Malformed> {
     let xid = stream_xid(cursor, framing)?;
     let relation = cursor.u32("relation")?;
     let mut tag = cursor.u8("kind of tuple")?;
@@ -160,7 +160,7 @@ fn update<'a>(cursor: &mut Cursor<'a>, framing: Framing) -> Result<Message<'a>, 
     })
 }
 
-fn delete<'a>(cursor: &mut Cursor<'a>, framing: Framing) -> Result<Message<'a>, Malformed> {
+fn delete<'a>(cursor: &mut MessageCursor<'a>, framing: Framing) -> Result<Message<'a>, Malformed> {
     let xid = stream_xid(cursor, framing)?;
     let relation = cursor.u32("relation")?;
     let tag = cursor.u8("kind of tuple")?;
@@ -171,7 +171,10 @@ fn delete<'a>(cursor: &mut Cursor<'a>, framing: Framing) -> Result<Message<'a>, 
     })
 }
 
-fn truncate<'a>(cursor: &mut Cursor<'a>, framing: Framing) -> Result<Message<'a>, Malformed> {
+fn truncate<'a>(
+    cursor: &mut MessageCursor<'a>,
+    framing: Framing,
+) -> Result<Message<'a>, Malformed> {
     let xid = stream_xid(cursor, framing)?;
     let count = cursor.length("number of relations")?;
     let flags = cursor.u8("truncate flags")?;
@@ -189,7 +192,7 @@ fn truncate<'a>(cursor: &mut Cursor<'a>, framing: Framing) -> Result<Message<'a>
     })
 }
 
-fn logical<'a>(cursor: &mut Cursor<'a>, framing: Framing) -> Result<Message<'a>, Malformed> {
+fn logical<'a>(cursor: &mut MessageCursor<'a>, framing: Framing) -> Result<Message<'a>, Malformed> {
     let xid = stream_xid(cursor, framing)?;
     let flags = cursor.u8("message flags")?;
     if flags & !1 != 0 {
@@ -208,7 +211,7 @@ fn logical<'a>(cursor: &mut Cursor<'a>, framing: Framing) -> Result<Message<'a>,
     })
 }
 
-fn prepare<'a>(cursor: &mut Cursor<'a>) -> Result<Prepare<'a>, Malformed> {
+fn prepare<'a>(cursor: &mut MessageCursor<'a>) -> Result<Prepare<'a>, Malformed> {
     Ok(Prepare {
         prepare_lsn: lsn(cursor, "prepare LSN")?,
         end_lsn: lsn(cursor, "end LSN")?,
@@ -218,7 +221,7 @@ fn prepare<'a>(cursor: &mut Cursor<'a>) -> Result<Prepare<'a>, Malformed> {
     })
 }
 
-fn old_tuple<'a>(tag: u8, cursor: &mut Cursor<'a>) -> Result<OldTuple<'a>, Malformed> {
+fn old_tuple<'a>(tag: u8, cursor: &mut MessageCursor<'a>) -> Result<OldTuple<'a>, Malformed> {
     match tag {
         b'K' => Ok(OldTuple::Key(Tuple::parse(cursor)?)),
         b'O' => Ok(OldTuple::Full(Tuple::parse(cursor)?)),
@@ -234,7 +237,7 @@ fn new_tuple_tag(tag: u8) -> Result<(), Malformed> {
 }
 
 #[inline]
-fn stream_xid(cursor: &mut Cursor<'_>, framing: Framing) -> Result<Option<u32>, Malformed> {
+fn stream_xid(cursor: &mut MessageCursor<'_>, framing: Framing) -> Result<Option<u32>, Malformed> {
     if framing.in_stream {
         cursor.u32("xid").map(Some)
     } else {
@@ -242,18 +245,18 @@ fn stream_xid(cursor: &mut Cursor<'_>, framing: Framing) -> Result<Option<u32>, 
     }
 }
 
-fn no_flags(cursor: &mut Cursor<'_>) -> Result<(), Malformed> {
+fn no_flags(cursor: &mut MessageCursor<'_>) -> Result<(), Malformed> {
     match cursor.u8("flags")? {
         0 => Ok(()),
         _ => Err(Malformed::new("flags", "has an unknown bit")),
     }
 }
 
-fn lsn(cursor: &mut Cursor<'_>, field: &'static str) -> Result<Lsn, Malformed> {
+fn lsn(cursor: &mut MessageCursor<'_>, field: &'static str) -> Result<Lsn, Malformed> {
     cursor.u64(field).map(Lsn)
 }
 
-fn time(cursor: &mut Cursor<'_>, field: &'static str) -> Result<i64, Malformed> {
+fn time(cursor: &mut MessageCursor<'_>, field: &'static str) -> Result<i64, Malformed> {
     cursor
         .i64(field)?
         .checked_add(EPOCH_OFFSET_US)
@@ -261,7 +264,7 @@ fn time(cursor: &mut Cursor<'_>, field: &'static str) -> Result<i64, Malformed> 
 }
 
 impl<'a> RelationBody<'a> {
-    fn parse(cursor: &mut Cursor<'a>, xid: Option<u32>) -> Result<Self, Malformed> {
+    fn parse(cursor: &mut MessageCursor<'a>, xid: Option<u32>) -> Result<Self, Malformed> {
         let oid = cursor.u32("relation")?;
         let schema = cursor.string("schema")?;
         let name = cursor.string("relation name")?;
@@ -292,7 +295,7 @@ impl<'a> RelationBody<'a> {
 }
 
 /// Takes a column of a relation off the cursor.
-pub(crate) fn column<'a>(cursor: &mut Cursor<'a>) -> Result<ColumnBody<'a>, Malformed> {
+pub(crate) fn column<'a>(cursor: &mut MessageCursor<'a>) -> Result<ColumnBody<'a>, Malformed> {
     let key = match cursor.u8("column flags")? {
         0 => false,
         1 => true,

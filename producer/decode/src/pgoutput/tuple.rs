@@ -4,7 +4,7 @@
 //! every kind byte and every length, and again when its row is encoded; so no vector of columns is
 //! ever built. Whether text is what its type says is the encoder's business, not ours.
 
-use crate::pgoutput::cursor::Cursor;
+use crate::pgoutput::cursor::MessageCursor;
 use crate::pgoutput::message::Malformed;
 
 /// One column of a tuple, as it lies in the message.
@@ -29,7 +29,7 @@ pub struct Tuple<'a> {
 
 impl<'a> Tuple<'a> {
     /// Takes one tuple off the cursor.
-    pub(crate) fn parse(cursor: &mut Cursor<'a>) -> Result<Self, Malformed> {
+    pub(crate) fn parse(cursor: &mut MessageCursor<'a>) -> Result<Self, Malformed> {
         let columns = cursor.u16("number of columns")?;
         let whole = cursor.rest();
         for _ in 0..columns {
@@ -44,7 +44,7 @@ impl<'a> Tuple<'a> {
 
     /// A tuple from its bytes as [`Tuple::build`] writes them, all of them.
     pub fn from_bytes(bytes: &'a [u8]) -> Result<Self, Malformed> {
-        let mut cursor = Cursor::new(bytes);
+        let mut cursor = MessageCursor::new(bytes);
         let tuple = Self::parse(&mut cursor)?;
         cursor.end()?;
         Ok(tuple)
@@ -72,7 +72,7 @@ impl<'a> Tuple<'a> {
     /// The columns from left to right.
     pub fn columns(&self) -> Columns<'a> {
         Columns {
-            cursor: Cursor::new(self.bytes),
+            cursor: MessageCursor::new(self.bytes),
         }
     }
 }
@@ -80,7 +80,7 @@ impl<'a> Tuple<'a> {
 /// The columns of a tuple, in order.
 #[derive(Clone, Debug)]
 pub struct Columns<'a> {
-    cursor: Cursor<'a>,
+    cursor: MessageCursor<'a>,
 }
 
 impl<'a> Iterator for Columns<'a> {
@@ -97,7 +97,7 @@ impl<'a> Iterator for Columns<'a> {
 }
 
 #[inline]
-fn datum<'a>(cursor: &mut Cursor<'a>) -> Result<Datum<'a>, Malformed> {
+fn datum<'a>(cursor: &mut MessageCursor<'a>) -> Result<Datum<'a>, Malformed> {
     match cursor.u8("kind of column")? {
         b'n' => Ok(Datum::Null),
         b'u' => Ok(Datum::Unchanged),

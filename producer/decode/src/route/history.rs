@@ -12,12 +12,12 @@ use walbraid_schemas::Lsn;
 use walbraid_schemas::lanes::{Cause, Dependency};
 
 /// A link's lane, and the LSN that the lane has reached once the link is applied.
-pub(super) type Writer = (u32, Lsn);
+pub(super) type LaneWrite = (u32, Lsn);
 
 /// One effect of a change.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Access {
-    pub(super) action: Action,
+pub(super) struct KeyAccess {
+    pub(super) action: KeyAction,
     pub(super) space: u32,
     /// `None` if it could be any value.
     pub(super) key: Option<u64>,
@@ -28,7 +28,7 @@ pub(super) struct Access {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
+pub(super) enum KeyAction {
     /// Uses the shape `key` of the table `space`.
     Shape,
     /// Waits for the key's last writer and replaces it.
@@ -42,18 +42,18 @@ pub(super) enum Action {
 }
 
 #[derive(Debug)]
-pub(super) struct History {
+pub(super) struct WriteHistory {
     space_ids: HashMap<String, u32>,
-    spaces: Vec<Space>,
-    current: Generation,
-    older: Generation,
+    spaces: Vec<HistorySpace>,
+    current: HistoryGeneration,
+    older: HistoryGeneration,
     generation_keys_max: usize,
 }
 
-type Generation = HashMap<u64, Entry, BuildHasherDefault<Prehashed>>;
+type HistoryGeneration = HashMap<u64, HistoryEntry, BuildHasherDefault<IdentityHasher>>;
 
 #[derive(Clone, Copy, Debug)]
-struct Entry {
+struct HistoryEntry {
     lsn: Lsn,
     space: u32,
     lane: u8,
@@ -61,20 +61,20 @@ struct Entry {
 }
 
 #[derive(Debug, Default)]
-struct Space {
+struct HistorySpace {
     shape: Option<u64>,
-    written: Newest,
-    written_unknown: Newest,
+    written: NewestWrites,
+    written_unknown: NewestWrites,
     forgotten: ByHome,
     unlinked: ByHome,
 }
 
 /// The newest writer in each lane.
 #[derive(Debug, Default)]
-struct Newest(Vec<Writer>);
+struct NewestWrites(Vec<LaneWrite>);
 
-impl Newest {
-    fn add(&mut self, writer: Writer) {
+impl NewestWrites {
+    fn add(&mut self, writer: LaneWrite) {
         match self.0.iter_mut().find(|known| known.0 == writer.0) {
             Some(known) => known.1 = known.1.max(writer.1),
             None => self.0.push(writer),
@@ -83,19 +83,19 @@ impl Newest {
 }
 
 #[derive(Debug, Default)]
-struct ByHome(Vec<Newest>);
+struct ByHome(Vec<NewestWrites>);
 
 impl ByHome {
-    fn of(&mut self, home: Option<u8>) -> &mut Newest {
+    fn of(&mut self, home: Option<u8>) -> &mut NewestWrites {
         let index = home.map_or(0, |home| usize::from(home) + 1);
         if self.0.len() <= index {
-            self.0.resize_with(index + 1, Newest::default);
+            self.0.resize_with(index + 1, NewestWrites::default);
         }
         &mut self.0[index]
     }
 
     /// Visits the writers that could have used a key with this home.
-    fn matching(&self, home: Option<u8>, mut visit: impl FnMut(&[Writer])) {
+    fn matching(&self, home: Option<u8>, mut visit: impl FnMut(&[LaneWrite])) {
         match home {
             Some(home) => {
                 let both = [self.0.first(), self.0.get(usize::from(home) + 1)];
@@ -106,13 +106,13 @@ impl ByHome {
     }
 }
 
-impl History {
+impl WriteHistory {
     pub(super) fn new(keys_max: usize) -> Self {
         Self {
             space_ids: HashMap::new(),
             spaces: Vec::new(),
-            current: Generation::default(),
-            older: Generation::default(),
+            current: HistoryGeneration::default(),
+            older: HistoryGeneration::default(),
             generation_keys_max: (keys_max / 2).max(1),
         }
     }
@@ -120,7 +120,7 @@ impl History {
     /// The id of the space with this name.
     pub(super) fn space(&mut self, name: String) -> u32 {
         *self.space_ids.entry(name).or_insert_with(|| {
-            self.spaces.push(Space::default());
+            self.spaces.push(HistorySpace::default());
             self.spaces.len() as u32 - 1
         })
     }
@@ -129,12 +129,12 @@ impl History {
     /// has changed, so that its earlier keys cannot be compared.
     pub(super) fn record(
         &mut self,
-        access: &Access,
-        writer: Writer,
+        access: &KeyAccess,
+        writer: LaneWrite,
         after: &mut Vec<Dependency>,
     ) -> bool {
         let space = &mut self.spaces[access.space as usize];
-        let mut wait = |others: &[Writer], cause| {
+        let mut wait = |others: &[LaneWrite], cause| {
             for &(lane, lsn) in others.iter().filter(|other| other.0 != writer.0) {
                 let dependency = Dependency::new(lane, lsn, access.table, cause);
                 match after.iter_mut().find(|known| known.lane == lane) {
@@ -145,34 +145,34 @@ impl History {
             }
         };
         match (access.action, access.key) {
-            (Action::Shape, shape) => {
+            (KeyAction::Shape, shape) => {
                 let previous = std::mem::replace(&mut space.shape, shape);
                 return previous.is_none() || previous == shape;
             }
-            (Action::Unlink, _) => space.unlinked.of(access.home).add(writer),
-            (Action::Remove, _) => {
-                let visit = |others: &[Writer]| wait(others, access.cause);
+            (KeyAction::Unlink, _) => space.unlinked.of(access.home).add(writer),
+            (KeyAction::Remove, _) => {
+                let visit = |others: &[LaneWrite]| wait(others, access.cause);
                 space.unlinked.matching(access.home, visit);
             }
-            (Action::Read | Action::Write, None) => wait(&space.written.0, Cause::Table),
-            (Action::Read | Action::Write, Some(key)) => {
+            (KeyAction::Read | KeyAction::Write, None) => wait(&space.written.0, Cause::Table),
+            (KeyAction::Read | KeyAction::Write, Some(key)) => {
                 wait(&space.written_unknown.0, Cause::Table);
                 match self.current.get(&key).or_else(|| self.older.get(&key)) {
                     Some(entry) => wait(&[(entry.lane.into(), entry.lsn)], access.cause),
                     None => {
-                        let visit = |others: &[Writer]| wait(others, Cause::Forgotten);
+                        let visit = |others: &[LaneWrite]| wait(others, Cause::Forgotten);
                         space.forgotten.matching(access.home, visit);
                     }
                 }
             }
         }
-        if access.action == Action::Write {
+        if access.action == KeyAction::Write {
             self.write(access, writer);
         }
         true
     }
 
-    fn write(&mut self, access: &Access, writer: Writer) {
+    fn write(&mut self, access: &KeyAccess, writer: LaneWrite) {
         let space = &mut self.spaces[access.space as usize];
         space.written.add(writer);
         let Some(key) = access.key else {
@@ -185,7 +185,7 @@ impl History {
             }
             std::mem::swap(&mut self.current, &mut self.older);
         }
-        let entry = Entry {
+        let entry = HistoryEntry {
             lsn: writer.1,
             space: access.space,
             lane: writer.0 as u8,
@@ -197,9 +197,9 @@ impl History {
 
 /// Keys are hashes already.
 #[derive(Default)]
-struct Prehashed(u64);
+struct IdentityHasher(u64);
 
-impl Hasher for Prehashed {
+impl Hasher for IdentityHasher {
     fn finish(&self) -> u64 {
         self.0
     }

@@ -10,13 +10,13 @@ use walbraid_schemas::lanes::{Cause, KeyKind, Rules, TrackedKey};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::catalog::{ForeignKey, TableKeys};
-use super::history::{Access, Action, History};
-use super::value::{Equality, lane_of_value};
+use super::history::{KeyAccess, KeyAction, WriteHistory};
+use super::value::{TextEquality, lane_of_value};
 use crate::decoder::relation::Relation;
 use crate::pgoutput::tuple::{Datum, OldTuple, Tuple};
 
 #[derive(Debug)]
-pub(super) struct Plan {
+pub(super) struct TableRoutePlan {
     pub(super) relation: Arc<Relation>,
     /// The schema fingerprint.
     pub(super) table: i64,
@@ -27,34 +27,34 @@ pub(super) struct Plan {
     name: String,
     /// The table by name and by OID, so that replacing it and renaming it are both noticed.
     shape_spaces: [u32; 2],
-    definitions: Vec<Key>,
+    definitions: Vec<RouteKey>,
     /// By position, up to the last column in a key.
-    columns: Vec<Option<KeyColumn>>,
+    columns: Vec<Option<RouteKeyColumn>>,
 }
 
 #[derive(Debug)]
-struct Key {
+struct RouteKey {
     kind: KeyKind,
     space: u32,
     columns: Vec<usize>,
     /// The position of the routing column, if it is among `columns`.
     home: Option<usize>,
     /// What a NULL in one of the columns makes of the key. `None`: it is an ordinary value.
-    on_null: Option<Value>,
+    on_null: Option<RouteKeyValue>,
     /// For a foreign key: whether all of its columns are published, and also comparable.
     is_complete: bool,
     is_comparable: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct KeyColumn {
-    equality: Equality,
+struct RouteKeyColumn {
+    equality: TextEquality,
     is_home: bool,
 }
 
 /// A key's value in a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Value {
+enum RouteKeyValue {
     Absent,
     Unknown,
     Hash(u64),
@@ -62,7 +62,7 @@ enum Value {
 
 /// A column's value in a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Cell {
+enum ColumnValue {
     Unknown,
     Null,
     Known {
@@ -74,18 +74,18 @@ enum Cell {
 
 /// The key columns of the old and the new row.
 #[derive(Debug, Default)]
-pub(super) struct Scratch {
-    old: Vec<Cell>,
-    new: Vec<Cell>,
+pub(super) struct KeyScratch {
+    old: Vec<ColumnValue>,
+    new: Vec<ColumnValue>,
 }
 
-impl Plan {
+impl TableRoutePlan {
     pub(super) fn new(
         relation: Arc<Relation>,
         fingerprint: i64,
         keys: TableKeys,
         rules: &Rules,
-        history: &mut History,
+        history: &mut WriteHistory,
     ) -> Self {
         let table = &relation.table;
         let names = [relation.qualified_name(), relation.oid.to_string()];
@@ -106,8 +106,8 @@ impl Plan {
         // A NULL in a primary key means that a partition has logged other columns than its root.
         let (identity, on_null) = match table.identity {
             Identity::Full if keys.primary.is_empty() => (&identity, None),
-            Identity::Full => (&keys.primary, Some(Value::Unknown)),
-            _ => (&identity, Some(Value::Unknown)),
+            Identity::Full => (&keys.primary, Some(RouteKeyValue::Unknown)),
+            _ => (&identity, Some(RouteKeyValue::Unknown)),
         };
         if !identity.is_empty() || table.identity == Identity::Full {
             plan.add_unique(KeyKind::Identity, identity, on_null, rules, history);
@@ -115,7 +115,7 @@ impl Plan {
         for key in &keys.unique {
             let (kind, on_null) = match key.nulls_equal {
                 true => (KeyKind::UniqueWithNulls, None),
-                false => (KeyKind::Unique, Some(Value::Absent)),
+                false => (KeyKind::Unique, Some(RouteKeyValue::Absent)),
             };
             plan.add_unique(kind, &key.columns, on_null, rules, history);
         }
@@ -133,35 +133,35 @@ impl Plan {
         columns.position(|column| column.name == name)
     }
 
-    fn equality(&self, position: usize) -> Equality {
+    fn equality(&self, position: usize) -> TextEquality {
         let column = &self.relation.table.columns[position];
         if self.keys.nondeterministic.contains(&column.name) {
-            Equality::Opaque
+            TextEquality::Opaque
         } else if self.keys.enums.contains(&column.name) {
-            Equality::Exact
+            TextEquality::Exact
         } else {
-            Equality::of(&column.type_name)
+            TextEquality::of(&column.type_name)
         }
     }
 
     fn is_comparable(&self, name: &str) -> bool {
         let equality = self.position(name).map(|at| self.equality(at));
-        equality.is_some_and(|equality| equality != Equality::Opaque)
+        equality.is_some_and(|equality| equality != TextEquality::Opaque)
     }
 
     fn add_unique(
         &mut self,
         kind: KeyKind,
         names: &[String],
-        on_null: Option<Value>,
+        on_null: Option<RouteKeyValue>,
         rules: &Rules,
-        history: &mut History,
+        history: &mut WriteHistory,
     ) {
         let mut names = names.to_vec();
         names.retain(|name| self.is_comparable(name));
         names.sort();
         let columns: Vec<_> = names.iter().filter_map(|one| self.position(one)).collect();
-        let covers = |key: &Key| {
+        let covers = |key: &RouteKey| {
             (key.kind == KeyKind::Identity || key.kind == kind)
                 && key.columns.iter().all(|column| columns.contains(column))
         };
@@ -173,7 +173,7 @@ impl Plan {
         let root = self.keys.root.as_ref().unwrap_or(&own);
         let home = rules.key_of(&root.0, &root.1);
         let home = home.and_then(|name| self.position(name));
-        self.add(Key {
+        self.add(RouteKey {
             kind,
             space: history.space(format!("unique {root:?} {names:?}")),
             home: home.filter(|home| columns.contains(home)),
@@ -190,7 +190,7 @@ impl Plan {
         kind: KeyKind,
         key: &ForeignKey,
         rules: &Rules,
-        history: &mut History,
+        history: &mut WriteHistory,
     ) {
         let (parent, parent_columns) = (&key.parent, &key.parent_columns);
         let names = match kind {
@@ -201,35 +201,35 @@ impl Plan {
         let is_comparable = !key.is_inexact && names.iter().all(|name| self.is_comparable(name));
         let home = rules.key_of(&parent.0, &parent.1).filter(|_| is_comparable);
         let home = home.and_then(|home| parent_columns.iter().position(|name| name == home));
-        self.add(Key {
+        self.add(RouteKey {
             kind,
             space: history.space(format!("referenced {parent:?} {parent_columns:?}")),
             home: home.and_then(|index| columns.get(index).copied()),
             is_complete: columns.len() == names.len(),
             columns,
-            on_null: Some(Value::Absent),
+            on_null: Some(RouteKeyValue::Absent),
             is_comparable,
         });
     }
 
-    fn add(&mut self, key: Key) {
+    fn add(&mut self, key: RouteKey) {
         for &position in &key.columns {
             if self.columns.len() <= position {
                 self.columns.resize(position + 1, None);
             }
             let equality = self.equality(position);
-            let column = self.columns[position].get_or_insert(KeyColumn {
+            let column = self.columns[position].get_or_insert(RouteKeyColumn {
                 equality,
                 is_home: false,
             });
-            column.is_home |= key.home == Some(position) && equality == Equality::Exact;
+            column.is_home |= key.home == Some(position) && equality == TextEquality::Exact;
         }
         self.definitions.push(key);
     }
 
     /// The keys, as records list them.
     pub(super) fn tracked(&self) -> Vec<TrackedKey> {
-        let listed = |key: &Key| TrackedKey::new(self.table, key.kind, &key.columns);
+        let listed = |key: &RouteKey| TrackedKey::new(self.table, key.kind, &key.columns);
         self.definitions.iter().filter_map(listed).collect()
     }
 
@@ -254,7 +254,7 @@ impl Plan {
         old: Option<OldTuple<'_>>,
         new: Option<Tuple<'_>>,
         lanes: u32,
-        rows: &mut Scratch,
+        rows: &mut KeyScratch,
     ) {
         self.read_tuple(new, lanes, &mut rows.new);
         self.read_tuple(old.map(|old| old.tuple()), lanes, &mut rows.old);
@@ -263,45 +263,47 @@ impl Plan {
         for ((before, after), column) in cells.zip(&table.columns) {
             match old {
                 None if column.key && table.identity != Identity::Full => *before = *after,
-                Some(OldTuple::Key(_)) if *before == Cell::Null => *before = Cell::Unknown,
+                Some(OldTuple::Key(_)) if *before == ColumnValue::Null => {
+                    *before = ColumnValue::Unknown
+                }
                 // An unchanged TOAST value.
-                Some(_) if *after == Cell::Unknown => *after = *before,
+                Some(_) if *after == ColumnValue::Unknown => *after = *before,
                 _ => {}
             }
         }
     }
 
-    fn read_tuple(&self, tuple: Option<Tuple<'_>>, lanes: u32, cells: &mut Vec<Cell>) {
+    fn read_tuple(&self, tuple: Option<Tuple<'_>>, lanes: u32, cells: &mut Vec<ColumnValue>) {
         cells.clear();
         let data = tuple.iter().flat_map(Tuple::columns);
         cells.extend(self.columns.iter().zip(data).map(|pair| match pair {
             (Some(column), Datum::Text(bytes)) => {
                 let text = xxh3_64(bytes);
-                Cell::Known {
+                ColumnValue::Known {
                     text,
                     canonical: match column.equality {
-                        Equality::Exact => text,
+                        TextEquality::Exact => text,
                         equality => equality.hash(bytes),
                     },
                     lane: column.is_home.then(|| lane_of_value(bytes, lanes) as u8),
                 }
             }
-            (Some(_), Datum::Null) => Cell::Null,
-            _ => Cell::Unknown,
+            (Some(_), Datum::Null) => ColumnValue::Null,
+            _ => ColumnValue::Unknown,
         }));
-        cells.resize(self.columns.len(), Cell::Unknown);
+        cells.resize(self.columns.len(), ColumnValue::Unknown);
     }
 
     /// Appends the accesses of the change in `rows`.
     pub(super) fn trace(
         &self,
-        rows: &Scratch,
+        rows: &KeyScratch,
         has_old: bool,
         has_new: bool,
-        out: &mut Vec<Access>,
+        out: &mut Vec<KeyAccess>,
     ) {
-        out.extend(self.shape_spaces.map(|space| Access {
-            action: Action::Shape,
+        out.extend(self.shape_spaces.map(|space| KeyAccess {
+            action: KeyAction::Shape,
             space,
             key: Some(self.relation.shape.into()),
             home: None,
@@ -310,14 +312,14 @@ impl Plan {
         }));
         for key in &self.definitions {
             let is_same =
-                |&at: &usize| rows.old[at] == rows.new[at] && rows.old[at] != Cell::Unknown;
+                |&at: &usize| rows.old[at] == rows.new[at] && rows.old[at] != ColumnValue::Unknown;
             let is_unchanged =
                 has_old && has_new && key.is_complete && key.columns.iter().all(is_same);
             let (on_old, on_new) = match key.kind {
                 KeyKind::References | KeyKind::Referenced if is_unchanged => continue,
-                KeyKind::References => (Action::Unlink, Action::Read),
-                KeyKind::Referenced => (Action::Remove, Action::Write),
-                _ => (Action::Write, Action::Write),
+                KeyKind::References => (KeyAction::Unlink, KeyAction::Read),
+                KeyKind::Referenced => (KeyAction::Remove, KeyAction::Write),
+                _ => (KeyAction::Write, KeyAction::Write),
             };
             if has_old && !is_unchanged {
                 // The old value of a secondary index is usually not sent. A consumer that takes it
@@ -333,36 +335,36 @@ impl Plan {
     }
 }
 
-impl Key {
-    fn value(&self, row: &[Cell]) -> Value {
+impl RouteKey {
+    fn value(&self, row: &[ColumnValue]) -> RouteKeyValue {
         let (mut hash, mut is_known) = (xxh3_64(&self.space.to_le_bytes()), self.is_comparable);
         for &position in &self.columns {
             match (row[position], self.on_null) {
-                (Cell::Null, Some(value)) => return value,
-                (Cell::Null, None) => hash = xxh3_64_with_seed(&[0], hash),
-                (Cell::Unknown, _) => is_known = false,
-                (Cell::Known { canonical, .. }, _) => {
+                (ColumnValue::Null, Some(value)) => return value,
+                (ColumnValue::Null, None) => hash = xxh3_64_with_seed(&[0], hash),
+                (ColumnValue::Unknown, _) => is_known = false,
+                (ColumnValue::Known { canonical, .. }, _) => {
                     hash = xxh3_64_with_seed(&canonical.to_le_bytes(), hash);
                 }
             }
         }
         match is_known {
-            true => Value::Hash(hash),
-            false => Value::Unknown,
+            true => RouteKeyValue::Hash(hash),
+            false => RouteKeyValue::Unknown,
         }
     }
 
-    fn access(&self, action: Action, row: &[Cell], table: i64) -> Option<Access> {
-        Some(Access {
+    fn access(&self, action: KeyAction, row: &[ColumnValue], table: i64) -> Option<KeyAccess> {
+        Some(KeyAccess {
             action,
             space: self.space,
             key: match self.value(row) {
-                Value::Absent => return None,
-                Value::Unknown => None,
-                Value::Hash(hash) => Some(hash),
+                RouteKeyValue::Absent => return None,
+                RouteKeyValue::Unknown => None,
+                RouteKeyValue::Hash(hash) => Some(hash),
             },
             home: match self.home.map(|position| row[position]) {
-                Some(Cell::Known { lane, .. }) => lane,
+                Some(ColumnValue::Known { lane, .. }) => lane,
                 _ => None,
             },
             table,

@@ -22,7 +22,7 @@ pub fn lane_of_value(text: &[u8], lanes: u32) -> u32 {
 
 /// How the text of two equal values can differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Equality {
+pub(super) enum TextEquality {
     /// Not at all.
     Exact,
     /// In the zeros after the decimal point.
@@ -37,7 +37,7 @@ pub(super) enum Equality {
     Opaque,
 }
 
-impl Equality {
+impl TextEquality {
     /// The equality of a type, given with its schema.
     pub(super) fn of(type_name: &str) -> Self {
         match type_name.strip_prefix("pg_catalog.") {

@@ -12,13 +12,13 @@ use crate::config::Publisher;
 
 /// The command that wrote a catalog row. Later commands compare greater.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub(super) struct Stamp {
+pub(super) struct CommandStamp {
     age: Reverse<u32>,
     pub(super) command: u32,
     pub(super) xid: u32,
 }
 
-impl Stamp {
+impl CommandStamp {
     /// The SQL for the stamp of `row`.
     fn sql(row: &str) -> String {
         format!("array[age({row}.xmin), {row}.cmin::text::int8, {row}.xmin::text::int8]")
@@ -37,7 +37,7 @@ impl Stamp {
 }
 
 /// An ordinary or partitioned table.
-pub(super) struct Table {
+pub(super) struct CatalogTable {
     pub(super) oid: u32,
     pub(super) name: TableName,
     pub(super) schema: u32,
@@ -49,26 +49,26 @@ pub(super) struct Table {
     pub(super) has_estimate: bool,
     /// It was created with PARTITION OF and has never been detached.
     pub(super) is_original_partition: bool,
-    pub(super) created: Stamp,
-    pub(super) altered: Stamp,
-    pub(super) attached: Stamp,
-    pub(super) entered_schema: Stamp,
+    pub(super) created: CommandStamp,
+    pub(super) altered: CommandStamp,
+    pub(super) attached: CommandStamp,
+    pub(super) entered_schema: CommandStamp,
 }
 
 /// A publication with its options.
-pub(super) struct Publication {
+pub(super) struct CatalogPublication {
     pub(super) summary: inventory::Publication,
     pub(super) all_tables: bool,
     pub(super) via_root: bool,
     /// One bit for each published operation, and one for generated columns.
     pub(super) operations: i32,
-    pub(super) tables: HashMap<u32, Listing>,
-    pub(super) schemas: HashMap<u32, Listing>,
+    pub(super) tables: HashMap<u32, PublicationListing>,
+    pub(super) schemas: HashMap<u32, PublicationListing>,
 }
 
 /// A table or schema that a publication names.
-pub(super) struct Listing {
-    pub(super) added: Stamp,
+pub(super) struct PublicationListing {
+    pub(super) added: CommandStamp,
     pub(super) filter: Option<String>,
     pub(super) columns: Option<String>,
     /// It is named in an EXCEPT clause.
@@ -76,10 +76,10 @@ pub(super) struct Listing {
 }
 
 /// The snapshot.
-pub(super) struct Catalog {
+pub(super) struct CatalogSnapshot {
     pub(super) taken: (u32, u64, i64),
-    pub(super) publications: Vec<Publication>,
-    pub(super) tables: BTreeMap<u32, Table>,
+    pub(super) publications: Vec<CatalogPublication>,
+    pub(super) tables: BTreeMap<u32, CatalogTable>,
     /// The age of the slot's `catalog_xmin`.
     horizon: Option<i32>,
 }
@@ -97,7 +97,7 @@ select oid, pubname, to_jsonb(p)::text, xmin::text::oid, puballtables, pubviaroo
        + 16 * coalesce(to_jsonb(p) ->> 'pubgencols' = 's', false)::int4
   from pg_publication p where pubname = any ($1) order by oid";
 
-impl Catalog {
+impl CatalogSnapshot {
     /// Reads the snapshot. After an error the session must not be used again.
     pub(super) async fn read(sql: &Sql, settings: &Publisher) -> Result<Self, Error> {
         sql.batch_execute("begin isolation level repeatable read read only")
@@ -128,13 +128,13 @@ impl Catalog {
     }
 
     /// Whether the slot may not have passed this command yet.
-    pub(super) fn is_recent(&self, stamp: Stamp) -> bool {
+    pub(super) fn is_recent(&self, stamp: CommandStamp) -> bool {
         self.horizon
             .is_some_and(|horizon| i64::from(stamp.age.0) <= horizon.into())
     }
 }
 
-async fn publication(sql: &Sql, row: &Row) -> Result<Publication, Error> {
+async fn publication(sql: &Sql, row: &Row) -> Result<CatalogPublication, Error> {
     let mut summary = inventory::Publication::default();
     summary.oid = row.try_get(0)?;
     summary.name = row.try_get(1)?;
@@ -148,7 +148,7 @@ async fn publication(sql: &Sql, row: &Row) -> Result<Publication, Error> {
         15.. => listings(sql, schemas, summary.oid).await?,
         _ => HashMap::new(),
     };
-    Ok(Publication {
+    Ok(CatalogPublication {
         summary,
         all_tables,
         via_root,
@@ -162,15 +162,15 @@ async fn listings(
     sql: &Sql,
     source: &str,
     publication: u32,
-) -> Result<HashMap<u32, Listing>, Error> {
+) -> Result<HashMap<u32, PublicationListing>, Error> {
     let query = format!(
         "select {} as added, to_jsonb(l) ->> 'prqual', to_jsonb(l) ->> 'prattrs',
                 to_jsonb(l) ->> 'prexcept' is not distinct from 'true', {source}",
-        Stamp::sql("l")
+        CommandStamp::sql("l")
     );
     let listing = |row: &Row| {
-        let listing = Listing {
-            added: Stamp::read(row, "added")?,
+        let listing = PublicationListing {
+            added: CommandStamp::read(row, "added")?,
             filter: row.try_get(1)?,
             columns: row.try_get(2)?,
             is_exception: row.try_get(3)?,
@@ -186,8 +186,8 @@ async fn listings(
 
 /// No DDL updates the `pg_attribute` row of `ctid`, so its stamp is the table's creation. ATTACH
 /// and DETACH update the rows of all user columns.
-async fn tables(sql: &Sql) -> Result<BTreeMap<u32, Table>, Error> {
-    let [created, altered, attached, entered_schema] = ["a", "c", "i", "d"].map(Stamp::sql);
+async fn tables(sql: &Sql) -> Result<BTreeMap<u32, CatalogTable>, Error> {
+    let [created, altered, attached, entered_schema] = ["a", "c", "i", "d"].map(CommandStamp::sql);
     let query = format!(
         "select c.oid, n.nspname, c.relname, n.oid, i.inhparent, c.relkind = 'r',
                 c.relpersistence = 'p', c.relfilenode, c.reltuples >= 0,
@@ -210,7 +210,7 @@ async fn tables(sql: &Sql) -> Result<BTreeMap<u32, Table>, Error> {
             and n.nspname <> 'walbraid'"
     );
     let table = |row: &Row| {
-        let table = Table {
+        let table = CatalogTable {
             oid: row.try_get(0)?,
             name: TableName::new(row.try_get::<_, &str>(1)?, row.try_get::<_, &str>(2)?),
             schema: row.try_get(3)?,
@@ -220,10 +220,10 @@ async fn tables(sql: &Sql) -> Result<BTreeMap<u32, Table>, Error> {
             file: row.try_get(7)?,
             has_estimate: row.try_get(8)?,
             is_original_partition: row.try_get(9)?,
-            created: Stamp::read(row, "created")?,
-            altered: Stamp::read(row, "altered")?,
-            attached: Stamp::read(row, "attached")?,
-            entered_schema: Stamp::read(row, "entered_schema")?,
+            created: CommandStamp::read(row, "created")?,
+            altered: CommandStamp::read(row, "altered")?,
+            attached: CommandStamp::read(row, "attached")?,
+            entered_schema: CommandStamp::read(row, "entered_schema")?,
         };
         Ok((table.oid, table))
     };

@@ -6,24 +6,27 @@ use std::iter::successors;
 use walbraid_schemas::fingerprint;
 use walbraid_schemas::inventory::Member;
 
-use super::catalog::{Catalog, Publication, Stamp, Table};
+use super::catalog::{CatalogPublication, CatalogSnapshot, CatalogTable, CommandStamp};
 
 /// One reason why a publication covers a table.
-struct Route<'a> {
-    publication: &'a Publication,
+struct MembershipPath<'a> {
+    publication: &'a CatalogPublication,
     /// The ancestor that the publication names; 0 is the table itself.
     level: usize,
     /// The ancestor under whose name this route publishes changes.
     target: usize,
     /// The commands that made the publication cover the ancestor at `level`.
-    stamps: Vec<Stamp>,
+    stamps: Vec<CommandStamp>,
 }
 
 /// The inventory's member for `table`, not yet examined, and the command that made it published.
-pub(super) fn of(catalog: &Catalog, table: &Table) -> Option<(Member, Stamp)> {
-    let lineage: Vec<&Table> =
+pub(super) fn of(
+    catalog: &CatalogSnapshot,
+    table: &CatalogTable,
+) -> Option<(Member, CommandStamp)> {
+    let lineage: Vec<&CatalogTable> =
         successors(Some(table), |child| catalog.tables.get(&child.parent?)).collect();
-    let routes: Vec<Route<'_>> = catalog
+    let routes: Vec<MembershipPath<'_>> = catalog
         .publications
         .iter()
         .flat_map(|one| routes(one, &lineage))
@@ -52,14 +55,17 @@ pub(super) fn of(catalog: &Catalog, table: &Table) -> Option<(Member, Stamp)> {
         entries.push(
             links
                 .chain(attached.map(|one| one.attached))
-                .fold(table.created, Stamp::max),
+                .fold(table.created, CommandStamp::max),
         );
     }
     Some((member, entries.into_iter().min()?))
 }
 
 /// The publications that cover `lineage[0]`; none if an ancestor's name is published instead.
-pub(super) fn under_own_name<'a>(catalog: &'a Catalog, lineage: &[&Table]) -> Vec<&'a Publication> {
+pub(super) fn under_own_name<'a>(
+    catalog: &'a CatalogSnapshot,
+    lineage: &[&CatalogTable],
+) -> Vec<&'a CatalogPublication> {
     let all = catalog
         .publications
         .iter()
@@ -69,8 +75,11 @@ pub(super) fn under_own_name<'a>(catalog: &'a Catalog, lineage: &[&Table]) -> Ve
         .unwrap_or_default()
 }
 
-fn routes<'a>(publication: &'a Publication, lineage: &[&Table]) -> Vec<Route<'a>> {
-    let route = |level, top, stamps| Route {
+fn routes<'a>(
+    publication: &'a CatalogPublication,
+    lineage: &[&CatalogTable],
+) -> Vec<MembershipPath<'a>> {
+    let route = |level, top, stamps| MembershipPath {
         publication,
         level,
         target: if publication.via_root { top } else { 0 },
@@ -98,7 +107,7 @@ fn routes<'a>(publication: &'a Publication, lineage: &[&Table]) -> Vec<Route<'a>
 }
 
 /// Operations and row filters are combined with OR, so one route without a filter disables all.
-fn definition(routes: &[Route<'_>], level: usize, target: &Table) -> i64 {
+fn definition(routes: &[MembershipPath<'_>], level: usize, target: &CatalogTable) -> i64 {
     let operations = routes
         .iter()
         .fold(0, |all, route| all | route.publication.operations);
@@ -106,7 +115,7 @@ fn definition(routes: &[Route<'_>], level: usize, target: &Table) -> i64 {
         .iter()
         .filter(|route| route.target == level)
         .map(|route| {
-            let Publication {
+            let CatalogPublication {
                 tables, schemas, ..
             } = route.publication;
             schemas.get(&target.schema).or(tables.get(&target.oid))

@@ -8,12 +8,12 @@ use walbraid_schemas::inventory::{Entry, Storage};
 use walbraid_schemas::quote;
 use walbraid_wire::{Error, Sql};
 
-use super::catalog::{Stamp, Table};
+use super::catalog::{CatalogTable, CommandStamp};
 
 /// The number of rows examined. The oldest rows are normally at the start of a table.
 const ROWS_MAX: u32 = 100_000;
 
-pub(super) async fn is_empty(sql: &Sql, table: &Table) -> Result<bool, Error> {
+pub(super) async fn is_empty(sql: &Sql, table: &CatalogTable) -> Result<bool, Error> {
     let query = "select pg_relation_size($1::oid) is not distinct from 0";
     Ok(sql.query_one(query, &[&table.oid]).await?.try_get(0)?)
 }
@@ -24,12 +24,12 @@ pub(super) async fn is_empty(sql: &Sql, table: &Table) -> Result<bool, Error> {
 /// be uncommitted. Only a table that `is_new` can then be assumed to have been empty.
 pub(super) async fn entry(
     sql: &Sql,
-    table: &Table,
-    entered: Stamp,
+    table: &CatalogTable,
+    entered: CommandStamp,
     is_new: bool,
 ) -> Result<Entry, Error> {
     let name = quote::qualified(&table.name.schema, &table.name.name);
-    let Stamp { xid, command, .. } = entered;
+    let CommandStamp { xid, command, .. } = entered;
     let query = format!(
         "select exists (
                     select from (select xmin, cmin from only {name} limit {ROWS_MAX}) r
@@ -49,9 +49,9 @@ pub(super) async fn entry(
 /// What created the file of a table that is not empty. ALTER TABLE gives the rows its own xid,
 /// VACUUM FULL keeps each row's `xmin`, and rows that follow a TRUNCATE have a later command. A
 /// rewrite is not reported if a change to a column can explain it.
-pub(super) async fn storage(sql: &Sql, table: &Table) -> Result<Storage, Error> {
+pub(super) async fn storage(sql: &Sql, table: &CatalogTable) -> Result<Storage, Error> {
     let name = quote::qualified(&table.name.schema, &table.name.name);
-    let Stamp { xid, command, .. } = table.altered;
+    let CommandStamp { xid, command, .. } = table.altered;
     let since = format!("age(xmin) between 0 and age('{xid}'::xid)");
     let query = format!(
         "select xmin = '{xid}'::xid and cmin::text::int8 <= {command}, ctid = '(0,1)' and {since},

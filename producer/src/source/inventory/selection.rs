@@ -8,14 +8,14 @@ use std::iter::successors;
 use walbraid_schemas::inventory::TableName;
 use walbraid_wire::{Error, Sql};
 
-use super::catalog::{Catalog, Listing, Publication, Table};
+use super::catalog::{CatalogPublication, CatalogSnapshot, CatalogTable, PublicationListing};
 use super::membership;
 use crate::config::Publisher;
 
 const GENERATED_COLUMNS: i32 = 16;
 
 /// What the publications select from one table.
-pub(crate) struct Selection {
+pub(crate) struct TableSelection {
     pub oid: u32,
     /// The publications whose row filters are combined with OR. Empty if all rows are published.
     pub filtered_by: Vec<u32>,
@@ -29,14 +29,14 @@ pub(crate) struct Selection {
 pub(crate) async fn selections(
     sql: &Sql,
     settings: &Publisher,
-) -> Result<HashMap<TableName, Selection>, Error> {
-    let catalog = Catalog::read_in_transaction(sql, settings).await?;
-    let named = |table: &Table| Some((table.name.clone(), selection(&catalog, table)?));
+) -> Result<HashMap<TableName, TableSelection>, Error> {
+    let catalog = CatalogSnapshot::read_in_transaction(sql, settings).await?;
+    let named = |table: &CatalogTable| Some((table.name.clone(), selection(&catalog, table)?));
     Ok(catalog.tables.values().filter_map(named).collect())
 }
 
-fn selection(catalog: &Catalog, table: &Table) -> Option<Selection> {
-    let lineage: Vec<&Table> =
+fn selection(catalog: &CatalogSnapshot, table: &CatalogTable) -> Option<TableSelection> {
+    let lineage: Vec<&CatalogTable> =
         successors(Some(table), |child| catalog.tables.get(&child.parent?)).collect();
     let mut publications = membership::under_own_name(catalog, &lineage);
     publications.retain(|one| {
@@ -46,7 +46,7 @@ fn selection(catalog: &Catalog, table: &Table) -> Option<Selection> {
             one.via_root
         }
     });
-    let filtered = |one: &&Publication| {
+    let filtered = |one: &&CatalogPublication| {
         listing(one, table)?
             .filter
             .as_ref()
@@ -60,7 +60,7 @@ fn selection(catalog: &Catalog, table: &Table) -> Option<Selection> {
         let words = list.split(|letter: char| !letter.is_ascii_digit());
         words.filter_map(|word| word.parse().ok()).collect()
     };
-    (!publications.is_empty()).then(|| Selection {
+    (!publications.is_empty()).then(|| TableSelection {
         oid: table.oid,
         filtered_by: filtered_by.unwrap_or_default(),
         columns: columns.map(numbers),
@@ -71,7 +71,10 @@ fn selection(catalog: &Catalog, table: &Table) -> Option<Selection> {
 }
 
 /// Publishing a table's schema overrides the table's own row filter.
-fn listing<'a>(publication: &'a Publication, table: &Table) -> Option<&'a Listing> {
+fn listing<'a>(
+    publication: &'a CatalogPublication,
+    table: &CatalogTable,
+) -> Option<&'a PublicationListing> {
     publication
         .schemas
         .get(&table.schema)

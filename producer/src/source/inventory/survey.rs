@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use walbraid_schemas::inventory::{Entry, Inventory, Member, Storage};
 use walbraid_wire::{Error, Sql, SqlState};
 
-use super::catalog::{Catalog, Stamp, Table};
+use super::catalog::{CatalogSnapshot, CatalogTable, CommandStamp};
 use super::{membership, probe};
 use crate::config::Publisher;
 use crate::source::connect;
@@ -29,7 +29,7 @@ pub(super) async fn open(settings: &Publisher) -> Result<Sql, Error> {
 }
 
 /// An inventory, and whether it is worth taking again.
-pub(super) struct Survey {
+pub(super) struct InventorySurvey {
     pub(super) inventory: Inventory,
     /// A table could not be examined because it was locked, renamed or dropped.
     pub(super) was_disturbed: bool,
@@ -40,8 +40,8 @@ pub(super) async fn take(
     sql: &Sql,
     settings: &Publisher,
     previous: Option<&Inventory>,
-) -> Result<Survey, Error> {
-    let catalog = Catalog::read(sql, settings).await?;
+) -> Result<InventorySurvey, Error> {
+    let catalog = CatalogSnapshot::read(sql, settings).await?;
     let known = previous.iter().flat_map(|inventory| &inventory.members);
     let known: HashMap<u32, &Member> = known.map(|member| (member.oid, member)).collect();
     let mut inventory = Inventory::default();
@@ -65,7 +65,7 @@ pub(super) async fn take(
         }
         // An earlier producer has reported what happened before the slot's horizon.
         let is_news = |stamp| table.is_logged && (previous.is_some() || catalog.is_recent(stamp));
-        let mut doubts = Doubts {
+        let mut doubts = TableUnknowns {
             entered: (member.entry == Entry::Unknown && is_news(entered)).then_some(entered),
             file: has_new_file && is_news(table.altered),
             is_new: catalog.is_recent(table.created)
@@ -94,16 +94,16 @@ pub(super) async fn take(
         member.entry = known.map_or(member.entry, |known| known.entry);
         inventory.members.push(member);
     }
-    Ok(Survey {
+    Ok(InventorySurvey {
         inventory,
         was_disturbed,
     })
 }
 
 /// What the catalog does not tell about a table.
-struct Doubts {
+struct TableUnknowns {
     /// Whether it had rows at this command.
-    entered: Option<Stamp>,
+    entered: Option<CommandStamp>,
     /// Why it has a new file.
     file: bool,
     is_new: bool,
@@ -111,8 +111,8 @@ struct Doubts {
 
 async fn examine(
     sql: &Sql,
-    table: &Table,
-    doubts: Doubts,
+    table: &CatalogTable,
+    doubts: TableUnknowns,
     member: &mut Member,
 ) -> Result<(), Error> {
     if (doubts.entered.is_some() || doubts.file) && probe::is_empty(sql, table).await? {

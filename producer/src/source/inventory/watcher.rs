@@ -34,20 +34,20 @@ const LIMIT: Duration = Duration::from_secs(60);
 const POSTPONEMENTS_MAX: u32 = 5;
 
 /// The handle of the task. Dropping it cancels the task.
-pub(crate) struct Watcher {
+pub(crate) struct InventoryWatcher {
     inventories: mpsc::Receiver<Arc<Inventory>>,
     relations: mpsc::UnboundedSender<(u32, TableName)>,
     received: Arc<AtomicU64>,
     task: JoinSet<()>,
 }
 
-impl Watcher {
+impl InventoryWatcher {
     /// Watches the server on which process `walsender` holds the slot.
     pub(crate) fn start(settings: &Publisher, walsender: i32) -> Self {
         let (output, inventories) = mpsc::channel(2);
         let (relations, input) = mpsc::unbounded_channel();
         let received = Arc::default();
-        let poller = Poller {
+        let poller = InventoryPoller {
             settings: settings.clone(),
             walsender,
             session: None,
@@ -89,7 +89,7 @@ impl Watcher {
     }
 }
 
-struct Poller {
+struct InventoryPoller {
     settings: Publisher,
     walsender: i32,
     session: Option<Sql>,
@@ -103,7 +103,7 @@ struct Poller {
     postponements: u32,
 }
 
-impl Poller {
+impl InventoryPoller {
     async fn run(mut self, received: Arc<AtomicU64>, output: mpsc::Sender<Arc<Inventory>>) {
         let (mut lsn, mut active_at, mut polled_at) = (0, Instant::now(), Instant::now());
         let (mut failing_since, mut warned) = (None, false);

@@ -13,13 +13,13 @@ use bytes::Bytes;
 use walbraid_decode::{Event, Kept, Sealed};
 use walbraid_wire::Error;
 
-use super::Carrier;
-use crate::error::{self, Failure};
+use super::ReplicationLoop;
+use crate::error::{self, ProducerFailure};
 use crate::source::rolled_back;
 
-impl Carrier<'_> {
+impl ReplicationLoop<'_> {
     /// A step of a transaction that is not complete; any other is carried.
-    pub(super) async fn step(&mut self, event: Event<'_>) -> Result<(), Failure> {
+    pub(super) async fn step(&mut self, event: Event<'_>) -> Result<(), ProducerFailure> {
         match event {
             Event::Keep(keep) => self.spools.keep(keep).await,
             Event::Cut { xid, length } => self.spools.cut(xid, length).await,
@@ -33,7 +33,7 @@ impl Carrier<'_> {
     }
 
     /// A transaction that was kept is complete.
-    async fn sealed(&mut self, mut sealed: Sealed) -> Result<(), Failure> {
+    async fn sealed(&mut self, mut sealed: Sealed) -> Result<(), ProducerFailure> {
         let end_lsn = sealed.end.end_lsn;
         if self.leaves_out(&sealed.begin) {
             self.spools.drop(sealed.xid);
@@ -66,28 +66,28 @@ impl Carrier<'_> {
     }
 
     /// Has the subtransactions passed over of whose rollback the publisher did not tell.
-    async fn pass_over_rolled_back(&mut self, sealed: &mut Sealed) -> Result<(), Failure> {
+    async fn pass_over_rolled_back(&mut self, sealed: &mut Sealed) -> Result<(), ProducerFailure> {
         if sealed.subtransactions.is_empty() {
             return Ok(());
         }
         let shutdown = self.shutdown.clone();
         let asking = rolled_back::among(self.publisher, self.walsender, &sealed.subtransactions);
         sealed.rolled_back = tokio::select! {
-            () = shutdown.cancelled() => return Err(Failure::Shutdown),
+            () = shutdown.cancelled() => return Err(ProducerFailure::Shutdown),
             found = self.taking_reports(asking) => found?,
         };
         Ok(())
     }
 
-    async fn before_block(&mut self) -> Result<(), Failure> {
+    async fn before_block(&mut self) -> Result<(), ProducerFailure> {
         if self.shutdown.is_cancelled() {
-            return Err(Failure::Shutdown);
+            return Err(ProducerFailure::Shutdown);
         }
-        if self.teller.is_unheard() {
+        if self.feedback.is_unheard() {
             return Err(error::publisher(&Error::Closed { source: None }));
         }
         // A publisher that shuts down waits for what it has sent, and is to be seen doing so.
-        self.teller.tell(self.received);
+        self.feedback.tell(self.received);
         self.lane.reports_so_far().await?;
         self.spools.tell(&self.metrics);
         // Other tasks of this thread, the status updates among them, have their turn.

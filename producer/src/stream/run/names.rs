@@ -10,11 +10,11 @@ use walbraid_decode::Relation;
 
 /// Names of tables that were seen.
 #[derive(Debug, Default)]
-pub(crate) struct Names {
+pub(crate) struct SeenTableNames {
     by_name: HashMap<(String, String), Vec<u32>>,
 }
 
-impl Names {
+impl SeenTableNames {
     /// Notes the table of a shape. Returns true if it is new, and another one had its name before.
     pub(super) fn is_taken_over(&mut self, relation: &Relation) -> bool {
         let name = (relation.table.schema.clone(), relation.table.name.clone());
@@ -35,7 +35,7 @@ mod tests {
 
     #[test]
     fn a_table_made_anew_under_the_name_of_another_is_noticed_once() {
-        let mut names = Names::default();
+        let mut names = SeenTableNames::default();
         let mut check = |name: &str, oid, shape, expected| {
             let relation = Relation {
                 shape,

@@ -10,12 +10,12 @@ use walbraid_decode::{Event, Relation};
 use walbraid_schemas::lanes::{Layout, Rules};
 use walbraid_schemas::{Lsn, TableRef};
 
-use super::Carrier;
-use crate::error::{self, Failure};
+use super::ReplicationLoop;
+use crate::error::{self, ProducerFailure};
 use crate::source::keys::KeyCatalog;
 
 /// The routing state of one claim.
-pub(crate) struct Routing {
+pub(crate) struct RoutingState {
     router: Router,
     rules: Rules,
     catalog: KeyCatalog,
@@ -26,7 +26,7 @@ pub(crate) struct Routing {
     commit_lsn: Lsn,
 }
 
-impl Routing {
+impl RoutingState {
     pub(crate) fn new(layout: Layout, rules: Rules, last_link_lsn: Lsn) -> Self {
         Self {
             router: Router::new(layout, rules.clone(), last_link_lsn, KEYS_MAX_DEFAULT),
@@ -59,9 +59,9 @@ impl Routing {
     }
 }
 
-impl Carrier<'_> {
+impl ReplicationLoop<'_> {
     /// Encodes an event and writes the parts that it completes.
-    pub(super) async fn write(&mut self, event: Event<'_>) -> Result<(), Failure> {
+    pub(super) async fn write(&mut self, event: Event<'_>) -> Result<(), ProducerFailure> {
         let Some(routing) = &mut self.routing else {
             self.encoder.push(event, &mut self.parts)?;
             for part in self.parts.drain(..) {
@@ -73,10 +73,10 @@ impl Carrier<'_> {
             Event::Begin(begin) => routing.commit_lsn = begin.commit_lsn,
             Event::Change(_) if routing.is_stale => {
                 let reading = Box::pin(routing.catalog.refresh(self.publisher, routing.commit_lsn));
-                let reading = tokio::time::timeout(self.course.silence, reading);
+                let reading = tokio::time::timeout(self.loop_config.silence, reading);
                 let read = self.shutdown.run_until_cancelled(reading).await;
                 let lost = Err(walbraid_wire::Error::Closed { source: None });
-                let keys = read.ok_or(Failure::Shutdown)?.unwrap_or(lost);
+                let keys = read.ok_or(ProducerFailure::Shutdown)?.unwrap_or(lost);
                 if let Some(keys) = keys.map_err(|error| error::publisher(&error))? {
                     routing.router.set_catalog(keys);
                 }

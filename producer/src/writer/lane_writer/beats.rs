@@ -11,8 +11,8 @@ use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::{Body, Heartbeat, Lsn};
 
 use super::ClaimedLanes;
-use crate::error::Failure;
-use crate::log::record::Addressed;
+use crate::error::ProducerFailure;
+use crate::log::record::AddressedRecord;
 
 /// The pause between alignments grows with the lanes, which limits them to 125 records a second.
 const ALIGN_PAUSE_MIN: Duration = Duration::from_millis(100);
@@ -45,7 +45,7 @@ impl ClaimedLanes {
     }
 
     /// Writes a heartbeat to each lane that is behind the newest link.
-    pub(crate) async fn align(&mut self) -> Result<(), Failure> {
+    pub(crate) async fn align(&mut self) -> Result<(), ProducerFailure> {
         self.aligned_at = Instant::now();
         for lane in 0..self.count() {
             if self.lanes[lane as usize].covered < self.last_link_lsn {
@@ -56,7 +56,7 @@ impl ClaimedLanes {
     }
 
     /// Writes a heartbeat to every lane.
-    pub(crate) async fn heartbeat(&mut self) -> Result<(), Failure> {
+    pub(crate) async fn heartbeat(&mut self) -> Result<(), ProducerFailure> {
         for lane in 0..self.count() {
             self.cover(lane).await?;
         }
@@ -67,7 +67,7 @@ impl ClaimedLanes {
 
     /// Ends all lanes at one LSN. They are closed if no earlier producer has got further: past the
     /// horizon, or at a `dead_end` that no producer with these options can pass.
-    pub(super) async fn finish(&mut self, dead_end: bool) -> Result<(), Failure> {
+    pub(super) async fn finish(&mut self, dead_end: bool) -> Result<(), ProducerFailure> {
         if self.count() == 1 || self.is_in_run {
             return Ok(());
         }
@@ -75,7 +75,7 @@ impl ClaimedLanes {
         self.heartbeat().await
     }
 
-    async fn cover(&mut self, lane: u32) -> Result<(), Failure> {
+    async fn cover(&mut self, lane: u32) -> Result<(), ProducerFailure> {
         let end_lsn = self.heartbeats.quiet_until();
         self.lanes[lane as usize]
             .copies
@@ -91,9 +91,9 @@ impl ClaimedLanes {
         &mut self,
         inventory: &Inventory,
         record_bytes_max: usize,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), ProducerFailure> {
         self.align().await?;
-        let incarnation = self.terms.life.incarnation;
+        let incarnation = self.config.identity.incarnation;
         for chunk in inventory::chunks(inventory, incarnation, record_bytes_max / 2) {
             while !self.has_room() {
                 self.wait_for_reports().await?;
@@ -105,7 +105,7 @@ impl ClaimedLanes {
     }
 
     /// A heartbeat that says nothing new, to learn at which offset the records before it lie.
-    pub(super) async fn heartbeat_in_place(&mut self, lane: u32) -> Result<(), Failure> {
+    pub(super) async fn heartbeat_in_place(&mut self, lane: u32) -> Result<(), ProducerFailure> {
         let own = &self.lanes[lane as usize];
         let end_lsn = match self.is_closed {
             true => own.covered,
@@ -115,8 +115,8 @@ impl ClaimedLanes {
         self.send(&record, None).await
     }
 
-    pub(super) fn beat(&mut self, lane: u32, end_lsn: Lsn) -> Addressed {
-        let info = self.terms.layout.map(|layout| {
+    pub(super) fn beat(&mut self, lane: u32, end_lsn: Lsn) -> AddressedRecord {
+        let info = self.config.layout.map(|layout| {
             let mut info = LaneInfo::new(lane, layout);
             info.wal_previous_lsn = self.last_link_lsn.min(end_lsn);
             info.closed = self.is_closed;

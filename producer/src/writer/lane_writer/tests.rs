@@ -13,8 +13,8 @@ use walbraid_tests::wait::PATIENCE;
 use super::*;
 use crate::config::{Kafka, Limits};
 use crate::log::properties;
-use crate::log::record::Life;
-use crate::source::feedback::Teller;
+use crate::log::record::StreamIdentity;
+use crate::source::feedback::FeedbackSender;
 
 fn kafka(properties: BTreeMap<String, String>) -> Kafka {
     Kafka {
@@ -34,8 +34,8 @@ async fn behind_a_record() -> (MockCluster<'static, DefaultProducerContext>, Cla
     let servers = ("bootstrap.servers".to_owned(), cluster.bootstrap_servers());
     let kafka = kafka(BTreeMap::from([servers]));
     let client = properties::producer(&kafka, &Limits::default(), 100_000).unwrap();
-    let mut before = Writer::new(&client, "t", 0).unwrap();
-    let record = Record {
+    let mut before = KafkaWriter::new(&client, "t", 0).unwrap();
+    let record = OutgoingRecord {
         lane: 0,
         key: &[],
         headers: OwnedHeaders::new(),
@@ -43,7 +43,10 @@ async fn behind_a_record() -> (MockCluster<'static, DefaultProducerContext>, Cla
     };
     before.send(0, record).unwrap();
     let report = before.report().await;
-    assert!(matches!(report, Report::Acknowledged { .. }), "{report:?}");
+    assert!(
+        matches!(report, ClientReport::Acknowledged { .. }),
+        "{report:?}"
+    );
     before.close().await;
     (cluster, lane(&kafka))
 }
@@ -52,15 +55,15 @@ async fn behind_a_record() -> (MockCluster<'static, DefaultProducerContext>, Cla
 fn lane(kafka: &Kafka) -> ClaimedLanes {
     let mut client = properties::producer(kafka, &Limits::default(), 100_000).unwrap();
     client.set("queue.buffering.max.messages", "1");
-    let life = Life {
+    let identity = StreamIdentity {
         incarnation: Incarnation([0; 16]),
         timeline: 1,
         options_hash: 0,
     };
-    let terms = Terms {
+    let config = WriterConfig {
         stream: String::new(),
         topic: kafka.topic.clone(),
-        life,
+        identity,
         envelope_schema_id: 1,
         memory_bytes: 1 << 20,
         retention_ms: None,
@@ -70,10 +73,10 @@ fn lane(kafka: &Kafka) -> ClaimedLanes {
         // Waiting for a report ends with it, and a client may need a while to begin.
         stall_warning: Duration::from_secs(3_600),
     };
-    ClaimedLanes::new(LaneStart {
+    ClaimedLanes::new(ClaimedLanesStart {
         record_bytes_max: 900_000,
-        terms,
-        lanes: vec![Opened {
+        config,
+        lanes: vec![OpenedLane {
             last_offset: -1,
             seq: 0,
             claim_number: -1,
@@ -81,14 +84,14 @@ fn lane(kafka: &Kafka) -> ClaimedLanes {
         }],
         confirmed: Lsn(1),
         horizon: Lsn(1),
-        writer: Writer::new(&client, &kafka.topic, 0).unwrap(),
+        writer: KafkaWriter::new(&client, &kafka.topic, 0).unwrap(),
         reader: Arc::new(LaneReader::new(kafka).unwrap()),
         confirmer: Confirmer::new(
-            Teller::default(),
+            FeedbackSender::default(),
             tokio::sync::watch::Sender::new(Lsn::INVALID),
-            Metrics::default(),
+            ProducerMetrics::default(),
         ),
-        metrics: Metrics::default(),
+        metrics: ProducerMetrics::default(),
         shutdown: CancellationToken::new(),
     })
 }
@@ -141,7 +144,7 @@ async fn a_shutdown_does_not_wait_for_the_reading_of_a_jump() {
     let both = async { tokio::join!(lane.report(report), asked).0 };
     let ended = tokio::time::timeout(Duration::from_secs(10), both).await;
     let ended = ended.expect("the shutdown ends the reading");
-    assert!(matches!(ended, Err(Failure::Shutdown)), "{ended:?}");
+    assert!(matches!(ended, Err(ProducerFailure::Shutdown)), "{ended:?}");
     // What it cut off is done once Kafka answers.
     cluster.broker_up(1).unwrap();
     let confirmed = tokio::time::timeout(PATIENCE, lane.wind_down(false)).await;

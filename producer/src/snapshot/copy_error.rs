@@ -6,13 +6,13 @@ use walbraid_wire::{ServerRole, SqlState};
 
 /// Why an attempt to copy a table failed.
 #[derive(Clone, Debug)]
-pub(super) struct Setback {
+pub(super) struct CopyError {
     pub failure: CopyFailure,
     /// The next attempt will probably succeed, so the subscriber is not told at once.
     pub is_temporary: bool,
 }
 
-impl Setback {
+impl CopyError {
     pub(super) fn lasting(kind: FailureKind, message: impl Into<String>, hint: &str) -> Self {
         Self {
             failure: CopyFailure::new(kind, message, Some(hint.to_owned())),
@@ -44,7 +44,7 @@ impl Setback {
     }
 }
 
-impl From<walbraid_wire::Error> for Setback {
+impl From<walbraid_wire::Error> for CopyError {
     fn from(error: walbraid_wire::Error) -> Self {
         match error.sqlstate() {
             Some(SqlState::UNDEFINED_TABLE | SqlState::UNDEFINED_COLUMN) => Self::altered(),
@@ -64,13 +64,13 @@ impl From<walbraid_wire::Error> for Setback {
     }
 }
 
-impl From<tokio_postgres::Error> for Setback {
+impl From<tokio_postgres::Error> for CopyError {
     fn from(error: tokio_postgres::Error) -> Self {
         walbraid_wire::Error::from(error).into()
     }
 }
 
-impl From<walbraid_kafka::Error> for Setback {
+impl From<walbraid_kafka::Error> for CopyError {
     fn from(error: walbraid_kafka::Error) -> Self {
         Self::from_stop(error.stop, error.is_temporary)
     }
