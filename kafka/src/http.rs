@@ -22,7 +22,7 @@ pub(crate) fn escape(text: &str) -> PercentEncode<'_> {
 
 /// Certificates and keys, in PEM.
 #[derive(Default, PartialEq)]
-pub(crate) struct Tls {
+pub(crate) struct HttpTls {
     /// Authorities to trust in addition to the system's.
     pub(crate) authorities: Vec<u8>,
     /// The client's certificate chain and private key.
@@ -41,7 +41,7 @@ pub(crate) fn read_pem(path: Option<&Path>) -> Result<Vec<u8>, String> {
 }
 
 /// Builds a client for `urls`.
-pub(crate) fn client(urls: &[String], tls: &Tls, timeout: Duration) -> Result<Client, String> {
+pub(crate) fn client(urls: &[String], tls: &HttpTls, timeout: Duration) -> Result<Client, String> {
     let mut builder = Client::builder().user_agent("walbraid").timeout(timeout);
     let servers = Registry {
         urls: urls.to_vec(),

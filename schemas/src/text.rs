@@ -41,20 +41,24 @@ pub fn parse_int(text: &[u8]) -> Result<i64, TextError> {
 /// A float4, correctly rounded.
 pub fn parse_float4(text: &[u8]) -> Result<f32, TextError> {
     match float_form(text, "real")? {
-        Float::NaN => Ok(f32::NAN),
-        Float::Infinity => Ok(f32::INFINITY),
-        Float::NegativeInfinity => Ok(f32::NEG_INFINITY),
-        Float::Finite(text) => finite(text.parse().ok().filter(|value: &f32| value.is_finite())),
+        FloatText::NaN => Ok(f32::NAN),
+        FloatText::Infinity => Ok(f32::INFINITY),
+        FloatText::NegativeInfinity => Ok(f32::NEG_INFINITY),
+        FloatText::Finite(text) => {
+            finite(text.parse().ok().filter(|value: &f32| value.is_finite()))
+        }
     }
 }
 
 /// A float8, correctly rounded.
 pub fn parse_float8(text: &[u8]) -> Result<f64, TextError> {
     match float_form(text, "double precision")? {
-        Float::NaN => Ok(f64::NAN),
-        Float::Infinity => Ok(f64::INFINITY),
-        Float::NegativeInfinity => Ok(f64::NEG_INFINITY),
-        Float::Finite(text) => finite(text.parse().ok().filter(|value: &f64| value.is_finite())),
+        FloatText::NaN => Ok(f64::NAN),
+        FloatText::Infinity => Ok(f64::INFINITY),
+        FloatText::NegativeInfinity => Ok(f64::NEG_INFINITY),
+        FloatText::Finite(text) => {
+            finite(text.parse().ok().filter(|value: &f64| value.is_finite()))
+        }
     }
 }
 
@@ -64,25 +68,25 @@ fn finite<T>(value: Option<T>) -> Result<T, TextError> {
     })
 }
 
-enum Float<'a> {
+enum FloatText<'a> {
     NaN,
     Infinity,
     NegativeInfinity,
     Finite(&'a str),
 }
 
-fn float_form<'a>(text: &'a [u8], carrier: &'static str) -> Result<Float<'a>, TextError> {
+fn float_form<'a>(text: &'a [u8], carrier: &'static str) -> Result<FloatText<'a>, TextError> {
     match text {
-        b"NaN" => Ok(Float::NaN),
-        b"Infinity" => Ok(Float::Infinity),
-        b"-Infinity" => Ok(Float::NegativeInfinity),
+        b"NaN" => Ok(FloatText::NaN),
+        b"Infinity" => Ok(FloatText::Infinity),
+        b"-Infinity" => Ok(FloatText::NegativeInfinity),
         _ => {
             let plain =
                 |byte: &u8| byte.is_ascii_digit() || matches!(byte, b'.' | b'-' | b'+' | b'e');
             if !text.iter().all(plain) {
                 return Err(TextError { carrier });
             }
-            Ok(Float::Finite(parse_utf8(text)?))
+            Ok(FloatText::Finite(parse_utf8(text)?))
         }
     }
 }

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use walbraid_schemas::backoff::BackOff;
 
 use super::source::{AuthError, TokenSource};
-use super::token::{Token, now_ms};
+use super::token::{BearerToken, now_ms};
 
 /// The minimum time between two fetches, which grows while they fail.
 const PACE: BackOff = BackOff {
@@ -24,16 +24,16 @@ pub(crate) struct TokenCache {
     source: TokenSource,
     is_refused: AtomicBool,
     /// Locked during a fetch, so that concurrent callers share its result.
-    entry: tokio::sync::Mutex<Option<Entry>>,
+    entry: tokio::sync::Mutex<Option<CachedToken>>,
 }
 
-struct Entry {
-    token: Result<Token, AuthError>,
+struct CachedToken {
+    token: Result<BearerToken, AuthError>,
     fetched_at_ms: i64,
     failures: u32,
 }
 
-impl Entry {
+impl CachedToken {
     fn is_due(&self, is_refused: bool, now_ms: i64) -> bool {
         let pause_ms = PACE.pause_ms(self.failures) as i64;
         let keep_ms = match &self.token {
@@ -45,7 +45,11 @@ impl Entry {
         !(0..keep_ms).contains(&(now_ms - self.fetched_at_ms))
     }
 
-    fn after(previous: Option<Self>, mut token: Result<Token, AuthError>, now_ms: i64) -> Self {
+    fn after(
+        previous: Option<Self>,
+        mut token: Result<BearerToken, AuthError>,
+        now_ms: i64,
+    ) -> Self {
         let mut failures = 0;
         if let Err(error) = &token {
             failures = previous.as_ref().map_or(0, |entry| entry.failures) + 1;
@@ -89,7 +93,7 @@ impl TokenCache {
     }
 
     /// The current token, fetched if necessary.
-    pub(crate) async fn get(&self) -> Result<Token, AuthError> {
+    pub(crate) async fn get(&self) -> Result<BearerToken, AuthError> {
         if matches!(self.source, TokenSource::Given(_)) {
             return self.source.fetch().await;
         }
@@ -101,7 +105,7 @@ impl TokenCache {
         }
         let fetched = self.source.fetch().await;
         self.is_refused.store(false, Ordering::Relaxed);
-        let next = Entry::after(entry.take(), fetched, now_ms());
+        let next = CachedToken::after(entry.take(), fetched, now_ms());
         entry.insert(next).token.clone()
     }
 }
@@ -112,16 +116,20 @@ mod tests {
 
     #[test]
     fn a_token_is_renewed_early_and_outlives_a_failed_renewal() {
-        let token = Token {
+        let token = BearerToken {
             value: "t".to_owned(),
             expires_at_ms: 60_000,
         };
         let down = || Err(AuthError::Unavailable("503".to_owned()));
-        let entry = Entry::after(None, Ok(token), 0);
+        let entry = CachedToken::after(None, Ok(token), 0);
         assert!(!entry.is_due(false, 29_999) && entry.is_due(false, 30_000));
         assert!(!entry.is_due(true, 999) && entry.is_due(true, 1_000));
-        let entry = Entry::after(Some(entry), down(), 30_000);
+        let entry = CachedToken::after(Some(entry), down(), 30_000);
         assert!(entry.token.is_ok() && entry.is_due(false, 31_000));
-        assert!(Entry::after(Some(entry), down(), 60_000).token.is_err());
+        assert!(
+            CachedToken::after(Some(entry), down(), 60_000)
+                .token
+                .is_err()
+        );
     }
 }

@@ -10,9 +10,9 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::secret::Secret;
-use super::token::{Token, now_ms};
+use super::token::{BearerToken, now_ms};
 use crate::error::TOKEN_UNAVAILABLE;
-use crate::http::{self, Tls, escape};
+use crate::http::{self, HttpTls, escape};
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -86,13 +86,13 @@ impl TokenSource {
         }
     }
 
-    pub(super) async fn fetch(&self) -> Result<Token, AuthError> {
+    pub(super) async fn fetch(&self) -> Result<BearerToken, AuthError> {
         let text = match self {
             Self::Given(secret) => secret.read()?,
             Self::Command(command) => run(command).await?,
             Self::Oidc(oidc) => oidc.request().await?,
         };
-        Token::parse(&text, now_ms())
+        BearerToken::parse(&text, now_ms())
             .map_err(|reason| format!("invalid token from the {}: {reason}", self.name()).into())
     }
 }
@@ -137,9 +137,9 @@ impl Oidc {
     async fn request(&self) -> Result<String, AuthError> {
         let mut authorities = http::read_pem(self.ca_file.as_deref())?;
         authorities.extend(self.ca_pem.iter().flat_map(|pem| pem.bytes()));
-        let tls = Tls {
+        let tls = HttpTls {
             authorities,
-            ..Tls::default()
+            ..HttpTls::default()
         };
         let scope = self
             .scope

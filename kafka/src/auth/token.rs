@@ -14,13 +14,13 @@ const MAX_LIFETIME_MS: i64 = 86_400_000;
 
 /// A bearer token. It has no `Debug`, so that it cannot reach a log.
 #[derive(Clone, PartialEq)]
-pub(crate) struct Token {
+pub(crate) struct BearerToken {
     pub(crate) value: String,
     /// Milliseconds since the Unix epoch.
     pub(crate) expires_at_ms: i64,
 }
 
-impl Token {
+impl BearerToken {
     /// Accepts a bare token, or a JSON object in the form of an OAuth token response.
     pub(crate) fn parse(text: &str, now_ms: i64) -> Result<Self, &'static str> {
         let text = text.trim();
@@ -85,7 +85,7 @@ mod tests {
     #[test]
     fn the_earliest_stated_expiry_applies() {
         let check = |text: &str, expected| {
-            let token = Token::parse(text, 1_000).ok();
+            let token = BearerToken::parse(text, 1_000).ok();
             assert_eq!(token.map(|token| token.expires_at_ms), expected, "{text}");
         };
         let jwt = format!("e30.{}.", URL_SAFE_NO_PAD.encode(r#"{"exp":7}"#));
@@ -119,7 +119,7 @@ mod tests {
                 let at = random.random_range(0..text.len());
                 text[at] = random.random();
             }
-            if let Ok(token) = Token::parse(&String::from_utf8_lossy(&text), 0) {
+            if let Ok(token) = BearerToken::parse(&String::from_utf8_lossy(&text), 0) {
                 assert!(token.value.is_ascii());
                 assert!((1..=MAX_LIFETIME_MS).contains(&token.expires_at_ms));
             }

@@ -15,7 +15,7 @@ use rdkafka::producer::{FutureProducer, Producer, ProducerContext, ThreadedProdu
 use rdkafka::types::RDKafkaRespErr;
 use rdkafka::{ClientContext, bindings};
 
-use crate::auth::token::Token;
+use crate::auth::token::BearerToken;
 
 /// A consumer, producer or admin client.
 pub trait Handle: Send + Sync + 'static {
@@ -74,7 +74,7 @@ fn c_string(text: &str) -> Result<CString, String> {
 /// Sets the token for future logins. `extensions` alternates names and values.
 pub(super) fn set_token(
     client: &impl Handle,
-    token: &Token,
+    token: &BearerToken,
     extensions: &[String],
 ) -> Result<(), String> {
     let value = c_string(&token.value)?;

@@ -9,18 +9,21 @@ use std::time::Duration;
 use tokio::runtime::Builder;
 
 use super::native::{self, Handle};
-use super::sasl::Credentials;
+use super::sasl::SaslCredentials;
 use crate::auth::Secret;
 use crate::auth::cache::TokenCache;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
-pub(super) fn start(client: Weak<impl Handle>, credentials: Credentials) -> std::io::Result<()> {
+pub(super) fn start(
+    client: Weak<impl Handle>,
+    credentials: SaslCredentials,
+) -> std::io::Result<()> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let thread = std::thread::Builder::new().name("kafka-login".to_owned());
     thread.spawn(move || match credentials {
-        Credentials::Password { user, password } => follow_password(&client, &user, &password),
-        Credentials::Token { source, extensions } => {
+        SaslCredentials::Password { user, password } => follow_password(&client, &user, &password),
+        SaslCredentials::Token { source, extensions } => {
             runtime.block_on(follow_token(&client, &TokenCache::of(&source), &extensions));
         }
     })?;

@@ -48,7 +48,7 @@ pub const SASL_PROPERTIES: &[&str] = &[
 static LAST_PASSWORDS: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
 
 /// Credentials that can change during a client's life.
-pub(super) enum Credentials {
+pub(super) enum SaslCredentials {
     Password {
         user: String,
         password: Secret,
@@ -59,7 +59,7 @@ pub(super) enum Credentials {
     },
 }
 
-impl Credentials {
+impl SaslCredentials {
     /// Sets the password that a new client starts with.
     pub(super) fn initialize(&self, config: &mut ClientConfig) -> Result<(), String> {
         if let Self::Password {
@@ -87,7 +87,9 @@ pub fn validate_sasl(properties: &BTreeMap<String, String>) -> Result<(), String
 }
 
 /// Removes [`SASL_PROPERTIES`] from `config` and returns what they describe.
-pub(super) fn take_credentials(config: &mut ClientConfig) -> Result<Option<Credentials>, String> {
+pub(super) fn take_credentials(
+    config: &mut ClientConfig,
+) -> Result<Option<SaslCredentials>, String> {
     let credentials = credentials(config);
     for name in SASL_PROPERTIES {
         config.remove(name);
@@ -95,7 +97,7 @@ pub(super) fn take_credentials(config: &mut ClientConfig) -> Result<Option<Crede
     credentials
 }
 
-fn credentials(config: &ClientConfig) -> Result<Option<Credentials>, String> {
+fn credentials(config: &ClientConfig) -> Result<Option<SaslCredentials>, String> {
     let exclusive = [
         (PASSWORD_FILE, "sasl.password"),
         (SECRET_FILE, SECRET),
@@ -114,7 +116,7 @@ fn credentials(config: &ClientConfig) -> Result<Option<Credentials>, String> {
         .or(config.get("sasl.mechanism"));
     let is_oauth = protocol.to_lowercase().starts_with("sasl") && mechanism == Some("OAUTHBEARER");
     match (token_source(config)?, config.get(PASSWORD_FILE)) {
-        (Some(source), _) if is_oauth => Ok(Some(Credentials::Token {
+        (Some(source), _) if is_oauth => Ok(Some(SaslCredentials::Token {
             source,
             extensions: extensions(config)?,
         })),
@@ -126,7 +128,7 @@ fn credentials(config: &ClientConfig) -> Result<Option<Credentials>, String> {
         _ if is_oauth && config.get("enable.sasl.oauthbearer.unsecure.jwt").is_none() => Err(
             format!("OAUTHBEARER requires \"kafka.{URL}\" or \"kafka.{COMMAND}\""),
         ),
-        (None, Some(path)) => Ok(Some(Credentials::Password {
+        (None, Some(path)) => Ok(Some(SaslCredentials::Password {
             user: required(config, &["sasl.username"])?,
             password: Secret::File(path.into()),
         })),

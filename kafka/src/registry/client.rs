@@ -12,9 +12,9 @@ use serde::de::IgnoredAny;
 use serde_json::json;
 use walbraid_schemas::{Registry, Stop, names};
 
-use super::fault::{Fault, Target};
+use super::fault::{RegistryFault, RequestTarget};
 use super::options::RegistryOptions;
-use super::transport::Transport;
+use super::transport::RegistryTransport;
 use crate::error::Error;
 use crate::http::escape;
 
@@ -23,7 +23,7 @@ const PAGE: usize = 1_000;
 
 /// A client for the subjects of one topic.
 pub struct RegistryClient {
-    transport: Transport,
+    transport: RegistryTransport,
     topic: String,
     /// The prefix of subjects in requests; empty in the default context.
     qualifier: String,
@@ -60,7 +60,7 @@ impl RegistryClient {
             .first()
             .and_then(|url| url.rsplit_once("/contexts/"));
         Ok(Self {
-            transport: Transport::new(config, options)?,
+            transport: RegistryTransport::new(config, options)?,
             topic: topic.to_owned(),
             qualifier: qualifier(options.context.as_deref().unwrap_or_default()),
             url_qualifier: qualifier(in_url.unwrap_or_default().1),
@@ -100,7 +100,7 @@ impl RegistryClient {
             Err(fault) => {
                 return Err(match relaxed {
                     Err(error) if error.is_temporary && fault.status() == Some(409) => error,
-                    _ => fault.classify(Target::Subject(subject)),
+                    _ => fault.classify(RequestTarget::Subject(subject)),
                 });
             }
         };
@@ -123,7 +123,7 @@ impl RegistryClient {
         let path = format!("config/{}", self.segment(subject));
         let body = Some(json!({ "compatibility": "NONE" }));
         let response = self.transport.send(Method::PUT, &path, body).await;
-        response.map_err(|fault| fault.classify(Target::Compatibility))
+        response.map_err(|fault| fault.classify(RequestTarget::Compatibility))
     }
 
     /// The schema with this id, or `None` if the registry does not know the id.
@@ -136,7 +136,7 @@ impl RegistryClient {
         match self.transport.get(&path).await {
             Ok(Stored { schema }) => Ok(Some(schema)),
             Err(fault) if matches!(fault.status(), Some(404 | 422)) => Ok(None),
-            Err(fault) => Err(fault.classify(Target::Schema(id))),
+            Err(fault) => Err(fault.classify(RequestTarget::Schema(id))),
         }
     }
 
@@ -145,7 +145,10 @@ impl RegistryClient {
         let mut schemas = Vec::new();
         for version in self.versions(subject).await? {
             let path = format!("subjects/{}/versions/{version}", self.segment(subject));
-            let stored = optional(self.transport.get(&path).await, Target::Subject(subject))?;
+            let stored = optional(
+                self.transport.get(&path).await,
+                RequestTarget::Subject(subject),
+            )?;
             schemas.extend(stored.map(|Stored { schema }| schema));
         }
         Ok(schemas)
@@ -153,8 +156,11 @@ impl RegistryClient {
 
     async fn versions(&self, subject: &str) -> Result<Vec<i64>, Error> {
         let path = format!("subjects/{}/versions", self.segment(subject));
-        optional(self.transport.get(&path).await, Target::Subject(subject))
-            .map(Option::unwrap_or_default)
+        optional(
+            self.transport.get(&path).await,
+            RequestTarget::Subject(subject),
+        )
+        .map(Option::unwrap_or_default)
     }
 
     /// Lists the topic's table subjects. Some registries page the list, some ignore the parameters,
@@ -211,7 +217,7 @@ impl RegistryClient {
         for subject in subjects {
             let path = format!("subjects/{}", self.segment(&subject));
             let response = self.transport.send(Method::DELETE, &path, None).await;
-            if let Some(IgnoredAny) = optional(response, Target::Removal(&subject))? {
+            if let Some(IgnoredAny) = optional(response, RequestTarget::Removal(&subject))? {
                 removed.push(subject);
             }
         }
@@ -222,7 +228,7 @@ impl RegistryClient {
         self.transport
             .get(path)
             .await
-            .map_err(|fault| fault.classify(Target::SubjectList))
+            .map_err(|fault| fault.classify(RequestTarget::SubjectList))
     }
 
     fn segment(&self, subject: &str) -> String {
@@ -238,7 +244,10 @@ fn qualifier(context: &str) -> String {
 }
 
 /// Turns a 404 into `None`.
-fn optional<T>(response: Result<T, Fault>, target: Target<'_>) -> Result<Option<T>, Error> {
+fn optional<T>(
+    response: Result<T, RegistryFault>,
+    target: RequestTarget<'_>,
+) -> Result<Option<T>, Error> {
     match response {
         Ok(value) => Ok(Some(value)),
         Err(fault) if fault.status() == Some(404) => Ok(None),

@@ -17,7 +17,7 @@ const LOGIN_HINT: &str = "Check \"registry.username\" and \"registry.password\",
 
 /// Why a request failed.
 #[derive(Debug)]
-pub(super) enum Fault {
+pub(super) enum RegistryFault {
     /// No credentials could be obtained.
     Credentials(AuthError),
     /// There was no response.
@@ -34,7 +34,7 @@ pub(super) enum Fault {
 
 /// What a request was about.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Target<'a> {
+pub(super) enum RequestTarget<'a> {
     SubjectList,
     Compatibility,
     Subject(&'a str),
@@ -42,7 +42,7 @@ pub(super) enum Target<'a> {
     Schema(i32),
 }
 
-impl Fault {
+impl RegistryFault {
     pub(super) fn status(&self) -> Option<u16> {
         match self {
             Self::Status { status, .. } => Some(status.as_u16()),
@@ -62,7 +62,7 @@ impl Fault {
         }
     }
 
-    pub(super) fn classify(self, target: Target<'_>) -> Error {
+    pub(super) fn classify(self, target: RequestTarget<'_>) -> Error {
         match self {
             Self::Credentials(AuthError::Failed(reason)) => {
                 unreachable(format!("{REGISTRY_LOGIN}: {reason}"))
@@ -106,22 +106,22 @@ fn unreachable(message: String) -> Stop {
     Stop::new(StopKind::RegistryUnreachable, message)
 }
 
-fn refusal(status: StatusCode, target: Target<'_>) -> Stop {
+fn refusal(status: StatusCode, target: RequestTarget<'_>) -> Stop {
     let (kind, request) = match target {
-        Target::SubjectList => (
+        RequestTarget::SubjectList => (
             StopKind::RegistryUnreachable,
             "to list its subjects".to_owned(),
         ),
-        Target::Compatibility => (StopKind::RegistryIncompatible, "the setting".to_owned()),
-        Target::Removal(name) => (
+        RequestTarget::Compatibility => (StopKind::RegistryIncompatible, "the setting".to_owned()),
+        RequestTarget::Removal(name) => (
             StopKind::RegistryUnreachable,
             format!("to delete subject \"{name}\""),
         ),
-        Target::Subject(name) => (
+        RequestTarget::Subject(name) => (
             StopKind::RegistryIncompatible,
             format!("subject \"{name}\""),
         ),
-        Target::Schema(id) => (
+        RequestTarget::Schema(id) => (
             StopKind::RegistryIncompatible,
             format!("to return schema {id}"),
         ),
@@ -130,9 +130,9 @@ fn refusal(status: StatusCode, target: Target<'_>) -> Stop {
     match (status.as_u16(), target) {
         (401, _) => unreachable(format!("{REGISTRY_LOGIN}: {status}")).hint(LOGIN_HINT),
         (403, _) => unreachable(message).hint(LOGIN_HINT),
-        (404 | 405, Target::SubjectList | Target::Subject(_)) => unreachable(format!(
-            "no schema registry at the address of \"registry.url\": it returned {status}"
-        ))
+        (404 | 405, RequestTarget::SubjectList | RequestTarget::Subject(_)) => unreachable(
+            format!("no schema registry at the address of \"registry.url\": it returned {status}"),
+        )
         .hint(PATH_HINT),
         (409, _) => Stop::new(kind, message).hint("Set the subject's compatibility to NONE."),
         _ => Stop::new(kind, message).hint(
@@ -151,17 +151,19 @@ mod tests {
 
     use super::*;
 
-    fn fault(status: Option<u16>) -> Fault {
-        status.map_or(Fault::Unreachable(String::new()), |status| Fault::Status {
-            status: StatusCode::from_u16(status).unwrap(),
-            message: String::new(),
-            retry_after: None,
+    fn fault(status: Option<u16>) -> RegistryFault {
+        status.map_or(RegistryFault::Unreachable(String::new()), |status| {
+            RegistryFault::Status {
+                status: StatusCode::from_u16(status).unwrap(),
+                message: String::new(),
+                retry_after: None,
+            }
         })
     }
 
     #[test]
     fn reads_and_writes_treat_a_status_alike() {
-        for target in [Target::Subject("s"), Target::Schema(1)] {
+        for target in [RequestTarget::Subject("s"), RequestTarget::Schema(1)] {
             let permanent = |status| {
                 let error = fault(status).classify(target);
                 (!error.is_temporary).then_some(error.stop.kind)
@@ -183,23 +185,23 @@ mod tests {
 
     #[test]
     fn a_server_that_is_no_registry_gets_the_path_hint() {
-        let check = |fault: Fault, target, has_hint, is_temporary| {
+        let check = |fault: RegistryFault, target, has_hint, is_temporary| {
             let error = fault.classify(target);
             assert_eq!(error.stop.kind, StopKind::RegistryUnreachable);
             assert_eq!(error.stop.hint.as_deref() == Some(PATH_HINT), has_hint);
             assert_eq!(error.is_temporary, is_temporary);
         };
-        check(fault(Some(404)), Target::SubjectList, true, false);
-        check(fault(Some(404)), Target::Subject("s"), true, false);
-        check(fault(Some(405)), Target::Subject("s"), true, false);
+        check(fault(Some(404)), RequestTarget::SubjectList, true, false);
+        check(fault(Some(404)), RequestTarget::Subject("s"), true, false);
+        check(fault(Some(405)), RequestTarget::Subject("s"), true, false);
         check(
-            Fault::Unexpected(String::new()),
-            Target::Schema(1),
+            RegistryFault::Unexpected(String::new()),
+            RequestTarget::Schema(1),
             true,
             true,
         );
-        check(fault(Some(503)), Target::SubjectList, false, true);
-        check(fault(None), Target::SubjectList, false, true);
+        check(fault(Some(503)), RequestTarget::SubjectList, false, true);
+        check(fault(None), RequestTarget::SubjectList, false, true);
     }
 
     #[tokio::test]
@@ -216,7 +218,7 @@ mod tests {
             let request = |_| std::future::ready(Err::<(), _>(faults.borrow_mut().next().unwrap()));
             assert_eq!(
                 addresses
-                    .ask(request, Fault::rank)
+                    .ask(request, RegistryFault::rank)
                     .await
                     .unwrap_err()
                     .status(),

@@ -10,12 +10,12 @@ use walbraid_schemas::backoff::BackOff;
 use walbraid_schemas::registry::Addresses;
 use walbraid_schemas::{Registry, Stop, StopKind};
 
-use super::fault::Fault;
+use super::fault::RegistryFault;
 use super::options::RegistryOptions;
 use crate::auth::Secret;
 use crate::auth::cache::TokenCache;
 use crate::auth::source::AuthError;
-use crate::http::{self, Tls};
+use crate::http::{self, HttpTls};
 
 const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
@@ -31,16 +31,16 @@ const THROTTLED_TIMEOUTS: u32 = 2;
 /// How much of the registry's error message is shown.
 const MESSAGE_CHARS_MAX: usize = 1_000;
 
-pub(super) struct Transport {
+pub(super) struct RegistryTransport {
     config: Registry,
     options: RegistryOptions,
     addresses: Addresses<String>,
     timeout: Duration,
     /// The client, and the certificates that it was built with.
-    client: Mutex<(Client, Tls)>,
+    client: Mutex<(Client, HttpTls)>,
 }
 
-impl Transport {
+impl RegistryTransport {
     pub(super) fn new(config: &Registry, options: &RegistryOptions) -> Result<Self, Stop> {
         let usage = |why: String| Stop::new(StopKind::Usage, format!("schema registry: {why}"));
         let addresses = Addresses::of(config, |url| Ok::<_, Stop>(url.to_owned()))?
@@ -57,7 +57,7 @@ impl Transport {
         })
     }
 
-    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Fault> {
+    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RegistryFault> {
         self.send(Method::GET, path, None).await
     }
 
@@ -67,7 +67,7 @@ impl Transport {
         method: Method,
         path: &str,
         body: Option<Value>,
-    ) -> Result<T, Fault> {
+    ) -> Result<T, RegistryFault> {
         let deadline = Instant::now() + self.timeout * THROTTLED_TIMEOUTS;
         let client = self.client();
         let send = |address: &String| {
@@ -81,11 +81,11 @@ impl Transport {
         };
         let mut attempts = 0;
         loop {
-            let fault = match self.addresses.ask(send, Fault::rank).await {
+            let fault = match self.addresses.ask(send, RegistryFault::rank).await {
                 Ok(response) => return Ok(response),
                 Err(fault) => fault,
             };
-            let Fault::Status {
+            let RegistryFault::Status {
                 status: StatusCode::TOO_MANY_REQUESTS,
                 retry_after,
                 ..
@@ -133,9 +133,15 @@ impl Transport {
         Ok(request.basic_auth(user, password))
     }
 
-    async fn exchange<T: DeserializeOwned>(&self, request: RequestBuilder) -> Result<T, Fault> {
-        let unreachable = |error| Fault::Unreachable(http::describe(error));
-        let request = self.authorize(request).await.map_err(Fault::Credentials)?;
+    async fn exchange<T: DeserializeOwned>(
+        &self,
+        request: RequestBuilder,
+    ) -> Result<T, RegistryFault> {
+        let unreachable = |error| RegistryFault::Unreachable(http::describe(error));
+        let request = self
+            .authorize(request)
+            .await
+            .map_err(RegistryFault::Credentials)?;
         let response = request.send().await.map_err(unreachable)?;
         let status = response.status();
         let retry_after = response.headers().get("retry-after");
@@ -143,7 +149,8 @@ impl Transport {
         let body = response.bytes().await.map_err(unreachable)?;
         if status.is_success() {
             let json = if body.is_empty() { b"null" } else { &body[..] };
-            return serde_json::from_slice(json).map_err(|why| Fault::Unexpected(why.to_string()));
+            return serde_json::from_slice(json)
+                .map_err(|why| RegistryFault::Unexpected(why.to_string()));
         }
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
         let mut message = body["message"].as_str().unwrap_or("no details");
@@ -152,7 +159,7 @@ impl Transport {
             // A gateway's own message may quote the credentials.
             message = "missing or invalid credentials";
         }
-        Err(Fault::Status {
+        Err(RegistryFault::Status {
             status,
             message: message.chars().take(MESSAGE_CHARS_MAX).collect(),
             retry_after: retry_after.map(Duration::from_secs),
@@ -160,10 +167,10 @@ impl Transport {
     }
 }
 
-fn read_tls(config: &Registry, options: &RegistryOptions) -> Result<Tls, String> {
+fn read_tls(config: &Registry, options: &RegistryOptions) -> Result<HttpTls, String> {
     let certificate = http::read_pem(options.cert_file.as_deref())?;
     let key = http::read_pem(options.key_file.as_deref())?;
-    Ok(Tls {
+    Ok(HttpTls {
         authorities: http::read_pem(config.ca_file.as_deref())?,
         identity: [certificate, key].concat(),
     })

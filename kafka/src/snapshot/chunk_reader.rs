@@ -10,7 +10,7 @@ use rdkafka::{Message, Offset};
 use tokio::time::{Instant, timeout_at};
 use walbraid_schemas::snapshot::{Chunk, ChunkHeader, Joiner, Manifest, PieceKey};
 
-use super::clients::{self, REQUEST_TIMEOUT, Reader, check_read_error, partition_list};
+use super::clients::{self, REQUEST_TIMEOUT, SideTopicConsumer, check_read_error, partition_list};
 use super::topics::SideTopics;
 use crate::client::limit_fetch;
 use crate::error::Error;
@@ -32,7 +32,7 @@ pub enum Fetched {
 
 /// A reader of the snapshot topic.
 pub struct ChunkReader {
-    reader: Reader,
+    reader: SideTopicConsumer,
     topic: String,
     /// The next offset of each partition.
     positions: Vec<i64>,

@@ -56,15 +56,15 @@ impl<T: Handle + FromClientConfigAndContext<LastError>> Client<T> {
 }
 
 /// A consumer that joins no group.
-pub(super) type Reader = Client<StreamConsumer<LastError>>;
+pub(super) type SideTopicConsumer = Client<StreamConsumer<LastError>>;
 
 /// Starts reading `topic` at one offset per partition.
 pub(super) fn read(
     config: &ClientConfig,
     topic: &str,
     offsets: &[Offset],
-) -> Result<Reader, Error> {
-    let reader = Reader::new(config)?;
+) -> Result<SideTopicConsumer, Error> {
+    let reader = SideTopicConsumer::new(config)?;
     partition_list(topic, offsets)
         .and_then(|list| reader.assign(&list))
         .map_err(|error| classify(&error, topic))?;

@@ -10,7 +10,7 @@ use rdkafka::{Message as _, Offset};
 use walbraid_schemas::Incarnation;
 use walbraid_schemas::snapshot::{Ledger, Message};
 
-use super::clients::{self, Reader, check_read_error, classify};
+use super::clients::{self, SideTopicConsumer, check_read_error, classify};
 use super::topics::SideTopics;
 use super::writer::Writer;
 use crate::error::Error;
@@ -19,7 +19,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A connection to the control topic, with the ledger of one incarnation.
 pub struct Control {
-    reader: Reader,
+    reader: SideTopicConsumer,
     writer: Writer,
     topic: String,
     key: String,

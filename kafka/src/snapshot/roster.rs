@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use walbraid_schemas::StopKind;
 
 use super::clients::{self, Client, REQUEST_TIMEOUT, check_read_error, partition_list};
-use super::topics::{Admin, SideTopics, options, until_propagated, visible};
+use super::topics::{SideTopicAdmin, SideTopics, options, until_propagated, visible};
 use super::writer::Writer;
 use crate::client::Probe;
 use crate::error::{Error, classify_call};
@@ -62,7 +62,7 @@ impl Roster {
 
     /// Whether the ACLs hide the topic. Kafka then does not reveal whether it exists.
     pub async fn is_hidden(&self) -> Result<bool, Error> {
-        let found = Admin::new(&self.topics.config())?
+        let found = SideTopicAdmin::new(&self.topics.config())?
             .replicas(&self.name)
             .await;
         Ok(found.is_err_and(|error| error.stop.kind == StopKind::KafkaAuthorization))
@@ -71,7 +71,7 @@ impl Roster {
     /// All subscribers; none if the topic does not exist or the ACLs hide it.
     pub async fn read(&self) -> Result<Vec<Subscriber>, Error> {
         if !visible(
-            Admin::new(&self.topics.config())?
+            SideTopicAdmin::new(&self.topics.config())?
                 .replicas(&self.name)
                 .await,
         )? {
@@ -119,7 +119,7 @@ impl Roster {
     }
 
     async fn create(&self) -> Result<(), Error> {
-        let admin = Admin::new(&self.topics.config())?;
+        let admin = SideTopicAdmin::new(&self.topics.config())?;
         if visible(admin.replicas(&self.name).await)? {
             return Ok(());
         }
@@ -137,7 +137,7 @@ impl Roster {
 
     /// Deletes the topic.
     pub async fn delete(&self) -> Result<(), Error> {
-        let admin = Admin::new(&self.topics.config())?;
+        let admin = SideTopicAdmin::new(&self.topics.config())?;
         let results = admin.delete_topics(&[self.name()], &options()).await;
         match results.map_err(|error| self.error(&error))?.pop() {
             Some(Err((_, code))) if code != Code::UnknownTopicOrPartition => {

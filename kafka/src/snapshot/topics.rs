@@ -35,7 +35,7 @@ const IGNORED_PROPERTIES: [&str; 12] = [
     "statistics.",
 ];
 
-pub(super) type Admin = Client<AdminClient<LastError>>;
+pub(super) type SideTopicAdmin = Client<AdminClient<LastError>>;
 
 /// The control topic and the snapshot topic that belong to a main topic.
 #[derive(Clone)]
@@ -111,7 +111,7 @@ impl SideTopics {
     /// Creates the missing topics with the main topic's replication factor, and returns whether
     /// there were any. Control messages are small and never expire.
     pub async fn create(&self, settings: &SnapshotSettings) -> Result<bool, Error> {
-        let admin = Admin::new(&self.config)?;
+        let admin = SideTopicAdmin::new(&self.config)?;
         let mut has_created = false;
         for (name, partitions, retention_ms) in [
             (&self.snapshot, settings.partitions, settings.retention_ms),
@@ -142,7 +142,7 @@ impl SideTopics {
 
     /// Deletes the topics that exist and are visible, and returns whether there were any.
     pub async fn delete(&self) -> Result<bool, Error> {
-        let admin = Admin::new(&self.config)?;
+        let admin = SideTopicAdmin::new(&self.config)?;
         let mut has_deleted = false;
         for name in [self.control(), self.snapshot()] {
             if !visible(admin.replicas(name).await)? {
@@ -162,7 +162,12 @@ impl SideTopics {
     /// Deletes the snapshot topic's records before `offsets`, which are indexed by partition.
     pub async fn delete_chunks(&self, offsets: &[i64]) -> Result<(), Error> {
         let offsets: Vec<_> = offsets.iter().copied().map(Offset::Offset).collect();
-        delete_records(&Admin::new(&self.config)?, &self.snapshot, &offsets).await
+        delete_records(
+            &SideTopicAdmin::new(&self.config)?,
+            &self.snapshot,
+            &offsets,
+        )
+        .await
     }
 
     /// Deletes all records of the main topic, for a new incarnation. Its settings remain.
@@ -171,7 +176,10 @@ impl SideTopics {
         if held.iter().all(|range| range.is_empty()) {
             return Ok(());
         }
-        let (admin, ends) = (Admin::new(&self.config)?, vec![Offset::End; held.len()]);
+        let (admin, ends) = (
+            SideTopicAdmin::new(&self.config)?,
+            vec![Offset::End; held.len()],
+        );
         delete_records(&admin, &self.main, &ends)
             .await
             .map_err(|mut error| {
@@ -184,7 +192,11 @@ impl SideTopics {
     }
 }
 
-async fn delete_records(admin: &Admin, topic: &str, before: &[Offset]) -> Result<(), Error> {
+async fn delete_records(
+    admin: &SideTopicAdmin,
+    topic: &str,
+    before: &[Offset],
+) -> Result<(), Error> {
     let failed = |error| classify(&error, topic);
     let list = partition_list(topic, before).map_err(failed)?;
     let results = admin
@@ -231,7 +243,7 @@ pub(super) fn visible<T>(response: Result<T, Error>) -> Result<bool, Error> {
 }
 
 pub(super) async fn until_propagated(
-    admin: &Admin,
+    admin: &SideTopicAdmin,
     topic: &str,
     exists: bool,
 ) -> Result<(), Error> {

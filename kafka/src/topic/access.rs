@@ -86,7 +86,8 @@ pub fn may_write(properties: &BTreeMap<String, String>, topic: &str) -> Result<b
         .set("message.timeout.ms", TIMEOUT.as_millis().to_string());
     let send = || {
         let (report, reported) = mpsc::channel();
-        let producer: Arc<ThreadedProducer<Delivery>> = client::create(&config, Delivery(report))?;
+        let producer: Arc<ThreadedProducer<ProbeDelivery>> =
+            client::create(&config, ProbeDelivery(report))?;
         let record = BaseRecord::to(topic).partition(0);
         producer
             .send::<(), ()>(record)
@@ -102,9 +103,9 @@ pub fn may_write(properties: &BTreeMap<String, String>, topic: &str) -> Result<b
     }
 }
 
-struct Delivery(mpsc::Sender<KafkaResult<()>>);
+struct ProbeDelivery(mpsc::Sender<KafkaResult<()>>);
 
-impl ClientContext for Delivery {
+impl ClientContext for ProbeDelivery {
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
         client::log_line(Verbosity::Quiet, level, facility, message);
     }
@@ -114,7 +115,7 @@ impl ClientContext for Delivery {
     }
 }
 
-impl ProducerContext for Delivery {
+impl ProducerContext for ProbeDelivery {
     type DeliveryOpaque = ();
 
     fn delivery(&self, result: &DeliveryResult<'_>, (): ()) {

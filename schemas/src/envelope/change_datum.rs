@@ -31,7 +31,7 @@ impl ChangeDatum {
             Change::Truncate { .. } => [None, None],
             Change::Message { content, .. } => [Some(content), None],
         };
-        let mut writer = Writer {
+        let mut writer = ChangeWriter {
             shared,
             written: Self::default(),
             open: Vec::new(),
@@ -97,7 +97,7 @@ pub enum LargeChange {
 impl LargeChange {
     /// The same datum as that of a [`Change`]; `table` is the index into [`super::Part::tables`].
     pub fn into_datum(self, table: u32) -> ChangeDatum {
-        let mut writer = Writer {
+        let mut writer = ChangeWriter {
             shared: [None, None],
             written: ChangeDatum::default(),
             open: Vec::new(),
@@ -127,13 +127,13 @@ impl LargeChange {
 
 /// What a change is written to. A write of a whole row becomes a piece, whatever lies between is
 /// gathered.
-struct Writer<'a> {
+struct ChangeWriter<'a> {
     shared: [Option<&'a Bytes>; 2],
     written: ChangeDatum,
     open: Vec<u8>,
 }
 
-impl Writer<'_> {
+impl ChangeWriter<'_> {
     /// The branch of the change's union, and its table.
     fn begin(&mut self, branch: i64, table: u32) {
         self.number(branch);
@@ -167,7 +167,7 @@ impl Writer<'_> {
     }
 }
 
-impl Write for Writer<'_> {
+impl Write for ChangeWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let is_whole = |row: &&Bytes| std::ptr::eq(&row[..], bytes);
         let row = self.shared.into_iter().flatten().find(is_whole);

@@ -23,21 +23,21 @@ fn unsigned(field: &'static str, value: i64) -> Result<u32, DecodeError> {
 
 /// A slice that serde sees as Avro `bytes` or `fixed`.
 #[derive(Clone, Copy)]
-struct Raw<'a>(&'a [u8]);
+struct AvroBytes<'a>(&'a [u8]);
 
-impl Serialize for Raw<'_> {
+impl Serialize for AvroBytes<'_> {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_bytes(self.0)
     }
 }
 
-impl<'de: 'a, 'a> Deserialize<'de> for Raw<'a> {
+impl<'de: 'a, 'a> Deserialize<'de> for AvroBytes<'a> {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        <&'a [u8]>::deserialize(deserializer).map(Raw)
+        <&'a [u8]>::deserialize(deserializer).map(AvroBytes)
     }
 }
 
-impl Raw<'_> {
+impl AvroBytes<'_> {
     fn sixteen(self) -> Result<[u8; 16], DecodeError> {
         self.0
             .try_into()
@@ -48,7 +48,7 @@ impl Raw<'_> {
 #[derive(Serialize, Deserialize)]
 pub(super) struct EnvelopeForm<'a> {
     #[serde(borrow)]
-    incarnation: Raw<'a>,
+    incarnation: AvroBytes<'a>,
     timeline: i64,
     claim_offset: i64,
     options_hash: i64,
@@ -74,7 +74,7 @@ enum BodyForm<'a> {
 struct ClaimForm<'a> {
     generation: i64,
     #[serde(borrow)]
-    id: Raw<'a>,
+    id: AvroBytes<'a>,
     confirmed_lsn: i64,
     system_identifier: &'a str,
     database: &'a str,
@@ -154,7 +154,7 @@ pub(super) enum ChangeForm<'a> {
 pub(super) struct InsertForm<'a> {
     table: i64,
     #[serde(borrow)]
-    new: Raw<'a>,
+    new: AvroBytes<'a>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -162,7 +162,7 @@ pub(super) struct UpdateForm<'a> {
     table: i64,
     #[serde(borrow)]
     old: Option<OldTupleForm<'a>>,
-    new: Raw<'a>,
+    new: AvroBytes<'a>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -177,7 +177,7 @@ pub(super) struct DeleteForm<'a> {
 struct OldTupleForm<'a> {
     kind: OldKindForm,
     #[serde(borrow)]
-    row: Raw<'a>,
+    row: AvroBytes<'a>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -197,7 +197,7 @@ pub(super) struct TruncateForm {
 pub(super) struct LogicalMessageForm<'a> {
     prefix: &'a str,
     #[serde(borrow)]
-    content: Raw<'a>,
+    content: AvroBytes<'a>,
     lsn: i64,
     transactional: bool,
 }
@@ -206,14 +206,14 @@ pub(super) struct LogicalMessageForm<'a> {
 #[serde(rename = "Fragment")]
 struct FragmentForm<'a> {
     #[serde(borrow)]
-    bytes: Raw<'a>,
+    bytes: AvroBytes<'a>,
     last: bool,
 }
 
 impl<'a> EnvelopeForm<'a> {
     pub(super) fn of(envelope: &'a Envelope) -> EnvelopeForm<'a> {
         EnvelopeForm {
-            incarnation: Raw(&envelope.incarnation.0),
+            incarnation: AvroBytes(&envelope.incarnation.0),
             timeline: envelope.timeline.into(),
             claim_offset: envelope.claim_offset,
             options_hash: envelope.options_hash,
@@ -262,7 +262,7 @@ impl<'a> ClaimForm<'a> {
     fn of(claim: &'a Claim) -> ClaimForm<'a> {
         ClaimForm {
             generation: claim.generation,
-            id: Raw(&claim.id),
+            id: AvroBytes(&claim.id),
             confirmed_lsn: claim.confirmed_lsn.0 as i64,
             system_identifier: &claim.system_identifier,
             database: &claim.database,
@@ -322,7 +322,7 @@ impl<'a> PartForm<'a> {
                 .collect(),
             changes: part.changes.iter().map(ChangeForm::of).collect(),
             fragment: part.fragment.as_ref().map(|fragment| FragmentForm {
-                bytes: Raw(&fragment.bytes),
+                bytes: AvroBytes(&fragment.bytes),
                 last: fragment.last,
             }),
         }
@@ -378,12 +378,12 @@ impl<'a> ChangeForm<'a> {
         match change {
             Change::Insert { table, new } => ChangeForm::Insert(InsertForm {
                 table: (*table).into(),
-                new: Raw(new),
+                new: AvroBytes(new),
             }),
             Change::Update { table, old, new } => ChangeForm::Update(UpdateForm {
                 table: (*table).into(),
                 old: old.as_ref().map(OldTupleForm::of),
-                new: Raw(new),
+                new: AvroBytes(new),
             }),
             Change::Delete { table, old } => ChangeForm::Delete(DeleteForm {
                 table: (*table).into(),
@@ -405,7 +405,7 @@ impl<'a> ChangeForm<'a> {
                 transactional,
             } => ChangeForm::LogicalMessage(LogicalMessageForm {
                 prefix,
-                content: Raw(content),
+                content: AvroBytes(content),
                 lsn: lsn.0 as i64,
                 transactional: *transactional,
             }),
@@ -455,7 +455,7 @@ impl<'a> OldTupleForm<'a> {
                 OldKind::Key => OldKindForm::Key,
                 OldKind::Full => OldKindForm::Full,
             },
-            row: Raw(&old.row),
+            row: AvroBytes(&old.row),
         }
     }
 

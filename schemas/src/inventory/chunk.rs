@@ -33,11 +33,11 @@ pub fn chunks(inventory: &Inventory, incarnation: Incarnation, piece_bytes: usiz
 /// Collects chunks until an inventory is complete.
 #[derive(Debug, Default)]
 pub struct Reassembler {
-    partial: VecDeque<Partial>,
+    partial: VecDeque<PartialInventory>,
 }
 
 #[derive(Debug)]
-struct Partial {
+struct PartialInventory {
     id: i64,
     next: usize,
     text: Vec<u8>,
@@ -57,7 +57,7 @@ impl Reassembler {
         let index: usize = head.next()?.parse().ok()?;
         let count: usize = head.next()?.parse().ok()?;
         if index == 0 && self.partial.iter().all(|partial| partial.id != id) {
-            self.partial.push_front(Partial {
+            self.partial.push_front(PartialInventory {
                 id,
                 next: 0,
                 text: Vec::new(),

@@ -40,7 +40,7 @@ pub fn differences<'a>(old: &'a Inventory, new: &'a Inventory) -> Vec<Difference
     let (before, after) = (by_oid(old), by_oid(new));
     let names: HashSet<&TableName> = new.members.iter().map(|member| &member.table).collect();
     let kept_file = |now: &&Member| before.get(&now.oid).is_some_and(|was| was.file == now.file);
-    let mut comparison = Comparison {
+    let mut comparison = InventoryComparison {
         old: &old.publications,
         new: &new.publications,
         not_truncated: new
@@ -95,7 +95,7 @@ pub fn differences<'a>(old: &'a Inventory, new: &'a Inventory) -> Vec<Difference
 
 const REWRITTEN: &str = "was rewritten and may have been unlogged for a time";
 
-struct Comparison<'a> {
+struct InventoryComparison<'a> {
     old: &'a [Publication],
     new: &'a [Publication],
     /// Targets that were not truncated as a whole.
@@ -103,7 +103,7 @@ struct Comparison<'a> {
     found: Vec<Difference<'a>>,
 }
 
-impl<'a> Comparison<'a> {
+impl<'a> InventoryComparison<'a> {
     fn add(
         &mut self,
         member: &'a Member,

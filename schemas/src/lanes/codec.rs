@@ -76,7 +76,7 @@ fn write_array<T>(
 
 /// Decodes the field. `None` unless `bytes` is exactly one valid value.
 pub(crate) fn read(bytes: &[u8]) -> Option<LaneInfo> {
-    let mut input = Input(bytes);
+    let mut input = LaneInfoReader(bytes);
     input.long().filter(|branch| *branch == 1)?;
     let info = LaneInfo {
         lane: input.number()?,
@@ -91,8 +91,8 @@ pub(crate) fn read(bytes: &[u8]) -> Option<LaneInfo> {
         floor_lsn: input.lsn()?,
         barrier: input.boolean()?,
         closed: input.boolean()?,
-        after: input.array(Input::dependency)?,
-        tracked: input.array(Input::tracked_key)?,
+        after: input.array(LaneInfoReader::dependency)?,
+        tracked: input.array(LaneInfoReader::tracked_key)?,
         rules: match input.symbol(&[false, true])? {
             true => Some(Box::new(input.rules()?)),
             false => None,
@@ -107,9 +107,9 @@ pub(crate) fn read(bytes: &[u8]) -> Option<LaneInfo> {
     is_valid.then_some(info)
 }
 
-struct Input<'a>(&'a [u8]);
+struct LaneInfoReader<'a>(&'a [u8]);
 
-impl Input<'_> {
+impl LaneInfoReader<'_> {
     fn long(&mut self) -> Option<i64> {
         varint::read(&mut self.0)
     }

@@ -26,13 +26,13 @@ pub struct Entry {
     pub failure: Option<CopyFailure>,
 }
 
-type Key = (Id, TableName);
+type LedgerKey = (Id, TableName);
 
 /// The open requests of one incarnation.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Ledger {
-    entries: BTreeMap<Key, Entry>,
-    copies: HashMap<Id, Key>,
+    entries: BTreeMap<LedgerKey, Entry>,
+    copies: HashMap<Id, LedgerKey>,
 }
 
 impl Ledger {
@@ -101,7 +101,7 @@ impl Ledger {
         }
     }
 
-    fn replace(&mut self, key: Key, copy: Option<TableCopy>, failure: Option<CopyFailure>) {
+    fn replace(&mut self, key: LedgerKey, copy: Option<TableCopy>, failure: Option<CopyFailure>) {
         let entry = self.entries.get_mut(&key);
         let Some(entry) = entry.filter(|entry| entry.manifest.is_none()) else {
             return;

@@ -17,19 +17,19 @@ use crate::net::certificate::Certificate;
 
 /// Trusts anyone: encryption without knowing with whom.
 #[derive(Debug)]
-pub(crate) struct Anyone {
+pub(crate) struct AcceptAnyVerifier {
     provider: Arc<CryptoProvider>,
 }
 
-impl Anyone {
-    pub(crate) fn new(provider: &Arc<CryptoProvider>) -> Anyone {
-        Anyone {
+impl AcceptAnyVerifier {
+    pub(crate) fn new(provider: &Arc<CryptoProvider>) -> AcceptAnyVerifier {
+        AcceptAnyVerifier {
             provider: Arc::clone(provider),
         }
     }
 }
 
-impl ServerCertVerifier for Anyone {
+impl ServerCertVerifier for AcceptAnyVerifier {
     fn verify_server_cert(
         &self,
         _end_entity: &CertificateDer<'_>,
@@ -70,28 +70,28 @@ impl ServerCertVerifier for Anyone {
 
 /// Trusts what leads to a root, and has the right name where names count.
 #[derive(Debug)]
-pub(crate) struct Chain {
+pub(crate) struct ChainVerifier {
     roots: Vec<CertificateDer<'static>>,
     inner: Arc<WebPkiServerVerifier>,
     with_name: bool,
     provider: Arc<CryptoProvider>,
 }
 
-impl Chain {
+impl ChainVerifier {
     pub(crate) fn new(
         roots: Vec<CertificateDer<'static>>,
         store: RootCertStore,
         revoked: Vec<CertificateRevocationListDer<'static>>,
         with_name: bool,
         provider: &Arc<CryptoProvider>,
-    ) -> Result<Chain, String> {
+    ) -> Result<ChainVerifier, String> {
         let inner =
             WebPkiServerVerifier::builder_with_provider(Arc::new(store), Arc::clone(provider))
                 .with_crls(revoked)
                 .allow_unknown_revocation_status()
                 .build()
                 .map_err(|error| error.to_string())?;
-        Ok(Chain {
+        Ok(ChainVerifier {
             roots,
             inner,
             with_name,
@@ -141,7 +141,7 @@ enum NameFound {
     No(Error),
 }
 
-impl ServerCertVerifier for Chain {
+impl ServerCertVerifier for ChainVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -237,7 +237,7 @@ mod tests {
             let roots = vec![read(root)];
             let mut store = RootCertStore::empty();
             store.add_parsable_certificates(roots.clone());
-            let chain = Chain::new(roots, store, Vec::new(), with_name, &provider).unwrap();
+            let chain = ChainVerifier::new(roots, store, Vec::new(), with_name, &provider).unwrap();
             let name = ServerName::try_from(name.to_owned()).unwrap();
             let at = UnixTime::since_unix_epoch(std::time::Duration::from_secs(at));
             match chain.verify_server_cert(&read(leaf), &[], &name, &[], at) {

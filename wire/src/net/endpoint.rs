@@ -3,22 +3,22 @@
 use std::io;
 
 use crate::error::Error;
-use crate::net::socket::Address;
+use crate::net::socket::SocketTarget;
 use crate::options::connect_options::Host;
 
 /// Where a link leads, enough to open another one to the same server.
 #[derive(Clone)]
-pub(crate) struct Endpoint {
+pub(crate) struct ServerEndpoint {
     pub host: Host,
-    pub address: Address,
+    pub address: SocketTarget,
     pub encrypted: bool,
 }
 
-impl Endpoint {
+impl ServerEndpoint {
     pub(crate) fn name(&self) -> String {
         match &self.address {
-            Address::Unix(_) => self.address.to_string(),
-            Address::Tcp(_) => self.host.to_string(),
+            SocketTarget::Unix(_) => self.address.to_string(),
+            SocketTarget::Tcp(_) => self.host.to_string(),
         }
     }
 

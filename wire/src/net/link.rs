@@ -1,16 +1,16 @@
 //! Opens a socket to an endpoint, with or without TLS.
 
 use crate::error::Error;
-use crate::net::endpoint::Endpoint;
-use crate::net::socket::{self, Open};
+use crate::net::endpoint::ServerEndpoint;
+use crate::net::socket::{self, OpenSocket};
 use crate::net::tls;
-use crate::net::transport::Transport;
+use crate::net::transport::SessionTransport;
 use crate::options::connect_options::ConnectOptions;
 
 /// An open socket, encrypted if it is to be, on which nothing was said yet.
-pub(crate) struct Link {
-    pub transport: Transport,
-    pub endpoint: Endpoint,
+pub(crate) struct ServerLink {
+    pub transport: SessionTransport,
+    pub endpoint: ServerEndpoint,
     /// Hash of the server's certificate, for channel binding; nothing without TLS.
     pub server_end_point: Option<Vec<u8>>,
     pub password: Option<String>,
@@ -19,25 +19,25 @@ pub(crate) struct Link {
 /// Opens a socket to an endpoint and encrypts it.
 pub(crate) async fn open(
     options: &ConnectOptions,
-    endpoint: &Endpoint,
+    endpoint: &ServerEndpoint,
     encrypt: bool,
     receive_buffer_bytes: Option<usize>,
-) -> Result<Link, Error> {
+) -> Result<ServerLink, Error> {
     let mut endpoint = endpoint.clone();
     let open = socket::open(&endpoint.address, &options.tcp, receive_buffer_bytes)
         .await
         .map_err(|source| endpoint.unreachable(source))?;
     let password = options.password_for(&endpoint.host);
     let (transport, server_end_point) = match open {
-        Open::Unix(stream) => (Transport::Unix(stream), None),
-        Open::Tcp(stream) if encrypt => {
+        OpenSocket::Unix(stream) => (SessionTransport::Unix(stream), None),
+        OpenSocket::Tcp(stream) if encrypt => {
             let encrypted = tls::encrypt(stream, &options.tls, &endpoint).await?;
-            endpoint.encrypted = matches!(encrypted.transport, Transport::Tls(_));
+            endpoint.encrypted = matches!(encrypted.transport, SessionTransport::Tls(_));
             (encrypted.transport, encrypted.server_end_point)
         }
-        Open::Tcp(stream) => (Transport::Tcp(stream), None),
+        OpenSocket::Tcp(stream) => (SessionTransport::Tcp(stream), None),
     };
-    Ok(Link {
+    Ok(ServerLink {
         transport,
         endpoint,
         server_end_point,

@@ -18,34 +18,34 @@ use crate::options::connect_options::{DEFAULT_DIRECTORIES, Host, TcpOptions};
 
 /// One place to connect to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Address {
+pub(crate) enum SocketTarget {
     Tcp(SocketAddr),
     Unix(PathBuf),
 }
 
-impl fmt::Display for Address {
+impl fmt::Display for SocketTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Address::Tcp(address) => write!(f, "{address}"),
-            Address::Unix(path) => write!(f, "socket \"{}\"", path.display()),
+            SocketTarget::Tcp(address) => write!(f, "{address}"),
+            SocketTarget::Unix(path) => write!(f, "socket \"{}\"", path.display()),
         }
     }
 }
 
 /// A socket that is open.
-pub(crate) enum Open {
+pub(crate) enum OpenSocket {
     Tcp(TcpStream),
     Unix(UnixStream),
 }
 
 /// All addresses of a host, in the resolver's order.
-pub(crate) async fn addresses(host: &Host) -> io::Result<Vec<Address>> {
+pub(crate) async fn addresses(host: &Host) -> io::Result<Vec<SocketTarget>> {
     if let Some(address) = host.address {
-        return Ok(vec![Address::Tcp(SocketAddr::new(address, host.port))]);
+        return Ok(vec![SocketTarget::Tcp(SocketAddr::new(address, host.port))]);
     }
     let socket = |directory: &Path| directory.join(format!(".s.PGSQL.{}", host.port));
     if let Some(directory) = host.socket_directory() {
-        return Ok(vec![Address::Unix(socket(directory))]);
+        return Ok(vec![SocketTarget::Unix(socket(directory))]);
     }
     let name = match host.name.as_str() {
         "" => {
@@ -53,17 +53,17 @@ pub(crate) async fn addresses(host: &Host) -> io::Result<Vec<Address>> {
                 .iter()
                 .map(|path| socket(Path::new(path)));
             if let Some(path) = sockets.find(|path| path.exists()) {
-                return Ok(vec![Address::Unix(path)]);
+                return Ok(vec![SocketTarget::Unix(path)]);
             }
             "localhost"
         }
         name => name,
     };
     if let Ok(address) = name.parse::<IpAddr>() {
-        return Ok(vec![Address::Tcp(SocketAddr::new(address, host.port))]);
+        return Ok(vec![SocketTarget::Tcp(SocketAddr::new(address, host.port))]);
     }
     let found = tokio::net::lookup_host((name, host.port)).await?;
-    let found: Vec<Address> = found.map(Address::Tcp).collect();
+    let found: Vec<SocketTarget> = found.map(SocketTarget::Tcp).collect();
     if found.is_empty() {
         return Err(io::Error::new(
             io::ErrorKind::NotFound,
@@ -75,13 +75,13 @@ pub(crate) async fn addresses(host: &Host) -> io::Result<Vec<Address>> {
 
 /// Connects to one address.
 pub(crate) async fn open(
-    address: &Address,
+    address: &SocketTarget,
     tcp: &TcpOptions,
     receive_buffer_bytes: Option<usize>,
-) -> io::Result<Open> {
+) -> io::Result<OpenSocket> {
     match address {
-        Address::Unix(path) => UnixStream::connect(path).await.map(Open::Unix),
-        Address::Tcp(address) => {
+        SocketTarget::Unix(path) => UnixStream::connect(path).await.map(OpenSocket::Unix),
+        SocketTarget::Tcp(address) => {
             let socket = match address {
                 SocketAddr::V4(_) => TcpSocket::new_v4()?,
                 SocketAddr::V6(_) => TcpSocket::new_v6()?,
@@ -90,7 +90,7 @@ pub(crate) async fn open(
                 SockRef::from(&socket).set_recv_buffer_size(bytes)?;
             }
             prepare(&socket, tcp)?;
-            socket.connect(*address).await.map(Open::Tcp)
+            socket.connect(*address).await.map(OpenSocket::Tcp)
         }
     }
 }

@@ -21,10 +21,10 @@ use tokio_rustls::TlsConnector;
 
 use crate::error::Error;
 use crate::net::certificate::Certificate;
-use crate::net::certificate_check::{Anyone, Chain};
-use crate::net::endpoint::Endpoint;
-use crate::net::transport::Transport;
-use crate::options::tls_options::{Roots, SslMode, TlsOptions, TlsVersion};
+use crate::net::certificate_check::{AcceptAnyVerifier, ChainVerifier};
+use crate::net::endpoint::ServerEndpoint;
+use crate::net::transport::SessionTransport;
+use crate::options::tls_options::{SslMode, TlsOptions, TlsVersion, TrustRoots};
 
 /// SSLRequest: length 8, code 1234.5679.
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
@@ -34,8 +34,8 @@ const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
 pub(crate) const BROKEN_OFF: ErrorKind = ErrorKind::ConnectionAborted;
 
 /// A socket after the question for TLS.
-pub(crate) struct Encrypted {
-    pub transport: Transport,
+pub(crate) struct NegotiatedSocket {
+    pub transport: SessionTransport,
     pub server_end_point: Option<Vec<u8>>,
 }
 
@@ -43,16 +43,16 @@ pub(crate) struct Encrypted {
 pub(crate) async fn encrypt(
     mut stream: TcpStream,
     options: &TlsOptions,
-    endpoint: &Endpoint,
-) -> Result<Encrypted, Error> {
+    endpoint: &ServerEndpoint,
+) -> Result<NegotiatedSocket, Error> {
     let server = endpoint.name();
     let config = config(options).map_err(|problem| problem.at(&server))?;
     if !options.direct && !ask(&mut stream, &server).await? {
         if options.mode >= SslMode::Require {
             return Err(refused(&server, "server does not support SSL"));
         }
-        return Ok(Encrypted {
-            transport: Transport::Tcp(stream),
+        return Ok(NegotiatedSocket {
+            transport: SessionTransport::Tcp(stream),
             server_end_point: None,
         });
     }
@@ -73,8 +73,8 @@ pub(crate) async fn encrypt(
         .peer_certificates()
         .and_then(|chain| chain.first())
         .and_then(|der| Certificate::parse(der)?.end_point_hash());
-    Ok(Encrypted {
-        transport: Transport::Tls(Box::new(stream)),
+    Ok(NegotiatedSocket {
+        transport: SessionTransport::Tls(Box::new(stream)),
         server_end_point,
     })
 }
@@ -144,11 +144,14 @@ fn handshake(server: &str, error: std::io::Error) -> Error {
 }
 
 /// The name to check the certificate against, and to ask for by SNI.
-fn server_name(options: &TlsOptions, endpoint: &Endpoint) -> Result<ServerName<'static>, Error> {
+fn server_name(
+    options: &TlsOptions,
+    endpoint: &ServerEndpoint,
+) -> Result<ServerName<'static>, Error> {
     let host = &endpoint.host;
     let address = || match &endpoint.address {
-        crate::net::socket::Address::Tcp(address) => Some(ServerName::from(address.ip())),
-        crate::net::socket::Address::Unix(_) => None,
+        crate::net::socket::SocketTarget::Tcp(address) => Some(ServerName::from(address.ip())),
+        crate::net::socket::SocketTarget::Unix(_) => None,
     };
     if let Ok(name) = ServerName::try_from(host.name.clone()) {
         return Ok(name);
@@ -163,14 +166,14 @@ fn server_name(options: &TlsOptions, endpoint: &Endpoint) -> Result<ServerName<'
 }
 
 /// What is wrong with the files that TLS needs.
-struct Problem {
+struct TlsFileError {
     message: String,
     hint: Option<String>,
 }
 
-impl Problem {
-    fn new(message: String) -> Problem {
-        Problem {
+impl TlsFileError {
+    fn new(message: String) -> TlsFileError {
+        TlsFileError {
             message,
             hint: None,
         }
@@ -184,7 +187,7 @@ impl Problem {
     }
 }
 
-fn config(options: &TlsOptions) -> Result<ClientConfig, Problem> {
+fn config(options: &TlsOptions) -> Result<ClientConfig, TlsFileError> {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let versions: Vec<&'static rustls::SupportedProtocolVersion> = [
         (TlsVersion::V1_2, &rustls::version::TLS12),
@@ -196,13 +199,13 @@ fn config(options: &TlsOptions) -> Result<ClientConfig, Problem> {
     .collect();
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(&versions)
-        .map_err(|error| Problem::new(error.to_string()))?
+        .map_err(|error| TlsFileError::new(error.to_string()))?
         .dangerous()
         .with_custom_certificate_verifier(verifier(options, &provider)?);
     let mut config = match client_certificate(options)? {
         None => builder.with_no_client_auth(),
         Some((chain, key)) => builder.with_client_auth_cert(chain, key).map_err(|error| {
-            Problem::new(format!("certificate and private key do not match: {error}"))
+            TlsFileError::new(format!("certificate and private key do not match: {error}"))
         })?,
     };
     config.alpn_protocols = vec![b"postgresql".to_vec()];
@@ -213,17 +216,17 @@ fn config(options: &TlsOptions) -> Result<ClientConfig, Problem> {
 fn verifier(
     options: &TlsOptions,
     provider: &Arc<CryptoProvider>,
-) -> Result<Arc<dyn ServerCertVerifier>, Problem> {
-    let anyone = || Ok(Arc::new(Anyone::new(provider)) as Arc<dyn ServerCertVerifier>);
+) -> Result<Arc<dyn ServerCertVerifier>, TlsFileError> {
+    let anyone = || Ok(Arc::new(AcceptAnyVerifier::new(provider)) as Arc<dyn ServerCertVerifier>);
     let roots = match &options.roots {
-        Roots::System => system_roots()?,
-        Roots::File(path) => certificates(path)?,
-        Roots::DefaultFile(path) if path.exists() => certificates(path)?,
-        Roots::DefaultFile(_) | Roots::Nowhere if options.mode < SslMode::VerifyCa => {
+        TrustRoots::System => system_roots()?,
+        TrustRoots::File(path) => certificates(path)?,
+        TrustRoots::DefaultFile(path) if path.exists() => certificates(path)?,
+        TrustRoots::DefaultFile(_) | TrustRoots::Nowhere if options.mode < SslMode::VerifyCa => {
             return anyone();
         }
-        Roots::DefaultFile(path) => return Err(no_roots(&format!(" \"{}\"", path.display()))),
-        Roots::Nowhere => return Err(no_roots("")),
+        TrustRoots::DefaultFile(path) => return Err(no_roots(&format!(" \"{}\"", path.display()))),
+        TrustRoots::Nowhere => return Err(no_roots("")),
     };
     if options.mode < SslMode::Require {
         return anyone();
@@ -231,7 +234,7 @@ fn verifier(
     let mut store = RootCertStore::empty();
     let (added, ignored) = store.add_parsable_certificates(roots.iter().cloned());
     if added == 0 {
-        return Err(Problem::new(format!(
+        return Err(TlsFileError::new(format!(
             "none of {ignored} root certificates can be used"
         )));
     }
@@ -240,12 +243,13 @@ fn verifier(
         _ => Vec::new(),
     };
     let with_name = options.mode == SslMode::VerifyFull;
-    let chain = Chain::new(roots, store, revoked, with_name, provider).map_err(Problem::new)?;
+    let chain = ChainVerifier::new(roots, store, revoked, with_name, provider)
+        .map_err(TlsFileError::new)?;
     Ok(Arc::new(chain))
 }
 
-fn no_roots(place: &str) -> Problem {
-    Problem {
+fn no_roots(place: &str) -> TlsFileError {
+    TlsFileError {
         message: format!("root certificate file{place} does not exist"),
         hint: Some(
             "Provide the file, use the system's trusted roots with sslrootcert=system, or change \
@@ -255,20 +259,20 @@ fn no_roots(place: &str) -> Problem {
     }
 }
 
-fn system_roots() -> Result<Vec<CertificateDer<'static>>, Problem> {
+fn system_roots() -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
     let found = rustls_native_certs::load_native_certs();
     if found.certs.is_empty() {
-        return Err(Problem::new(
+        return Err(TlsFileError::new(
             "the system has no trusted root certificates".to_owned(),
         ));
     }
     Ok(found.certs)
 }
 
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Problem> {
+fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
     let all = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     match all {
-        Ok(all) if all.is_empty() => Err(Problem::new(format!(
+        Ok(all) if all.is_empty() => Err(TlsFileError::new(format!(
             "file \"{}\" contains no certificate",
             path.display()
         ))),
@@ -277,7 +281,9 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Problem> {
     }
 }
 
-fn revocation_lists(path: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, Problem> {
+fn revocation_lists(
+    path: &Path,
+) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsFileError> {
     CertificateRevocationListDer::pem_file_iter(path)
         .and_then(Iterator::collect::<Result<Vec<_>, _>>)
         .map_err(|error| unreadable("certificate revocation list", path, &error))
@@ -285,7 +291,7 @@ fn revocation_lists(path: &Path) -> Result<Vec<CertificateRevocationListDer<'sta
 
 type ClientCertificate = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
-fn client_certificate(options: &TlsOptions) -> Result<Option<ClientCertificate>, Problem> {
+fn client_certificate(options: &TlsOptions) -> Result<Option<ClientCertificate>, TlsFileError> {
     let Some(path) = options.certificate.as_deref() else {
         return Ok(None);
     };
@@ -294,7 +300,7 @@ fn client_certificate(options: &TlsOptions) -> Result<Option<ClientCertificate>,
     }
     let chain = certificates(path)?;
     let Some(key) = options.key.as_deref() else {
-        return Err(Problem::new(format!(
+        return Err(TlsFileError::new(format!(
             "certificate \"{}\" present, but no private key file",
             path.display()
         )));
@@ -302,9 +308,9 @@ fn client_certificate(options: &TlsOptions) -> Result<Option<ClientCertificate>,
     Ok(Some((chain, private_key(key)?)))
 }
 
-fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Problem> {
+fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsFileError> {
     let metadata = std::fs::metadata(path).map_err(|error| {
-        Problem::new(format!(
+        TlsFileError::new(format!(
             "could not open private key file \"{}\": {error}",
             path.display()
         ))
@@ -316,7 +322,7 @@ fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Problem> {
         0o600
     };
     if metadata.permissions().mode() & 0o777 & !allowed != 0 {
-        return Err(Problem {
+        return Err(TlsFileError {
             message: format!(
                 "private key file \"{}\" has group or world access",
                 path.display()
@@ -335,8 +341,8 @@ fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Problem> {
     })
 }
 
-fn unreadable(what: &str, path: &Path, error: &PemError) -> Problem {
-    Problem::new(format!(
+fn unreadable(what: &str, path: &Path, error: &PemError) -> TlsFileError {
+    TlsFileError::new(format!(
         "could not read {what} file \"{}\": {error}",
         path.display()
     ))

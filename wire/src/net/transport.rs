@@ -15,33 +15,33 @@ use tokio::net::{TcpStream, UnixStream, tcp, unix};
 use tokio_rustls::client::TlsStream;
 
 /// A socket that carries one session.
-pub(crate) enum Transport {
+pub(crate) enum SessionTransport {
     Tcp(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
     Unix(UnixStream),
 }
 
-impl Transport {
+impl SessionTransport {
     /// A second handle of the socket, to set its options while it is in use.
     pub(crate) fn handle(&self) -> io::Result<OwnedFd> {
         match self {
-            Transport::Tcp(stream) => stream.as_fd().try_clone_to_owned(),
-            Transport::Tls(stream) => stream.get_ref().0.as_fd().try_clone_to_owned(),
-            Transport::Unix(stream) => stream.as_fd().try_clone_to_owned(),
+            SessionTransport::Tcp(stream) => stream.as_fd().try_clone_to_owned(),
+            SessionTransport::Tls(stream) => stream.get_ref().0.as_fd().try_clone_to_owned(),
+            SessionTransport::Unix(stream) => stream.as_fd().try_clone_to_owned(),
         }
     }
 
     pub(crate) fn split(self) -> (ReadHalf, WriteHalf) {
         match self {
-            Transport::Tcp(stream) => {
+            SessionTransport::Tcp(stream) => {
                 let (read, write) = stream.into_split();
                 (ReadHalf::Tcp(read), WriteHalf::Tcp(write))
             }
-            Transport::Tls(stream) => {
+            SessionTransport::Tls(stream) => {
                 let (read, write) = tokio::io::split(*stream);
                 (ReadHalf::Tls(read), WriteHalf::Tls(write))
             }
-            Transport::Unix(stream) => {
+            SessionTransport::Unix(stream) => {
                 let (read, write) = stream.into_split();
                 (ReadHalf::Unix(read), WriteHalf::Unix(write))
             }
@@ -108,7 +108,7 @@ macro_rules! pass_write {
     };
 }
 
-pass_read!(Transport, Tcp, Tls, Unix);
-pass_write!(Transport, Tcp, Tls, Unix);
+pass_read!(SessionTransport, Tcp, Tls, Unix);
+pass_write!(SessionTransport, Tcp, Tls, Unix);
 pass_read!(ReadHalf, Tcp, Tls, Unix);
 pass_write!(WriteHalf, Tcp, Tls, Unix);

@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use crate::error::Error;
 use crate::options::environment::Environment;
-use crate::options::given::Given;
-use crate::options::passfile::{self, Wanted};
-use crate::options::rotation::Rotation;
+use crate::options::given::GivenParameters;
+use crate::options::passfile::{self, PassfileKey};
+use crate::options::rotation::CredentialRotation;
 use crate::options::session_target::SessionTarget;
 use crate::options::tls_options::TlsOptions;
 
@@ -92,7 +92,7 @@ pub struct ConnectOptions {
     pub(crate) database: String,
     pub(super) password: Option<String>,
     pub(super) passfile: Option<PathBuf>,
-    pub(crate) rotation: Option<Rotation>,
+    pub(crate) rotation: Option<CredentialRotation>,
     pub(crate) application_name: Option<String>,
     pub(crate) options: Option<String>,
     pub(crate) connect_timeout: Option<Duration>,
@@ -109,7 +109,7 @@ pub struct ConnectOptions {
 impl ConnectOptions {
     /// Reads a URL or `name=value` pairs; what is not given comes from the environment.
     pub fn parse(text: &str, environment: &Environment) -> Result<ConnectOptions, Error> {
-        let mut given = Given::parse(text, environment)?;
+        let mut given = GivenParameters::parse(text, environment)?;
         let user = match given
             .take("user")
             .or_else(|| environment.user().map(str::to_owned))
@@ -223,7 +223,7 @@ impl ConnectOptions {
             _ if is_default_socket => "localhost",
             (name, _) => name,
         };
-        let wanted = Wanted {
+        let wanted = PassfileKey {
             host: name,
             port: host.port,
             database: &self.database,
@@ -251,7 +251,7 @@ impl fmt::Debug for ConnectOptions {
 }
 
 /// Hosts, addresses and ports: lists that go together.
-fn hosts(given: &mut Given<'_>) -> Result<Vec<Host>, Error> {
+fn hosts(given: &mut GivenParameters<'_>) -> Result<Vec<Host>, Error> {
     let list = |text: Option<String>| -> Vec<String> {
         text.map_or_else(Vec::new, |text| {
             text.split(',').map(str::to_owned).collect()
@@ -301,7 +301,7 @@ fn hosts(given: &mut Given<'_>) -> Result<Vec<Host>, Error> {
         .collect()
 }
 
-fn connect_timeout(given: &mut Given<'_>) -> Result<Option<Duration>, Error> {
+fn connect_timeout(given: &mut GivenParameters<'_>) -> Result<Option<Duration>, Error> {
     Ok(match given.number::<i64>("connect_timeout")? {
         None => Some(CONNECT_TIMEOUT),
         Some(seconds) => {
@@ -314,7 +314,7 @@ fn connect_timeout(given: &mut Given<'_>) -> Result<Option<Duration>, Error> {
     })
 }
 
-fn tcp(given: &mut Given<'_>) -> Result<TcpOptions, Error> {
+fn tcp(given: &mut GivenParameters<'_>) -> Result<TcpOptions, Error> {
     let mut seconds = |name, default| -> Result<Duration, Error> {
         let given = given.number::<u32>(name)?.filter(|seconds| *seconds > 0);
         Ok(Duration::from_secs(u64::from(given.unwrap_or(default))))

@@ -6,10 +6,10 @@
 use crate::error::Error;
 
 /// A parameter and what was given for it, in the order given.
-pub(crate) type Settings = Vec<(String, String)>;
+pub(crate) type ConninfoPairs = Vec<(String, String)>;
 
 /// Reads either spelling.
-pub(crate) fn parse(text: &str) -> Result<Settings, Error> {
+pub(crate) fn parse(text: &str) -> Result<ConninfoPairs, Error> {
     match strip_scheme(text) {
         Some(rest) => parse_url(rest),
         None => parse_pairs(text),
@@ -22,8 +22,8 @@ fn strip_scheme(text: &str) -> Option<&str> {
 }
 
 /// `name = value` pairs; values may be quoted, and a backslash takes the next character as it is.
-fn parse_pairs(text: &str) -> Result<Settings, Error> {
-    let mut settings = Settings::new();
+fn parse_pairs(text: &str) -> Result<ConninfoPairs, Error> {
+    let mut settings = ConninfoPairs::new();
     let mut rest = text.char_indices().peekable();
     loop {
         while rest.next_if(|(_, c)| c.is_whitespace()).is_some() {}
@@ -73,8 +73,8 @@ fn pair_value(
 }
 
 /// `[user[:password]@][host[:port][,…]][/dbname][?name=value[&…]]`, all of it percent-encoded.
-fn parse_url(rest: &str) -> Result<Settings, Error> {
-    let mut settings = Settings::new();
+fn parse_url(rest: &str) -> Result<ConninfoPairs, Error> {
+    let mut settings = ConninfoPairs::new();
     // A password may hold a "?" but no "/", as libpq has it.
     let rest = match rest.find(['@', '/']) {
         Some(at) if rest[at..].starts_with('@') => {
@@ -128,7 +128,7 @@ fn parse_url(rest: &str) -> Result<Settings, Error> {
     Ok(settings)
 }
 
-fn url_hosts(settings: &mut Settings, hosts: &str) -> Result<(), Error> {
+fn url_hosts(settings: &mut ConninfoPairs, hosts: &str) -> Result<(), Error> {
     if hosts.is_empty() {
         return Ok(());
     }
@@ -165,7 +165,7 @@ fn url_hosts(settings: &mut Settings, hosts: &str) -> Result<(), Error> {
     Ok(())
 }
 
-fn push_decoded(settings: &mut Settings, name: &str, value: &str) -> Result<(), Error> {
+fn push_decoded(settings: &mut ConninfoPairs, name: &str, value: &str) -> Result<(), Error> {
     if !value.is_empty() {
         settings.push((name.to_owned(), decode(value, name)?));
     }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use crate::error::Error;
-use crate::options::conninfo::{self, Settings};
+use crate::options::conninfo::{self, ConninfoPairs};
 use crate::options::environment::{Environment, VARIABLES};
 use crate::options::service;
 
@@ -73,18 +73,21 @@ const UNSUPPORTED: &[&str] = &[
 ];
 
 /// What was given, in the string, by its service or by the environment.
-pub(crate) struct Given<'a> {
-    pub(super) settings: Settings,
-    service: Settings,
+pub(crate) struct GivenParameters<'a> {
+    pub(super) settings: ConninfoPairs,
+    service: ConninfoPairs,
     environment: &'a Environment,
 }
 
-impl<'a> Given<'a> {
+impl<'a> GivenParameters<'a> {
     /// Reads a connection string; a parameter that cannot be served is refused by name.
-    pub(crate) fn parse(text: &str, environment: &'a Environment) -> Result<Given<'a>, Error> {
-        let mut given = Given {
+    pub(crate) fn parse(
+        text: &str,
+        environment: &'a Environment,
+    ) -> Result<GivenParameters<'a>, Error> {
+        let mut given = GivenParameters {
             settings: conninfo::parse(text)?,
-            service: Settings::new(),
+            service: ConninfoPairs::new(),
             environment,
         };
         given.check_variables()?;
@@ -159,7 +162,7 @@ impl<'a> Given<'a> {
         Ok(())
     }
 
-    fn check_names(&self, settings: &Settings) -> Result<(), Error> {
+    fn check_names(&self, settings: &ConninfoPairs) -> Result<(), Error> {
         for (name, _) in settings {
             if UNSUPPORTED.contains(&name.as_str()) {
                 return Err(Error::configuration(format!(

@@ -10,7 +10,7 @@ use std::sync::{Mutex, PoisonError};
 
 /// What a line has to match.
 #[derive(Clone, Copy)]
-pub(crate) struct Wanted<'a> {
+pub(crate) struct PassfileKey<'a> {
     pub host: &'a str,
     pub port: u16,
     pub database: &'a str,
@@ -27,7 +27,7 @@ fn is_news(known: &Mutex<BTreeSet<PathBuf>>, file: &Path) -> bool {
 }
 
 /// Looks the password up; a file that is not there, or that others may read, has none.
-pub(crate) fn look_up(file: &Path, wanted: Wanted<'_>) -> Option<String> {
+pub(crate) fn look_up(file: &Path, wanted: PassfileKey<'_>) -> Option<String> {
     let metadata = std::fs::metadata(file).ok()?;
     let problem = if !metadata.is_file() {
         Some("is not a plain file and is not used")
@@ -45,7 +45,7 @@ pub(crate) fn look_up(file: &Path, wanted: Wanted<'_>) -> Option<String> {
     find(&std::fs::read_to_string(file).ok()?, wanted)
 }
 
-fn find(text: &str, wanted: Wanted<'_>) -> Option<String> {
+fn find(text: &str, wanted: PassfileKey<'_>) -> Option<String> {
     let port = wanted.port.to_string();
     text.lines()
         .filter(|line| !line.starts_with('#'))
@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn the_first_line_that_matches() {
-        let wanted = Wanted {
+        let wanted = PassfileKey {
             host: "h",
             port: 5432,
             database: "d",
@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn names_with_colons() {
-        let wanted = Wanted {
+        let wanted = PassfileKey {
             host: "::1",
             port: 1,
             database: "a:b",

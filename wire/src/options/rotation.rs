@@ -12,18 +12,18 @@ use crate::options::connect_options::ConnectOptions;
 
 /// Rotation state, shared by all clones of one [`ConnectOptions`].
 #[derive(Clone)]
-pub(crate) struct Rotation(Arc<Mutex<State>>);
+pub(crate) struct CredentialRotation(Arc<Mutex<RotationState>>);
 
-struct State {
+struct RotationState {
     source: Box<dyn Fn() -> Option<ConnectOptions> + Send>,
-    newest: Credentials,
+    newest: LoginCredentials,
     has_logged_in: bool,
     /// A refusal was logged, and no login has succeeded since.
     is_refused: bool,
 }
 
 /// User, password and password file.
-type Credentials = (String, Option<String>, Option<PathBuf>);
+type LoginCredentials = (String, Option<String>, Option<PathBuf>);
 
 impl ConnectOptions {
     /// Survives credential rotation. After a refused login, `source` is called for the current
@@ -34,17 +34,17 @@ impl ConnectOptions {
         mut self,
         source: impl Fn() -> Option<ConnectOptions> + Send + 'static,
     ) -> ConnectOptions {
-        let state = State {
+        let state = RotationState {
             source: Box::new(source),
             newest: self.credentials(),
             has_logged_in: false,
             is_refused: false,
         };
-        self.rotation = Some(Rotation(Arc::new(Mutex::new(state))));
+        self.rotation = Some(CredentialRotation(Arc::new(Mutex::new(state))));
         self
     }
 
-    fn credentials(&self) -> Credentials {
+    fn credentials(&self) -> LoginCredentials {
         (
             self.user.clone(),
             self.password.clone(),
@@ -53,7 +53,7 @@ impl ConnectOptions {
     }
 }
 
-impl Rotation {
+impl CredentialRotation {
     /// Rereads the credentials. A password meant for other hosts is never sent to these.
     pub(crate) fn reread(&self, options: &ConnectOptions) {
         let mut state = self.state();
@@ -92,7 +92,7 @@ impl Rotation {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, RotationState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

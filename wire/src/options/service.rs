@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::error::Error;
-use crate::options::conninfo::Settings;
+use crate::options::conninfo::ConninfoPairs;
 use crate::options::environment::Environment;
 
 /// Where Debian's libpq has the system's files, unless `PGSYSCONFDIR` says otherwise.
@@ -17,7 +17,7 @@ pub(crate) fn look_up(
     name: &str,
     file: Option<&str>,
     environment: &Environment,
-) -> Result<Settings, Error> {
+) -> Result<ConninfoPairs, Error> {
     let own = match file {
         Some(file) => Some(PathBuf::from(file)),
         // It need not be there.
@@ -51,8 +51,8 @@ pub(crate) fn look_up(
 }
 
 /// Returns the first service of this name, if any. An error is the number of its malformed line.
-fn find(text: &str, name: &str) -> Result<Option<Settings>, usize> {
-    let mut found: Option<Settings> = None;
+fn find(text: &str, name: &str) -> Result<Option<ConninfoPairs>, usize> {
+    let mut found: Option<ConninfoPairs> = None;
     for (line, number) in text.lines().map(str::trim).zip(1..) {
         if line.is_empty() || line.starts_with('#') {
             continue;
@@ -64,7 +64,7 @@ fn find(text: &str, name: &str) -> Result<Option<Settings>, usize> {
             let is_wanted = section
                 .strip_prefix(name)
                 .is_some_and(|rest| rest.starts_with(']'));
-            found = is_wanted.then(Settings::new);
+            found = is_wanted.then(ConninfoPairs::new);
         } else if let Some(settings) = &mut found {
             match line.split_once('=') {
                 // A service cannot name another one.

@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 
 use crate::error::Error;
-use crate::options::given::Given;
+use crate::options::given::GivenParameters;
 
 /// `sslmode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,7 +21,7 @@ pub(crate) enum SslMode {
 
 /// Where trusted certificates come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Roots {
+pub(crate) enum TrustRoots {
     /// `sslrootcert` named this file: it must be there.
     File(PathBuf),
     /// The default file: used when it is there.
@@ -44,7 +44,7 @@ pub(crate) enum TlsVersion {
 pub(crate) struct TlsOptions {
     pub mode: SslMode,
     pub direct: bool,
-    pub roots: Roots,
+    pub roots: TrustRoots,
     pub certificate: Option<PathBuf>,
     /// True when the certificate was named, so that it must be there.
     pub certificate_named: bool,
@@ -58,13 +58,13 @@ pub(crate) struct TlsOptions {
 }
 
 impl TlsOptions {
-    pub(crate) fn of(given: &mut Given<'_>) -> Result<TlsOptions, Error> {
+    pub(crate) fn of(given: &mut GivenParameters<'_>) -> Result<TlsOptions, Error> {
         let roots = match given.take("sslrootcert") {
-            Some(word) if word == "system" => Roots::System,
-            Some(path) => Roots::File(PathBuf::from(path)),
+            Some(word) if word == "system" => TrustRoots::System,
+            Some(path) => TrustRoots::File(PathBuf::from(path)),
             None => given
                 .home_file(".postgresql/root.crt")
-                .map_or(Roots::Nowhere, Roots::DefaultFile),
+                .map_or(TrustRoots::Nowhere, TrustRoots::DefaultFile),
         };
         let named = given.take("sslcert").map(PathBuf::from);
         let certificate_named = named.is_some();
@@ -109,7 +109,7 @@ impl TlsOptions {
                 hint: Some("Use sslmode require, verify-ca or verify-full.".to_owned()),
             });
         }
-        if self.roots == Roots::System && self.mode != SslMode::VerifyFull {
+        if self.roots == TrustRoots::System && self.mode != SslMode::VerifyFull {
             return Err(Error::Configuration {
                 message: "weak sslmode may not be used with sslrootcert=system".to_owned(),
                 hint: Some("Use sslmode verify-full.".to_owned()),
@@ -122,10 +122,10 @@ impl TlsOptions {
     }
 }
 
-fn mode(given: &mut Given<'_>, roots: &Roots) -> Result<SslMode, Error> {
+fn mode(given: &mut GivenParameters<'_>, roots: &TrustRoots) -> Result<SslMode, Error> {
     const PREFER: (&str, SslMode) = ("prefer", SslMode::Prefer);
     const FULL: (&str, SslMode) = ("verify-full", SslMode::VerifyFull);
-    let default = if *roots == Roots::System {
+    let default = if *roots == TrustRoots::System {
         FULL
     } else {
         PREFER

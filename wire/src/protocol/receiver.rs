@@ -156,12 +156,12 @@ mod tests {
     use tokio::net::UnixStream;
 
     use super::*;
-    use crate::net::transport::Transport;
+    use crate::net::transport::SessionTransport;
 
     /// A receiver and the other end of its socket.
     fn pair() -> (Receiver, UnixStream) {
         let (near, far) = UnixStream::pair().unwrap();
-        let (read, write) = Transport::Unix(near).split();
+        let (read, write) = SessionTransport::Unix(near).split();
         // Nobody writes on this side.
         drop(write);
         (Receiver::new(read, BytesMut::new()), far)

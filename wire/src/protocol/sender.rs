@@ -99,7 +99,7 @@ impl Sender {
     /// Bind, with the parameters written one by one straight into the buffer.
     pub fn bind_with(&mut self, statement: &str, formats: &[Format]) -> Bind<'_> {
         let start = self.buffer.len();
-        let mut body = Body::begin(&mut self.buffer, b'B');
+        let mut body = MessageBody::begin(&mut self.buffer, b'B');
         body.c_string("");
         body.c_string(statement);
         body.count(formats.len());
@@ -247,8 +247,8 @@ impl Sender {
         self.shared.retain(|(at, _)| *at < start);
     }
 
-    fn message(&mut self, kind: u8, write: impl FnOnce(&mut Body<'_>)) {
-        let mut body = Body::begin(&mut self.buffer, kind);
+    fn message(&mut self, kind: u8, write: impl FnOnce(&mut MessageBody<'_>)) {
+        let mut body = MessageBody::begin(&mut self.buffer, kind);
         write(&mut body);
         if let Some(reason) = body.end() {
             self.refused.get_or_insert(reason);
@@ -257,17 +257,17 @@ impl Sender {
 }
 
 /// One message being appended.
-struct Body<'a> {
+struct MessageBody<'a> {
     buffer: &'a mut Vec<u8>,
     start: usize,
     refused: Option<&'static str>,
 }
 
-impl<'a> Body<'a> {
-    fn begin(buffer: &'a mut Vec<u8>, kind: u8) -> Body<'a> {
+impl<'a> MessageBody<'a> {
+    fn begin(buffer: &'a mut Vec<u8>, kind: u8) -> MessageBody<'a> {
         let start = buffer.len();
         buffer.extend_from_slice(&[kind, 0, 0, 0, 0]);
-        Body {
+        MessageBody {
             buffer,
             start,
             refused: None,
@@ -411,12 +411,12 @@ mod tests {
     use tokio::net::UnixStream;
 
     use super::*;
-    use crate::net::transport::Transport;
+    use crate::net::transport::SessionTransport;
 
     /// What leaves the socket after these calls.
     async fn sent(calls: impl FnOnce(&mut Sender)) -> Result<Vec<u8>, String> {
         let (near, mut far) = UnixStream::pair().unwrap();
-        let (_read, write) = Transport::Unix(near).split();
+        let (_read, write) = SessionTransport::Unix(near).split();
         let mut sender = Sender::new(write);
         calls(&mut sender);
         let pending_bytes = sender.pending_bytes();
@@ -506,7 +506,7 @@ mod tests {
         let mut written = Vec::new();
         for is_shared in [false, true] {
             let (near, mut far) = UnixStream::pair().unwrap();
-            let (_read, half) = Transport::Unix(near).split();
+            let (_read, half) = SessionTransport::Unix(near).split();
             let mut sender = Sender::new(half);
             bind(&mut sender, [&one, &none, &two], is_shared).finish();
             drop(bind(&mut sender, [&two, &one, &none], is_shared));

@@ -88,7 +88,7 @@ pub struct Keepalive {
 }
 
 /// How the reader behaves.
-enum Pace {
+enum ReadPace {
     /// Reads whatever comes; counts the reads in a row that followed closely on another.
     Eager {
         busy_reads: u32,
@@ -104,7 +104,7 @@ enum Pace {
 pub struct ReplicationReceiver {
     receiver: Receiver,
     socket: OwnedFd,
-    pace: Pace,
+    pace: ReadPace,
     /// The length of the last pause, and the bytes read since.
     last_pause: Duration,
     gathered_bytes: usize,
@@ -133,7 +133,7 @@ fn leaves_out(notice: &ServerError) -> bool {
 impl ReplicationReceiver {
     pub(super) fn new(mut receiver: Receiver, socket: OwnedFd) -> ReplicationReceiver {
         receiver.set_read_bytes(READ_BYTES);
-        let pace = Pace::Eager {
+        let pace = ReadPace::Eager {
             busy_reads: 0,
             last_read: None,
         };
@@ -239,17 +239,17 @@ impl ReplicationReceiver {
 
     /// Reads once, at the pace that suits.
     async fn fill(&mut self) -> Result<(), Error> {
-        if let Pace::Gathered { has_read: true, .. } = self.pace {
+        if let ReadPace::Gathered { has_read: true, .. } = self.pace {
             // Over TLS one read brings one record: more may be there, but it is not waited for.
             match self.fill_at_once().await {
                 Some(filled) => return filled.map(|bytes| self.gathered_bytes += bytes),
                 None => self.pace = self.pause(Instant::now()),
             }
         }
-        if let Pace::Pausing { until } = self.pace {
+        if let ReadPace::Pausing { until } = self.pace {
             tokio::time::sleep_until(until).await;
             set_low_water(&self.socket, 1);
-            self.pace = Pace::Gathered {
+            self.pace = ReadPace::Gathered {
                 since: Instant::now(),
                 has_read: false,
             };
@@ -257,25 +257,25 @@ impl ReplicationReceiver {
         self.gathered_bytes += self.receiver.fill().await?;
         let now = Instant::now();
         self.pace = match self.pace {
-            Pace::Gathered { since, .. } if now.duration_since(since) < self.last_pause => {
-                Pace::Gathered {
+            ReadPace::Gathered { since, .. } if now.duration_since(since) < self.last_pause => {
+                ReadPace::Gathered {
                     since,
                     has_read: true,
                 }
             }
             // Nothing had gathered: idle again.
-            Pace::Gathered { .. } | Pace::Pausing { .. } => Pace::Eager {
+            ReadPace::Gathered { .. } | ReadPace::Pausing { .. } => ReadPace::Eager {
                 busy_reads: 0,
                 last_read: Some(now),
             },
-            Pace::Eager {
+            ReadPace::Eager {
                 busy_reads,
                 last_read,
             } => {
                 let close = last_read.is_some_and(|last| now.duration_since(last) < PAUSE);
                 match if close { busy_reads + 1 } else { 0 } {
                     BUSY_READS => self.pause(now),
-                    busy_reads => Pace::Eager {
+                    busy_reads => ReadPace::Eager {
                         busy_reads,
                         last_read: Some(now),
                     },
@@ -295,13 +295,13 @@ impl ReplicationReceiver {
         }
     }
 
-    fn pause(&mut self, now: Instant) -> Pace {
+    fn pause(&mut self, now: Instant) -> ReadPace {
         let gathered_bytes = std::mem::take(&mut self.gathered_bytes);
         let is_filling = gathered_bytes > GATHER_LIMIT_MIN_BYTES
             && gathered_bytes > SockRef::from(&self.socket).recv_buffer_size().unwrap_or(0) / 4;
         self.last_pause = next_pause(self.last_pause, is_filling, self.lag);
         set_low_water(&self.socket, PAUSED_LOW_WATER_BYTES);
-        Pace::Pausing {
+        ReadPace::Pausing {
             until: now + self.last_pause,
         }
     }

@@ -12,11 +12,11 @@ use postgres_protocol::authentication::sasl::{
 use postgres_protocol::message::frontend;
 
 use crate::error::{Error, NO_PASSWORD};
-use crate::net::link::Link;
+use crate::net::link::ServerLink;
 use crate::options::connect_options::{ChannelBinding, ConnectOptions};
 
 /// What to do after a message.
-pub(crate) enum Step {
+pub(crate) enum AuthenticationStep {
     /// The server lets us in.
     Done,
     /// Nothing; another message follows.
@@ -25,7 +25,7 @@ pub(crate) enum Step {
     Answer(BytesMut),
 }
 
-enum State {
+enum AuthenticationState {
     /// Nothing was asked yet.
     Begun,
     /// A password was sent.
@@ -46,11 +46,11 @@ pub(crate) struct Authentication<'a> {
     server_end_point: Option<Vec<u8>>,
     encrypted: bool,
     bound: bool,
-    state: State,
+    state: AuthenticationState,
 }
 
 impl<'a> Authentication<'a> {
-    pub(crate) fn new(link: &Link, options: &'a ConnectOptions) -> Authentication<'a> {
+    pub(crate) fn new(link: &ServerLink, options: &'a ConnectOptions) -> Authentication<'a> {
         Authentication {
             server: link.endpoint.name(),
             options,
@@ -58,20 +58,23 @@ impl<'a> Authentication<'a> {
             server_end_point: link.server_end_point.clone(),
             encrypted: link.endpoint.encrypted,
             bound: false,
-            state: State::Begun,
+            state: AuthenticationState::Begun,
         }
     }
 
     /// Takes the body of an Authentication message.
-    pub(crate) fn step(&mut self, mut body: &[u8]) -> Result<Step, Error> {
+    pub(crate) fn step(&mut self, mut body: &[u8]) -> Result<AuthenticationStep, Error> {
         let kind = body.try_get_i32().map_err(|_| cut())?;
-        match (kind, std::mem::replace(&mut self.state, State::Begun)) {
+        match (
+            kind,
+            std::mem::replace(&mut self.state, AuthenticationState::Begun),
+        ) {
             (0, state) => self.finish(&state),
-            (3, State::Begun) => self.cleartext(),
-            (5, State::Begun) => self.md5(body),
-            (10, State::Begun) => self.scram_begin(body),
-            (11, State::ScramBegun(scram)) => self.scram_prove(scram, body),
-            (12, State::ScramProved(scram)) => self.scram_check(scram, body),
+            (3, AuthenticationState::Begun) => self.cleartext(),
+            (5, AuthenticationState::Begun) => self.md5(body),
+            (10, AuthenticationState::Begun) => self.scram_begin(body),
+            (11, AuthenticationState::ScramBegun(scram)) => self.scram_prove(scram, body),
+            (12, AuthenticationState::ScramProved(scram)) => self.scram_check(scram, body),
             (2 | 6..=9, _) => Err(self.refuse(
                 "the server asks for a method (Kerberos, GSSAPI or SSPI) that is not supported",
             )),
@@ -82,17 +85,19 @@ impl<'a> Authentication<'a> {
         }
     }
 
-    fn finish(&mut self, state: &State) -> Result<Step, Error> {
+    fn finish(&mut self, state: &AuthenticationState) -> Result<AuthenticationStep, Error> {
         match state {
-            State::Begun if !self.options.allowed.none => {
+            AuthenticationState::Begun if !self.options.allowed.none => {
                 return Err(self.refuse(
                     "the server asks for no authentication, which require_auth does not allow",
                 ));
             }
-            State::ScramBegun(_) | State::ScramProved(_) => {
+            AuthenticationState::ScramBegun(_) | AuthenticationState::ScramProved(_) => {
                 return Err(self.refuse("the server ended SCRAM without sending its signature"));
             }
-            State::Begun | State::PasswordSent | State::ScramDone => {}
+            AuthenticationState::Begun
+            | AuthenticationState::PasswordSent
+            | AuthenticationState::ScramDone => {}
         }
         if self.options.channel_binding == ChannelBinding::Require && !self.bound {
             return Err(self.refuse(
@@ -100,17 +105,17 @@ impl<'a> Authentication<'a> {
                  it",
             ));
         }
-        Ok(Step::Done)
+        Ok(AuthenticationStep::Done)
     }
 
-    fn cleartext(&mut self) -> Result<Step, Error> {
+    fn cleartext(&mut self) -> Result<AuthenticationStep, Error> {
         self.allow(self.options.allowed.password, "a cleartext password")?;
         let password = self.password()?.to_owned();
-        self.state = State::PasswordSent;
+        self.state = AuthenticationState::PasswordSent;
         self.password_message(password.as_bytes())
     }
 
-    fn md5(&mut self, body: &[u8]) -> Result<Step, Error> {
+    fn md5(&mut self, body: &[u8]) -> Result<AuthenticationStep, Error> {
         self.allow(self.options.allowed.md5, "an MD5 password")?;
         let salt = <[u8; 4]>::try_from(body).map_err(|_| cut())?;
         let hash = md5_hash(
@@ -118,11 +123,11 @@ impl<'a> Authentication<'a> {
             self.password()?.as_bytes(),
             salt,
         );
-        self.state = State::PasswordSent;
+        self.state = AuthenticationState::PasswordSent;
         self.password_message(hash.as_bytes())
     }
 
-    fn password_message(&self, password: &[u8]) -> Result<Step, Error> {
+    fn password_message(&self, password: &[u8]) -> Result<AuthenticationStep, Error> {
         if self.options.channel_binding == ChannelBinding::Require {
             return Err(
                 self.refuse("channel binding is required, but the server asks for a password")
@@ -130,10 +135,10 @@ impl<'a> Authentication<'a> {
         }
         let mut answer = BytesMut::new();
         frontend::password_message(password, &mut answer).map_err(|error| self.told(&error))?;
-        Ok(Step::Answer(answer))
+        Ok(AuthenticationStep::Answer(answer))
     }
 
-    fn scram_begin(&mut self, body: &[u8]) -> Result<Step, Error> {
+    fn scram_begin(&mut self, body: &[u8]) -> Result<AuthenticationStep, Error> {
         self.allow(self.options.allowed.scram, "SCRAM-SHA-256")?;
         let mut mechanisms = body.split(|&byte| byte == 0);
         let offers = |wanted: &str| {
@@ -167,22 +172,30 @@ impl<'a> Authentication<'a> {
         let mut answer = BytesMut::new();
         frontend::sasl_initial_response(mechanism, scram.message(), &mut answer)
             .map_err(|error| self.told(&error))?;
-        self.state = State::ScramBegun(scram);
-        Ok(Step::Answer(answer))
+        self.state = AuthenticationState::ScramBegun(scram);
+        Ok(AuthenticationStep::Answer(answer))
     }
 
-    fn scram_prove(&mut self, mut scram: ScramSha256, body: &[u8]) -> Result<Step, Error> {
+    fn scram_prove(
+        &mut self,
+        mut scram: ScramSha256,
+        body: &[u8],
+    ) -> Result<AuthenticationStep, Error> {
         scram.update(body).map_err(|error| self.told(&error))?;
         let mut answer = BytesMut::new();
         frontend::sasl_response(scram.message(), &mut answer).map_err(|error| self.told(&error))?;
-        self.state = State::ScramProved(scram);
-        Ok(Step::Answer(answer))
+        self.state = AuthenticationState::ScramProved(scram);
+        Ok(AuthenticationStep::Answer(answer))
     }
 
-    fn scram_check(&mut self, mut scram: ScramSha256, body: &[u8]) -> Result<Step, Error> {
+    fn scram_check(
+        &mut self,
+        mut scram: ScramSha256,
+        body: &[u8],
+    ) -> Result<AuthenticationStep, Error> {
         scram.finish(body).map_err(|error| self.told(&error))?;
-        self.state = State::ScramDone;
-        Ok(Step::Wait)
+        self.state = AuthenticationState::ScramDone;
+        Ok(AuthenticationStep::Wait)
     }
 
     fn password(&self) -> Result<&str, Error> {

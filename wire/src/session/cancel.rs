@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::error::Error;
-use crate::net::endpoint::Endpoint;
+use crate::net::endpoint::ServerEndpoint;
 use crate::net::link;
 use crate::options::connect_options::ConnectOptions;
 
@@ -20,7 +20,7 @@ const CANCEL_CODE: i32 = (1234 << 16) | 5678;
 #[derive(Clone)]
 pub struct CancelToken {
     options: ConnectOptions,
-    endpoint: Endpoint,
+    endpoint: ServerEndpoint,
     process_id: i32,
     secret_key: Bytes,
 }
@@ -28,7 +28,7 @@ pub struct CancelToken {
 impl CancelToken {
     pub(crate) fn new(
         options: ConnectOptions,
-        endpoint: Endpoint,
+        endpoint: ServerEndpoint,
         process_id: i32,
         secret_key: Bytes,
     ) -> CancelToken {

@@ -13,12 +13,12 @@ use std::time::{Duration, Instant};
 
 use crate::error::Error;
 use crate::error::sqlstate::SqlState;
-use crate::net::endpoint::Endpoint;
+use crate::net::endpoint::ServerEndpoint;
 use crate::net::link::open;
-use crate::net::socket::{self, Address};
+use crate::net::socket::{self, SocketTarget};
 use crate::net::tls;
 use crate::options::connect_options::{ConnectOptions, Host};
-use crate::options::rotation::Rotation;
+use crate::options::rotation::CredentialRotation;
 use crate::options::session_target::SessionTarget;
 use crate::options::tls_options::SslMode;
 use crate::session::connection::Connection;
@@ -45,7 +45,7 @@ impl Connection {
 async fn connect_rotating(
     options: &ConnectOptions,
     startup: &Startup<'_>,
-    rotation: &Rotation,
+    rotation: &CredentialRotation,
 ) -> Result<Connection, Error> {
     let mut options = options.clone();
     rotation.update(&mut options);
@@ -78,12 +78,12 @@ async fn connect(options: &ConnectOptions, startup: &Startup<'_>) -> Result<Conn
             };
             let mut places_left = addresses.len() + hosts_left;
             for address in addresses {
-                let endpoint = Endpoint {
+                let endpoint = ServerEndpoint {
                     host: host.clone(),
                     address,
                     encrypted: false,
                 };
-                let attempt = Attempt {
+                let attempt = ConnectAttempt {
                     options,
                     startup,
                     endpoint,
@@ -112,7 +112,7 @@ fn limit(options: &ConnectOptions, began: Instant, places_left: usize) -> Option
     Some(own.map_or(share, |own| own.min(share)))
 }
 
-async fn resolve(limit: Option<Duration>, host: &Host) -> Result<Vec<Address>, Error> {
+async fn resolve(limit: Option<Duration>, host: &Host) -> Result<Vec<SocketTarget>, Error> {
     within(limit, socket::addresses(host))
         .await
         .map_err(|source| Error::Unreachable {
@@ -163,17 +163,17 @@ async fn within<T>(
 }
 
 /// One address.
-struct Attempt<'a> {
+struct ConnectAttempt<'a> {
     options: &'a ConnectOptions,
     startup: &'a Startup<'a>,
-    endpoint: Endpoint,
+    endpoint: ServerEndpoint,
     limit: Option<Duration>,
 }
 
-impl Attempt<'_> {
+impl ConnectAttempt<'_> {
     async fn run(self, target: SessionTarget) -> Result<Connection, Error> {
         let (first, second) = match (&self.endpoint.address, self.options.tls.mode) {
-            (Address::Unix(_), _) | (_, SslMode::Disable) => (false, None),
+            (SocketTarget::Unix(_), _) | (_, SslMode::Disable) => (false, None),
             (_, SslMode::Allow) => (false, Some(true)),
             (_, SslMode::Prefer) => (true, Some(false)),
             (_, SslMode::Require | SslMode::VerifyCa | SslMode::VerifyFull) => (true, None),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use crate::error::Error;
 use crate::error::server_version::ServerVersion;
-use crate::net::link::Link;
+use crate::net::link::ServerLink;
 use crate::options::connect_options::ConnectOptions;
 use crate::options::session_target::{ServerState, SessionTarget};
 use crate::protocol::message::BackendMessage;
@@ -58,7 +58,7 @@ impl std::fmt::Debug for TextRow {
 impl Connection {
     /// Makes a session out of an open link.
     pub(crate) async fn start(
-        link: Link,
+        link: ServerLink,
         options: &ConnectOptions,
         startup: &Startup<'_>,
     ) -> Result<Connection, Error> {

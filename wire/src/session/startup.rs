@@ -12,11 +12,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::error::Error;
 use crate::error::server_error::ServerError;
-use crate::net::link::Link;
-use crate::net::transport::Transport;
+use crate::net::link::ServerLink;
+use crate::net::transport::SessionTransport;
 use crate::options::connect_options::ConnectOptions;
 use crate::protocol::message::{self, BackendMessage, HEADER_BYTES};
-use crate::session::authentication::{Authentication, Step};
+use crate::session::authentication::{Authentication, AuthenticationStep};
 
 /// No message before the session stands is longer.
 const STARTUP_MESSAGE_BYTES_MAX: usize = 64 * 1024;
@@ -55,8 +55,8 @@ impl Startup<'_> {
 }
 
 /// A session that stands.
-pub(crate) struct Started {
-    pub transport: Transport,
+pub(crate) struct StartedSession {
+    pub transport: SessionTransport,
     pub buffer: BytesMut,
     pub parameters: BTreeMap<String, String>,
     pub process_id: i32,
@@ -65,12 +65,12 @@ pub(crate) struct Started {
 
 /// Runs the exchange on an open link.
 pub(crate) async fn run(
-    link: Link,
+    link: ServerLink,
     options: &ConnectOptions,
     startup: &Startup<'_>,
-) -> Result<Started, Error> {
+) -> Result<StartedSession, Error> {
     let mut authentication = Authentication::new(&link, options);
-    let mut exchange = Exchange {
+    let mut exchange = StartupExchange {
         server: link.endpoint.name(),
         transport: link.transport,
         buffer: BytesMut::with_capacity(16 * 1024),
@@ -124,13 +124,13 @@ fn startup_packet(options: &ConnectOptions, startup: &Startup<'_>) -> Result<Vec
 }
 
 /// Reads and writes of the exchange.
-struct Exchange {
+struct StartupExchange {
     server: String,
-    transport: Transport,
+    transport: SessionTransport,
     buffer: BytesMut,
 }
 
-impl Exchange {
+impl StartupExchange {
     async fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
         self.transport
             .write_all(bytes)
@@ -206,9 +206,9 @@ impl Exchange {
                 .slice(HEADER_BYTES..);
             match kind {
                 b'R' => match authentication.step(&body)? {
-                    Step::Done => return Ok(()),
-                    Step::Wait => {}
-                    Step::Answer(answer) => self.write(&answer).await?,
+                    AuthenticationStep::Done => return Ok(()),
+                    AuthenticationStep::Wait => {}
+                    AuthenticationStep::Answer(answer) => self.write(&answer).await?,
                 },
                 b'E' => return Err(self.refused(&body)),
                 // NegotiateProtocolVersion: only servers before 3.0's last revision send it.
@@ -242,7 +242,7 @@ impl Exchange {
         Error::Server(error)
     }
 
-    async fn ready(mut self) -> Result<Started, Error> {
+    async fn ready(mut self) -> Result<StartedSession, Error> {
         let mut parameters = BTreeMap::new();
         let mut key = (0, Bytes::new());
         loop {
@@ -262,7 +262,7 @@ impl Exchange {
                     tracing::debug!(server = %self.server, "{}", notice.message);
                 }
                 Some(BackendMessage::ReadyForQuery(_)) => {
-                    return Ok(Started {
+                    return Ok(StartedSession {
                         transport: self.transport,
                         buffer: self.buffer,
                         parameters,

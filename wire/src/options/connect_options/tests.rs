@@ -1,7 +1,7 @@
 //! Connection strings as tables: what each means, and what is refused.
 #![allow(clippy::unwrap_used)]
 use super::*;
-use crate::options::tls_options::{Roots, SslMode};
+use crate::options::tls_options::{SslMode, TrustRoots};
 
 fn environment(variables: &[(&str, &str)]) -> Environment {
     let empty = Environment::empty().with_user("os").with_home("/home/os");
@@ -158,7 +158,7 @@ fn how_to_connect() {
     assert_eq!(options.connect_timeout, Some(CONNECT_TIMEOUT));
     assert_eq!(
         options.tls.roots,
-        Roots::DefaultFile("/home/os/.postgresql/root.crt".into())
+        TrustRoots::DefaultFile("/home/os/.postgresql/root.crt".into())
     );
     assert_eq!(options.tls.mode, SslMode::Prefer);
     let revoked = options.tls.revoked.as_deref();
@@ -177,7 +177,10 @@ fn how_to_connect() {
         Some(Duration::from_millis(9))
     );
     assert_eq!(parse("sslrootcert=system").tls.mode, SslMode::VerifyFull);
-    assert_eq!(parse("sslrootcert=a").tls.roots, Roots::File("a".into()));
+    assert_eq!(
+        parse("sslrootcert=a").tls.roots,
+        TrustRoots::File("a".into())
+    );
     let full = parse("sslmode=verify-full client_encoding=LATIN1 fallback_application_name=f");
     assert_eq!(full.tls.mode, SslMode::VerifyFull);
     assert_eq!(full.application_name.as_deref(), Some("f"));
