@@ -15,24 +15,24 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use walbraid_consumer::recording::TRANSACTIONS_MAX;
 use walbraid_schemas::Lsn;
 
-pub(crate) use self::conflicts::{Conflicts, Skip};
+pub(crate) use self::conflicts::{ConflictsArgs, SkipArgs};
 
 /// Replicates PostgreSQL to PostgreSQL through Kafka: each transaction whole, exactly once and in
 /// commit order.
 #[derive(Debug, Parser)]
 #[command(name = "walbraid", version, max_term_width = 100)]
-pub(crate) struct Arguments {
+pub(crate) struct CommandLine {
     /// What to do.
     #[command(subcommand)]
-    pub(crate) command: Command,
+    pub(crate) command: CliCommand,
     /// Options of every command.
     #[command(flatten)]
-    pub(crate) shared: Shared,
+    pub(crate) shared: GlobalArgs,
 }
 
 /// Options of every command.
 #[derive(Debug, Clone, Args)]
-pub(crate) struct Shared {
+pub(crate) struct GlobalArgs {
     /// The configuration file [default: WALBRAID_CONFIG, else walbraid.toml]
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
@@ -44,7 +44,7 @@ pub(crate) struct Shared {
     pub(crate) log_format: LogFormat,
 }
 
-impl Shared {
+impl GlobalArgs {
     /// The file the configuration is read from.
     pub(crate) fn file(&self) -> PathBuf {
         let named = self
@@ -66,13 +66,13 @@ pub(crate) enum LogFormat {
 
 /// What to do.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Command {
+pub(crate) enum CliCommand {
     /// Writes a configuration file and prints the SQL that grants the privileges
-    Init(install::Init),
+    Init(install::InitArgs),
     /// Creates the replication slot, the topic and the walbraid schema; safe to rerun
-    Setup(Setup),
+    Setup(SetupArgs),
     /// Checks connections, privileges and settings without changing anything
-    Check(Check),
+    Check(CheckArgs),
     /// Writes the publisher's transactions to Kafka until stopped
     Produce,
     /// Applies transactions from Kafka to the subscriber until stopped
@@ -80,42 +80,42 @@ pub(crate) enum Command {
     /// Runs the producer and the consumer in one process
     Run,
     /// Shows the stream's state, positions and lag
-    Status(Status),
+    Status(StatusArgs),
     /// Shows, per table, why transactions waited or ran serially, and how to fix it
-    Explain(Report),
+    Explain(ReportArgs),
     /// Records the next transactions and shows their dependencies and workers
-    Dag(Dag),
+    Dag(DagArgs),
     /// Lists apply conflicts with both row versions and their resolution
-    Conflicts(Conflicts),
+    Conflicts(ConflictsArgs),
     /// Skips the transaction that stopped the stream, and keeps its changes for inspection
-    Skip(Skip),
+    Skip(SkipArgs),
     /// Lists what holds back vacuum, WAL or locks on each server, and how to fix it
-    Doctor(diagnosis::Doctor),
+    Doctor(diagnosis::DoctorArgs),
     /// Compares the tables of both servers at the same LSN, while writes continue
-    Verify(diagnosis::Verify),
+    Verify(diagnosis::VerifyArgs),
     /// Prints the topic's transactions with table and column names
     Tail(diagnosis::Tail),
     /// Drains the stream, sets the sequences, and says whether it is safe to switch
-    Cutover(diagnosis::Cutover),
+    Cutover(diagnosis::CutoverArgs),
     /// Waits until the subscriber has caught up with the publisher
-    Wait(Wait),
+    Wait(WaitArgs),
     /// Requests a new copy of tables; --all also recovers from a lost slot or topic
-    Resync(Resync),
+    Resync(ResyncArgs),
     /// Clears the out-of-sync marks of tables that you have repaired
     MarkSynced(MarkSynced),
     /// Removes what setup created; replicated tables are kept
-    Teardown(Teardown),
+    Teardown(TeardownArgs),
     /// Replicates a sample shop under load, kills the consumer, and compares both sides
-    Demo(Demo),
+    Demo(DemoArgs),
     /// Prints a shell completion script
-    Completions(install::Completions),
+    Completions(install::CompletionsArgs),
     /// Writes the man pages
-    Man(install::Man),
+    Man(install::ManArgs),
 }
 
 /// How a report is printed.
 #[derive(Debug, Args)]
-pub(crate) struct Report {
+pub(crate) struct ReportArgs {
     /// Prints JSON
     #[arg(long)]
     pub(crate) json: bool,
@@ -123,7 +123,7 @@ pub(crate) struct Report {
 
 /// Options of `status`.
 #[derive(Debug, Args)]
-pub(crate) struct Status {
+pub(crate) struct StatusArgs {
     /// Prints JSON
     #[arg(long)]
     pub(crate) json: bool,
@@ -138,7 +138,7 @@ pub(crate) struct Status {
 
 /// Options of `check`.
 #[derive(Debug, Args)]
-pub(crate) struct Check {
+pub(crate) struct CheckArgs {
     /// Prints JSON
     #[arg(long)]
     pub(crate) json: bool,
@@ -149,7 +149,7 @@ pub(crate) struct Check {
 
 /// Options of `setup`.
 #[derive(Debug, Default, Args)]
-pub(crate) struct Setup {
+pub(crate) struct SetupArgs {
     /// Runs COMMAND in a shell to copy existing rows; $SNAPSHOT names the slot's snapshot
     #[arg(long, value_name = "COMMAND")]
     pub(crate) copy: Option<String>,
@@ -160,7 +160,7 @@ pub(crate) struct Setup {
 
 /// Options of `resync`.
 #[derive(Debug, Args)]
-pub(crate) struct Resync {
+pub(crate) struct ResyncArgs {
     /// The tables, as SCHEMA.TABLE; the schema is optional if the name is unique
     #[arg(value_name = "TABLE", required_unless_present = "all")]
     pub(crate) tables: Vec<String>,
@@ -174,7 +174,7 @@ pub(crate) struct Resync {
 
 /// Options of `dag`.
 #[derive(Debug, Args)]
-pub(crate) struct Dag {
+pub(crate) struct DagArgs {
     /// Writes an HTML page instead of text on standard output
     #[arg(long, value_name = "FILE")]
     pub(crate) html: Option<PathBuf>,
@@ -191,7 +191,7 @@ pub(crate) struct Dag {
 
 /// Options of `wait`.
 #[derive(Debug, Args)]
-pub(crate) struct Wait {
+pub(crate) struct WaitArgs {
     /// The publisher's WAL position to wait for [default: its current position]
     #[arg(long, value_name = "LSN")]
     pub(crate) lsn: Option<Lsn>,
@@ -213,7 +213,7 @@ pub(crate) struct MarkSynced {
 
 /// Options of `teardown`.
 #[derive(Debug, Args)]
-pub(crate) struct Teardown {
+pub(crate) struct TeardownArgs {
     /// Removes everything except the slot. Use this if the publisher is lost or was upgraded to
     /// another major version
     #[arg(long)]
@@ -228,7 +228,7 @@ pub(crate) struct Teardown {
 
 /// Options of `demo`.
 #[derive(Debug, Args)]
-pub(crate) struct Demo {
+pub(crate) struct DemoArgs {
     /// Duration of the load, in seconds
     #[arg(long, value_name = "S", default_value_t = 30, value_parser = number(4))]
     pub(crate) seconds: u64,
@@ -246,7 +246,7 @@ pub(crate) struct Demo {
     pub(crate) two_way: bool,
     /// Runs one part of the demo on the configured stream, without a producer or a consumer
     #[arg(long, value_enum, value_name = "PART")]
-    pub(crate) only: Option<Part>,
+    pub(crate) only: Option<DemoPart>,
     /// Leaves everything running and prints commands to inspect it
     #[arg(long)]
     pub(crate) keep: bool,
@@ -277,7 +277,7 @@ fn at_most(most: usize) -> RangedU64ValueParser {
 
 /// A part of the demo.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Part {
+pub(crate) enum DemoPart {
     /// Creates the shop's tables on both sides, and the publication
     Shop,
     /// Does the same, and inserts the first rows on the publisher
@@ -303,13 +303,13 @@ mod tests {
 
     #[test]
     fn the_command_line_is_consistent() {
-        Arguments::command().debug_assert();
+        CommandLine::command().debug_assert();
     }
 
     #[test]
     fn shared_options_stand_before_or_after_the_command() {
         let check = |line: &str| {
-            let parsed = Arguments::try_parse_from(line.split_whitespace());
+            let parsed = CommandLine::try_parse_from(line.split_whitespace());
             let shared = parsed
                 .unwrap_or_else(|error| panic!("{line}: {error}"))
                 .shared;

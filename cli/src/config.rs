@@ -1,6 +1,6 @@
 //! The configuration: one file for both sides, read in two steps.
 //!
-//! First what was typed ([`typed`]: file, then environment, then `--set`), then what is right
+//! First what was typed ([`raw`]: file, then environment, then `--set`), then what is right
 //! ([`validated`]). All violations of both steps are reported together, because a person who mends
 //! a file does not want to learn of its errors one by one. Nothing here opens a connection or a
 //! file: reading the text is the caller's, and so are tests without either.
@@ -11,9 +11,9 @@ mod kafka;
 mod key;
 mod nearest;
 mod property;
+mod raw;
 mod sides;
 mod syntax;
-mod typed;
 mod validated;
 mod value;
 
@@ -22,21 +22,21 @@ use std::path::Path;
 
 use walbraid_wire::{ConnectOptions, Environment};
 
-pub(crate) use sides::Sides;
+pub(crate) use sides::ServerSides;
 pub(crate) use validated::Config;
 
 /// One thing that is wrong with what was typed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Violation {
+pub(crate) struct ConfigViolation {
     /// Where it was typed; none for a key that is missing or clashes with another.
-    source: Option<typed::Source>,
+    source: Option<raw::SettingSource>,
     /// What is wrong, naming the key.
     message: String,
     /// What to do, as a sentence.
     hint: Option<String>,
 }
 
-impl fmt::Display for Violation {
+impl fmt::Display for ConfigViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(source) = &self.source {
             write!(f, "{source}: ")?;
@@ -51,12 +51,12 @@ impl fmt::Display for Violation {
 
 /// Everything that is wrong with a configuration.
 #[derive(Debug)]
-pub(crate) struct Invalid {
+pub(crate) struct ConfigViolations {
     file: String,
-    violations: Vec<Violation>,
+    violations: Vec<ConfigViolation>,
 }
 
-impl fmt::Display for Invalid {
+impl fmt::Display for ConfigViolations {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (count, file) = (self.violations.len(), &self.file);
         let errors = if count == 1 { "error" } else { "errors" };
@@ -71,8 +71,8 @@ impl fmt::Display for Invalid {
     }
 }
 
-impl Invalid {
-    fn of(file: &str, violation: Violation) -> Self {
+impl ConfigViolations {
+    fn of(file: &str, violation: ConfigViolation) -> Self {
         Self {
             file: file.to_owned(),
             violations: vec![violation],
@@ -85,20 +85,24 @@ impl Invalid {
     }
 
     /// Everything that is wrong.
-    pub(crate) fn violations(&self) -> &[Violation] {
+    pub(crate) fn violations(&self) -> &[ConfigViolation] {
         &self.violations
     }
 }
 
 /// Reads the file and all that overrides it.
-pub(crate) fn load(path: &Path, arguments: &[String], needs: Sides) -> Result<Config, Invalid> {
+pub(crate) fn load(
+    path: &Path,
+    arguments: &[String],
+    needs: ServerSides,
+) -> Result<Config, ConfigViolations> {
     let file = path.display().to_string();
-    let unreadable = |error| Violation {
+    let unreadable = |error| ConfigViolation {
         source: None,
         message: format!("cannot read the file: {error}"),
         hint: Some("Specify the file with --config.".to_owned()),
     };
-    let invalid = |violation| Invalid::of(&file, violation);
+    let invalid = |violation| ConfigViolations::of(&file, violation);
     let bytes = std::fs::read(path).map_err(unreadable).map_err(invalid)?;
     let text = syntax::decode(&bytes).map_err(invalid)?;
     // A variable whose name or value is no UTF-8 cannot be one of ours.
@@ -137,7 +141,7 @@ pub(crate) fn rotate_credentials(config: &mut Config, path: &Path, arguments: &[
 /// Variables of this process that would override a file, or be refused beside it.
 pub(crate) fn variables() -> Vec<String> {
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    let mut names: Vec<String> = names.filter(|name| typed::ours(name).is_some()).collect();
+    let mut names: Vec<String> = names.filter(|name| raw::ours(name).is_some()).collect();
     names.sort();
     names
 }
@@ -149,13 +153,13 @@ pub(crate) fn parse(
     environment: impl IntoIterator<Item = (String, String)>,
     arguments: &[String],
     surroundings: &Environment,
-    needs: Sides,
-) -> Result<Config, Invalid> {
+    needs: ServerSides,
+) -> Result<Config, ConfigViolations> {
     if let Some(violation) = syntax::first_error(text) {
-        return Err(Invalid::of(file, violation));
+        return Err(ConfigViolations::of(file, violation));
     }
-    let typed = typed::read(text, environment, arguments.iter().map(String::as_str));
-    validated::validate(typed, surroundings, needs).map_err(|violations| Invalid {
+    let typed = raw::read(text, environment, arguments.iter().map(String::as_str));
+    validated::validate(typed, surroundings, needs).map_err(|violations| ConfigViolations {
         file: file.to_owned(),
         violations,
     })
@@ -181,7 +185,7 @@ url = "http://127.0.0.1:8081"
 url = "postgres://subscriber/shop"
 "#;
 
-    fn read(text: &str, arguments: &[&str]) -> Result<Config, Invalid> {
+    fn read(text: &str, arguments: &[&str]) -> Result<Config, ConfigViolations> {
         let arguments: Vec<String> = arguments.iter().map(|text| (*text).to_owned()).collect();
         parse(
             "walbraid.toml",
@@ -189,11 +193,11 @@ url = "postgres://subscriber/shop"
             [],
             &arguments,
             &Environment::empty().with_user("me"),
-            Sides::BOTH,
+            ServerSides::BOTH,
         )
     }
 
-    fn with(arguments: &[&str]) -> Result<Config, Invalid> {
+    fn with(arguments: &[&str]) -> Result<Config, ConfigViolations> {
         read(SMALLEST, arguments)
     }
 

@@ -13,7 +13,6 @@
 mod audit;
 mod board;
 mod compare;
-mod crowd;
 mod farewell;
 mod kill;
 mod load;
@@ -23,6 +22,7 @@ mod process;
 mod servers;
 mod shop;
 mod two_way;
+mod workload;
 
 use std::path::Path;
 use std::time::Duration;
@@ -30,20 +30,20 @@ use std::time::Duration;
 use tokio::time::Instant;
 use walbraid_schemas::{Stop, StopKind};
 
-use crate::args::{self, Demo, Part};
+use crate::args::{self, DemoArgs, DemoPart};
 use crate::command::{setup, teardown, wait};
 use crate::config::{self, Config};
 use crate::report::output::line;
 use crate::servers::session::{self, OrStop};
 use crate::signals::Interrupts;
 
-use board::Board;
-use crowd::Crowd;
-use kill::Kill;
-use outcome::{Outcome, Verdict};
-use process::Pipeline;
-use servers::{Flow, Servers};
+use board::DemoBoard;
+use kill::KillState;
+use outcome::{DemoOutcome, DemoVerdict};
+use process::DemoPipeline;
+use servers::{DemoDirection, DemoServers};
 use shop::SHOPPERS;
+use workload::DemoWorkload;
 
 const DRAIN_TIMEOUT_S: u64 = 300;
 /// A walsender notices within a second or so that its client is gone.
@@ -51,15 +51,16 @@ const RELEASE_TIMEOUT_MS: u64 = 10_000;
 const RELEASE_POLL_MS: u64 = 100;
 
 /// Runs the demo; an error means that a promise was not kept or something was in the way.
-pub(crate) async fn run(options: &Demo) -> Result<(), Stop> {
+pub(crate) async fn run(options: &DemoArgs) -> Result<(), Stop> {
     let mut interrupts = Interrupts::listen()?;
-    let servers = Servers::named(options)?;
+    let servers = DemoServers::named(options)?;
     let directory = servers.directory(options)?;
     if options.two_way {
         return two_way::run(options, &servers, &directory, &mut interrupts).await;
     }
-    let config = servers.write_configuration(&directory, &Flow::shop(options.partitions))?;
-    let mut pipeline = Pipeline::new(&directory, options.consumers);
+    let config =
+        servers.write_configuration(&directory, &DemoDirection::shop(options.partitions))?;
+    let mut pipeline = DemoPipeline::new(&directory, options.consumers);
     let shown = tokio::select! {
         shown = show(options, &config, &mut pipeline) => shown,
         () = interrupts.next() => Err(Stop::new(StopKind::Internal, "demo was interrupted")),
@@ -67,17 +68,17 @@ pub(crate) async fn run(options: &Demo) -> Result<(), Stop> {
     let logs = directory.display();
     if options.keep {
         look_at_it(&directory, &config, pipeline);
-        return shown.and_then(Verdict::into_result);
+        return shown.and_then(DemoVerdict::into_result);
     }
     pipeline.end().await;
     match shown {
-        Ok(Verdict::Equal) => {
+        Ok(DemoVerdict::Equal) => {
             clean_after(&config).await?;
             std::fs::remove_dir_all(&directory).map_err(|error| {
                 Stop::new(StopKind::Internal, format!("cannot remove {logs}: {error}"))
             })
         }
-        Ok(Verdict::Broken(stop)) => {
+        Ok(DemoVerdict::Broken(stop)) => {
             line(format_args!(
                 "both sides are left as they are; logs are in {logs}"
             ));
@@ -94,14 +95,18 @@ pub(crate) async fn run(options: &Demo) -> Result<(), Stop> {
     }
 }
 
-async fn show(options: &Demo, config: &Config, pipeline: &mut Pipeline) -> Result<Verdict, Stop> {
+async fn show(
+    options: &DemoArgs,
+    config: &Config,
+    pipeline: &mut DemoPipeline,
+) -> Result<DemoVerdict, Stop> {
     line("creating the shop: rows on the publisher, empty tables on the subscriber");
     shop::refuse_foreign(config).await?;
     clean(config).await?;
     shop::open(config).await?;
     shop::fill(config).await?;
     line("walbraid setup");
-    setup::run(config, &args::Setup::default()).await?;
+    setup::run(config, &args::SetupArgs::default()).await?;
     line(format_args!(
         "walbraid produce, {} × walbraid consume: copying the existing rows",
         options.consumers
@@ -111,43 +116,47 @@ async fn show(options: &Demo, config: &Config, pipeline: &mut Pipeline) -> Resul
 }
 
 /// Runs one part, on a pipeline that somebody else runs.
-pub(crate) async fn run_part(options: &Demo, part: Part, config: &Config) -> Result<(), Stop> {
+pub(crate) async fn run_part(
+    options: &DemoArgs,
+    part: DemoPart,
+    config: &Config,
+) -> Result<(), Stop> {
     match part {
-        Part::Shop => shop::open(config).await,
-        Part::Stock => {
+        DemoPart::Shop => shop::open(config).await,
+        DemoPart::Stock => {
             shop::open(config).await?;
             shop::fill(config).await
         }
-        Part::Clear => shop::close(config).await,
-        Part::Load => under_load(options, config, None).await?.into_result(),
+        DemoPart::Clear => shop::close(config).await,
+        DemoPart::Load => under_load(options, config, None).await?.into_result(),
     }
 }
 
 /// First stock, load, kill, drain, comparison, with a line each second.
 async fn under_load(
-    options: &Demo,
+    options: &DemoArgs,
     config: &Config,
-    mut pipeline: Option<&mut Pipeline>,
-) -> Result<Verdict, Stop> {
+    mut pipeline: Option<&mut DemoPipeline>,
+) -> Result<DemoVerdict, Stop> {
     shop::fill(config).await?;
     // Both sides are alike when the load begins.
     drain(config, &mut pipeline, async || Ok(())).await?;
     let log = pipeline
         .as_ref()
         .map(|pipeline| pipeline.producer.log().to_owned());
-    let board = Board::open(config, log).await?;
+    let board = DemoBoard::open(config, log).await?;
     line(format_args!(
         "{SHOPPERS} shoppers, {} transactions a second, for {} s",
         options.rate, options.seconds
     ));
-    let mut crowd = Crowd::enter(options, config).await?;
+    let mut workload = DemoWorkload::enter(options, config).await?;
     let duration = Duration::from_secs(options.seconds);
-    let mut kill = Kill::at(crowd.began + duration / 2);
+    let mut kill = KillState::at(workload.began + duration / 2);
     let mut second = tokio::time::interval(Duration::from_secs(1));
     second.tick().await;
-    while crowd.began.elapsed() < duration {
+    while workload.began.elapsed() < duration {
         second.tick().await;
-        line(board.show(&crowd.load).await?);
+        line(board.show(&workload.load).await?);
         if let Some(pipeline) = pipeline.as_deref_mut() {
             pipeline.check()?;
             kill.step(&mut pipeline.consumers[0]).await?;
@@ -156,20 +165,20 @@ async fn under_load(
     if let Some(pipeline) = pipeline.as_deref_mut() {
         kill.finish(&mut pipeline.consumers[0]).await?;
     }
-    let load = crowd.leave().await?;
+    let load = workload.leave().await?;
     line("load stopped; draining");
     let began = Instant::now();
     drain(config, &mut pipeline, async || {
-        line(board.show(&crowd.load).await?);
+        line(board.show(&workload.load).await?);
         Ok(())
     })
     .await?;
     let drain = began.elapsed();
-    let outcome = Outcome {
+    let outcome = DemoOutcome {
         load,
         drain,
         killed: kill.killed(),
-        found: crowd.found().await?,
+        found: workload.found().await?,
     };
     outcome.tell();
     board.print_lanes().await?;
@@ -184,7 +193,7 @@ async fn under_load(
 /// Waits until the subscriber has everything; looks after the processes meanwhile.
 async fn drain(
     config: &Config,
-    pipeline: &mut Option<&mut Pipeline>,
+    pipeline: &mut Option<&mut DemoPipeline>,
     mut each_second: impl AsyncFnMut() -> Result<(), Stop>,
 ) -> Result<(), Stop> {
     let drained = wait::wait(config, None, Some(Duration::from_secs(DRAIN_TIMEOUT_S)));
@@ -232,7 +241,7 @@ async fn remove_stream(config: &Config) -> Result<(), Stop> {
     }
 }
 
-fn look_at_it(directory: &Path, config: &Config, pipeline: Pipeline) {
+fn look_at_it(directory: &Path, config: &Config, pipeline: DemoPipeline) {
     let program = std::env::current_exe().unwrap_or_else(|_| "walbraid".into());
     let pids = pipeline.leave();
     let variables = config::variables();

@@ -35,16 +35,16 @@ use crate::command::tail;
 use crate::command::teardown;
 use crate::command::verify;
 use crate::command::wait;
-use crate::config::Sides;
+use crate::config::ServerSides;
 use crate::report::log;
-use args::{Arguments, Command};
+use args::{CliCommand, CommandLine};
 
 /// How long the end waits for calls that nobody waits for any more.
 const LEFT_BEHIND_MS: u64 = 1_000;
 
 /// Runs the command line of this process, and returns its exit code.
 pub fn main() -> ExitCode {
-    let Arguments { command, shared } = Arguments::parse();
+    let CommandLine { command, shared } = CommandLine::parse();
     let format = shared.log_format;
     log::start(format);
     let runtime = match tokio::runtime::Builder::new_multi_thread()
@@ -65,28 +65,33 @@ pub fn main() -> ExitCode {
 
 fn execute(
     runtime: &tokio::runtime::Runtime,
-    command: Command,
-    shared: &args::Shared,
+    command: CliCommand,
+    shared: &args::GlobalArgs,
     format: args::LogFormat,
 ) -> ExitCode {
-    if let Command::Doctor(options) = &command
+    if let CliCommand::Doctor(options) = &command
         && let Some(url) = &options.url
     {
         return end(format, runtime.block_on(doctor::run_on(url, options)));
     }
     let result = match command {
-        Command::Demo(options) if options.only.is_none() => runtime
+        CliCommand::Demo(options) if options.only.is_none() => runtime
             .block_on(demo::run(&options))
             .map(|()| ExitCode::SUCCESS),
-        Command::Init(options) => init::run(&shared.file(), &options).map(|()| ExitCode::SUCCESS),
-        Command::Completions(options) => {
+        CliCommand::Init(options) => {
+            init::run(&shared.file(), &options).map(|()| ExitCode::SUCCESS)
+        }
+        CliCommand::Completions(options) => {
             generate::completions(options.shell);
             Ok(ExitCode::SUCCESS)
         }
-        Command::Man(options) => generate::man(&options.directory).map(|()| ExitCode::SUCCESS),
+        CliCommand::Man(options) => generate::man(&options.directory).map(|()| ExitCode::SUCCESS),
         command => match config::load(&shared.file(), &shared.settings, needs(&command)) {
             Ok(mut config) => {
-                if matches!(command, Command::Produce | Command::Consume | Command::Run) {
+                if matches!(
+                    command,
+                    CliCommand::Produce | CliCommand::Consume | CliCommand::Run
+                ) {
                     config::rotate_credentials(&mut config, &shared.file(), &shared.settings);
                 }
                 return end(format, runtime.block_on(run(command, config)));
@@ -101,53 +106,57 @@ fn execute(
 }
 
 /// The PostgreSQL servers that a command cannot do without.
-fn needs(command: &Command) -> Sides {
+fn needs(command: &CliCommand) -> ServerSides {
     match command {
-        Command::Check(_) | Command::Status(_) => Sides::EITHER,
-        Command::Init(_) | Command::Completions(_) | Command::Man(_) => Sides::EITHER,
-        Command::Run => Sides::BOTH,
-        Command::Verify(_) | Command::Cutover(_) => Sides::BOTH,
-        Command::Tail(_) => Sides::NEITHER,
-        Command::Doctor(_) => Sides::EITHER,
-        Command::Produce => Sides::PUBLISHER,
-        Command::Consume | Command::Explain(_) | Command::Dag(_) | Command::MarkSynced(_) => {
-            Sides::SUBSCRIBER
+        CliCommand::Check(_) | CliCommand::Status(_) => ServerSides::EITHER,
+        CliCommand::Init(_) | CliCommand::Completions(_) | CliCommand::Man(_) => {
+            ServerSides::EITHER
         }
-        Command::Resync(_) => Sides::SUBSCRIBER,
-        Command::Conflicts(_) | Command::Skip(_) => Sides::SUBSCRIBER,
-        Command::Wait(options) if options.lsn.is_some() => Sides::SUBSCRIBER,
-        Command::Teardown(options) if options.without_slot => Sides::SUBSCRIBER,
-        Command::Setup(_) | Command::Wait(_) | Command::Teardown(_) | Command::Demo(_) => {
-            Sides::BOTH
-        }
+        CliCommand::Run => ServerSides::BOTH,
+        CliCommand::Verify(_) | CliCommand::Cutover(_) => ServerSides::BOTH,
+        CliCommand::Tail(_) => ServerSides::NEITHER,
+        CliCommand::Doctor(_) => ServerSides::EITHER,
+        CliCommand::Produce => ServerSides::PUBLISHER,
+        CliCommand::Consume
+        | CliCommand::Explain(_)
+        | CliCommand::Dag(_)
+        | CliCommand::MarkSynced(_) => ServerSides::SUBSCRIBER,
+        CliCommand::Resync(_) => ServerSides::SUBSCRIBER,
+        CliCommand::Conflicts(_) | CliCommand::Skip(_) => ServerSides::SUBSCRIBER,
+        CliCommand::Wait(options) if options.lsn.is_some() => ServerSides::SUBSCRIBER,
+        CliCommand::Teardown(options) if options.without_slot => ServerSides::SUBSCRIBER,
+        CliCommand::Setup(_)
+        | CliCommand::Wait(_)
+        | CliCommand::Teardown(_)
+        | CliCommand::Demo(_) => ServerSides::BOTH,
     }
 }
 
-async fn run(command: Command, config: config::Config) -> Result<ExitCode, Stop> {
+async fn run(command: CliCommand, config: config::Config) -> Result<ExitCode, Stop> {
     let done = match command {
         // Its errors are in its report already.
-        Command::Check(options) => return check::run(&config, &options).await,
-        Command::Setup(options) => setup::run(&config, &options).await,
-        Command::Init(_) | Command::Completions(_) | Command::Man(_) => {
+        CliCommand::Check(options) => return check::run(&config, &options).await,
+        CliCommand::Setup(options) => setup::run(&config, &options).await,
+        CliCommand::Init(_) | CliCommand::Completions(_) | CliCommand::Man(_) => {
             unreachable!("these commands read no configuration")
         }
-        Command::Run => run::both(config).await,
-        Command::Produce => run::produce(config).await,
-        Command::Consume => run::consume(config).await,
-        Command::Status(options) => status::run(&config, &options).await,
-        Command::Explain(report) => explain::run(&config, report.json).await,
-        Command::Conflicts(options) => command::conflicts::run(&config, &options).await,
-        Command::Skip(options) => command::skip::run(&config, options.lsn).await,
-        Command::Dag(options) => dag::run(&config, &options).await,
-        Command::Verify(options) => return verify::run(&config, &options).await,
-        Command::Cutover(options) => return cutover::run(&config, &options).await,
-        Command::Tail(options) => tail::run(&config, &options).await,
-        Command::Doctor(options) => return doctor::run(&config, &options).await,
-        Command::Wait(options) => wait::run(&config, &options).await,
-        Command::Resync(options) => resync::run(&config, &options).await,
-        Command::MarkSynced(options) => mark_synced::run(&config, &options).await,
-        Command::Teardown(options) => teardown::run(&config, &options).await,
-        Command::Demo(options) => match options.only {
+        CliCommand::Run => run::both(config).await,
+        CliCommand::Produce => run::produce(config).await,
+        CliCommand::Consume => run::consume(config).await,
+        CliCommand::Status(options) => status::run(&config, &options).await,
+        CliCommand::Explain(report) => explain::run(&config, report.json).await,
+        CliCommand::Conflicts(options) => command::conflicts::run(&config, &options).await,
+        CliCommand::Skip(options) => command::skip::run(&config, options.lsn).await,
+        CliCommand::Dag(options) => dag::run(&config, &options).await,
+        CliCommand::Verify(options) => return verify::run(&config, &options).await,
+        CliCommand::Cutover(options) => return cutover::run(&config, &options).await,
+        CliCommand::Tail(options) => tail::run(&config, &options).await,
+        CliCommand::Doctor(options) => return doctor::run(&config, &options).await,
+        CliCommand::Wait(options) => wait::run(&config, &options).await,
+        CliCommand::Resync(options) => resync::run(&config, &options).await,
+        CliCommand::MarkSynced(options) => mark_synced::run(&config, &options).await,
+        CliCommand::Teardown(options) => teardown::run(&config, &options).await,
+        CliCommand::Demo(options) => match options.only {
             Some(part) => demo::run_part(&options, part, &config).await,
             None => demo::run(&options).await,
         },

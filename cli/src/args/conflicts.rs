@@ -6,7 +6,7 @@ use walbraid_schemas::Lsn;
 
 /// Options of `conflicts`.
 #[derive(Debug, Args)]
-pub(crate) struct Conflicts {
+pub(crate) struct ConflictsArgs {
     /// Prints JSON
     #[arg(long)]
     pub(crate) json: bool,
@@ -23,7 +23,7 @@ pub(crate) struct Conflicts {
 
 /// Options of `skip`.
 #[derive(Debug, Args)]
-pub(crate) struct Skip {
+pub(crate) struct SkipArgs {
     /// The transaction's commit LSN, as printed in the error
     #[arg(long, value_name = "LSN")]
     pub(crate) lsn: Lsn,

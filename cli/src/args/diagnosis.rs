@@ -13,7 +13,7 @@ const MAX_KEYS: usize = 100;
 
 /// Options of `doctor`.
 #[derive(Debug, Args)]
-pub(crate) struct Doctor {
+pub(crate) struct DoctorArgs {
     /// Examines this PostgreSQL server; no configuration file or stream is needed
     #[arg(long, value_name = "URL")]
     pub(crate) url: Option<String>,
@@ -30,7 +30,7 @@ pub(crate) struct Doctor {
 
 /// Options of `verify`.
 #[derive(Debug, Default, Args)]
-pub(crate) struct Verify {
+pub(crate) struct VerifyArgs {
     /// Compares only this table; accepts * and ?, and may be repeated
     #[arg(long = "table", value_name = "[SCHEMA.]TABLE", value_parser = Pattern::of_tables)]
     pub(crate) tables: Vec<Pattern>,
@@ -60,7 +60,7 @@ pub(crate) struct Verify {
     pub(crate) json: bool,
 }
 
-impl Verify {
+impl VerifyArgs {
     /// The command line's defaults, with another timeout.
     pub(crate) fn with_timeout(timeout: Duration) -> Self {
         Self {
@@ -94,7 +94,7 @@ pub(crate) struct Tail {
 
 /// Options of `cutover`.
 #[derive(Debug, Args)]
-pub(crate) struct Cutover {
+pub(crate) struct CutoverArgs {
     /// Also compares all tables, as verify does
     #[arg(long)]
     pub(crate) verify: bool,

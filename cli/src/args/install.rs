@@ -6,7 +6,7 @@ use clap::Args;
 
 /// Options of `init`.
 #[derive(Debug, Args)]
-pub(crate) struct Init {
+pub(crate) struct InitArgs {
     /// The stream's name, from which the slot's and the topic's names are derived
     #[arg(long, value_name = "NAME", default_value = "main")]
     pub(crate) stream: String,
@@ -44,14 +44,14 @@ pub(crate) struct Init {
 
 /// Options of `completions`.
 #[derive(Debug, Args)]
-pub(crate) struct Completions {
+pub(crate) struct CompletionsArgs {
     /// The shell
     pub(crate) shell: clap_complete::Shell,
 }
 
 /// Options of `man`.
 #[derive(Debug, Args)]
-pub(crate) struct Man {
+pub(crate) struct ManArgs {
     /// The directory for the pages
     pub(crate) directory: PathBuf,
 }

@@ -38,7 +38,7 @@ const KAFKA: &str = "kafka: connection";
 const NOT_THERE: &str = "does not exist yet; walbraid setup creates it";
 
 /// Checks everything and prints what was found.
-pub(crate) async fn run(config: &Config, options: &args::Check) -> Result<ExitCode, Stop> {
+pub(crate) async fn run(config: &Config, options: &args::CheckArgs) -> Result<ExitCode, Stop> {
     // The publisher may wait for a client of the producer's name.
     let producer = session::as_producer(config);
     let mut findings = Vec::new();
@@ -277,7 +277,7 @@ fn slot_made_by_setup(finding: &mut Finding) {
     }
 }
 
-fn report(findings: &[Finding], set_up: SetUp, options: &args::Check) {
+fn report(findings: &[Finding], set_up: SetUp, options: &args::CheckArgs) {
     let count = |wanted: fn(&Standing) -> bool| {
         findings
             .iter()

@@ -12,7 +12,7 @@ use crate::servers::session::{self, OrStop};
 use crate::servers::unknown_stream;
 
 /// Prints the newest records, oldest first, and the number of records of each type.
-pub(crate) async fn run(config: &Config, options: &args::Conflicts) -> Result<(), Stop> {
+pub(crate) async fn run(config: &Config, options: &args::ConflictsArgs) -> Result<(), Stop> {
     let subscriber = session::subscriber(config, "walbraid conflicts").await?;
     let stream = unknown_stream::require(config, &subscriber).await?.name;
     let begin = "SET TimeZone = 'UTC'; BEGIN ISOLATION LEVEL REPEATABLE READ";

@@ -14,10 +14,10 @@ use walbraid_schemas::finding::{Finding, Standing};
 use walbraid_schemas::{Lsn, Stop, Table, quote};
 
 use super::{verify, wait};
-use crate::args::diagnosis::{Cutover, Verify};
+use crate::args::diagnosis::{CutoverArgs, VerifyArgs};
 use crate::config::Config;
 use crate::report::output::{line, printable};
-use crate::report::verdict::Verdict;
+use crate::report::verdict::NegativeVerdict;
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::{out_of_sync, unknown_stream};
 
@@ -25,9 +25,9 @@ const STOP_WRITES: &str = "Stop the applications that write to the publisher, an
 const LOCKED: &str = "an open or prepared transaction holds an exclusive lock on a published \
     table. \"walbraid doctor\" names it.";
 
-struct Procedure<'a> {
+struct CutoverProcedure<'a> {
     config: &'a Config,
-    options: &'a Cutover,
+    options: &'a CutoverArgs,
     publisher: Session,
     subscriber: Session,
     tables: Vec<Published>,
@@ -35,7 +35,7 @@ struct Procedure<'a> {
     start: Lsn,
 }
 
-pub(crate) async fn run(config: &Config, options: &Cutover) -> Result<ExitCode, Stop> {
+pub(crate) async fn run(config: &Config, options: &CutoverArgs) -> Result<ExitCode, Stop> {
     let publisher = session::primary(config, "walbraid cutover").await?;
     let subscriber = session::writing_subscriber(config, "walbraid cutover").await?;
     unknown_stream::require(config, &subscriber).await?;
@@ -49,7 +49,7 @@ pub(crate) async fn run(config: &Config, options: &Cutover) -> Result<ExitCode, 
     let start = inspect::committed_lsn(&publisher)
         .await
         .or_stop("publisher")?;
-    let procedure = Procedure {
+    let procedure = CutoverProcedure {
         config,
         options,
         publisher,
@@ -70,10 +70,10 @@ fn conclude(obstacles: Result<Vec<String>, Stop>) -> Result<ExitCode, Stop> {
         return Ok(ExitCode::SUCCESS);
     }
     line("It is NOT safe to switch.");
-    obstacles.map(|_| Verdict::Unsafe.into())
+    obstacles.map(|_| NegativeVerdict::Unsafe.into())
 }
 
-impl Procedure<'_> {
+impl CutoverProcedure<'_> {
     /// Returns the obstacles that the first unsuccessful step found.
     async fn run(&self) -> Result<Vec<String>, Stop> {
         let seconds = self.options.quiet_period.as_secs_f64();
@@ -130,7 +130,7 @@ impl Procedure<'_> {
 
     async fn check_tables(&self) -> Result<Vec<String>, Stop> {
         if self.options.verify {
-            let options = Verify::with_timeout(self.options.timeout);
+            let options = VerifyArgs::with_timeout(self.options.timeout);
             let is_equal = verify::is_equal(self.config, &options).await?;
             let differ = (!is_equal).then(|| "tables differ".to_owned());
             return Ok(differ.into_iter().chain(self.not_compared()).collect());

@@ -29,19 +29,19 @@ const POLL_MS: u64 = 100;
 const OVERDUE_MS: u64 = 5_000;
 
 /// A lane and what was recorded of it.
-struct Recorded {
+struct RecordedLane {
     lane: u32,
     recording: Recording,
 }
 
 /// A lane without a recording of its own.
-struct Unrecorded {
+struct UnrecordedLane {
     lane: u32,
     /// The lane whose recording includes this one, or why there is none.
     recorded_with: Result<u32, String>,
 }
 
-impl Unrecorded {
+impl UnrecordedLane {
     fn note(&self) -> String {
         match &self.recorded_with {
             Ok(engine) => format!("lane {}: recorded together with lane {engine}", self.lane),
@@ -61,9 +61,9 @@ impl Unrecorded {
 }
 
 /// Records and shows.
-pub(crate) async fn run(config: &Config, options: &args::Dag) -> Result<(), Stop> {
+pub(crate) async fn run(config: &Config, options: &args::DagArgs) -> Result<(), Stop> {
     let (lanes, others) = record(config, options).await?;
-    let notes: Vec<String> = others.iter().map(Unrecorded::note).collect();
+    let notes: Vec<String> = others.iter().map(UnrecordedLane::note).collect();
     let stream = &config.stream;
     if let Some(file) = &options.html {
         let page = html::page(stream, &lanes, &notes);
@@ -75,7 +75,7 @@ pub(crate) async fn run(config: &Config, options: &args::Dag) -> Result<(), Stop
     }
     if options.json {
         let mut lanes: Vec<Value> = lanes.iter().map(lane_json).collect();
-        lanes.extend(others.iter().map(Unrecorded::json));
+        lanes.extend(others.iter().map(UnrecordedLane::json));
         lanes.sort_by_key(|lane| lane["lane"].as_u64());
         print_json(&json!({ "stream": stream, "lanes": lanes }));
     } else if options.html.is_none() {
@@ -86,7 +86,7 @@ pub(crate) async fn run(config: &Config, options: &args::Dag) -> Result<(), Stop
     Ok(())
 }
 
-fn lane_json(recorded: &Recorded) -> Value {
+fn lane_json(recorded: &RecordedLane) -> Value {
     let mut value = json!(recorded.recording);
     value["lane"] = json!(recorded.lane);
     value
@@ -95,8 +95,8 @@ fn lane_json(recorded: &Recorded) -> Value {
 /// Asks for a recording of every lane, and waits for the answers. Fails if no lane answers.
 async fn record(
     config: &Config,
-    options: &args::Dag,
-) -> Result<(Vec<Recorded>, Vec<Unrecorded>), Stop> {
+    options: &args::DagArgs,
+) -> Result<(Vec<RecordedLane>, Vec<UnrecordedLane>), Stop> {
     let subscriber = session::writing_subscriber(config, "walbraid dag").await?;
     let requests = ask(&subscriber, config, options)
         .await
@@ -105,21 +105,21 @@ async fn record(
     let shares = explain::read_shares(&subscriber, &config.stream).await;
     let mut shares = shares.map_err(Failure::into_stop)?;
     shares.retain(|share| share.engine != share.lane);
-    let merged = shares.iter().map(|share| Unrecorded {
+    let merged = shares.iter().map(|share| UnrecordedLane {
         lane: share.lane,
         recorded_with: Ok(share.engine),
     });
-    let mut others: Vec<Unrecorded> = merged.collect();
+    let mut others: Vec<UnrecordedLane> = merged.collect();
     let mut failure = None;
     let until = Instant::now() + options.timeout + Duration::from_millis(OVERDUE_MS);
     for request in &requests {
         match answered(&subscriber, request, options.timeout, until).await {
-            Ok(recording) => lanes.push(Recorded {
+            Ok(recording) => lanes.push(RecordedLane {
                 lane: request.lane,
                 recording,
             }),
             Err(stop) => {
-                others.push(Unrecorded {
+                others.push(UnrecordedLane {
                     lane: request.lane,
                     recorded_with: Err(stop.message.clone()),
                 });
@@ -139,7 +139,7 @@ async fn record(
 async fn ask(
     subscriber: &Session,
     config: &Config,
-    options: &args::Dag,
+    options: &args::DagArgs,
 ) -> Result<Vec<Request>, Failure> {
     schema::require(subscriber).await?;
     stream::require(subscriber, &config.stream).await?;
@@ -231,7 +231,7 @@ mod tests {
     }
 
     /// Three units on two workers; the second is undone once.
-    pub(crate) fn recorded() -> Recorded {
+    pub(crate) fn recorded() -> RecordedLane {
         let key = Some("public.a<b (a_pkey)".to_owned());
         let first = [Some(100), Some(104), Some(104), Some(110)];
         let undone = [Some(100), Some(103), None, Some(105)];
@@ -261,15 +261,15 @@ mod tests {
             duration_ms: 140,
             units,
         };
-        Recorded { lane: 0, recording }
+        RecordedLane { lane: 0, recording }
     }
 
-    pub(crate) fn idle() -> Recorded {
+    pub(crate) fn idle() -> RecordedLane {
         let recording = Recording {
             duration_ms: 10_000,
             units: Vec::new(),
         };
-        Recorded { lane: 0, recording }
+        RecordedLane { lane: 0, recording }
     }
 
     #[test]

@@ -19,21 +19,21 @@ use serde_json::{Value, json};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::{ConnectOptions, Environment};
 
-use self::finding::Level;
-use self::server::Report;
-use crate::args::diagnosis::Doctor;
+use self::finding::FindingLevel;
+use self::server::ServerReport;
+use crate::args::diagnosis::DoctorArgs;
 use crate::config::Config;
 use crate::report::output::{self, line};
-use crate::report::verdict::Verdict;
+use crate::report::verdict::NegativeVerdict;
 
 /// How long one server may take, so that a monitoring check always ends.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A server's name in the report, its address, and the stream's slot if it is the publisher.
-type Target<'a> = (&'a str, &'a ConnectOptions, Option<&'a str>);
+type ExaminedServer<'a> = (&'a str, &'a ConnectOptions, Option<&'a str>);
 
 /// Examines the configured servers.
-pub(crate) async fn run(config: &Config, options: &Doctor) -> Result<ExitCode, Stop> {
+pub(crate) async fn run(config: &Config, options: &DoctorArgs) -> Result<ExitCode, Stop> {
     let publisher = &config.producer.publisher;
     let mut targets = Vec::new();
     if config.sides.publisher {
@@ -46,7 +46,7 @@ pub(crate) async fn run(config: &Config, options: &Doctor) -> Result<ExitCode, S
 }
 
 /// Examines one server without a configuration.
-pub(crate) async fn run_on(url: &str, options: &Doctor) -> Result<ExitCode, Stop> {
+pub(crate) async fn run_on(url: &str, options: &DoctorArgs) -> Result<ExitCode, Stop> {
     let connect = ConnectOptions::parse(url, &Environment::of_process()).map_err(|error| {
         Stop::new(StopKind::Usage, format!("invalid --url: {error}"))
             .hint("Use the form postgres://user@host:5432/database.")
@@ -61,7 +61,7 @@ pub(crate) async fn run_on(url: &str, options: &Doctor) -> Result<ExitCode, Stop
     })
 }
 
-async fn examine(target: Target<'_>, options: &Doctor) -> Result<Report, Stop> {
+async fn examine(target: ExaminedServer<'_>, options: &DoctorArgs) -> Result<ServerReport, Stop> {
     let (name, connect, slot) = target;
     let report = tokio::time::timeout(TIMEOUT, server::examine(name, connect, slot, options));
     report.await.unwrap_or_else(|_| {
@@ -70,7 +70,10 @@ async fn examine(target: Target<'_>, options: &Doctor) -> Result<Report, Stop> {
     })
 }
 
-async fn examine_all(targets: &[Target<'_>], options: &Doctor) -> Result<ExitCode, Stop> {
+async fn examine_all(
+    targets: &[ExaminedServer<'_>],
+    options: &DoctorArgs,
+) -> Result<ExitCode, Stop> {
     let reports = join_all(targets.iter().map(|target| examine(*target, options))).await;
     let findings = reports.iter().flatten().flat_map(|one| &one.findings);
     let (status, result) = match (
@@ -78,9 +81,9 @@ async fn examine_all(targets: &[Target<'_>], options: &Doctor) -> Result<ExitCod
         findings.map(|finding| finding.level).max(),
     ) {
         (Some(stop), _) => ("error", Err(stop.clone())),
-        (None, Some(Level::Critical)) => ("critical", Ok(Verdict::Critical.into())),
-        (None, Some(Level::Warning)) => ("warning", Ok(Verdict::Warning.into())),
-        (None, Some(Level::Note) | None) => ("ok", Ok(ExitCode::SUCCESS)),
+        (None, Some(FindingLevel::Critical)) => ("critical", Ok(NegativeVerdict::Critical.into())),
+        (None, Some(FindingLevel::Warning)) => ("warning", Ok(NegativeVerdict::Warning.into())),
+        (None, Some(FindingLevel::Note) | None) => ("ok", Ok(ExitCode::SUCCESS)),
     };
     let mut servers: Vec<Value> = Vec::new();
     for ((name, ..), report) in targets.iter().zip(&reports) {

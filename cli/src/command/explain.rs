@@ -16,7 +16,7 @@ use walbraid_consumer::policy::Failure;
 use walbraid_consumer::{schema, stream};
 use walbraid_schemas::Stop;
 
-use self::lanes::Summary;
+use self::lanes::LanesSummary;
 use crate::config::Config;
 use crate::report::output::{json as print_json, line};
 use crate::report::time;
@@ -38,11 +38,11 @@ pub(crate) async fn run(config: &Config, json: bool) -> Result<(), Stop> {
     if json {
         let lanes: Vec<Value> = lanes.iter().map(lane_json).collect();
         let mut report = json!({ "stream": stream, "lanes": lanes });
-        Summary(&shares).add_to(&mut report);
+        LanesSummary(&shares).add_to(&mut report);
         print_json(&report);
     } else {
         if shares.len() > 1 {
-            line(Summary(&shares).text(stream));
+            line(LanesSummary(&shares).text(stream));
         }
         lanes.retain(|lane| !is_merged(lane.lane));
         lanes.iter().for_each(|lane| line(text(stream, lane)));
@@ -121,7 +121,7 @@ fn text(stream: &str, lane: &LaneExplained) -> String {
     match &lane.counted {
         None => format!("{head}: no statistics; no consumer has applied it yet"),
         Some(counted) => {
-            let mut text = format!("{head}: {}", Since(counted.since));
+            let mut text = format!("{head}: {}", CountedSince(counted.since));
             text += &format!(", as of {}", time::rfc3339(counted.updated));
             sums(&counted.explained, &mut text);
             for table in &counted.explained.tables {
@@ -137,9 +137,9 @@ fn text(stream: &str, lane: &LaneExplained) -> String {
 }
 
 /// Since when it was counted.
-struct Since(SystemTime);
+struct CountedSince(SystemTime);
 
-impl fmt::Display for Since {
+impl fmt::Display for CountedSince {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "counted since {}", time::rfc3339(self.0))
     }

@@ -10,20 +10,20 @@ use std::path::Path;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::Environment;
 
-use crate::args::install::Init;
-use crate::config::{self, Sides};
+use crate::args::install::InitArgs;
+use crate::config::{self, ServerSides};
 use crate::report::output::line;
 
 /// Writes the file, unless it exists, and prints the SQL for both servers.
-pub(crate) fn run(path: &Path, options: &Init) -> Result<(), Stop> {
+pub(crate) fn run(path: &Path, options: &InitArgs) -> Result<(), Stop> {
     let name = format!(
         "walbraid_{}",
         options.stream.to_lowercase().replace(['-', '.'], "_")
     );
     let text = configuration(options, &name);
     let environment = Environment::of_process();
-    let config =
-        config::parse("init", &text, [], &[], &environment, Sides::BOTH).map_err(|invalid| {
+    let config = config::parse("init", &text, [], &[], &environment, ServerSides::BOTH).map_err(
+        |invalid| {
             let problems: Vec<String> = invalid
                 .violations()
                 .iter()
@@ -35,7 +35,8 @@ pub(crate) fn run(path: &Path, options: &Init) -> Result<(), Stop> {
             )
             .detail(problems.join("\n"))
             .hint("Correct the options; see walbraid init --help. No file was written.")
-        })?;
+        },
+    )?;
     write(path, &text)?;
     let new_publication = options.publication.is_none().then_some(name.as_str());
     line(format_args!("-- Wrote {path:?}. Review its addresses.\n"));
@@ -52,7 +53,7 @@ pub(crate) fn run(path: &Path, options: &Init) -> Result<(), Stop> {
     Ok(())
 }
 
-fn configuration(options: &Init, slot: &str) -> String {
+fn configuration(options: &InitArgs, slot: &str) -> String {
     let quoted = |text: &str| toml::Value::String(text.to_owned()).to_string();
     format!(
         include_str!("init/template.txt"),

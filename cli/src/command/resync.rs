@@ -17,7 +17,7 @@ use crate::servers::{recovery, unknown_stream};
 const APPLICATION: &str = "walbraid resync";
 
 /// Requests all named tables, or none if one of them cannot be copied.
-pub(crate) async fn run(config: &Config, options: &args::Resync) -> Result<(), Stop> {
+pub(crate) async fn run(config: &Config, options: &args::ResyncArgs) -> Result<(), Stop> {
     let subscriber = session::writing_subscriber(config, APPLICATION).await?;
     let stream = unknown_stream::require(config, &subscriber).await?;
     let tables = tables(config, options, &subscriber).await?;
@@ -73,7 +73,7 @@ async fn request(subscriber: &Session, stream: &str, tables: &[TableName]) -> Re
 /// The tables to copy. Without `publisher.url`, names are looked up in the producer's last report.
 async fn tables(
     config: &Config,
-    options: &args::Resync,
+    options: &args::ResyncArgs,
     subscriber: &Session,
 ) -> Result<Vec<TableName>, Stop> {
     if config.sides.publisher {

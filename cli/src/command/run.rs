@@ -17,7 +17,7 @@ use tokio::signal::unix::SignalKind;
 use tokio_util::sync::CancellationToken;
 use walbraid_schemas::{Stop, StopKind};
 
-use crate::command::run::listener::Listener;
+use crate::command::run::listener::HttpListener;
 use crate::config::Config;
 use crate::servers::resume;
 use crate::servers::session::as_producer;
@@ -99,9 +99,9 @@ async fn run(
     shutdown: CancellationToken,
     pipeline: impl Future<Output = Result<(), Stop>>,
 ) -> Result<(), Stop> {
-    let page = Arc::new(page::Page::new(&config.stream, role, registry));
+    let page = Arc::new(page::StatusPage::new(&config.stream, role, registry));
     let listener = match config.listen {
-        Some(address) => Some(Listener::bind(address, page).await?),
+        Some(address) => Some(HttpListener::bind(address, page).await?),
         None => None,
     };
     let listening = CancellationToken::new();

@@ -40,7 +40,7 @@ use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 use walbraid_wire::replication::SystemIdentity;
 
-use self::create_schema::Plan;
+use self::create_schema::SchemaPlan;
 use crate::args;
 use crate::config::Config;
 use crate::report::output::line;
@@ -56,12 +56,12 @@ use crate::signals::Interrupts;
 const SLOT_POLL_MS: u64 = 200;
 
 /// Runs setup.
-pub(crate) async fn run(config: &Config, options: &args::Setup) -> Result<(), Stop> {
+pub(crate) async fn run(config: &Config, options: &args::SetupArgs) -> Result<(), Stop> {
     let publisher = session::publisher(config, "walbraid setup").await?;
     let identity = fit(config, &publisher).await?;
     let subscriber = session::writing_subscriber(config, "walbraid setup").await?;
     conflicts::refuse_before_setup(config, &subscriber).await?;
-    let setup = Setup {
+    let setup = SetupRun {
         config,
         copy: options.copy.as_deref(),
         creates_schema: options.create_schema,
@@ -73,7 +73,7 @@ pub(crate) async fn run(config: &Config, options: &args::Setup) -> Result<(), St
     let joinable = setup.look_before(&stream).await?;
     let plan = setup.plan_schema().await?;
 
-    let mut made = Made::default();
+    let mut made = SetupProgress::default();
     match joinable {
         Some(joinable) => {
             setup
@@ -92,14 +92,14 @@ pub(crate) async fn run(config: &Config, options: &args::Setup) -> Result<(), St
 }
 
 /// What the announcement leaves to do.
-enum Announcement {
+enum AnnouncementOutcome {
     /// Nothing.
     Ready(Stream),
     /// Everything from the topic on; what is there of it is ours.
     Unfinished(Stream),
 }
 
-use Announcement::{Ready, Unfinished};
+use AnnouncementOutcome::{Ready, Unfinished};
 
 /// Checks the publisher before anything is made, and says which one it is.
 async fn fit(config: &Config, session: &Session) -> Result<SystemIdentity, Stop> {
@@ -121,7 +121,7 @@ async fn fit(config: &Config, session: &Session) -> Result<SystemIdentity, Stop>
     session::identify(config).await
 }
 
-struct Setup<'a> {
+struct SetupRun<'a> {
     config: &'a Config,
     /// The command that copies the rows that are there.
     copy: Option<&'a str>,
@@ -131,7 +131,7 @@ struct Setup<'a> {
     identity: SystemIdentity,
 }
 
-impl Setup<'_> {
+impl SetupRun<'_> {
     /// The stream as it is configured, with an incarnation of its own.
     fn configured(&self) -> Stream {
         let producer = &self.config.producer;
@@ -146,7 +146,12 @@ impl Setup<'_> {
         }
     }
 
-    async fn run(&self, stream: Stream, plan: Option<&Plan>, made: &mut Made) -> Result<(), Stop> {
+    async fn run(
+        &self,
+        stream: Stream,
+        plan: Option<&SchemaPlan>,
+        made: &mut SetupProgress,
+    ) -> Result<(), Stop> {
         self.install(made).await?;
         let announcement = self.announce(stream).await?;
         self.create_schema(plan, made).await?;
@@ -165,7 +170,7 @@ impl Setup<'_> {
         }
     }
 
-    async fn install(&self, made: &mut Made) -> Result<(), Stop> {
+    async fn install(&self, made: &mut SetupProgress) -> Result<(), Stop> {
         let installed = schema::install(self.subscriber)
             .await
             .map_err(Failure::into_stop)?;
@@ -181,7 +186,7 @@ impl Setup<'_> {
         Ok(())
     }
 
-    async fn announce(&self, mut stream: Stream) -> Result<Announcement, Stop> {
+    async fn announce(&self, mut stream: Stream) -> Result<AnnouncementOutcome, Stop> {
         match stream::announce(self.subscriber, &stream)
             .await
             .map_err(Failure::into_stop)?
@@ -195,7 +200,7 @@ impl Setup<'_> {
         }
     }
 
-    async fn make(&self, mut stream: Stream, made: &mut Made) -> Result<(), Stop> {
+    async fn make(&self, mut stream: Stream, made: &mut SetupProgress) -> Result<(), Stop> {
         self.topic(&stream, made).await?;
         self.side_topics(made).await?;
         // Taken before the slot exists, so that DDL during the copy is noticed.
@@ -215,7 +220,7 @@ impl Setup<'_> {
         &self,
         mut stream: Stream,
         inventory: Inventory,
-        made: &mut Made,
+        made: &mut SetupProgress,
     ) -> Result<(), Stop> {
         let config = &self.config.producer;
         stream.start_lsn = self.first_heartbeat(&stream, made).await?;
@@ -243,7 +248,7 @@ impl Setup<'_> {
         Ok(())
     }
 
-    async fn topic(&self, stream: &Stream, made: &mut Made) -> Result<(), Stop> {
+    async fn topic(&self, stream: &Stream, made: &mut SetupProgress) -> Result<(), Stop> {
         let (kafka, limits) = (&self.config.producer.kafka, &self.config.producer.limits);
         let mut found = topic::inspect(kafka).await?;
         let missing = found.is_none();
@@ -268,7 +273,11 @@ impl Setup<'_> {
     }
 
     /// The slot's consistent point, and the signals if a copy has begun to listen for them.
-    async fn slot(&self, name: &str, made: &mut Made) -> Result<(Lsn, Option<Interrupts>), Stop> {
+    async fn slot(
+        &self,
+        name: &str,
+        made: &mut SetupProgress,
+    ) -> Result<(Lsn, Option<Interrupts>), Stop> {
         let found = self.settled_slot(name).await?;
         let (start, interrupts) = match (found, self.copy) {
             (None, None) => (slot::create(&self.config.producer.publisher).await?, None),
@@ -322,7 +331,11 @@ impl Setup<'_> {
     }
 
     /// Where the log starts.
-    async fn first_heartbeat(&self, stream: &Stream, made: &mut Made) -> Result<Lsn, Stop> {
+    async fn first_heartbeat(
+        &self,
+        stream: &Stream,
+        made: &mut SetupProgress,
+    ) -> Result<Lsn, Stop> {
         let config = &self.config.producer;
         let newest = lane::inspect(&config.kafka).await?.newest;
         let there = match newest {
@@ -357,7 +370,7 @@ impl Setup<'_> {
     }
 
     /// Looks whether everything of a stream that is ready is there.
-    async fn look(&self, stream: &Stream, made: &mut Made) -> Result<(), Stop> {
+    async fn look(&self, stream: &Stream, made: &mut SetupProgress) -> Result<(), Stop> {
         let (kafka, limits) = (&self.config.producer.kafka, &self.config.producer.limits);
         let (producer, options) = (&self.config.producer, &self.config.producer_options);
         if lane::add_lanes(producer, options, stream.incarnation).await? {
@@ -421,12 +434,12 @@ impl Setup<'_> {
 }
 
 /// What was made, and whether anything was.
-struct Made {
+struct SetupProgress {
     nothing: bool,
     slot_stands: bool,
 }
 
-impl Default for Made {
+impl Default for SetupProgress {
     fn default() -> Self {
         Self {
             nothing: true,
@@ -435,7 +448,7 @@ impl Default for Made {
     }
 }
 
-impl Made {
+impl SetupProgress {
     fn say(&mut self, made: bool, what: &str) {
         line(format_args!(
             "{:<7} {what}",

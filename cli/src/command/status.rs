@@ -30,7 +30,7 @@ use walbraid_producer::lane::{LaneEnd, inspect_all};
 use walbraid_producer::slot::{self, Slot};
 use walbraid_schemas::{Body, Lsn, Stop, StopKind};
 
-use crate::args::Status;
+use crate::args::StatusArgs;
 use crate::config::Config;
 use crate::report::output::{json as print_json, line};
 use crate::servers::copy_progress::CopyProgress;
@@ -38,27 +38,27 @@ use crate::servers::progress;
 use crate::servers::refusal;
 use crate::servers::session::{self, OrStop};
 use crate::servers::unknown_stream;
-use lane::{Lane, Runs};
-use prepared::{OnPublisher, Prepared};
+use lane::{LaneReport, SideLiveness};
+use prepared::{OnPublisher, PreparedSummary};
 
 /// What the publisher says.
-struct Publisher {
+struct PublisherStatus {
     lsn: Lsn,
     now: SystemTime,
     slot: Option<Slot>,
     prepared: Vec<OnPublisher>,
 }
 
-impl Publisher {
+impl PublisherStatus {
     /// Whether a producer reads the slot.
-    fn is_read(&self) -> Runs {
+    fn is_read(&self) -> SideLiveness {
         let slot = self.slot.as_ref();
         slot.is_some_and(|slot| slot.active_pid.is_some()).into()
     }
 }
 
 /// The subscriber's record of the stream.
-struct Subscriber {
+struct SubscriberStatus {
     stream: Stream,
     order: LaneOrder,
     /// The consumers' sessions, of all lanes.
@@ -69,7 +69,7 @@ struct Subscriber {
 }
 
 /// Prints the status once, or repeatedly with `--watch`.
-pub(crate) async fn run(config: &Config, options: &Status) -> Result<(), Stop> {
+pub(crate) async fn run(config: &Config, options: &StatusArgs) -> Result<(), Stop> {
     match options.watch {
         Some(interval) => {
             monitor::watch(options, interval, async || report(config, options).await).await
@@ -79,8 +79,8 @@ pub(crate) async fn run(config: &Config, options: &Status) -> Result<(), Stop> {
 }
 
 /// Prints the status. A configured server that does not answer leaves gaps and fails the command.
-async fn report(config: &Config, options: &Status) -> Result<(), Stop> {
-    let answers = Answers::ask(config).await?;
+async fn report(config: &Config, options: &StatusArgs) -> Result<(), Stop> {
+    let answers = ServerAnswers::ask(config).await?;
     let mut lanes = Vec::new();
     for number in 0..answers.lane_count() {
         let lane = answers.lane(number, lanes.first()).await;
@@ -127,7 +127,7 @@ async fn report(config: &Config, options: &Status) -> Result<(), Stop> {
 }
 
 /// For example "4 lanes in total order: 3 running, 1 stopped".
-fn summary(lanes: &[Lane], order: Option<&str>) -> String {
+fn summary(lanes: &[LaneReport], order: Option<&str>) -> String {
     let mut states = BTreeMap::<&str, usize>::new();
     for lane in lanes {
         *states.entry(lane.state()).or_default() += 1;
@@ -142,10 +142,10 @@ fn summary(lanes: &[Lane], order: Option<&str>) -> String {
 }
 
 /// The answers of all servers. A server that is not configured or not reachable has none.
-struct Answers<'a> {
+struct ServerAnswers<'a> {
     config: &'a Config,
-    subscriber: Option<Subscriber>,
-    publisher: Option<Publisher>,
+    subscriber: Option<SubscriberStatus>,
+    publisher: Option<PublisherStatus>,
     /// The stream's slot.
     slot: String,
     /// The end of each lane.
@@ -156,7 +156,7 @@ struct Answers<'a> {
     away: Vec<Stop>,
 }
 
-impl<'a> Answers<'a> {
+impl<'a> ServerAnswers<'a> {
     /// Queries all servers at once, so that the timeouts of unreachable ones do not add up.
     async fn ask(config: &'a Config) -> Result<Self, Stop> {
         let sides = config.sides;
@@ -205,15 +205,15 @@ impl<'a> Answers<'a> {
     }
 
     /// Everything that is known about one lane. The producer is only examined for the `first`.
-    async fn lane(&self, number: u32, first: Option<&Lane>) -> Lane {
+    async fn lane(&self, number: u32, first: Option<&LaneReport>) -> LaneReport {
         let (subscriber, publisher) = (self.subscriber.as_ref(), self.publisher.as_ref());
         let kafka_away = self.ends.as_ref().err();
         let end = self.ends.iter().flatten().nth(number as usize);
-        let producer = publisher.map_or(Runs::Unknown, Publisher::is_read);
+        let producer = publisher.map_or(SideLiveness::Unknown, PublisherStatus::is_read);
         let intervals = &self.config.producer.intervals;
         let silent = match (producer, publisher, end) {
             _ if first.is_some() => first.and_then(|first| first.silent),
-            (Runs::Yes, Some(publisher), Some(end)) => {
+            (SideLiveness::Yes, Some(publisher), Some(end)) => {
                 silence::of_producer((&self.config.producer.kafka, intervals), publisher.lsn, end)
                     .await
             }
@@ -225,7 +225,7 @@ impl<'a> Answers<'a> {
             _ => None,
         });
         let refusal = match (producer, &notice) {
-            (Runs::Yes, _) | (_, Some(_)) => None,
+            (SideLiveness::Yes, _) | (_, Some(_)) => None,
             _ if first.is_some() => first.and_then(|first| first.refusal.clone()),
             _ => self.refusal(kafka_away).await,
         };
@@ -244,16 +244,17 @@ impl<'a> Answers<'a> {
             .cloned()
             .unwrap_or_else(|| (unregistered(), PreparedStatus::default()));
         let held = found.map_or(0, |_| number);
-        let is_held = |one: &Subscriber| one.holders.iter().any(|one| one.lane == held).into();
+        let is_held =
+            |one: &SubscriberStatus| one.holders.iter().any(|one| one.lane == held).into();
         let away = kafka_away.or(self.registry_away.as_ref());
-        Lane {
-            consumer: subscriber.map_or(Runs::Unknown, is_held),
+        LaneReport {
+            consumer: subscriber.map_or(SideLiveness::Unknown, is_held),
             producer,
             silent,
             refusal,
             away: away.map(|stop| stop.message.clone()),
             kafka_is_away: kafka_away.is_some(),
-            prepared: Prepared {
+            prepared: PreparedSummary {
                 status: prepared,
                 on_publisher: publisher.map(|one| one.prepared.clone()),
             },
@@ -269,7 +270,7 @@ impl<'a> Answers<'a> {
     /// Why a producer would not start, if it would not.
     async fn refusal(&self, kafka_away: Option<&Stop>) -> Option<Stop> {
         let database = self.config.producer.publisher.connect.database();
-        let unfit = |one: &Publisher| slot::unfit(one.slot.as_ref(), &self.slot, database);
+        let unfit = |one: &PublisherStatus| slot::unfit(one.slot.as_ref(), &self.slot, database);
         let kafka_answers = kafka_away.is_none_or(|stop| stop.kind != StopKind::KafkaUnreachable);
         match self.publisher.as_ref().and_then(unfit) {
             None if kafka_answers => refusal::of_topic(self.config).await,
@@ -302,7 +303,7 @@ async fn promptly<T>(
         .map(Some)
 }
 
-async fn ask_subscriber(config: &Config) -> Result<Subscriber, Stop> {
+async fn ask_subscriber(config: &Config) -> Result<SubscriberStatus, Stop> {
     let session = session::subscriber(config, "walbraid status").await?;
     let stream = unknown_stream::require(config, &session).await?;
     let holders = settled_holders(&session, &stream.name).await;
@@ -323,7 +324,7 @@ async fn ask_subscriber(config: &Config) -> Result<Subscriber, Stop> {
     }
     let marks = marks::read(&session, &stream.name).await;
     let order = status::order(&session, &stream.name).await;
-    Ok(Subscriber {
+    Ok(SubscriberStatus {
         order: order.map_err(Failure::into_stop)?,
         copies: CopyProgress::read(&session, &stream.name).await?,
         marks: marks.map_err(Failure::into_stop)?,
@@ -342,12 +343,12 @@ async fn unreachable_registry(config: &Config) -> Option<Stop> {
     config.reach_registry().await.err()
 }
 
-async fn ask_publisher(config: &Config, slot: &str) -> Result<Publisher, Stop> {
+async fn ask_publisher(config: &Config, slot: &str) -> Result<PublisherStatus, Stop> {
     let publisher = session::primary(config, "walbraid status").await?;
     let (lsn, now) = inspect::wal_position(&publisher)
         .await
         .or_stop("publisher")?;
-    Ok(Publisher {
+    Ok(PublisherStatus {
         lsn,
         now,
         slot: slot::inspect(&publisher, slot).await.or_stop("publisher")?,

@@ -21,8 +21,8 @@ use walbraid_producer::config::Kafka;
 use walbraid_producer::{lane, slot, topic};
 use walbraid_schemas::{Stop, StopKind};
 
-use self::shared::Sharing;
-use crate::args::Teardown;
+use self::shared::StreamSharing;
+use crate::args::TeardownArgs;
 use crate::config::Config;
 use crate::report::output::line;
 use crate::servers::copied;
@@ -41,7 +41,7 @@ pub(crate) enum OnLoss {
 }
 
 /// Removes the stream and says what was removed.
-pub(crate) async fn run(config: &Config, options: &Teardown) -> Result<(), Stop> {
+pub(crate) async fn run(config: &Config, options: &TeardownArgs) -> Result<(), Stop> {
     let on_loss = if options.yes {
         OnLoss::Warn
     } else {
@@ -95,7 +95,8 @@ async fn remove_from(
         .await
         .map_err(Failure::into_stop)?;
     if let Some((stream, ready)) = found {
-        let mut sharing = Sharing::read(config, &subscriber, &stream, all_subscribers).await?;
+        let mut sharing =
+            StreamSharing::read(config, &subscriber, &stream, all_subscribers).await?;
         let connect = async || match without_slot {
             true => Ok(None),
             false => idle_publisher(config, &stream).await.map(Some),
@@ -166,7 +167,7 @@ async fn remove_shared(
     publisher: Option<&Session>,
     subscriber: &Session,
     (stream, ready): (&Stream, bool),
-    sharing: &Sharing,
+    sharing: &StreamSharing,
     removed: &mut Vec<String>,
 ) -> Result<(), Stop> {
     match publisher {
@@ -202,10 +203,10 @@ async fn remove_shared(
             .map(|name| format!("subject \"{name}\""));
         removed.extend(named);
     }
-    if made && whose != Log::Foreign && topic::drop(&producer.kafka).await? {
+    if made && whose != TopicOwnership::Foreign && topic::drop(&producer.kafka).await? {
         removed.push(format!("topic \"{}\"", stream.topic));
     }
-    if whose != Log::Foreign {
+    if whose != TopicOwnership::Foreign {
         removed.extend(sharing.remove_side_topics(subscriber, stream).await?);
     }
     Ok(())
@@ -213,7 +214,7 @@ async fn remove_shared(
 
 /// Whose log the topic holds, by its newest record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Log {
+enum TopicOwnership {
     /// This stream's.
     Own,
     /// Another stream's, whatever was agreed about the topic before.
@@ -222,24 +223,24 @@ enum Log {
     Nobodys,
 }
 
-async fn whose_log(kafka: &Kafka, stream: &Stream) -> Result<Log, Stop> {
+async fn whose_log(kafka: &Kafka, stream: &Stream) -> Result<TopicOwnership, Stop> {
     if topic::find(kafka).await?.is_none() {
-        return Ok(Log::Nobodys);
+        return Ok(TopicOwnership::Nobodys);
     }
     Ok(match lane::inspect(kafka).await?.newest {
-        None => Log::Nobodys,
-        Some(newest) if newest.envelope.incarnation == stream.incarnation => Log::Own,
-        Some(_) => Log::Foreign,
+        None => TopicOwnership::Nobodys,
+        Some(newest) if newest.envelope.incarnation == stream.incarnation => TopicOwnership::Own,
+        Some(_) => TopicOwnership::Foreign,
     })
 }
 
 /// Whether setup, or the producer, made the subjects under the topic's name. Where nothing is in
 /// the topic, they are those of a stream that setup made the topic for, or finished.
-fn subjects_are_ours(whose: Log, made_topic: bool, ready: bool) -> bool {
+fn subjects_are_ours(whose: TopicOwnership, made_topic: bool, ready: bool) -> bool {
     match whose {
-        Log::Own => true,
-        Log::Foreign => false,
-        Log::Nobodys => made_topic || ready,
+        TopicOwnership::Own => true,
+        TopicOwnership::Foreign => false,
+        TopicOwnership::Nobodys => made_topic || ready,
     }
 }
 

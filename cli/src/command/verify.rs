@@ -22,38 +22,42 @@ use walbraid_consumer::policy::Failure;
 use walbraid_consumer::table_sync;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
-use self::align::Pair;
-use self::outcome::{Outcome, Status};
-use self::plan::Plan;
-use crate::args::diagnosis::Verify;
+use self::align::ServerPair;
+use self::outcome::{VerifyOutcome, VerifyStatus};
+use self::plan::ComparisonPlan;
+use crate::args::diagnosis::VerifyArgs;
 use crate::config::Config;
 use crate::report::prompt;
-use crate::report::verdict::Verdict;
+use crate::report::verdict::NegativeVerdict;
 
 /// How often a table is compared again because it was truncated or rewritten meanwhile.
 const ROUNDS_MAX: u32 = 10;
 
-pub(crate) async fn run(config: &Config, options: &Verify) -> Result<ExitCode, Stop> {
+pub(crate) async fn run(config: &Config, options: &VerifyArgs) -> Result<ExitCode, Stop> {
     Ok(match is_equal(config, options).await? {
         true => ExitCode::SUCCESS,
-        false => Verdict::Different.into(),
+        false => NegativeVerdict::Different.into(),
     })
 }
 
 /// Compares, repairs if asked to, and prints the result.
-pub(crate) async fn is_equal(config: &Config, options: &Verify) -> Result<bool, Stop> {
+pub(crate) async fn is_equal(config: &Config, options: &VerifyArgs) -> Result<bool, Stop> {
     if options.repair && config.consumer_options.require_origins {
         return Err(Stop::new(StopKind::Usage, "cannot repair a two-way stream")
             .detail("A difference can be a local change that has not reached the other node.")
             .hint("Stop writes, run walbraid verify, and update the rows that it lists."));
     }
-    let pair = Pair::connect(config, options).await?;
+    let pair = ServerPair::connect(config, options).await?;
     let mut tables = plan::read(&pair).await?;
     let mut lsn = compare_pending(&pair, &mut tables).await?;
     if pair.is_two_way() {
         in_flight::clear(&pair, &mut tables).await?;
     }
-    let differs = |tables: &[Outcome]| tables.iter().any(|one| one.status == Status::Different);
+    let differs = |tables: &[VerifyOutcome]| {
+        tables
+            .iter()
+            .any(|one| one.status == VerifyStatus::Different)
+    };
     if options.repair && differs(&tables) {
         if !options.json {
             outcome::print(&pair, &tables, lsn);
@@ -61,10 +65,10 @@ pub(crate) async fn is_equal(config: &Config, options: &Verify) -> Result<bool, 
         prompt::confirm("repair", &outcome::describe_repair(&tables), options.yes).await?;
         for table in tables
             .iter_mut()
-            .filter(|one| one.status == Status::Different)
+            .filter(|one| one.status == VerifyStatus::Different)
         {
             match repair::run(&pair, table).await {
-                Ok(()) => table.status = Status::Pending,
+                Ok(()) => table.status = VerifyStatus::Pending,
                 Err(stop) => table.error = Some(stop),
             }
         }
@@ -78,13 +82,13 @@ pub(crate) async fn is_equal(config: &Config, options: &Verify) -> Result<bool, 
 }
 
 /// Returns the LSN of the last comparison.
-async fn compare_pending(pair: &Pair<'_>, tables: &mut [Outcome]) -> Result<Lsn, Stop> {
+async fn compare_pending(pair: &ServerPair<'_>, tables: &mut [VerifyOutcome]) -> Result<Lsn, Stop> {
     let mut lsn = Lsn::INVALID;
     for round in 1..=ROUNDS_MAX {
         let mut pending = Vec::from_iter(
             tables
                 .iter_mut()
-                .filter(|one| one.status == Status::Pending),
+                .filter(|one| one.status == VerifyStatus::Pending),
         );
         if pending.is_empty() {
             break;
@@ -100,7 +104,7 @@ async fn compare_pending(pair: &Pair<'_>, tables: &mut [Outcome]) -> Result<Lsn,
         let mut copies = copies.map_err(Failure::into_stop)?;
         copies.retain(|copy| copy.state != table_sync::State::Ready);
         for table in &mut pending {
-            let Some(plan @ Plan { name, .. }) = &table.plan else {
+            let Some(plan @ ComparisonPlan { name, .. }) = &table.plan else {
                 continue;
             };
             let busy = |why: &str| {

@@ -44,7 +44,7 @@ const OLD_STOP_MS: u64 = 10_000;
 const ROW_AGE_MS: u64 = 1_500;
 
 /// Runs the command and says what was reached.
-pub(crate) async fn run(config: &Config, options: &args::Wait) -> Result<(), Stop> {
+pub(crate) async fn run(config: &Config, options: &args::WaitArgs) -> Result<(), Stop> {
     let reached = wait(config, options.lsn, options.timeout).await?;
     out_of_sync::warn(config, options.lsn.is_none()).await;
     line(format_args!("flushed {reached}"));
@@ -60,7 +60,7 @@ pub(crate) async fn wait(
     let waiting = OnceCell::new();
     let reached = async {
         let subscriber = session::subscriber(config, "walbraid wait").await?;
-        let begun = Waiting::begin(config, &subscriber, lsn).await?;
+        let begun = CatchUpWait::begin(config, &subscriber, lsn).await?;
         let waiting = waiting.get_or_init(|| begun);
         waiting.until_reached(subscriber).await?;
         Ok(waiting.lsn)
@@ -94,14 +94,14 @@ async fn publisher_lsn(config: &Config) -> Result<Lsn, Stop> {
 }
 
 /// What the log said of the producer.
-enum Heard {
+enum ProducerEvidence {
     /// Nothing: Kafka did not answer.
     Nothing(String),
     /// No word of a stop.
     Log,
 }
 
-struct Waiting<'a> {
+struct CatchUpWait<'a> {
     config: &'a Config,
     stream: Stream,
     lsn: Lsn,
@@ -111,7 +111,7 @@ struct Waiting<'a> {
     inventory: Option<Inventory>,
 }
 
-impl<'a> Waiting<'a> {
+impl<'a> CatchUpWait<'a> {
     async fn begin(
         config: &'a Config,
         subscriber: &Session,
@@ -144,7 +144,7 @@ impl<'a> Waiting<'a> {
 
     async fn until_reached(&self, subscriber: Session) -> Result<(), Stop> {
         let mut session = Some(subscriber);
-        let mut copies = copies::Copies::new(self.config, self.inventory.as_ref());
+        let mut copies = copies::CopyWait::new(self.config, self.inventory.as_ref());
         let old_rows_end = Instant::now() + Duration::from_millis(ROW_AGE_MS);
         let old_stops_end = Instant::now() + Duration::from_millis(OLD_STOP_MS);
         let mut log_due = old_stops_end;
@@ -197,7 +197,7 @@ impl<'a> Waiting<'a> {
                 Err(stop) => return Err(stop),
             };
             if Instant::now() >= log_due {
-                if let Heard::Nothing(why) = self.last_words().await? {
+                if let ProducerEvidence::Nothing(why) = self.last_words().await? {
                     tracing::debug!("Kafka is unreachable: {why}");
                 }
                 log_due = Instant::now() + Duration::from_millis(LOG_POLL_MS);
@@ -242,7 +242,7 @@ impl<'a> Waiting<'a> {
 
     /// Fails if the newest record of a lane is the notice of a producer that stopped, or if Kafka
     /// says that there is no lane for us.
-    async fn last_words(&self) -> Result<Heard, Stop> {
+    async fn last_words(&self) -> Result<ProducerEvidence, Stop> {
         let kafka = &self.config.producer.kafka;
         let newest = match lane::inspect_within(kafka, refusal::PATIENCE).await {
             Ok(end) => end.newest,
@@ -250,10 +250,10 @@ impl<'a> Waiting<'a> {
                 let kind = stop.kind.name();
                 return Err(self.producer_stopped(kind, (&stop).into()));
             }
-            Err(stop) => return Ok(Heard::Nothing(stop.message)),
+            Err(stop) => return Ok(ProducerEvidence::Nothing(stop.message)),
         };
         let Some(Body::Notice(notice)) = newest.map(|found| found.envelope.body) else {
-            return Ok(Heard::Log);
+            return Ok(ProducerEvidence::Log);
         };
         Err(self.producer_stopped(&notice.kind, (&notice).into()))
     }
@@ -311,12 +311,12 @@ impl<'a> Waiting<'a> {
         detail.extend(copies::unfinished(self.config).await);
         match self.last_words().await {
             Err(stop) => return stop,
-            Ok(Heard::Nothing(why)) => {
+            Ok(ProducerEvidence::Nothing(why)) => {
                 detail.push(format!(
                     "Kafka did not respond, so it is unknown whether the producer stopped: {why}."
                 ));
             }
-            Ok(Heard::Log) => {
+            Ok(ProducerEvidence::Log) => {
                 let refused = tokio::time::timeout(2 * refusal::PATIENCE, self.refused());
                 if let Ok(Some(stop)) = refused.await {
                     return stop;

@@ -12,11 +12,11 @@ use rdkafka::ClientConfig;
 use rdkafka::error::KafkaError;
 use walbraid_kafka::client::{SASL_PROPERTIES, validate_sasl};
 
-use super::property::{self, Scope};
+use super::property::{self, PropertyScope};
 
 /// What may be typed for a property.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Rule {
+enum PropertyRule {
     /// Anything librdkafka takes.
     Free,
     /// This value; the reason as a sentence.
@@ -35,34 +35,36 @@ const MECHANISMS: &str =
 const MEMBERS: &str = "The consumer group uses static membership and the classic protocol.";
 
 /// The rules beside the producer's own.
-fn rule(name: &str) -> Rule {
+fn rule(name: &str) -> PropertyRule {
     match name {
         "enable.auto.commit" | "auto.commit.enable" | "enable.auto.offset.store" => {
-            Rule::Forced("false", OFFSETS)
+            PropertyRule::Forced("false", OFFSETS)
         }
-        "auto.offset.reset" => Rule::Forced("error", RESET),
-        "enable.partition.eof" => Rule::Forced("false", "The consumer does not use it."),
-        "check.crcs" => Rule::Forced(
+        "auto.offset.reset" => PropertyRule::Forced("error", RESET),
+        "enable.partition.eof" => PropertyRule::Forced("false", "The consumer does not use it."),
+        "check.crcs" => PropertyRule::Forced(
             "true",
             "Without the check, a corrupted record would be applied.",
         ),
         "auto.commit.interval.ms"
         | "offset.store.method"
         | "offset.store.path"
-        | "offset.store.sync.interval.ms" => Rule::Refused(OFFSETS),
+        | "offset.store.sync.interval.ms" => PropertyRule::Refused(OFFSETS),
         "queued.max.messages.kbytes"
         | "queued.min.messages"
         | "fetch.max.bytes"
         | "fetch.message.max.bytes"
         | "max.partition.fetch.bytes"
-        | "receive.message.max.bytes" => Rule::Refused(QUEUE),
+        | "receive.message.max.bytes" => PropertyRule::Refused(QUEUE),
         "group.protocol" | "group.protocol.type" | "group.remote.assignor" => {
-            Rule::Refused(MEMBERS)
+            PropertyRule::Refused(MEMBERS)
         }
-        "transaction.timeout.ms" => Rule::Refused("walbraid does not use Kafka transactions."),
-        "metadata.broker.list" => Rule::Refused("Write \"bootstrap.servers\"."),
-        "topic.blacklist" => Rule::Refused("Set the topic with kafka.topic."),
-        _ => Rule::Free,
+        "transaction.timeout.ms" => {
+            PropertyRule::Refused("walbraid does not use Kafka transactions.")
+        }
+        "metadata.broker.list" => PropertyRule::Refused("Write \"bootstrap.servers\"."),
+        "topic.blacklist" => PropertyRule::Refused("Set the topic with kafka.topic."),
+        _ => PropertyRule::Free,
     }
 }
 
@@ -87,13 +89,13 @@ pub(crate) fn no_text(name: &str) -> Option<String> {
 
 /// The properties that were typed, all of them right.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Properties {
+pub(crate) struct KafkaProperties {
     values: BTreeMap<String, String>,
 }
 
 /// What is wrong with one property.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Refusal {
+pub(crate) struct PropertyRefusal {
     /// The name, without the section.
     pub(crate) name: String,
     /// What is wrong; never shows the value of a secret.
@@ -102,9 +104,9 @@ pub(crate) struct Refusal {
     pub(crate) hint: Option<String>,
 }
 
-impl Properties {
+impl KafkaProperties {
     /// Takes the properties that are right and says what is wrong with the others.
-    pub(crate) fn validate(typed: BTreeMap<String, String>) -> (Self, Vec<Refusal>) {
+    pub(crate) fn validate(typed: BTreeMap<String, String>) -> (Self, Vec<PropertyRefusal>) {
         let mut refusals = Vec::new();
         let mut values = BTreeMap::new();
         for (name, value) in typed {
@@ -118,7 +120,7 @@ impl Properties {
 
     /// What is wrong with how the clients would log in. Kerberos is not built in, and librdkafka
     /// takes it where nobody names a mechanism; it would ask for itself to be compiled anew.
-    pub(crate) fn mechanism(&self) -> Option<Refusal> {
+    pub(crate) fn mechanism(&self) -> Option<PropertyRefusal> {
         let protocol = self.get("security.protocol")?.to_ascii_lowercase();
         let names = ["sasl.mechanisms", "sasl.mechanism"];
         let typed = names.into_iter().find(|name| self.get(name).is_some());
@@ -130,7 +132,7 @@ impl Properties {
             Some(name) => format!("Kafka property \"{name}\" cannot be \"{KERBEROS}\""),
             None => "key \"kafka.sasl.mechanisms\" is missing".to_owned(),
         };
-        Some(Refusal {
+        Some(PropertyRefusal {
             name: typed.unwrap_or(names[0]).to_owned(),
             message,
             hint: Some(MECHANISMS.to_owned()),
@@ -138,9 +140,9 @@ impl Properties {
     }
 
     /// What is missing or contradictory in the password file and token properties.
-    pub(crate) fn credentials(&self) -> Option<Refusal> {
+    pub(crate) fn credentials(&self) -> Option<PropertyRefusal> {
         let message = validate_sasl(&self.values).err()?;
-        Some(Refusal {
+        Some(PropertyRefusal {
             name: "sasl.mechanisms".to_owned(),
             message,
             hint: None,
@@ -154,15 +156,15 @@ impl Properties {
 
     /// What a producer takes.
     pub(crate) fn for_producer(&self) -> BTreeMap<String, String> {
-        self.without(Scope::Consumer)
+        self.without(PropertyScope::Consumer)
     }
 
     /// What a consumer takes.
     pub(crate) fn for_consumer(&self) -> BTreeMap<String, String> {
-        self.without(Scope::Producer)
+        self.without(PropertyScope::Producer)
     }
 
-    fn without(&self, other: Scope) -> BTreeMap<String, String> {
+    fn without(&self, other: PropertyScope) -> BTreeMap<String, String> {
         self.values
             .iter()
             .filter(|(name, _)| property::scope(name).is_some_and(|scope| scope != other))
@@ -171,9 +173,9 @@ impl Properties {
     }
 }
 
-fn refusal(name: &str, value: &str) -> Option<Refusal> {
+fn refusal(name: &str, value: &str) -> Option<PropertyRefusal> {
     let refuse = |message: String, hint: Option<&str>| {
-        Some(Refusal {
+        Some(PropertyRefusal {
             name: name.to_owned(),
             message,
             hint: hint.map(str::to_owned),
@@ -184,15 +186,15 @@ fn refusal(name: &str, value: &str) -> Option<Refusal> {
         return refuse(refusal.message, Some(refusal.reason));
     }
     match rule(name) {
-        Rule::Free if SASL_PROPERTIES.contains(&name) => return None,
-        Rule::Free => {}
-        Rule::Forced(forced, _) if value == forced => {}
-        Rule::Forced(forced, reason) => {
+        PropertyRule::Free if SASL_PROPERTIES.contains(&name) => return None,
+        PropertyRule::Free => {}
+        PropertyRule::Forced(forced, _) if value == forced => {}
+        PropertyRule::Forced(forced, reason) => {
             let message =
                 format!("Kafka property \"{name}\" must be \"{forced}\", not \"{value}\"");
             return refuse(message, Some(reason));
         }
-        Rule::Refused(reason) => {
+        PropertyRule::Refused(reason) => {
             return refuse(
                 format!("Kafka property \"{name}\" cannot be set"),
                 Some(reason),
@@ -229,8 +231,8 @@ fn secret(name: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn validate(name: &str, value: &str) -> (Properties, Vec<Refusal>) {
-        Properties::validate(BTreeMap::from([(name.to_owned(), value.to_owned())]))
+    fn validate(name: &str, value: &str) -> (KafkaProperties, Vec<PropertyRefusal>) {
+        KafkaProperties::validate(BTreeMap::from([(name.to_owned(), value.to_owned())]))
     }
 
     #[test]
@@ -266,7 +268,7 @@ mod tests {
             let typed = typed
                 .iter()
                 .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-            let (properties, refusals) = Properties::validate(typed.collect());
+            let (properties, refusals) = KafkaProperties::validate(typed.collect());
             assert_eq!(refusals, []);
             let message = properties.mechanism().map(|refusal| refusal.message);
             assert_eq!(message.as_deref(), expected);
@@ -290,7 +292,7 @@ mod tests {
             ("group.id", "g"),
         ]
         .map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let (properties, refusals) = Properties::validate(BTreeMap::from(typed));
+        let (properties, refusals) = KafkaProperties::validate(BTreeMap::from(typed));
         assert_eq!(refusals, []);
         let names = |properties: BTreeMap<String, String>| -> Vec<String> {
             properties.into_keys().collect()
@@ -323,7 +325,7 @@ mod tests {
                 "{name} may be set"
             );
         }
-        for (name, _) in property::all().filter(|(name, _)| rule(name) != Rule::Free) {
+        for (name, _) in property::all().filter(|(name, _)| rule(name) != PropertyRule::Free) {
             assert!(documented.contains(&name), "{name} is not documented");
         }
     }

@@ -5,20 +5,20 @@
 //! what is done with it is in [`super`]. Properties of librdkafka are in [`super::kafka`].
 
 /// One key.
-pub(crate) struct Key {
+pub(crate) struct ConfigKey {
     /// Section and name, as written with `--set`: `publisher.url`.
     pub(crate) name: &'static str,
     /// What may be typed.
-    pub(crate) kind: Kind,
+    pub(crate) kind: ConfigKeyKind,
     /// What holds when nothing is typed.
-    pub(crate) presence: Presence,
+    pub(crate) presence: KeyPresence,
     /// The unit of the value, or "" where there is none.
     pub(crate) unit: &'static str,
 }
 
 /// What may be typed for a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum ConfigKeyKind {
     /// Any text that is not empty.
     Text,
     /// One text or a list of them.
@@ -49,7 +49,7 @@ pub(crate) enum Kind {
 
 /// What holds when nothing is typed for a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Presence {
+pub(crate) enum KeyPresence {
     /// Nothing: the key must be there.
     Required,
     /// The key has no value; the documentation says what that means.
@@ -58,11 +58,16 @@ pub(crate) enum Presence {
     Default(&'static str),
 }
 
-use Kind::{Choice, Flag, Integer, List, Text};
-use Presence::{Default, Optional, Required};
+use ConfigKeyKind::{Choice, Flag, Integer, List, Text};
+use KeyPresence::{Default, Optional, Required};
 
-const fn key(name: &'static str, kind: Kind, presence: Presence, unit: &'static str) -> Key {
-    Key {
+const fn key(
+    name: &'static str,
+    kind: ConfigKeyKind,
+    presence: KeyPresence,
+    unit: &'static str,
+) -> ConfigKey {
+    ConfigKey {
         name,
         kind,
         presence,
@@ -70,7 +75,7 @@ const fn key(name: &'static str, kind: Kind, presence: Presence, unit: &'static 
     }
 }
 
-const fn int(min: i64, max: i64) -> Kind {
+const fn int(min: i64, max: i64) -> ConfigKeyKind {
     Integer { min, max }
 }
 
@@ -82,15 +87,15 @@ const HOUR_MS: i64 = 3_600_000;
 const DAY_MS: i64 = 86_400_000;
 
 /// The resolutions that suit each kind of conflict.
-const EXISTING_ROW: Kind = Choice(&[
+const EXISTING_ROW: ConfigKeyKind = Choice(&[
     "error",
     "skip",
     "apply_remote",
     "keep_local",
     "last_update_wins",
 ]);
-const MISSING_ROW: Kind = Choice(&["error", "skip", "apply_or_skip", "apply_or_error"]);
-const DELETED_ROW: Kind = Choice(&[
+const MISSING_ROW: ConfigKeyKind = Choice(&["error", "skip", "apply_or_skip", "apply_or_error"]);
+const DELETED_ROW: ConfigKeyKind = Choice(&[
     "error",
     "skip",
     "apply_remote",
@@ -115,7 +120,7 @@ pub(crate) const SECTIONS: &[&str] = &[
 ];
 
 /// The keys, in the order of the documentation.
-pub(crate) const KEYS: &[Key] = &[
+pub(crate) const KEYS: &[ConfigKey] = &[
     key("stream", Text, Required, ""),
     key("publisher.url", Text, Required, ""),
     key("publisher.publication", List, Required, ""),
@@ -274,7 +279,7 @@ pub(crate) const KEYS: &[Key] = &[
     ),
     key(
         "consumer.workers",
-        Kind::IntegerOr {
+        ConfigKeyKind::IntegerOr {
             word: "auto",
             min: 1,
             max: WORKERS_MAX,
@@ -403,14 +408,24 @@ pub(crate) const KEYS: &[Key] = &[
     ),
     key("conflicts.track_deletes", Flag, Optional, ""),
     key("conflicts.feedback_slots", List, Optional, ""),
-    key("conflicts.max_retention", Kind::Duration, Default("1d"), ""),
+    key(
+        "conflicts.max_retention",
+        ConfigKeyKind::Duration,
+        Default("1d"),
+        "",
+    ),
     key(
         "conflicts.max_clock_skew",
-        Kind::Duration,
+        ConfigKeyKind::Duration,
         Default("5s"),
         "",
     ),
-    key("conflicts.log_retention", Kind::Duration, Default("7d"), ""),
+    key(
+        "conflicts.log_retention",
+        ConfigKeyKind::Duration,
+        Default("7d"),
+        "",
+    ),
     key(
         "conflicts.log_rows_max",
         int(1, 10_000_000),
@@ -421,13 +436,13 @@ pub(crate) const KEYS: &[Key] = &[
 ];
 
 /// The key of that name.
-pub(crate) fn find(name: &str) -> Option<&'static Key> {
+pub(crate) fn find(name: &str) -> Option<&'static ConfigKey> {
     let general = KEYS.iter().find(|key| key.name == name);
     general.or_else(|| Some(table_override(name)?.1))
 }
 
 /// For `conflicts.tables.PATTERN.KEY`: the pattern, and the key that it overrides.
-pub(crate) fn table_override(name: &str) -> Option<(&str, &'static Key)> {
+pub(crate) fn table_override(name: &str) -> Option<(&str, &'static ConfigKey)> {
     let (pattern, last) = name.strip_prefix("conflicts.tables.")?.rsplit_once('.')?;
     let key = find(&format!("conflicts.{last}"))?;
     matches!(key.kind, Choice(_) | Flag).then_some((pattern, key))

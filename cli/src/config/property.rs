@@ -8,7 +8,7 @@
 
 /// Which client takes a property.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Scope {
+pub(crate) enum PropertyScope {
     /// Producer and consumer.
     Both,
     /// The producer alone.
@@ -18,19 +18,19 @@ pub(crate) enum Scope {
 }
 
 /// The scope of a property, or none when there is no such property.
-pub(crate) fn scope(name: &str) -> Option<Scope> {
+pub(crate) fn scope(name: &str) -> Option<PropertyScope> {
     all()
         .find(|(known, _)| *known == name)
         .map(|(_, scope)| scope)
 }
 
 /// Every property with its scope.
-pub(crate) fn all() -> impl Iterator<Item = (&'static str, Scope)> {
+pub(crate) fn all() -> impl Iterator<Item = (&'static str, PropertyScope)> {
     [
-        (BOTH, Scope::Both),
-        (ADDED, Scope::Both),
-        (PRODUCER, Scope::Producer),
-        (CONSUMER, Scope::Consumer),
+        (BOTH, PropertyScope::Both),
+        (ADDED, PropertyScope::Both),
+        (PRODUCER, PropertyScope::Producer),
+        (CONSUMER, PropertyScope::Consumer),
     ]
     .into_iter()
     .flat_map(|(names, scope)| names.split_whitespace().map(move |name| (name, scope)))
@@ -123,9 +123,9 @@ mod tests {
 
     #[test]
     fn scopes() {
-        assert_eq!(scope("bootstrap.servers"), Some(Scope::Both));
-        assert_eq!(scope("linger.ms"), Some(Scope::Producer));
-        assert_eq!(scope("session.timeout.ms"), Some(Scope::Consumer));
+        assert_eq!(scope("bootstrap.servers"), Some(PropertyScope::Both));
+        assert_eq!(scope("linger.ms"), Some(PropertyScope::Producer));
+        assert_eq!(scope("session.timeout.ms"), Some(PropertyScope::Consumer));
         assert_eq!(scope("session.timeout"), None);
     }
 }

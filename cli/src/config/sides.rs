@@ -3,7 +3,7 @@
 //! Producer and consumer often run in networks that reach only their own database. A side that the
 //! command does not need may be left out of the configuration.
 
-use super::typed::Typed;
+use super::raw::RawConfig;
 
 /// Fills the connection options of a side that is left out. No socket can exist under this path,
 /// and `servers::session` refuses such a side before it tries to connect.
@@ -11,13 +11,13 @@ pub(super) const NO_SERVER: &str = "host=/dev/null user=none";
 
 /// A subset of the two PostgreSQL servers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Sides {
+pub(crate) struct ServerSides {
     pub(crate) publisher: bool,
     pub(crate) subscriber: bool,
     needs_any: bool,
 }
 
-impl Sides {
+impl ServerSides {
     pub(crate) const BOTH: Self = Self::new(true, true);
     pub(crate) const PUBLISHER: Self = Self::new(true, false);
     pub(crate) const SUBSCRIBER: Self = Self::new(false, true);
@@ -38,7 +38,7 @@ impl Sides {
     }
 
     /// The sides to validate: those that are needed and those that have a URL.
-    pub(super) fn with_given(self, typed: &Typed) -> Self {
+    pub(super) fn with_given(self, typed: &RawConfig) -> Self {
         let given = |key| typed.entries.contains_key(key);
         let publisher = self.publisher || given("publisher.url");
         match Self::new(publisher, self.subscriber || given("subscriber.url")) {

@@ -6,11 +6,11 @@
 
 use toml::de::DeTable;
 
-use super::Violation;
-use super::typed::Source;
+use super::ConfigViolation;
+use super::raw::SettingSource;
 
 /// The text of a file, which TOML requires to be UTF-8.
-pub(super) fn decode(bytes: &[u8]) -> Result<&str, Violation> {
+pub(super) fn decode(bytes: &[u8]) -> Result<&str, ConfigViolation> {
     const HINT: &str = "Save the file as UTF-8.";
     if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, ..] | [0, _, ..] = bytes {
         return Err(violation(&[], "the file is encoded as UTF-16", Some(HINT)));
@@ -25,7 +25,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<&str, Violation> {
 }
 
 /// The first syntax error, if there is one.
-pub(super) fn first_error(text: &str) -> Option<Violation> {
+pub(super) fn first_error(text: &str) -> Option<ConfigViolation> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let (_, errors) = DeTable::parse_recoverable(text);
     let start = |error: &toml::de::Error| error.span().map_or(text.len(), |span| span.start);
@@ -57,10 +57,10 @@ pub(super) fn first_error(text: &str) -> Option<Violation> {
 }
 
 /// The name of a character and how to fix it.
-type Advice = (&'static str, &'static str);
+type CharacterAdvice = (&'static str, &'static str);
 
 /// The first misplaced character outside of complete strings and comments, with its column.
-fn stray_character(line: &str) -> Option<(usize, char, Advice)> {
+fn stray_character(line: &str) -> Option<(usize, char, CharacterAdvice)> {
     let (mut quote, mut is_escaped, mut in_string) = (None, false, None);
     for (column, character) in (1..).zip(line.chars()) {
         let found = advice(character).map(|advice| (column, character, advice));
@@ -79,7 +79,7 @@ fn stray_character(line: &str) -> Option<(usize, char, Advice)> {
     in_string
 }
 
-fn advice(character: char) -> Option<Advice> {
+fn advice(character: char) -> Option<CharacterAdvice> {
     const SPACE: &str = "Replace it, and any others, with an ordinary space.";
     Some(match character {
         ' ' | '\t' => return None,
@@ -99,10 +99,10 @@ fn advice(character: char) -> Option<Advice> {
 }
 
 /// A violation on the line that follows `before`.
-fn violation(before: &[u8], message: &str, hint: Option<&str>) -> Violation {
+fn violation(before: &[u8], message: &str, hint: Option<&str>) -> ConfigViolation {
     let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
-    Violation {
-        source: Some(Source::File { line }),
+    ConfigViolation {
+        source: Some(SettingSource::File { line }),
         message: message.to_owned(),
         hint: hint.map(str::to_owned),
     }

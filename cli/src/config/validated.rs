@@ -22,12 +22,12 @@ use walbraid_producer::config::{self as producer, RECORD_BYTES_MIN};
 use walbraid_schemas::Stop;
 use walbraid_wire::{ConnectOptions, Environment};
 
-use super::Violation;
-use super::kafka::{self, Properties};
-use super::key::{self, Presence};
-use super::sides::{NO_SERVER, Sides};
-use super::typed::{Entry, Raw, Source, Typed};
-use super::value::Value;
+use super::ConfigViolation;
+use super::kafka::{self, KafkaProperties};
+use super::key::{self, KeyPresence};
+use super::raw::{RawConfig, RawSetting, RawValue, SettingSource};
+use super::sides::{NO_SERVER, ServerSides};
+use super::value::ConfigValue;
 
 /// Workers of all lanes of a process, unless told otherwise: two sessions less than the ten
 /// origins that a subscriber lets be in use at a time by its own default.
@@ -42,7 +42,7 @@ pub(crate) struct Config {
     /// The stream's name.
     pub(crate) stream: String,
     /// The PostgreSQL servers that have a URL.
-    pub(crate) sides: Sides,
+    pub(crate) sides: ServerSides,
     /// What the producer is told.
     pub(crate) producer: producer::Config,
     /// The producer's further settings.
@@ -73,11 +73,11 @@ impl Config {
 
 /// Checks everything; the violations of names come first.
 pub(crate) fn validate(
-    typed: Typed,
+    typed: RawConfig,
     surroundings: &Environment,
-    needs: Sides,
-) -> Result<Config, Vec<Violation>> {
-    let mut check = Check {
+    needs: ServerSides,
+) -> Result<Config, Vec<ConfigViolation>> {
+    let mut check = ConfigValidator {
         sides: needs.with_given(&typed),
         entries: typed.entries,
         violations: typed.violations,
@@ -139,13 +139,13 @@ pub(crate) fn validate(
 }
 
 /// The values being checked.
-struct Check {
-    sides: Sides,
-    entries: BTreeMap<String, Entry>,
-    violations: Vec<Violation>,
+struct ConfigValidator {
+    sides: ServerSides,
+    entries: BTreeMap<String, RawSetting>,
+    violations: Vec<ConfigViolation>,
 }
 
-impl Check {
+impl ConfigValidator {
     fn connect(&mut self, name: &str, surroundings: &Environment) -> Option<ConnectOptions> {
         if self.sides.omits(name) {
             return ConnectOptions::parse(NO_SERVER, &Environment::empty()).ok();
@@ -189,7 +189,7 @@ impl Check {
         }
     }
 
-    fn kafka(&mut self, properties: &Properties) -> producer::Kafka {
+    fn kafka(&mut self, properties: &KafkaProperties) -> producer::Kafka {
         producer::Kafka {
             properties: properties.for_producer(),
             topic: self.text("kafka.topic"),
@@ -200,7 +200,7 @@ impl Check {
         }
     }
 
-    fn properties(&mut self) -> Properties {
+    fn properties(&mut self) -> KafkaProperties {
         let mut typed = BTreeMap::new();
         for (name, entry) in &self.entries {
             let Some(property) = name.strip_prefix("kafka.") else {
@@ -217,16 +217,16 @@ impl Check {
                 None,
             );
         }
-        let (properties, mut refusals) = Properties::validate(typed);
+        let (properties, mut refusals) = KafkaProperties::validate(typed);
         refusals.extend(properties.mechanism().or_else(|| properties.credentials()));
-        for kafka::Refusal {
+        for kafka::PropertyRefusal {
             name,
             message,
             hint,
         } in refusals
         {
             let source = self.source(&format!("kafka.{name}"));
-            self.violations.push(Violation {
+            self.violations.push(ConfigViolation {
                 source,
                 message,
                 hint,
@@ -327,7 +327,7 @@ impl Check {
     /// The workers of one lane; "auto" may be as many as there may be in all.
     fn workers(&mut self) -> consumer::Workers {
         match self.value("consumer.workers") {
-            Some(Value::Integer(number)) => {
+            Some(ConfigValue::Integer(number)) => {
                 consumer::Workers::Fixed(usize::try_from(number).unwrap_or(1))
             }
             _ => consumer::Workers::Auto {
@@ -338,11 +338,11 @@ impl Check {
 
     fn workers_total(&mut self) -> usize {
         let fixed = match self.value("consumer.workers") {
-            Some(Value::Integer(number)) => usize::try_from(number).unwrap_or(1),
+            Some(ConfigValue::Integer(number)) => usize::try_from(number).unwrap_or(1),
             _ => 1,
         };
         match self.value("consumer.workers_total") {
-            Some(Value::Integer(number)) => usize::try_from(number).unwrap_or(1),
+            Some(ConfigValue::Integer(number)) => usize::try_from(number).unwrap_or(1),
             _ => fixed.max(WORKERS_TOTAL),
         }
     }
@@ -453,7 +453,7 @@ impl Check {
         self.entries.contains_key(name)
     }
 
-    fn source(&self, name: &str) -> Option<Source> {
+    fn source(&self, name: &str) -> Option<SettingSource> {
         self.entries.get(name).map(|entry| entry.source.clone())
     }
 
@@ -463,39 +463,39 @@ impl Check {
 
     fn text(&mut self, name: &str) -> String {
         match self.value(name) {
-            Some(Value::Text(text)) => text,
+            Some(ConfigValue::Text(text)) => text,
             _ => String::new(),
         }
     }
 
     fn list(&mut self, name: &str) -> Vec<String> {
         match self.value(name) {
-            Some(Value::List(items)) => items,
+            Some(ConfigValue::List(items)) => items,
             _ => Vec::new(),
         }
     }
 
     fn flag(&mut self, name: &str) -> bool {
-        matches!(self.value(name), Some(Value::Flag(true)))
+        matches!(self.value(name), Some(ConfigValue::Flag(true)))
     }
 
     /// A number of the limits that its key has; they are within the type that is asked for.
     fn number<N: TryFrom<i64> + Default>(&mut self, name: &str) -> N {
         match self.value(name) {
-            Some(Value::Integer(number)) => N::try_from(number).unwrap_or_default(),
+            Some(ConfigValue::Integer(number)) => N::try_from(number).unwrap_or_default(),
             _ => N::default(),
         }
     }
 
     /// The value of a key, or none where it is missing or wrong, which is then in the violations.
-    fn value(&mut self, name: &str) -> Option<Value> {
+    fn value(&mut self, name: &str) -> Option<ConfigValue> {
         let key = key::find(name)?;
         let (raw, source) = match (self.entries.get(name), key.presence) {
             (Some(entry), _) => (entry.raw.clone(), Some(entry.source.clone())),
-            (None, Presence::Default(text)) => (Raw::Text(text.to_owned()), None),
-            (None, Presence::Optional) => return None,
-            (None, Presence::Required) if self.sides.omits(name) => return None,
-            (None, Presence::Required) => {
+            (None, KeyPresence::Default(text)) => (RawValue::Text(text.to_owned()), None),
+            (None, KeyPresence::Optional) => return None,
+            (None, KeyPresence::Required) if self.sides.omits(name) => return None,
+            (None, KeyPresence::Required) => {
                 let hint = (name == "publisher.url" && self.given("subscriber.url")).then_some(
                     "This command needs the publisher; \"wait --lsn\" and \"status\" do not.",
                 );
@@ -503,10 +503,10 @@ impl Check {
                 return None;
             }
         };
-        match Value::read(key, raw) {
+        match ConfigValue::read(key, raw) {
             Ok(value) => Some(value),
             Err(message) => {
-                self.once(Violation {
+                self.once(ConfigViolation {
                     source,
                     message,
                     hint: None,
@@ -518,7 +518,7 @@ impl Check {
 
     fn refuse(&mut self, name: Option<&str>, message: String, hint: Option<&str>) {
         let source = name.and_then(|name| self.source(name));
-        self.once(Violation {
+        self.once(ConfigViolation {
             source,
             message,
             hint: hint.map(str::to_owned),
@@ -526,7 +526,7 @@ impl Check {
     }
 
     /// A key is read by more than one check; what is wrong with it is said once.
-    fn once(&mut self, violation: Violation) {
+    fn once(&mut self, violation: ConfigViolation) {
         if !self.violations.contains(&violation) {
             self.violations.push(violation);
         }

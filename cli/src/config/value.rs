@@ -3,12 +3,12 @@
 //! Owns what each kind takes and the words in which another value is refused. Knows one key at a
 //! time.
 
-use super::key::{Key, Kind};
-use super::typed::Raw;
+use super::key::{ConfigKey, ConfigKeyKind};
+use super::raw::RawValue;
 
 /// A value of its key's kind.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Value {
+pub(crate) enum ConfigValue {
     /// Of a text or a choice.
     Text(String),
     /// Of a list.
@@ -19,39 +19,43 @@ pub(crate) enum Value {
     Integer(i64),
 }
 
-impl Value {
+impl ConfigValue {
     /// Reads what was typed, or says what is wrong with it.
-    pub(crate) fn read(key: &Key, raw: Raw) -> Result<Self, String> {
+    pub(crate) fn read(key: &ConfigKey, raw: RawValue) -> Result<Self, String> {
         let name = key.name;
         match (key.kind, raw) {
-            (_, Raw::Text(text)) if text.trim().is_empty() => {
+            (_, RawValue::Text(text)) if text.trim().is_empty() => {
                 Err(format!("key \"{name}\" is empty"))
             }
-            (Kind::Text, Raw::Text(text)) => Ok(Self::Text(text)),
-            (Kind::List, Raw::Text(text)) => Self::items(
+            (ConfigKeyKind::Text, RawValue::Text(text)) => Ok(Self::Text(text)),
+            (ConfigKeyKind::List, RawValue::Text(text)) => Self::items(
                 name,
                 text.split(',').map(|item| item.trim().to_owned()).collect(),
             ),
-            (Kind::List, Raw::List(items))
+            (ConfigKeyKind::List, RawValue::List(items))
                 if items.is_empty() && name == "conflicts.feedback_slots" =>
             {
                 Ok(Self::List(items))
             }
-            (Kind::List, Raw::List(items)) => Self::items(name, items),
-            (Kind::Flag, Raw::Flag(flag)) => Ok(Self::Flag(flag)),
-            (Kind::Flag, Raw::Text(text)) => text
+            (ConfigKeyKind::List, RawValue::List(items)) => Self::items(name, items),
+            (ConfigKeyKind::Flag, RawValue::Flag(flag)) => Ok(Self::Flag(flag)),
+            (ConfigKeyKind::Flag, RawValue::Text(text)) => text
                 .parse()
                 .map(Self::Flag)
                 .map_err(|_| format!("key \"{name}\" must be true or false, not \"{text}\"")),
-            (Kind::Integer { min, max }, Raw::Integer(text) | Raw::Text(text)) => {
-                Self::integer(key, min, max, &text)
+            (
+                ConfigKeyKind::Integer { min, max },
+                RawValue::Integer(text) | RawValue::Text(text),
+            ) => Self::integer(key, min, max, &text),
+            (ConfigKeyKind::IntegerOr { word, .. }, RawValue::Text(text)) if text == word => {
+                Ok(Self::Text(text))
             }
-            (Kind::IntegerOr { word, .. }, Raw::Text(text)) if text == word => Ok(Self::Text(text)),
-            (Kind::IntegerOr { word, min, max }, Raw::Integer(text) | Raw::Text(text)) => {
-                Self::integer(key, min, max, &text)
-                    .map_err(|error| format!("{error}, or \"{word}\""))
-            }
-            (Kind::Duration, Raw::Integer(text) | Raw::Text(text)) => {
+            (
+                ConfigKeyKind::IntegerOr { word, min, max },
+                RawValue::Integer(text) | RawValue::Text(text),
+            ) => Self::integer(key, min, max, &text)
+                .map_err(|error| format!("{error}, or \"{word}\"")),
+            (ConfigKeyKind::Duration, RawValue::Integer(text) | RawValue::Text(text)) => {
                 let wrong = || {
                     format!(
                         "key \"{name}\" must be {}, not \"{text}\"",
@@ -60,7 +64,7 @@ impl Value {
                 };
                 milliseconds(&text).map(Self::Integer).ok_or_else(wrong)
             }
-            (Kind::Choice(words), Raw::Text(text)) => {
+            (ConfigKeyKind::Choice(words), RawValue::Text(text)) => {
                 if words.contains(&text.as_str()) {
                     return Ok(Self::Text(text));
                 }
@@ -84,7 +88,7 @@ impl Value {
         Ok(Self::List(items))
     }
 
-    fn integer(key: &Key, min: i64, max: i64, text: &str) -> Result<Self, String> {
+    fn integer(key: &ConfigKey, min: i64, max: i64, text: &str) -> Result<Self, String> {
         let name = key.name;
         let Ok(number) = text.trim().replace('_', "").parse::<i128>() else {
             return Err(format!(
@@ -130,28 +134,28 @@ fn one_of(words: &[&str]) -> String {
     }
 }
 
-fn wanted(kind: Kind) -> String {
+fn wanted(kind: ConfigKeyKind) -> String {
     match kind {
-        Kind::Text => "a string".to_owned(),
-        Kind::List => "a string or a list of strings".to_owned(),
-        Kind::Flag => "true or false".to_owned(),
-        Kind::Integer { .. } => "a whole number".to_owned(),
-        Kind::IntegerOr { word, .. } => format!("a whole number or \"{word}\""),
-        Kind::Duration => "a duration from 1ms to 3650d, in ms, s, min, h or d".to_owned(),
-        Kind::Choice(words) => one_of(words),
+        ConfigKeyKind::Text => "a string".to_owned(),
+        ConfigKeyKind::List => "a string or a list of strings".to_owned(),
+        ConfigKeyKind::Flag => "true or false".to_owned(),
+        ConfigKeyKind::Integer { .. } => "a whole number".to_owned(),
+        ConfigKeyKind::IntegerOr { word, .. } => format!("a whole number or \"{word}\""),
+        ConfigKeyKind::Duration => "a duration from 1ms to 3650d, in ms, s, min, h or d".to_owned(),
+        ConfigKeyKind::Choice(words) => one_of(words),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::key::{self, Presence};
+    use crate::config::key::{self, KeyPresence};
 
     #[test]
     fn every_default_is_right() {
         for key in key::KEYS {
-            if let Presence::Default(text) = key.presence {
-                let value = Value::read(key, Raw::Text(text.to_owned()));
+            if let KeyPresence::Default(text) = key.presence {
+                let value = ConfigValue::read(key, RawValue::Text(text.to_owned()));
                 assert!(value.is_ok(), "{}: {value:?}", key.name);
             }
         }
@@ -159,46 +163,54 @@ mod tests {
 
     #[test]
     fn kinds() {
-        let check = |name: &str, raw: Raw, expected: Result<Value, &str>| {
+        let check = |name: &str, raw: RawValue, expected: Result<ConfigValue, &str>| {
             let key = key::find(name).expect("there is such a key");
-            assert_eq!(Value::read(key, raw), expected.map_err(str::to_owned));
+            assert_eq!(ConfigValue::read(key, raw), expected.map_err(str::to_owned));
         };
-        let text = |text: &str| Raw::Text(text.to_owned());
+        let text = |text: &str| RawValue::Text(text.to_owned());
         let list = |items: &[&str]| {
             items
                 .iter()
                 .map(|item| (*item).to_owned())
                 .collect::<Vec<_>>()
         };
-        let two = Ok(Value::List(list(&["a", "b"])));
+        let two = Ok(ConfigValue::List(list(&["a", "b"])));
         check("publisher.publication", text("a, b"), two);
         check(
             "publisher.publication",
-            Raw::List(list(&["a,b"])),
-            Ok(Value::List(list(&["a,b"]))),
+            RawValue::List(list(&["a,b"])),
+            Ok(ConfigValue::List(list(&["a,b"]))),
         );
         check(
             "consumer.group",
-            Raw::Integer("7".to_owned()),
-            Ok(Value::Integer(7)),
+            RawValue::Integer("7".to_owned()),
+            Ok(ConfigValue::Integer(7)),
         );
-        check("consumer.group", text("1_000"), Ok(Value::Integer(1_000)));
         check(
             "consumer.group",
-            Raw::Flag(true),
+            text("1_000"),
+            Ok(ConfigValue::Integer(1_000)),
+        );
+        check(
+            "consumer.group",
+            RawValue::Flag(true),
             Err("key \"consumer.group\" must be a whole number, not true or false"),
         );
-        check("publisher.failover", Raw::Flag(true), Ok(Value::Flag(true)));
+        check(
+            "publisher.failover",
+            RawValue::Flag(true),
+            Ok(ConfigValue::Flag(true)),
+        );
         check(
             "consumer.workers",
             text("65"),
             Err("key \"consumer.workers\" must be between 1 and 64 sessions, not 65, or \"auto\""),
         );
-        let auto = Ok(Value::Text("auto".to_owned()));
+        let auto = Ok(ConfigValue::Text("auto".to_owned()));
         check("consumer.workers", text("auto"), auto);
         check(
             "consumer.workers",
-            Raw::Flag(true),
+            RawValue::Flag(true),
             Err("key \"consumer.workers\" must be a whole number or \"auto\", not true or false"),
         );
     }

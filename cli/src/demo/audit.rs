@@ -17,7 +17,7 @@ const PAUSE_RATIO: u32 = 4;
 
 /// What the second reader saw.
 #[derive(Debug, Default)]
-pub(super) struct Audit {
+pub(super) struct AuditResult {
     /// How often it looked and money was there.
     pub(super) looks: u64,
     /// Every look at which the sums did not fit, up to a handful.
@@ -27,9 +27,12 @@ pub(super) struct Audit {
 const BROKEN_MAX: usize = 5;
 
 /// Looks until told to end, and once more then.
-pub(super) async fn watch(subscriber: &Client, end: CancellationToken) -> Result<Audit, Error> {
+pub(super) async fn watch(
+    subscriber: &Client,
+    end: CancellationToken,
+) -> Result<AuditResult, Error> {
     let statement = subscriber.prepare(INVARIANT).await?;
-    let mut audit = Audit::default();
+    let mut audit = AuditResult::default();
     loop {
         let last = end.is_cancelled();
         let began = Instant::now();
@@ -46,7 +49,7 @@ pub(super) async fn watch(subscriber: &Client, end: CancellationToken) -> Result
     }
 }
 
-impl Audit {
+impl AuditResult {
     fn judge(&mut self, money: i64, unbooked: i64, unexplained: i64) {
         if (money, unbooked, unexplained) == (0, 0, 0) && self.looks == 0 {
             return;
@@ -69,7 +72,7 @@ mod tests {
 
     #[test]
     fn an_empty_shop_is_right_only_before_the_first_stock() {
-        let mut audit = Audit::default();
+        let mut audit = AuditResult::default();
         audit.judge(0, 0, 0);
         assert_eq!((audit.looks, audit.broken.len()), (0, 0));
         audit.judge(MONEY_CENTS, 0, 0);

@@ -15,7 +15,7 @@ use walbraid_consumer::policy::Failure;
 use walbraid_consumer::status;
 use walbraid_schemas::{Stop, StopKind};
 
-use super::load::Load;
+use super::load::ShopLoad;
 use crate::config::Config;
 use crate::report::output::line;
 use crate::servers::session::{self, OrStop, Session};
@@ -37,7 +37,7 @@ SELECT coalesce((SELECT sum(done) FROM walbraid_demo.shopper)::bigint
         WHERE l.stream = $1)";
 
 /// The board and what it asks.
-pub(super) struct Board {
+pub(super) struct DemoBoard {
     publisher: Session,
     subscriber: Session,
     stream: String,
@@ -49,7 +49,7 @@ pub(super) struct Board {
     before: (i64, Option<u64>),
 }
 
-impl Board {
+impl DemoBoard {
     /// A board that counts from now on.
     pub(super) async fn open(config: &Config, log: Option<PathBuf>) -> Result<Self, Stop> {
         let mut board = Self {
@@ -70,7 +70,7 @@ impl Board {
     }
 
     /// The line of this second.
-    pub(super) async fn show(&self, load: &Load) -> Result<String, Stop> {
+    pub(super) async fn show(&self, load: &ShopLoad) -> Result<String, Stop> {
         let applied = self.subscriber.query_one(APPLIED, &[&self.stream]).await;
         let applied = applied.or_stop("subscriber")?;
         let in_the_log = self.in_the_log().await;

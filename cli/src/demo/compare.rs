@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use tokio_postgres::{Client, Error};
 
-use super::shop::{SCHEMA, Table};
+use super::shop::{SCHEMA, ShopTable};
 
 /// What text depends on, beyond the value.
 const PIN: &str = "SET DateStyle = ISO; SET IntervalStyle = postgres; SET TimeZone = 'UTC';
@@ -18,7 +18,7 @@ const KEYS_MAX: usize = 5;
 
 /// How a table compares.
 #[derive(Debug)]
-pub(super) struct Comparison {
+pub(super) struct DemoComparison {
     /// The table.
     pub(super) table: &'static str,
     /// Rows on the publisher.
@@ -31,8 +31,8 @@ pub(super) struct Comparison {
 pub(super) async fn compare(
     publisher: &Client,
     subscriber: &Client,
-    tables: &[Table],
-) -> Result<Vec<Comparison>, Error> {
+    tables: &[ShopTable],
+) -> Result<Vec<DemoComparison>, Error> {
     publisher.batch_execute(PIN).await?;
     subscriber.batch_execute(PIN).await?;
     let mut comparisons = Vec::new();
@@ -42,7 +42,7 @@ pub(super) async fn compare(
             true => None,
             false => Some(describe(publisher, subscriber, table, right.0).await?),
         };
-        comparisons.push(Comparison {
+        comparisons.push(DemoComparison {
             table: table.name,
             rows: left.0,
             difference,
@@ -51,7 +51,7 @@ pub(super) async fn compare(
     Ok(comparisons)
 }
 
-async fn sum(client: &Client, table: &Table) -> Result<(i64, String), Error> {
+async fn sum(client: &Client, table: &ShopTable) -> Result<(i64, String), Error> {
     let sql = format!(
         "SELECT count(*), coalesce(sum(hashtextextended(t::text, 0)), 0)::text
          FROM {SCHEMA}.{} AS t",
@@ -64,7 +64,7 @@ async fn sum(client: &Client, table: &Table) -> Result<(i64, String), Error> {
 async fn describe(
     publisher: &Client,
     subscriber: &Client,
-    table: &Table,
+    table: &ShopTable,
     rows: i64,
 ) -> Result<String, Error> {
     let (left, right) = tokio::try_join!(hashes(publisher, table), hashes(subscriber, table))?;
@@ -88,7 +88,7 @@ async fn describe(
     ))
 }
 
-async fn hashes(client: &Client, table: &Table) -> Result<BTreeMap<String, String>, Error> {
+async fn hashes(client: &Client, table: &ShopTable) -> Result<BTreeMap<String, String>, Error> {
     let key = match table.key {
         "" => "md5(t::text)".to_owned(),
         key => format!("concat_ws('/', {key})"),

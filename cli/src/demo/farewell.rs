@@ -63,8 +63,15 @@ mod tests {
             publication = \"p\"\nslot = \"s\"\n[kafka]\n\"bootstrap.servers\" = \"c:9092\"\n\
             topic = \"t\"\n[registry]\nurl = \"http://e\"\n[subscriber]\nurl = \"host=b\"\n";
         let surroundings = walbraid_wire::Environment::empty().with_user("me");
-        let config =
-            config::parse("demo", text, [], &[], &surroundings, config::Sides::BOTH).unwrap();
+        let config = config::parse(
+            "demo",
+            text,
+            [],
+            &[],
+            &surroundings,
+            config::ServerSides::BOTH,
+        )
+        .unwrap();
         let (program, directory) = (Path::new("/opt/walbraid"), Path::new("/tmp/a demo"));
         super::text(program, directory, &config, &[7, 8], variables)
     }

@@ -5,13 +5,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 use walbraid_schemas::Stop;
 
-use super::process::Process;
+use super::process::DemoProcess;
 use crate::report::output::line;
 
 const OUTAGE_MS: u64 = 1_000;
 
 /// The kill and what has become of it.
-pub(super) enum Kill {
+pub(super) enum KillState {
     /// It will be done.
     Waiting {
         /// When.
@@ -29,7 +29,7 @@ pub(super) enum Kill {
     },
 }
 
-impl Kill {
+impl KillState {
     /// A kill at a moment to come.
     pub(super) fn at(due: Instant) -> Self {
         Self::Waiting { due }
@@ -44,7 +44,7 @@ impl Kill {
     }
 
     /// Does what is due.
-    pub(super) async fn step(&mut self, consumer: &mut Process) -> Result<(), Stop> {
+    pub(super) async fn step(&mut self, consumer: &mut DemoProcess) -> Result<(), Stop> {
         match *self {
             Self::Waiting { due } if Instant::now() >= due => {
                 line(format_args!(
@@ -65,7 +65,7 @@ impl Kill {
     }
 
     /// Leaves no consumer that is killed and not started.
-    pub(super) async fn finish(&mut self, consumer: &mut Process) -> Result<(), Stop> {
+    pub(super) async fn finish(&mut self, consumer: &mut DemoProcess) -> Result<(), Stop> {
         let Self::Down { killed } = *self else {
             return Ok(());
         };

@@ -26,7 +26,7 @@ use crate::servers::session::Session;
 const RECENT_MAX: usize = 1_000;
 
 /// What all shoppers share.
-pub(super) struct Load {
+pub(super) struct ShopLoad {
     start: Instant,
     end: Instant,
     rate: u64,
@@ -42,12 +42,12 @@ pub(super) struct Load {
 
 /// The last ones of a shop that was open before.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Before {
+pub(super) struct PreviousIds {
     purchase: i64,
     customer: i32,
 }
 
-impl Before {
+impl PreviousIds {
     /// Asks the publisher.
     pub(super) async fn read(publisher: &Client) -> Result<Self, Error> {
         let sql = "SELECT (SELECT coalesce(max(id), 0) FROM walbraid_demo.purchase),
@@ -60,9 +60,9 @@ impl Before {
     }
 }
 
-impl Load {
+impl ShopLoad {
     /// A load that begins now, on a shop that may have been open before.
-    pub(super) fn new(rate: u64, duration: Duration, before: Before) -> Self {
+    pub(super) fn new(rate: u64, duration: Duration, before: PreviousIds) -> Self {
         let start = Instant::now();
         Self {
             start,
@@ -111,7 +111,7 @@ impl Load {
 
 /// What a transaction does.
 #[derive(Debug, Clone, Copy)]
-enum Kind {
+enum ShopAction {
     Purchase,
     PurchaseWithSecondThought,
     GiveBack,
@@ -123,18 +123,18 @@ enum Kind {
     Regret,
 }
 
-impl Kind {
+impl ShopAction {
     /// How many of a hundred transactions are of each kind.
-    const MIX: &[(u32, Kind)] = &[
-        (40, Kind::Purchase),
-        (12, Kind::PurchaseWithSecondThought),
-        (12, Kind::GiveBack),
-        (10, Kind::Transfer),
-        (6, Kind::Describe),
-        (9, Kind::Visit),
-        (4, Kind::SignUp),
-        (2, Kind::Reprice),
-        (5, Kind::Regret),
+    const MIX: &[(u32, ShopAction)] = &[
+        (40, ShopAction::Purchase),
+        (12, ShopAction::PurchaseWithSecondThought),
+        (12, ShopAction::GiveBack),
+        (10, ShopAction::Transfer),
+        (6, ShopAction::Describe),
+        (9, ShopAction::Visit),
+        (4, ShopAction::SignUp),
+        (2, ShopAction::Reprice),
+        (5, ShopAction::Regret),
     ];
 
     fn drawn(number: u32) -> Self {
@@ -151,7 +151,7 @@ impl Kind {
 
 /// Whether a transaction is to be committed.
 #[derive(Debug, PartialEq, Eq)]
-enum End {
+enum TransactionEnding {
     Commit,
     RollBack,
 }
@@ -160,15 +160,15 @@ enum End {
 pub(super) struct Shopper {
     id: i32,
     session: Session,
-    statements: Statements,
+    statements: ShopStatements,
     dice: StdRng,
 }
 
 macro_rules! statements {
     ($($name:ident = $sql:literal;)*) => {
-        struct Statements { $($name: Statement,)* }
+        struct ShopStatements { $($name: Statement,)* }
 
-        impl Statements {
+        impl ShopStatements {
             async fn prepare(client: &Client) -> Result<Self, Error> {
                 Ok(Self { $($name: client.prepare($sql).await?,)* })
             }
@@ -208,7 +208,7 @@ statements! {
 impl Shopper {
     /// Prepares the statements.
     pub(super) async fn new(id: i32, session: Session) -> Result<Self, Error> {
-        let statements = Statements::prepare(&session).await?;
+        let statements = ShopStatements::prepare(&session).await?;
         Ok(Self {
             id,
             session,
@@ -218,13 +218,13 @@ impl Shopper {
     }
 
     /// Runs transactions until the load is over.
-    pub(super) async fn shop(&mut self, load: &Load) -> Result<(), Error> {
+    pub(super) async fn shop(&mut self, load: &ShopLoad) -> Result<(), Error> {
         while load.turn().await.is_some() {
-            let kind = Kind::drawn(self.dice.random_range(0..100));
+            let kind = ShopAction::drawn(self.dice.random_range(0..100));
             self.session.batch_execute("BEGIN").await?;
             let end = match self.run(kind, load).await {
-                Ok(End::Commit) => self.commit().await,
-                Ok(End::RollBack) => Ok(false),
+                Ok(TransactionEnding::Commit) => self.commit().await,
+                Ok(TransactionEnding::RollBack) => Ok(false),
                 Err(error) => Err(error),
             };
             match end {
@@ -251,22 +251,29 @@ impl Shopper {
         Ok(true)
     }
 
-    async fn run(&mut self, kind: Kind, load: &Load) -> Result<End, Error> {
+    async fn run(&mut self, kind: ShopAction, load: &ShopLoad) -> Result<TransactionEnding, Error> {
         match kind {
-            Kind::Purchase => self.buy(load, false).await,
-            Kind::PurchaseWithSecondThought => self.buy(load, true).await,
-            Kind::GiveBack => self.give_back(load).await,
-            Kind::Transfer => self.transfer().await,
-            Kind::Describe => self.describe().await,
-            Kind::Visit => self.visit().await,
-            Kind::SignUp => self.sign_up(load).await,
-            Kind::Reprice => self.reprice().await,
-            Kind::Regret => self.buy(load, false).await.map(|_| End::RollBack),
+            ShopAction::Purchase => self.buy(load, false).await,
+            ShopAction::PurchaseWithSecondThought => self.buy(load, true).await,
+            ShopAction::GiveBack => self.give_back(load).await,
+            ShopAction::Transfer => self.transfer().await,
+            ShopAction::Describe => self.describe().await,
+            ShopAction::Visit => self.visit().await,
+            ShopAction::SignUp => self.sign_up(load).await,
+            ShopAction::Reprice => self.reprice().await,
+            ShopAction::Regret => self
+                .buy(load, false)
+                .await
+                .map(|_| TransactionEnding::RollBack),
         }
     }
 
     /// Several products of one customer, paid at one till. The first products are the hot ones.
-    async fn buy(&mut self, load: &Load, second_thought: bool) -> Result<End, Error> {
+    async fn buy(
+        &mut self,
+        load: &ShopLoad,
+        second_thought: bool,
+    ) -> Result<TransactionEnding, Error> {
         let customer = self.dice.random_range(1..=CUSTOMERS);
         let till = self.dice.random_range(1..=TILLS);
         let lines = self.dice.random_range(1..=5);
@@ -297,7 +304,7 @@ impl Shopper {
             .map(|(_, quantity, price)| i64::from(*quantity) * price)
             .sum();
         if self.session.execute(&s.pay, &[&customer, &total]).await? == 0 {
-            return Ok(End::RollBack);
+            return Ok(TransactionEnding::RollBack);
         }
         let purchase = load.purchases.fetch_add(1, Ordering::Relaxed);
         self.session
@@ -320,17 +327,17 @@ impl Shopper {
             self.session.batch_execute("RELEASE another").await?;
         }
         load.remember(purchase);
-        Ok(End::Commit)
+        Ok(TransactionEnding::Commit)
     }
 
     /// A purchase that never was: three kinds of rows are deleted and the money goes back.
-    async fn give_back(&mut self, load: &Load) -> Result<End, Error> {
+    async fn give_back(&mut self, load: &ShopLoad) -> Result<TransactionEnding, Error> {
         let Some(purchase) = load.recall(self.dice.random_range(0..RECENT_MAX)) else {
             return self.visit().await;
         };
         let s = &self.statements;
         let Some(payment) = self.session.query_opt(&s.unpay, &[&purchase]).await? else {
-            return Ok(End::RollBack);
+            return Ok(TransactionEnding::RollBack);
         };
         let (till, amount): (i32, i64) = (payment.get(0), payment.get(1));
         self.session.execute(&s.unline, &[&purchase]).await?;
@@ -341,10 +348,10 @@ impl Shopper {
             .get(0);
         self.session.execute(&s.pay, &[&customer, &-amount]).await?;
         self.session.execute(&s.earn, &[&till, &-amount]).await?;
-        Ok(End::Commit)
+        Ok(TransactionEnding::Commit)
     }
 
-    async fn transfer(&mut self) -> Result<End, Error> {
+    async fn transfer(&mut self) -> Result<TransactionEnding, Error> {
         let mut pair = [
             self.dice.random_range(1..=CUSTOMERS),
             self.dice.random_range(1..=CUSTOMERS),
@@ -352,7 +359,7 @@ impl Shopper {
         pair.sort_unstable();
         let amount = self.dice.random_range(-5_000_i64..=5_000);
         if pair[0] == pair[1] {
-            return Ok(End::RollBack);
+            return Ok(TransactionEnding::RollBack);
         }
         for (customer, amount) in pair.into_iter().zip([amount, -amount]) {
             if self
@@ -361,14 +368,14 @@ impl Shopper {
                 .await?
                 == 0
             {
-                return Ok(End::RollBack);
+                return Ok(TransactionEnding::RollBack);
             }
         }
-        Ok(End::Commit)
+        Ok(TransactionEnding::Commit)
     }
 
     /// A value too wide for its page: later updates of the row do not carry it.
-    async fn describe(&mut self) -> Result<End, Error> {
+    async fn describe(&mut self) -> Result<TransactionEnding, Error> {
         let product = self.product();
         let words = self.dice.random_range(200..2_500);
         let text: String = (0..words)
@@ -377,35 +384,35 @@ impl Shopper {
         self.session
             .execute(&self.statements.describe, &[&product, &text])
             .await?;
-        Ok(End::Commit)
+        Ok(TransactionEnding::Commit)
     }
 
-    async fn visit(&mut self) -> Result<End, Error> {
+    async fn visit(&mut self) -> Result<TransactionEnding, Error> {
         let customer = Some(self.dice.random_range(1..=CUSTOMERS)).filter(|id| id % 10 != 0);
         let page = format!("/product/{}?q=ü%20\t\\", self.product());
         let took = self.dice.random_range(0.0..90_000.0_f64);
         self.session
             .execute(&self.statements.visit, &[&customer, &page, &took])
             .await?;
-        Ok(End::Commit)
+        Ok(TransactionEnding::Commit)
     }
 
-    async fn sign_up(&mut self, load: &Load) -> Result<End, Error> {
+    async fn sign_up(&mut self, load: &ShopLoad) -> Result<TransactionEnding, Error> {
         let id = load.customers.fetch_add(1, Ordering::Relaxed);
         let name = format!("customer {id} 'o\"neil");
         self.session
             .execute(&self.statements.sign_up, &[&id, &name])
             .await?;
-        Ok(End::Commit)
+        Ok(TransactionEnding::Commit)
     }
 
-    async fn reprice(&mut self) -> Result<End, Error> {
+    async fn reprice(&mut self) -> Result<TransactionEnding, Error> {
         let first = self.dice.random_range(1..=PRODUCTS - 20);
         let change = self.dice.random_range(-3_i64..=4);
         self.session
             .execute(&self.statements.reprice, &[&first, &(first + 19), &change])
             .await?;
-        Ok(End::Commit)
+        Ok(TransactionEnding::Commit)
     }
 
     /// One in two is among the ten products everybody wants.
@@ -425,14 +432,20 @@ mod tests {
 
     #[test]
     fn the_mix_is_a_hundred() {
-        assert_eq!(Kind::MIX.iter().map(|(weight, _)| weight).sum::<u32>(), 100);
-        assert!(matches!(Kind::drawn(0), Kind::Purchase));
-        assert!(matches!(Kind::drawn(99), Kind::Regret));
+        assert_eq!(
+            ShopAction::MIX
+                .iter()
+                .map(|(weight, _)| weight)
+                .sum::<u32>(),
+            100
+        );
+        assert!(matches!(ShopAction::drawn(0), ShopAction::Purchase));
+        assert!(matches!(ShopAction::drawn(99), ShopAction::Regret));
     }
 
     #[test]
     fn what_is_remembered_is_bounded_and_given_once() {
-        let load = Load::new(1, Duration::from_secs(1), Before::default());
+        let load = ShopLoad::new(1, Duration::from_secs(1), PreviousIds::default());
         assert_eq!(load.recall(7), None);
         (0..2_000).for_each(|id| load.remember(id));
         let mut seen: Vec<i64> = std::iter::from_fn(|| load.recall(3)).collect();

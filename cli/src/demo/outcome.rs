@@ -6,9 +6,9 @@ use tokio::time::Instant;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::board::grouped;
-use super::compare::Comparison;
-use super::crowd::Found;
-use super::probe::{self, Beat};
+use super::compare::DemoComparison;
+use super::probe::{self, LatencySample};
+use super::workload::WorkloadResult;
 use crate::report::output::line;
 
 /// For how long after the kill a beat that is committed may be late because of it.
@@ -16,14 +16,14 @@ const RECOVERY_S: u64 = 5;
 
 /// Whether the promises were kept.
 #[derive(Debug)]
-pub(super) enum Verdict {
+pub(super) enum DemoVerdict {
     /// All tables are equal and the money was always whole.
     Equal,
     /// They are not.
     Broken(Stop),
 }
 
-impl Verdict {
+impl DemoVerdict {
     /// As a command's result.
     pub(super) fn into_result(self) -> Result<(), Stop> {
         match self {
@@ -34,7 +34,7 @@ impl Verdict {
 }
 
 /// What the load and those who watched it found.
-pub(super) struct Outcome {
+pub(super) struct DemoOutcome {
     /// How long the load ran.
     pub(super) load: Duration,
     /// How long it took until the subscriber had it all.
@@ -42,13 +42,13 @@ pub(super) struct Outcome {
     /// When the consumer was killed, if it was.
     pub(super) killed: Option<Instant>,
     /// The rest.
-    pub(super) found: Found,
+    pub(super) found: WorkloadResult,
 }
 
-impl Outcome {
+impl DemoOutcome {
     /// Prints rates, latencies and what the second reader saw.
     pub(super) fn tell(&self) {
-        let Found {
+        let WorkloadResult {
             committed,
             rolled_back,
             audit,
@@ -82,7 +82,7 @@ impl Outcome {
     fn tell_latencies(&self) {
         let beats = &self.found.beats;
         let recovery = Duration::from_secs(RECOVERY_S);
-        let disturbed = |beat: &Beat| {
+        let disturbed = |beat: &LatencySample| {
             let seen = beat.committed + beat.latency;
             let by = |killed| seen >= killed && beat.committed <= killed + recovery;
             self.killed.is_some_and(by)
@@ -109,7 +109,7 @@ impl Outcome {
     }
 
     /// Prints how each table compares, and judges all of it.
-    pub(super) fn judge(&self, tables: &[Comparison]) -> Verdict {
+    pub(super) fn judge(&self, tables: &[DemoComparison]) -> DemoVerdict {
         for table in tables {
             let verdict = table.difference.as_deref().unwrap_or("equal");
             let rows = grouped(table.rows.unsigned_abs());
@@ -123,7 +123,7 @@ impl Outcome {
             .filter(|t| t.difference.is_some())
             .map(|t| t.table)
             .collect();
-        let broken = |message: String| Verdict::Broken(Stop::new(StopKind::Internal, message));
+        let broken = |message: String| DemoVerdict::Broken(Stop::new(StopKind::Internal, message));
         if !different.is_empty() {
             return broken(format!("tables differ: {}", different.join(", ")));
         }
@@ -133,6 +133,6 @@ impl Outcome {
             return broken(message.to_owned());
         }
         line("both sides are equal");
-        Verdict::Equal
+        DemoVerdict::Equal
     }
 }

@@ -15,7 +15,7 @@ const BEAT_PAUSE_MS: u64 = 40;
 
 /// One beat: when it was committed, and how long until it was seen.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Beat {
+pub(super) struct LatencySample {
     /// When the commit returned.
     pub(super) committed: Instant,
     /// How long until a reader saw it.
@@ -27,7 +27,7 @@ pub(super) async fn beat(
     publisher: &Client,
     subscriber: &Client,
     end: Instant,
-) -> Result<Vec<Beat>, Error> {
+) -> Result<Vec<LatencySample>, Error> {
     let update = publisher
         .prepare("UPDATE walbraid_demo.probe SET beat = beat + 1 WHERE id = 1 RETURNING beat")
         .await?;
@@ -45,7 +45,7 @@ pub(super) async fn beat(
             }
             tokio::time::sleep(Duration::from_millis(LOOK_PAUSE_MS)).await;
         }
-        beats.push(Beat {
+        beats.push(LatencySample {
             committed,
             latency: committed.elapsed(),
         });

@@ -19,25 +19,25 @@ const END_TIMEOUT_MS: u64 = 15_000;
 const TAIL_LINES: usize = 6;
 
 /// The processes of one stream.
-pub(super) struct Pipeline {
+pub(super) struct DemoPipeline {
     /// The producer.
-    pub(super) producer: Process,
+    pub(super) producer: DemoProcess,
     /// The consumers; at least one.
-    pub(super) consumers: Vec<Process>,
+    pub(super) consumers: Vec<DemoProcess>,
 }
 
-impl Pipeline {
+impl DemoPipeline {
     /// Prepares the processes, with their files in `directory`.
     pub(super) fn new(directory: &Path, consumers: u64) -> Self {
         let consumer = |number| {
-            let mut process = Process::new("consume", directory, &[]);
+            let mut process = DemoProcess::new("consume", directory, &[]);
             if number > 1 {
                 process.log = directory.join(format!("consume-{number}.log"));
             }
             process
         };
         Self {
-            producer: Process::new("produce", directory, &["metrics.listen=127.0.0.1:0"]),
+            producer: DemoProcess::new("produce", directory, &["metrics.listen=127.0.0.1:0"]),
             consumers: (1..=consumers).map(consumer).collect(),
         }
     }
@@ -45,18 +45,18 @@ impl Pipeline {
     /// Starts all processes.
     pub(super) fn start(&mut self) -> Result<(), Stop> {
         self.producer.start()?;
-        self.consumers.iter_mut().try_for_each(Process::start)
+        self.consumers.iter_mut().try_for_each(DemoProcess::start)
     }
 
     /// Fails if one ended by itself.
     pub(super) fn check(&mut self) -> Result<(), Stop> {
         self.producer.check()?;
-        self.consumers.iter_mut().try_for_each(Process::check)
+        self.consumers.iter_mut().try_for_each(DemoProcess::check)
     }
 
     /// Stops all processes.
     pub(super) async fn end(&mut self) {
-        futures_util::future::join_all(self.consumers.iter_mut().map(Process::end)).await;
+        futures_util::future::join_all(self.consumers.iter_mut().map(DemoProcess::end)).await;
         self.producer.end().await;
     }
 
@@ -65,13 +65,13 @@ impl Pipeline {
         [self.producer]
             .iter()
             .chain(&self.consumers)
-            .filter_map(Process::pid)
+            .filter_map(DemoProcess::pid)
             .collect()
     }
 }
 
 /// A producer or a consumer.
-pub(super) struct Process {
+pub(super) struct DemoProcess {
     role: &'static str,
     config: PathBuf,
     settings: Vec<String>,
@@ -79,7 +79,7 @@ pub(super) struct Process {
     child: Option<Child>,
 }
 
-impl Process {
+impl DemoProcess {
     /// A process that is not started; its role is the command's name.
     fn new(role: &'static str, directory: &Path, settings: &[&str]) -> Self {
         Self {

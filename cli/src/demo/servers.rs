@@ -11,11 +11,11 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::Environment;
 
 use super::shop::PUBLICATION;
-use crate::args::Demo;
-use crate::config::{self, Config, Sides};
+use crate::args::DemoArgs;
+use crate::config::{self, Config, ServerSides};
 
 /// One direction of replication.
-pub(super) struct Flow {
+pub(super) struct DemoDirection {
     /// The suffix of the stream's, slot's and topic's names.
     pub(super) name: &'static str,
     /// The name of the flow in the other direction, if there is one.
@@ -25,7 +25,7 @@ pub(super) struct Flow {
     pub(super) partitions: u64,
 }
 
-impl Flow {
+impl DemoDirection {
     /// The shop's only direction.
     pub(super) fn shop(partitions: u64) -> Self {
         Self {
@@ -38,16 +38,16 @@ impl Flow {
 }
 
 /// Where everything is.
-pub(super) struct Servers {
+pub(super) struct DemoServers {
     publisher: String,
     subscriber: String,
     kafka: String,
     registry: String,
 }
 
-impl Servers {
+impl DemoServers {
     /// What was named, all of which must be.
-    pub(super) fn named(options: &Demo) -> Result<Self, Stop> {
+    pub(super) fn named(options: &DemoArgs) -> Result<Self, Stop> {
         let mut missing = Vec::new();
         let mut named = |option: &str, value: &Option<String>, variable: &str| {
             let found = value.clone().or_else(|| std::env::var(variable).ok());
@@ -75,7 +75,7 @@ impl Servers {
     }
 
     /// The directory for configuration and logs, made.
-    pub(super) fn directory(&self, options: &Demo) -> Result<PathBuf, Stop> {
+    pub(super) fn directory(&self, options: &DemoArgs) -> Result<PathBuf, Stop> {
         let fresh = || std::env::temp_dir().join(format!("walbraid-demo-{}", std::process::id()));
         let directory = options.dir.clone().unwrap_or_else(fresh);
         DirBuilder::new()
@@ -97,7 +97,7 @@ impl Servers {
     pub(super) fn write_configuration(
         &self,
         directory: &Path,
-        flow: &Flow,
+        flow: &DemoDirection,
     ) -> Result<Config, Stop> {
         let (path, text) = (directory.join("walbraid.toml"), self.configuration(flow));
         std::fs::create_dir_all(directory)
@@ -115,18 +115,18 @@ impl Servers {
             [],
             &[],
             &Environment::of_process(),
-            Sides::BOTH,
+            ServerSides::BOTH,
         )
         .map_err(|invalid| Stop::new(StopKind::Usage, invalid.to_string()))
     }
 
-    fn configuration(&self, flow: &Flow) -> String {
+    fn configuration(&self, flow: &DemoDirection) -> String {
         let quoted = |text: &str| toml::Value::String(text.to_owned()).to_string();
         let (mut from, mut to) = (quoted(&self.publisher), quoted(&self.subscriber));
         if flow.is_reversed {
             std::mem::swap(&mut from, &mut to);
         }
-        let Flow {
+        let DemoDirection {
             name, partitions, ..
         } = flow;
         let mut text = format!(
@@ -160,15 +160,15 @@ mod tests {
 
     #[test]
     fn the_written_configuration_is_right_whatever_the_urls_hold() {
-        let servers = Servers {
+        let servers = DemoServers {
             publisher: "host=a password='it\\'s \"quoted\"'".to_owned(),
             subscriber: "postgres://b/shop".to_owned(),
             kafka: "c:9092,d:9092".to_owned(),
             registry: "http://e:8081".to_owned(),
         };
-        let text = servers.configuration(&Flow::shop(4));
+        let text = servers.configuration(&DemoDirection::shop(4));
         let surroundings = Environment::empty().with_user("me");
-        let config = config::parse("demo", &text, [], &[], &surroundings, Sides::BOTH)
+        let config = config::parse("demo", &text, [], &[], &surroundings, ServerSides::BOTH)
             .unwrap_or_else(|invalid| panic!("{invalid}\n{text}"));
         assert_eq!(config.stream, "walbraid_demo");
         assert_eq!(config.consumer.subscriber.connect.database(), "shop");

@@ -31,7 +31,7 @@ pub(super) const TILLS: i32 = 4;
 pub(super) const MONEY_CENTS: i64 = CUSTOMERS as i64 * 1_000_000;
 
 /// A table and how its rows are told apart.
-pub(super) struct Table {
+pub(super) struct ShopTable {
     /// Its name, without the schema.
     pub(super) name: &'static str,
     /// Its key, or nothing.
@@ -39,40 +39,40 @@ pub(super) struct Table {
 }
 
 /// Every table, in the order in which people look at them.
-pub(super) const TABLES: &[Table] = &[
-    Table {
+pub(super) const TABLES: &[ShopTable] = &[
+    ShopTable {
         name: "customer",
         key: "id",
     },
-    Table {
+    ShopTable {
         name: "product",
         key: "id",
     },
-    Table {
+    ShopTable {
         name: "till",
         key: "id",
     },
-    Table {
+    ShopTable {
         name: "purchase",
         key: "id",
     },
-    Table {
+    ShopTable {
         name: "purchase_line",
         key: "purchase_id, line",
     },
-    Table {
+    ShopTable {
         name: "payment",
         key: "purchase_id",
     },
-    Table {
+    ShopTable {
         name: "visit",
         key: "",
     },
-    Table {
+    ShopTable {
         name: "shopper",
         key: "id",
     },
-    Table {
+    ShopTable {
         name: "probe",
         key: "id",
     },

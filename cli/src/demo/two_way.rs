@@ -9,12 +9,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 use walbraid_schemas::{Stop, StopKind};
 
-use super::kill::Kill;
-use super::process::Pipeline;
-use super::servers::{Flow, Servers};
-use super::shop::{self, Table};
+use super::kill::KillState;
+use super::process::DemoPipeline;
+use super::servers::{DemoDirection, DemoServers};
+use super::shop::{self, ShopTable};
 use super::{compare, drain, remove_stream};
-use crate::args::{Demo, Setup};
+use crate::args::{DemoArgs, SetupArgs};
 use crate::command::setup;
 use crate::config::Config;
 use crate::report::output::line;
@@ -22,7 +22,7 @@ use crate::servers::session::{self, OrStop, Session};
 use crate::signals::Interrupts;
 
 const ROWS: i32 = 200;
-const TABLE: Table = Table {
+const TABLE: ShopTable = ShopTable {
     name: "price",
     key: "id",
 };
@@ -41,22 +41,22 @@ SELECT coalesce(string_agg(n || ' ' || conflict_type, ', ' ORDER BY n DESC), 'no
 FROM (SELECT conflict_type, count(*) AS n FROM walbraid.conflicts WHERE stream = $1 GROUP BY 1) c";
 
 /// The stream that one server receives, and a session with that server.
-struct Node {
+struct TwoWayNode {
     name: &'static str,
     config: Config,
-    pipeline: Pipeline,
+    pipeline: DemoPipeline,
     session: Session,
 }
 
 /// Runs the demo and removes its streams and tables.
 pub(super) async fn run(
-    options: &Demo,
-    servers: &Servers,
+    options: &DemoArgs,
+    servers: &DemoServers,
     directory: &Path,
     interrupts: &mut Interrupts,
 ) -> Result<(), Stop> {
     let node = async |name, incoming, outgoing| {
-        let flow = Flow {
+        let flow = DemoDirection {
             name: incoming,
             opposite: Some(outgoing),
             is_reversed: name == "A",
@@ -65,8 +65,8 @@ pub(super) async fn run(
         let directory = directory.join(incoming);
         let config = servers.write_configuration(&directory, &flow)?;
         let session = session::subscriber(&config, "walbraid demo").await?;
-        let pipeline = Pipeline::new(&directory, options.consumers);
-        Ok::<_, Stop>(Node {
+        let pipeline = DemoPipeline::new(&directory, options.consumers);
+        Ok::<_, Stop>(TwoWayNode {
             name,
             config,
             pipeline,
@@ -94,7 +94,7 @@ pub(super) async fn run(
 }
 
 /// Removes the streams first, because a running one refuses and must keep its tables.
-async fn clean(nodes: &[Node; 2]) -> Result<(), Stop> {
+async fn clean(nodes: &[TwoWayNode; 2]) -> Result<(), Stop> {
     for node in nodes {
         remove_stream(&node.config).await?;
     }
@@ -104,13 +104,13 @@ async fn clean(nodes: &[Node; 2]) -> Result<(), Stop> {
     Ok(())
 }
 
-async fn show(options: &Demo, nodes: &mut [Node; 2]) -> Result<(), Stop> {
+async fn show(options: &DemoArgs, nodes: &mut [TwoWayNode; 2]) -> Result<(), Stop> {
     for node in &*nodes {
         node.session.batch_execute(CREATE).await.or_stop("demo")?;
     }
     for node in &*nodes {
         line(format_args!("walbraid setup: the stream to {}", node.name));
-        setup::run(&node.config, &Setup::default()).await?;
+        setup::run(&node.config, &SetupArgs::default()).await?;
     }
     nodes
         .iter_mut()
@@ -120,7 +120,7 @@ async fn show(options: &Demo, nodes: &mut [Node; 2]) -> Result<(), Stop> {
         "A and B insert, update and delete the same {ROWS} rows"
     ));
     let began = Instant::now();
-    let mut kill = Kill::at(began + Duration::from_secs(options.seconds) / 2);
+    let mut kill = KillState::at(began + Duration::from_secs(options.seconds) / 2);
     for second in 1..=options.seconds {
         let end = began + Duration::from_secs(second);
         let [a, b] = &*nodes;
@@ -157,14 +157,14 @@ async fn show(options: &Demo, nodes: &mut [Node; 2]) -> Result<(), Stop> {
     Ok(())
 }
 
-async fn drain_both(nodes: &mut [Node; 2]) -> Result<(), Stop> {
+async fn drain_both(nodes: &mut [TwoWayNode; 2]) -> Result<(), Stop> {
     for node in nodes {
         drain(&node.config, &mut Some(&mut node.pipeline), async || Ok(())).await?;
     }
     Ok(())
 }
 
-impl Node {
+impl TwoWayNode {
     /// Writes at half of `rate` until `end`. Returns the number of transactions.
     async fn write(&self, rate: u64, end: Instant) -> Result<u64, Stop> {
         let period = Duration::from_micros((2_000_000 / rate).max(1));

@@ -6,20 +6,21 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 const TEMPLATE: &str = "{prefix} [{bar:20}] {percent:>3}% {wide_msg}";
 
-/// Appears at the first [`Bar::show`] and is erased when dropped.
-pub(crate) struct Bar(ProgressBar);
+/// Appears at the first [`TerminalBar::show`] and is erased when dropped.
+pub(crate) struct TerminalBar(ProgressBar);
 
-impl Bar {
-    pub(crate) fn new(label: &'static str) -> Bar {
+impl TerminalBar {
+    pub(crate) fn new(label: &'static str) -> TerminalBar {
         let style = ProgressStyle::with_template(TEMPLATE);
         let style = style.unwrap_or_else(|_| ProgressStyle::default_bar());
         let bar = match io::stderr().is_terminal() {
             true => ProgressBar::new(1),
             false => ProgressBar::hidden(),
         };
-        Bar(bar
-            .with_style(style.progress_chars("=> "))
-            .with_prefix(label))
+        TerminalBar(
+            bar.with_style(style.progress_chars("=> "))
+                .with_prefix(label),
+        )
     }
 
     /// Shows `done` out of `total`, which may be an estimate, followed by the message.
@@ -37,7 +38,7 @@ impl Bar {
     }
 }
 
-impl Drop for Bar {
+impl Drop for TerminalBar {
     fn drop(&mut self) {
         self.0.finish_and_clear();
     }

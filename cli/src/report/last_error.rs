@@ -13,11 +13,11 @@ use tracing_subscriber::layer::{Context, Layer};
 
 use super::time;
 
-static LAST: Mutex<Option<Entry>> = Mutex::new(None);
+static LAST: Mutex<Option<LoggedError>> = Mutex::new(None);
 
 /// One warning or error.
 #[derive(Clone, Debug, Default, Serialize)]
-pub(crate) struct Entry {
+pub(crate) struct LoggedError {
     time: String,
     level: &'static str,
     message: String,
@@ -26,30 +26,30 @@ pub(crate) struct Entry {
 }
 
 /// The last warning or error of this process.
-pub(crate) fn get() -> Option<Entry> {
+pub(crate) fn get() -> Option<LoggedError> {
     LAST.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }
 
 /// The log layer that stores the entry.
-pub(super) struct Recorder;
+pub(super) struct LastErrorLayer;
 
-impl<S: Subscriber> Layer<S> for Recorder {
+impl<S: Subscriber> Layer<S> for LastErrorLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let level = *event.metadata().level();
         if level > Level::WARN {
             return;
         }
-        let mut entry = Entry {
+        let mut entry = LoggedError {
             time: time::rfc3339(SystemTime::now()),
             level: level.as_str(),
-            ..Entry::default()
+            ..LoggedError::default()
         };
         event.record(&mut entry);
         *LAST.lock().unwrap_or_else(PoisonError::into_inner) = Some(entry);
     }
 }
 
-impl Visit for Entry {
+impl Visit for LoggedError {
     fn record_str(&mut self, field: &Field, value: &str) {
         self.record_debug(field, &format_args!("{value}"));
     }

@@ -10,9 +10,9 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use walbraid_schemas::{Stop, StopKind};
 
-use super::last_error::Recorder;
+use super::last_error::LastErrorLayer;
 use crate::args::LogFormat;
-use crate::config::Invalid;
+use crate::config::ConfigViolations;
 
 /// The log target that is off unless `WALBRAID_LOG` names it.
 ///
@@ -33,12 +33,12 @@ pub(crate) fn start(format: LogFormat) {
         .log_internal_errors(false)
         .with_ansi(io::stderr().is_terminal());
     match format {
-        LogFormat::Text => builder.finish().with(Recorder).init(),
+        LogFormat::Text => builder.finish().with(LastErrorLayer).init(),
         LogFormat::Json => builder
             .json()
             .flatten_event(true)
             .finish()
-            .with(Recorder)
+            .with(LastErrorLayer)
             .init(),
     }
 }
@@ -61,7 +61,7 @@ pub(crate) fn stop(format: LogFormat, stop: &Stop) {
 }
 
 /// Says what is wrong with a configuration: as lines, or as one JSON object for each thing.
-pub(crate) fn invalid(format: LogFormat, invalid: &Invalid) {
+pub(crate) fn invalid(format: LogFormat, invalid: &ConfigViolations) {
     match format {
         LogFormat::Text => {
             let _ = writeln!(io::stderr().lock(), "{invalid}");

@@ -6,15 +6,15 @@ use std::process::ExitCode;
 
 /// A negative result.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Verdict {
+pub(crate) enum NegativeVerdict {
     Warning = 5,
     Critical = 6,
     Different = 7,
     Unsafe = 8,
 }
 
-impl From<Verdict> for ExitCode {
-    fn from(verdict: Verdict) -> Self {
+impl From<NegativeVerdict> for ExitCode {
+    fn from(verdict: NegativeVerdict) -> Self {
         Self::from(verdict as u8)
     }
 }

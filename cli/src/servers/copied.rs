@@ -98,28 +98,28 @@ pub(crate) async fn warn_of_filtered(config: &Config, publisher: &Session) -> Re
 }
 
 /// The files that hold the published tables' rows. A table that is rewritten gets another.
-pub(crate) struct Files(Vec<Option<u32>>);
+pub(crate) struct TableFiles(Vec<Option<u32>>);
 
-impl Files {
+impl TableFiles {
     /// Those of now.
     pub(crate) async fn read(
         tables: &[(String, String)],
         publisher: &Session,
-    ) -> Result<Files, Stop> {
+    ) -> Result<TableFiles, Stop> {
         let names: Vec<String> = tables.iter().map(qualified).collect();
         let nodes = inspect::file_nodes(publisher, &names).await;
-        nodes.map(Files).or_stop("publisher")
+        nodes.map(TableFiles).or_stop("publisher")
     }
 }
 
 /// Warns of each table that was rewritten since `before` and that nothing was copied of.
 pub(crate) async fn warn_of_rewritten(
     tables: &[(String, String)],
-    before: &Files,
+    before: &TableFiles,
     publisher: &Session,
     subscriber: &Session,
 ) -> Result<(), Stop> {
-    let now = Files::read(tables, publisher).await?;
+    let now = TableFiles::read(tables, publisher).await?;
     let files = before.0.iter().zip(&now.0);
     for (table, _) in tables.iter().zip(files).filter(|(_, (a, b))| a != b) {
         let name = qualified(table);

@@ -35,7 +35,7 @@ WHERE p.database = current_database() AND l.locktype IN ('relation', 'object')
   AND l.mode IN ('AccessExclusiveLock', 'ShareUpdateExclusiveLock') LIMIT 1";
 
 /// An existing stream that this subscriber can join.
-pub(crate) struct Joinable {
+pub(crate) struct JoinableStream {
     pub(crate) producer_stream: String,
     pub(crate) incarnation: Incarnation,
     pub(crate) start_lsn: Lsn,
@@ -81,7 +81,7 @@ pub(crate) async fn joinable(
     subscriber: &Session,
     slot: &Slot,
     own_id: Option<&str>,
-) -> Result<Joinable, Stop> {
+) -> Result<JoinableStream, Stop> {
     let producer = &config.producer;
     let foreign = unknown_stream::foreign_slot(config, subscriber, slot).await;
     let unfit = slot::unfit(
@@ -114,7 +114,7 @@ pub(crate) async fn joinable(
         .initial
         .then_some(confirmed);
     let (start_lsn, positions) = join::start_positions(&producer.kafka, incarnation, from).await?;
-    Ok(Joinable {
+    Ok(JoinableStream {
         producer_stream,
         incarnation,
         start_lsn,

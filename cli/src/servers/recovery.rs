@@ -27,16 +27,16 @@ const APPLICATION: &str = "walbraid resync";
 const TOPIC_ATTEMPTS_MAX: u32 = 3;
 
 /// Where the subscriber starts again.
-pub(crate) struct Start {
+pub(crate) struct RestartPoint {
     incarnation: Incarnation,
     lsn: Lsn,
     positions: Vec<Position>,
 }
 
 /// What a stream needs besides new copies.
-pub(crate) enum Recovery {
+pub(crate) enum RecoveryAction {
     /// The slot and the topic are sound. Only this subscriber moves, to the slot's position.
-    Rejoin(Start),
+    Rejoin(RestartPoint),
     /// The slot or the topic is unusable, so a new incarnation begins.
     Recreate {
         cause: String,
@@ -45,7 +45,7 @@ pub(crate) enum Recovery {
     },
 }
 
-impl Recovery {
+impl RecoveryAction {
     /// A description for the confirmation.
     pub(crate) fn consequence(&self, stream: &Stream) -> String {
         match self {
@@ -138,7 +138,7 @@ async fn recreate(
     publisher: &Session,
     subscriber: &Session,
     timeline: u32,
-) -> Result<Start, Stop> {
+) -> Result<RestartPoint, Stop> {
     let (producer, kafka) = (&config.producer, &config.producer.kafka);
     config.reach_registry().await?;
     if topic::inspect(kafka).await?.is_none() {
@@ -166,7 +166,7 @@ async fn recreate(
         let newest = lane::inspect(kafka).await?.newest;
         if newest.is_some_and(|newest| newest.envelope.incarnation == incarnation) {
             let positions = vec![Position::start(incarnation, lsn); kafka.partitions as usize];
-            return Ok(Start {
+            return Ok(RestartPoint {
                 incarnation,
                 lsn,
                 positions,

@@ -15,15 +15,15 @@ use crate::servers::session::{self, OrStop};
 pub(crate) fn producer_options(config: &Config) -> Options {
     let mut options = config.producer_options.clone();
     if config.sides.subscriber {
-        options.resume = Some(Arc::new(Subscriber(config.clone())));
+        options.resume = Some(Arc::new(SubscriberResumeSource(config.clone())));
     }
     options
 }
 
 #[derive(Debug)]
-struct Subscriber(Config);
+struct SubscriberResumeSource(Config);
 
-impl ResumeSource for Subscriber {
+impl ResumeSource for SubscriberResumeSource {
     fn read(
         &self,
         lane: i32,

@@ -29,14 +29,14 @@ LEFT JOIN (pg_depend d JOIN pg_class t ON t.oid = d.refobjid
 WHERE c.relpersistence <> 't' AND n.nspname <> $1";
 
 #[derive(Clone, Copy)]
-struct Sequence {
+struct CutoverSequence {
     last_value: i64,
     is_called: bool,
     increment: i64,
     cycles: bool,
 }
 
-impl Sequence {
+impl CutoverSequence {
     /// Whether `other` has handed out numbers that this sequence has yet to pass.
     fn lags(self, other: Self) -> bool {
         let direction = i128::from(self.increment.signum());
@@ -46,15 +46,15 @@ impl Sequence {
 }
 
 /// A sequence in the catalog.
-struct Entry {
+struct CatalogSequence {
     schema: String,
     /// The table and column that own it. They are in the same schema.
     owner: Option<(String, String)>,
     /// `None` if the role may not read it.
-    state: Option<Sequence>,
+    state: Option<CutoverSequence>,
 }
 
-impl Entry {
+impl CatalogSequence {
     /// Whether it has handed out numbers that applications of these tables may rely on.
     fn serves(&self, tables: &[Published]) -> bool {
         let is_related = |table: &Table| {
@@ -67,7 +67,7 @@ impl Entry {
 }
 
 /// All sequences by quoted name.
-async fn read(sql: &Session) -> Result<BTreeMap<String, Entry>, Error> {
+async fn read(sql: &Session) -> Result<BTreeMap<String, CatalogSequence>, Error> {
     let state = async |row: &Row| -> Result<_, Error> {
         let name = quote::qualified(row.get(0), row.get(1));
         let states = match row.get(4) {
@@ -77,13 +77,13 @@ async fn read(sql: &Session) -> Result<BTreeMap<String, Entry>, Error> {
             }
             false => Vec::new(),
         };
-        let sequence = states.first().map(|state| Sequence {
+        let sequence = states.first().map(|state| CutoverSequence {
             last_value: state.get(0),
             is_called: state.get(1),
             increment: row.get(2),
             cycles: row.get(3),
         });
-        let entry = Entry {
+        let entry = CatalogSequence {
             schema: row.get(0),
             owner: Option::zip(row.get(5), row.get(6)),
             state: sequence,
@@ -129,7 +129,7 @@ pub(super) async fn advance(
         if config.consumer_options.require_origins && target.increment.unsigned_abs() > 1 {
             has_interleaved = true;
         } else if target.lags(source) {
-            let Sequence {
+            let CutoverSequence {
                 last_value,
                 is_called,
                 ..

@@ -8,9 +8,9 @@ use std::fmt::Write;
 
 use walbraid_consumer::recording::{Recording, Unit};
 
-use super::Recorded;
+use super::RecordedLane;
 use super::text;
-use super::timeline::{Bar, Lanes, Outcome};
+use super::timeline::{AttemptOutcome, TimelineBar, TimelineBars};
 
 /// Width of the lanes, pixels.
 const WIDTH: f64 = 1_600.0;
@@ -67,7 +67,7 @@ th, td { text-align: left; vertical-align: top; padding: 4px 10px 4px 0;
 const SCRIPT: &str = include_str!("highlight.js");
 
 /// The page.
-pub(super) fn page(stream: &str, lanes: &[Recorded], notes: &[String]) -> String {
+pub(super) fn page(stream: &str, lanes: &[RecordedLane], notes: &[String]) -> String {
     let name = escape(stream);
     let mut page = format!(
         "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n\
@@ -77,7 +77,7 @@ pub(super) fn page(stream: &str, lanes: &[Recorded], notes: &[String]) -> String
     for note in notes {
         let _ = writeln!(page, "<p>{}</p>", escape(note));
     }
-    for Recorded { lane, recording } in lanes {
+    for RecordedLane { lane, recording } in lanes {
         let _ = write!(page, "<section>\n<h2>Lane {lane}</h2>\n");
         section(recording, &mut page);
         page.push_str("</section>\n");
@@ -104,7 +104,7 @@ fn escape(text: &str) -> String {
 
 fn section(recording: &Recording, page: &mut String) {
     let _ = writeln!(page, "<p>{}.</p>", escape(&text::sum(recording)));
-    if let Some(lanes) = Lanes::of(recording) {
+    if let Some(lanes) = TimelineBars::of(recording) {
         page.push_str(
             "<p><span class=\"key run\"></span>statements<span class=\"key turn\"></span>waits \
              for its turn and commits<span class=\"key undone\"></span>rolled back and \
@@ -117,7 +117,7 @@ fn section(recording: &Recording, page: &mut String) {
     }
 }
 
-fn x(lanes: &Lanes, ms: u64) -> f64 {
+fn x(lanes: &TimelineBars, ms: u64) -> f64 {
     LEFT + lanes.place(ms) * (WIDTH - LEFT - 40.0)
 }
 
@@ -125,7 +125,7 @@ fn y(worker: usize) -> f64 {
     worker as f64 * LANE + (LANE - BAR) / 2.0
 }
 
-fn drawing(recording: &Recording, lanes: &Lanes, page: &mut String) {
+fn drawing(recording: &Recording, lanes: &TimelineBars, page: &mut String) {
     let bottom = lanes.workers as f64 * LANE;
     let height = bottom + 24.0;
     let _ = writeln!(
@@ -152,7 +152,7 @@ fn drawing(recording: &Recording, lanes: &Lanes, page: &mut String) {
 }
 
 /// Up to eleven labels with grid lines, at multiples of 1, 2 or 5 times a power of ten.
-fn axis(lanes: &Lanes, bottom: f64, page: &mut String) {
+fn axis(lanes: &TimelineBars, bottom: f64, page: &mut String) {
     let span = lanes.to_ms.saturating_sub(lanes.from_ms);
     let mut steps = (0..19).flat_map(|power| [1, 2, 5].map(|digit| digit * 10_u64.pow(power)));
     let step = steps.find(|step| span / step <= 10).unwrap_or(span);
@@ -169,7 +169,7 @@ fn axis(lanes: &Lanes, bottom: f64, page: &mut String) {
 }
 
 /// From the end of the earlier unit to where the later one was last taken up.
-fn edges(recording: &Recording, lanes: &Lanes, page: &mut String) {
+fn edges(recording: &Recording, lanes: &TimelineBars, page: &mut String) {
     let last = |unit: usize| lanes.bars.iter().rfind(|bar| bar.unit == unit);
     for unit in &recording.units {
         for edge in &unit.edges {
@@ -198,7 +198,7 @@ fn edges(recording: &Recording, lanes: &Lanes, page: &mut String) {
     }
 }
 
-fn bar(bar: &Bar, unit: Option<&Unit>, lanes: &Lanes, page: &mut String) {
+fn bar(bar: &TimelineBar, unit: Option<&Unit>, lanes: &TimelineBars, page: &mut String) {
     let (from, top) = (x(lanes, bar.from_ms), y(bar.worker));
     let to = (x(lanes, bar.to_ms) - GAP).max(from + SEEN);
     let counted = x(lanes, bar.counted_ms).clamp(from, to);
@@ -212,9 +212,9 @@ fn bar(bar: &Bar, unit: Option<&Unit>, lanes: &Lanes, page: &mut String) {
         bar.to_ms
     );
     let pieces = match bar.outcome {
-        Outcome::Committed => [Some(("run", from, counted)), Some(("turn", counted, to))],
-        Outcome::Undone => [Some(("undone", from, to)), None],
-        Outcome::Open => [Some(("open", from, to)), None],
+        AttemptOutcome::Committed => [Some(("run", from, counted)), Some(("turn", counted, to))],
+        AttemptOutcome::Undone => [Some(("undone", from, to)), None],
+        AttemptOutcome::Open => [Some(("open", from, to)), None],
     };
     for (class, from, to) in pieces
         .into_iter()

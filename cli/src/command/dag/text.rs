@@ -4,8 +4,8 @@ use std::fmt::Write;
 
 use walbraid_consumer::recording::{Attempt, Recording, Unit};
 
-use super::Recorded;
-use super::timeline::{Bar, Lanes, Outcome};
+use super::RecordedLane;
+use super::timeline::{AttemptOutcome, TimelineBar, TimelineBars};
 
 /// Columns of a worker's lane.
 const COLUMNS: usize = 80;
@@ -14,13 +14,13 @@ const COLUMNS: usize = 80;
 const NAMED_MAX: usize = 3;
 
 /// What was recorded of a lane.
-pub(super) fn lane(stream: &str, recorded: &Recorded) -> String {
-    let Recorded { lane, recording } = recorded;
+pub(super) fn lane(stream: &str, recorded: &RecordedLane) -> String {
+    let RecordedLane { lane, recording } = recorded;
     let mut text = format!("stream {stream} lane {lane}: {}", sum(recording));
     for unit in &recording.units {
         crate::command::dag::text::unit(unit, &mut text);
     }
-    if let Some(lanes) = Lanes::of(recording) {
+    if let Some(lanes) = TimelineBars::of(recording) {
         workers(&lanes, &mut text);
     }
     text
@@ -124,8 +124,8 @@ fn unit(unit: &Unit, text: &mut String) {
     }
 }
 
-fn workers(lanes: &Lanes, text: &mut String) {
-    let Lanes {
+fn workers(lanes: &TimelineBars, text: &mut String) {
+    let TimelineBars {
         workers,
         from_ms,
         to_ms,
@@ -146,17 +146,17 @@ fn workers(lanes: &Lanes, text: &mut String) {
     }
 }
 
-fn draw(bar: &Bar, lanes: &Lanes, columns: &mut [char; COLUMNS]) {
+fn draw(bar: &TimelineBar, lanes: &TimelineBars, columns: &mut [char; COLUMNS]) {
     let column = |ms| (lanes.place(ms) * COLUMNS as f64) as usize;
     let from = column(bar.from_ms).min(COLUMNS - 1);
     let to = column(bar.to_ms).max(from + 1);
     let counted = column(bar.counted_ms).max(from + 1);
     for (place, drawn) in columns.iter_mut().enumerate().take(to).skip(from) {
         *drawn = match bar.outcome {
-            Outcome::Undone => 'x',
-            Outcome::Open => '?',
-            Outcome::Committed if place < counted => '=',
-            Outcome::Committed => '-',
+            AttemptOutcome::Undone => 'x',
+            AttemptOutcome::Open => '?',
+            AttemptOutcome::Committed if place < counted => '=',
+            AttemptOutcome::Committed => '-',
         };
     }
 }

@@ -7,7 +7,7 @@ use walbraid_consumer::recording::Recording;
 
 /// How an attempt went.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum AttemptOutcome {
     /// It committed.
     Committed,
     /// It was rolled back.
@@ -18,7 +18,7 @@ pub(super) enum Outcome {
 
 /// An attempt on its worker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Bar {
+pub(super) struct TimelineBar {
     /// Number of the unit.
     pub(super) unit: usize,
     /// The worker.
@@ -30,14 +30,14 @@ pub(super) struct Bar {
     /// When it ended.
     pub(super) to_ms: u64,
     /// How it went.
-    pub(super) outcome: Outcome,
+    pub(super) outcome: AttemptOutcome,
 }
 
 /// The bars of a recording.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Lanes {
+pub(super) struct TimelineBars {
     /// In the order in which they were taken up.
-    pub(super) bars: Vec<Bar>,
+    pub(super) bars: Vec<TimelineBar>,
     /// How many workers there are.
     pub(super) workers: usize,
     /// When the first begins.
@@ -46,7 +46,7 @@ pub(super) struct Lanes {
     pub(super) to_ms: u64,
 }
 
-impl Lanes {
+impl TimelineBars {
     /// The lanes of a recording; none if nothing was sent in it.
     pub(super) fn of(recording: &Recording) -> Option<Self> {
         let units = recording.units.iter();
@@ -62,16 +62,16 @@ impl Lanes {
             let from_ms = attempt.sent_ms.max(*busy_until).min(to_ms);
             let counted_ms = attempt.counted_ms.unwrap_or(to_ms);
             *busy_until = to_ms.max(*busy_until);
-            bars.push(Bar {
+            bars.push(TimelineBar {
                 unit,
                 worker: attempt.worker,
                 from_ms,
                 counted_ms: counted_ms.clamp(from_ms, to_ms),
                 to_ms,
                 outcome: match attempt.end.as_str() {
-                    "committed" => Outcome::Committed,
-                    "open" => Outcome::Open,
-                    _ => Outcome::Undone,
+                    "committed" => AttemptOutcome::Committed,
+                    "open" => AttemptOutcome::Open,
+                    _ => AttemptOutcome::Undone,
                 },
             });
         }
@@ -103,8 +103,9 @@ mod tests {
         let mut recording = recorded().recording;
         // Sent while the first was still there.
         recording.units[1].attempts[1].sent_ms = 102;
-        let lanes = Lanes::of(&recording).unwrap();
-        let times = |bar: &Bar| (bar.unit, bar.worker, bar.from_ms, bar.counted_ms, bar.to_ms);
+        let lanes = TimelineBars::of(&recording).unwrap();
+        let times =
+            |bar: &TimelineBar| (bar.unit, bar.worker, bar.from_ms, bar.counted_ms, bar.to_ms);
         let bars: Vec<_> = lanes.bars.iter().map(times).collect();
         assert_eq!(
             bars,
@@ -116,6 +117,6 @@ mod tests {
             ]
         );
         assert_eq!((lanes.workers, lanes.from_ms, lanes.to_ms), (2, 100, 140));
-        assert_eq!(Lanes::of(&idle().recording), None);
+        assert_eq!(TimelineBars::of(&idle().recording), None);
     }
 }

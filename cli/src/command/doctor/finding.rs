@@ -9,14 +9,14 @@ use crate::report::output::printable;
 /// How urgent a finding is. A note does not affect the exit code.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Level {
+pub(super) enum FindingLevel {
     #[default]
     Note,
     Warning,
     Critical,
 }
 
-impl Level {
+impl FindingLevel {
     pub(super) fn warning_if(condition: bool) -> Self {
         if condition { Self::Warning } else { Self::Note }
     }
@@ -24,8 +24,8 @@ impl Level {
 
 /// A holder or an effect.
 #[derive(Debug, Default, Serialize)]
-pub(super) struct Finding {
-    pub(super) level: Level,
+pub(super) struct DoctorFinding {
+    pub(super) level: FindingLevel,
     pub(super) kind: String,
     /// The session, prepared transaction, slot, table, index, database or setting.
     pub(super) object: String,
@@ -44,8 +44,8 @@ pub(super) struct Finding {
     pub(super) dead_rows: Option<i64>,
 }
 
-impl Finding {
-    pub(super) fn new(level: Level, kind: &str, object: &str, message: String) -> Self {
+impl DoctorFinding {
+    pub(super) fn new(level: FindingLevel, kind: &str, object: &str, message: String) -> Self {
         Self {
             level,
             kind: kind.to_owned(),
@@ -78,12 +78,12 @@ impl Finding {
     }
 }
 
-impl fmt::Display for Finding {
+impl fmt::Display for DoctorFinding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let level = match self.level {
-            Level::Note => "note",
-            Level::Warning => "warning",
-            Level::Critical => "critical",
+            FindingLevel::Note => "note",
+            FindingLevel::Warning => "warning",
+            FindingLevel::Critical => "critical",
         };
         writeln!(f, "{level:<8} {}", printable(&self.message))?;
         let cause = self.caused_by.join("; ");

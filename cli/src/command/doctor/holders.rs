@@ -10,8 +10,8 @@ use tokio_postgres::{Client, Error, Row};
 use walbraid_schemas::quote;
 use walbraid_wire::Sql;
 
-use super::finding::{Finding, Level};
-use crate::args::diagnosis::Doctor;
+use super::finding::{DoctorFinding, FindingLevel};
+use crate::args::diagnosis::DoctorArgs;
 
 /// A holder this many transactions old is a warning, however young it is in seconds.
 pub(super) const OLD_TRANSACTIONS: i32 = 5_000_000;
@@ -22,8 +22,8 @@ pub(super) const FEEDBACK_HINT: &str = "Run walbraid doctor --url on the standby
 
 /// Something that holds back xmin, catalog_xmin, WAL or a lock.
 #[derive(Default)]
-pub(super) struct Holder {
-    pub(super) finding: Finding,
+pub(super) struct ResourceHolder {
+    pub(super) finding: DoctorFinding,
     pub(super) gid: Option<String>,
     /// The age of its own transaction ID, if it has written.
     pub(super) xid_age: Option<i32>,
@@ -39,8 +39,8 @@ pub(super) async fn sample(sql: &Client) -> Result<Vec<Row>, Error> {
 pub(super) async fn read(
     sql: &Client,
     earlier: &[Row],
-    options: &Doctor,
-) -> Result<Vec<Holder>, Error> {
+    options: &DoctorArgs,
+) -> Result<Vec<ResourceHolder>, Error> {
     let earlier: Vec<&str> = earlier.iter().map(|row| row.get("identity")).collect();
     let mut rows = sample(sql).await?;
     rows.retain(|row| earlier.contains(&row.get("identity")));
@@ -82,7 +82,7 @@ fn explain(kind: &str) -> (&'static str, &'static str) {
     }
 }
 
-fn holder(row: &Row, options: &Doctor) -> Holder {
+fn holder(row: &Row, options: &DoctorArgs) -> ResourceHolder {
     let (kind, gid): (&str, Option<String>) = (row.get("kind"), row.get("gid"));
     let (pid, age): (Option<i32>, Option<i32>) = (row.get("pid"), row.get("age"));
     let seconds: Option<f64> = row.get("seconds");
@@ -117,11 +117,11 @@ fn holder(row: &Row, options: &Doctor) -> Holder {
     let (activity, hint) = explain(kind);
     let message = format!("{object} {activity}: {}", Vec::from_iter(facts).join(", "));
     let is_old = duration >= Some(options.max_age) || age >= Some(OLD_TRANSACTIONS);
-    let mut finding = Finding {
+    let mut finding = DoctorFinding {
         pid,
         age_seconds: seconds,
         age_transactions: age,
-        ..Finding::new(Level::warning_if(is_old), kind, &object, message)
+        ..DoctorFinding::new(FindingLevel::warning_if(is_old), kind, &object, message)
             .hint(hint)
             .sql(fix)
     };
@@ -153,7 +153,7 @@ fn holder(row: &Row, options: &Doctor) -> Holder {
     }
     // Any running transaction ID bounds the xmin of new snapshots in every database.
     let is_local = row.get("local") || xid_age.is_some();
-    Holder {
+    ResourceHolder {
         finding,
         gid,
         xid_age,
@@ -175,7 +175,10 @@ const SNAPSHOT_OVERFLOWED: &str =
     "SELECT pg_read_file('pg_snapshots/' || pg_export_snapshot()) LIKE '%sof:1%'";
 
 /// Transactions with more subtransactions than fit into shared memory.
-pub(super) async fn overflow(sql: &Sql, holders: &mut [Holder]) -> Result<Vec<Finding>, Error> {
+pub(super) async fn overflow(
+    sql: &Sql,
+    holders: &mut [ResourceHolder],
+) -> Result<Vec<DoctorFinding>, Error> {
     let mut writers: Vec<_> = holders
         .iter_mut()
         .filter(|one| one.xid_age.is_some())
@@ -185,16 +188,21 @@ pub(super) async fn overflow(sql: &Sql, holders: &mut [Holder]) -> Result<Vec<Fi
     }
     let finding = |object: &str| {
         let message = format!("subtransaction overflow: {object} has more than 64 subtransactions");
-        Finding::new(Level::Warning, "subtransaction_overflow", object, message)
-            .cost("Until it ends, all sessions must read pg_subtrans to check row visibility.")
-            .hint("Use fewer savepoints and PL/pgSQL EXCEPTION blocks in one transaction.")
+        DoctorFinding::new(
+            FindingLevel::Warning,
+            "subtransaction_overflow",
+            object,
+            message,
+        )
+        .cost("Until it ends, all sessions must read pg_subtrans to check row visibility.")
+        .hint("Use fewer savepoints and PL/pgSQL EXCEPTION blocks in one transaction.")
     };
     let is_exact = sql.server_version().major >= 16;
     let rows = sql
         .query(if is_exact { OVERFLOWED } else { DEEPLY_NESTED }, &[])
         .await?;
     let mut findings = Vec::new();
-    for Holder {
+    for ResourceHolder {
         finding: writer, ..
     } in &mut writers
     {

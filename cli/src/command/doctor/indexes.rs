@@ -2,8 +2,8 @@
 
 use tokio_postgres::{Client, Error, Row};
 
-use super::finding::{Finding, Level};
-use super::holders::Holder;
+use super::finding::{DoctorFinding, FindingLevel};
+use super::holders::ResourceHolder;
 
 /// The planner skips an index with `indcheckxmin` unless its `pg_index` row is older than the
 /// snapshot's xmin. The flag itself stays set for ever, so it alone means nothing.
@@ -29,7 +29,10 @@ WHERE NOT i.indisvalid AND NOT EXISTS (
 ORDER BY 1";
 
 /// Valid indexes that `indcheckxmin` hides from all sessions, or from those with an old snapshot.
-pub(super) async fn unusable(sql: &Client, holders: &mut [Holder]) -> Result<Vec<Finding>, Error> {
+pub(super) async fn unusable(
+    sql: &Client,
+    holders: &mut [ResourceHolder],
+) -> Result<Vec<DoctorFinding>, Error> {
     let mut findings = Vec::new();
     for row in sql.query(CHECK_XMIN, &[]).await? {
         let (index, table): (&str, &str) = (row.get("index"), row.get("table"));
@@ -44,11 +47,16 @@ pub(super) async fn unusable(sql: &Client, holders: &mut [Holder]) -> Result<Vec
         };
         let message =
             format!("{who} cannot use index {index} yet: indcheckxmin is set because {reason}");
-        let mut finding = Finding::new(Level::warning_if(for_all), "indcheckxmin", index, message)
-            .cost(format!(
-                "Queries that need the index scan table {table} instead."
-            ))
-            .hint("Wait for the transactions that are older than the index, or end them.");
+        let mut finding = DoctorFinding::new(
+            FindingLevel::warning_if(for_all),
+            "indcheckxmin",
+            index,
+            message,
+        )
+        .cost(format!(
+            "Queries that need the index scan table {table} instead."
+        ))
+        .hint("Wait for the transactions that are older than the index, or end them.");
         for holder in holders.iter_mut() {
             if holder.finding.pid.is_some_and(|pid| pids.contains(&pid))
                 || holder.gid.as_ref().is_some_and(|gid| gids.contains(gid))
@@ -64,7 +72,7 @@ pub(super) async fn unusable(sql: &Client, holders: &mut [Holder]) -> Result<Vec
 }
 
 /// Indexes that a failed or canceled build has left behind.
-pub(super) async fn invalid(sql: &Client) -> Result<Vec<Finding>, Error> {
+pub(super) async fn invalid(sql: &Client) -> Result<Vec<DoctorFinding>, Error> {
     let finding = |row: &Row| {
         let (index, table): (&str, &str) = (row.get("index"), row.get("table"));
         let message = format!("index {index} of table {table} is invalid");
@@ -72,7 +80,8 @@ pub(super) async fn invalid(sql: &Client) -> Result<Vec<Finding>, Error> {
             true => "Queries cannot use it, but every write still updates it.",
             false => "Queries cannot use it, and it enforces no constraint.",
         };
-        let finding = Finding::new(Level::Warning, "invalid_index", index, message).cost(cost);
+        let finding =
+            DoctorFinding::new(FindingLevel::Warning, "invalid_index", index, message).cost(cost);
         match (row.get("partitioned"), row.get("spare")) {
             (true, _) => finding.hint("Index each partition and run ALTER INDEX ATTACH PARTITION."),
             (false, true) => finding

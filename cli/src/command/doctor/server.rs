@@ -8,9 +8,9 @@ use tokio_postgres::Error;
 use walbraid_schemas::Stop;
 use walbraid_wire::ConnectOptions;
 
-use super::finding::{Finding, Level};
+use super::finding::{DoctorFinding, FindingLevel};
 use super::{holders, indexes, slots, vacuum, waits};
-use crate::args::diagnosis::Doctor;
+use crate::args::diagnosis::DoctorArgs;
 use crate::servers::session::{self, OrStop};
 
 /// Transactions and lock waits are listed only if they last this long.
@@ -34,13 +34,13 @@ SELECT current_database() AS database, quote_ident(current_user) AS role,
 
 /// The result for one server. The field names are those of `--json`.
 #[derive(Serialize)]
-pub(super) struct Report {
+pub(super) struct ServerReport {
     server: String,
     version: String,
     database: String,
     transactions_until_wraparound: i64,
     /// Holders, oldest first, and then their effects.
-    pub(super) findings: Vec<Finding>,
+    pub(super) findings: Vec<DoctorFinding>,
     not_visible: Vec<String>,
 }
 
@@ -48,14 +48,14 @@ pub(super) async fn examine(
     name: &str,
     connect: &ConnectOptions,
     own_slot: Option<&str>,
-    options: &Doctor,
-) -> Result<Report, Stop> {
+    options: &DoctorArgs,
+) -> Result<ServerReport, Stop> {
     let connect = connect
         .clone()
         .with_default_application_name("walbraid doctor");
     let sql = walbraid_wire::sql(&connect, SETTINGS).await.or_stop(name)?;
     let overview = sql.query_one(OVERVIEW, &[]).await.or_stop(name)?;
-    let mut report = Report {
+    let mut report = ServerReport {
         server: name.to_owned(),
         version: sql.server_version().to_string(),
         database: overview.get("database"),
@@ -81,7 +81,7 @@ pub(super) async fn examine(
     let mut holders = report.checked("sessions", holders::read(&sql, &earlier, options).await)?;
     holders.extend(report.checked("slots", slots::read(&sql, own_slot, options).await)?);
     holders.sort_by(|one, other| {
-        let seconds = |finding: &Finding| finding.age_seconds.unwrap_or_default();
+        let seconds = |finding: &DoctorFinding| finding.age_seconds.unwrap_or_default();
         let (one, other) = (&one.finding, &other.finding);
         (other.age_transactions.cmp(&one.age_transactions))
             .then(seconds(other).total_cmp(&seconds(one)))
@@ -113,7 +113,7 @@ pub(super) async fn examine(
     Ok(report)
 }
 
-impl Report {
+impl ServerReport {
     /// The result of a check, or nothing if the server refused it. A lost connection is an error.
     fn checked<T>(&mut self, subject: &str, result: Result<Vec<T>, Error>) -> Result<Vec<T>, Stop> {
         result.or_else(|error| match error.as_db_error() {
@@ -129,7 +129,7 @@ impl Report {
     }
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for ServerReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
@@ -145,7 +145,11 @@ impl fmt::Display for Report {
         for limit in &self.not_visible {
             writeln!(f, "unknown  {limit}")?;
         }
-        if self.findings.iter().all(|one| one.level == Level::Note) {
+        if self
+            .findings
+            .iter()
+            .all(|one| one.level == FindingLevel::Note)
+        {
             writeln!(f, "ok       no problems found")?;
         }
         Ok(())

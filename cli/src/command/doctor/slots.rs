@@ -4,9 +4,9 @@ use indicatif::HumanBytes;
 use tokio_postgres::{Client, Error, Row};
 use walbraid_schemas::quote;
 
-use super::finding::{Finding, Level};
-use super::holders::{FEEDBACK_HINT, Holder, OLD_TRANSACTIONS};
-use crate::args::diagnosis::Doctor;
+use super::finding::{DoctorFinding, FindingLevel};
+use super::holders::{FEEDBACK_HINT, OLD_TRANSACTIONS, ResourceHolder};
+use crate::args::diagnosis::DoctorArgs;
 
 /// Columns that only newer versions have are read through JSON. A slot that is synchronized from
 /// the primary is never active. A logical slot without a confirmed LSN is still being created.
@@ -32,29 +32,30 @@ const CONFLICT_SLOT: &str = "pg_conflict_detection";
 pub(super) async fn read(
     sql: &Client,
     own_slot: Option<&str>,
-    options: &Doctor,
-) -> Result<Vec<Holder>, Error> {
+    options: &DoctorArgs,
+) -> Result<Vec<ResourceHolder>, Error> {
     let rows = sql.query(SLOTS, &[]).await?;
     let findings = rows
         .iter()
         .filter_map(|row| finding(row, own_slot, options));
-    let holder = |finding| Holder {
+    let holder = |finding| ResourceHolder {
         finding,
         is_local: true,
-        ..Holder::default()
+        ..ResourceHolder::default()
     };
     Ok(findings.map(holder).collect())
 }
 
-fn finding(row: &Row, own_slot: Option<&str>, options: &Doctor) -> Option<Finding> {
+fn finding(row: &Row, own_slot: Option<&str>, options: &DoctorArgs) -> Option<DoctorFinding> {
     let (name, slot_type): (&str, &str) = (row.get("slot_name"), row.get("slot_type"));
     let (is_own, is_active): (bool, bool) = (own_slot == Some(name), row.get("active"));
     let object = format!("slot \"{name}\"");
     let drop = format!("SELECT pg_drop_replication_slot({});", quote::literal(name));
     if let Some(reason) = row.get::<_, Option<&str>>("invalidated") {
         let message = format!("{slot_type} {object} is invalidated ({reason})");
-        let finding = Finding::new(Level::Critical, "invalidated_slot", &object, message)
-            .cost("Its reader cannot continue and needs a new copy of the data.");
+        let finding =
+            DoctorFinding::new(FindingLevel::Critical, "invalidated_slot", &object, message)
+                .cost("Its reader cannot continue and needs a new copy of the data.");
         return Some(match is_own {
             true => finding.hint(walbraid_schemas::RECREATE_STREAM),
             false => finding.hint("Drop the slot.").sql(drop),
@@ -67,12 +68,12 @@ fn finding(row: &Row, own_slot: Option<&str>, options: &Doctor) -> Option<Findin
         || age >= Some(OLD_TRANSACTIONS)
         || seconds >= Some(options.max_age.as_secs_f64());
     let level = match row.get("endangered") {
-        true => Level::Critical,
+        true => FindingLevel::Critical,
         // The stream's own slot is inactive during every restart of the producer.
-        false => Level::warning_if(is_behind || !is_active && !is_own),
+        false => FindingLevel::warning_if(is_behind || !is_active && !is_own),
     };
     let holds_nothing = retained.is_none() && age.is_none();
-    if holds_nothing || is_active && level == Level::Note && xmin <= Some(0) {
+    if holds_nothing || is_active && level == FindingLevel::Note && xmin <= Some(0) {
         return None;
     }
     let (kind, state, hint) = match (is_active, xmin) {
@@ -98,12 +99,12 @@ fn finding(row: &Row, own_slot: Option<&str>, options: &Doctor) -> Option<Findin
             "Check its reader, and end old transactions. max_slot_wal_keep_size limits the WAL.",
         ),
     };
-    let mut finding = Finding {
+    let mut finding = DoctorFinding {
         age_seconds: seconds,
         age_transactions: age,
         retained_wal_bytes: retained,
         sql: Vec::from_iter((kind == "inactive_slot" && !is_own).then_some(drop)),
-        ..Finding::new(
+        ..DoctorFinding::new(
             level,
             kind,
             &object,

@@ -2,8 +2,8 @@
 
 use tokio_postgres::{Client, Error};
 
-use super::finding::{Finding, Level};
-use super::holders::Holder;
+use super::finding::{DoctorFinding, FindingLevel};
+use super::holders::ResourceHolder;
 
 /// The ten tables with the most dead rows. `tried` is whether vacuum ran in the last `$2` seconds.
 const DEAD_ROWS: &str = "
@@ -27,14 +27,17 @@ ORDER BY age DESC";
 const CRITICAL_AGE: i32 = 1_600_000_000;
 
 /// Dead rows in the connected database that the oldest of `holders` keeps from being removed.
-pub(super) async fn dead_rows(sql: &Client, holders: &mut [Holder]) -> Result<Vec<Finding>, Error> {
+pub(super) async fn dead_rows(
+    sql: &Client,
+    holders: &mut [ResourceHolder],
+) -> Result<Vec<DoctorFinding>, Error> {
     let mut findings = Vec::new();
     for in_catalog in [false, true] {
         let oldest = holders.iter_mut().find(|holder| {
             let applies = in_catalog || holder.finding.holds.contains(&"xmin");
             applies && holder.is_local && holder.finding.age_transactions > Some(0)
         });
-        let Some(Holder {
+        let Some(ResourceHolder {
             finding: oldest, ..
         }) = oldest
         else {
@@ -48,11 +51,11 @@ pub(super) async fn dead_rows(sql: &Client, holders: &mut [Holder]) -> Result<Ve
             let (dead, live): (i64, i64) = (row.get("n_dead_tup"), row.get("n_live_tup"));
             // Without a vacuum since the holder began, some of the rows may be older than it.
             let (level, bound) = match row.get("tried") {
-                true => (Level::Warning, "about"),
-                false => (oldest.level.min(Level::Warning), "up to"),
+                true => (FindingLevel::Warning, "about"),
+                false => (oldest.level.min(FindingLevel::Warning), "up to"),
             };
             let message = format!("vacuum cannot remove {bound} {dead} dead rows of table {table}");
-            let mut finding = Finding::new(level, "dead_rows", table, message)
+            let mut finding = DoctorFinding::new(level, "dead_rows", table, message)
                 .cost(format!(
                     "The table ({live} live rows) and its indexes grow and slow down."
                 ))
@@ -67,21 +70,21 @@ pub(super) async fn dead_rows(sql: &Client, holders: &mut [Holder]) -> Result<Ve
 
 pub(super) async fn wraparound(
     sql: &Client,
-    holders: &mut [Holder],
-) -> Result<Vec<Finding>, Error> {
+    holders: &mut [ResourceHolder],
+) -> Result<Vec<DoctorFinding>, Error> {
     let mut findings = Vec::new();
     for row in sql.query(OVERDUE, &[]).await? {
         let (database, counter, age): (&str, &str, i32) = (row.get(0), row.get(1), row.get(2));
         let level = if age < CRITICAL_AGE {
-            Level::Warning
+            FindingLevel::Warning
         } else {
-            Level::Critical
+            FindingLevel::Critical
         };
         let message = format!(
             "database {database:?} is overdue for freezing: its oldest {counter} ID has age {age}"
         );
         let left = i32::MAX - age;
-        let mut finding = Finding::new(level, "wraparound", database, message)
+        let mut finding = DoctorFinding::new(level, "wraparound", database, message)
             .cost(format!(
                 "{left} IDs are left. Shortly before wraparound, all writes fail."
             ))
@@ -98,14 +101,14 @@ pub(super) async fn wraparound(
 }
 
 /// The setting exists up to PostgreSQL 16.
-pub(super) async fn old_snapshot_threshold(sql: &Client) -> Result<Vec<Finding>, Error> {
+pub(super) async fn old_snapshot_threshold(sql: &Client) -> Result<Vec<DoctorFinding>, Error> {
     const NAME: &str = "old_snapshot_threshold";
     let row = sql
         .query_one("SELECT nullif(current_setting($1, true), '-1')", &[&NAME])
         .await?;
     let finding = row.get::<_, Option<&str>>(0).map(|value| {
-        Finding::new(
-            Level::Warning,
+        DoctorFinding::new(
+            FindingLevel::Warning,
             NAME,
             NAME,
             format!("{NAME} is set to {value}"),

@@ -2,8 +2,8 @@
 
 use tokio_postgres::{Client, Error, Row};
 
-use super::finding::{Finding, Level};
-use super::holders::Holder;
+use super::finding::{DoctorFinding, FindingLevel};
+use super::holders::ResourceHolder;
 
 /// `pg_blocking_pids` reports a prepared transaction as 0, so its gid is found through its locks.
 /// Another role's progress row has no command, but only concurrent builds wait for a virtual xid.
@@ -35,8 +35,8 @@ ORDER BY w.waitstart";
 pub(super) async fn read(
     sql: &Client,
     earlier: &[Row],
-    holders: &mut [Holder],
-) -> Result<Vec<Finding>, Error> {
+    holders: &mut [ResourceHolder],
+) -> Result<Vec<DoctorFinding>, Error> {
     let waiting = earlier.iter().filter(|row| row.get("waits"));
     let pids: Vec<i32> = waiting.map(|row| row.get("pid")).collect();
     let mut findings = Vec::new();
@@ -64,7 +64,7 @@ pub(super) async fn read(
     Ok(findings)
 }
 
-fn describe(row: &Row) -> Finding {
+fn describe(row: &Row) -> DoctorFinding {
     let (pid, wanted): (i32, &str) = (row.get("pid"), row.get("wanted"));
     let (slot, build): (Option<&str>, Option<&str>) = (row.get("slot"), row.get("build"));
     let (kind, message, cost) = match (slot, build) {
@@ -84,10 +84,10 @@ fn describe(row: &Row) -> Finding {
             "Statements that need a conflicting lock queue behind it.",
         ),
     };
-    Finding {
+    DoctorFinding {
         pid: Some(pid),
         age_seconds: row.get("seconds"),
-        ..Finding::new(Level::Warning, kind, &format!("pid {pid}"), message)
+        ..DoctorFinding::new(FindingLevel::Warning, kind, &format!("pid {pid}"), message)
             .cost(cost)
             .hint("Wait for the blocking transaction, or end it.")
     }

@@ -12,9 +12,9 @@ use super::{count_of, share};
 const NOTABLE_SKEW: f64 = 1.5;
 
 /// The lanes of a stream.
-pub(super) struct Summary<'a>(pub(super) &'a [LaneShare]);
+pub(super) struct LanesSummary<'a>(pub(super) &'a [LaneShare]);
 
-impl Summary<'_> {
+impl LanesSummary<'_> {
     fn total(&self) -> u64 {
         self.0.iter().map(|lane| lane.transactions).sum()
     }

@@ -26,7 +26,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use walbraid_schemas::notice::{Stop, StopKind};
 
-use super::page::{self, Page};
+use super::page::{self, StatusPage};
 
 const CONNECTIONS_MAX: usize = 64;
 const REQUEST_TIMEOUT_MS: u64 = 10_000;
@@ -35,14 +35,14 @@ const METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-
 const TEXT: &str = "text/plain; charset=utf-8";
 
 /// A listener that is bound and not yet served.
-pub(crate) struct Listener {
+pub(crate) struct HttpListener {
     socket: TcpListener,
-    page: Arc<Page>,
+    page: Arc<StatusPage>,
 }
 
-impl Listener {
+impl HttpListener {
     /// Binds the address, so that a port in use is known before anything starts.
-    pub(crate) async fn bind(address: SocketAddr, page: Arc<Page>) -> Result<Self, Stop> {
+    pub(crate) async fn bind(address: SocketAddr, page: Arc<StatusPage>) -> Result<Self, Stop> {
         let refuse = |error: std::io::Error| {
             Stop::new(
                 StopKind::Usage,
@@ -84,7 +84,7 @@ impl Listener {
     }
 }
 
-async fn connection(stream: TcpStream, page: Arc<Page>) {
+async fn connection(stream: TcpStream, page: Arc<StatusPage>) {
     let service = service_fn(move |request: Request<Incoming>| {
         let response = respond(request.method(), request.uri().path(), &page);
         async move { Ok::<_, Infallible>(response) }
@@ -99,7 +99,7 @@ async fn connection(stream: TcpStream, page: Arc<Page>) {
     }
 }
 
-fn respond(method: &Method, path: &str, page: &Page) -> Response<Full<Bytes>> {
+fn respond(method: &Method, path: &str, page: &StatusPage) -> Response<Full<Bytes>> {
     if method != Method::GET && method != Method::HEAD {
         return answer(
             StatusCode::METHOD_NOT_ALLOWED,
@@ -158,7 +158,7 @@ mod tests {
         let counter: Counter = Counter::default();
         counter.inc();
         registry.register("walbraid_things", "Things", counter);
-        let page = Page::new("shop", "consumer", registry);
+        let page = StatusPage::new("shop", "consumer", registry);
         let check = async |method: Method, path: &str, status: StatusCode, part: &str| {
             let response = respond(&method, path, &page);
             assert_eq!(response.status(), status, "{path}");
@@ -193,9 +193,9 @@ mod tests {
     #[tokio::test]
     async fn a_port_in_use_is_named() {
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
-        let first = Listener::bind(any, Arc::default()).await.expect("free");
+        let first = HttpListener::bind(any, Arc::default()).await.expect("free");
         let taken = first.socket.local_addr().expect("bound");
-        let stop = Listener::bind(taken, Arc::default())
+        let stop = HttpListener::bind(taken, Arc::default())
             .await
             .err()
             .expect("in use");

@@ -23,16 +23,16 @@ const SAMPLES_MAX: usize = 600;
 
 /// What the listener serves.
 #[derive(Default)]
-pub(crate) struct Page {
+pub(crate) struct StatusPage {
     stream: String,
     role: String,
     pub(super) registry: Registry,
-    history: Mutex<VecDeque<Sample>>,
+    history: Mutex<VecDeque<MetricTotals>>,
 }
 
 /// Totals over all lanes. A value is absent if the process does not have that metric.
 #[derive(Serialize)]
-struct Sample {
+struct MetricTotals {
     time_s: f64,
     produced: Option<f64>,
     applied: Option<f64>,
@@ -40,7 +40,7 @@ struct Sample {
     lag_ms: Option<f64>,
 }
 
-impl Page {
+impl StatusPage {
     pub(super) fn new(stream: &str, role: &str, registry: Registry) -> Self {
         Self {
             stream: stream.to_owned(),
@@ -58,7 +58,7 @@ impl Page {
         }
         let sum = |name| values(&text, name).reduce(|sum, value| sum + value);
         let max = |name| values(&text, name).reduce(f64::max);
-        let sample = Sample {
+        let sample = MetricTotals {
             time_s: SystemTime::UNIX_EPOCH
                 .elapsed()
                 .unwrap_or_default()
@@ -109,7 +109,7 @@ mod tests {
         let mut registry = Registry::default();
         let applied = Family::<Vec<(&str, &str)>, Counter>::default();
         registry.register("walbraid_consumer_transactions", "", applied.clone());
-        let page = Page::new("shop", "consumer", registry);
+        let page = StatusPage::new("shop", "consumer", registry);
         for _ in 0..=SAMPLES_MAX {
             applied.get_or_create(&vec![("lane", "0")]).inc();
             applied.get_or_create(&vec![("lane", "1")]).inc_by(2);

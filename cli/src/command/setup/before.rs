@@ -9,14 +9,17 @@ use walbraid_consumer::stream::{self, Stream};
 use walbraid_producer::{lane, slot, topic};
 use walbraid_schemas::{Incarnation, Stop, StopKind};
 
-use super::{Setup, copy};
-use crate::servers::fan_out::Joinable;
+use super::{SetupRun, copy};
+use crate::servers::fan_out::JoinableStream;
 use crate::servers::session::OrStop;
 use crate::servers::{same_database, subscriber, unknown_stream};
 
-impl Setup<'_> {
+impl SetupRun<'_> {
     /// Fails if something of the stream could not be made. Returns the stream to join, if any.
-    pub(super) async fn look_before(&self, stream: &Stream) -> Result<Option<Joinable>, Stop> {
+    pub(super) async fn look_before(
+        &self,
+        stream: &Stream,
+    ) -> Result<Option<JoinableStream>, Stop> {
         subscriber::refuse_before_setup(self.subscriber).await?;
         same_database::refuse(self.publisher, self.subscriber).await?;
         let known = self.known(stream).await?;

@@ -22,7 +22,7 @@ use walbraid_consumer::stream;
 use walbraid_producer::slot;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
-use super::Setup;
+use super::SetupRun;
 use crate::report::output::line;
 use crate::servers::copied;
 use crate::servers::session::{self, OrStop};
@@ -34,13 +34,13 @@ const DROP_TIMEOUT_MS: u64 = 15_000;
 /// The variable that names the snapshot.
 const SNAPSHOT: &str = "SNAPSHOT";
 
-impl Setup<'_> {
+impl SetupRun<'_> {
     /// Makes the slot and copies what the tables hold where it begins. Returns its place, and the
     /// signals, which only the caller can answer from then on.
     pub(super) async fn slot_with_copy(&self, command: &str) -> Result<(Lsn, Interrupts), Stop> {
         copied::warn_of_filtered(self.config, self.publisher).await?;
         let tables = copied::published(self.config, self.publisher).await?;
-        let files = copied::Files::read(&tables, self.publisher).await?;
+        let files = copied::TableFiles::read(&tables, self.publisher).await?;
         let publisher = &self.config.producer.publisher;
         let (start, snapshot) = slot::create_with_snapshot(publisher).await?;
         let mut interrupts = Interrupts::listen()?;

@@ -16,9 +16,9 @@ use walbraid_consumer::policy::Failure;
 use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_schemas::Stop;
 
-pub(super) use self::plan::Plan;
-use self::plan::{Batch, Timing};
-use super::{Made, Setup};
+pub(super) use self::plan::SchemaPlan;
+use self::plan::{CreationTiming, SchemaBatch};
+use super::{SetupProgress, SetupRun};
 use crate::servers::copy_targets::{self, count, list};
 use crate::servers::session::OrStop;
 
@@ -27,9 +27,9 @@ const BEGIN: &str = "BEGIN; SET LOCAL check_function_bodies = off;
     SET LOCAL standard_conforming_strings = on; SET LOCAL xmloption = content;
     SET LOCAL IntervalStyle = postgres; SET LOCAL client_min_messages = error";
 
-impl Setup<'_> {
+impl SetupRun<'_> {
     /// Decides what to create, if `--create-schema` was given. Changes nothing.
-    pub(super) async fn plan_schema(&self) -> Result<Option<Plan>, Stop> {
+    pub(super) async fn plan_schema(&self) -> Result<Option<SchemaPlan>, Stop> {
         if !self.creates_schema {
             return Ok(None);
         }
@@ -37,7 +37,7 @@ impl Setup<'_> {
         let tables = copy_targets::replicated(self.config, self.publisher).await?;
         let missing = copy_targets::missing(self.subscriber, &tables).await?;
         if missing.is_empty() {
-            return Ok(Some(Plan::default()));
+            return Ok(Some(SchemaPlan::default()));
         }
         let settings = &self.config.producer.publisher;
         let entries = pg_dump::run(&settings.connect, self.publisher).await?;
@@ -48,13 +48,13 @@ impl Setup<'_> {
             &tables,
         )
         .await?;
-        Plan::new(&entries, &catalog, self.copies_through_kafka()).map(Some)
+        SchemaPlan::new(&entries, &catalog, self.copies_through_kafka()).map(Some)
     }
 
     pub(super) async fn create_schema(
         &self,
-        plan: Option<&Plan>,
-        made: &mut Made,
+        plan: Option<&SchemaPlan>,
+        made: &mut SetupProgress,
     ) -> Result<(), Stop> {
         let Some(plan) = plan else { return Ok(()) };
         for batch in &plan.batches {
@@ -79,7 +79,7 @@ impl Setup<'_> {
     }
 
     /// A table that was dropped and is created again has had its first copy.
-    async fn request_new_tables(&self, batch: &Batch) -> Result<(), Failure> {
+    async fn request_new_tables(&self, batch: &SchemaBatch) -> Result<(), Failure> {
         let (subscriber, stream) = (self.subscriber, &self.config.stream);
         let known = table_sync::read(subscriber, stream)
             .await?
@@ -91,7 +91,7 @@ impl Setup<'_> {
     }
 
     /// After an error setup ends, and the transaction is rolled back with its session.
-    async fn create_batch(&self, batch: &Batch) -> Result<(), Stop> {
+    async fn create_batch(&self, batch: &SchemaBatch) -> Result<(), Stop> {
         let (subscriber, stream) = (self.subscriber, &self.config.stream);
         subscriber
             .batch_execute(BEGIN)
@@ -99,7 +99,7 @@ impl Setup<'_> {
             .or_stop("subscriber")?;
         for step in &batch.steps {
             let table = match &step.timing {
-                Timing::Now => {
+                CreationTiming::Now => {
                     let created = subscriber
                         .batch_execute(&step.sql)
                         .await
@@ -107,8 +107,8 @@ impl Setup<'_> {
                     created.map_err(|stop| not_created(&step.object, stop))?;
                     continue;
                 }
-                Timing::AfterLoad(table) => Some(table),
-                Timing::AfterAllLoads => None,
+                CreationTiming::AfterLoad(table) => Some(table),
+                CreationTiming::AfterAllLoads => None,
             };
             table_sync::defer(subscriber, stream, table, &step.sql)
                 .await

@@ -6,10 +6,10 @@ use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::Inventory;
 
-use super::{Made, Setup};
+use super::{SetupProgress, SetupRun};
 use crate::servers::copy_targets;
 
-impl Setup<'_> {
+impl SetupRun<'_> {
     /// Whether the existing rows come through Kafka. A `--copy` command takes precedence.
     pub(super) fn copies_through_kafka(&self) -> bool {
         self.config.consumer_options.snapshot.initial && self.copy.is_none()
@@ -28,7 +28,7 @@ impl Setup<'_> {
         copy_targets::require_readable(self.publisher, &tables).await
     }
 
-    pub(super) async fn side_topics(&self, made: &mut Made) -> Result<(), Stop> {
+    pub(super) async fn side_topics(&self, made: &mut SetupProgress) -> Result<(), Stop> {
         if self.config.consumer_options.snapshot.initial {
             let created = copy_targets::create_side_topics(self.config).await?;
             let topics = copy_targets::side_topics(self.config);
@@ -48,7 +48,7 @@ impl Setup<'_> {
     pub(super) async fn request_copies(
         &self,
         baseline: &Inventory,
-        made: &mut Made,
+        made: &mut SetupProgress,
     ) -> Result<(), Stop> {
         if !self.copies_through_kafka() {
             return Ok(());

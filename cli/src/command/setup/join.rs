@@ -11,19 +11,22 @@ use walbraid_consumer::{fan_out as local, marks};
 use walbraid_producer::{join, slot};
 use walbraid_schemas::{Stop, StopKind};
 
-use super::create_schema::Plan;
-use super::{Made, Setup};
+use super::create_schema::SchemaPlan;
+use super::{SetupProgress, SetupRun};
 use crate::report::output::line;
-use crate::servers::fan_out::{self, Joinable};
+use crate::servers::fan_out::{self, JoinableStream};
 use crate::servers::out_of_sync;
 use crate::servers::session::OrStop;
 
 const BEGIN: &str = "BEGIN; SET LOCAL synchronous_commit = on";
 
-impl Setup<'_> {
+impl SetupRun<'_> {
     /// The stream to join, if the slot is another subscriber's. `is_announced` says that an earlier
     /// setup on this subscriber did not finish.
-    pub(super) async fn joinable(&self, is_announced: bool) -> Result<Option<Joinable>, Stop> {
+    pub(super) async fn joinable(
+        &self,
+        is_announced: bool,
+    ) -> Result<Option<JoinableStream>, Stop> {
         let own_id = match is_announced {
             true => fan_out::joined_as(self.config, self.subscriber).await?,
             false => None,
@@ -53,7 +56,7 @@ impl Setup<'_> {
         Ok(Some(joinable))
     }
 
-    async fn compare_publications(&self, joinable: &Joinable) -> Result<(), Stop> {
+    async fn compare_publications(&self, joinable: &JoinableStream) -> Result<(), Stop> {
         let mut producer = self.config.producer.clone();
         producer.stream.clone_from(&joinable.producer_stream);
         let configured = BTreeSet::from_iter(&producer.publisher.publications);
@@ -72,9 +75,9 @@ impl Setup<'_> {
     pub(super) async fn join(
         &self,
         mut stream: Stream,
-        joinable: &Joinable,
-        schema: Option<&Plan>,
-        made: &mut Made,
+        joinable: &JoinableStream,
+        schema: Option<&SchemaPlan>,
+        made: &mut SetupProgress,
     ) -> Result<(), Stop> {
         let (config, subscriber) = (self.config, self.subscriber);
         stream.incarnation = joinable.incarnation;

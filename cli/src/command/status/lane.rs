@@ -12,7 +12,7 @@ use walbraid_consumer::reason::Reason;
 use walbraid_consumer::status::LaneStatus;
 use walbraid_schemas::{Lsn, Notice, Stop};
 
-use super::prepared::Prepared;
+use super::prepared::PreparedSummary;
 use crate::report::output::line;
 use crate::report::time;
 
@@ -21,11 +21,11 @@ const UNHEARD_MS: u64 = 15_000;
 
 /// A lane and all that is known of it.
 #[derive(Debug, Clone)]
-pub(super) struct Lane {
+pub(super) struct LaneReport {
     pub(super) row: LaneStatus,
-    pub(super) prepared: Prepared,
-    pub(super) consumer: Runs,
-    pub(super) producer: Runs,
+    pub(super) prepared: PreparedSummary,
+    pub(super) consumer: SideLiveness,
+    pub(super) producer: SideLiveness,
     pub(super) notice: Option<Notice>,
     /// For how long a producer that runs has not followed the publisher's WAL.
     pub(super) silent: Option<Duration>,
@@ -46,13 +46,13 @@ pub(super) struct Lane {
 
 /// Whether a side runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Runs {
+pub(super) enum SideLiveness {
     Yes,
     No,
     Unknown,
 }
 
-impl Runs {
+impl SideLiveness {
     fn known(self) -> Option<bool> {
         match self {
             Self::Yes => Some(true),
@@ -62,7 +62,7 @@ impl Runs {
     }
 }
 
-impl From<bool> for Runs {
+impl From<bool> for SideLiveness {
     fn from(runs: bool) -> Self {
         if runs { Self::Yes } else { Self::No }
     }
@@ -70,14 +70,14 @@ impl From<bool> for Runs {
 
 /// Whose reason it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Why {
+enum ReasonSource {
     /// The lane's, as its consumer or the look at both sides tells it.
     Lane(Reason),
     /// The producer's, which stopped or would not start.
     Producer(Reason),
 }
 
-impl Why {
+impl ReasonSource {
     fn told(&self) -> &Reason {
         match self {
             Self::Lane(reason) | Self::Producer(reason) => reason,
@@ -127,7 +127,7 @@ pub(super) fn unknown_row(lane: u32) -> LaneStatus {
     }
 }
 
-impl Lane {
+impl LaneReport {
     /// A value from the subscriber, unless that was not queried.
     fn known<T>(&self, value: T) -> Option<T> {
         self.consumer.known().map(|_| value)
@@ -137,7 +137,8 @@ impl Lane {
     pub(super) fn state(&self) -> &str {
         if self.row.stop_kind.is_some() || self.notice.is_some() || self.refusal.is_some() {
             "stopped"
-        } else if self.producer == Runs::No || self.consumer == Runs::No && !self.waits_for_kafka()
+        } else if self.producer == SideLiveness::No
+            || self.consumer == SideLiveness::No && !self.waits_for_kafka()
         {
             "down"
         } else if self.unheard().is_some()
@@ -157,7 +158,7 @@ impl Lane {
 
     /// For how long the consumer, whose sessions are there, has not written the lane's row.
     fn unheard(&self) -> Option<Duration> {
-        let held = self.consumer == Runs::Yes;
+        let held = self.consumer == SideLiveness::Yes;
         (held && self.row.age >= Duration::from_millis(UNHEARD_MS)).then_some(self.row.age)
     }
 
@@ -171,29 +172,33 @@ impl Lane {
     /// For how long the producer has not followed, while the consumer knows of no trouble.
     fn lags_behind(&self) -> Option<Duration> {
         self.silent
-            .filter(|_| self.row.state == "running" || self.consumer == Runs::Unknown)
+            .filter(|_| self.row.state == "running" || self.consumer == SideLiveness::Unknown)
     }
 
     /// Why it is in that state, where there is more to say.
-    fn why(&self) -> Option<Why> {
+    fn why(&self) -> Option<ReasonSource> {
         if self.row.stop_kind.is_some() {
-            return self.row.reason.clone().map(Why::Lane);
+            return self.row.reason.clone().map(ReasonSource::Lane);
         }
         if let Some(notice) = &self.notice {
-            return Some(Why::Producer(notice.into()));
+            return Some(ReasonSource::Producer(notice.into()));
         }
         if let Some(refusal) = &self.refusal {
-            return Some(Why::Producer(refusal.into()));
+            return Some(ReasonSource::Producer(refusal.into()));
         }
-        let own = |text: &str| Some(Why::Lane(Reason::of(text)));
+        let own = |text: &str| Some(ReasonSource::Lane(Reason::of(text)));
         match (self.consumer, self.producer) {
-            (Runs::No, Runs::Yes | Runs::Unknown) if self.waits_for_kafka() => {
-                self.row.reason.clone().map(Why::Lane)
+            (SideLiveness::No, SideLiveness::Yes | SideLiveness::Unknown)
+                if self.waits_for_kafka() =>
+            {
+                self.row.reason.clone().map(ReasonSource::Lane)
             }
-            (Runs::No, Runs::No) => own("neither the producer nor the consumer is running"),
-            (Runs::No, _) => own("no consumer is running"),
+            (SideLiveness::No, SideLiveness::No) => {
+                own("neither the producer nor the consumer is running")
+            }
+            (SideLiveness::No, _) => own("no consumer is running"),
             // It takes its slot when it has what it writes to.
-            (_, Runs::No) => match &self.away {
+            (_, SideLiveness::No) => match &self.away {
                 Some(away) => own(&format!("no producer is running, or it is waiting: {away}")),
                 None => own("no producer is running"),
             },
@@ -216,11 +221,11 @@ impl Lane {
                          in synchronized_standby_slots",
                         silent.as_secs()
                     )),
-                    None if self.consumer == Runs::Unknown => {
+                    None if self.consumer == SideLiveness::Unknown => {
                         own("the producer is running; the consumer's state is unknown")
-                            .filter(|_| self.producer == Runs::Yes)
+                            .filter(|_| self.producer == SideLiveness::Yes)
                     }
-                    None => self.row.reason.clone().map(Why::Lane),
+                    None => self.row.reason.clone().map(ReasonSource::Lane),
                 },
             },
         }
@@ -229,7 +234,7 @@ impl Lane {
     /// The consumer that holds the lane, if one does: the row names the last that did.
     fn member(&self) -> Option<&str> {
         let member = self.row.member.as_deref();
-        member.filter(|_| self.consumer == Runs::Yes)
+        member.filter(|_| self.consumer == SideLiveness::Yes)
     }
 
     /// The name of what it stopped for.
@@ -250,7 +255,7 @@ impl Lane {
     fn lag_ms(&self) -> Option<u64> {
         let (publisher_lsn, now) = self.known(self.publisher?)?;
         let waiting = self.link_lsn.is_none_or(|link| link > self.seen());
-        let follows = self.producer == Runs::Yes && self.silent.is_none();
+        let follows = self.producer == SideLiveness::Yes && self.silent.is_none();
         if publisher_lsn <= self.seen() || !waiting && follows {
             return Some(0);
         }
@@ -267,13 +272,13 @@ impl Lane {
     pub(super) fn json(&self, stream: &str) -> Value {
         let row = &self.row;
         let why = self.why();
-        let told = why.as_ref().map(Why::told);
+        let told = why.as_ref().map(ReasonSource::told);
         json!({
             "stream": stream,
             "lane": row.lane,
             "state": self.state(),
             "since": self.known(row.since).map(time::rfc3339),
-            "reason": why.as_ref().map(Why::text),
+            "reason": why.as_ref().map(ReasonSource::text),
             "detail": told.and_then(|told| told.detail.as_ref()),
             "hint": told.and_then(|told| told.hint.as_ref()),
             "stop": self.stop_kind(),
@@ -348,9 +353,9 @@ mod tests {
 
     use super::*;
 
-    fn lane() -> Lane {
+    fn lane() -> LaneReport {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_000);
-        Lane {
+        LaneReport {
             row: LaneStatus {
                 lane: 0,
                 state: "running".to_owned(),
@@ -365,9 +370,9 @@ mod tests {
                 member: None,
                 age: Duration::ZERO,
             },
-            prepared: Prepared::default(),
-            consumer: Runs::Yes,
-            producer: Runs::Yes,
+            prepared: PreparedSummary::default(),
+            consumer: SideLiveness::Yes,
+            producer: SideLiveness::Yes,
             notice: None,
             silent: None,
             refusal: None,
@@ -382,7 +387,7 @@ mod tests {
 
     #[test]
     fn lag_in_time_is_only_while_something_waits() {
-        let check = |change: fn(&mut Lane), ms| {
+        let check = |change: fn(&mut LaneReport), ms| {
             let mut lane = lane();
             change(&mut lane);
             assert_eq!(lane.lag_ms(), ms);
@@ -391,7 +396,7 @@ mod tests {
         check(|lane| lane.link_lsn = Some(Lsn(110)), Some(2_000));
         // The newest record is a heartbeat.
         check(|lane| lane.published_lsn = Some(Lsn(110)), Some(0));
-        check(|lane| lane.producer = Runs::No, Some(2_000));
+        check(|lane| lane.producer = SideLiveness::No, Some(2_000));
         check(
             |lane| lane.silent = Some(Duration::from_secs(20)),
             Some(2_000),
@@ -416,7 +421,7 @@ mod tests {
 
     #[test]
     fn the_first_reason_wins() {
-        let check = |change: fn(&mut Lane), state: &str, reason: Option<&str>| {
+        let check = |change: fn(&mut LaneReport), state: &str, reason: Option<&str>| {
             let mut lane = lane();
             change(&mut lane);
             let why = lane.why().map(|why| why.text());
@@ -424,12 +429,12 @@ mod tests {
         };
         check(|_| {}, "running", None);
         check(
-            |lane| lane.consumer = Runs::No,
+            |lane| lane.consumer = SideLiveness::No,
             "down",
             Some("no consumer is running"),
         );
         check(
-            |lane| lane.producer = Runs::No,
+            |lane| lane.producer = SideLiveness::No,
             "down",
             Some("no producer is running"),
         );
@@ -438,22 +443,22 @@ mod tests {
             "retrying",
             Some("the consumer holds the lane but last reported 40 s ago"),
         );
-        let given_up = |lane: &mut Lane| {
-            lane.consumer = Runs::No;
+        let given_up = |lane: &mut LaneReport| {
+            lane.consumer = SideLiveness::No;
             lane.kafka_is_away = true;
             lane.row.state = "retrying".to_owned();
             lane.row.reason = Some(Reason::of("Kafka: away"));
         };
         check(given_up, "retrying", Some("Kafka: away"));
-        let away = |lane: &mut Lane| lane.away = Some("registry: away".to_owned());
+        let away = |lane: &mut LaneReport| lane.away = Some("registry: away".to_owned());
         check(away, "retrying", Some("registry: away"));
-        let away_and_idle = |lane: &mut Lane| {
+        let away_and_idle = |lane: &mut LaneReport| {
             lane.away = Some("registry: away".to_owned());
             lane.row.quiet_until_lsn = Lsn(120);
         };
         check(away_and_idle, "running", None);
-        let none_runs = |lane: &mut Lane| {
-            lane.producer = Runs::No;
+        let none_runs = |lane: &mut LaneReport| {
+            lane.producer = SideLiveness::No;
             lane.away = Some("Kafka: away".to_owned());
         };
         check(
@@ -461,8 +466,8 @@ mod tests {
             "down",
             Some("no producer is running, or it is waiting: Kafka: away"),
         );
-        let compacted = |lane: &mut Lane| {
-            lane.producer = Runs::No;
+        let compacted = |lane: &mut LaneReport| {
+            lane.producer = SideLiveness::No;
             let kind = StopKind::TopicMismatch;
             lane.refusal = Some(Stop::new(kind, "topic \"t\" is compacted"));
         };
@@ -471,14 +476,14 @@ mod tests {
             "stopped",
             Some("producer: topic \"t\" is compacted"),
         );
-        let refused = |lane: &mut Lane| {
-            lane.consumer = Runs::No;
+        let refused = |lane: &mut LaneReport| {
+            lane.consumer = SideLiveness::No;
             lane.row.stop_kind = Some("row-refused".to_owned());
             lane.row.reason = Some(Reason::of("null value"));
         };
         check(refused, "stopped", Some("null value"));
-        let notice = |lane: &mut Lane| {
-            lane.producer = Runs::No;
+        let notice = |lane: &mut LaneReport| {
+            lane.producer = SideLiveness::No;
             lane.notice = Some(Notice {
                 kind: "slot-missing".to_owned(),
                 message: "slot \"a\" does not exist".to_owned(),
@@ -495,7 +500,7 @@ mod tests {
 
     #[test]
     fn what_helps_is_told_in_both_forms() {
-        let check = |change: fn(&mut Lane), lines: &str| {
+        let check = |change: fn(&mut LaneReport), lines: &str| {
             let mut lane = lane();
             change(&mut lane);
             assert_eq!(lane.why().unwrap().lines(), lines);
@@ -505,12 +510,12 @@ mod tests {
                 (&json!("So."), &json!("Do."))
             );
         };
-        let stopped = |lane: &mut Lane| {
+        let stopped = |lane: &mut LaneReport| {
             lane.row.stop_kind = Some("row-refused".to_owned());
             lane.row.reason = Some(Reason::parse("null value\nDETAIL:  So.\nHINT:  Do."));
         };
         check(stopped, "null value\nDETAIL:  So.\nHINT:  Do.");
-        let refused = |lane: &mut Lane| {
+        let refused = |lane: &mut LaneReport| {
             let stop = Stop::new(StopKind::TopicMissing, "no topic");
             lane.refusal = Some(stop.detail("So.").hint("Do."));
         };
@@ -529,7 +534,7 @@ mod tests {
                 (&named, &json!("host 7"))
             );
         };
-        check(Runs::Yes, json!("host 7"));
-        check(Runs::No, Value::Null);
+        check(SideLiveness::Yes, json!("host 7"));
+        check(SideLiveness::No, Value::Null);
     }
 }

@@ -5,8 +5,8 @@ use std::time::{Duration, SystemTime};
 
 use walbraid_schemas::{Stop, StopKind};
 
-use super::lane::Lane;
-use crate::args::Status;
+use super::lane::LaneReport;
+use crate::args::StatusArgs;
 use crate::report::output::line;
 use crate::report::time;
 use crate::signals::Interrupts;
@@ -16,7 +16,7 @@ const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 /// Repeats `report` until a signal arrives or standard output closes. With `--check`, the first
 /// failure ends it too.
 pub(super) async fn watch(
-    options: &Status,
+    options: &StatusArgs,
     interval: Duration,
     report: impl AsyncFn() -> Result<(), Stop>,
 ) -> Result<(), Stop> {
@@ -41,7 +41,7 @@ pub(super) async fn watch(
 }
 
 /// Starts a repeated text report with the time. On a terminal it replaces the previous report.
-pub(super) fn begin_report(options: &Status) {
+pub(super) fn begin_report(options: &StatusArgs) {
     if options.watch.is_some() && !options.json {
         let clear = if io::stdout().is_terminal() {
             CLEAR_SCREEN
@@ -53,7 +53,7 @@ pub(super) fn begin_report(options: &Status) {
 }
 
 /// With `--check`, fails if a lane needs someone to fix or start a process.
-pub(super) fn check(options: &Status, lanes: &[Lane]) -> Result<(), Stop> {
+pub(super) fn check(options: &StatusArgs, lanes: &[LaneReport]) -> Result<(), Stop> {
     match lanes
         .iter()
         .find(|lane| matches!(lane.state(), "stopped" | "down"))

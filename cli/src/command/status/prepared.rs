@@ -24,7 +24,7 @@ pub(super) struct OnPublisher {
 
 /// Those of one lane.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Prepared {
+pub(super) struct PreparedSummary {
     pub(super) status: PreparedStatus,
     /// None if the publisher could not be asked.
     pub(super) on_publisher: Option<Vec<OnPublisher>>,
@@ -44,7 +44,7 @@ pub(super) async fn on_publisher(publisher: &Session) -> Result<Vec<OnPublisher>
         .collect())
 }
 
-impl Prepared {
+impl PreparedSummary {
     /// What the transaction holds back on the publisher: none if that is not known, or it does not
     /// stand there any more, its end being on the way.
     fn holds_back(&self, one: &PreparedTransaction) -> Option<i64> {
@@ -111,7 +111,7 @@ mod tests {
 
     use super::*;
 
-    fn prepared(on_publisher: Option<Vec<OnPublisher>>) -> Prepared {
+    fn prepared(on_publisher: Option<Vec<OnPublisher>>) -> PreparedSummary {
         let oldest = vec![PreparedTransaction {
             lane: 0,
             gid: "a\nb".to_owned(),
@@ -120,7 +120,7 @@ mod tests {
             age: Duration::from_millis(61_500),
             bytes: 300,
         }];
-        Prepared {
+        PreparedSummary {
             status: PreparedStatus {
                 transactions: 2,
                 bytes: 500,
@@ -152,6 +152,6 @@ mod tests {
         check(Some(vec![standing]), json!(9), &held);
         check(Some(Vec::new()), Value::Null, line);
         check(None, Value::Null, line);
-        assert!(Prepared::default().lines().is_empty());
+        assert!(PreparedSummary::default().lines().is_empty());
     }
 }

@@ -13,7 +13,7 @@ use crate::servers::fan_out::{self, FIRST};
 use crate::servers::session::Session;
 
 /// This subscriber's place among those of its stream.
-pub(super) struct Sharing {
+pub(super) struct StreamSharing {
     /// The configuration with the topic that setup recorded.
     config: Config,
     id: String,
@@ -22,7 +22,7 @@ pub(super) struct Sharing {
     roster: Vec<Subscriber>,
 }
 
-impl Sharing {
+impl StreamSharing {
     pub(super) async fn read(
         config: &Config,
         subscriber: &Session,
@@ -67,7 +67,7 @@ impl Sharing {
     }
 
     /// Cancels this subscriber's copies and leaves the roster. The others may have left meanwhile,
-    /// so ask [`Sharing::is_last`] again.
+    /// so ask [`StreamSharing::is_last`] again.
     pub(super) async fn leave(
         &mut self,
         subscriber: &Session,

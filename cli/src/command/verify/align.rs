@@ -13,10 +13,10 @@ use walbraid_consumer::queries;
 use walbraid_producer::slot;
 use walbraid_schemas::{Lsn, Stop, StopKind, quote};
 
-use super::side::{Meter, Side};
-use super::standby::{self, Wait, Waiters};
+use super::side::{PageMeter, VerifySide};
+use super::standby::{self, StandbyWait, StandbyWaiters};
 use super::{at_rest, snapshot};
-use crate::args::diagnosis::Verify;
+use crate::args::diagnosis::VerifyArgs;
 use crate::config::Config;
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::unknown_stream;
@@ -33,32 +33,34 @@ const CONTROL: &str = "SET synchronous_commit = off; SET jit = off;
                        SET default_transaction_isolation = 'read committed'";
 
 /// Why an attempt ended.
-enum Abort {
+enum AlignmentAbort {
     Retry(&'static str),
     Failed(Stop),
 }
 
-impl From<Stop> for Abort {
+impl From<Stop> for AlignmentAbort {
     fn from(stop: Stop) -> Self {
         Self::Failed(stop)
     }
 }
 
-const EXPIRED: Abort = Abort::Retry("The consumer would have been paused for too long.");
-const INEXACT: Abort = Abort::Retry(
+const EXPIRED: AlignmentAbort =
+    AlignmentAbort::Retry("The consumer would have been paused for too long.");
+const INEXACT: AlignmentAbort = AlignmentAbort::Retry(
     "Transactions became visible out of commit order. That needs a free replication slot, and no \
      long transaction or stalled synchronous standby on the publisher; see walbraid doctor.",
 );
 const STANDBY: &str = "A commit on the publisher is waiting for a synchronous standby.";
-const LOCKED: Abort = Abort::Retry("Another session has locked the table on the subscriber.");
+const LOCKED: AlignmentAbort =
+    AlignmentAbort::Retry("Another session has locked the table on the subscriber.");
 
 /// All sessions of a run.
-pub(super) struct Pair<'a> {
+pub(super) struct ServerPair<'a> {
     pub(super) config: &'a Config,
-    pub(super) options: &'a Verify,
-    pub(super) publisher: Side,
-    pub(super) subscriber: Side,
-    pub(super) meter: Meter,
+    pub(super) options: &'a VerifyArgs,
+    pub(super) publisher: VerifySide,
+    pub(super) subscriber: VerifySide,
+    pub(super) meter: PageMeter,
     /// The time zone in which the consumer reads values that have none, as a literal.
     pub(super) zone: String,
     /// Sessions outside the snapshots, on the publisher and on the subscriber.
@@ -70,17 +72,17 @@ pub(super) struct Pair<'a> {
     pub(super) is_in_doubt: Cell<bool>,
 }
 
-impl<'a> Pair<'a> {
-    pub(super) async fn connect(config: &'a Config, options: &'a Verify) -> Result<Self, Stop> {
+impl<'a> ServerPair<'a> {
+    pub(super) async fn connect(config: &'a Config, options: &'a VerifyArgs) -> Result<Self, Stop> {
         let (source, control, publisher, subscriber) = tokio::try_join!(
             session::primary(config, "walbraid verify"),
             session::writing_subscriber(config, "walbraid verify"),
-            Side::connect(
+            VerifySide::connect(
                 "publisher",
                 &config.producer.publisher.connect,
                 options.jobs
             ),
-            Side::connect(
+            VerifySide::connect(
                 "subscriber",
                 &config.consumer.subscriber.connect,
                 options.jobs
@@ -98,7 +100,7 @@ impl<'a> Pair<'a> {
         }
         source.batch_execute(CONTROL).await.or_stop("publisher")?;
         control.batch_execute(CONTROL).await.or_stop("subscriber")?;
-        let meter = Meter::new(options.max_rate);
+        let meter = PageMeter::new(options.max_rate);
         Ok(Self {
             config,
             options,
@@ -118,7 +120,7 @@ impl<'a> Pair<'a> {
         self.config.consumer_options.require_origins
     }
 
-    pub(super) fn sides(&self) -> [&Side; 2] {
+    pub(super) fn sides(&self) -> [&VerifySide; 2] {
         [&self.publisher, &self.subscriber]
     }
 
@@ -135,7 +137,7 @@ impl<'a> Pair<'a> {
         let attempts = async {
             let (mut seen_running, mut pause) = (Instant::now(), POLL);
             loop {
-                let waiters = Waiters::read(&self.source).await?;
+                let waiters = StandbyWaiters::read(&self.source).await?;
                 let attempt = match self.stopped_process().await? {
                     None => {
                         let attempt = self.align_running(lock).await;
@@ -151,16 +153,16 @@ impl<'a> Pair<'a> {
                 };
                 match attempt {
                     Ok(progress) => match waiters.hidden_from(&self.publisher).await? {
-                        Some(Wait::Certain) => reason.set(STANDBY),
+                        Some(StandbyWait::Certain) => reason.set(STANDBY),
                         // A repair would undo that commit on the subscriber.
-                        Some(Wait::Possible) if lock.is_some() => reason.set(standby::NOTE),
+                        Some(StandbyWait::Possible) if lock.is_some() => reason.set(standby::NOTE),
                         wait => {
                             self.is_in_doubt.update(|was| was || wait.is_some());
                             return Ok(progress);
                         }
                     },
-                    Err(Abort::Failed(stop)) => return Err(stop),
-                    Err(Abort::Retry(why)) => reason.set(why),
+                    Err(AlignmentAbort::Failed(stop)) => return Err(stop),
+                    Err(AlignmentAbort::Retry(why)) => reason.set(why),
                 }
                 tracing::debug!(reason = reason.get(), "taking new snapshots");
                 self.end().await?;
@@ -200,7 +202,7 @@ impl<'a> Pair<'a> {
             .or_stop("subscriber")
     }
 
-    async fn align_at_rest(&self, lock: Option<&str>) -> Result<Progress, Abort> {
+    async fn align_at_rest(&self, lock: Option<&str>) -> Result<Progress, AlignmentAbort> {
         self.subscriber
             .begin(lock)
             .await?
@@ -212,18 +214,20 @@ impl<'a> Pair<'a> {
             .await?
         {
             true => Ok(progress),
-            false => Err(Abort::Retry(
+            false => Err(AlignmentAbort::Retry(
                 "The stream is stopped and may have unapplied transactions.",
             )),
         }
     }
 
-    async fn align_running(&self, lock: Option<&str>) -> Result<Progress, Abort> {
+    async fn align_running(&self, lock: Option<&str>) -> Result<Progress, AlignmentAbort> {
         let stream = &self.config.stream;
         let request = Request::open(&self.control, stream)
             .await
             .or_stop("subscriber")?;
-        let mut request = request.ok_or(Abort::Retry("Another verify is pausing the consumer."))?;
+        let mut request = request.ok_or(AlignmentAbort::Retry(
+            "Another verify is pausing the consumer.",
+        ))?;
         let result = self.negotiate(&mut request, lock).await;
         request
             .close(&self.control, stream)
@@ -236,7 +240,7 @@ impl<'a> Pair<'a> {
         &self,
         request: &mut Request,
         lock: Option<&str>,
-    ) -> Result<Progress, Abort> {
+    ) -> Result<Progress, AlignmentAbort> {
         self.until(request, |_, _| false, |_, _| true).await?;
         request.phase = Phase::Pause;
         self.until(request, |_, _| true, |_, _| true).await?;
@@ -284,7 +288,7 @@ impl<'a> Pair<'a> {
         request: &Request,
         is_paused: impl Fn(&Answer, &Progress) -> bool,
         is_done: impl Fn(&Answer, &Progress) -> bool,
-    ) -> Result<Vec<Answer>, Abort> {
+    ) -> Result<Vec<Answer>, AlignmentAbort> {
         let mut renew = request.phase != Phase::Advance;
         let (mut last, mut since) = (None, Instant::now());
         let heartbeat = Duration::from_millis(self.config.producer.intervals.heartbeat_interval_ms);
@@ -314,7 +318,7 @@ impl<'a> Pair<'a> {
             if state != last {
                 (last, since) = (state, Instant::now());
             } else if since.elapsed() > SILENCE + heartbeat {
-                return Err(Abort::Retry(
+                return Err(AlignmentAbort::Retry(
                     "The consumer is blocked, or is an older version.",
                 ));
             }

@@ -8,8 +8,8 @@ use std::collections::HashMap;
 use tokio_postgres::Row;
 use walbraid_schemas::Stop;
 
-use super::align::Pair;
-use super::plan::Plan;
+use super::align::ServerPair;
+use super::plan::ComparisonPlan;
 
 /// Rows of both servers whose hashes are in memory at once, at 32 bytes each.
 const BATCH_ROWS: i64 = 500_000;
@@ -22,13 +22,13 @@ const VALUE_CHARS_MAX: usize = 80;
 
 /// In the order in which repairs must be made to free unique values first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Kind {
+pub(super) enum DifferenceKind {
     Extra,
     Changed,
     Missing,
 }
 
-impl Kind {
+impl DifferenceKind {
     pub(super) fn name(self) -> &'static str {
         ["extra", "changed", "missing"][self as usize]
     }
@@ -36,13 +36,13 @@ impl Kind {
 
 /// A row's `tableoid` and `ctid`, valid under the snapshot.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Place {
+pub(super) struct RowLocation {
     pub(super) table: u32,
     page: u32,
     item: u16,
 }
 
-impl Place {
+impl RowLocation {
     /// Reads the first two columns: `tableoid` and `tidsend(ctid)`.
     fn of(row: &Row) -> Self {
         let [a, b, c, d, e, f] = row.get::<_, &[u8]>(1).try_into().unwrap_or([0; 6]);
@@ -60,16 +60,16 @@ impl Place {
 
 /// Identical rows of one server. The count is negative for the subscriber's.
 #[derive(Clone, Copy)]
-pub(super) struct Entry {
+pub(super) struct RowGroup {
     key_hash: i64,
     row_hash: i64,
     count: i32,
-    place: Place,
+    place: RowLocation,
 }
 
-impl Entry {
+impl RowGroup {
     /// The query for the rows that meet `condition`.
-    pub(super) fn select(plan: &Plan, side: usize, condition: &str) -> String {
+    pub(super) fn select(plan: &ComparisonPlan, side: usize, condition: &str) -> String {
         let (key, row, rows) = (plan.key_hash(side), plan.row_hash(side), plan.rows(side));
         let sign = ["", "-"][side];
         format!(
@@ -80,7 +80,7 @@ impl Entry {
 
     pub(super) fn of(row: &Row) -> Self {
         Self {
-            place: Place::of(row),
+            place: RowLocation::of(row),
             key_hash: row.get(2),
             row_hash: row.get(3),
             count: row.get(4),
@@ -88,28 +88,28 @@ impl Entry {
     }
 }
 
-pub(super) struct Difference {
-    pub(super) kind: Kind,
+pub(super) struct RowDifference {
+    pub(super) kind: DifferenceKind,
     pub(super) count: i64,
     pub(super) key_hash: i64,
     pub(super) row_hash: i64,
     /// Where the row is on each server that has it.
-    pub(super) places: [Place; 2],
+    pub(super) places: [RowLocation; 2],
     pub(super) key: Vec<Option<String>>,
 }
 
 #[derive(Default)]
-pub(super) struct Comparison {
+pub(super) struct TableComparison {
     pub(super) rows: [i64; 2],
-    /// Rows by [`Kind`].
+    /// Rows by [`DifferenceKind`].
     pub(super) counts: [i64; 3],
     /// Those that are needed for the report or the repair.
-    pub(super) differences: Vec<Difference>,
+    pub(super) differences: Vec<RowDifference>,
     /// The search stopped early.
     pub(super) is_partial: bool,
 }
 
-impl Comparison {
+impl TableComparison {
     /// Whether all differences are known, and are few enough to be compared repeatedly.
     pub(super) fn can_be_rechecked(&self) -> bool {
         !self.is_partial && self.counts.iter().sum::<i64>() <= RECHECKED_ROWS_MAX
@@ -124,13 +124,19 @@ pub(super) async fn on_both<T>(
     Ok([publisher?, subscriber?])
 }
 
-pub(super) async fn was_rewritten(pair: &Pair<'_>, plan: &Plan) -> Result<bool, Stop> {
+pub(super) async fn was_rewritten(
+    pair: &ServerPair<'_>,
+    plan: &ComparisonPlan,
+) -> Result<bool, Stop> {
     let sides = on_both(async |side| pair.sides()[side].was_rewritten(plan.oids[side]).await);
     Ok(sides.await?.contains(&true))
 }
 
 /// Returns `None` if the table needs new snapshots.
-pub(super) async fn table(pair: &Pair<'_>, plan: &Plan) -> Result<Option<Comparison>, Stop> {
+pub(super) async fn table(
+    pair: &ServerPair<'_>,
+    plan: &ComparisonPlan,
+) -> Result<Option<TableComparison>, Stop> {
     let buckets = (plan.pages / 256).clamp(256, 65_536).next_power_of_two() as usize;
     let name = plan.name.to_string();
     let sums = on_both(async |side| {
@@ -151,11 +157,11 @@ pub(super) async fn table(pair: &Pair<'_>, plan: &Plan) -> Result<Option<Compari
         Ok(sums)
     })
     .await?;
-    let mut found = Comparison {
+    let mut found = TableComparison {
         rows: sums
             .each_ref()
             .map(|sums| sums.iter().map(|sum| sum.0).sum()),
-        ..Comparison::default()
+        ..TableComparison::default()
     };
     let mut unequal = Vec::from_iter((0..buckets).filter(|at| sums[0][*at] != sums[1][*at]));
     let mut batches = 0;
@@ -171,9 +177,10 @@ pub(super) async fn table(pair: &Pair<'_>, plan: &Plan) -> Result<Option<Compari
         let entries = on_both(async |side| {
             let (bucket, batch) = (plan.bucket(side, buckets - 1), batch.join(","));
             let wanted = format!("{bucket} = ANY ('{{{batch}}}'::int8[])");
-            let query = |range: &str| Entry::select(plan, side, &format!("{wanted} AND {range}"));
+            let query =
+                |range: &str| RowGroup::select(plan, side, &format!("{wanted} AND {range}"));
             let mut entries = Vec::new();
-            let add = |row: &Row| entries.push(Entry::of(row));
+            let add = |row: &Row| entries.push(RowGroup::of(row));
             pair.sides()[side]
                 .scan((plan.oids[side], &name), &pair.meter, query, add)
                 .await?;
@@ -211,31 +218,31 @@ pub(super) async fn table(pair: &Pair<'_>, plan: &Plan) -> Result<Option<Compari
 }
 
 /// Cancels equal rows, and pairs up what remains of each key.
-pub(super) fn differences(mut entries: Vec<Entry>, ignore_extra: bool) -> Vec<Difference> {
+pub(super) fn differences(mut entries: Vec<RowGroup>, ignore_extra: bool) -> Vec<RowDifference> {
     entries.sort_unstable_by_key(|entry| (entry.key_hash, entry.row_hash, entry.count));
-    let mut found: Vec<Difference> = Vec::new();
+    let mut found: Vec<RowDifference> = Vec::new();
     for same in entries.chunk_by(|a, b| (a.key_hash, a.row_hash) == (b.key_hash, b.row_hash)) {
         let surplus: i64 = same.iter().map(|entry| i64::from(entry.count)).sum();
         if surplus == 0 {
             continue;
         }
         let (kind, side) = if surplus > 0 {
-            (Kind::Missing, 0)
+            (DifferenceKind::Missing, 0)
         } else {
-            (Kind::Extra, 1)
+            (DifferenceKind::Extra, 1)
         };
-        let Entry {
+        let RowGroup {
             key_hash, row_hash, ..
         } = same[0];
         let (count, places) = (surplus.abs(), [same[same.len() - 1].place, same[0].place]);
-        let opposite = [Kind::Extra, Kind::Missing][side];
+        let opposite = [DifferenceKind::Extra, DifferenceKind::Missing][side];
         match found.last_mut() {
             Some(last)
                 if (last.key_hash, last.kind, last.count, count) == (key_hash, opposite, 1, 1) =>
             {
-                (last.kind, last.places[side]) = (Kind::Changed, places[side]);
+                (last.kind, last.places[side]) = (DifferenceKind::Changed, places[side]);
             }
-            _ => found.push(Difference {
+            _ => found.push(RowDifference {
                 kind,
                 count,
                 key_hash,
@@ -245,22 +252,22 @@ pub(super) fn differences(mut entries: Vec<Entry>, ignore_extra: bool) -> Vec<Di
             }),
         }
     }
-    found.retain(|one| !ignore_extra || one.kind != Kind::Extra);
+    found.retain(|one| !ignore_extra || one.kind != DifferenceKind::Extra);
     found
 }
 
 async fn read_keys(
-    pair: &Pair<'_>,
-    plan: &Plan,
-    differences: &mut [Difference],
+    pair: &ServerPair<'_>,
+    plan: &ComparisonPlan,
+    differences: &mut [RowDifference],
 ) -> Result<(), Stop> {
     let values = plan.key().map(|column| match plan.has_key {
         true => column.text(),
         false => format!("left({}, {VALUE_CHARS_MAX})", column.text()),
     });
     let values = Vec::from_iter(values).join(", ");
-    let side_of = |one: &Difference| usize::from(one.kind == Kind::Extra);
-    let source = |one: &Difference| (side_of(one), one.places[side_of(one)].table);
+    let side_of = |one: &RowDifference| usize::from(one.kind == DifferenceKind::Extra);
+    let source = |one: &RowDifference| (side_of(one), one.places[side_of(one)].table);
     for group in differences.chunk_by_mut(|a, b| source(a) == source(b)) {
         let (side, table) = source(&group[0]);
         let ctids = Vec::from_iter(
@@ -275,7 +282,8 @@ async fn read_keys(
             ctids.join(",")
         );
         let rows = pair.sides()[side].query(&select).await?;
-        let rows: HashMap<Place, &Row> = rows.iter().map(|row| (Place::of(row), row)).collect();
+        let rows: HashMap<RowLocation, &Row> =
+            rows.iter().map(|row| (RowLocation::of(row), row)).collect();
         for one in group {
             one.key = rows
                 .get(&one.places[side])

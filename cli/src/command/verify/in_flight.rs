@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use walbraid_schemas::Stop;
 
-use super::align::Pair;
-use super::outcome::{Outcome, Status};
+use super::align::ServerPair;
+use super::outcome::{VerifyOutcome, VerifyStatus};
 use super::recheck::{self, BATCH_ROWS};
 
 const PAUSE: Duration = Duration::from_millis(500);
@@ -18,9 +18,10 @@ const ROUNDS_MAX: u32 = 60;
 const IDLE_ROUNDS_MAX: u32 = 10;
 
 /// Removes the differences that disappear by themselves.
-pub(super) async fn clear(pair: &Pair<'_>, tables: &mut [Outcome]) -> Result<(), Stop> {
-    let is_suspect =
-        |table: &Outcome| table.status == Status::Different && table.comparison.can_be_rechecked();
+pub(super) async fn clear(pair: &ServerPair<'_>, tables: &mut [VerifyOutcome]) -> Result<(), Stop> {
+    let is_suspect = |table: &VerifyOutcome| {
+        table.status == VerifyStatus::Different && table.comparison.can_be_rechecked()
+    };
     let mut idle_rounds = 0;
     for round in 0..ROUNDS_MAX {
         if idle_rounds == IDLE_ROUNDS_MAX || !tables.iter().any(is_suspect) {
@@ -44,7 +45,7 @@ pub(super) async fn clear(pair: &Pair<'_>, tables: &mut [Outcome]) -> Result<(),
 }
 
 /// Returns whether a difference has disappeared.
-async fn clear_table(pair: &Pair<'_>, table: &mut Outcome) -> Result<bool, Stop> {
+async fn clear_table(pair: &ServerPair<'_>, table: &mut VerifyOutcome) -> Result<bool, Stop> {
     let Some(plan) = &table.plan else {
         return Ok(false);
     };

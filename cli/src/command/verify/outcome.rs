@@ -4,16 +4,16 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 use walbraid_schemas::{Lsn, Stop};
 
-use super::align::Pair;
-use super::compare::{Comparison, Difference, Kind};
-use super::plan::Plan;
+use super::align::ServerPair;
+use super::compare::{DifferenceKind, RowDifference, TableComparison};
+use super::plan::ComparisonPlan;
 use super::standby;
-use crate::args::diagnosis::Verify;
+use crate::args::diagnosis::VerifyArgs;
 use crate::report::output::{self, line, printable};
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Status {
+pub(super) enum VerifyStatus {
     #[default]
     Pending,
     Equal,
@@ -29,39 +29,39 @@ const TWO_WAY: &str = "This stream can be two-way (publisher.origin = \"none\").
     stop those writes, run \"walbraid wait\" for every stream, and verify again.";
 
 #[derive(Default)]
-pub(super) struct Outcome {
+pub(super) struct VerifyOutcome {
     pub(super) name: String,
-    pub(super) status: Status,
-    pub(super) plan: Option<Plan>,
-    pub(super) comparison: Comparison,
+    pub(super) status: VerifyStatus,
+    pub(super) plan: Option<ComparisonPlan>,
+    pub(super) comparison: TableComparison,
     pub(super) repaired: u64,
     /// Rows of a two-way stream that differed at first, and were equal later.
     pub(super) in_flight: i64,
     pub(super) error: Option<Stop>,
 }
 
-impl Outcome {
-    pub(super) fn record(&mut self, comparison: Comparison) {
+impl VerifyOutcome {
+    pub(super) fn record(&mut self, comparison: TableComparison) {
         self.status = match comparison.counts == [0; 3] {
-            true => Status::Equal,
-            false => Status::Different,
+            true => VerifyStatus::Equal,
+            false => VerifyStatus::Different,
         };
         self.comparison = comparison;
     }
 
     pub(super) fn fail(&mut self, stop: Stop) {
-        (self.status, self.error) = (Status::Error, Some(stop));
+        (self.status, self.error) = (VerifyStatus::Error, Some(stop));
     }
 
-    fn key<'a>(&'a self, row: &'a Difference) -> impl Iterator<Item = (String, Value)> + 'a {
-        let columns = self.plan.iter().flat_map(Plan::key);
+    fn key<'a>(&'a self, row: &'a RowDifference) -> impl Iterator<Item = (String, Value)> + 'a {
+        let columns = self.plan.iter().flat_map(ComparisonPlan::key);
         columns
             .zip(&row.key)
             .map(|(column, value)| (column.name.clone(), json!(value)))
     }
 
-    fn json(&self, options: &Verify) -> Value {
-        let Comparison {
+    fn json(&self, options: &VerifyArgs) -> Value {
+        let TableComparison {
             rows,
             counts: [extra, changed, missing],
             ..
@@ -91,10 +91,10 @@ impl Outcome {
         })
     }
 
-    fn print(&self, options: &Verify) {
+    fn print(&self, options: &VerifyArgs) {
         let say =
             |label: &str, text: &str| line(printable(&format!("{label:<9} {}: {text}", self.name)));
-        let Comparison {
+        let TableComparison {
             rows: [rows, _],
             counts: [extra, changed, missing],
             ..
@@ -103,13 +103,13 @@ impl Outcome {
             say("repaired", &format!("{} rows", self.repaired));
         }
         match self.status {
-            Status::Equal if self.in_flight > 0 => say(
+            VerifyStatus::Equal if self.in_flight > 0 => say(
                 "equal",
                 &format!("{rows} rows, {} were in flight", self.in_flight),
             ),
-            Status::Equal => say("equal", &format!("{rows} rows")),
-            Status::Skipped => say("skipped", SKIPPED),
-            Status::Different => {
+            VerifyStatus::Equal => say("equal", &format!("{rows} rows")),
+            VerifyStatus::Skipped => say("skipped", SKIPPED),
+            VerifyStatus::Different => {
                 let bound = if self.comparison.is_partial {
                     "at least "
                 } else {
@@ -133,7 +133,7 @@ impl Outcome {
                     ));
                 }
             }
-            Status::Pending | Status::Error => {}
+            VerifyStatus::Pending | VerifyStatus::Error => {}
         }
         if let Some(stop) = &self.error {
             say("error", &stop.message);
@@ -141,10 +141,10 @@ impl Outcome {
     }
 }
 
-pub(super) fn print(pair: &Pair<'_>, tables: &[Outcome], lsn: Lsn) {
+pub(super) fn print(pair: &ServerPair<'_>, tables: &[VerifyOutcome], lsn: Lsn) {
     let options = pair.options;
     let count = |status| tables.iter().filter(|table| table.status == status).count();
-    let (equal, different) = (count(Status::Equal), count(Status::Different));
+    let (equal, different) = (count(VerifyStatus::Equal), count(VerifyStatus::Different));
     let notes = [
         pair.is_two_way().then_some(TWO_WAY),
         pair.is_in_doubt.get().then_some(standby::NOTE),
@@ -152,7 +152,7 @@ pub(super) fn print(pair: &Pair<'_>, tables: &[Outcome], lsn: Lsn) {
     let notes = Vec::from_iter(notes.into_iter().flatten().filter(|_| different > 0));
     if options.json {
         return output::json(&json!({
-            "equal": different + count(Status::Error) == 0,
+            "equal": different + count(VerifyStatus::Error) == 0,
             "lsn": lsn.to_string(),
             "notes": notes,
             "tables": Value::from_iter(tables.iter().map(|table| table.json(options))),
@@ -172,20 +172,25 @@ pub(super) fn print(pair: &Pair<'_>, tables: &[Outcome], lsn: Lsn) {
         line("Fix rows with \"walbraid verify --repair\", or a table with \"walbraid resync\".");
     } else if tables
         .iter()
-        .any(|one| one.repaired > 0 && one.status == Status::Different)
+        .any(|one| one.repaired > 0 && one.status == VerifyStatus::Different)
     {
         line("One run repairs about 100,000 rows of a table. Run it again, or use resync.");
     }
 }
 
 /// What a repair would do, for its confirmation.
-pub(super) fn describe_repair(tables: &[Outcome]) -> String {
-    let total = |kind: Kind| -> i64 {
+pub(super) fn describe_repair(tables: &[VerifyOutcome]) -> String {
+    let total = |kind: DifferenceKind| -> i64 {
         tables
             .iter()
             .map(|table| table.comparison.counts[kind as usize])
             .sum()
     };
-    let [deleted, updated, inserted] = [Kind::Extra, Kind::Changed, Kind::Missing].map(total);
+    let [deleted, updated, inserted] = [
+        DifferenceKind::Extra,
+        DifferenceKind::Changed,
+        DifferenceKind::Missing,
+    ]
+    .map(total);
     format!("This inserts {inserted}, updates {updated} and deletes {deleted} subscriber rows.")
 }

@@ -9,9 +9,9 @@ use walbraid_consumer::inspect::Published;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind, Table, quote};
 
-use super::align::Pair;
-use super::outcome::{Outcome, Status};
-use super::side::Side;
+use super::align::ServerPair;
+use super::outcome::{VerifyOutcome, VerifyStatus};
+use super::side::VerifySide;
 use crate::args::diagnosis::selects;
 use crate::servers::session::OrStop;
 
@@ -44,11 +44,11 @@ WHERE c.oid = to_regclass($1) AND c.relkind IN ('r', 'p')";
 const HASH_PROBE: &str =
     "SELECT getdatabaseencoding() || ' ' || hashtextextended('walbraid verify' COLLATE \"C\", 0)";
 
-pub(super) struct Column {
+pub(super) struct ComparedColumn {
     pub(super) name: String,
     /// The values to compare.
     values: [String; 2],
-    direct: Option<Direct>,
+    direct: Option<DirectHash>,
     pub(super) is_key: bool,
     /// The subscriber's type, in a form that a cast does not truncate to.
     pub(super) target_type: String,
@@ -58,7 +58,7 @@ pub(super) struct Column {
     pub(super) is_identity: bool,
 }
 
-impl Column {
+impl ComparedColumn {
     pub(super) fn sql(&self) -> String {
         quote::identifier(&self.name)
     }
@@ -68,22 +68,22 @@ impl Column {
     }
 }
 
-pub(super) struct Plan {
+pub(super) struct ComparisonPlan {
     pub(super) name: TableName,
     pub(super) oids: [u32; 2],
     /// The table for FROM, with ONLY unless it is partitioned.
     pub(super) relations: [String; 2],
     filter: String,
-    pub(super) columns: Vec<Column>,
+    pub(super) columns: Vec<ComparedColumn>,
     pub(super) has_key: bool,
     /// The size on both servers together.
     pub(super) pages: u64,
     has_fast_hash: bool,
 }
 
-impl Plan {
+impl ComparisonPlan {
     /// The columns that identify a row: the key, or else all.
-    pub(super) fn key(&self) -> impl Iterator<Item = &Column> {
+    pub(super) fn key(&self) -> impl Iterator<Item = &ComparedColumn> {
         self.columns
             .iter()
             .filter(|column| column.is_key || !self.has_key)
@@ -108,13 +108,13 @@ impl Plan {
         format!("({} & {mask})", self.key_hash(side))
     }
 
-    /// Printing a row costs more than reading it. So only the columns without a [`Direct`] hash
+    /// Printing a row costs more than reading it. So only the columns without a [`DirectHash`] hash
     /// are printed, and the hash of that text seeds the others.
-    fn hash<'a>(&self, columns: impl Iterator<Item = &'a Column>, side: usize) -> String {
+    fn hash<'a>(&self, columns: impl Iterator<Item = &'a ComparedColumn>, side: usize) -> String {
         let (mut direct, mut printed) = (Vec::new(), Vec::new());
         for column in columns {
             match column.direct.filter(|_| direct.len() < DIRECT_COLUMNS_MAX) {
-                Some(kind) if self.has_fast_hash || kind == Direct::Integer => {
+                Some(kind) if self.has_fast_hash || kind == DirectHash::Integer => {
                     direct.push((kind, column.sql()));
                 }
                 _ => printed.push(column.values[side].as_str()),
@@ -136,14 +136,14 @@ impl Plan {
 
 /// The types whose stored values are equal exactly if their texts are.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Direct {
+enum DirectHash {
     Integer,
     Text,
     Padded,
     Uuid,
 }
 
-impl Direct {
+impl DirectHash {
     fn of(base: &str, exact: &str) -> Option<Self> {
         match base {
             "text" | "character varying" => Some(Self::Text),
@@ -183,7 +183,7 @@ fn output(value: &str) -> String {
 }
 
 /// One outcome for each selected table; those that can be compared are pending.
-pub(super) async fn read(pair: &Pair<'_>) -> Result<Vec<Outcome>, Stop> {
+pub(super) async fn read(pair: &ServerPair<'_>) -> Result<Vec<VerifyOutcome>, Stop> {
     let (publisher, patterns) = (pair.publisher.main(), &pair.options.tables);
     let publications = &pair.config.producer.publisher.publications;
     let mut tables = Published::read(publisher, publications)
@@ -217,9 +217,9 @@ pub(super) async fn read(pair: &Pair<'_>) -> Result<Vec<Outcome>, Stop> {
         if source.is_empty() || target.is_empty() && is_work_table(schema, name) {
             continue;
         }
-        let mut outcome = Outcome {
+        let mut outcome = VerifyOutcome {
             name: quote::readable(schema, name),
-            ..Outcome::default()
+            ..VerifyOutcome::default()
         };
         let filter = published.row_filter().unwrap_or("true");
         match build(
@@ -233,7 +233,7 @@ pub(super) async fn read(pair: &Pair<'_>) -> Result<Vec<Outcome>, Stop> {
             Ok(plan) if published.is_mirrored() || !patterns.is_empty() => {
                 outcome.plan = Some(plan);
             }
-            Ok(_) => outcome.status = Status::Skipped,
+            Ok(_) => outcome.status = VerifyStatus::Skipped,
         }
         outcomes.push(outcome);
     }
@@ -241,7 +241,10 @@ pub(super) async fn read(pair: &Pair<'_>) -> Result<Vec<Outcome>, Stop> {
 }
 
 /// The server's hash probe, and the rows of [`COLUMNS`] for each table.
-async fn describe(side: &Side, tables: &[Published]) -> Result<(String, Vec<Vec<Row>>), Stop> {
+async fn describe(
+    side: &VerifySide,
+    tables: &[Published],
+) -> Result<(String, Vec<Vec<Row>>), Stop> {
     let sql = side.main();
     let probe = sql.query_one(HASH_PROBE, &[]).await.or_stop(side.name)?;
     let statement = sql.prepare(COLUMNS).await.or_stop(side.name)?;
@@ -260,12 +263,12 @@ async fn describe(side: &Side, tables: &[Published]) -> Result<(String, Vec<Vec<
 }
 
 fn build(
-    pair: &Pair<'_>,
+    pair: &ServerPair<'_>,
     table: &Table,
     catalogs: [&[Row]; 2],
     filter: &str,
     has_fast_hash: bool,
-) -> Result<Plan, Stop> {
+) -> Result<ComparisonPlan, Stop> {
     let name = TableName::new(&table.schema, &table.name);
     let absent = |object: String| {
         Stop::new(
@@ -293,7 +296,7 @@ fn build(
             .unwrap_or(0)
             .unsigned_abs()
     };
-    Ok(Plan {
+    Ok(ComparisonPlan {
         oids: [source, target].map(|row| row.get("oid")),
         relations: [source, target].map(|row| {
             let only = if row.get("partitioned") { "" } else { "ONLY " };
@@ -309,7 +312,7 @@ fn build(
 }
 
 /// Different types are compared by value: a wider column is equal, and one that rounded is not.
-fn column(name: &str, source: &Row, target: &Row, may_narrow: bool, zone: &str) -> Column {
+fn column(name: &str, source: &Row, target: &Row, may_narrow: bool, zone: &str) -> ComparedColumn {
     let both = |field: &str| [source, target].map(|row| row.get::<_, &str>(field));
     let (base, exact, category) = (both("base"), both("exact"), both("category"));
     let (sql, is_builtin): (String, bool) = (quote::identifier(name), target.get("builtin"));
@@ -332,10 +335,10 @@ fn column(name: &str, source: &Row, target: &Row, may_narrow: bool, zone: &str) 
         "real" if category[0] == "N" => [(); 2].map(|()| format!("{sql}::text::float8")),
         other => converted(other),
     };
-    Column {
+    ComparedColumn {
         name: name.to_owned(),
         values,
-        direct: Direct::of(base[1], exact[1]).filter(|_| is_alike && is_builtin),
+        direct: DirectHash::of(base[1], exact[1]).filter(|_| is_alike && is_builtin),
         is_key: source.get("key"),
         target_type: base[1].to_owned(),
         is_searchable: is_builtin && (is_alike || base[0] == base[1] && !may_narrow),

@@ -2,30 +2,30 @@
 
 use walbraid_schemas::{Stop, quote};
 
-use super::align::Pair;
-use super::compare::{self, Difference, Entry};
-use super::plan::Plan;
+use super::align::ServerPair;
+use super::compare::{self, RowDifference, RowGroup};
+use super::plan::ComparisonPlan;
 
 /// Rows for each query, and for each transaction of a repair.
 pub(super) const BATCH_ROWS: usize = 2_000;
 
 /// The present differences among the keys of `batch`, or `None` if the table needs new snapshots.
 pub(super) async fn rows(
-    pair: &Pair<'_>,
-    plan: &Plan,
-    batch: &[Difference],
-) -> Result<Option<Vec<Difference>>, Stop> {
+    pair: &ServerPair<'_>,
+    plan: &ComparisonPlan,
+    batch: &[RowDifference],
+) -> Result<Option<Vec<RowDifference>>, Stop> {
     let rows = compare::on_both(async |side| {
-        let select = Entry::select(plan, side, &condition(plan, side, batch));
+        let select = RowGroup::select(plan, side, &condition(plan, side, batch));
         pair.sides()[side].query(&select).await
     });
-    let entries = rows.await?.iter().flatten().map(Entry::of).collect();
+    let entries = rows.await?.iter().flatten().map(RowGroup::of).collect();
     let differences = compare::differences(entries, pair.options.ignore_extra);
     Ok((!compare::was_rewritten(pair, plan).await?).then_some(differences))
 }
 
 /// Selects the rows with the keys of `batch`, through an index where the key's type allows it.
-fn condition(plan: &Plan, side: usize, batch: &[Difference]) -> String {
+fn condition(plan: &ComparisonPlan, side: usize, batch: &[RowDifference]) -> String {
     let hashes = Vec::from_iter(batch.iter().map(|one| one.key_hash.to_string())).join(",");
     let by_hash = format!("{} = ANY ('{{{hashes}}}'::int8[])", plan.key_hash(side));
     let columns = plan
@@ -33,7 +33,7 @@ fn condition(plan: &Plan, side: usize, batch: &[Difference]) -> String {
         .enumerate()
         .filter(|(_, one)| plan.has_key && one.is_searchable);
     let columns = Vec::from_iter(columns);
-    let tuple = |row: &Difference| {
+    let tuple = |row: &RowDifference| {
         let values = columns.iter().map(|(at, column)| {
             let value = quote::literal(row.key.get(*at)?.as_ref()?);
             Some(format!("{value}::{}", column.target_type))

@@ -7,16 +7,16 @@
 use futures_util::{StreamExt, TryStreamExt, stream};
 use walbraid_schemas::{Stop, quote};
 
-use super::align::Pair;
-use super::compare::{Difference, Kind};
-use super::outcome::Outcome;
-use super::plan::Plan;
+use super::align::ServerPair;
+use super::compare::{DifferenceKind, RowDifference};
+use super::outcome::VerifyOutcome;
+use super::plan::ComparisonPlan;
 use super::recheck::{self, BATCH_ROWS};
 use crate::servers::session::OrStop;
 
 const PIPELINED_MAX: usize = 32;
 
-pub(super) async fn run(pair: &Pair<'_>, table: &mut Outcome) -> Result<(), Stop> {
+pub(super) async fn run(pair: &ServerPair<'_>, table: &mut VerifyOutcome) -> Result<(), Stop> {
     let Some(plan) = &table.plan else {
         return Ok(());
     };
@@ -33,7 +33,11 @@ pub(super) async fn run(pair: &Pair<'_>, table: &mut Outcome) -> Result<(), Stop
     Ok(())
 }
 
-async fn repair_batch(pair: &Pair<'_>, plan: &Plan, batch: &[Difference]) -> Result<u64, Stop> {
+async fn repair_batch(
+    pair: &ServerPair<'_>,
+    plan: &ComparisonPlan,
+    batch: &[RowDifference],
+) -> Result<u64, Stop> {
     let (publisher, subscriber) = (pair.publisher.main(), pair.subscriber.main());
     pair.align(Some(&plan.relations[1])).await?;
     pair.meter.show(&format!("repairing {}", plan.name));
@@ -59,15 +63,22 @@ async fn repair_batch(pair: &Pair<'_>, plan: &Plan, batch: &[Difference]) -> Res
 }
 
 /// Repairs differences of one kind. Columns that only the subscriber has keep their values.
-async fn write(pair: &Pair<'_>, plan: &Plan, group: &[Difference]) -> Result<u64, Stop> {
+async fn write(
+    pair: &ServerPair<'_>,
+    plan: &ComparisonPlan,
+    group: &[RowDifference],
+) -> Result<u64, Stop> {
     const AT: &str = "WHERE tableoid = $1 AND ctid = $2::text::tid";
     let (publisher, subscriber) = (pair.publisher.main(), pair.subscriber.main());
     let ([source, target], kind) = (&plan.relations, group[0].kind);
-    let columns = plan
-        .columns
-        .iter()
-        .filter(|column| !column.is_generated && (kind == Kind::Missing || !column.is_identity));
-    let array = if kind == Kind::Missing { "$1" } else { "$3" };
+    let columns = plan.columns.iter().filter(|column| {
+        !column.is_generated && (kind == DifferenceKind::Missing || !column.is_identity)
+    });
+    let array = if kind == DifferenceKind::Missing {
+        "$1"
+    } else {
+        "$3"
+    };
     let (mut names, mut texts, mut values) = (Vec::new(), Vec::new(), Vec::new());
     for (number, column) in (1..).zip(columns) {
         names.push(column.sql());
@@ -79,15 +90,15 @@ async fn write(pair: &Pair<'_>, plan: &Plan, group: &[Difference]) -> Result<u64
     }
     let [names, texts, values] = [names, texts, values].map(|list| list.join(", "));
     let change = match kind {
-        Kind::Extra => format!("DELETE FROM {target} {AT}"),
-        Kind::Changed => format!("UPDATE {target} SET ({names}) = ROW({values}) {AT}"),
-        Kind::Missing => format!(
+        DifferenceKind::Extra => format!("DELETE FROM {target} {AT}"),
+        DifferenceKind::Changed => format!("UPDATE {target} SET ({names}) = ROW({values}) {AT}"),
+        DifferenceKind::Missing => format!(
             "INSERT INTO {} ({names}) OVERRIDING SYSTEM VALUE
              SELECT {values} FROM generate_series(1, $2::int8)",
             quote::qualified(&plan.name.schema, &plan.name.name)
         ),
     };
-    if kind != Kind::Extra {
+    if kind != DifferenceKind::Extra {
         // Values are read in the consumer's time zone. Extra rows come first, and need the hashes.
         let set = format!("SET LOCAL TimeZone = {}", pair.zone);
         subscriber.batch_execute(&set).await.or_stop("subscriber")?;
@@ -100,28 +111,32 @@ async fn write(pair: &Pair<'_>, plan: &Plan, group: &[Difference]) -> Result<u64
              SELECT tableoid, ctid FROM {target} WHERE {} = $1 LIMIT $2)",
         plan.row_hash(1)
     );
-    let repair = async |row: &Difference| {
+    let repair = async |row: &RowDifference| {
         let [from, to] = row.places;
         let mut values: Vec<Option<String>> = Vec::new();
-        if kind != Kind::Extra {
+        if kind != DifferenceKind::Extra {
             let found = publisher
                 .query_one(&select, &[&from.table, &from.ctid()])
                 .await;
             values = found.or_stop("publisher")?.get(0);
         }
         let written = match (kind, row.count) {
-            (Kind::Extra, 1) => subscriber.execute(&change, &[&to.table, &to.ctid()]).await,
-            (Kind::Extra, count) => {
+            (DifferenceKind::Extra, 1) => {
+                subscriber.execute(&change, &[&to.table, &to.ctid()]).await
+            }
+            (DifferenceKind::Extra, count) => {
                 subscriber
                     .execute(&delete_copies, &[&row.row_hash, &count])
                     .await
             }
-            (Kind::Changed, _) => {
+            (DifferenceKind::Changed, _) => {
                 subscriber
                     .execute(&change, &[&to.table, &to.ctid(), &values])
                     .await
             }
-            (Kind::Missing, count) => subscriber.execute(&change, &[&values, &count]).await,
+            (DifferenceKind::Missing, count) => {
+                subscriber.execute(&change, &[&values, &count]).await
+            }
         };
         written.or_stop("subscriber")
     };

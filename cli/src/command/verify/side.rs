@@ -1,8 +1,8 @@
 //! The sessions that read one server under one snapshot, and the meter that paces them.
 //!
 //! Each query runs in a savepoint that is rolled back, which releases its table lock. So a
-//! TRUNCATE or ALTER TABLE waits for one chunk at most, and [`Side::was_rewritten`] must be checked
-//! afterwards: an old snapshot sees a rewritten table as empty.
+//! TRUNCATE or ALTER TABLE waits for one chunk at most, and [`VerifySide::was_rewritten`] must
+//! be checked afterwards: an old snapshot sees a rewritten table as empty.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use tokio_postgres::Row;
 use walbraid_schemas::{Stop, quote};
 use walbraid_wire::ConnectOptions;
 
-use crate::report::bar::Bar;
+use crate::report::bar::TerminalBar;
 use crate::servers::session::{OrStop, Session};
 
 const CHUNK_PAGES: u64 = 4096;
@@ -46,12 +46,12 @@ const SETTINGS: &[(&str, &str)] = &[
 
 const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
 
-pub(super) struct Side {
+pub(super) struct VerifySide {
     pub(super) name: &'static str,
     sessions: Vec<Session>,
 }
 
-impl Side {
+impl VerifySide {
     pub(super) async fn connect(
         name: &'static str,
         to: &ConnectOptions,
@@ -98,7 +98,7 @@ impl Side {
         }
     }
 
-    /// Like [`Side::begin`], with an exported snapshot.
+    /// Like [`VerifySide::begin`], with an exported snapshot.
     pub(super) async fn import(&self, snapshot: &str) -> Result<(), Stop> {
         let begin = format!(
             "{BEGIN}; SET TRANSACTION SNAPSHOT {}",
@@ -138,7 +138,7 @@ impl Side {
     pub(super) async fn scan(
         &self,
         (oid, name): (u32, &str),
-        meter: &Meter,
+        meter: &PageMeter,
         query: impl Fn(&str) -> String,
         receive: impl FnMut(&Row),
     ) -> Result<(), Stop> {
@@ -197,15 +197,15 @@ impl Side {
 }
 
 /// Counts the pages read from both servers, for the progress bar and the rate limit.
-pub(super) struct Meter {
-    bar: RefCell<Option<Bar>>,
+pub(super) struct PageMeter {
+    bar: RefCell<Option<TerminalBar>>,
     done: Cell<u64>,
     total: Cell<u64>,
     pages_per_second: Option<u64>,
     next_read: Cell<Instant>,
 }
 
-impl Meter {
+impl PageMeter {
     pub(super) fn new(mb_per_second: Option<u64>) -> Self {
         Self {
             bar: RefCell::default(),
@@ -228,7 +228,7 @@ impl Meter {
 
     pub(super) fn show(&self, message: &str) {
         let mut bar = self.bar.borrow_mut();
-        bar.get_or_insert_with(|| Bar::new("verify")).show(
+        bar.get_or_insert_with(|| TerminalBar::new("verify")).show(
             self.done.get(),
             self.total.get(),
             message,

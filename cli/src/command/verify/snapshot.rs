@@ -10,7 +10,7 @@ use walbraid_schemas::Stop;
 use walbraid_wire::replication::{SlotOptions, Snapshot};
 use walbraid_wire::{ConnectOptions, Connection, Replication, Startup};
 
-use super::side::Side;
+use super::side::VerifySide;
 use crate::servers::session::{OrStop, Session};
 
 /// The consumer's pause would expire during a longer wait.
@@ -21,14 +21,14 @@ SELECT pg_snapshot_xmax(s)::xid::text::oid, ARRAY(SELECT pg_snapshot_xip(s)::xid
 FROM pg_current_snapshot() s";
 
 /// The xmax of the open snapshot, and the transactions below it that were in progress.
-pub(super) async fn transactions(publisher: &Side) -> Result<(u32, Vec<u32>), Stop> {
+pub(super) async fn transactions(publisher: &VerifySide) -> Result<(u32, Vec<u32>), Stop> {
     let row = publisher.main().query_one(TRANSACTIONS, &[]).await;
     row.map(|row| (row.get(0), row.get(1))).or_stop("publisher")
 }
 
 /// `outside` is a session of the publisher that is in no transaction.
 pub(super) async fn ordinary(
-    publisher: &Side,
+    publisher: &VerifySide,
     outside: &Session,
     request: &mut Request,
 ) -> Result<(), Stop> {
@@ -40,7 +40,7 @@ pub(super) async fn ordinary(
 }
 
 pub(super) async fn of_slot(
-    publisher: &Side,
+    publisher: &VerifySide,
     connect: &ConnectOptions,
     request: &mut Request,
 ) -> Result<(), Stop> {

@@ -5,7 +5,7 @@
 
 use walbraid_schemas::Stop;
 
-use super::side::Side;
+use super::side::VerifySide;
 use super::snapshot;
 use crate::servers::session::{OrStop, Session};
 
@@ -21,29 +21,32 @@ WHERE current_setting('synchronous_standby_names') <> '' AND datname = current_d
 
 /// Whether a transaction waits for a standby.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Wait {
+pub(super) enum StandbyWait {
     Possible,
     Certain,
 }
 
 /// The transactions that waited before a snapshot was taken.
-pub(super) struct Waiters(Vec<(u32, Wait)>);
+pub(super) struct StandbyWaiters(Vec<(u32, StandbyWait)>);
 
-impl Waiters {
+impl StandbyWaiters {
     pub(super) async fn read(publisher: &Session) -> Result<Self, Stop> {
         let rows = publisher
             .query_typed(WAITERS, &[])
             .await
             .or_stop("publisher")?;
         let waiters = rows.iter().map(|row| match row.get(1) {
-            true => (row.get(0), Wait::Certain),
-            false => (row.get(0), Wait::Possible),
+            true => (row.get(0), StandbyWait::Certain),
+            false => (row.get(0), StandbyWait::Possible),
         });
         Ok(Self(waiters.collect()))
     }
 
     /// Returns `None` if all of them ended before the publisher's open snapshot.
-    pub(super) async fn hidden_from(&self, publisher: &Side) -> Result<Option<Wait>, Stop> {
+    pub(super) async fn hidden_from(
+        &self,
+        publisher: &VerifySide,
+    ) -> Result<Option<StandbyWait>, Stop> {
         if self.0.is_empty() {
             return Ok(None);
         }

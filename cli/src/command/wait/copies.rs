@@ -14,7 +14,7 @@ use walbraid_schemas::inventory::{Inventory, TableName};
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::Config;
-use crate::report::bar::Bar;
+use crate::report::bar::TerminalBar;
 use crate::servers::copy_progress::{CopyProgress, describe};
 use crate::servers::session::{self, Session};
 use crate::servers::{out_of_sync, refusal};
@@ -25,7 +25,7 @@ const CATALOG_DELAY_MAX: Duration = Duration::from_secs(90);
 /// A copy that has failed this often, and once during the wait, ends the wait.
 const FAILURES_MAX: u32 = 3;
 
-pub(super) struct Copies<'a> {
+pub(super) struct CopyWait<'a> {
     config: &'a Config,
     /// The publisher's tables when the wait began.
     inventory: Option<&'a Inventory>,
@@ -34,7 +34,7 @@ pub(super) struct Copies<'a> {
     next_read: Instant,
     /// The tables seen unfinished during this wait, each with its failures before the wait.
     awaited: BTreeMap<TableName, u32>,
-    bar: Bar,
+    bar: TerminalBar,
 }
 
 /// The publisher's tables, if changes to them cause copies.
@@ -72,7 +72,7 @@ fn remaining(progress: &CopyProgress) -> Option<String> {
     }
 }
 
-impl<'a> Copies<'a> {
+impl<'a> CopyWait<'a> {
     pub(super) fn new(config: &'a Config, inventory: Option<&'a Inventory>) -> Self {
         Self {
             config,
@@ -80,7 +80,7 @@ impl<'a> Copies<'a> {
             reached_at: None,
             next_read: Instant::now(),
             awaited: BTreeMap::new(),
-            bar: Bar::new("copying"),
+            bar: TerminalBar::new("copying"),
         }
     }
 

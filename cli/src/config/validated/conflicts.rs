@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use walbraid_consumer::config::{ConflictType, Conflicts, Pattern, Resolution, Rules};
 
-use super::Check;
+use super::ConfigValidator;
 use crate::config::key;
 
-pub(super) fn settings(check: &mut Check) -> Conflicts {
+pub(super) fn settings(check: &mut ConfigValidator) -> Conflicts {
     let mut settings = Conflicts::default();
     settings.rules = rules(check, "conflicts", Rules::default());
     let overrides = check.entries.keys();
@@ -37,7 +37,7 @@ pub(super) fn settings(check: &mut Check) -> Conflicts {
 }
 
 /// The rules set in one section, which override `general`.
-fn rules(check: &mut Check, section: &str, general: Rules) -> Rules {
+fn rules(check: &mut ConfigValidator, section: &str, general: Rules) -> Rules {
     let mut rules = Rules::default();
     for conflict in ConflictType::ALL {
         let name = check.text(&format!("{section}.{}", conflict.name()));

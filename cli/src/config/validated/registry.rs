@@ -4,7 +4,7 @@ use walbraid_kafka::auth::{Oidc, Secret, TokenSource};
 use walbraid_kafka::registry::RegistryOptions;
 use walbraid_schemas::Registry;
 
-use super::Check;
+use super::ConfigValidator;
 
 /// At most one key of each group may be set.
 const EXCLUSIVE: &[&[&str]] = &[
@@ -31,7 +31,7 @@ const REQUIRES: &[(&str, &[&str])] = &[
 ];
 
 /// The addresses and basic authentication.
-pub(super) fn connection(check: &mut Check) -> Registry {
+pub(super) fn connection(check: &mut ConfigValidator) -> Registry {
     let urls = check.list("registry.url");
     for url in &urls {
         require_http(check, "registry.url", url);
@@ -51,7 +51,7 @@ pub(super) fn connection(check: &mut Check) -> Registry {
 }
 
 /// The other authentication methods and the context.
-pub(super) fn options(check: &mut Check) -> RegistryOptions {
+pub(super) fn options(check: &mut ConfigValidator) -> RegistryOptions {
     combinations(check);
     let mut options = RegistryOptions::default();
     options.password_file = check.optional("registry.password_file").map(Into::into);
@@ -77,7 +77,7 @@ pub(super) fn options(check: &mut Check) -> RegistryOptions {
     options
 }
 
-fn oidc(check: &mut Check) -> Option<Oidc> {
+fn oidc(check: &mut ConfigValidator) -> Option<Oidc> {
     let url = check.optional("registry.oidc_token_url")?;
     require_http(check, "registry.oidc_token_url", &url);
     let id = check.optional("registry.oidc_client_id")?;
@@ -88,7 +88,7 @@ fn oidc(check: &mut Check) -> Option<Oidc> {
 }
 
 /// The secret in key `name`, or in the file that `<name>_file` names.
-fn secret(check: &mut Check, name: &str) -> Option<Secret> {
+fn secret(check: &mut ConfigValidator, name: &str) -> Option<Secret> {
     let file = check.optional(&format!("{name}_file"));
     check
         .optional(name)
@@ -96,15 +96,15 @@ fn secret(check: &mut Check, name: &str) -> Option<Secret> {
         .or(file.map(|path| Secret::File(path.into())))
 }
 
-fn require_http(check: &mut Check, name: &str, url: &str) {
+fn require_http(check: &mut ConfigValidator, name: &str, url: &str) {
     if !url.starts_with("http://") && !url.starts_with("https://") {
         let message = format!("key \"{name}\" must begin with http:// or https://");
         check.refuse(Some(name), message, None);
     }
 }
 
-fn combinations(check: &mut Check) {
-    let given = |check: &Check, keys: &[&str]| -> Vec<String> {
+fn combinations(check: &mut ConfigValidator) {
+    let given = |check: &ConfigValidator, keys: &[&str]| -> Vec<String> {
         let names = keys.iter().map(|key| format!("registry.{key}"));
         names.filter(|name| check.given(name)).collect()
     };

@@ -2,11 +2,11 @@
 
 use walbraid_producer::config::Routing;
 
-use super::Check;
+use super::ConfigValidator;
 
 const TABLE_KEYS: &str = "lanes.table_keys";
 
-pub(super) fn options(check: &mut Check) -> Routing {
+pub(super) fn options(check: &mut ConfigValidator) -> Routing {
     let mut routing = Routing::default();
     routing.key = check.text("lanes.key");
     for entry in check.list(TABLE_KEYS) {

@@ -2,9 +2,9 @@
 
 use walbraid_schemas::SnapshotSettings;
 
-use super::Check;
+use super::ConfigValidator;
 
-pub(super) fn settings(check: &mut Check) -> SnapshotSettings {
+pub(super) fn settings(check: &mut ConfigValidator) -> SnapshotSettings {
     let mut settings = SnapshotSettings::default();
     settings.initial = check.text("snapshot.mode") == "initial";
     settings.workers = check.number("snapshot.workers");

@@ -13,7 +13,7 @@ use walbraid_producer::slot::{self, Slot};
 use walbraid_producer::{inspect, join, publication, publisher, standing, topic};
 use walbraid_schemas::{Body, Stop, StopKind, headers};
 
-use super::{APPLICATION, Recovery, Start};
+use super::{APPLICATION, RecoveryAction, RestartPoint};
 use crate::config::Config;
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::{fan_out, resume, same_database};
@@ -28,7 +28,7 @@ pub(crate) async fn diagnose(
     config: &Config,
     subscriber: &Session,
     stream: &Stream,
-) -> Result<Option<Recovery>, Stop> {
+) -> Result<Option<RecoveryAction>, Stop> {
     if !config.sides.publisher {
         return refuse_if_broken(subscriber, stream).await.map(|()| None);
     }
@@ -51,7 +51,7 @@ pub(crate) async fn diagnose(
         return Err(stop);
     }
     let system_identifier = session::identify(config).await?.system_identifier;
-    let examination = Examination {
+    let examination = StreamExamination {
         config,
         subscriber,
         stream,
@@ -68,9 +68,11 @@ pub(crate) async fn diagnose(
         let recovery = examination.run(slot.as_ref()).await?;
         let is_held = slot.is_some_and(|slot| slot.active_pid.is_some());
         let may_improve = match &recovery {
-            Some(Recovery::Recreate { .. }) => true,
+            Some(RecoveryAction::Recreate { .. }) => true,
             // The slot trails the topic, so it may not have passed a recent break yet.
-            Some(Recovery::Rejoin(start)) => start.lsn < wal_end && began.elapsed() < CATCH_UP,
+            Some(RecoveryAction::Rejoin(start)) => {
+                start.lsn < wal_end && began.elapsed() < CATCH_UP
+            }
             None => false,
         };
         if !(is_held && may_improve) {
@@ -92,15 +94,15 @@ pub(crate) async fn diagnose(
     }
 }
 
-struct Examination<'a> {
+struct StreamExamination<'a> {
     config: &'a Config,
     subscriber: &'a Session,
     stream: &'a Stream,
     system_identifier: String,
 }
 
-impl Examination<'_> {
-    async fn run(&self, slot: Option<&Slot>) -> Result<Option<Recovery>, Stop> {
+impl StreamExamination<'_> {
+    async fn run(&self, slot: Option<&Slot>) -> Result<Option<RecoveryAction>, Stop> {
         let mut producer = fan_out::producer_config(self.config).await;
         let kafka = &self.config.producer.kafka;
         let found = topic::find(kafka).await?;
@@ -121,7 +123,7 @@ impl Examination<'_> {
             _ => {}
         }
         let recreate = |cause| {
-            Some(Recovery::Recreate {
+            Some(RecoveryAction::Recreate {
                 cause,
                 producer_stream: producer.stream.clone(),
             })
@@ -155,7 +157,7 @@ impl Examination<'_> {
             return Err(slot::in_use(&self.stream.slot, None));
         };
         match join::start_positions(kafka, incarnation, Some(confirmed)).await {
-            Ok((lsn, positions)) => Ok(Some(Recovery::Rejoin(Start {
+            Ok((lsn, positions)) => Ok(Some(RecoveryAction::Rejoin(RestartPoint {
                 incarnation,
                 lsn,
                 positions,

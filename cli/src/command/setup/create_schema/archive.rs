@@ -5,14 +5,14 @@
 //! version is accepted if the whole archive parses.
 
 /// The OID of a system catalog, and the OID of an object in it.
-pub(super) type Address = (u32, u32);
+pub(super) type ObjectAddress = (u32, u32);
 
 /// One object, or one step in creating an object.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Entry {
+pub(super) struct ArchiveEntry {
     pub(super) id: i64,
     /// Zeros for a step such as `TABLE ATTACH`.
-    pub(super) address: Address,
+    pub(super) address: ObjectAddress,
     pub(super) name: String,
     /// Such as `TABLE` or `FK CONSTRAINT`.
     pub(super) kind: String,
@@ -22,9 +22,9 @@ pub(super) struct Entry {
 }
 
 /// The entries, each after those it depends on. `None` if the format is not understood.
-pub(super) fn parse(archive: &[u8]) -> Option<Vec<Entry>> {
+pub(super) fn parse(archive: &[u8]) -> Option<Vec<ArchiveEntry>> {
     const CUSTOM: u8 = 1;
-    let mut input = Input(archive.strip_prefix(b"PGDMP")?);
+    let mut input = ArchiveReader(archive.strip_prefix(b"PGDMP")?);
     let &[1, minor @ 14..=255, _revision, 4, offset_bytes, CUSTOM] = input.bytes(6)? else {
         return None;
     };
@@ -44,10 +44,10 @@ pub(super) fn parse(archive: &[u8]) -> Option<Vec<Entry>> {
 /// A sign and four bytes.
 const INTEGER_BYTES: usize = 5;
 
-struct Input<'a>(&'a [u8]);
+struct ArchiveReader<'a>(&'a [u8]);
 
-impl<'a> Input<'a> {
-    fn entry(&mut self, minor: u8) -> Option<Entry> {
+impl<'a> ArchiveReader<'a> {
+    fn entry(&mut self, minor: u8) -> Option<ArchiveEntry> {
         let id = self.integer()?;
         let _has_data = self.integer()?;
         let address = (self.text()?.parse().ok()?, self.text()?.parse().ok()?);
@@ -71,7 +71,7 @@ impl<'a> Input<'a> {
                 id => dependencies.push(id.parse().ok()?),
             }
         }
-        Some(Entry {
+        Some(ArchiveEntry {
             id,
             address,
             name,

@@ -6,7 +6,7 @@ use tokio_postgres::Row;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 
-use super::archive::Address;
+use super::archive::ObjectAddress;
 use crate::servers::session::{OrStop, Session};
 
 /// The OID of `pg_class`.
@@ -95,20 +95,20 @@ WHERE o.oid >= 16384
 
 /// All keys are the publisher's OIDs.
 #[derive(Default)]
-pub(super) struct Catalog {
+pub(super) struct SchemaCatalog {
     /// The objects that the subscriber has.
-    pub(super) existing: HashSet<Address>,
+    pub(super) existing: HashSet<ObjectAddress>,
     /// The replicated tables.
-    pub(super) tables: BTreeMap<u32, Table>,
+    pub(super) tables: BTreeMap<u32, ReplicatedTable>,
     /// For each replicated table and each of its partitions, the replicated table.
     pub(super) targets: HashMap<u32, u32>,
-    pub(super) parts: HashMap<Address, Part>,
+    pub(super) parts: HashMap<ObjectAddress, DependentObject>,
     /// Dependencies that the dump omits.
-    pub(super) needs: HashMap<Address, Vec<Address>>,
-    pub(super) names: HashMap<String, Vec<Address>>,
+    pub(super) needs: HashMap<ObjectAddress, Vec<ObjectAddress>>,
+    pub(super) names: HashMap<String, Vec<ObjectAddress>>,
 }
 
-pub(super) struct Table {
+pub(super) struct ReplicatedTable {
     pub(super) name: TableName,
     pub(super) is_filtered: bool,
     pub(super) partitions: Vec<u32>,
@@ -116,8 +116,8 @@ pub(super) struct Table {
     pub(super) adjustments: Vec<String>,
 }
 
-pub(super) struct Part {
-    pub(super) owner: Address,
+pub(super) struct DependentObject {
+    pub(super) owner: ObjectAddress,
     /// Whether the owner is a partitioned table.
     pub(super) is_partitioned: bool,
     /// The name of a constraint.
@@ -133,9 +133,9 @@ pub(super) struct Part {
     pub(super) fires: bool,
 }
 
-impl Catalog {
+impl SchemaCatalog {
     /// The replicated table through which the rows of a table or partition arrive.
-    pub(super) fn target(&self, relation: u32) -> Option<&Table> {
+    pub(super) fn target(&self, relation: u32) -> Option<&ReplicatedTable> {
         self.tables.get(self.targets.get(&relation)?)
     }
 }
@@ -146,10 +146,10 @@ pub(super) async fn read(
     subscriber: &Session,
     publications: &[String],
     replicated: &[TableName],
-) -> Result<Catalog, Stop> {
-    let address = |row: &Row| -> Address { (row.get(0), row.get(1)) };
+) -> Result<SchemaCatalog, Stop> {
+    let address = |row: &Row| -> ObjectAddress { (row.get(0), row.get(1)) };
     let identity = |row: &Row| -> (u32, Option<String>) { (row.get(0), row.get(2)) };
-    let mut catalog = Catalog::default();
+    let mut catalog = SchemaCatalog::default();
     publisher
         .batch_execute("SET jit = off")
         .await
@@ -168,7 +168,7 @@ pub(super) async fn read(
         .await
         .or_stop("publisher")?
     {
-        let table = Table {
+        let table = ReplicatedTable {
             name: TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1)),
             is_filtered: row.get("filtered"),
             partitions: row.get("partitions"),
@@ -184,7 +184,7 @@ pub(super) async fn read(
         }
     }
     for row in publisher.query(PARTS, &[]).await.or_stop("publisher")? {
-        let part = Part {
+        let part = DependentObject {
             owner: (row.get("owner_class"), row.get("owner")),
             is_partitioned: row.get("is_partitioned"),
             name: row.get("name"),

@@ -6,7 +6,7 @@ use tokio::process::Command;
 use walbraid_schemas::{Stop, StopKind, quote};
 use walbraid_wire::ConnectOptions;
 
-use super::archive::{self, Entry};
+use super::archive::{self, ArchiveEntry};
 use crate::servers::session::{OrStop, Session};
 
 const ARGUMENTS: [&str; 11] = [
@@ -59,7 +59,10 @@ pub(super) async fn require(publisher: &Session) -> Result<(), Stop> {
 }
 
 /// Dumps the publisher's schema, without the tables that the role cannot read.
-pub(super) async fn run(connect: &ConnectOptions, publisher: &Session) -> Result<Vec<Entry>, Stop> {
+pub(super) async fn run(
+    connect: &ConnectOptions,
+    publisher: &Session,
+) -> Result<Vec<ArchiveEntry>, Stop> {
     let mut command = Command::new("pg_dump");
     let (conninfo, variables) = connect.for_libpq("-c standard_conforming_strings=on");
     command

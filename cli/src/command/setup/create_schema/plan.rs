@@ -8,45 +8,49 @@ use std::collections::{BTreeMap, HashMap};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind, quote};
 
-use super::archive::{Address, Entry};
-use super::catalog::{Catalog, Part, RELATION};
+use super::archive::{ArchiveEntry, ObjectAddress};
+use super::catalog::{DependentObject, RELATION, SchemaCatalog};
 
 /// A batch is closed once it has this many entries.
 const BATCH_ENTRIES: usize = 200;
 
 #[derive(Default)]
-pub(in super::super) struct Plan {
-    pub(super) batches: Vec<Batch>,
+pub(in super::super) struct SchemaPlan {
+    pub(super) batches: Vec<SchemaBatch>,
     /// The parts of new tables that are not created, by kind.
     pub(super) omitted: BTreeMap<&'static str, Vec<String>>,
 }
 
 /// One transaction on the subscriber.
 #[derive(Default)]
-pub(super) struct Batch {
-    pub(super) steps: Vec<Step>,
+pub(super) struct SchemaBatch {
+    pub(super) steps: Vec<SchemaStep>,
     /// The replicated tables that it creates.
     pub(super) tables: Vec<TableName>,
 }
 
-pub(super) struct Step {
+pub(super) struct SchemaStep {
     /// The object's kind and name, for messages.
     pub(super) object: String,
     pub(super) sql: String,
-    pub(super) timing: Timing,
+    pub(super) timing: CreationTiming,
 }
 
 #[derive(Clone)]
-pub(super) enum Timing {
+pub(super) enum CreationTiming {
     Now,
     AfterLoad(TableName),
     AfterAllLoads,
 }
 
-impl Plan {
+impl SchemaPlan {
     /// With `defers`, secondary indexes and foreign keys wait for the initial copy.
-    pub(super) fn new(entries: &[Entry], catalog: &Catalog, defers: bool) -> Result<Plan, Stop> {
-        let mut planner = Planner::new(entries, catalog, defers);
+    pub(super) fn new(
+        entries: &[ArchiveEntry],
+        catalog: &SchemaCatalog,
+        defers: bool,
+    ) -> Result<SchemaPlan, Stop> {
+        let mut planner = SchemaPlanner::new(entries, catalog, defers);
         let mut chosen = Vec::new();
         for (oid, table) in &catalog.tables {
             if catalog.existing.contains(&(RELATION, *oid)) {
@@ -74,22 +78,22 @@ fn not_dumped(table: &TableName) -> Stop {
 }
 
 /// Entries are identified by their place in the dump.
-struct Planner<'a> {
-    entries: &'a [Entry],
-    catalog: &'a Catalog,
+struct SchemaPlanner<'a> {
+    entries: &'a [ArchiveEntry],
+    catalog: &'a SchemaCatalog,
     defers: bool,
     by_id: HashMap<i64, usize>,
-    by_address: HashMap<Address, usize>,
+    by_address: HashMap<ObjectAddress, usize>,
     /// For each entry, the entries that are created with it.
     companions: Vec<Vec<usize>>,
     visited: Vec<bool>,
-    plan: Plan,
+    plan: SchemaPlan,
 }
 
-impl<'a> Planner<'a> {
-    fn new(entries: &'a [Entry], catalog: &'a Catalog, defers: bool) -> Self {
+impl<'a> SchemaPlanner<'a> {
+    fn new(entries: &'a [ArchiveEntry], catalog: &'a SchemaCatalog, defers: bool) -> Self {
         let places = || entries.iter().zip(0_usize..);
-        let mut planner = Planner {
+        let mut planner = SchemaPlanner {
             entries,
             catalog,
             defers,
@@ -99,7 +103,7 @@ impl<'a> Planner<'a> {
                 .collect(),
             companions: vec![Vec::new(); entries.len()],
             visited: vec![false; entries.len()],
-            plan: Plan::default(),
+            plan: SchemaPlan::default(),
         };
         for (entry, place) in places() {
             planner.link(entry, place);
@@ -107,7 +111,7 @@ impl<'a> Planner<'a> {
         planner
     }
 
-    fn dependencies(&self, entry: &Entry) -> Vec<usize> {
+    fn dependencies(&self, entry: &ArchiveEntry) -> Vec<usize> {
         let needs = self.catalog.needs.get(&entry.address).into_iter().flatten();
         entry
             .dependencies
@@ -118,7 +122,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Makes an entry the companion of the object that it belongs to.
-    fn link(&mut self, entry: &Entry, place: usize) {
+    fn link(&mut self, entry: &ArchiveEntry, place: usize) {
         if let Some(part) = self.catalog.parts.get(&entry.address) {
             if let Some(owner) = self.by_address.get(&part.owner) {
                 self.companions[*owner].push(place);
@@ -173,8 +177,8 @@ impl<'a> Planner<'a> {
     }
 
     /// Whether the object exists, belongs to a table that exists, or is inherited from one.
-    fn is_present(&self, entry: &Entry) -> bool {
-        let exists = |address: Address| self.catalog.existing.contains(&address);
+    fn is_present(&self, entry: &ArchiveEntry) -> bool {
+        let exists = |address: ObjectAddress| self.catalog.existing.contains(&address);
         match self.catalog.parts.get(&entry.address) {
             Some(part) if entry.kind != "SEQUENCE" => {
                 exists(part.owner)
@@ -188,7 +192,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn omission(&self, entry: &Entry) -> Option<&'static str> {
+    fn omission(&self, entry: &ArchiveEntry) -> Option<&'static str> {
         let part = self.catalog.parts.get(&entry.address);
         let is_complete = |oid: &u32| {
             self.catalog
@@ -219,11 +223,11 @@ impl<'a> Planner<'a> {
 
     fn close_batch(&mut self, mut chosen: Vec<usize>) {
         chosen.sort_unstable();
-        let mut batch = Batch::default();
+        let mut batch = SchemaBatch::default();
         // An index can be attached once its parent exists, and referenced once it is attached.
         let (mut attachments, mut last) = (Vec::new(), Vec::new());
         for entry in chosen.into_iter().map(|place| &self.entries[place]) {
-            let step = |sql: &str, timing| Step {
+            let step = |sql: &str, timing| SchemaStep {
                 object: format!("{} {}", entry.kind.to_lowercase(), qualified(entry)),
                 sql: sql.to_owned(),
                 timing,
@@ -234,15 +238,15 @@ impl<'a> Planner<'a> {
                     last.extend(
                         statements
                             .iter()
-                            .map(|sql| step(sql, Timing::AfterAllLoads)),
+                            .map(|sql| step(sql, CreationTiming::AfterAllLoads)),
                     );
                 }
-                ("FK CONSTRAINT", _) => last.push(step(&entry.sql, Timing::Now)),
+                ("FK CONSTRAINT", _) => last.push(step(&entry.sql, CreationTiming::Now)),
                 // Existing rows may violate such a constraint.
                 ("CHECK CONSTRAINT" | "CONSTRAINT", _)
                     if self.defers && entry.sql.trim_end().ends_with(" NOT VALID;") =>
                 {
-                    last.push(step(&entry.sql, Timing::AfterAllLoads));
+                    last.push(step(&entry.sql, CreationTiming::AfterAllLoads));
                 }
                 ("INDEX" | "CONSTRAINT", Some(part)) => {
                     let timing = self.index_timing(part);
@@ -253,15 +257,20 @@ impl<'a> Planner<'a> {
                 // pg_dump assumes that the schema "public" exists.
                 ("SCHEMA", _) => {
                     let sql = format!("CREATE SCHEMA {}", quote::identifier(&entry.name));
-                    batch.steps.push(step(&sql, Timing::Now));
+                    batch.steps.push(step(&sql, CreationTiming::Now));
                 }
-                _ => batch.steps.push(step(&entry.sql, Timing::Now)),
+                _ => batch.steps.push(step(&entry.sql, CreationTiming::Now)),
             }
             if let (RELATION, oid) = entry.address
                 && let Some(table) = self.catalog.tables.get(&oid)
             {
                 batch.tables.push(table.name.clone());
-                last.extend(table.adjustments.iter().map(|sql| step(sql, Timing::Now)));
+                last.extend(
+                    table
+                        .adjustments
+                        .iter()
+                        .map(|sql| step(sql, CreationTiming::Now)),
+                );
             }
         }
         batch.steps.extend(attachments.into_iter().chain(last));
@@ -269,18 +278,18 @@ impl<'a> Planner<'a> {
     }
 
     /// The index of a partitioned table has no storage, so it costs the load nothing.
-    fn index_timing(&self, part: &Part) -> Timing {
+    fn index_timing(&self, part: &DependentObject) -> CreationTiming {
         match self.catalog.target(part.owner.1) {
             Some(table) if self.defers && !part.is_key && !part.is_partitioned => {
-                Timing::AfterLoad(table.name.clone())
+                CreationTiming::AfterLoad(table.name.clone())
             }
-            _ => Timing::Now,
+            _ => CreationTiming::Now,
         }
     }
 
     /// Validating in a separate statement does not block writes. Before PostgreSQL 18, the foreign
     /// key of a partitioned table cannot be NOT VALID.
-    fn foreign_key(&self, entry: &Entry, part: &Part) -> Vec<String> {
+    fn foreign_key(&self, entry: &ArchiveEntry, part: &DependentObject) -> Vec<String> {
         let add = entry.sql.trim_end().trim_end_matches(';');
         let is_unchecked = add.ends_with(" NOT VALID") || add.ends_with(" NOT ENFORCED");
         match self
@@ -303,7 +312,7 @@ impl<'a> Planner<'a> {
     }
 }
 
-fn qualified(entry: &Entry) -> String {
+fn qualified(entry: &ArchiveEntry) -> String {
     match entry.schema.as_str() {
         "" => entry.name.clone(),
         schema => format!("{schema}.{}", entry.name),

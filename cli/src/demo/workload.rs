@@ -11,43 +11,43 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use walbraid_schemas::{Stop, StopKind};
 
-use super::audit::{self, Audit};
-use super::load::{Before, Load, Shopper};
-use super::probe::{self, Beat};
+use super::audit::{self, AuditResult};
+use super::load::{PreviousIds, ShopLoad, Shopper};
+use super::probe::{self, LatencySample};
 use super::shop::SHOPPERS;
-use crate::args::Demo;
+use crate::args::DemoArgs;
 use crate::config::Config;
 use crate::servers::session::{self, OrStop};
 
-type Tasks<T> = JoinSet<Result<T, tokio_postgres::Error>>;
+type WorkloadTasks<T> = JoinSet<Result<T, tokio_postgres::Error>>;
 
 /// Everybody, at work.
-pub(super) struct Crowd {
+pub(super) struct DemoWorkload {
     /// What the shoppers share.
-    pub(super) load: Arc<Load>,
+    pub(super) load: Arc<ShopLoad>,
     /// When they began.
     pub(super) began: Instant,
-    shoppers: Tasks<()>,
-    probes: Tasks<Vec<Beat>>,
-    auditors: Tasks<Audit>,
+    shoppers: WorkloadTasks<()>,
+    probes: WorkloadTasks<Vec<LatencySample>>,
+    auditors: WorkloadTasks<AuditResult>,
     audit_end: CancellationToken,
 }
 
 /// What they did and saw.
-pub(super) struct Found {
+pub(super) struct WorkloadResult {
     /// Transactions committed, the probe's included.
     pub(super) committed: u64,
     /// Transactions rolled back.
     pub(super) rolled_back: u64,
     /// The probe's beats.
-    pub(super) beats: Vec<Beat>,
+    pub(super) beats: Vec<LatencySample>,
     /// What the second reader saw.
-    pub(super) audit: Audit,
+    pub(super) audit: AuditResult,
 }
 
-impl Crowd {
+impl DemoWorkload {
     /// Connects everybody and lets them begin.
-    pub(super) async fn enter(options: &Demo, config: &Config) -> Result<Self, Stop> {
+    pub(super) async fn enter(options: &DemoArgs, config: &Config) -> Result<Self, Stop> {
         let mut connections = Vec::new();
         for id in 1..=SHOPPERS {
             let session = session::publisher(config, "walbraid shopper").await?;
@@ -57,21 +57,21 @@ impl Crowd {
         let left = session::publisher(config, "walbraid probe").await?;
         let right = session::subscriber(config, "walbraid probe").await?;
 
-        let before = Before::read(&left).await.or_stop("publisher")?;
+        let before = PreviousIds::read(&left).await.or_stop("publisher")?;
 
         let duration = Duration::from_secs(options.seconds);
-        let load = Arc::new(Load::new(options.rate, duration, before));
+        let load = Arc::new(ShopLoad::new(options.rate, duration, before));
         let began = Instant::now();
-        let mut shoppers = Tasks::new();
+        let mut shoppers = WorkloadTasks::new();
         for mut shopper in connections {
             let load = Arc::clone(&load);
             shoppers.spawn(async move { shopper.shop(&load).await });
         }
         let audit_end = CancellationToken::new();
         let token = audit_end.clone();
-        let mut auditors = Tasks::new();
+        let mut auditors = WorkloadTasks::new();
         auditors.spawn(async move { audit::watch(&auditor, token).await });
-        let mut probes = Tasks::new();
+        let mut probes = WorkloadTasks::new();
         probes.spawn(async move { probe::beat(&left, &right, began + duration).await });
         Ok(Self {
             load,
@@ -90,8 +90,8 @@ impl Crowd {
     }
 
     /// Waits for those who watch: their last look is at the drained subscriber.
-    pub(super) async fn found(mut self) -> Result<Found, Stop> {
-        let beats: Vec<Beat> = finished(&mut self.probes)
+    pub(super) async fn found(mut self) -> Result<WorkloadResult, Stop> {
+        let beats: Vec<LatencySample> = finished(&mut self.probes)
             .await?
             .into_iter()
             .flatten()
@@ -101,7 +101,7 @@ impl Crowd {
             .await?
             .pop()
             .unwrap_or_default();
-        Ok(Found {
+        Ok(WorkloadResult {
             committed: self.load.committed.load(Ordering::Relaxed) + beats.len() as u64,
             rolled_back: self.load.rolled_back.load(Ordering::Relaxed),
             beats,
@@ -111,7 +111,7 @@ impl Crowd {
 }
 
 /// The results of every task, or the first error.
-async fn finished<T: 'static>(tasks: &mut Tasks<T>) -> Result<Vec<T>, Stop> {
+async fn finished<T: 'static>(tasks: &mut WorkloadTasks<T>) -> Result<Vec<T>, Stop> {
     let mut results = Vec::new();
     while let Some(joined) = tasks.join_next().await {
         let result = joined.map_err(|error| Stop::new(StopKind::Internal, error.to_string()))?;

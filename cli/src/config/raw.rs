@@ -14,9 +14,9 @@ use std::fmt;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::key::{self, Key, SECTIONS};
+use super::key::{self, ConfigKey, SECTIONS};
 use super::nearest::nearest;
-use super::{Violation, kafka, property};
+use super::{ConfigViolation, kafka, property};
 
 /// Environment variables that begin like ours and are no keys.
 const RESERVED: &[&str] = &["CONFIG", "LOG"];
@@ -25,7 +25,7 @@ const RESERVED_PREFIXES: &[&str] = &["STACK", "TEST", "BENCH", "DEMO"];
 
 /// Where a value was typed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Source {
+pub(crate) enum SettingSource {
     /// A line of the file, counted from 1.
     File {
         /// The line.
@@ -40,7 +40,7 @@ pub(crate) enum Source {
     Argument,
 }
 
-impl fmt::Display for Source {
+impl fmt::Display for SettingSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File { line } => write!(f, "line {line}"),
@@ -52,7 +52,7 @@ impl fmt::Display for Source {
 
 /// A value as it was typed. The environment and `--set` know texts only.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Raw {
+pub(crate) enum RawValue {
     /// A text.
     Text(String),
     /// A whole number, in decimal.
@@ -65,7 +65,7 @@ pub(crate) enum Raw {
     Other(&'static str),
 }
 
-impl Raw {
+impl RawValue {
     /// As librdkafka wants it: it takes texts only.
     pub(crate) fn spelled(&self) -> String {
         match self {
@@ -90,20 +90,20 @@ impl Raw {
 
 /// A value and where it was typed.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Entry {
+pub(crate) struct RawSetting {
     /// The value.
-    pub(crate) raw: Raw,
+    pub(crate) raw: RawValue,
     /// The place.
-    pub(crate) source: Source,
+    pub(crate) source: SettingSource,
 }
 
 /// Everything that was typed, by the full name of the key.
 #[derive(Debug, Default)]
-pub(crate) struct Typed {
+pub(crate) struct RawConfig {
     /// The values.
-    pub(crate) entries: BTreeMap<String, Entry>,
+    pub(crate) entries: BTreeMap<String, RawSetting>,
     /// What is wrong with names and syntax.
-    pub(crate) violations: Vec<Violation>,
+    pub(crate) violations: Vec<ConfigViolation>,
 }
 
 /// Reads all three places.
@@ -111,8 +111,8 @@ pub(crate) fn read<'a>(
     text: &str,
     environment: impl IntoIterator<Item = (String, String)>,
     arguments: impl IntoIterator<Item = &'a str>,
-) -> Typed {
-    let mut typed = Typed::default();
+) -> RawConfig {
+    let mut typed = RawConfig::default();
     typed.read_file(text);
     for (variable, value) in environment {
         typed.read_variable(&variable, value);
@@ -123,7 +123,7 @@ pub(crate) fn read<'a>(
     typed
 }
 
-impl Typed {
+impl RawConfig {
     fn read_file(&mut self, text: &str) {
         // `super::syntax` has already reported any error.
         let (document, _) = DeTable::parse_recoverable(text);
@@ -168,11 +168,11 @@ impl Typed {
         let Some(rest) = ours(variable) else {
             return;
         };
-        let source = Source::Environment {
+        let source = SettingSource::Environment {
             variable: variable.to_owned(),
         };
         match key_of_variable(rest) {
-            Some(name) => self.take(name, Raw::Text(value), source),
+            Some(name) => self.take(name, RawValue::Text(value), source),
             None if leads_to_a_service(rest, &value) => {}
             None => {
                 let known: Vec<String> = names().map(|name| variable_of_key(&name)).collect();
@@ -187,10 +187,14 @@ impl Typed {
         match argument.split_once('=') {
             Some((name, value)) => {
                 let name = name.trim().replace('"', "");
-                self.take(name, Raw::Text(value.to_owned()), Source::Argument);
+                self.take(
+                    name,
+                    RawValue::Text(value.to_owned()),
+                    SettingSource::Argument,
+                );
             }
             None => self.refuse(
-                Some(Source::Argument),
+                Some(SettingSource::Argument),
                 format!("\"{argument}\" has no value"),
                 Some("Write --set key=value.".to_owned()),
             ),
@@ -198,13 +202,13 @@ impl Typed {
     }
 
     /// Keeps a value if its name is known.
-    fn take(&mut self, name: String, raw: Raw, source: Source) {
+    fn take(&mut self, name: String, raw: RawValue, source: SettingSource) {
         let known = match name.strip_prefix("kafka.") {
             Some(rest) => key::find(&name).is_some() || property::scope(rest).is_some(),
             None => key::find(&name).is_some(),
         };
         if known {
-            self.entries.insert(name, Entry { raw, source });
+            self.entries.insert(name, RawSetting { raw, source });
             return;
         }
         if let Some(reason) = name.strip_prefix("kafka.").and_then(kafka::no_text) {
@@ -221,14 +225,14 @@ impl Typed {
         self.refuse(Some(source), format!("unknown key \"{name}\""), hint);
     }
 
-    fn unknown_section(&mut self, name: &str, source: Source) {
+    fn unknown_section(&mut self, name: &str, source: SettingSource) {
         let hint = nearest(name, SECTIONS.iter().copied())
             .map(|meant| format!("Perhaps you meant [{meant}]."));
         self.refuse(Some(source), format!("unknown section [{name}]"), hint);
     }
 
-    fn refuse(&mut self, source: Option<Source>, message: String, hint: Option<String>) {
-        self.violations.push(Violation {
+    fn refuse(&mut self, source: Option<SettingSource>, message: String, hint: Option<String>) {
+        self.violations.push(ConfigViolation {
             source,
             message,
             hint,
@@ -238,7 +242,9 @@ impl Typed {
 
 /// Every name that may be typed.
 fn names() -> impl Iterator<Item = String> {
-    let ours = key::KEYS.iter().map(|Key { name, .. }| (*name).to_owned());
+    let ours = key::KEYS
+        .iter()
+        .map(|ConfigKey { name, .. }| (*name).to_owned());
     ours.chain(property::all().map(|(name, _)| format!("kafka.{name}")))
 }
 
@@ -278,22 +284,22 @@ fn key_of_variable(rest: &str) -> Option<String> {
     names().find(|name| variable_of_key(name) == variable)
 }
 
-fn file(text: &str, at: usize) -> Source {
+fn file(text: &str, at: usize) -> SettingSource {
     let before = text.as_bytes().get(..at).unwrap_or_default();
-    Source::File {
+    SettingSource::File {
         line: before.iter().filter(|byte| **byte == b'\n').count() + 1,
     }
 }
 
-fn raw(value: &DeValue<'_>) -> Raw {
+fn raw(value: &DeValue<'_>) -> RawValue {
     match value {
-        DeValue::String(text) => Raw::Text(text.to_string()),
+        DeValue::String(text) => RawValue::Text(text.to_string()),
         DeValue::Integer(number) => match i128::from_str_radix(number.as_str(), number.radix()) {
-            Ok(number) => Raw::Integer(number.to_string()),
-            Err(_) => Raw::Integer(number.to_string()),
+            Ok(number) => RawValue::Integer(number.to_string()),
+            Err(_) => RawValue::Integer(number.to_string()),
         },
-        DeValue::Float(number) => Raw::Text(number.to_string()),
-        DeValue::Boolean(flag) => Raw::Flag(*flag),
+        DeValue::Float(number) => RawValue::Text(number.to_string()),
+        DeValue::Boolean(flag) => RawValue::Flag(*flag),
         DeValue::Array(items) => items
             .iter()
             .map(|item| match Spanned::get_ref(item) {
@@ -302,10 +308,10 @@ fn raw(value: &DeValue<'_>) -> Raw {
             })
             .collect::<Option<Vec<_>>>()
             .map_or(
-                Raw::Other("a list with items that are not strings"),
-                Raw::List,
+                RawValue::Other("a list with items that are not strings"),
+                RawValue::List,
             ),
-        DeValue::Table(_) | DeValue::Datetime(_) => Raw::Other(word(value)),
+        DeValue::Table(_) | DeValue::Datetime(_) => RawValue::Other(word(value)),
     }
 }
 
@@ -325,7 +331,7 @@ fn word(value: &DeValue<'_>) -> &'static str {
 mod tests {
     use super::*;
 
-    fn typed(text: &str) -> Typed {
+    fn typed(text: &str) -> RawConfig {
         read(text, [], [])
     }
 
@@ -339,11 +345,14 @@ mod tests {
         .map(|(name, value)| (name.to_owned(), value.to_owned()));
         let typed = read(text, environment, ["publisher.slot=argument"]);
         assert_eq!(typed.violations, []);
-        let check = |name: &str, raw: Raw| assert_eq!(typed.entries[name].raw, raw, "{name}");
-        check("stream", Raw::Text("file".to_owned()));
-        check("publisher.slot", Raw::Text("argument".to_owned()));
-        check("kafka.linger.ms", Raw::Text("7".to_owned()));
-        assert_eq!(typed.entries["stream"].source, Source::File { line: 1 });
+        let check = |name: &str, raw: RawValue| assert_eq!(typed.entries[name].raw, raw, "{name}");
+        check("stream", RawValue::Text("file".to_owned()));
+        check("publisher.slot", RawValue::Text("argument".to_owned()));
+        check("kafka.linger.ms", RawValue::Text("7".to_owned()));
+        assert_eq!(
+            typed.entries["stream"].source,
+            SettingSource::File { line: 1 }
+        );
     }
 
     #[test]
