@@ -1,7 +1,7 @@
-//! The command line: commands and their options, nothing of what they do.
+//! The command line: definitions of the commands and their options, without their implementation.
 //!
-//! `--config`, `--set` and `--log-format` hold for every command and may stand before or after it.
-//! A usage error ends with exit code 2, as a configuration error does.
+//! `--config`, `--set` and `--log-format` apply to every command and may come before or after it. A
+//! usage error exits with code 2, like a configuration error.
 
 mod conflicts;
 pub(crate) mod diagnosis;

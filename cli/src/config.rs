@@ -1,11 +1,11 @@
-//! The configuration: one file for both sides, read in two steps.
+//! Loads the configuration, which is one file for both the producer and the consumer.
 //!
-//! First what was typed ([`raw`]: file, then environment, then `--set`), then what is right
-//! ([`validated`]). All violations of both steps are reported together, because a person who mends
-//! a file does not want to learn of its errors one by one. Nothing here opens a connection or a
-//! file: reading the text is the caller's, and so are tests without either.
+//! There are two steps. [`raw`] collects the values from the file, then the environment, then
+//! `--set`. [`validated`] checks them. The violations of both steps are reported together, so that
+//! the user can fix them all at once. Parsing and validation open no connection and no file: the
+//! caller supplies the text, so tests need neither.
 //!
-//! Invariants: a [`Config`] exists only if every key was right; no text made here shows a password.
+//! Invariants: a [`Config`] exists only if every key is valid, and no message shows a password.
 
 mod kafka;
 mod key;

@@ -1,14 +1,14 @@
-//! `walbraid demo`: the whole of it on a small shop, on real servers, with a kill in the middle.
+//! `walbraid demo`: replicates a small shop between real servers, and kills the consumer midway.
 //!
-//! Reads top to bottom in [`show`]: tables on both sides, `setup`, producer and consumer as
-//! processes of their own, a load, a consumer killed and started again, the drain, a comparison of
-//! every table. Meanwhile a second reader watches the shop's money on the subscriber ([`audit`])
-//! and a probe measures how long a commit takes to be seen ([`probe`]). With `--only` a part of it
-//! runs against a pipeline that stands already.
+//! [`show`] lists the steps: create the tables on both servers, run `setup`, start the producer and
+//! the consumer as separate processes, apply a load, kill and restart the consumer, wait until it
+//! catches up, and compare every table. Meanwhile, [`audit`] checks the shop's balances on the
+//! subscriber, and [`probe`] measures how long a commit takes to become visible. With `--only`, one
+//! part of the demo runs against an existing pipeline.
 //!
-//! Everything it makes carries a name of its own (`walbraid_demo`) and is removed at the end unless
-//! `--keep` is given or the sides differ; a schema of that name that it did not make is left alone
-//! and refused.
+//! Everything that the demo creates is named `walbraid_demo`. It is removed at the end, unless
+//! `--keep` is given or the servers differ. If a schema of that name exists and the demo did not
+//! create it, the demo reports an error and leaves it unchanged.
 
 mod audit;
 mod board;

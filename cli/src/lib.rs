@@ -1,7 +1,8 @@
-//! The walbraid command: one binary for both sides and for everything around them.
+//! The `walbraid` command: one binary for the producer, the consumer and the administrative tools.
 //!
-//! Owns the way from a command line to an exit code. Every failure is a [`Stop`], told once, here;
-//! its kind is the exit code. What commands do is in the module of their name.
+//! This module parses the command line, runs the command and returns the exit code. Every failure
+//! is a [`Stop`], which is reported once, here, and whose kind determines the exit code. Each
+//! command is implemented in the module of the same name.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

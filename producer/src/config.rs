@@ -1,9 +1,10 @@
-//! What the producer is told, validated before it gets here.
+//! Producer configuration, after validation.
 //!
-//! Owns the producer's settings as plain fields with their unit in the name, and the few rules that
-//! tie them to each other. Does not own their spelling in a file, their defaults' documentation, or
-//! the environment: the command line does that, and fills these fields. Connection strings and
-//! librdkafka properties pass through; what would break a guarantee is refused in `kafka`.
+//! The settings are plain fields whose names end in their unit. This module also holds the few
+//! rules that relate them to each other. The CLI owns their spelling in the file, the documentation
+//! of their defaults and the environment variables, and fills in these fields. Connection strings
+//! and librdkafka properties pass through; `log::properties` rejects those that would break a
+//! guarantee.
 
 mod resume;
 mod routing;

@@ -1,14 +1,15 @@
-//! What becomes of a failure: tried again, told to a person, or the end that was asked for.
+//! Classifies the producer's errors.
 //!
-//! Owns the one place where errors of the publisher, of Kafka, of the registry and of decoding are
-//! sorted, and their text as a stop. Does not wait and does not log: the pipeline does both, once.
+//! This is the only place that classifies errors from the publisher, Kafka, the registry and the
+//! decoder, and words them as a [`Stop`]. It neither waits nor logs; the pipeline does both, once.
 //!
-//! Sorted by what the caller does:
+//! The classes follow what the caller does:
 //!
-//! - **transient**: lost connections, servers that start or stop, resources short for a while, a
-//!   lane claimed by another while the slot may still be ours. Tried again for ever, with back-off.
-//! - **definite**: a person must act. It becomes a [`Stop`] with an exit code of its own.
-//! - **shutdown**: asked for.
+//! - **transient**: a lost connection, a server that is starting or stopping, a temporary lack of
+//!   resources, or a lane that another producer claimed while the slot may still be ours. Retried
+//!   indefinitely, with back-off.
+//! - **definite**: an operator must act. The error becomes a [`Stop`] with its own exit code.
+//! - **shutdown**: a shutdown was requested.
 
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use walbraid_decode::Undecodable;

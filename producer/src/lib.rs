@@ -1,15 +1,15 @@
-//! The producer: from a publisher's slot into a lane of the log.
+//! The producer: replicates transactions from a publisher's slot to the lanes of a Kafka topic.
 //!
-//! Owns everything between the walsender's connection and Kafka's acknowledgement: the slot, the
-//! claim, the place in the log, decoding (in `walbraid-decode`), publishing, and what is confirmed
-//! to the publisher. Does not know the consumer or the subscriber.
+//! This crate covers everything from the walsender connection to Kafka's acknowledgement: the slot,
+//! the claim, the position in the topic, decoding (in `walbraid-decode`), publishing, and
+//! confirming to the publisher. It does not depend on the consumer or the subscriber.
 //!
-//! The promise it keeps: nothing is confirmed to the publisher before Kafka has acknowledged it on
-//! all in-sync replicas, and nothing is written to the log twice, out of order or with a hole, that
-//! a reader of the chain would take for good.
+//! It guarantees two things. No LSN is confirmed to the publisher before Kafka has acknowledged it
+//! on all in-sync replicas. No duplicate, reordering or gap is written in a way that a reader of
+//! the chain would accept.
 //!
-//! [`run`] is the producer; the other functions are what `setup`, `check`, `status` and `teardown`
-//! ask of its side.
+//! [`run`] runs the producer. The other functions implement the producer's part of `setup`,
+//! `check`, `status` and `teardown`.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

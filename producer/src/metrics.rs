@@ -1,7 +1,6 @@
-//! What the producer counts and shows.
+//! The producer's Prometheus metrics, named `walbraid_producer_…`.
 //!
-//! Owns the metrics and their names (`walbraid_producer_…`). They are set where the pipeline acts,
-//! never read by it.
+//! The pipeline sets them as it works, and never reads them.
 
 pub(crate) mod lanes;
 pub(crate) mod latency;

@@ -1,11 +1,12 @@
-//! The producer, from top to bottom: receive ▸ decode ▸ assemble ▸ encode ▸ publish ▸ confirm.
+//! The producer's main path: receive ▸ decode ▸ assemble ▸ encode ▸ publish ▸ confirm.
 //!
-//! Owns the order of things: what is looked at before anything is written, the claim, the place in
-//! the log, and what happens when the loop (`carry`) ends. The parts own their own affairs.
+//! This module fixes the order of the steps: the checks before anything is written, the claim,
+//! finding the position in the topic, and what follows when the [`ReplicationLoop`] ends. Other
+//! modules implement the steps.
 //!
-//! A **claim** is one life of that loop. Whatever fails in a way that passes ends the claim; after
-//! a pause a new one begins with a new connection, a new Kafka client and a new claim record, at
-//! what the slot says is confirmed. So there is one way to recover, and it is the way to start.
+//! A **claim** is one run of that loop. Any transient error ends the claim. After a pause, the next
+//! claim starts at the slot's confirmed LSN, with a new connection, a new Kafka client and a new
+//! claim record. Recovery and startup therefore use the same code.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,7 +1,7 @@
-//! How long to wait before the next try, and how often to speak of it.
+//! Retries with back-off.
 //!
-//! Owns the rule of one warning when a trouble starts and one word when it is over.
-//! What is tried again and what not is `policy`'s.
+//! A problem is logged once as a warning when it starts, and once more when it ends. The `error`
+//! module decides which errors are retried.
 
 use std::time::Duration;
 

@@ -1,16 +1,15 @@
-//! The envelope: what every record of a lane is.
+//! The envelope: the format of every record in a lane.
 //!
-//! An envelope tells who wrote it (claim offset), of what life of the stream (incarnation), and
-//! which interval of the publisher's WAL it speaks of: `(previous_end_lsn, end_lsn]`. A **link**
-//! says that exactly one thing ended in that interval, at `end_lsn`; a **heartbeat** says that
-//! nothing did. A link is written as one [`Part`] or, when it is large, as a run of them.
+//! An envelope identifies its writer (the claim offset), the stream's incarnation, and the interval
+//! of the publisher's WAL that it covers: `(previous_end_lsn, end_lsn]`. A **link** states that
+//! exactly one transaction or message ended in that interval, at `end_lsn`. A **heartbeat** states
+//! that none did. A link is written as one [`Part`] or, if it is large, as a run of parts.
 //!
-//! Owns the types and their Avro form (`avsc/envelope.avsc`, [`encode`], [`decode`]). Does not
-//! know the form of a row ([`crate::row`]), nor the rule by which records are joined
-//! ([`crate::chain`]).
+//! This module defines the types and their Avro encoding (`avsc/envelope.avsc`, [`encode`],
+//! [`decode`]). Rows are encoded by [`crate::row`], and records are joined by [`crate::chain`].
 //!
-//! Invariants: decoding consumes every byte or refuses the record; it copies no row, rows share
-//! the payload's allocation. Numbers that PostgreSQL has unsigned (LSN, xid) are Avro `long`s.
+//! Invariants: decoding consumes every byte or rejects the record. It copies no rows; they share
+//! the payload's allocation. PostgreSQL's unsigned numbers (LSN, xid) are Avro `long`s.
 
 mod change_datum;
 mod codec;

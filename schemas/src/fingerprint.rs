@@ -1,8 +1,8 @@
-//! CRC-64-AVRO, the fingerprint that Avro's specification gives for schemas.
+//! CRC-64-AVRO, the schema fingerprint of the Avro specification.
 //!
-//! Taken over the *whole* text of a table's schema as [`crate::Table::to_avro`] writes it, not
-//! over Avro's Parsing Canonical Form: that form drops properties, and a column that changed its
-//! PostgreSQL type, key flag or name would keep its fingerprint.
+//! It is computed over the *whole* text of a table's schema, as [`crate::Table::to_avro`] writes
+//! it. Avro's Parsing Canonical Form is not used because it drops properties: the fingerprint would
+//! stay the same when a column's PostgreSQL type, key flag or name changes.
 
 /// The polynomial, which is also the fingerprint of no bytes.
 const EMPTY: u64 = 0xC15D_213A_A4D7_A795;

@@ -1,8 +1,8 @@
 //! A record's Kafka key and headers.
 //!
-//! They repeat what the envelope says, as text, for people and for programs that look at a lane
-//! without Avro (and for a seek, which can go by them). The envelope is the truth: a reader of
-//! the chain never needs a header.
+//! They repeat fields of the envelope as text, for people and programs that inspect a lane without
+//! Avro, and a seek can use them. The envelope is authoritative: a reader of the chain never needs
+//! a header.
 
 use crate::{Body, Envelope, Incarnation};
 

@@ -1,7 +1,7 @@
-//! The identity of one life of a stream.
+//! The incarnation: an identifier that distinguishes a stream from its earlier setups.
 //!
-//! A stream gets a new incarnation whenever its slot is created anew: its log starts again and
-//! nothing of the old one may be joined to it. Random bytes are the caller's to bring.
+//! A stream gets a new incarnation whenever its slot is recreated. Its chain then starts again, and
+//! no record of the old incarnation may be joined to it. The caller supplies the random bytes.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,10 +1,9 @@
-//! The log: the Avro schemas of its records, the Rust types for them, and the chain's reader.
+//! The format of the topic: Avro schemas, their Rust types, and the reader of the chain.
 //!
-//! This crate is what producer and consumer share. It is pure: no IO, no clock, no randomness, no
-//! async. It owns every byte that stands in a lane (record value, key, headers), the names under
-//! which schemas are registered, the form of a table's rows, and the one rule by which the log is
-//! read ([`chain`]). It does not own how records get to Kafka or schemas to a registry, nor what
-//! a consumer does with a change.
+//! The producer and the consumer share this crate. It is pure: no I/O, clock, randomness or async.
+//! It defines every byte of a lane's records (value, key and headers), the names under which
+//! schemas are registered, the encoding of rows, and the rule for reading a lane ([`chain`]). Other
+//! crates send records to Kafka, register schemas and apply changes.
 //!
 //! `docs/reference/formats.md` specifies the same formats for authors of other consumers.
 

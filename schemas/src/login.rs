@@ -1,8 +1,8 @@
-//! A Kafka that does not let a client in: whether it refused, and what helps. Both sides meet it.
+//! Classifies failed Kafka logins and suggests fixes, for both the producer and the consumer.
 //!
-//! librdkafka has one code for a user that was refused and for a login that a lost connection cut
-//! off; nor is every TLS handshake that failed one of wrong certificates. Only its words tell them
-//! apart. A refusal is for a person to mend; what was cut off is tried again.
+//! librdkafka uses one error code for a rejected user and for a login that a lost connection
+//! interrupted. Likewise, a failed TLS handshake does not always mean a wrong certificate. Only the
+//! error text distinguishes these cases. A rejection needs an operator; an interruption is retried.
 
 use crate::notice::{Stop, StopKind};
 

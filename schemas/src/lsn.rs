@@ -1,8 +1,8 @@
 //! A position in a publisher's WAL.
 //!
-//! Text form is PostgreSQL's (`16/B374D848`). In Avro an LSN is a `long`; positions at or above
-//! 2^63 do not occur (a server would have to write 8 EiB) and are refused when read.
-//! Positions of the subscriber's own WAL are never put into this type.
+//! The text form is PostgreSQL's (`16/B374D848`). In Avro an LSN is a `long`. Positions at or above
+//! 2^63 do not occur, since a server would have to write 8 EiB, and are rejected when read. This
+//! type never holds a position in the subscriber's own WAL.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,17 +1,18 @@
-//! Names: PostgreSQL's into Avro's, one to one, and the registry's subjects.
+//! Maps PostgreSQL names to Avro names, one to one, and builds the registry's subject names.
 //!
-//! Avro allows `[A-Za-z_][A-Za-z0-9_]*`, PostgreSQL anything. The escaping is SQL/XML's idea: a
-//! character that Avro does not allow becomes `_xHHHH_` (its code point in upper-case
-//! hexadecimal, at least four digits), a digit in front likewise, and the `_` of a literal `_x`
-//! becomes `_x005F_`. So ordinary names stay as they are, and two names never become one: every
-//! `_x` in an escaped name starts an escape. An empty name becomes `_x_`.
+//! Avro allows only `[A-Za-z_][A-Za-z0-9_]*`, while PostgreSQL allows any character. The escaping
+//! follows SQL/XML. A character that Avro does not allow, or a leading digit, becomes `_xHHHH_`:
+//! its code point in at least four upper-case hexadecimal digits. The `_` of a literal `_x` becomes
+//! `_x005F_`, and an empty name becomes `_x_`. Ordinary names are unchanged, and two names never
+//! collide, because every `_x` in an escaped name starts an escape.
 //!
-//! Invariant: `unescape(escape(name)) == Some(name)`, and `unescape` refuses what `escape` does
-//! not write.
+//! Invariant: `unescape(escape(name)) == Some(name)`, and `unescape` rejects anything that `escape`
+//! does not produce.
 //!
-//! An escaped name can be seven times as long as the name, and registries bound a subject (Apicurio
-//! keeps 512 characters, and answers a longer one like an error of its own). So in a subject a
-//! longer part is cut, and ends with its fingerprint behind a `-`, which no escaped name has.
+//! An escaped name can be seven times as long as the original, and registries limit the length of a
+//! subject. Apicurio stores 512 characters and reports a longer subject as an internal error. A
+//! long component of a subject is therefore truncated, and ends with `-` and its fingerprint. No
+//! escaped name contains a `-`.
 
 use std::fmt::Write as _;
 

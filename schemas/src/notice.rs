@@ -1,13 +1,15 @@
-//! Why a part of walbraid stopped: the closed list of definite failures, and their text.
+//! Permanent errors: the closed list of reasons why a part of walbraid stops, and their text.
 //!
-//! A [`Stop`] is what a person must act on. It has PostgreSQL's form: a lower-case primary
-//! message that names the object, then DETAIL and HINT as sentences. Its [`StopKind`] gives the
-//! process' exit code and a name that scripts can match; both are stable.
-//! A producer that stops writes a [`Notice`] into the lane when it still can, so that the
-//! consumer's side can say why nothing arrives. A notice is no link: the chain ignores it, and a
-//! newer claim clears it.
+//! A [`Stop`] is an error that an operator must act on. It follows PostgreSQL's style: a lower-case
+//! primary message that identifies the object, then DETAIL and HINT as sentences. Its [`StopKind`]
+//! gives the exit code of the process and a name that scripts can match. Both are stable.
 //!
-//! Never here: row values, passwords. Whether a failure is transient is not decided here either.
+//! A producer that stops writes a [`Notice`] to the lane if it still can, so that the consumer's
+//! side can report why nothing arrives. A notice is not a link: the chain ignores it, and a newer
+//! claim clears it.
+//!
+//! These errors never contain row values or passwords. The caller decides whether a failure is
+//! transient.
 
 use std::fmt;
 

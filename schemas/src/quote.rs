@@ -1,5 +1,7 @@
-//! Quoting of SQL names, and of what holds them. Always quoted, never folded: a name is taken as
-//! the catalogue holds it.
+//! Quotes SQL identifiers and string literals.
+//!
+//! Identifiers are always quoted and never case-folded, so a name is used exactly as the catalog
+//! stores it.
 
 /// `"name"`, its quotes doubled.
 pub fn identifier(name: &str) -> String {

@@ -1,7 +1,7 @@
-//! Where the schemas of the log are kept: what both sides are told of the registry.
+//! Schema registry settings, which the producer and the consumer share.
 //!
-//! Settings, and the order in which several addresses are asked. Each side has a client of its own:
-//! one registers, the other reads.
+//! This module also decides the order in which several registry addresses are tried. Each process
+//! has its own client: the producer registers schemas, and the consumer reads them.
 
 use std::fmt;
 use std::net::IpAddr;

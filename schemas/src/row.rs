@@ -1,12 +1,12 @@
-//! A table's row as an Avro datum of its schema.
+//! Encodes a table's row as an Avro datum of the table's schema.
 //!
-//! Each column is a union of `null`, the carrier's type, and the enum `walbraid.Absent`, so that
-//! three things which are not values stay apart: SQL's NULL, a toasted value that the UPDATE did
-//! not change, and a column that the tuple does not have (a key tuple's other columns).
+//! Each column is a union of `null`, the carrier's type and the enum `walbraid.Absent`. This
+//! distinguishes three cases without a value: SQL NULL, a TOASTed value that the UPDATE did not
+//! change, and a column that the tuple omits (the non-key columns of a key tuple).
 //!
-//! The codec is by hand: the schema is known only at run time, the form is a branch number and a
-//! primitive, and this is the innermost loop of both sides. The reader is total: it consumes
-//! every byte or refuses the row with the column's name; it copies nothing.
+//! The codec does not use an Avro library: the schema is known only at run time, each column is
+//! just a branch number and a primitive, and this is the innermost loop of both processes. The
+//! reader copies nothing. It either consumes every byte or returns an error that names the column.
 
 use bytes::BufMut;
 

@@ -1,13 +1,12 @@
-//! A published table as the log knows it: what its Avro schema says.
+//! The definition of a published table, as its Avro schema records it.
 //!
-//! Owns the description ([`Table`]) and its Avro form ([`Table::to_avro`],
-//! [`Table::from_avro`], in `avro`). A table's schema is registered under a subject of its own
-//! ([`crate::names`]); a new shape is a new version of it.
+//! This module defines [`Table`] and its conversion to and from Avro ([`Table::to_avro`] and
+//! [`Table::from_avro`], in `avro`). Each table's schema is registered under its own subject
+//! ([`crate::names`]), and a changed definition is a new version of that subject.
 //!
-//! Invariants: `to_avro` is canonical (the same table gives the same text, byte by byte), and
-//! `from_avro` gives back exactly the table. What the log promises of a column stands in the
-//! schema, not in a consumer's catalogue: PostgreSQL's type by name, type modifier, key flag,
-//! order.
+//! Invariants: `to_avro` is canonical, so the same table always gives the same bytes, and
+//! `from_avro` restores the table exactly. The schema, not a consumer's catalog, records each
+//! column's PostgreSQL type name, type modifier, key flag and position.
 
 mod avro;
 

@@ -1,10 +1,10 @@
-//! PostgreSQL's text form of the types that travel typed.
+//! Parses and writes PostgreSQL's text form of the types that have a typed Avro encoding.
 //!
-//! Both directions, under the session settings that walbraid pins (`extra_float_digits = 3`,
-//! `bytea_output = hex`): what comes out of [`write()`] is read by PostgreSQL as the same value,
-//! floats to the bit (a NaN's payload excepted; PostgreSQL's text has none).
+//! Both directions assume the session settings that walbraid pins (`extra_float_digits = 3`,
+//! `bytea_output = hex`). PostgreSQL reads the output of [`write()`] as the same value. Floats are
+//! preserved bit for bit, except for a NaN's payload, which PostgreSQL's text form lacks.
 //!
-//! Parsing is strict: a form that PostgreSQL does not write is refused, it is never guessed at.
+//! Parsing is strict: it rejects any form that PostgreSQL does not write.
 
 use std::fmt::Write as _;
 

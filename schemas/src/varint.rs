@@ -1,7 +1,7 @@
-//! Avro's `int` and `long`: zig-zag, then seven bits a byte, lowest first.
+//! Avro's encoding of `int` and `long`: zig-zag, then seven bits per byte, lowest bits first.
 //!
-//! The reader is total: it refuses what does not end, what does not fit 64 bits, and forms with
-//! more bytes than the number needs, so that a number has one form.
+//! The reader never panics. It rejects a number that is unterminated, exceeds 64 bits, or uses more
+//! bytes than necessary, so each number has exactly one encoding.
 
 use bytes::BufMut;
 

@@ -1,8 +1,8 @@
-//! What can go wrong on a connection, sorted by what the caller does about it.
+//! Connection errors, classified by what the caller does about them.
 //!
-//! Unreachable and closed are waited out; configuration, TLS, authentication and unsupported need
-//! a person; a server's error is judged by its SQLSTATE; a protocol error is a bug on one side.
-//! No text here ever holds a password or a row.
+//! An unreachable server or a closed connection is retried. Configuration, TLS, authentication and
+//! unsupported-feature errors need an operator. A server error is classified by its SQLSTATE. A
+//! protocol error is a bug in the client or the server. No error text contains a password or a row.
 
 pub(crate) mod classify;
 pub(crate) mod remedy;

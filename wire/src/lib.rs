@@ -1,15 +1,19 @@
-//! One PostgreSQL connection: where to connect, TLS, authentication, framed messages.
+//! A PostgreSQL client connection: addresses, TLS, authentication and message framing.
 //!
-//! Owns everything between a connection string and the messages of PostgreSQL's protocol 3.0:
-//! libpq's parameters, files and variables; sockets; TLS; the startup exchange; reading and
-//! writing of messages in two halves that two tasks may use at once; replication commands and the
-//! walsender's stream; and a tokio-postgres client over the same sockets for what is not hot.
+//! This crate covers everything from a connection string to the messages of protocol version 3.0:
 //!
-//! Does not own what SQL is sent, what pgoutput's messages mean, when something is confirmed or
-//! tried again. It never reconnects by itself.
+//! - libpq's parameters, files and environment variables;
+//! - sockets, TLS and the startup exchange;
+//! - a reading half and a writing half, which two tasks may use concurrently;
+//! - replication commands and the walsender's stream;
+//! - a tokio-postgres client over the same sockets, for queries off the hot path.
 //!
-//! Why not tokio-postgres alone: it has no CopyBoth, sends a Sync after every statement (an error
-//! in a pipeline then leaves a hole), and its framed stream cannot be had.
+//! The caller chooses the SQL, interprets pgoutput messages, and decides when to confirm or retry.
+//! The crate never reconnects by itself.
+//!
+//! tokio-postgres alone is not enough. It does not support CopyBoth, and it does not expose its
+//! framed stream. It also sends a Sync after every statement, so the statements that follow an
+//! error in a pipeline still run and leave a gap.
 
 mod error;
 mod net;

@@ -1,7 +1,8 @@
 //! Replication commands of a walsender session.
 //!
-//! Owns IDENTIFY_SYSTEM, TIMELINE_HISTORY, creating, dropping and starting a slot, and their
-//! answers. Does not own what pgoutput's messages mean, nor when a position is confirmed.
+//! This module sends IDENTIFY_SYSTEM, TIMELINE_HISTORY and the commands that create, drop and start
+//! a slot, and parses their responses. The caller interprets pgoutput messages and decides when to
+//! confirm a position.
 
 mod options;
 mod receiver;

@@ -1,11 +1,11 @@
-//! SQL off the hot path: a tokio-postgres client over a session of this crate.
+//! A tokio-postgres client over this crate's sessions, for SQL off the hot path.
 //!
-//! The session is opened and authenticated here, like every other; the client is then handed a
-//! stream that greets it as a server would that lets everybody in. So there is one place that
-//! knows connection strings, TLS and passwords.
+//! The session is opened and authenticated like any other. The client then receives a stream that
+//! imitates the startup of a server that requires no authentication. Connection strings, TLS and
+//! passwords are therefore handled in one place.
 //!
-//! Owns the task that drives the client's connection; [`Sql::close`] waits for its end, dropping
-//! the value ends it at once.
+//! [`Sql`] owns the task that drives the client's connection. [`Sql::close`] waits for the task to
+//! end; dropping the value ends it at once.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;

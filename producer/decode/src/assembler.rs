@@ -1,27 +1,31 @@
-//! Messages to events of whole transactions.
+//! Assembles pgoutput messages into the events of whole transactions.
 //!
-//! Owns: which message may follow which, and when a transaction is nothing. Does not own the form
-//! of the log ([`crate::encoder`]).
+//! The assembler checks the order of messages and detects empty transactions. The format of the
+//! topic belongs to [`crate::encoder`].
 //!
-//! Plain transactions arrive whole and in commit order, so nothing is gathered: each change is
-//! handed on while its message is still the caller's, and memory does not grow with a transaction.
-//! The begin is held back until the first change, as a transaction with nothing in it (version 14
-//! sends them) is no link of the log; its end is still told ([`Event::Empty`]). A prepared one is a
-//! link even then.
+//! Ordinary transactions arrive whole and in commit order, so they are not buffered. Each change is
+//! passed on while the caller still holds its message, and memory use does not grow with the
+//! transaction. The begin event is delayed until the first change, because an empty transaction
+//! (PostgreSQL 14 sends them) is not a link; only its end is reported ([`Event::Empty`]). A
+//! prepared transaction is a link even if it is empty.
 //!
-//! What arrives before it is known to hold is the caller's to keep: the blocks of streamed
-//! transactions (`streamed`), and a transaction that was prepared before the slot decoded at
-//! PREPARE (`two_phase`). When such a one is complete it is
-//! [`Sealed`](crate::assembler::event::Sealed), and what was kept is given back (`sealed`) and
-//! becomes the very events that a plain one would have.
+//! The caller must store changes that arrive before their outcome is known: the blocks of streamed
+//! transactions (`streamed`), and a transaction that was prepared before the slot began to decode
+//! at PREPARE (`two_phase`). When such a transaction is complete, it is
+//! [`Sealed`](crate::assembler::event::Sealed). The caller then passes the stored changes back
+//! (`sealed`), and they yield the same events as an ordinary transaction.
 //!
-//! A publisher may itself be a subscriber of walbraid, and publish all its tables. What such a one
-//! knows of its own streams is not carried: the next subscriber has its own progress there.
+//! A publisher may itself be a walbraid subscriber and publish all its tables. The tables that
+//! describe its own streams are not replicated, because the next subscriber stores its own progress
+//! in them.
 //!
-//! Invariants: events of links come as `Begin (Relation* Change)* Commit`, or as one `Message`,
-//! `Settled` or `Empty` between transactions. A shape is announced ([`Event::Relation`]) once,
-//! before the first change that uses it and behind the begin. A commit says the same LSN and time
-//! as its begin.
+//! Invariants:
+//!
+//! - The events of links are `Begin (Relation* Change)* Commit`, or a single `Message`, `Settled`
+//!   or `Empty` between transactions.
+//! - A table definition is announced once ([`Event::Relation`]), after the begin and before the
+//!   first change that uses it.
+//! - A commit has the same LSN and time as its begin.
 
 pub(crate) mod event;
 pub(crate) mod kept;

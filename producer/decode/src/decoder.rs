@@ -1,22 +1,25 @@
-//! Messages in the order of one replication stream.
+//! Decodes the messages of one replication stream, in order.
 //!
-//! Owns what the protocol makes its reader remember: whether a stream block is open (messages in
-//! it have another form), the relations and the names of types. Does not own transactions
-//! ([`crate::assembler`]).
+//! The decoder holds the state that the protocol requires of a reader: the relations, the type
+//! names, and whether a stream block is open, which changes the format of messages. Transactions
+//! belong to [`crate::assembler`].
 //!
-//! One decoder reads one START_REPLICATION: after a reconnect the walsender describes every
-//! relation anew, and a new decoder is made. Invariants: a row message that is let through names a
-//! described relation and has as many columns as it; a message of an option that was not asked for
-//! is refused by name; the first refusal is the last message read, as everything behind it may
-//! lean on what was refused.
+//! A decoder serves one START_REPLICATION. After a reconnect the walsender describes every relation
+//! again, and the caller creates a new decoder.
 //!
-//! Rows of a stream block are let through as they are: relations are described to each streamed
-//! transaction for itself, and their rows are held against that when they are read again. What is
-//! described in a block counts for the plain transactions too, though. The server takes it for
-//! known once the block's transaction committed, and describes it anew where it does not hold: what
-//! another transaction changed in the catalogue, and what the block's transaction itself had
-//! changed before it was rolled back, is described again before the next row. So the newest
-//! description holds, wherever it came.
+//! Invariants:
+//!
+//! - An accepted row message refers to a described relation and has the same number of columns.
+//! - A message that belongs to an option that was not requested is rejected with a specific error.
+//! - Nothing is read after the first error, because later messages may depend on the rejected one.
+//!
+//! Rows in a stream block pass unchecked. The server describes relations separately for each
+//! streamed transaction, and the rows are checked against those descriptions when they are read
+//! back. A description in a block also applies to ordinary transactions, because the server
+//! considers it sent once the block's transaction commits. If it is out of date, because another
+//! transaction changed the catalog or the block's own change was rolled back, the server describes
+//! the relation again before the next row. The newest description is therefore valid, wherever it
+//! arrived.
 
 pub(crate) mod relation;
 pub(crate) mod relations;

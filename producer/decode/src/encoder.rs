@@ -1,21 +1,21 @@
-//! Events to the parts of the log.
+//! Encodes transaction events as the parts of links.
 //!
-//! Owns: what a link and a change of the log are made of. How a row becomes bytes is
-//! `encoder::rows`'s, where a part ends is `encoder::run`'s.
+//! This module defines the contents of a link and of a change. `encoder::rows` serializes rows, and
+//! `encoder::run` decides where a part ends.
 //!
-//! One encoder serves one replication stream, as a decoder does: the numbers of shapes are the
-//! decoder's. Every shape that an [`Event::Relation`] announces is registered
-//! ([`Encoder::register`]) before the change behind it is pushed.
+//! Like a decoder, an encoder serves one replication stream, because it uses the decoder's numbers
+//! for table definitions. The caller must register each definition that an [`Event::Relation`]
+//! announces ([`Encoder::register`]) before it pushes the next change.
 //!
-//! Invariant: the parts of a link come out in order, each within `record_bytes_max`. A part comes
-//! out as soon as the next change does not fit into it, so what is held is at most one record and
+//! Invariant: the parts of a link are emitted in order, and none exceeds `record_bytes_max`. A part
+//! is emitted as soon as the next change does not fit, so the encoder holds at most one record and
 //! one row.
 //!
-//! A logical message outside of a transaction is a link of its own, `(lsn - 1, lsn]` for the
-//! message's LSN: pgoutput gives the position *behind* the message's record. With an end one
-//! further, the link would pass the start of a commit record that follows it directly; the reader
-//! of the log would take that transaction for an older one, and the server, which sends nothing
-//! whose commit record starts below the confirmed position, would never send it again.
+//! A logical message outside a transaction is a link of its own, which covers `(lsn - 1, lsn]`. The
+//! LSN that pgoutput reports for a message is the position *after* its WAL record. If the link
+//! ended one byte later, it would pass the start of a commit record that directly follows. A reader
+//! of the topic would then treat that transaction as an older one. The server would never resend
+//! it, because it skips transactions whose commit record starts below the confirmed position.
 
 pub(crate) mod rows;
 pub(crate) mod run;

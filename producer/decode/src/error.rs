@@ -1,7 +1,7 @@
-//! Why the replication stream cannot be decoded.
+//! Errors in decoding the replication stream.
 //!
-//! All of it is definite: the same bytes come again after a reconnect, so a person must act. The
-//! text names message, relation, column and LSN, and never a value.
+//! All of them are permanent: a reconnect delivers the same bytes, so an operator must act. The
+//! text identifies the message, relation, column and LSN, and never contains a value.
 
 use walbraid_schemas::envelope::EncodeError;
 use walbraid_schemas::{Lsn, Stop, StopKind};

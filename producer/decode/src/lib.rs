@@ -1,22 +1,23 @@
-//! From the bytes of pgoutput to the parts of the log.
+//! Converts pgoutput bytes into the parts that the producer writes to the topic.
 //!
-//! The crate is pure: bytes in, events and parts out. It knows no socket, no clock and no Kafka.
-//! Four layers stand on each other, and each can be used alone:
+//! The crate is pure: it takes bytes, returns events and parts, and uses no socket, clock or Kafka
+//! client. It has four layers, and each can be used alone:
 //!
-//! 1. [`message`]: one pgoutput message, parsed from bytes and built into bytes. Total: a message
-//!    is consumed to its last byte, or refused with its kind, the field and the LSN.
-//! 2. [`decoder`]: messages in the order in which one walsender sends them; keeps what the
-//!    protocol makes a reader keep (relations, type names, whether a stream block is open).
-//! 3. [`assembler`]: messages to events of whole transactions, without holding a transaction in
-//!    memory: begin, changes, commit. Where changes come before it is known that they hold, it says
-//!    what of them the caller has to keep ([`kept`]), and takes it back when it is.
-//! 4. [`encoder`]: events to [`walbraid_schemas::Part`]s that fit into records of a given size.
+//! 1. [`message`] parses and builds single pgoutput messages. It either consumes every byte of a
+//!    message or returns an error with the message type, the field and the LSN.
+//! 2. [`decoder`] reads messages in the order in which one walsender sends them. It tracks
+//!    relations, type names and whether a stream block is open.
+//! 3. [`assembler`] turns messages into the events of whole transactions (begin, changes, commit)
+//!    without buffering a transaction. If changes arrive before their outcome is known, it tells
+//!    the caller what to store ([`kept`]), and takes that back once the outcome is known.
+//! 4. [`encoder`] turns events into [`walbraid_schemas::Part`]s that fit in records of a given
+//!    size.
 //!
 //! For a stream with several lanes, [`route`] assigns those parts to lanes.
 //!
-//! What is refused is refused by name ([`error::Undecodable`]); nothing is ever skipped, because a
-//! message that was skipped is a row that is missing on the subscriber. Only walbraid's own tables,
-//! in the schema `walbraid` of a publisher that is a subscriber too, stay where they are.
+//! Input that cannot be decoded is an error ([`error::Undecodable`]). It is never skipped, because
+//! a skipped message is a missing row on the subscriber. The only changes left out are those to
+//! walbraid's own tables, in the `walbraid` schema of a publisher that is also a subscriber.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
