@@ -199,7 +199,7 @@ async fn acknowledged(
                 return Err(error::kafka(code, &reason, &writer_config.topic));
             }
             ClientReport::Trouble { code, reason } => {
-                bearable(code, &reason, &writer_config.topic)?
+                bearable(code, &reason, &writer_config.topic)?;
             }
         }
     }

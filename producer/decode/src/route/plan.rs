@@ -264,7 +264,7 @@ impl TableRoutePlan {
             match old {
                 None if column.key && table.identity != Identity::Full => *before = *after,
                 Some(OldTuple::Key(_)) if *before == ColumnValue::Null => {
-                    *before = ColumnValue::Unknown
+                    *before = ColumnValue::Unknown;
                 }
                 // An unchanged TOAST value.
                 Some(_) if *after == ColumnValue::Unknown => *after = *before,
