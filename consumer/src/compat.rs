@@ -10,9 +10,9 @@ pub mod client {
     pub use crate::log::client::{Clients, FORCED, ReaderContext};
 }
 
-/// Re-exports from `control::explain`.
+/// Re-exports from `diagnostics::explain`.
 pub mod explain {
-    pub use crate::control::explain::{
+    pub use crate::diagnostics::explain::{
         Counted, CrossLaneWait, Explained, LaneCounts, LaneExplained, LaneShare, Routed, Serial,
         TableExplained, Transactions, Wait, read, read_shares,
     };
@@ -45,6 +45,14 @@ pub mod holder {
     pub use crate::subscriber::holder::{Holder, holders};
 }
 
+/// Re-exports from `out_of_sync`.
+pub mod marks {
+    pub use crate::control::schema::UPGRADE_HINT;
+    pub use crate::out_of_sync::{
+        Mark, REPAIR_HINT, clear, is_available, pending, published_tables, read, set_baseline,
+    };
+}
+
 /// Re-exports from `subscriber::origin`.
 pub mod origin {
     pub use crate::subscriber::flush::flush_wal;
@@ -64,9 +72,9 @@ pub mod reason {
     pub use crate::control::reason::Reason;
 }
 
-/// Re-exports from `control::recording`.
+/// Re-exports from `diagnostics::recording`.
 pub mod recording {
-    pub use crate::control::recording::{
+    pub use crate::diagnostics::recording::{
         Answer, Attempt, Edge, Recording, Request, TRANSACTIONS_MAX, Transaction, Unit, answer,
         ask, withdraw,
     };
@@ -124,4 +132,9 @@ pub mod stream {
         Announced, Stream, announce, claim_topic, create, database_oid, find, find_any, lanes,
         made_topic, mark_copy, origins, remove, require,
     };
+}
+
+/// Re-exports from `table_sync::restart`.
+pub mod stream_recovery {
+    pub use crate::table_sync::restart::{begin, restart};
 }

@@ -2,6 +2,5 @@
 
 mod index_watch;
 pub(crate) mod mapper;
-pub(crate) mod narrowing;
 pub(crate) mod relation_cache;
 mod skipped;

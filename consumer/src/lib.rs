@@ -1,32 +1,31 @@
-//! Carries a lane's transactions from Kafka to the subscriber.
+//! Applies a stream's transactions from Kafka to the subscriber.
 //!
-//! The shell around `walbraid-apply`: it reads Kafka, the registry and the subscriber's catalogue,
-//! runs target transactions, and reports back. The engine decides, the shell does.
+//! This crate does the I/O for `walbraid-apply`, which makes the decisions. It reads Kafka, the
+//! registry and the subscriber's catalog, runs target transactions, and reports the results.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod compat;
 pub mod config;
+pub mod conflicts;
 mod control;
+mod diagnostics;
 mod error;
+pub mod hold;
 pub mod inspect;
 mod intake;
 mod lane;
-mod loader;
 mod log;
 pub mod metrics;
+mod out_of_sync;
 pub mod pipeline;
 mod prepared;
 mod subscriber;
+pub mod table_sync;
 mod worker;
 
 pub use compat::*;
 pub use config::{Config, Options};
-pub use control::conflicts;
 pub use control::fan_out;
-pub use control::hold;
-pub use control::marks;
 pub use control::queries;
-pub use control::recovery as stream_recovery;
-pub use control::table_sync;
 pub use pipeline::{run, run_with, run_with_options};

@@ -4,7 +4,7 @@ pub(crate) mod client;
 pub(crate) mod fetch;
 mod filter;
 pub(crate) mod group;
-pub(crate) mod ledger;
+pub(crate) mod lane_progress;
 mod locate;
 pub(crate) mod seek;
 pub(crate) mod table_cache;

@@ -26,7 +26,6 @@ use walbraid_schemas::notice::{Stop, StopKind};
 use self::assignment::Assignment;
 use crate::config::{Config, Options};
 use crate::control::layout::{self, Layout};
-use crate::control::recovery::Generation;
 use crate::control::renamed;
 use crate::control::schema;
 use crate::control::stream::{self, Stream};
@@ -40,6 +39,7 @@ use crate::log::group::{Group, Membership};
 use crate::log::topic;
 use crate::metrics::Metrics;
 use crate::subscriber::side_session;
+use crate::table_sync::restart::Generation;
 
 /// How long a member without a lane waits before it says that it is the stand-by.
 const STANDBY_MS: u64 = 3_000;

@@ -11,11 +11,8 @@ use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::config::LaneOrder;
-use crate::control::schema;
+use crate::control::schema::{self, SchemaFeature};
 use crate::error::Failure;
-
-/// The first version of the `walbraid` schema that supports several lanes.
-const SCHEMA_VERSION: i32 = 4;
 
 /// `to_jsonb` also works before schema version 4, which adds the column. Anchors use no slot.
 const READ: &str = "
@@ -69,7 +66,7 @@ pub(crate) async fn read(client: &Client, stream: &str) -> Result<Layout, Failur
 
 /// Fails unless the subscriber's schema supports several lanes.
 pub(crate) async fn require_support(client: &Client) -> Result<(), Failure> {
-    if schema::version(client).await? >= Some(SCHEMA_VERSION) {
+    if schema::supports(client, SchemaFeature::Lanes).await? {
         return Ok(());
     }
     let message = "schema \"walbraid\" on the subscriber is too old for several partitions";

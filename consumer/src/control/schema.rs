@@ -1,14 +1,13 @@
-//! The `walbraid` schema of a subscriber: made, upgraded, removed; and the rights it takes.
+//! Installs, upgrades and removes the subscriber's `walbraid` schema, and lists its privileges.
 //!
-//! Each version has a file that makes it from the one before; a new schema is made by all of them.
-//! It is made or upgraded in one transaction, under a lock that keeps two setups apart, so that
-//! there is never half a schema; running it again does nothing. A schema of a newer version is
-//! refused: this process would not know what it means.
+//! Each version has a step that creates it from the previous one, and a new schema runs all steps.
+//! Released steps never change. Installing is idempotent and takes one transaction, under a lock
+//! that serializes concurrent setups. A schema of a newer version is refused.
 //!
-//! What a version adds, a consumer of the version before does without: it may run on while the
-//! schema is upgraded, and stops when it is started anew.
+//! A consumer of the previous version may keep running during an upgrade. It stops when it is
+//! restarted.
 
-use tokio_postgres::Client;
+use tokio_postgres::{Client, Error};
 use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_schemas::quote;
 
@@ -17,8 +16,27 @@ use crate::error::Failure;
 /// The version that this process installs and understands.
 pub const VERSION: i32 = 4;
 
-/// The oldest version on which a stream runs. It cannot store out-of-sync marks.
+/// The oldest version on which a stream runs, without any [`SchemaFeature`].
 const OLDEST_USABLE: i32 = 3;
+
+/// A feature that needs a newer schema than [`OLDEST_USABLE`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum SchemaFeature {
+    Conflicts,
+    Holds,
+    Lanes,
+    OutOfSync,
+    TableSync,
+}
+
+impl SchemaFeature {
+    /// The first version that has the feature.
+    fn required_version(self) -> i32 {
+        match self {
+            Self::Conflicts | Self::Holds | Self::Lanes | Self::OutOfSync | Self::TableSync => 4,
+        }
+    }
+}
 
 /// What makes each version, from the first on.
 pub const STEPS: [&str; VERSION as usize] = [
@@ -40,7 +58,7 @@ pub const STEPS: [&str; VERSION as usize] = [
     ),
 ];
 
-/// What to do if marks cannot be stored.
+/// What to do if the schema is too old for a feature.
 pub const UPGRADE_HINT: &str = "Run `walbraid setup` as the owner of schema \"walbraid\" to \
     upgrade it. The stream can keep running.";
 
@@ -84,6 +102,15 @@ async fn install_in_transaction(client: &Client) -> Result<Installed, Failure> {
 
 /// The version that is installed; `None` when there is no walbraid schema.
 pub async fn version(client: &Client) -> Result<Option<i32>, Failure> {
+    Ok(read_version(client).await?)
+}
+
+/// Whether the installed schema is new enough for `feature`.
+pub(crate) async fn supports(client: &Client, feature: SchemaFeature) -> Result<bool, Error> {
+    Ok(read_version(client).await? >= Some(feature.required_version()))
+}
+
+async fn read_version(client: &Client) -> Result<Option<i32>, Error> {
     let exists = "SELECT pg_catalog.to_regclass('walbraid.version') IS NOT NULL";
     if !client.query_one(exists, &[]).await?.try_get::<_, bool>(0)? {
         return Ok(None);
@@ -120,7 +147,8 @@ pub(crate) async fn try_upgrade(client: &Client) -> Result<(), Failure> {
         Ok(_) => tracing::info!("upgraded schema \"walbraid\" to version {VERSION}"),
         Err(failure) => tracing::warn!(
             hint = UPGRADE_HINT,
-            "cannot store out-of-sync marks: schema \"walbraid\" could not be upgraded: {}",
+            "cannot store out-of-sync marks, verify, copy tables, handle conflicts or apply \
+             several lanes: schema \"walbraid\" could not be upgraded: {}",
             failure.into_stop().message
         ),
     }

@@ -12,7 +12,8 @@ use walbraid_wire::Sql;
 
 use super::published::Published;
 use crate::config::{Conflicts, Options, Rules};
-use crate::control::{conflicts, marks};
+use crate::conflicts;
+use crate::control::schema::{self, SchemaFeature};
 use crate::error::Failure;
 use crate::subscriber::encoding::escaped;
 
@@ -92,7 +93,7 @@ pub async fn subscriber(
                     conflicts.feedback_slots.";
         findings.push(Finding::warning(SLOTS, message, hint));
     }
-    if marks::is_available(sql).await? {
+    if schema::supports(sql, SchemaFeature::Conflicts).await? {
         for (table, _) in conflicts::missing_triggers(sql, stream, options).await? {
             let message = format!("local deletes from table {table} are not tracked");
             let finding = Finding::warning(TRIGGERS, message, "Run `walbraid setup`.");

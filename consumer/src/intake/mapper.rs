@@ -43,19 +43,19 @@ use walbraid_schemas::table::Table;
 use walbraid_wire::ConnectOptions;
 
 use crate::config::{Apply, Options, Subscriber};
-use crate::control::hold::gate::Gate;
-use crate::control::marks::Marker;
-use crate::control::table_sync::gate::ParkedTables;
 use crate::error::{Failure, Retry, Trouble, in_time};
+use crate::hold::gate::Gate;
 use crate::intake::index_watch::IndexWatch;
-use crate::intake::narrowing::Detector;
 use crate::intake::relation_cache::Known;
 use crate::intake::skipped::Skipped;
 use crate::log::fetch::{self, Batch};
 use crate::log::table_cache::Tables;
 use crate::metrics::LaneMetrics;
+use crate::out_of_sync::Marker;
+use crate::out_of_sync::narrowing::Detector;
 use crate::subscriber::catalog;
 use crate::subscriber::{side_session, target};
+use crate::table_sync::gate::ParkedTables;
 
 use self::outlet::Outlet;
 use self::stored::Question;

@@ -12,7 +12,7 @@ use walbraid_apply::mapping::{Mapped, Target};
 use walbraid_schemas::envelope::TableRef;
 
 use crate::config::Options;
-use crate::control::table_sync::gate::ParkedTables;
+use crate::table_sync::gate::ParkedTables;
 
 /// Tables kept; beyond it all are forgotten and read anew.
 const TABLES_MAX: usize = 10_000;

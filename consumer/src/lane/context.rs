@@ -11,10 +11,10 @@ use walbraid_schemas::notice::Stop;
 use crate::config::{Bundle, Config, Options, Workers};
 use crate::control::stream::Stream;
 use crate::lane::peers::SharedExchange;
-use crate::loader::LoaderContext;
 use crate::log::client::Clients;
 use crate::log::group::Group;
 use crate::metrics::{LaneMetrics, Metrics};
+use crate::table_sync::loader::LoaderContext;
 
 /// Sharing the flush rate does not lengthen an engine's interval beyond this.
 const SHARED_FLUSH_MS_MAX: u64 = 100;

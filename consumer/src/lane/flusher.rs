@@ -33,17 +33,17 @@ use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Sql;
 
 use crate::config::Ack;
-use crate::control::conflicts::Keeper;
-use crate::control::explain::Explainer;
-use crate::control::recording::requests::Desk;
+use crate::conflicts::Keeper;
 use crate::control::state::{LaneRow, LaneState};
 use crate::control::status;
-use crate::control::table_sync::gate::GateWatch;
+use crate::diagnostics::explain::Explainer;
+use crate::diagnostics::recording::requests::Desk;
 use crate::error::{Cause, Failure, in_time};
 use crate::lane::rows::BundleRows;
 use crate::prepared::store::watch::StoreWatch;
 use crate::subscriber::fence::Ownership;
 use crate::subscriber::flush::flush_wal;
+use crate::table_sync::gate::GateWatch;
 use crate::worker::loss::Loss;
 
 /// How often the lane's row is written.

@@ -12,7 +12,7 @@ use walbraid_schemas::{Lsn, Stop, StopKind};
 use crate::config::LaneOrder;
 use crate::control::layout::Layout;
 use crate::lane::context::LaneContext;
-use crate::log::ledger::Ledger;
+use crate::log::lane_progress::Ledger;
 
 /// How long an engine may have work without committing any before it counts as blocked.
 const BLOCKED_AFTER: Duration = Duration::from_secs(5);

@@ -7,7 +7,7 @@ use walbraid_wire::Sql;
 
 use crate::control::state::{LaneRow, LaneState, time_of};
 use crate::error::Failure;
-use crate::log::ledger::{LaneProgress, Ledger};
+use crate::log::lane_progress::{LaneProgress, Ledger};
 use crate::subscriber::encoding::legible;
 
 /// A new epoch keeps `quiet_until_lsn` until it applies something, because it starts reading at the

@@ -13,12 +13,12 @@ use tokio_util::sync::CancellationToken;
 use walbraid_schemas::notice::{Stop, StopKind};
 
 use crate::error::{Cause, Failure, Transient};
+use crate::lane::bundle_state::Retained;
 use crate::lane::context::LaneContext;
 use crate::lane::epoch::{self, EpochEnd};
 use crate::lane::isolation::{self, Replan};
-use crate::lane::retained::Retained;
-use crate::loader;
 use crate::log::group::is_given_up;
+use crate::table_sync::loader;
 
 /// How long the group's answer is waited for.
 const ASK_MS: u64 = 15_000;

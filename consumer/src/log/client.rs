@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn every_property_that_is_set_is_in_the_documentation() {
-        let text = include_str!("../../../docs/configuration.md");
+        let text = include_str!("../../../docs/reference/configuration.md");
         for config in [clients(&[]).member(Some("a")), clients(&[]).reader()] {
             for name in config.config_map().keys() {
                 assert!(text.contains(&format!("`{name}`")), "{name}");

@@ -7,7 +7,7 @@ use walbraid_apply::resolution::{ConflictType, Resolved};
 use walbraid_apply::worker::{Reply, Summary};
 use walbraid_wire::ServerError;
 
-use crate::control::conflicts::Inbox;
+use crate::conflicts::Inbox;
 use crate::metrics::LaneMetrics;
 
 /// The SQLSTATEs of the INFO messages of `walbraid.resolve`.

@@ -18,9 +18,9 @@ use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::notice::StopKind;
 use walbraid_wire::{BackendMessage, Command, SqlState};
 
-use crate::control::conflicts::Inbox;
+use crate::conflicts::Inbox;
 use crate::error::{Failure, in_time};
-use crate::log::ledger::Ledger;
+use crate::log::lane_progress::Ledger;
 use crate::metrics::LaneMetrics;
 use crate::subscriber::session::Session;
 use crate::worker::conflicts::ConflictReporter;

@@ -22,9 +22,9 @@ use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_wire::ConnectOptions;
 
 use crate::config::{Config, application_name};
-use crate::control::conflicts::Inbox;
+use crate::conflicts::Inbox;
 use crate::error::{Cause, Failure, in_time};
-use crate::log::ledger::Ledger;
+use crate::log::lane_progress::Ledger;
 use crate::metrics::LaneMetrics;
 use crate::subscriber::fence::Ownership;
 use crate::subscriber::locks::Locks;

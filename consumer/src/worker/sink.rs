@@ -14,7 +14,7 @@ use walbraid_schemas::chain::Position;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Format;
 
-use crate::log::ledger::Ledger;
+use crate::log::lane_progress::Ledger;
 use crate::prepared::statements::Statements;
 use crate::subscriber::session::{
     BEGIN, COMMIT, MERGED_PROGRESS, PROGRESS, PRUNE, Session, commit_time,

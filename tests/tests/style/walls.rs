@@ -2,7 +2,6 @@
 //!
 //! A new arrow is a change of the design: it is made in docs/ARCHITECTURE.md and here.
 
-#[path = "walls/folders.rs"]
 mod folders;
 
 use std::collections::{BTreeMap, BTreeSet};

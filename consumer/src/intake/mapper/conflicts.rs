@@ -8,7 +8,7 @@ use walbraid_schemas::envelope::Part;
 use super::RecordMapper;
 use super::outlet::Outlet;
 use crate::config::Config;
-use crate::control::conflicts::Skip;
+use crate::conflicts::Skip;
 use crate::error::Failure;
 use crate::subscriber::catalog::Session;
 use crate::subscriber::target::set_handling;

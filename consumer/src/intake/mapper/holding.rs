@@ -8,8 +8,8 @@ use walbraid_schemas::{Body, Envelope};
 
 use super::outlet::Outlet;
 use super::{LOOK_MS, RecordMapper, Resolved};
-use crate::control::hold::gate::Gate;
 use crate::error::{Failure, in_time};
+use crate::hold::gate::Gate;
 
 const POLL: Duration = Duration::from_millis(20);
 

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::lane::context::LaneContext;
-use crate::log::ledger::Ledger;
+use crate::log::lane_progress::Ledger;
 
 /// The interval between offset commits.
 const COMMIT_MS: u64 = 1_000;

@@ -14,7 +14,7 @@ use crate::error::{Failure, Retry, Trouble};
 use crate::intake::mapper::stored::Question;
 use crate::intake::mapper::{BATCHES_MAX, RecordMapper, Resolved};
 use crate::log::fetch::{Reader, Run};
-use crate::log::ledger::Ledger;
+use crate::log::lane_progress::Ledger;
 use crate::log::seek::{Fallback, Start};
 use crate::log::topic;
 

@@ -10,12 +10,12 @@ use walbraid_apply::scheduler::WorkerId;
 use walbraid_schemas::lsn::Lsn;
 
 use super::reader::LogReader;
-use crate::control::explain::Statistics;
-use crate::control::recording::requests::Recorder;
 use crate::control::state::{LaneRow, LaneState, unix_us};
+use crate::diagnostics::explain::Statistics;
+use crate::diagnostics::recording::requests::Recorder;
+use crate::lane::bundle_state::Reported;
 use crate::lane::context::LaneContext;
 use crate::lane::flusher::Applied;
-use crate::lane::retained::Reported;
 use crate::worker::pool::Pool;
 
 /// How often the row and the metrics are brought up to date.

@@ -12,9 +12,9 @@ use crate::control::layout::{self, Layout};
 use crate::control::status::{self, LaneStatus};
 use crate::control::stream;
 use crate::error::{Failure, in_time};
+use crate::lane::bundle_state::Retained;
 use crate::lane::context::LaneContext;
-use crate::lane::retained::Retained;
-use crate::log::ledger::{LaneProgress, Ledger};
+use crate::log::lane_progress::{LaneProgress, Ledger};
 use crate::subscriber::fence::{self, LaneKey, Ownership, Taken};
 
 /// The pause before a bundle ends to be planned again. Lane 0 may be about to store its order.

@@ -30,7 +30,7 @@ use super::{
 use crate::error::Failure;
 use crate::log::client::{Clients, ReaderContext};
 use crate::log::filter::Filter;
-use crate::log::ledger::Ledger;
+use crate::log::lane_progress::Ledger;
 use crate::log::seek::{Fallback, Start};
 use crate::log::{locate, topic};
 

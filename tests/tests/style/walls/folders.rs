@@ -33,8 +33,9 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "consumer/src",
-        "config error < metrics < subscriber log < control < prepared < intake worker inspect \
-         < loader < lane < pipeline",
+        "config error < metrics < subscriber log < control \
+         < out_of_sync hold diagnostics prepared < conflicts table_sync \
+         < intake worker inspect < lane < pipeline",
     ),
     (
         "cli/src",

@@ -1,0 +1,33 @@
+//! Apply conflicts on the subscriber: their records, tombstones, and skipped transactions.
+
+mod feedback;
+mod inbox;
+mod recorder;
+mod records;
+mod skip;
+mod tombstones;
+
+pub(crate) use inbox::Inbox;
+pub(crate) use recorder::Keeper;
+pub use records::{Filter, counts, read};
+pub use skip::request_skip;
+pub(crate) use skip::{Skip, requested_skips};
+pub(crate) use tombstones::missing_triggers;
+pub use tombstones::{mark_copied, require_commit_times, track_deletes};
+
+use tokio_postgres::Client;
+use walbraid_schemas::notice::{Stop, StopKind};
+
+use crate::control::schema::{self, SchemaFeature};
+use crate::error::Failure;
+
+/// Fails unless the subscriber's schema can hold conflicts.
+async fn require_schema(client: &Client) -> Result<(), Failure> {
+    if schema::supports(client, SchemaFeature::Conflicts).await? {
+        return Ok(());
+    }
+    let message = "conflict handling needs a newer schema \"walbraid\" on the subscriber";
+    Err(Failure::Definite(
+        Stop::new(StopKind::NotSetUp, message).hint(schema::UPGRADE_HINT),
+    ))
+}

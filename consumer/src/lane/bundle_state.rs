@@ -1,0 +1,94 @@
+//! The state that one epoch of a lane passes to the next.
+
+use walbraid_apply::engine::Engine;
+use walbraid_kafka::topic::SchemaScan;
+use walbraid_schemas::Stop;
+use walbraid_schemas::lanes::Layout;
+
+use crate::config::application_name;
+use crate::error::{Failure, Retry};
+use crate::hold::gate::Gate;
+use crate::intake::mapper::{RecordMapper, TableRules};
+use crate::lane::context::LaneContext;
+use crate::log::table_cache::Tables;
+use crate::metrics::DependenceMetrics;
+use crate::out_of_sync::Marker;
+
+/// Owned by the supervisor and lent to each epoch.
+pub(super) struct Retained {
+    /// The number of the newest epoch; 0 before the first.
+    pub(super) epoch: i64,
+    /// `None` before the first epoch and while one runs.
+    pub(super) engine: Option<Engine>,
+    /// `None` while its task runs, and after that task panicked.
+    pub(super) mapper: Option<RecordMapper>,
+    /// The offset that was committed last, or at which reading started.
+    pub(super) offset: Option<i64>,
+    /// The back-off between epochs that end with a temporary error.
+    pub(super) retry: Retry,
+    /// False if the last epoch ran without replication origins, which it has logged.
+    pub(super) uses_origins: bool,
+    /// Epochs that could not start because other engines held all replication origins.
+    pub(super) origin_shortages: u32,
+    /// Whether the log is read through the merge, because it has or is getting several lanes.
+    pub(super) is_merged: bool,
+    /// A layout from the log whose lanes the subscriber does not have yet.
+    pub(super) wider: Option<Layout>,
+    /// The error at which the bundle stopped, until a retry gets past it.
+    pub(super) failure: Option<Stop>,
+    pub(super) reported: Reported,
+}
+
+/// The part of the engine's running totals that has been reported.
+pub(super) struct Reported {
+    pub(super) retries: [u64; walbraid_apply::rule::Cause::ALL.len()],
+    pub(super) unknown_old_values: u64,
+    pub(super) dependence: DependenceMetrics,
+    /// Transactions applied before the first epoch.
+    pub(super) transactions_before: Option<i64>,
+}
+
+impl Retained {
+    /// The state before the first epoch.
+    pub(super) fn new(lane: &LaneContext) -> Result<Self, Failure> {
+        let config = &lane.config;
+        let topic = &config.kafka.topic;
+        let copies = SchemaScan::new(lane.clients.reader(), topic, lane.partition())
+            .or_in(lane.partitions().into_iter().skip(1));
+        let tables_marked = lane.metrics.tables_out_of_sync.clone();
+        let mut marks = Marker::new(&lane.stream, (*lane.options).clone(), tables_marked);
+        marks.is_leader = lane.bundle.is_leader();
+        let mapper = RecordMapper::new(
+            Tables::with_options(
+                &config.registry,
+                &lane.options.registry,
+                topic,
+                Some(copies),
+            )?,
+            &config.subscriber,
+            application_name(&config.stream, lane.number, "catalogue"),
+            &config.kafka.topic,
+            lane.metrics.clone(),
+            TableRules::new(&config.apply, &lane.options, lane.bundle.has_peers()),
+            marks,
+        );
+        Ok(Self {
+            epoch: 0,
+            engine: None,
+            mapper: Some(mapper.with_gate(Gate::new(&config.stream, &lane.bundle.lanes))),
+            offset: None,
+            uses_origins: true,
+            origin_shortages: 0,
+            is_merged: lane.bundle.lane_count > 1,
+            wider: None,
+            failure: None,
+            retry: Retry::new("applying the lane"),
+            reported: Reported {
+                retries: Default::default(),
+                unknown_old_values: 0,
+                dependence: lane.metrics.dependence(),
+                transactions_before: None,
+            },
+        })
+    }
+}

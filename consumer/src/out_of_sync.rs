@@ -1,0 +1,17 @@
+//! Out-of-sync marks: the tables of a stream that may differ from the publisher's, and why.
+//!
+//! A marked table is still replicated. Its marks stay until they are cleared after a repair, or
+//! until the subscriber repeats the DDL that caused them.
+
+mod baseline;
+mod local;
+mod mark;
+mod marker;
+pub(crate) mod narrowing;
+mod store;
+
+pub use baseline::{pending, published_tables, set_baseline};
+pub use mark::{Mark, REPAIR_HINT};
+pub(crate) use marker::Marker;
+pub use store::{clear, is_available, read};
+pub(crate) use store::{insert, withhold};

@@ -1,0 +1,19 @@
+//! Table copies on the subscriber: requests, progress, deferred DDL and the loader.
+//!
+//! A request only writes a row. A running consumer notices it, parks the table's changes, asks the
+//! producer for a copy and loads it. None of the public functions opens a transaction.
+
+mod deferred;
+pub(crate) mod gate;
+mod holders;
+pub(crate) mod loader;
+mod progress;
+mod request;
+pub(crate) mod restart;
+pub(crate) mod writers;
+
+pub use deferred::{Deferred, defer, deferred};
+pub use holders::settled_holders;
+pub(crate) use progress::table_name;
+pub use progress::{Progress, State, read};
+pub use request::{Reason, due, is_copied_automatically, request, reset};

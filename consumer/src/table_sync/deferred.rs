@@ -1,0 +1,60 @@
+//! Stores DDL that the consumer runs after the first copy.
+
+use walbraid_schemas::inventory::TableName;
+use walbraid_wire::Sql;
+
+use super::progress::table_name;
+use crate::control::schema::{self, SchemaFeature};
+use crate::error::Failure;
+use crate::subscriber::encoding::escaped;
+
+/// A statement that has not succeeded yet.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Deferred {
+    /// Its id in `walbraid.deferred_ddl`.
+    pub id: i32,
+    /// The table whose load it waits for; `None` if it waits until all tables are ready.
+    pub table: Option<TableName>,
+    /// The SQL.
+    pub statement: String,
+    /// Why it failed. It runs again when a consumer starts.
+    pub error: Option<String>,
+}
+
+/// Stores a statement to run after the load of `table`, or once all tables are ready. Statements
+/// run in the order stored, each in its own transaction, with `search_path = pg_catalog`.
+pub async fn defer(
+    sql: &Sql,
+    stream: &str,
+    table: Option<&TableName>,
+    statement: &str,
+) -> Result<(), Failure> {
+    let insert = "INSERT INTO walbraid.deferred_ddl_writer
+                      (stream, table_schema, table_name, statement) VALUES ($1, $2, $3, $4)";
+    let schema = table.map(|table| escaped(sql.server_encoding(), &table.schema));
+    let name = table.map(|table| escaped(sql.server_encoding(), &table.name));
+    sql.execute(insert, &[&stream, &schema, &name, &statement])
+        .await?;
+    Ok(())
+}
+
+/// The statements that remain, in order.
+pub async fn deferred(sql: &Sql, stream: &str) -> Result<Vec<Deferred>, Failure> {
+    let mut all = Vec::new();
+    if !schema::supports(sql, SchemaFeature::TableSync).await? {
+        return Ok(all);
+    }
+    let select = "SELECT table_schema, table_name, id, statement, error
+                  FROM walbraid.deferred_ddl WHERE stream = $1 ORDER BY id";
+    for row in sql.query(select, &[&stream]).await? {
+        let schema: Option<&str> = row.try_get(0)?;
+        all.push(Deferred {
+            id: row.try_get(2)?,
+            table: schema.map(|_| table_name(sql, &row)).transpose()?,
+            statement: row.try_get(3)?,
+            error: row.try_get(4)?,
+        });
+    }
+    Ok(all)
+}

@@ -1,0 +1,35 @@
+//! Distinguishes a lane that has paused for a table copy from one without a consumer.
+
+use std::time::Duration;
+
+use walbraid_wire::Sql;
+
+use crate::control::schema::{self, SchemaFeature};
+use crate::error::Failure;
+use crate::subscriber::holder::{Holder, holders};
+
+const RETRIES: u32 = 10;
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// Lanes other than `$2` that were running a moment ago, during or just after a copy.
+const MAY_BE_PAUSED: &str = "
+SELECT FROM walbraid.lanes
+WHERE stream = $1 AND lane <> ALL ($2::int8[]) AND state = 'running'
+  AND updated_at > now() - interval '5 s'
+  AND EXISTS (SELECT FROM walbraid.table_sync
+              WHERE stream = $1 AND (state <> 'ready' OR finished_at > now() - interval '5 s'))";
+
+/// The sessions that hold the stream's lanes. Waits up to a second for paused lanes to resume.
+pub async fn settled_holders(sql: &Sql, stream: &str) -> Result<Vec<Holder>, Failure> {
+    if schema::supports(sql, SchemaFeature::TableSync).await? {
+        for _ in 0..RETRIES {
+            let found = holders(sql, stream).await?;
+            let held: Vec<i64> = found.iter().map(|holder| holder.lane.into()).collect();
+            if sql.execute(MAY_BE_PAUSED, &[&stream, &held]).await? == 0 {
+                return Ok(found);
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+    holders(sql, stream).await
+}

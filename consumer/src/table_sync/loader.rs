@@ -1,0 +1,70 @@
+//! Loads table copies. The loader runs beside lane 0 and has no connection while it is idle.
+//!
+//! A table passes through these steps, each of which commits on the subscriber:
+//!
+//! 1. The lanes pause and resume with the table's changes parked (`table_sync::gate`).
+//! 2. The producer is asked for a copy (`feed`). Its snapshot is therefore later than every change
+//!    that was applied instead of parked.
+//! 3. Each chunk is loaded or staged together with its number (`load`). Staged chunks replace the
+//!    table's rows in one transaction.
+//! 4. Deferred indexes are built (`ddl`), and changes after the snapshot are applied (`replay`).
+//! 5. The lanes pause, the last parked changes are applied, and the table is ready (`handover`).
+//!
+//! `coordinator` chooses the next step. After a temporary error, it starts again from the stored
+//! state. A permanent error fails only that table's copy, which is retried with a new snapshot.
+
+mod context;
+mod coordinator;
+mod ddl;
+mod feed;
+mod handover;
+mod job;
+mod load;
+mod plan;
+mod repair;
+mod replay;
+mod sessions;
+mod store;
+mod table;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+pub(crate) use self::context::LoaderContext;
+use self::coordinator::Coordinator;
+use crate::error::{Failure, Retry, in_time};
+
+/// The pause after a permanent error that affects all tables, such as a missing Kafka ACL.
+const BLOCKED_PAUSE: Duration = Duration::from_secs(10);
+
+/// Works whenever `wake` is notified. It may be dropped at any point.
+pub(crate) async fn run(context: LoaderContext, wake: Arc<Notify>) -> Infallible {
+    let context = Arc::new(context);
+    let mut retry = Retry::new("copying tables");
+    let mut is_first = true;
+    loop {
+        wake.notified().await;
+        let attempt = async {
+            let coordinator = Coordinator::open(&context, is_first).await?;
+            is_first = false;
+            coordinator.run(&mut retry).await
+        };
+        match Box::pin(attempt).await {
+            Ok(()) => retry.worked(),
+            Err(Failure::Fenced | Failure::Shutdown) => {}
+            Err(Failure::Transient(transient)) => {
+                tokio::time::sleep(retry.failed(&transient)).await;
+            }
+            Err(Failure::Definite(stop)) => {
+                tracing::error!(hint = stop.hint, "cannot copy tables: {}", stop.message);
+                let stored = store::fail_all(&context, &stop);
+                // The error is in the log even if it cannot be stored.
+                let _ = in_time(context.answer_limit(), stored).await;
+                tokio::time::sleep(BLOCKED_PAUSE).await;
+            }
+        }
+    }
+}

@@ -1,0 +1,417 @@
+//! The loader's main loop: follows the stored requests and gives steps to idle sessions.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::task::JoinSet;
+use uuid::Uuid;
+use walbraid_schemas::backoff::BackOff;
+use walbraid_schemas::snapshot::{FailureKind, Id};
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_wire::Sql;
+
+use super::context::LoaderContext;
+use super::feed::Feed;
+use super::job::{Done, Job};
+use super::sessions::{self, Sessions};
+use super::store::{self, Lanes, SyncRow};
+use super::table::{SyncTable, Tables};
+use super::{ddl, handover, repair};
+use crate::error::{Failure, Retry, in_time};
+use crate::subscriber::catalog::Session;
+use crate::table_sync::writers::OtherWriters;
+use crate::table_sync::{State, gate};
+
+/// The time between two reads of the stored state. No step starts during a read, so the time grows
+/// with the duration of the last one.
+const TICK_MIN: Duration = Duration::from_millis(100);
+const TICK_MAX: Duration = Duration::from_secs(2);
+
+/// How often marks are checked and the metrics updated.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The time between two handovers while other tables are still loading.
+const HANDOVER_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long the last parked changes may hold up the lanes, by attempt.
+const PAUSE_BUDGET: BackOff = BackOff {
+    first_ms: 1_000,
+    max_ms: 8_000,
+};
+
+/// The delay after a pause that failed.
+const PAUSE_BACK_OFF: BackOff = BackOff {
+    first_ms: 2_000,
+    max_ms: 30_000,
+};
+
+/// The delay before a failed copy is requested again.
+const COPY_BACK_OFF: BackOff = BackOff {
+    first_ms: 2_000,
+    max_ms: 300_000,
+};
+
+/// The loader from its fence until it has no work or meets a temporary error.
+pub(super) struct Coordinator<'a> {
+    context: &'a Arc<LoaderContext>,
+    sql: Sql,
+    sessions: Sessions,
+    feed: Option<Feed>,
+    tables: Tables,
+    lanes: Lanes,
+    jobs: JoinSet<(Id, Session, Result<Done, Failure>)>,
+    /// The request that got the last step. Tables take turns, and alternate with chunks.
+    turn: Id,
+    chunks_first: bool,
+    /// Requests that follow a failure, and when they may be sent.
+    delayed: HashMap<Uuid, Instant>,
+    paused_at: Instant,
+    failed_pauses: u32,
+}
+
+impl<'a> Coordinator<'a> {
+    pub(super) async fn open(
+        context: &'a Arc<LoaderContext>,
+        retry_ddl: bool,
+    ) -> Result<Self, Failure> {
+        let open = async {
+            let sql = sessions::open_control(context).await?;
+            if retry_ddl {
+                ddl::retry_failed(&sql, &context.stream.name).await?;
+            }
+            Ok((store::lanes(&sql, context).await?, sql))
+        };
+        let (lanes, sql) = in_time(context.answer_limit(), open).await?;
+        Ok(Self {
+            context,
+            sql,
+            sessions: Sessions::new(context),
+            feed: None,
+            tables: Tables::new(),
+            lanes,
+            jobs: JoinSet::new(),
+            turn: Id::default(),
+            chunks_first: false,
+            delayed: HashMap::new(),
+            paused_at: Instant::now(),
+            failed_pauses: 0,
+        })
+    }
+
+    /// Returns when every table is ready and the deferred DDL has run.
+    pub(super) async fn run(mut self, retry: &mut Retry) -> Result<(), Failure> {
+        let limit = self.context.answer_limit();
+        let (mut tick_at, mut survey_at) = (Instant::now(), Instant::now());
+        let mut expects_repairs = false;
+        loop {
+            if Instant::now() >= tick_at {
+                if Instant::now() >= survey_at {
+                    expects_repairs = in_time(limit, self.survey()).await?;
+                    survey_at = Instant::now() + SURVEY_INTERVAL;
+                }
+                let began = Instant::now();
+                let has_work = in_time(limit, self.refresh()).await?;
+                let tick = (10 * began.elapsed()).clamp(TICK_MIN, TICK_MAX);
+                self.exchange().await?;
+                if !has_work && !expects_repairs {
+                    return self.finish().await;
+                }
+                tick_at = Instant::now() + tick;
+            }
+            self.schedule().await?;
+            let received = async {
+                match &mut self.feed {
+                    Some(feed) => feed.receive(&self.tables).await,
+                    None => std::future::pending().await,
+                }
+            };
+            let ended = tokio::select! {
+                Some(ended) = self.jobs.join_next() => ended,
+                received = received => {
+                    received?;
+                    if let Some(feed) = self.feed.as_mut().filter(|feed| feed.is_awaiting_start()) {
+                        feed.update(&mut self.tables).await?;
+                    }
+                    continue;
+                }
+                () = tokio::time::sleep_until(tick_at.into()) => continue,
+            };
+            let (request, session, result) = ended.map_err(|error| {
+                Failure::definite(StopKind::Internal, format!("a copy task failed: {error}"))
+            })?;
+            if let Ok(Done::Chunk { .. } | Done::Completed) = result {
+                retry.worked();
+            }
+            match result {
+                // A client keeps buffers as large as its largest message.
+                Ok(Done::Chunk { was_large: true }) | Err(_) => {
+                    self.sessions.discard(session, &self.sql).await?;
+                }
+                Ok(_) => self.sessions.release(session),
+            }
+            in_time(limit, self.job_ended(request, result)).await?;
+        }
+    }
+
+    async fn finish(mut self) -> Result<(), Failure> {
+        let context = self.context;
+        in_time(
+            context.answer_limit(),
+            store::update_metrics(&self.sql, context),
+        )
+        .await?;
+        if let Some(session) = self.sessions.take(context).await? {
+            ddl::run(&session, &context.stream.name, None).await?;
+            self.sessions.release(session);
+        }
+        self.sessions.close().await;
+        Ok(self.sql.close().await?)
+    }
+
+    /// Updates the metrics and requests repairs. Returns true if more repairs are to follow.
+    async fn survey(&mut self) -> Result<bool, Failure> {
+        store::update_metrics(&self.sql, self.context).await?;
+        let active = self.tables.values().map(|table| &table.row.name).collect();
+        repair::request(&self.sql, self.context, active).await
+    }
+
+    /// Follows the stored requests. Returns false if every table is ready.
+    async fn refresh(&mut self) -> Result<bool, Failure> {
+        let rows = store::unfinished(&self.sql, &self.context.stream.name).await?;
+        // Read second, to prove that the rows belong to this loader's incarnation.
+        self.lanes = store::lanes(&self.sql, self.context).await?;
+        let current: HashSet<Uuid> = rows.iter().map(|row| row.request).collect();
+        self.tables.retain(|_, table| {
+            table.is_obsolete |= !current.contains(&table.row.request);
+            !table.is_obsolete || table.running > 0
+        });
+        self.delayed.retain(|_, until| *until > Instant::now());
+        let busy: HashSet<i32> = self.tables.values().map(|table| table.row.id).collect();
+        let mut writers: Option<OtherWriters> = None;
+        for mut row in rows {
+            let request = Id(row.request.into_bytes());
+            if let Some(table) = self.tables.get_mut(&request) {
+                table.row.is_parked = row.is_parked;
+                table.row.has_backlog = row.has_backlog;
+            } else if !busy.contains(&row.id) && !self.delayed.contains_key(&row.request) {
+                if self
+                    .context
+                    .options
+                    .excludes(&row.name.schema, &row.name.name)
+                {
+                    abandon(&self.sql, &mut row, "it matches consumer.exclude_tables").await?;
+                }
+                if writers.is_none() {
+                    writers = Some(OtherWriters::read(&self.sql, &self.context.stream.name).await?);
+                }
+                row.other_writers = writers
+                    .as_ref()
+                    .and_then(|all| all.of(&row.name, &self.context.options));
+                self.tables.insert(request, SyncTable::new(row));
+            }
+        }
+        Ok(!current.is_empty() || !self.tables.is_empty())
+    }
+
+    /// Sends requests and releases to the producer, and handles its answers.
+    async fn exchange(&mut self) -> Result<(), Failure> {
+        if self.feed.is_none() && !self.tables.is_empty() {
+            self.feed = Some(Feed::open(self.context).await?);
+        }
+        let Some(feed) = &mut self.feed else {
+            return Ok(());
+        };
+        feed.reconcile(&self.tables).await?;
+        feed.update(&mut self.tables).await?;
+        let mut incomplete = Vec::new();
+        for (&request, table) in &mut self.tables {
+            match feed.failure(request, table).cloned() {
+                _ if !table.needs_copy() || table.running > 0 => {}
+                Some(failure) if failure.kind == FailureKind::NotPublished => {
+                    abandon(&self.sql, &mut table.row, "it is not published").await?;
+                }
+                Some(failure) if table.reported.as_ref() != Some(&failure.message) => {
+                    let (name, hint) = (&table.row.name, failure.hint.as_deref());
+                    tracing::warn!(hint, "cannot copy table {name}: {}", failure.message);
+                    let error = store::error_text(&self.sql, &failure.message, hint);
+                    let update = table.row.update("error = $1, failures = failures + 1");
+                    self.sql.execute(&update, &[&error]).await?;
+                    table.reported = Some(failure.message);
+                }
+                Some(_) => {}
+                None if feed.has_lost_chunks(request, table) => incomplete.push(request),
+                None => table.reported = None,
+            }
+        }
+        for request in incomplete {
+            let stop = Stop::new(
+                StopKind::LogTruncated,
+                "chunks of the copy have expired or are damaged",
+            );
+            self.fail(request, &stop).await?;
+        }
+        Ok(())
+    }
+
+    /// Uses idle sessions for a pause or for the next steps.
+    async fn schedule(&mut self) -> Result<(), Failure> {
+        while let Some(session) = self.sessions.take(self.context).await? {
+            let reached = self.lanes.reached;
+            let is_replaying =
+                |table: &SyncTable| table.running > 0 && table.can_hand_over(reached);
+            let next = if !self.is_pause_due() {
+                self.next_job().await?
+            } else if self.tables.values().any(is_replaying) {
+                None
+            } else {
+                return self.pause(session).await;
+            };
+            let Some((request, job)) = next else {
+                self.sessions.release(session);
+                break;
+            };
+            let table = self
+                .tables
+                .get_mut(&request)
+                .expect("a step belongs to a table");
+            table.running += 1;
+            let (context, row) = (Arc::clone(self.context), table.row.clone());
+            self.jobs.spawn(async move {
+                let result = job.run(&session, &context, &row).await;
+                (request, session, result)
+            });
+        }
+        Ok(())
+    }
+
+    async fn next_job(&mut self) -> Result<Option<(Id, Job)>, Failure> {
+        for _ in 0..2 {
+            self.chunks_first = !self.chunks_first;
+            let next = match &mut self.feed {
+                Some(feed) if self.chunks_first => feed.next_job(&mut self.tables).await?,
+                _ => self.next_table_job(),
+            };
+            if next.is_some() {
+                return Ok(next);
+            }
+        }
+        Ok(None)
+    }
+
+    fn next_table_job(&mut self) -> Option<(Id, Job)> {
+        use std::ops::Bound::{Excluded, Unbounded};
+        let reached = self.lanes.reached;
+        let step =
+            |(request, table): (&Id, &mut SyncTable)| Some((*request, table.next_job(reached)?));
+        let later = self
+            .tables
+            .range_mut((Excluded(self.turn), Unbounded))
+            .find_map(step);
+        let next = later.or_else(|| self.tables.range_mut(..=self.turn).find_map(step))?;
+        self.turn = next.0;
+        Some(next)
+    }
+
+    fn is_pause_due(&self) -> bool {
+        let elapsed = self.paused_at.elapsed();
+        if self.failed_pauses > 0 && elapsed < PAUSE_BACK_OFF.pause(self.failed_pauses) {
+            return false;
+        }
+        let (mut any, mut all) = (false, true);
+        for table in self.tables.values().filter(|table| !table.is_obsolete) {
+            // Other lanes stop promptly only after they have seen the request.
+            let is_known = || !self.lanes.has_peers || table.seen_at.elapsed() >= gate::IDLE_POLL;
+            if !table.row.is_parked && is_known() {
+                return true;
+            }
+            let can_hand_over = table.can_hand_over(self.lanes.reached);
+            any |= can_hand_over;
+            all &= can_hand_over;
+        }
+        any && (all || elapsed >= HANDOVER_INTERVAL)
+    }
+
+    async fn pause(&mut self, session: Session) -> Result<(), Failure> {
+        // Copies are released first: once its tables are ready, a restarted loader does nothing.
+        self.exchange().await?;
+        let reached = self.lanes.reached;
+        let mut tables: Vec<_> = self.tables.values_mut().collect();
+        tables.retain(|table| table.can_hand_over(reached));
+        let budget = PAUSE_BUDGET.pause(self.failed_pauses + 1);
+        let limit = self.context.answer_limit();
+        let paused = handover::run(&session, self.context, &mut tables, budget);
+        match in_time(limit.map(|limit| limit + 4 * budget), paused).await {
+            Ok(()) => {
+                self.sessions.release(session);
+                self.failed_pauses = 0;
+            }
+            Err(failure) => {
+                let error = failure.into_stop().message;
+                let message = "postponing the pause of the lanes for a table copy";
+                match self.failed_pauses {
+                    0..3 => tracing::info!(error, "{message}"),
+                    _ => tracing::warn!(error, "{message}"),
+                }
+                for table in tables {
+                    table.caught_up_at = None;
+                }
+                self.sessions.discard(session, &self.sql).await?;
+                self.failed_pauses += 1;
+            }
+        }
+        self.paused_at = Instant::now();
+        in_time(limit, self.refresh()).await?;
+        self.exchange().await
+    }
+
+    async fn job_ended(
+        &mut self,
+        request: Id,
+        result: Result<Done, Failure>,
+    ) -> Result<(), Failure> {
+        let table = self
+            .tables
+            .get_mut(&request)
+            .expect("a table is kept until its steps end");
+        table.running -= 1;
+        match result {
+            Ok(done) => table.finish(done),
+            Err(Failure::Fenced) => table.is_obsolete = true,
+            Err(Failure::Definite(stop)) => self.fail(request, &stop).await?,
+            Err(other) => return Err(other),
+        }
+        Ok(())
+    }
+
+    /// Discards a copy and schedules a new one. The table's changes stay parked.
+    async fn fail(&mut self, request: Id, stop: &Stop) -> Result<(), Failure> {
+        let Some(table) = self
+            .tables
+            .get_mut(&request)
+            .filter(|table| !table.is_obsolete)
+        else {
+            return Ok(());
+        };
+        table.is_obsolete = true;
+        let (next, delay) = (Uuid::new_v4(), COPY_BACK_OFF.pause(table.row.failures + 1));
+        tracing::warn!(
+            hint = stop.hint,
+            retry_in_s = delay.as_secs(),
+            "cannot copy table {}: {}",
+            table.row.name,
+            stop.message
+        );
+        self.delayed.insert(next, Instant::now() + delay);
+        store::restart(&self.sql, &table.row, next, stop).await
+    }
+}
+
+/// Lets the next handover drop the table's state and parked changes.
+async fn abandon(sql: &Sql, row: &mut SyncRow, reason: &str) -> Result<(), Failure> {
+    tracing::info!("not copying table {}: {reason}", row.name);
+    (row.state, row.snapshot_lsn) = (State::CatchingUp, None);
+    Ok(sql
+        .batch_execute(&row.update("state = 'catching_up', snapshot_lsn = NULL"))
+        .await?)
+}

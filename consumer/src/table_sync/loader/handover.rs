@@ -1,0 +1,128 @@
+//! The transaction that pauses all lanes, to start parking or to return tables to the lanes.
+//!
+//! Nothing depends on an attempt succeeding. With several lanes, the last parked changes can even
+//! fail because an earlier one has not arrived yet. The loader then catches up and tries again.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::{Lsn, StopKind};
+
+use super::context::LoaderContext;
+use super::replay;
+use super::sessions::redact;
+use super::store::SyncRow;
+use super::table::SyncTable;
+use crate::error::{Cause, Failure};
+use crate::out_of_sync::{self, Mark};
+use crate::subscriber::catalog::Session;
+use crate::table_sync::{self, Reason, gate};
+
+/// A copy repairs the marks from before its request or snapshot. A table was also published at its
+/// snapshot, however late that was reported, unless it has left the publication since.
+const READY: &str = "
+WITH ready AS (
+    UPDATE walbraid.table_sync_writer
+    SET state = 'ready', parked = false, partial = false, finished_at = clock_timestamp(),
+        error = NULL, failures = 0
+    WHERE request = ANY ($1) RETURNING *),
+definitions AS (
+    DELETE FROM walbraid.parked_definitions_writer WHERE table_id IN (SELECT id FROM ready)),
+marks AS (
+    DELETE FROM walbraid.out_of_sync_writer m USING ready r
+    WHERE (m.stream, m.table_schema, m.table_name) = (r.stream, r.table_schema, r.table_name)
+      AND (m.repairing OR m.seen_lsn < r.snapshot_lsn
+           OR m.cause = 'added' AND m.subject = '' AND NOT EXISTS (
+              SELECT FROM walbraid.out_of_sync_writer o
+              WHERE (o.stream, o.table_schema, o.table_name)
+                    = (m.stream, m.table_schema, m.table_name)
+                AND o.cause = 'removed' AND NOT o.repairing)))
+SELECT id FROM ready";
+
+/// Deletes a table's state, and returns the present name of its local table. Foreign keys do not
+/// cascade in replica mode.
+const FORGET: &str = "
+WITH gone AS (DELETE FROM walbraid.table_sync_writer WHERE request = $1 RETURNING *),
+parked AS (DELETE FROM walbraid.parked_writer WHERE table_id = (SELECT id FROM gone)),
+chunks AS (DELETE FROM walbraid.copy_chunks_writer WHERE table_id = (SELECT id FROM gone))
+SELECT n.nspname, c.relname
+FROM gone JOIN pg_class c ON c.oid = gone.relation JOIN pg_namespace n ON n.oid = c.relnamespace";
+
+/// Makes `tables` ready, if their parked changes can be applied within `budget`. After an error
+/// the session may still be running a statement, and must be terminated.
+pub(super) async fn run(
+    session: &Session,
+    context: &LoaderContext,
+    tables: &mut [&mut SyncTable],
+    budget: Duration,
+) -> Result<(), Failure> {
+    session.batch_execute(replay::BEGIN).await?;
+    gate::pause(session, &context.stream.name, context.owner, 3 * budget).await?;
+    let drained = tokio::time::timeout(budget, drain(session, context, tables)).await;
+    drained.map_err(|_| {
+        let message = format!("the last parked changes took over {} s", budget.as_secs());
+        Failure::transient(Cause::Cancel, StopKind::SubscriberError, message)
+    })??;
+    let requests: Vec<_> = tables.iter().map(|table| table.row.request).collect();
+    let mut ready: HashSet<i32> = HashSet::new();
+    for row in session.query(READY, &[&requests]).await? {
+        ready.insert(row.try_get(0)?);
+    }
+    for table in tables.iter() {
+        if table.row.snapshot_lsn.is_none() {
+            forget(session, context, &table.row).await?;
+            ready.remove(&table.row.id);
+        }
+    }
+    session
+        .batch_execute("SET LOCAL synchronous_commit = local; COMMIT")
+        .await
+        .map_err(redact)?;
+    for table in tables {
+        table.is_obsolete = true;
+        if ready.contains(&table.row.id) {
+            tracing::info!("table {} is copied and ready", table.row.name);
+        }
+    }
+    Ok(())
+}
+
+async fn drain(
+    session: &Session,
+    context: &LoaderContext,
+    tables: &mut [&mut SyncTable],
+) -> Result<(), Failure> {
+    // A lane stores a definition before it parks a change.
+    let select = "SELECT DISTINCT table_id FROM walbraid.parked_definitions_writer";
+    let mut changed: HashSet<i32> = HashSet::new();
+    for row in session.query(select, &[]).await? {
+        changed.insert(row.try_get(0)?);
+    }
+    for table in tables {
+        if changed.contains(&table.row.id)
+            && let Some(replay) = table.replay()
+        {
+            replay.apply(session, context, Lsn(u64::MAX)).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Ends a copy that was abandoned. The local table lacks rows, whatever its name is now.
+async fn forget(session: &Session, context: &LoaderContext, row: &SyncRow) -> Result<(), Failure> {
+    let found = session.query(FORGET, &[&row.request]).await?;
+    let Some(local) = found.first() else {
+        return Ok(());
+    };
+    let name = TableName::new(local.try_get::<_, &str>(0)?, local.try_get::<_, &str>(1)?);
+    if context.options.excludes(&name.schema, &name.name) {
+        return Ok(());
+    }
+    let stream = &context.stream.name;
+    if name != row.name {
+        return table_sync::request(session, stream, &[name], Reason::OutOfSync).await;
+    }
+    let reason = "on the publisher, it was no longer published when it was to be copied";
+    out_of_sync::insert(session, stream, &Mark::new(name, "removed", reason)).await
+}

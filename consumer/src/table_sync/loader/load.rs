@@ -1,0 +1,248 @@
+//! The transactions that start a copy, load its chunks and complete it.
+//!
+//! Each ends by updating the table's row in `walbraid.table_sync`, and fails with
+//! [`Failure::Fenced`] if a newer request has superseded the copy. The caller then rolls back.
+
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio_postgres::types::{PgLsn, ToSql};
+use uuid::Uuid;
+use walbraid_schemas::snapshot::{Chunk, Id, TableCopy};
+use walbraid_schemas::{Stop, StopKind};
+
+use super::context::LoaderContext;
+use super::plan::Plan;
+use super::sessions::redact;
+use super::store::SyncRow;
+use crate::error::Failure;
+use crate::out_of_sync::{self, Mark};
+use crate::subscriber::catalog::Session;
+use crate::table_sync::Reason;
+use crate::table_sync::writers::is_two_way;
+
+/// A foreign key whose ON DELETE action would change another table even in replica mode.
+const ACTING_KEY: &str = "
+SELECT k.conname, k.conrelid::regclass::text
+FROM pg_trigger t JOIN pg_constraint k ON k.oid = t.tgconstraint
+WHERE t.tgrelid IN (SELECT relid FROM pg_partition_tree($1::text::regclass)
+                    UNION SELECT $1::text::regclass)
+  AND t.tgenabled IN ('A', 'R') AND t.tgtype & 8 <> 0
+  AND k.confdeltype IN ('c', 'n', 'd') AND k.conrelid <> $1::text::regclass
+LIMIT 1";
+
+const BEGUN: &str = "
+WITH chunks AS (DELETE FROM walbraid.copy_chunks_writer WHERE table_id = $1)
+UPDATE walbraid.table_sync_writer
+SET state = 'copying', copy = $3, snapshot_lsn = $4, rows = 0, bytes = 0, rows_total = $5,
+    started_at = now(), partial = $6, error = NULL
+WHERE id = $1 AND request = $2 RETURNING id";
+
+const STORED: &str = "
+UPDATE walbraid.table_sync_writer SET rows = rows + $3, bytes = bytes + $4
+WHERE id = $1 AND request = $2 RETURNING id";
+
+const COMPLETED: &str = "
+WITH chunks AS (DELETE FROM walbraid.copy_chunks_writer WHERE table_id = $1)
+UPDATE walbraid.table_sync_writer
+SET state = 'catching_up', rows_total = rows, partial = reason = 'initial', error = NULL
+WHERE id = $1 AND request = $2 RETURNING id";
+
+/// Follows `WITH gone AS (DELETE …)`. True if another writer changed a row after the request.
+const WAS_WRITTEN: &str = "
+, request AS (SELECT * FROM walbraid.table_sync_writer WHERE id = $1)
+SELECT EXISTS (
+    SELECT FROM gone, pg_xact_commit_timestamp_origin(writer) c
+    WHERE c.timestamp >= (SELECT requested_at FROM request) AND c.roident NOT IN (
+        SELECT roident FROM walbraid.stream_origins JOIN request USING (stream))
+) OR EXISTS (
+    SELECT FROM walbraid.tombstones_writer t JOIN request r USING (relation)
+    WHERE t.created_at >= r.requested_at AND t.origin IS DISTINCT FROM r.stream)";
+
+/// A copy that accepts chunks.
+#[derive(Debug)]
+pub(super) struct Load {
+    pub(super) copy: Id,
+    pub(super) plan: Arc<Plan>,
+    /// Whether chunks go into the table instead of being staged.
+    pub(super) is_direct: bool,
+    /// The chunks that are stored or being stored, and the XOR of their checksums.
+    pub(super) chunks: HashSet<u64>,
+    pub(super) checksum: u64,
+}
+
+/// Resumes `copy`, or starts it after removing what an earlier copy left.
+pub(super) async fn begin(
+    session: &Session,
+    context: &LoaderContext,
+    row: &SyncRow,
+    copy: &TableCopy,
+) -> Result<Load, Failure> {
+    let mut load = Load {
+        copy: copy.id,
+        plan: Arc::new(Plan::read(session, context, &copy.definition).await?),
+        is_direct: row.is_partial,
+        chunks: HashSet::new(),
+        checksum: 0,
+    };
+    if row.copy == Some(Uuid::from_bytes(copy.id.0)) {
+        let select = "SELECT number, checksum FROM walbraid.copy_chunks_writer WHERE table_id = $1";
+        for chunk in session.query(select, &[&row.id]).await? {
+            load.chunks
+                .insert(chunk.try_get::<_, i64>(0)?.cast_unsigned());
+            load.checksum ^= chunk.try_get::<_, i64>(1)?.cast_unsigned();
+        }
+        return Ok(load);
+    }
+    load.is_direct = row.loads_directly();
+    session.batch_execute("BEGIN").await?;
+    // A staged first copy only adds rows, unless an earlier one has left its own.
+    if row.reason != Reason::Initial || row.is_partial {
+        protect_other_writers(session, row, &load.plan).await?;
+    }
+    if load.is_direct && has_rows(session, &load.plan).await? {
+        if !row.is_partial {
+            let stop = Stop::new(
+                StopKind::SubscriberShape,
+                "the subscriber's table already has rows",
+            );
+            return Err(Failure::Definite(
+                stop.hint("Empty it, or run `walbraid resync` to replace its rows."),
+            ));
+        }
+        delete_rows(session, context, row, &load.plan).await?;
+    }
+    let (id, lsn) = (Uuid::from_bytes(copy.id.0), PgLsn::from(copy.lsn.0));
+    let rows = copy.estimated_rows.cast_signed();
+    commit(
+        session,
+        BEGUN,
+        &[&row.id, &row.request, &id, &lsn, &rows, &load.is_direct],
+    )
+    .await?;
+    Ok(load)
+}
+
+/// Loads or stages a chunk, and records its number.
+pub(super) async fn chunk(
+    session: &Session,
+    context: &LoaderContext,
+    row: &SyncRow,
+    plan: &Plan,
+    chunk: Chunk,
+) -> Result<(), Failure> {
+    let (header, data) = (chunk.header, Bytes::from(chunk.data));
+    let (rows, bytes) = (header.rows.cast_signed(), data.len() as i64);
+    let (number, checksum) = (header.number.cast_signed(), header.checksum.cast_signed());
+    let staged = row.is_staged().then_some(&data[..]);
+    let insert = "INSERT INTO walbraid.copy_chunks_writer VALUES ($1, $2, $3, $4)";
+    session.batch_execute("BEGIN").await?;
+    session
+        .query(insert, &[&row.id, &number, &checksum, &staged])
+        .await?;
+    if !row.is_staged() {
+        let mut narrowed = BTreeSet::new();
+        plan.write(session, data, &mut narrowed).await?;
+        plan.mark(session, context, narrowed).await?;
+    }
+    commit(session, STORED, &[&row.id, &row.request, &rows, &bytes]).await
+}
+
+/// Completes a copy that has all its chunks. Staged rows replace the table's rows, except in a
+/// first copy.
+pub(super) async fn complete(
+    session: &Session,
+    context: &LoaderContext,
+    row: &SyncRow,
+    load: &Load,
+) -> Result<(), Failure> {
+    session.batch_execute("BEGIN").await?;
+    if row.is_staged() {
+        if row.reason != Reason::Initial && has_rows(session, &load.plan).await? {
+            protect_other_writers(session, row, &load.plan).await?;
+            delete_rows(session, context, row, &load.plan).await?;
+        }
+        let select = "SELECT staged FROM walbraid.copy_chunks_writer
+                      WHERE table_id = $1 AND number = $2";
+        let mut narrowed = BTreeSet::new();
+        for number in 0..load.chunks.len() as i64 {
+            let rows: Vec<u8> = session
+                .query_one(select, &[&row.id, &number])
+                .await?
+                .try_get(0)?;
+            load.plan.write(session, rows.into(), &mut narrowed).await?;
+        }
+        load.plan.mark(session, context, narrowed).await?;
+    }
+    commit(session, COMPLETED, &[&row.id, &row.request]).await
+}
+
+/// Fails if the table has rows that may be another writer's, unless a user asked for the copy.
+async fn protect_other_writers(
+    session: &Session,
+    row: &SyncRow,
+    plan: &Plan,
+) -> Result<(), Failure> {
+    if let Some(why) = row.other_writers
+        && row.reason != Reason::Resync
+        && has_rows(session, plan).await?
+    {
+        let message = format!("its rows are not replaced automatically, because {why}");
+        let hint = "Save the rows that only the subscriber has, and run `walbraid resync` for it.";
+        return Err(Failure::Definite(
+            Stop::new(StopKind::SubscriberShape, message).hint(hint),
+        ));
+    }
+    Ok(())
+}
+
+async fn has_rows(session: &Session, plan: &Plan) -> Result<bool, Failure> {
+    let select = format!("SELECT FROM {} LIMIT 1", plan.own_rows);
+    Ok(!session.query_typed(&select, &[]).await?.is_empty())
+}
+
+/// TRUNCATE would fail on a referenced table, and would show older snapshots an empty table.
+async fn delete_rows(
+    session: &Session,
+    context: &LoaderContext,
+    row: &SyncRow,
+    plan: &Plan,
+) -> Result<(), Failure> {
+    if let Some(key) = session.query(ACTING_KEY, &[&plan.name]).await?.first() {
+        let (name, table): (&str, &str) = (key.try_get(0)?, key.try_get(1)?);
+        let message = format!("replacing its rows would change {table} through key \"{name}\"");
+        let hint = "Let the foreign key's triggers fire in origin mode only until the copy ends.";
+        return Err(Failure::Definite(
+            Stop::new(StopKind::SubscriberShape, message).hint(hint),
+        ));
+    }
+    let delete = format!("DELETE FROM {}", plan.own_rows);
+    if !is_two_way(&context.options) || !context.options.conflicts.reads_origins() {
+        return session.batch_execute(&delete).await.map_err(redact);
+    }
+    // The publisher can receive a local write after the snapshot, and does not send it back.
+    let delete = format!("WITH gone AS ({delete} RETURNING xmin AS writer) {WAS_WRITTEN}");
+    let found = (**session)
+        .query_one(&delete, &[&row.id])
+        .await
+        .map_err(redact)?;
+    if found.try_get(0)? {
+        let reason = "a resync replaced rows that were written on this node while it ran";
+        let mark = Mark::new(row.name.clone(), "overwritten", reason);
+        out_of_sync::insert(session, &context.stream.name, &mark).await?;
+    }
+    Ok(())
+}
+
+/// Commits if `update` finds the table's request.
+async fn commit(
+    session: &Session,
+    update: &'static str,
+    parameters: &[&(dyn ToSql + Sync)],
+) -> Result<(), Failure> {
+    if session.query(update, parameters).await?.is_empty() {
+        return Err(Failure::Fenced);
+    }
+    session.batch_execute("COMMIT").await.map_err(redact)
+}

@@ -1,0 +1,184 @@
+//! How copied rows are written to one of the subscriber's tables.
+//!
+//! If the published columns have the same built-in types on both sides, one catalog query is
+//! enough. Any other table is mapped as it is for streaming.
+
+use std::collections::{BTreeSet, HashMap};
+use std::pin::pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::SinkExt;
+use walbraid_apply::CopyFilter;
+use walbraid_apply::mapping::{Mapped, MappingError, ValueType};
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::{Table, quote};
+
+use super::context::LoaderContext;
+use super::sessions::redact;
+use crate::error::Failure;
+use crate::out_of_sync::narrowing::Narrowed;
+use crate::out_of_sync::{self, Mark};
+use crate::subscriber::catalog::{self, Session};
+use crate::subscriber::target;
+
+/// The largest CopyData message. The client copies each one into its send buffer.
+const COPY_DATA_BYTES: usize = 1 << 20;
+
+/// The columns of a table that take a value of their own type unchanged.
+const PLAIN_COLUMNS: &str = "
+SELECT a.attname, t.typnamespace::regnamespace::text || '.' || t.typname, a.atttypmod,
+       c.relkind = 'p'
+FROM pg_class c
+JOIN pg_namespace n ON n.oid = c.relnamespace
+JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND a.attgenerated = ''
+JOIN pg_type t ON t.oid = a.atttypid
+WHERE n.nspname = $1 AND c.relname = $2 AND c.relkind IN ('r', 'p')
+  AND (t.typnamespace = 'pg_catalog'::regnamespace OR t.typtype = 'e')
+  AND t.typname NOT IN ('char', '_char')";
+
+/// The statements that load one copy.
+#[derive(Debug)]
+pub(super) struct Plan {
+    /// The quoted name.
+    pub(super) name: String,
+    /// The same with ONLY, unless the table is partitioned.
+    pub(super) own_rows: String,
+    /// The quoted columns that are written.
+    columns: Vec<String>,
+    filter: Option<CopyFilter>,
+}
+
+impl Plan {
+    pub(super) async fn read(
+        session: &Session,
+        context: &LoaderContext,
+        table: &Table,
+    ) -> Result<Self, Failure> {
+        let name = quote::qualified(&table.schema, &table.name);
+        let columns = table
+            .columns
+            .iter()
+            .map(|column| quote::identifier(&column.name));
+        let columns: Vec<String> = columns.collect();
+        let rows = session
+            .query(PLAIN_COLUMNS, &[&table.schema, &table.name])
+            .await?;
+        let mut types: HashMap<&str, (&str, i32)> = HashMap::new();
+        for row in &rows {
+            types.insert(row.try_get(0)?, (row.try_get(1)?, row.try_get(2)?));
+        }
+        let is_plain = table.columns.iter().all(|column| {
+            types.get(&*column.name) == Some(&(&*column.type_name, column.type_modifier))
+        });
+        if is_plain && let Some(row) = rows.first() {
+            let is_partitioned: bool = row.try_get(3)?;
+            let own_rows = if is_partitioned {
+                name.clone()
+            } else {
+                format!("ONLY {name}")
+            };
+            return Ok(Self {
+                name,
+                own_rows,
+                columns,
+                filter: None,
+            });
+        }
+        let mapped = map(session, context, Arc::new(table.clone())).await?;
+        let written = columns.into_iter().zip(mapped.columns());
+        Ok(Self {
+            name,
+            own_rows: mapped.relation().target_sql(),
+            columns: written
+                .filter_map(|(name, column)| column.writable.then_some(name))
+                .collect(),
+            filter: CopyFilter::new(&mapped, session.server_version().major),
+        })
+    }
+
+    /// Writes rows in the open transaction, and adds the narrowed columns to `narrowed`.
+    pub(super) async fn write(
+        &self,
+        session: &Session,
+        mut rows: Bytes,
+        narrowed: &mut BTreeSet<usize>,
+    ) -> Result<(), Failure> {
+        let name = &self.name;
+        if self.columns.is_empty() {
+            // COPY has no syntax for an empty column list.
+            let count = rows.iter().filter(|byte| **byte == b'\n').count();
+            let insert = format!("INSERT INTO {name} SELECT FROM generate_series(1, {count})");
+            return session.batch_execute(&insert).await.map_err(redact);
+        }
+        if let Some(filter) = &self.filter {
+            let filtered = filter.apply(&rows, narrowed);
+            rows = filtered
+                .map_err(|error| Failure::Definite(error.stop()))?
+                .into();
+        }
+        let copy = format!("COPY {name} ({}) FROM STDIN", self.columns.join(", "));
+        let mut sink = pin!(session.copy_in::<_, Bytes>(&copy).await.map_err(redact)?);
+        while !rows.is_empty() {
+            let piece = rows.split_to(rows.len().min(COPY_DATA_BYTES));
+            sink.send(piece).await.map_err(redact)?;
+        }
+        sink.finish().await.map(drop).map_err(redact)
+    }
+
+    /// Marks the table for the columns that [`Self::write`] found narrowed.
+    pub(super) async fn mark(
+        &self,
+        session: &Session,
+        context: &LoaderContext,
+        narrowed: BTreeSet<usize>,
+    ) -> Result<(), Failure> {
+        match &self.filter {
+            Some(filter) => mark_narrowed(session, context, filter.mapped(), narrowed).await,
+            None => Ok(()),
+        }
+    }
+}
+
+/// Maps a published table to the subscriber's current one.
+pub(super) async fn map(
+    session: &Session,
+    context: &LoaderContext,
+    table: Arc<Table>,
+) -> Result<Arc<Mapped>, Failure> {
+    let Some(relation) = catalog::read(session, &table.schema, &table.name).await? else {
+        let missing = MappingError::RelationMissing {
+            schema: table.schema.clone(),
+            name: table.name.clone(),
+        };
+        let hint = "Create it on the subscriber, or list it in consumer.exclude_tables.";
+        return Err(Failure::Definite(missing.stop().hint(hint)));
+    };
+    let types: Vec<_> = table.columns.iter().map(ValueType::published).collect();
+    let target = target::map(
+        session,
+        &context.options,
+        &table,
+        &types,
+        Some(Arc::new(relation)),
+    )
+    .await?;
+    let hint = "Make the subscriber's table match the publisher's.";
+    target.map_err(|error| Failure::Definite(error.stop().hint(hint)))
+}
+
+/// Marks the table out of sync for each of these published columns.
+pub(super) async fn mark_narrowed(
+    session: &Session,
+    context: &LoaderContext,
+    mapped: &Mapped,
+    places: BTreeSet<usize>,
+) -> Result<(), Failure> {
+    for place in places {
+        let narrowed = Narrowed::new(mapped, place);
+        let name = TableName::new(&*mapped.table().schema, &*mapped.table().name);
+        let mark = Mark::new(name, "narrowed", narrowed.reason()).about(narrowed.column());
+        out_of_sync::insert(session, &context.stream.name, &mark).await?;
+    }
+    Ok(())
+}

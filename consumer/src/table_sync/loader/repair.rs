@@ -1,0 +1,87 @@
+//! Requests automatic copies of marked tables, unless they could delete other writers' rows.
+
+use std::collections::{BTreeMap, HashSet};
+use std::time::{Duration, SystemTime};
+
+use walbraid_schemas::inventory::TableName;
+use walbraid_wire::Sql;
+
+use super::context::LoaderContext;
+use crate::error::Failure;
+use crate::out_of_sync::{self, Mark, REPAIR_HINT};
+use crate::table_sync::writers::{self, Content, OtherWriters};
+use crate::table_sync::{self, Reason};
+
+/// How long a mark may wait for the DDL on the subscriber that would clear it without a copy.
+const DDL_GRACE: Duration = Duration::from_secs(10);
+
+const HAD_ROWS: &str = "it had rows before the stream wrote to it";
+
+/// Handles the marks of tables other than `active`. Returns true if more are to follow.
+pub(super) async fn request(
+    sql: &Sql,
+    context: &LoaderContext,
+    active: HashSet<&TableName>,
+) -> Result<bool, Failure> {
+    let (stream, options) = (&context.stream.name, &context.options);
+    let mut marks = out_of_sync::read(sql, stream).await?;
+    // `setup --copy` filled only the tables that were published then.
+    let added = marks
+        .iter()
+        .filter(|mark| mark.cause == "added" || mark.withheld.is_some());
+    let uncopied: HashSet<TableName> = added.map(|mark| mark.table.clone()).collect();
+    marks.retain(|mark| {
+        table_sync::is_copied_automatically(mark, options) && !active.contains(&mark.table)
+    });
+    if marks.is_empty() {
+        return Ok(false);
+    }
+    let select = "SELECT now(), copied_at IS NOT NULL FROM walbraid.streams WHERE stream = $1";
+    let row = sql.query_one(select, &[stream]).await?;
+    let (now, has_own_copy): (SystemTime, bool) = (row.try_get(0)?, row.try_get(1)?);
+    let mut due: BTreeMap<TableName, Vec<Mark>> = BTreeMap::new();
+    for mark in marks.extract_if(.., |mark| {
+        !mark.awaits_ddl() || mark.since + DDL_GRACE <= now
+    }) {
+        due.entry(mark.table.clone()).or_default().push(mark);
+    }
+    let mut has_more = !marks.is_empty();
+    let others = OtherWriters::read(sql, stream).await?;
+    let filled = writers::filled_by(sql, stream).await?;
+    let (mut safe, mut doubtful) = (Vec::new(), Vec::new());
+    for (table, marks) in due {
+        let is_ours = filled.contains(&table) || has_own_copy && !uncopied.contains(&table);
+        let Some(why) = others
+            .of(&table, options)
+            .or((!is_ours).then_some(HAD_ROWS))
+        else {
+            safe.push(table);
+            continue;
+        };
+        match writers::content(sql, &table).await? {
+            Content::Missing | Content::Empty { .. } => safe.push(table),
+            Content::Rows => doubtful.push((table, marks, why)),
+            Content::Locked => {
+                has_more = true;
+                break;
+            }
+        }
+    }
+    // A lane may have found a table empty, and written to it, since the first read.
+    let filled = writers::filled_by(sql, stream).await?;
+    for (table, marks, why) in doubtful {
+        if why == HAD_ROWS && filled.contains(&table) {
+            safe.push(table);
+            continue;
+        }
+        tracing::warn!(
+            hint = REPAIR_HINT,
+            "table {table} is out of sync, but is not copied automatically, because {why}"
+        );
+        for mark in &marks {
+            out_of_sync::withhold(sql, stream, mark, why).await?;
+        }
+    }
+    table_sync::request(sql, stream, &safe, Reason::OutOfSync).await?;
+    Ok(has_more)
+}

@@ -1,0 +1,330 @@
+//! Applies a loaded table's parked changes in commit order, and deletes them in the same
+//! transaction. The snapshot holds every transaction that commits below its LSN.
+//!
+//! Conflict rules apply as in the lanes. A conflict that would stop a lane fails the copy.
+
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::BytesMut;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use tokio_postgres::types::{Format, IsNull, Kind, PgLsn, ToSql, Type, to_sql_checked};
+use walbraid_apply::binding::Builder;
+use walbraid_apply::mapping::Mapped;
+use walbraid_apply::statement::{Expect, Statement};
+use walbraid_apply::{ReplayStatements, unpack_parked};
+use walbraid_schemas::{Change, Lsn, StopKind, Table};
+
+use super::context::LoaderContext;
+use super::plan;
+use super::sessions::redact;
+use crate::config::OnMissing;
+use crate::error::Failure;
+use crate::subscriber::catalog::Session;
+use crate::subscriber::target::set_handling;
+use crate::table_sync::writers::has_conflict_rules;
+
+/// Starts a transaction in which rows are found by index, as in an apply session.
+pub(super) const BEGIN: &str = "BEGIN; SET LOCAL enable_seqscan = off";
+
+/// How long one table may keep a session before others get their turn.
+const TURN: Duration = Duration::from_millis(700);
+
+/// Statements sent before their replies are read.
+const PIPELINE_MAX: usize = 256;
+
+/// The end of the next batch of whole transactions.
+const BATCH_END: &str = "
+SELECT commit_lsn FROM walbraid.parked_writer
+WHERE table_id = $1 AND commit_lsn >= $2 AND commit_lsn < $3
+ORDER BY commit_lsn OFFSET 500 LIMIT 1";
+
+/// The next rows, up to about 2 MB.
+const PAGE: &str = "
+SELECT commit_lsn, position, definition, changes
+FROM (SELECT *, sum(length(changes)) OVER (ORDER BY commit_lsn, position) - length(changes) AS sent
+      FROM (SELECT * FROM walbraid.parked_writer
+            WHERE table_id = $1 AND (commit_lsn, position) > ($2, $3) AND commit_lsn < $4
+            ORDER BY commit_lsn, position LIMIT 512) page) sized
+WHERE sent < 2000000 ORDER BY commit_lsn, position";
+
+const DELETE: &str = "
+DELETE FROM walbraid.parked_writer WHERE table_id = $1 AND commit_lsn >= $2 AND commit_lsn < $3";
+
+/// The replay of one table.
+#[derive(Debug)]
+pub(super) struct Replay {
+    table_id: i32,
+    snapshot_lsn: Lsn,
+    /// Nothing is parked below this LSN.
+    cleared: Lsn,
+    mappings: HashMap<i64, Arc<Mapped>>,
+}
+
+impl Replay {
+    pub(super) fn new(table_id: i32, snapshot_lsn: Lsn) -> Self {
+        Self {
+            table_id,
+            snapshot_lsn,
+            cleared: Lsn(0),
+            mappings: HashMap::new(),
+        }
+    }
+
+    /// Applies changes below `reached` for one turn. Returns true if the turn was enough.
+    pub(super) async fn catch_up(
+        &mut self,
+        session: &Session,
+        context: &LoaderContext,
+        reached: Lsn,
+    ) -> Result<bool, Failure> {
+        let began = Instant::now();
+        while self.cleared < reached && began.elapsed() < TURN {
+            session.batch_execute(BEGIN).await?;
+            let (from, to) = (self.start(), PgLsn::from(reached.0));
+            let end = match session
+                .query(BATCH_END, &[&self.table_id, &from, &to])
+                .await?
+                .first()
+            {
+                Some(row) => Lsn(u64::from(row.try_get::<_, PgLsn>(0)?) + 1),
+                None => reached,
+            };
+            self.apply(session, context, end).await?;
+            session.batch_execute("COMMIT").await.map_err(redact)?;
+            self.cleared = end;
+        }
+        Ok(began.elapsed() < TURN)
+    }
+
+    fn start(&self) -> PgLsn {
+        self.cleared.max(self.snapshot_lsn).0.into()
+    }
+
+    /// Applies and deletes the changes below `end`, in the caller's transaction.
+    pub(super) async fn apply(
+        &mut self,
+        session: &Session,
+        context: &LoaderContext,
+        end: Lsn,
+    ) -> Result<(), Failure> {
+        let (mut lsn, mut position, end) = (self.start(), -1_i64, PgLsn::from(end.0));
+        let mut builder = Builder::new(false).for_version(session.server_version().major);
+        let mut pipeline = Pipeline {
+            session,
+            prepared: HashMap::new(),
+            replies: Vec::new(),
+            statements: ReplayStatements::default(),
+            missing_rows: 0,
+        };
+        let mut narrowed: HashMap<i64, BTreeSet<usize>> = HashMap::new();
+        loop {
+            let page = session
+                .query(PAGE, &[&self.table_id, &lsn, &position, &end])
+                .await?;
+            if page.is_empty() {
+                break;
+            }
+            for row in page {
+                (lsn, position) = (row.try_get(0)?, row.try_get(1)?);
+                let definition = row.try_get(2)?;
+                let mapped = match self.mappings.entry(definition) {
+                    Entry::Occupied(known) => known.into_mut(),
+                    Entry::Vacant(new) => {
+                        pipeline.finish().await?;
+                        new.insert(map(session, context, self.table_id, definition).await?)
+                    }
+                };
+                if mapped.relation().hindrances.many_partitions && pipeline.prepared.is_empty() {
+                    session
+                        .batch_execute("SET LOCAL plan_cache_mode = force_custom_plan")
+                        .await?;
+                }
+                let packed: Vec<u8> = row.try_get(3)?;
+                let parked = unpack_parked(packed.into()).ok_or_else(damaged)?;
+                let source = (parked.xid, Lsn(lsn.into()), parked.commit_time_us);
+                for change in parked.changes {
+                    if let Change::Insert { new, .. } | Change::Update { new, .. } = &change {
+                        narrowed
+                            .entry(definition)
+                            .or_default()
+                            .extend(mapped.narrowed(new));
+                    }
+                    pipeline
+                        .change(&mut builder, &change, mapped, source)
+                        .await?;
+                }
+            }
+            pipeline.finish().await?;
+        }
+        if pipeline.missing_rows > 0
+            && let Some(mapped) = self.mappings.values().next()
+        {
+            tracing::warn!(
+                changes = pipeline.missing_rows,
+                "skipped parked changes of table {}.{} because their rows are missing",
+                mapped.table().schema,
+                mapped.table().name
+            );
+        }
+        for (definition, places) in narrowed {
+            plan::mark_narrowed(session, context, &self.mappings[&definition], places).await?;
+        }
+        session
+            .query(
+                DELETE,
+                &[&self.table_id, &PgLsn::from(self.cleared.0), &end],
+            )
+            .await?;
+        Ok(())
+    }
+}
+
+async fn map(
+    session: &Session,
+    context: &LoaderContext,
+    table_id: i32,
+    definition: i64,
+) -> Result<Arc<Mapped>, Failure> {
+    let select = "SELECT avro FROM walbraid.parked_definitions_writer
+                  WHERE table_id = $1 AND definition = $2";
+    let rows = session.query(select, &[&table_id, &definition]).await?;
+    let avro = String::from_utf8_lossy(rows.first().ok_or_else(damaged)?.try_get(0)?);
+    let table = Table::from_avro(&avro).map_err(|_| damaged())?;
+    let (config, options) = (&context.config, &context.options);
+    let is_guarded = has_conflict_rules(options, &table.schema, &table.name)
+        || matches!(config.apply.on_missing, OnMissing::Error);
+    let mapped = plan::map(session, context, Arc::new(table)).await?;
+    if is_guarded {
+        set_handling(session, config, options, &mapped).await?;
+    }
+    Ok(mapped)
+}
+
+fn damaged() -> Failure {
+    Failure::definite(
+        StopKind::Undecodable,
+        "a parked change is damaged".to_owned(),
+    )
+}
+
+/// Sends statements in order without waiting for each reply.
+struct Pipeline<'a> {
+    session: &'a Session,
+    prepared: HashMap<u64, tokio_postgres::Statement>,
+    /// Each reply is true if the change's row was missing.
+    replies: Vec<BoxFuture<'a, Result<bool, tokio_postgres::Error>>>,
+    statements: ReplayStatements,
+    missing_rows: u64,
+}
+
+impl Pipeline<'_> {
+    async fn change(
+        &mut self,
+        builder: &mut Builder,
+        change: &Change,
+        mapped: &Arc<Mapped>,
+        source: (u32, Lsn, i64),
+    ) -> Result<(), Failure> {
+        let built = self.statements.build(builder, change, mapped, source);
+        let Some(statement) = built.map_err(|error| Failure::Definite(error.stop()))? else {
+            return Ok(());
+        };
+        let all = builder.parameters();
+        if let Some(locator) = statement.locator() {
+            let values = Encoded::all(locator.statement(), locator.parameters(all));
+            self.send(locator.statement(), values).await?;
+        }
+        let values = Encoded::all(&statement, statement.parameters(all));
+        self.send(&statement, values).await
+    }
+
+    async fn send(&mut self, statement: &Statement, values: Vec<Encoded>) -> Result<(), Failure> {
+        let known = self.prepared.get(&statement.id()).cloned();
+        if known.is_none() || self.replies.len() >= PIPELINE_MAX {
+            self.finish().await?;
+        }
+        let session = self.session;
+        let prepared = match known {
+            Some(prepared) => prepared,
+            None => {
+                let by_oid =
+                    |oid: &u32| Type::new(String::new(), *oid, Kind::Simple, String::new());
+                let types: Vec<Type> = statement.parameter_types().iter().map(by_oid).collect();
+                let prepared = session.prepare_typed(statement.sql(), &types).await?;
+                self.prepared.insert(statement.id(), prepared.clone());
+                prepared
+            }
+        };
+        let needs_row = statement.expect() != Expect::Anything;
+        let mut reply = async move {
+            let rows = session.execute_raw(&prepared, values).await;
+            rows.map(|rows| needs_row && rows == 0)
+        }
+        .boxed();
+        // The first poll queues the statement, which fixes its place in the order.
+        if let Some(result) = (&mut reply).now_or_never() {
+            reply = std::future::ready(result).boxed();
+        }
+        self.replies.push(reply);
+        Ok(())
+    }
+
+    /// Reads all replies. It must precede any other statement on the session.
+    async fn finish(&mut self) -> Result<(), Failure> {
+        for reply in std::mem::take(&mut self.replies) {
+            self.missing_rows += u64::from(reply.await.map_err(redact)?);
+        }
+        Ok(())
+    }
+}
+
+/// A parameter that is already in PostgreSQL's text or binary format.
+#[derive(Debug)]
+struct Encoded {
+    value: Option<Vec<u8>>,
+    is_binary: bool,
+}
+
+impl Encoded {
+    fn all<'a>(statement: &Statement, values: impl Iterator<Item = Option<&'a [u8]>>) -> Vec<Self> {
+        values
+            .enumerate()
+            .map(|(at, value)| Self {
+                value: value.map(<[u8]>::to_vec),
+                is_binary: statement.binary().get(at) == Some(&true),
+            })
+            .collect()
+    }
+}
+
+impl ToSql for Encoded {
+    fn to_sql(
+        &self,
+        _: &Type,
+        out: &mut BytesMut,
+    ) -> Result<IsNull, Box<dyn std::error::Error + Sync + Send>> {
+        let Some(value) = &self.value else {
+            return Ok(IsNull::Yes);
+        };
+        out.extend_from_slice(value);
+        Ok(IsNull::No)
+    }
+
+    fn accepts(_: &Type) -> bool {
+        true
+    }
+
+    fn encode_format(&self, _: &Type) -> Format {
+        if self.is_binary {
+            Format::Binary
+        } else {
+            Format::Text
+        }
+    }
+
+    to_sql_checked!();
+}

@@ -1,0 +1,173 @@
+//! The loader's sessions, and the fence that leaves one loader for each stream.
+//!
+//! Every session takes the loader's advisory lock in shared mode, and then checks that this process
+//! owns lane 0. A starting loader terminates all holders before it reads the stored state.
+
+use std::time::Duration;
+
+use walbraid_apply::failure::{self, ServerFailure};
+use walbraid_schemas::quote;
+use walbraid_wire::Sql;
+
+use super::context::LoaderContext;
+use crate::config::application_name;
+use crate::control::stream;
+use crate::error::{Failure, in_time};
+use crate::subscriber::catalog::Session;
+use crate::subscriber::origin::create_sql;
+use crate::subscriber::session::{APPLY_SETTINGS, TEXT_SETTINGS};
+use crate::subscriber::side_session;
+use crate::table_sync::gate::{lock_key, lock_requests, require_owner};
+
+/// The first half of the loader's lock ("wall").
+const LOADER_CLASS: i32 = 0x7761_6c6c;
+
+/// The pause between two attempts to take the lock from an earlier loader.
+const FENCE_PAUSE: Duration = Duration::from_millis(50);
+
+/// Opens the coordinator's session. When this returns, no earlier loader can commit.
+pub(super) async fn open_control(context: &LoaderContext) -> Result<Sql, Failure> {
+    let sql = context.connect("copy control").await?;
+    let key = lock_key(&context.stream.name);
+    let holders = lock_requests(LOADER_CLASS, key);
+    let lock = format!(
+        "SELECT CASE WHEN pg_try_advisory_xact_lock({LOADER_CLASS}, {key})
+                     THEN pg_try_advisory_lock_shared({LOADER_CLASS}, {key}) ELSE false END"
+    );
+    loop {
+        let is_locked: bool = sql.query_one(&lock, &[]).await?.try_get(0)?;
+        require_owner(&sql, &context.stream.name, context.owner).await?;
+        if is_locked {
+            return Ok(sql);
+        }
+        sql.batch_execute(&format!("SELECT pg_terminate_backend(pid) FROM {holders}"))
+            .await?;
+        tokio::time::sleep(FENCE_PAUSE).await;
+    }
+}
+
+/// The sessions that write to the user's tables. They are opened when first needed.
+pub(super) struct Sessions {
+    idle: Vec<Session>,
+    busy: usize,
+    limit: usize,
+    key: i32,
+    /// Only one session can use an origin, and the origin must outlive the rows that carry it.
+    origin: Option<String>,
+}
+
+impl Sessions {
+    pub(super) fn new(context: &LoaderContext) -> Self {
+        let needs_origin = context.options.needs_origins();
+        let origins = stream::origins(context.database_oid, &context.stream, 0);
+        Self {
+            idle: Vec::new(),
+            busy: 0,
+            key: lock_key(&context.stream.name),
+            limit: if needs_origin {
+                1
+            } else {
+                context.options.snapshot.workers.max(1)
+            },
+            origin: needs_origin.then(|| origins.loader()),
+        }
+    }
+
+    /// Takes a session; `None` if all are busy.
+    pub(super) async fn take(
+        &mut self,
+        context: &LoaderContext,
+    ) -> Result<Option<Session>, Failure> {
+        if self.idle.is_empty() && self.busy < self.limit {
+            match in_time(
+                context.answer_limit(),
+                open(context, self.origin.as_deref()),
+            )
+            .await
+            {
+                Err(failure) if self.busy > 0 && failure.is_for_want_of_resources() => {
+                    self.limit = self.busy;
+                }
+                opened => self.idle.push(opened?),
+            }
+        }
+        Ok(self.idle.pop().inspect(|_| self.busy += 1))
+    }
+
+    /// Returns a taken session.
+    pub(super) fn release(&mut self, session: Session) {
+        self.busy -= 1;
+        self.idle.push(session);
+    }
+
+    /// Terminates a taken session, which rolls it back, and waits until its origin is free.
+    pub(super) async fn discard(&mut self, session: Session, control: &Sql) -> Result<(), Failure> {
+        self.busy -= 1;
+        let wait_ms = if self.origin.is_some() { 5_000 } else { 0 };
+        let (holders, pid) = (lock_requests(LOADER_CLASS, self.key), session.backend_pid());
+        let terminate =
+            format!("SELECT pg_terminate_backend(pid, {wait_ms}) FROM {holders} AND pid = {pid}");
+        Ok(control.batch_execute(&terminate).await?)
+    }
+
+    pub(super) async fn close(self) {
+        for session in self.idle {
+            session.close().await;
+        }
+    }
+}
+
+async fn open(context: &LoaderContext, origin: Option<&str>) -> Result<Session, Failure> {
+    let stream = &context.stream.name;
+    let name = application_name(stream, 0, "copy");
+    let mut settings = [TEXT_SETTINGS, APPLY_SETTINGS].concat();
+    settings.retain(|(setting, _)| *setting != "enable_seqscan");
+    settings.extend([
+        ("application_name", name.as_str()),
+        ("statement_timeout", "0"),
+        ("lock_timeout", "0"),
+        ("standard_conforming_strings", "on"),
+    ]);
+    let sql = side_session::open_with(&context.config.subscriber.worker(), &settings).await?;
+    // Ends a long statement when this process dies. Some server platforms refuse the setting.
+    let _ = sql
+        .batch_execute("SET client_connection_check_interval = 1000")
+        .await;
+    let key = lock_key(stream);
+    sql.batch_execute(&format!(
+        "SELECT pg_advisory_lock_shared({LOADER_CLASS}, {key})"
+    ))
+    .await?;
+    require_owner(&sql, stream, context.owner).await?;
+    if let Some(origin) = origin {
+        sql.batch_execute(&create_sql(origin)).await?;
+        let origin = quote::literal(origin);
+        sql.batch_execute(&format!(
+            "SELECT pg_replication_origin_session_setup({origin})"
+        ))
+        .await?;
+    }
+    Session::new(sql).await
+}
+
+/// Converts the error of a statement on the user's rows, leaving out their values.
+pub(super) fn redact(error: tokio_postgres::Error) -> Failure {
+    let message = error.as_db_error().map(|error| {
+        let error = Some(ServerFailure {
+            sqlstate: error.code().code().to_owned(),
+            message: error.message().to_owned(),
+            ..ServerFailure::default()
+        });
+        failure::Failure::Batch {
+            error,
+            relation: String::new(),
+        }
+        .message()
+    });
+    match (Failure::from(error), message) {
+        (Failure::Definite(stop), Some(message)) => {
+            Failure::definite(stop.kind, format!("subscriber: {message}"))
+        }
+        (other, _) => other,
+    }
+}

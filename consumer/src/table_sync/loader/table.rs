@@ -1,0 +1,150 @@
+//! The loader's state for one table, and the choice of its next step.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use uuid::Uuid;
+use walbraid_schemas::Lsn;
+use walbraid_schemas::snapshot::{Id, TableCopy};
+
+use super::job::{Done, Job};
+use super::load::Load;
+use super::replay::Replay;
+use super::store::SyncRow;
+use crate::table_sync::State;
+
+/// How often a table that has caught up applies what was parked since.
+const REPLAY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The tables that are not ready, by request id.
+pub(super) type Tables = BTreeMap<Id, SyncTable>;
+
+/// One request for a table. While it lasts, this state is newer than the stored one.
+pub(super) struct SyncTable {
+    pub(super) row: SyncRow,
+    pub(super) seen_at: Instant,
+    /// Steps that are running.
+    pub(super) running: usize,
+    /// The request has failed or was superseded, and is dropped when its steps have ended.
+    pub(super) is_obsolete: bool,
+    /// The producer's current copy, and its number of chunks and checksum once it is complete.
+    pub(super) offered: Option<TableCopy>,
+    pub(super) expected: Option<(u64, u64)>,
+    /// The producer's error that was last stored.
+    pub(super) reported: Option<String>,
+    pub(super) load: Option<Load>,
+    replay: Option<Replay>,
+    /// When a replay last ended with little left to do.
+    pub(super) caught_up_at: Option<Instant>,
+}
+
+impl SyncTable {
+    pub(super) fn new(row: SyncRow) -> Self {
+        Self {
+            row,
+            seen_at: Instant::now(),
+            running: 0,
+            is_obsolete: false,
+            offered: None,
+            expected: None,
+            reported: None,
+            load: None,
+            replay: None,
+            caught_up_at: None,
+        }
+    }
+
+    pub(super) fn needs_copy(&self) -> bool {
+        !self.is_obsolete && self.row.is_parked && self.row.state < State::CatchingUp
+    }
+
+    /// The load of the producer's current copy.
+    pub(super) fn current_load(&self) -> Option<&Load> {
+        let offered = self.offered.as_ref()?;
+        self.load.as_ref().filter(|load| load.copy == offered.id)
+    }
+
+    pub(super) fn has_all_chunks(&self) -> bool {
+        self.current_load()
+            .is_some_and(|load| self.expected == Some((load.chunks.len() as u64, load.checksum)))
+    }
+
+    /// Whether all lanes are past the snapshot, so that none can repeat a change that it holds.
+    fn is_passed(&self, reached: Lsn) -> bool {
+        self.row.snapshot_lsn.is_none_or(|lsn| lsn <= reached)
+    }
+
+    pub(super) fn can_hand_over(&self, reached: Lsn) -> bool {
+        let row = &self.row;
+        let has_caught_up = !row.has_ddl && (!row.has_backlog || self.caught_up_at.is_some());
+        !self.is_obsolete
+            && row.state == State::CatchingUp
+            && self.is_passed(reached)
+            && (has_caught_up || row.snapshot_lsn.is_none())
+    }
+
+    /// The table's replay; `None` if its copy was abandoned.
+    pub(super) fn replay(&mut self) -> Option<&mut Replay> {
+        let lsn = self.row.snapshot_lsn?;
+        Some(
+            self.replay
+                .get_or_insert_with(|| Replay::new(self.row.id, lsn)),
+        )
+    }
+
+    /// The step that begins the offered copy, unless an earlier step is still running.
+    pub(super) fn begin(&self) -> Option<Job> {
+        let offered = self.offered.as_ref().filter(|_| self.running == 0)?;
+        Some(Job::Begin(offered.clone()))
+    }
+
+    /// The next step other than a chunk.
+    pub(super) fn next_job(&mut self, reached: Lsn) -> Option<Job> {
+        if self.running > 0 || self.is_obsolete {
+            return None;
+        }
+        if self.row.state < State::CatchingUp {
+            if self.current_load().is_none() {
+                return self.begin();
+            }
+            // Replaced rows are visible at once, and must not be ahead of the other tables.
+            let is_due =
+                self.has_all_chunks() && (!self.row.is_staged() || self.is_passed(reached));
+            return self.load.take_if(|_| is_due).map(Job::Complete);
+        }
+        self.replay()?;
+        if self.row.has_ddl {
+            return Some(Job::BuildIndexes);
+        }
+        let is_due = self.row.has_backlog
+            && self.is_passed(reached)
+            && self
+                .caught_up_at
+                .is_none_or(|at| at.elapsed() >= REPLAY_INTERVAL);
+        Some(Job::CatchUp(self.replay.take_if(|_| is_due)?, reached))
+    }
+
+    pub(super) fn finish(&mut self, done: Done) {
+        match done {
+            Done::Begun(load, lsn) => {
+                let reason = self.row.reason.name();
+                tracing::info!(reason, snapshot = %lsn, "copying table {}", self.row.name);
+                self.row.state = State::Copying;
+                self.row.is_partial = load.is_direct;
+                self.row.copy = Some(Uuid::from_bytes(load.copy.0));
+                self.row.snapshot_lsn = Some(lsn);
+                self.load = Some(load);
+            }
+            Done::Chunk { .. } => {}
+            Done::Completed => self.row.state = State::CatchingUp,
+            Done::IndexesBuilt => self.row.has_ddl = false,
+            Done::Replayed {
+                replay,
+                has_caught_up,
+            } => {
+                self.replay = Some(replay);
+                self.caught_up_at = has_caught_up.then(Instant::now);
+            }
+        }
+    }
+}

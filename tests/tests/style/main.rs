@@ -1,0 +1,6 @@
+//! The rules of the house that a machine can check: the walls between crates, and the style.
+
+#![allow(clippy::unwrap_used)]
+
+mod text;
+mod walls;
