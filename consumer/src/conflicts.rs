@@ -7,11 +7,11 @@ mod records;
 mod skip;
 mod tombstones;
 
-pub(crate) use inbox::Inbox;
-pub(crate) use recorder::Keeper;
+pub(crate) use inbox::ConflictInbox;
+pub(crate) use recorder::ConflictRecorder;
 pub use records::{Filter, counts, read};
 pub use skip::request_skip;
-pub(crate) use skip::{Skip, requested_skips};
+pub(crate) use skip::{SkipRequest, requested_skips};
 pub(crate) use tombstones::missing_triggers;
 pub use tombstones::{mark_copied, require_commit_times, track_deletes};
 

@@ -236,7 +236,7 @@ pub fn kind_of(state: SqlState) -> StopKind {
 pub struct Retry {
     what: &'static str,
     tries: u32,
-    failing: Option<Failing>,
+    failing: Option<FailureStreak>,
     trouble: Trouble,
 }
 
@@ -257,7 +257,7 @@ impl Trouble {
 }
 
 #[derive(Debug)]
-struct Failing {
+struct FailureStreak {
     since: Instant,
     reason: String,
 }
@@ -286,7 +286,7 @@ impl Retry {
             None => {
                 let cause = transient.cause.name();
                 tracing::warn!(cause, "{} failed, trying again: {reason}", self.what);
-                self.failing = Some(Failing {
+                self.failing = Some(FailureStreak {
                     since: Instant::now(),
                     reason: reason.clone(),
                 });

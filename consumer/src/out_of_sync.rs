@@ -12,6 +12,6 @@ mod store;
 
 pub use baseline::{pending, published_tables, set_baseline};
 pub use mark::{Mark, REPAIR_HINT};
-pub(crate) use marker::Marker;
+pub(crate) use marker::MarkTracker;
 pub use store::{clear, is_available, read};
 pub(crate) use store::{insert, withhold};

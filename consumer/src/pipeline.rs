@@ -23,23 +23,23 @@ use tokio_util::sync::CancellationToken;
 use walbraid_kafka::error::{classify_call, is_unknown_topic};
 use walbraid_schemas::notice::{Stop, StopKind};
 
-use self::assignment::Assignment;
+use self::assignment::MemberAssignment;
 use crate::config::{Config, Options};
-use crate::control::layout::{self, Layout};
+use crate::control::layout::{self, StoredLayout};
 use crate::control::renamed;
 use crate::control::schema;
 use crate::control::stream::{self, Stream};
 use crate::error::{Failure, Retry, in_time};
-use crate::lane::context::{LaneContext, Share, clients};
+use crate::lane::context::{BundleShare, LaneContext, clients};
 use crate::lane::isolation::Replan;
 use crate::lane::peers::SharedExchange;
-use crate::lane::supervisor::Lane;
+use crate::lane::supervisor::BundleSupervisor;
 use crate::log::fetch::Reader;
 use crate::log::group::{Group, Membership};
 use crate::log::topic;
 use crate::metrics::Metrics;
 use crate::subscriber::side_session;
-use crate::table_sync::restart::Generation;
+use crate::table_sync::restart::StreamGeneration;
 
 /// How long a member without a lane waits before it says that it is the stand-by.
 const STANDBY_MS: u64 = 3_000;
@@ -97,7 +97,7 @@ pub async fn run_with_options(
 async fn consume(
     config: Arc<Config>,
     options: Arc<Options>,
-    known: Known,
+    known: StreamSetup,
     metrics: &Metrics,
     shutdown: &CancellationToken,
 ) -> Result<(), Stop> {
@@ -106,13 +106,13 @@ async fn consume(
     loop {
         let (tell, events) = mpsc::unbounded_channel();
         let group = Group::join(&clients(&config), &config.kafka.topic, tell);
-        let mut lanes = Lanes {
+        let mut lanes = MemberLanes {
             config: Arc::clone(&config),
             options: Arc::clone(&options),
             known: &known,
             metrics,
             group: Arc::new(group.map_err(Failure::into_stop)?),
-            assignment: Assignment::new(layout),
+            assignment: MemberAssignment::new(layout),
             exchange: SharedExchange::default(),
             watch: JoinSet::new(),
             must_rejoin: false,
@@ -125,7 +125,7 @@ async fn consume(
         };
         let left = lanes.follow(events, &mut trouble, shutdown).await;
         let finished = lanes.finish().await;
-        layout = Layout {
+        layout = StoredLayout {
             has_new_lanes: false,
             ..lanes.assignment.layout
         };
@@ -133,32 +133,35 @@ async fn consume(
             group.leave(config.shutdown_timeout()).await;
         }
         match (left?, finished?) {
-            (Left::Asked, ()) => return Ok(()),
-            (Left::Rejoin, ()) => tracing::info!("rejoining the consumer group"),
+            (MembershipEnd::Asked, ()) => return Ok(()),
+            (MembershipEnd::Rejoin, ()) => tracing::info!("rejoining the consumer group"),
         }
     }
 }
 
 /// Why a membership is over.
-enum Left {
+enum MembershipEnd {
     /// The process is to end.
     Asked,
     /// To join anew: the group took this member for another one of its name; see
-    /// `Lanes::is_fenced_by_itself`. Or it did not know the topic for a moment.
+    /// `MemberLanes::is_fenced_by_itself`. Or it did not know the topic for a moment.
     /// Or lanes were added, whose partitions only a rebalance assigns.
     Rejoin,
 }
 
 /// What a consumer knows of its stream.
-struct Known {
-    generation: Generation,
+struct StreamSetup {
+    generation: StreamGeneration,
     stream: Stream,
     database_oid: u32,
-    layout: Layout,
+    layout: StoredLayout,
 }
 
 /// Waits for servers that are out of reach; `None` if `shutdown` came first.
-async fn prepare(config: &Config, shutdown: &CancellationToken) -> Result<Option<Known>, Stop> {
+async fn prepare(
+    config: &Config,
+    shutdown: &CancellationToken,
+) -> Result<Option<StreamSetup>, Stop> {
     let mut retry = Retry::new("reading the stream's setup");
     loop {
         let known = tokio::select! {
@@ -183,7 +186,7 @@ async fn prepare(config: &Config, shutdown: &CancellationToken) -> Result<Option
 }
 
 /// Reads, and only reads, what setup has made.
-async fn look(config: &Config) -> Result<Known, Failure> {
+async fn look(config: &Config) -> Result<StreamSetup, Failure> {
     let mut known = in_time(config.subscriber.answer_limit(), read(config)).await?;
     renamed::follow(config, &clients(config), &mut known.stream).await?;
     let topic = &known.stream.topic;
@@ -192,18 +195,18 @@ async fn look(config: &Config) -> Result<Known, Failure> {
     Ok(known)
 }
 
-async fn read(config: &Config) -> Result<Known, Failure> {
+async fn read(config: &Config) -> Result<StreamSetup, Failure> {
     let name = format!("walbraid {} start", config.stream);
     let sql = side_session::open(&config.subscriber.side(), &name).await?;
     schema::require(&sql).await?;
     schema::try_upgrade(&sql).await?;
-    let generation = Generation::read(&sql, &config.stream).await?;
+    let generation = StreamGeneration::read(&sql, &config.stream).await?;
     let stream = stream::require(&sql, &config.stream).await?;
     let layout = layout::read(&sql, &config.stream).await?;
     let database_oid = stream::database_oid(&sql).await?;
     // Nothing was asked that could fail at its end.
     let _ = sql.close().await;
-    Ok(Known {
+    Ok(StreamSetup {
         generation,
         stream,
         database_oid,
@@ -219,7 +222,7 @@ async fn partitions(config: &Config, topic: &str) -> Result<usize, Failure> {
 }
 
 /// Whether a member without a lane has said that it is the stand-by.
-enum Standby {
+enum StandbyNotice {
     /// It has a lane.
     Works,
     /// It has none since then; the group may be about to give it one.
@@ -228,7 +231,7 @@ enum Standby {
     Told,
 }
 
-impl Standby {
+impl StandbyNotice {
     /// Waits until it is time to say so.
     async fn is_told(&mut self) {
         match self {
@@ -257,8 +260,8 @@ impl Standby {
 }
 
 /// A bundle that runs.
-struct Running {
-    share: Share,
+struct RunningBundle {
+    share: BundleShare,
     stop: CancellationToken,
     /// Whether the group gave it up by itself.
     given_up: Arc<AtomicBool>,
@@ -268,22 +271,22 @@ struct Running {
     released: Option<std_mpsc::SyncSender<()>>,
 }
 
-/// A bundle that ended: its number in `Lanes::running`, and how.
-type Ended = (u64, Result<Option<Replan>, Stop>);
+/// A bundle that ended: its number in `MemberLanes::running`, and how.
+type EndedBundle = (u64, Result<Option<Replan>, Stop>);
 
 /// All lanes of this process.
-struct Lanes<'a> {
+struct MemberLanes<'a> {
     config: Arc<Config>,
     options: Arc<Options>,
-    known: &'a Known,
+    known: &'a StreamSetup,
     metrics: &'a Metrics,
     group: Arc<Group>,
-    assignment: Assignment,
+    assignment: MemberAssignment,
     exchange: SharedExchange,
     /// Watches the layout while the member has partitions but nothing to apply.
-    watch: JoinSet<(Layout, bool)>,
+    watch: JoinSet<(StoredLayout, bool)>,
     must_rejoin: bool,
-    running: HashMap<u64, Running>,
+    running: HashMap<u64, RunningBundle>,
     /// Whether lanes were lost, and none was given since.
     lost: bool,
     /// When the group, which had been in trouble, answered.
@@ -292,28 +295,28 @@ struct Lanes<'a> {
     lives: u64,
     /// Partitions were assigned that are no lanes, and it was said.
     has_others: bool,
-    tasks: JoinSet<Ended>,
+    tasks: JoinSet<EndedBundle>,
 }
 
-impl Lanes<'_> {
+impl MemberLanes<'_> {
     /// Follows the group until `shutdown`, or until a lane or the member stops.
     async fn follow(
         &mut self,
         mut events: mpsc::UnboundedReceiver<Membership>,
         trouble: &mut Retry,
         shutdown: &CancellationToken,
-    ) -> Result<Left, Stop> {
-        let mut standby = Standby::Waits(Instant::now());
+    ) -> Result<MembershipEnd, Stop> {
+        let mut standby = StandbyNotice::Waits(Instant::now());
         loop {
             if self.must_rejoin {
-                return Ok(Left::Rejoin);
+                return Ok(MembershipEnd::Rejoin);
             }
             self.reconcile().map_err(Failure::into_stop)?;
             if !self.running.is_empty() {
                 standby.works(&self.config.stream);
             }
             tokio::select! {
-                () = shutdown.cancelled() => return Ok(Left::Asked),
+                () = shutdown.cancelled() => return Ok(MembershipEnd::Asked),
                 () = standby.is_told(), if self.running.is_empty() => {
                     let reason = self.assignment.standby_reason(self.options.lane_order);
                     standby.tell(&self.config.stream, reason);
@@ -326,10 +329,10 @@ impl Lanes<'_> {
                     // Kafka is asked, and may be silent.
                     let is_hearsay = tokio::select! {
                         is_hearsay = self.is_hearsay(&event) => is_hearsay,
-                        () = shutdown.cancelled() => return Ok(Left::Asked),
+                        () = shutdown.cancelled() => return Ok(MembershipEnd::Asked),
                     };
                     if is_hearsay || self.is_fenced_by_itself(&event, trouble) {
-                        return Ok(Left::Rejoin);
+                        return Ok(MembershipEnd::Rejoin);
                     }
                     self.member(event, trouble).inspect_err(|stop| self.tell_lanes(stop))?;
                 }
@@ -438,10 +441,10 @@ impl Lanes<'_> {
         }
     }
 
-    fn adopt(&mut self, layout: Layout, is_confirmed: bool) {
+    fn adopt(&mut self, layout: StoredLayout, is_confirmed: bool) {
         let assignment = &mut self.assignment;
         self.must_rejoin |= layout.lane_count > assignment.layout.lane_count;
-        assignment.layout = Layout {
+        assignment.layout = StoredLayout {
             has_new_lanes: false,
             ..layout
         };
@@ -484,7 +487,7 @@ impl Lanes<'_> {
         Ok(())
     }
 
-    fn start(&mut self, share: Share) -> Result<(), Failure> {
+    fn start(&mut self, share: BundleShare) -> Result<(), Failure> {
         let (stream, database_oid) = (&self.known.stream, &self.known.database_oid);
         for &lane in &share.bundle.lanes {
             tracing::info!(stream = stream.name, lane, "lane assigned");
@@ -504,14 +507,14 @@ impl Lanes<'_> {
         let stop = CancellationToken::new();
         let given_up = Arc::clone(&context.given_up);
         let member_stop = Arc::clone(&context.member_stop);
-        let lane = Lane::new(context)?;
+        let lane = BundleSupervisor::new(context)?;
         self.tasks.spawn({
             let stop = stop.clone();
             async move { (life, lane.run(stop).await) }
         });
         self.running.insert(
             life,
-            Running {
+            RunningBundle {
                 share,
                 stop,
                 given_up,
@@ -522,7 +525,7 @@ impl Lanes<'_> {
         Ok(())
     }
 
-    fn ended(&mut self, ended: Result<Ended, tokio::task::JoinError>) -> Result<(), Stop> {
+    fn ended(&mut self, ended: Result<EndedBundle, tokio::task::JoinError>) -> Result<(), Stop> {
         let (life, end) = ended.map_err(|error| {
             Stop::new(StopKind::Internal, format!("a lane's task failed: {error}"))
         })?;

@@ -54,7 +54,7 @@ pub enum Refused {
 
 /// An input's next part.
 #[derive(Debug)]
-struct Head<T> {
+struct InputHead<T> {
     envelope: Envelope,
     commit_lsn: Lsn,
     /// Every earlier link of the stream ends at or below this LSN.
@@ -63,15 +63,15 @@ struct Head<T> {
 }
 
 #[derive(Debug)]
-struct Input<T> {
+struct MergeInput<T> {
     reader: Reader,
-    head: Option<Head<T>>,
+    head: Option<InputHead<T>>,
     /// The timeline of the last record that extended the input.
     timeline: u32,
     notice: Option<Notice>,
 }
 
-impl<T> Input<T> {
+impl<T> MergeInput<T> {
     fn new(position: Position, start: Start) -> Self {
         Self {
             reader: Reader::new(position, start),
@@ -95,7 +95,7 @@ impl<T> Input<T> {
 /// The merge of several lanes. `T` is data of the caller that travels with each part.
 #[derive(Debug)]
 pub struct Merge<T> {
-    inputs: Vec<Input<T>>,
+    inputs: Vec<MergeInput<T>>,
     start: Position,
     next_offset: i64,
     /// The current claim of the merged chain; `None` if a new one is due.
@@ -116,8 +116,8 @@ pub struct Merge<T> {
 impl<T> Merge<T> {
     /// A merge of inputs that are numbered from 0 in the given order.
     pub fn new(lanes: impl IntoIterator<Item = (Position, Start)>) -> Self {
-        let input = |(position, start)| Input::new(position, start);
-        let inputs: Vec<Input<T>> = lanes.into_iter().map(input).collect();
+        let input = |(position, start)| MergeInput::new(position, start);
+        let inputs: Vec<MergeInput<T>> = lanes.into_iter().map(input).collect();
         let start = start_of(inputs.iter().map(|input| input.reader.position()));
         Self {
             inputs,
@@ -141,8 +141,8 @@ impl<T> Merge<T> {
     pub fn set_input(&mut self, input: usize, position: Position, start: Start) {
         self.void(input);
         match self.inputs.get_mut(input) {
-            Some(old) => *old = Input::new(position, start),
-            None => self.inputs.insert(input, Input::new(position, start)),
+            Some(old) => *old = MergeInput::new(position, start),
+            None => self.inputs.insert(input, MergeInput::new(position, start)),
         }
     }
 
@@ -207,7 +207,7 @@ impl<T> Merge<T> {
         }
         lane.notice = None;
         let known = wal_previous.filter(|lsn| !lsn.is_invalid());
-        lane.head = Some(Head {
+        lane.head = Some(InputHead {
             envelope,
             commit_lsn,
             follows: known.map_or(commit_lsn, |lsn| lsn.min(commit_lsn)),
@@ -233,7 +233,7 @@ impl<T> Merge<T> {
             return Some(self.new_claim());
         }
         if let Some(input) = self.open.or_else(|| self.next_link())
-            && let Some(Head {
+            && let Some(InputHead {
                 envelope, source, ..
             }) = self.inputs[input].head.take()
         {
@@ -270,7 +270,7 @@ impl<T> Merge<T> {
     fn next_link(&self) -> Option<usize> {
         let heads = self.inputs.iter().filter_map(|input| input.head.as_ref());
         let head = heads.min_by_key(|head| head.commit_lsn)?;
-        let is_past = |input: &Input<T>| input.covered(head.envelope.timeline) >= head.follows;
+        let is_past = |input: &MergeInput<T>| input.covered(head.envelope.timeline) >= head.follows;
         (head.follows <= self.end || self.inputs.iter().all(is_past)).then_some(head.source.input)
     }
 

@@ -57,21 +57,21 @@ pub use self::recorder::{
 pub use self::status::{Status, Waiting};
 pub use crate::schedule::cross_lane::{LaneWait, WaitCount, WaitReason, Watermark};
 
-use self::blocked_head::Patience;
-use self::entry::Entry;
-use self::failed::Retry;
-use self::held::{Held, HeldBack};
-use self::outcome::{Counts, Finished};
-use self::pending::Pending;
-use self::pool_size::Crew;
-use self::stored::Doubt;
-use self::unit_size::Filling;
+use self::blocked_head::BlockedHeadTimer;
+use self::entry::UnitEntry;
+use self::failed::UnitRetry;
+use self::held::{HeldBack, HeldInput};
+use self::outcome::{CommittedUnit, CountVerdict};
+use self::pending::PendingUnits;
+use self::pool_size::WorkerPoolSize;
+use self::stored::MissingPrepare;
+use self::unit_size::ArrivalRate;
 use crate::protocol::action::{Action, TakeOver};
 use crate::protocol::event::{CommitTag, Event};
 use crate::schedule::pace::Pace;
 use crate::schedule::retry_rule::Cause;
 use crate::schedule::scheduler::WorkerId;
-use crate::schedule::trial::{Trial, Work};
+use crate::schedule::trial::{ScalingProbe, UnitWork};
 use crate::transaction::buffer::{Buffer, Buffered};
 use crate::transaction::frontier::Frontier;
 use crate::transaction::record::Record;
@@ -79,7 +79,7 @@ use crate::transaction::unit::UnitId;
 use crate::transaction::window::Window;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
+enum EnginePhase {
     Applying,
     TakingOver,
     Stopped,
@@ -89,18 +89,18 @@ enum Phase {
 #[derive(Debug)]
 pub struct Engine {
     config: Config,
-    phase: Phase,
+    phase: EnginePhase,
     buffer: Buffer,
     window: Window,
-    pending: Pending,
+    pending: PendingUnits,
     pace: Pace,
-    trial: Trial,
-    filling: Filling,
-    patience: Patience,
-    crew: Crew,
+    trial: ScalingProbe,
+    filling: ArrivalRate,
+    patience: BlockedHeadTimer,
+    crew: WorkerPoolSize,
     frontier: Frontier,
     log_stop: Option<Stop>,
-    retry: Option<Retry>,
+    retry: Option<UnitRetry>,
     /// What waits was mapped to tables that have changed since.
     outdated: bool,
     /// What was sent by then was too: transactions up to this commit LSN.
@@ -111,7 +111,7 @@ pub struct Engine {
     /// one was in doubt.
     distrusted_until: Lsn,
     /// For whose sake the lane was taken over last, as the store did not know it.
-    doubt: Option<Doubt>,
+    doubt: Option<MissingPrepare>,
     /// What the log holds behind a COMMIT PREPARED whose transaction is awaited.
     held: HeldBack,
     retries: [u64; Cause::ALL.len()],
@@ -126,17 +126,17 @@ impl Engine {
     /// An engine at the subscriber's progress: the end LSN it has flushed, and the claim of that
     /// link.
     pub fn new(config: Config, position: Position) -> Self {
-        let pending = Pending::new(&config, position.end_lsn);
+        let pending = PendingUnits::new(&config, position.end_lsn);
         Self {
-            phase: Phase::Applying,
+            phase: EnginePhase::Applying,
             buffer: Buffer::new(position, config.transaction_memory_bytes),
             window: Window::default(),
             pending,
             pace: Pace::new(config.workers),
-            trial: Trial::default(),
-            filling: Filling::default(),
-            patience: Patience::default(),
-            crew: Crew::default(),
+            trial: ScalingProbe::default(),
+            filling: ArrivalRate::default(),
+            patience: BlockedHeadTimer::default(),
+            crew: WorkerPoolSize::default(),
             frontier: Frontier::new(&position),
             log_stop: None,
             retry: None,
@@ -172,7 +172,7 @@ impl Engine {
         self.outdated_until = Lsn(0);
         self.paused = false;
         self.offset = None;
-        self.phase = Phase::Applying;
+        self.phase = EnginePhase::Applying;
     }
 
     /// Only `workers` of the initial sessions could be opened; the rest are requested later.
@@ -183,19 +183,21 @@ impl Engine {
 
     /// Takes in one event; appends what is to be done.
     pub fn step(&mut self, now_ms: u64, event: Event, actions: &mut Vec<Action>) {
-        if self.phase != Phase::Applying {
+        if self.phase != EnginePhase::Applying {
             return;
         }
         let before = actions.len();
         self.pending.recorder.comes(now_ms, &event);
         self.take(now_ms, event, actions);
         self.advance(now_ms, actions);
-        if self.phase == Phase::Applying
+        if self.phase == EnginePhase::Applying
             && let Some(misstep) = self.pending.misstep()
         {
             self.invariant(misstep, actions);
         }
-        if self.phase == Phase::Applying && self.pending.units.iter().any(Entry::lacks_pieces) {
+        if self.phase == EnginePhase::Applying
+            && self.pending.units.iter().any(UnitEntry::lacks_pieces)
+        {
             self.take_over(TakeOver::ReadAgain, actions);
         }
         if self.pending.recorder.is_on() {
@@ -209,7 +211,7 @@ impl Engine {
         self.wake_at_ms.take_if(|at_ms| *at_ms <= now_ms);
         match event {
             Event::Record(record) if self.buffer.awaits() => {
-                self.held.push(Held::Record(record));
+                self.held.push(HeldInput::Record(record));
             }
             Event::Record(record) => self.record(now_ms, *record, actions),
             Event::ReadFrom(start) => {
@@ -220,7 +222,7 @@ impl Engine {
                 }
             }
             Event::LogStop(stop) if self.buffer.awaits() => {
-                self.held.push(Held::Stop(stop));
+                self.held.push(HeldInput::Stop(stop));
             }
             Event::Stored { read, stored } => self.stored(now_ms, read, stored, actions),
             Event::LogStop(stop) => {
@@ -299,7 +301,7 @@ impl Engine {
 
     fn take_in(&mut self, step: Buffered, actions: &mut Vec<Action>) {
         self.check_lanes(&step, actions);
-        if self.phase != Phase::Applying {
+        if self.phase != EnginePhase::Applying {
             return;
         }
         match step {
@@ -346,7 +348,7 @@ impl Engine {
             self.take_over(TakeOver::OutcomeUnknown, actions);
             return;
         }
-        let Some(Finished {
+        let Some(CommittedUnit {
             unit,
             ending,
             changes,
@@ -364,7 +366,7 @@ impl Engine {
         self.measure(
             now_ms,
             unit.id,
-            Work {
+            UnitWork {
                 transactions,
                 changes,
                 busy_us,
@@ -380,13 +382,13 @@ impl Engine {
         actions: &mut Vec<Action>,
     ) {
         match self.pending.counted(attempt, missing, actions) {
-            Counts::Taken => {}
-            Counts::NotAFact => self.count_retry(Cause::NotFound),
-            Counts::Unsettled => {
+            CountVerdict::Taken => {}
+            CountVerdict::NotAFact => self.count_retry(Cause::NotFound),
+            CountVerdict::Unsettled => {
                 self.count_retry(Cause::NotFound);
                 self.defer_head(actions);
             }
-            Counts::OutOfTurn => {
+            CountVerdict::OutOfTurn => {
                 let UnitId(unit) = attempt.2;
                 self.invariant(format!("counts of unit {unit} out of turn"), actions);
             }
@@ -399,18 +401,18 @@ impl Engine {
         if self.paused {
             self.buffer.not_idle(now_ms);
         }
-        if self.phase == Phase::Applying
+        if self.phase == EnginePhase::Applying
             && self.buffer.park(now_ms, self.config.run_idle_timeout_ms)
         {
             self.drop_open(actions);
         }
-        if self.phase == Phase::Applying {
+        if self.phase == EnginePhase::Applying {
             self.set_workers(now_ms, actions);
         }
-        if self.phase == Phase::Applying {
+        if self.phase == EnginePhase::Applying {
             self.read_outdated(actions);
         }
-        while self.phase == Phase::Applying {
+        while self.phase == EnginePhase::Applying {
             let limits = self.next_unit(now_ms);
             let formed = limits
                 .is_some_and(|limits| self.pending.form(now_ms, &mut self.window, limits, actions));
@@ -418,12 +420,12 @@ impl Engine {
                 self.unit_formed(now_ms);
             }
             let sent = self.dispatch(now_ms, actions);
-            let turned = self.phase == Phase::Applying && self.pending.commit_turns(actions);
+            let turned = self.phase == EnginePhase::Applying && self.pending.commit_turns(actions);
             if !formed && !sent && !turned {
                 break;
             }
         }
-        if self.phase != Phase::Applying {
+        if self.phase != EnginePhase::Applying {
             return;
         }
         self.ask_blocked(now_ms, actions);
@@ -525,7 +527,7 @@ impl Engine {
     }
 
     fn take_over(&mut self, reason: TakeOver, actions: &mut Vec<Action>) {
-        self.phase = Phase::TakingOver;
+        self.phase = EnginePhase::TakingOver;
         self.clear();
         actions.push(Action::TakeOver { reason });
     }
@@ -534,12 +536,12 @@ impl Engine {
         self.window.clear();
         self.pending.clear();
         self.crew.clear();
-        self.patience = Patience::default();
+        self.patience = BlockedHeadTimer::default();
         self.wake_at_ms = None;
     }
 
     fn stop(&mut self, stop: Stop, actions: &mut Vec<Action>) {
-        self.phase = Phase::Stopped;
+        self.phase = EnginePhase::Stopped;
         actions.push(Action::Stop(Box::new(stop)));
     }
 

@@ -20,8 +20,8 @@ use walbraid_schemas::table::{Identity, Table};
 
 use crate::keyplan::plan::Plan;
 use crate::resolution::Handling;
-use crate::sql::batch_form::{self, Allowed, Batch, Form, Reach};
-use crate::sql::statement::{Cache, Mask, Shape, Statement};
+use crate::sql::batch_form::{self, Allowed, BatchCache, BatchReach, Form};
+use crate::sql::statement::{Mask, Shape, Statement, TableStatements};
 pub use crate::table::column::{MappedColumn, Moves};
 use crate::table::column_map::ColumnMap;
 use crate::table::lookup::Lookup;
@@ -56,13 +56,13 @@ pub struct Mapped {
     map: ColumnMap,
     insert_error: Option<Arc<MappingError>>,
     conflict: Plan,
-    cache: Cache,
+    cache: TableStatements,
     handling: OnceLock<Handling>,
     skipped_in: Option<String>,
-    batch: Batch,
+    batch: BatchCache,
     narrowings: Vec<(usize, Narrowing)>,
     excluded: bool,
-    parking: Option<parking::Parking>,
+    parking: Option<parking::ParkingKey>,
     omits_nulls: bool,
 }
 
@@ -233,10 +233,10 @@ impl Mapped {
             map,
             insert_error,
             conflict,
-            cache: Cache::default(),
+            cache: TableStatements::default(),
             handling: OnceLock::new(),
             skipped_in: None,
-            batch: Batch::new(allowed),
+            batch: BatchCache::new(allowed),
             narrowings: Vec::new(),
             excluded: false,
             parking: None,
@@ -377,12 +377,12 @@ impl Mapped {
         &self.map
     }
 
-    pub(crate) fn reach(&self) -> Reach {
+    pub(crate) fn reach(&self) -> BatchReach {
         self.batch.allowed.reach
     }
 
     /// What it keeps for many rows in one statement.
-    pub(crate) fn batch(&self) -> &Batch {
+    pub(crate) fn batch(&self) -> &BatchCache {
         &self.batch
     }
 }

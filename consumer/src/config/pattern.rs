@@ -9,9 +9,9 @@ use std::fmt;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pattern {
     text: String,
-    schema: Glob,
-    table: Glob,
-    column: Glob,
+    schema: GlobPattern,
+    table: GlobPattern,
+    column: GlobPattern,
 }
 
 /// Why a text is not a valid [`Pattern`].
@@ -30,10 +30,10 @@ pub enum PatternError {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Glob(Vec<Token>);
+struct GlobPattern(Vec<GlobToken>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Token {
+enum GlobToken {
     Literal(char),
     One,
     Any,
@@ -56,13 +56,13 @@ impl Pattern {
         while let Some(character) = characters.next() {
             match (character, quoted) {
                 ('"', true) if characters.next_if_eq(&'"').is_some() => {
-                    name.push(Token::Literal('"'));
+                    name.push(GlobToken::Literal('"'));
                 }
                 ('"', _) => quoted = !quoted,
                 ('.', false) => names.push(std::mem::take(&mut name)),
-                ('*', false) => name.push(Token::Any),
-                ('?', false) => name.push(Token::One),
-                _ => name.push(Token::Literal(character)),
+                ('*', false) => name.push(GlobToken::Any),
+                ('?', false) => name.push(GlobToken::One),
+                _ => name.push(GlobToken::Literal(character)),
             }
         }
         names.push(name);
@@ -76,10 +76,10 @@ impl Pattern {
             return Err(PatternError::TooManyNames);
         }
         if names.len() == 1 {
-            names.insert(0, vec![Token::Any]);
+            names.insert(0, vec![GlobToken::Any]);
         }
         let mut names = names.into_iter();
-        let mut next = || Glob(names.next().unwrap_or_else(|| vec![Token::Any]));
+        let mut next = || GlobPattern(names.next().unwrap_or_else(|| vec![GlobToken::Any]));
         Ok(Self {
             text: text.to_owned(),
             schema: next(),
@@ -105,20 +105,20 @@ impl fmt::Display for Pattern {
     }
 }
 
-impl Glob {
+impl GlobPattern {
     fn matches(&self, name: &str) -> bool {
         // matched[n]: the first n tokens match the characters read so far.
         let mut matched = vec![true; self.0.len() + 1];
         for (place, token) in self.0.iter().enumerate() {
-            matched[place + 1] = matched[place] && *token == Token::Any;
+            matched[place + 1] = matched[place] && *token == GlobToken::Any;
         }
         for character in name.chars() {
             let mut before = std::mem::replace(&mut matched[0], false);
             for (place, token) in self.0.iter().enumerate() {
                 let now = match token {
-                    Token::Literal(literal) => before && *literal == character,
-                    Token::One => before,
-                    Token::Any => matched[place] || matched[place + 1],
+                    GlobToken::Literal(literal) => before && *literal == character,
+                    GlobToken::One => before,
+                    GlobToken::Any => matched[place] || matched[place + 1],
                 };
                 before = std::mem::replace(&mut matched[place + 1], now);
             }

@@ -17,7 +17,7 @@ use tokio_postgres::Client;
 use walbraid_apply::resolution::FEEDBACK_PREFIX;
 use walbraid_schemas::lsn::Lsn;
 
-use super::inbox::Inbox;
+use super::inbox::ConflictInbox;
 use crate::control::status;
 use crate::error::Failure;
 
@@ -85,19 +85,19 @@ impl Message {
 
 /// Stores the reports that arrive in one stream, and answers its requests.
 #[derive(Default)]
-pub(super) struct Exchange {
+pub(super) struct FeedbackExchange {
     /// The token of the newest unanswered request.
     request: Option<String>,
     /// A report, and the transactions that must end before it is sent.
     held: Option<(Message, Vec<String>)>,
 }
 
-impl Exchange {
+impl FeedbackExchange {
     pub(super) async fn step(
         &mut self,
         client: &Client,
         stream: &str,
-        inbox: &Inbox,
+        inbox: &ConflictInbox,
     ) -> Result<(), Failure> {
         if inbox.has_feedback() {
             for message in inbox.take_feedback(status::reached(client, stream).await?) {

@@ -16,7 +16,7 @@ const MISSING_BYTES_MAX: usize = 4 << 20;
 const QUEUED_MAX: usize = 64;
 
 #[derive(Default)]
-struct Queues {
+struct InboxQueues {
     /// Records as JSON, separated by commas.
     missing: String,
     /// Conflicts that failed an attempt. One is recorded only if its transaction stops the stream.
@@ -26,10 +26,10 @@ struct Queues {
 
 /// A shared handle to the queues.
 #[derive(Clone, Default)]
-pub(crate) struct Inbox(Arc<Mutex<Queues>>);
+pub(crate) struct ConflictInbox(Arc<Mutex<InboxQueues>>);
 
-impl Inbox {
-    fn lock(&self) -> MutexGuard<'_, Queues> {
+impl ConflictInbox {
+    fn lock(&self) -> MutexGuard<'_, InboxQueues> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -6,10 +6,10 @@ use tokio::task::JoinSet;
 use walbraid_apply::resolution::skippable;
 use walbraid_wire::Sql;
 
-use super::feedback::Exchange;
-use super::inbox::Inbox;
-use super::skip::Skip;
-use super::tombstones::{self, Pruner};
+use super::feedback::FeedbackExchange;
+use super::inbox::ConflictInbox;
+use super::skip::SkipRequest;
+use super::tombstones::{self, TombstonePruner};
 use super::{records, require_schema};
 use crate::config::{Config, ConflictType, Options, Rules};
 use crate::control::schema::{self, SchemaFeature};
@@ -21,22 +21,22 @@ use crate::metrics::LaneMetrics;
 const PRUNE_TICKS: u32 = 10;
 
 /// Writes what the workers put into the inbox. That of lane 0 also prunes.
-pub(crate) struct Keeper {
+pub(crate) struct ConflictRecorder {
     config: Arc<Config>,
     options: Arc<Options>,
     lane: u32,
     metrics: LaneMetrics,
     /// False if the subscriber's schema is too old to hold conflicts.
     pub(crate) is_available: bool,
-    pub(crate) inbox: Inbox,
-    exchange: Exchange,
+    pub(crate) inbox: ConflictInbox,
+    exchange: FeedbackExchange,
     ticks_until_prune: u32,
     has_warned: bool,
     /// Dropping it ends the pruner.
     _pruner: JoinSet<()>,
 }
 
-impl Keeper {
+impl ConflictRecorder {
     /// Fails if the subscriber cannot do what the options ask for.
     pub(crate) async fn start(
         sql: &Sql,
@@ -62,7 +62,8 @@ impl Keeper {
         if lane == 0 && settings.any(Rules::tracks_deletes) {
             tombstones::track_deletes(sql, &config.stream, options).await?;
             let gauge = metrics.tombstones();
-            pruner.spawn(Pruner::new(Arc::clone(config), Arc::clone(options), gauge).run());
+            pruner
+                .spawn(TombstonePruner::new(Arc::clone(config), Arc::clone(options), gauge).run());
         } else if lane == 0 && is_available {
             tombstones::stop_tracking(sql, &config.stream).await?;
         }
@@ -76,8 +77,8 @@ impl Keeper {
             lane,
             metrics: metrics.clone(),
             is_available,
-            inbox: Inbox::default(),
-            exchange: Exchange::default(),
+            inbox: ConflictInbox::default(),
+            exchange: FeedbackExchange::default(),
             ticks_until_prune: PRUNE_TICKS,
             has_warned: false,
             _pruner: pruner,
@@ -128,7 +129,7 @@ impl Keeper {
         let Some((xid, commit_lsn)) = skippable(stop).filter(|_| self.is_available) else {
             return Ok(());
         };
-        let skip = Skip { xid, commit_lsn };
+        let skip = SkipRequest { xid, commit_lsn };
         let offered = skip
             .offer(sql, &self.config.stream, lane, &stop.message)
             .await;

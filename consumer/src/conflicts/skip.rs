@@ -21,12 +21,12 @@ const UNAPPLIED: &str = "
 
 /// A transaction to skip.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Skip {
+pub(crate) struct SkipRequest {
     pub(crate) xid: u32,
     pub(crate) commit_lsn: Lsn,
 }
 
-impl Skip {
+impl SkipRequest {
     /// Whether the part holds the transaction's changes, which a PREPARE does at an earlier LSN.
     pub(crate) fn covers(&self, part: &Part) -> bool {
         part.xid == self.xid
@@ -58,12 +58,12 @@ impl Skip {
     }
 }
 
-async fn unapplied(client: &Client, stream: &str, also: &str) -> Result<Vec<Skip>, Failure> {
+async fn unapplied(client: &Client, stream: &str, also: &str) -> Result<Vec<SkipRequest>, Failure> {
     let query = format!("SELECT f.xid::oid, f.commit_lsn {UNAPPLIED} AND {also} ORDER BY 2");
     let mut skips = Vec::new();
     for row in client.query(&query, &[&stream]).await? {
         let commit_lsn = Lsn(row.try_get::<_, PgLsn>(1)?.into());
-        skips.push(Skip {
+        skips.push(SkipRequest {
             xid: row.try_get(0)?,
             commit_lsn,
         });
@@ -72,7 +72,10 @@ async fn unapplied(client: &Client, stream: &str, also: &str) -> Result<Vec<Skip
 }
 
 /// The transactions that are still to be skipped.
-pub(crate) async fn requested_skips(client: &Client, stream: &str) -> Result<Vec<Skip>, Failure> {
+pub(crate) async fn requested_skips(
+    client: &Client,
+    stream: &str,
+) -> Result<Vec<SkipRequest>, Failure> {
     unapplied(client, stream, "f.requested_at IS NOT NULL").await
 }
 

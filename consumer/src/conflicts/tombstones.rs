@@ -124,7 +124,7 @@ pub(super) async fn stop_tracking(client: &Client, stream: &str) -> Result<(), F
 }
 
 /// Prunes tombstones and requests feedback, on a session of its own.
-pub(super) struct Pruner {
+pub(super) struct TombstonePruner {
     config: Arc<Config>,
     options: Arc<Options>,
     gauge: Gauge,
@@ -134,7 +134,7 @@ pub(super) struct Pruner {
     has_expired: bool,
 }
 
-impl Pruner {
+impl TombstonePruner {
     pub(super) fn new(config: Arc<Config>, options: Arc<Options>, gauge: Gauge) -> Self {
         Self {
             config,

@@ -31,7 +31,7 @@ WHERE l.stream = $1 AND l.lane = 0 AND d.datname = pg_catalog.current_database()
 
 /// What the subscriber knows about a stream's lanes.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Layout {
+pub(crate) struct StoredLayout {
     /// The row id of lane 0, under which prepared transactions are stored.
     pub(crate) leader_id: i32,
     /// When that row was last written.
@@ -46,14 +46,14 @@ pub(crate) struct Layout {
 }
 
 /// Reads the layout of a stream that is set up.
-pub(crate) async fn read(client: &Client, stream: &str) -> Result<Layout, Failure> {
+pub(crate) async fn read(client: &Client, stream: &str) -> Result<StoredLayout, Failure> {
     let Some(row) = client.query_opt(READ, &[&stream]).await? else {
         let message = format!("lane 0 of stream \"{stream}\" is not set up on the subscriber");
         let stop = Stop::new(StopKind::NotSetUp, message).hint("Run walbraid setup.");
         return Err(Failure::Definite(stop));
     };
     let order: Option<&str> = row.try_get(2)?;
-    Ok(Layout {
+    Ok(StoredLayout {
         leader_id: row.try_get(0)?,
         leader_seen: row.try_get(1)?,
         order: order.and_then(LaneOrder::from_name).unwrap_or_default(),

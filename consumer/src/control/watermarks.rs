@@ -44,7 +44,7 @@ WHERE w.incarnation = $2";
 
 /// What an engine publishes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Published {
+pub(crate) struct PublishedWatermark {
     pub(crate) watermark: Watermark,
     /// The engine recently waited for another lane.
     pub(crate) waiting: bool,
@@ -59,7 +59,7 @@ pub(crate) struct RowKey {
 }
 
 /// The watermarks of one incarnation of a stream, on a session of their own.
-pub(crate) struct Watermarks {
+pub(crate) struct WatermarkTable {
     sql: Sql,
     stream: String,
     incarnation: Uuid,
@@ -67,7 +67,7 @@ pub(crate) struct Watermarks {
     read: Statement,
 }
 
-impl Watermarks {
+impl WatermarkTable {
     pub(crate) async fn prepare(sql: Sql, stream: &Stream) -> Result<Self, Failure> {
         sql.batch_execute(PLANNER).await?;
         Ok(Self {
@@ -98,7 +98,11 @@ impl Watermarks {
     }
 
     /// Writes a row. Does nothing if a later epoch has replaced it.
-    pub(crate) async fn publish(&self, key: RowKey, row: Published) -> Result<(), Failure> {
+    pub(crate) async fn publish(
+        &self,
+        key: RowKey,
+        row: PublishedWatermark,
+    ) -> Result<(), Failure> {
         let applied = PgLsn::from(row.watermark.applied.0);
         let reached = PgLsn::from(row.watermark.reached.0);
         let timeline = i64::from(row.watermark.timeline);
@@ -117,7 +121,10 @@ impl Watermarks {
     }
 
     /// Reads the rows of these lanes, each with the set of lanes that it describes.
-    pub(crate) async fn read(&self, lanes: &[i32]) -> Result<Vec<(u64, Published)>, Failure> {
+    pub(crate) async fn read(
+        &self,
+        lanes: &[i32],
+    ) -> Result<Vec<(u64, PublishedWatermark)>, Failure> {
         let mut found = Vec::with_capacity(lanes.len());
         if lanes.is_empty() {
             return Ok(found);
@@ -129,7 +136,7 @@ impl Watermarks {
                     .map(|lsn| Lsn(lsn.into()))
             };
             let timeline = row.try_get::<_, i64>(3)?.try_into().unwrap_or_default();
-            let published = Published {
+            let published = PublishedWatermark {
                 watermark: Watermark::new(lsn(1)?, lsn(2)?, timeline),
                 waiting: row.try_get(4)?,
             };

@@ -230,7 +230,7 @@ impl TableExplained {
 }
 
 /// Writes what a lane explains, on the side session.
-pub(crate) struct Explainer {
+pub(crate) struct ExplainWriter {
     explained: watch::Receiver<Statistics>,
     /// When the consumer's counts begin.
     since: SystemTime,
@@ -239,7 +239,7 @@ pub(crate) struct Explainer {
     refused: bool,
 }
 
-impl Explainer {
+impl ExplainWriter {
     /// Writes what comes.
     pub(crate) fn new(explained: watch::Receiver<Statistics>, since: SystemTime) -> Self {
         Self {

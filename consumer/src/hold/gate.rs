@@ -27,7 +27,7 @@ RETURNING request::text";
 
 /// The gate in front of one engine.
 #[derive(Default)]
-pub(crate) struct Gate {
+pub(crate) struct HoldGate {
     stream: String,
     is_available: bool,
     request: Option<Request>,
@@ -38,7 +38,7 @@ pub(crate) struct Gate {
     admitted: Lsn,
 }
 
-impl Gate {
+impl HoldGate {
     pub(crate) fn new(stream: &str, lanes: &[u32]) -> Self {
         Self {
             stream: stream.to_owned(),
@@ -56,12 +56,12 @@ impl Gate {
         (self.answer.covered, self.answer.has_failed) = (applied, true);
     }
 
-    /// Whether [`Gate::poll`] should be called every few milliseconds.
+    /// Whether [`HoldGate::poll`] should be called every few milliseconds.
     pub(crate) fn is_alert(&self) -> bool {
         self.requested_at.is_some_and(|at| at.elapsed() < ALERT)
     }
 
-    /// Stores the answer and returns the current request, for [`Gate::follow`].
+    /// Stores the answer and returns the current request, for [`HoldGate::follow`].
     pub(crate) async fn poll(&mut self, sql: &Client) -> Result<Option<Request>, Error> {
         self.is_available = self.is_available || is_available(sql).await?;
         if !self.is_available {
@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     /// The snapshot sees the transactions below 10, except 5.
-    fn enter(gate: &mut Gate, phases: &[Phase]) {
+    fn enter(gate: &mut HoldGate, phases: &[Phase]) {
         for &phase in phases {
             let (in_progress, wal_end) = (vec![5], Lsn(1000));
             gate.follow(Some(Request {
@@ -169,13 +169,13 @@ mod tests {
         }
     }
 
-    fn commit(gate: &mut Gate, xid: u32, lsn: u64) -> bool {
+    fn commit(gate: &mut HoldGate, xid: u32, lsn: u64) -> bool {
         gate.admits_commit(xid, Lsn(lsn), Lsn(lsn + 10))
     }
 
     #[test]
     fn the_gate_stops_at_the_first_hidden_commit_and_notices_a_visible_one_after_it() {
-        let gate = &mut Gate::new("s", &[0]);
+        let gate = &mut HoldGate::new("s", &[0]);
         enter(gate, &[Phase::Listen, Phase::Pause]);
         assert!(!commit(gate, u32::MAX, 100));
         enter(gate, &[Phase::Advance]);
@@ -189,7 +189,7 @@ mod tests {
 
     #[test]
     fn a_request_fails_if_a_hidden_commit_was_admitted_before_it() {
-        let gate = &mut Gate::new("s", &[0]);
+        let gate = &mut HoldGate::new("s", &[0]);
         assert!(commit(gate, 5, 100));
         enter(gate, &[Phase::Listen, Phase::Pause, Phase::Advance]);
         assert!(gate.answer.has_failed);
@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn an_interrupted_request_fails_and_holds_nothing() {
-        let gate = &mut Gate::new("s", &[0]);
+        let gate = &mut HoldGate::new("s", &[0]);
         enter(gate, &[Phase::Listen, Phase::Pause]);
         gate.follow(None);
         enter(gate, &[Phase::Pause]);

@@ -248,7 +248,7 @@ async fn identities(
 }
 
 /// The values that a sequence will produce.
-struct Sequence {
+struct SequenceRange {
     name: String,
     value: i128,
     step: i128,
@@ -258,7 +258,7 @@ struct Sequence {
 async fn sequences(
     sql: &Sql,
     tables: &[&Published],
-) -> Result<BTreeMap<String, Sequence>, Failure> {
+) -> Result<BTreeMap<String, SequenceRange>, Failure> {
     let mut sequences = BTreeMap::new();
     for row in query(sql, SEQUENCES, tables).await? {
         let name: String = row.try_get(1)?;
@@ -273,7 +273,7 @@ async fn sequences(
         );
         sequences.insert(
             row.try_get(0)?,
-            Sequence {
+            SequenceRange {
                 name,
                 value: value.into(),
                 step,
@@ -284,7 +284,7 @@ async fn sequences(
     Ok(sequences)
 }
 
-impl Sequence {
+impl SequenceRange {
     fn collision(&self, other: &Self, column: &str) -> Option<Finding> {
         const SUBJECT: &str = "conflicts: sequences";
         let (mut divisor, mut rest) = (self.step.abs(), other.step.abs());

@@ -50,7 +50,7 @@ JOIN pg_catalog.pg_namespace m ON m.oid = q.relnamespace
 ORDER BY 3, u.root, 2, t.oid = u.root DESC, 1";
 
 /// A column and its sequence; names are quoted where they must be.
-struct Numbered {
+struct SequenceColumn {
     table: String,
     column: String,
     sequence: String,
@@ -75,7 +75,7 @@ pub async fn check(
     subscriber.batch_execute(LOOK).await?;
     let mut lagging = Vec::new();
     for row in rows {
-        let numbered = Numbered {
+        let numbered = SequenceColumn {
             table: row.get(0),
             column: row.get(1),
             sequence: row.get(2),
@@ -97,7 +97,7 @@ pub async fn check(
     Ok(lagging.iter().map(finding).collect())
 }
 
-impl Numbered {
+impl SequenceColumn {
     /// Whether the next number is one that a row has, or has passed. What cannot be known is taken
     /// for a lag: to move a sequence that is far enough changes nothing.
     async fn lags(&self, subscriber: &Client) -> Result<bool, Error> {
@@ -141,7 +141,7 @@ impl Numbered {
     }
 }
 
-fn finding(lagging: &Numbered) -> Finding {
+fn finding(lagging: &SequenceColumn) -> Finding {
     const SUBJECT: &str = "subscriber: sequences";
     const SUMMARY: &str = "sequences are not replicated and lag behind the rows";
     let name = format!(
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn the_statement_moves_a_sequence_forward_only() {
-        let numbered = |sequence: &str, ascending| Numbered {
+        let numbered = |sequence: &str, ascending| SequenceColumn {
             table: "shop.t".to_owned(),
             column: "id".to_owned(),
             sequence: sequence.to_owned(),

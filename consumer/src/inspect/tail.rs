@@ -17,8 +17,8 @@ use walbraid_schemas::chain::{self, Position};
 use walbraid_schemas::merge::Merge;
 use walbraid_schemas::{Body, Incarnation, Lsn, Part, Stop, StopKind, Table, envelope};
 
-use self::lane::Lane;
-use self::partition::Partition;
+use self::lane::LaneReader;
+use self::partition::PartitionReader;
 use crate::config::{Config, Options};
 use crate::error::{Failure, Trouble};
 use crate::log::client::Clients;
@@ -62,7 +62,7 @@ pub struct Tail {
     incarnation: Incarnation,
     start: Start,
     follows: bool,
-    lanes: Vec<Lane>,
+    lanes: Vec<LaneReader>,
     merge: Merge<()>,
     fragments: BytesMut,
     tables: Tables,
@@ -94,7 +94,11 @@ impl Tail {
                 stop.hint("Check \"kafka.topic\", or run walbraid setup."),
             ));
         }
-        let Some(newest) = Partition::open(&clients, &topic, 0).await?.newest().await? else {
+        let Some(newest) = PartitionReader::open(&clients, &topic, 0)
+            .await?
+            .newest()
+            .await?
+        else {
             return Ok(None);
         };
         let copies = Some(SchemaScan::new(clients.reader(), &topic, 0));
@@ -166,8 +170,8 @@ impl Tail {
     /// Opens the lanes below `count` that are not open yet.
     async fn widen(&mut self, count: u32) -> Result<(), Failure> {
         let open = async |number| {
-            let partition = Partition::open(&self.clients, &self.topic, number).await?;
-            Lane::open(partition, self.incarnation, self.start, self.follows).await
+            let partition = PartitionReader::open(&self.clients, &self.topic, number).await?;
+            LaneReader::open(partition, self.incarnation, self.start, self.follows).await
         };
         let added = try_join_all((0..count).skip(self.lanes.len()).map(open)).await?;
         self.lanes.extend(added);

@@ -10,7 +10,7 @@ use tokio_postgres::Row;
 use tokio_postgres::types::Oid;
 use walbraid_apply::mapping::Mapped;
 
-use crate::intake::relation_cache::Known;
+use crate::intake::relation_cache::RelationCache;
 use crate::subscriber::catalog::Session;
 
 const INTERVAL: Duration = Duration::from_secs(3);
@@ -45,7 +45,7 @@ pub(crate) struct IndexWatch {
 
 impl IndexWatch {
     /// Checks the mapped tables if a check is due. A failure only delays the warning.
-    pub(crate) async fn check(&mut self, sql: &Session, known: &Known) {
+    pub(crate) async fn check(&mut self, sql: &Session, known: &RelationCache) {
         if self.checked.is_some_and(|at| at.elapsed() < INTERVAL) {
             return;
         }

@@ -44,21 +44,21 @@ use walbraid_wire::ConnectOptions;
 
 use crate::config::{Apply, Options, Subscriber};
 use crate::error::{Failure, Retry, Trouble, in_time};
-use crate::hold::gate::Gate;
+use crate::hold::gate::HoldGate;
 use crate::intake::index_watch::IndexWatch;
-use crate::intake::relation_cache::Known;
-use crate::intake::skipped::Skipped;
+use crate::intake::relation_cache::RelationCache;
+use crate::intake::skipped::SkippedTableLog;
 use crate::log::fetch::{self, Batch};
 use crate::log::table_cache::Tables;
 use crate::metrics::LaneMetrics;
-use crate::out_of_sync::Marker;
-use crate::out_of_sync::narrowing::Detector;
+use crate::out_of_sync::MarkTracker;
+use crate::out_of_sync::narrowing::NarrowingDetector;
 use crate::subscriber::catalog;
 use crate::subscriber::{side_session, target};
 use crate::table_sync::gate::ParkedTables;
 
-use self::outlet::Outlet;
-use self::stored::Question;
+use self::outlet::MapperOutlet;
+use self::stored::PreparedRequest;
 
 /// Batches between the record mapper and the lane.
 pub(crate) const BATCHES_MAX: usize = 2;
@@ -71,7 +71,7 @@ const CLOSE_MS: u64 = 1_000;
 
 /// What the lane gets.
 #[derive(Debug)]
-pub(crate) enum Resolved {
+pub(crate) enum MapperOutput {
     /// Records, ready for the engine.
     Records(Vec<Record>),
     /// The offset to read next is not in the log.
@@ -98,7 +98,7 @@ pub(crate) enum Resolved {
 /// Decodes records, and knows their tables.
 pub(crate) struct RecordMapper {
     tables: Tables,
-    known: Known,
+    known: RelationCache,
     options: ConnectOptions,
     application_name: String,
     /// How long the subscriber may leave a question without an answer.
@@ -107,18 +107,18 @@ pub(crate) struct RecordMapper {
     /// When the gate is polled next, and when the catalog is read along with it.
     look_at: Instant,
     catalog_at: Instant,
-    gate: Gate,
+    gate: HoldGate,
     topic: String,
     metrics: LaneMetrics,
     /// What is waited for.
     trouble: Trouble,
     rules: TableRules,
-    skipped: Skipped,
+    skipped: SkippedTableLog,
     parked: ParkedTables,
     detection: Option<conflicts::Detection>,
     indexes: IndexWatch,
-    narrowing: Detector,
-    marks: Marker,
+    narrowing: NarrowingDetector,
+    marks: MarkTracker,
     /// Where the lane stood when reading began.
     position: Option<Position>,
     decoded: fetch::merged::Decoded,
@@ -158,28 +158,28 @@ impl RecordMapper {
         topic: &str,
         metrics: LaneMetrics,
         rules: TableRules,
-        marks: Marker,
+        marks: MarkTracker,
     ) -> Self {
         let trouble = Trouble::default();
         Self {
             tables: tables.seen(trouble.clone()),
-            known: Known::default(),
+            known: RelationCache::default(),
             options: subscriber.side(),
             application_name,
             answer_limit: subscriber.answer_limit(),
             session: None,
             look_at: Instant::now(),
             catalog_at: Instant::now(),
-            gate: Gate::default(),
+            gate: HoldGate::default(),
             topic: topic.to_owned(),
             metrics,
             trouble,
             rules,
-            skipped: Skipped::default(),
+            skipped: SkippedTableLog::default(),
             parked: ParkedTables::default(),
             detection: None,
             indexes: IndexWatch::default(),
-            narrowing: Detector::default(),
+            narrowing: NarrowingDetector::default(),
             marks,
             position: None,
             decoded: Default::default(),
@@ -218,15 +218,15 @@ impl RecordMapper {
         mut self,
         position: Position,
         run: fetch::Run,
-        mut questions: mpsc::UnboundedReceiver<Question>,
-        (resolved, changed): (mpsc::Sender<Resolved>, Arc<Notify>),
+        mut questions: mpsc::UnboundedReceiver<PreparedRequest>,
+        (resolved, changed): (mpsc::Sender<MapperOutput>, Arc<Notify>),
         stop: CancellationToken,
     ) -> Self {
         self.position = Some(position);
         self.gate.restart(position.end_lsn);
         self.marks.restart();
         let mut run = Some(run);
-        let mut outlet = Outlet::new(resolved, changed, stop);
+        let mut outlet = MapperOutlet::new(resolved, changed, stop);
         // Whatever went wrong was told, or there is nobody to be told.
         let _ = self.work(&mut run, &mut questions, &mut outlet).await;
         if let Some(run) = run {
@@ -238,8 +238,8 @@ impl RecordMapper {
     async fn work(
         &mut self,
         run: &mut Option<fetch::Run>,
-        questions: &mut mpsc::UnboundedReceiver<Question>,
-        outlet: &mut Outlet,
+        questions: &mut mpsc::UnboundedReceiver<PreparedRequest>,
+        outlet: &mut MapperOutlet,
     ) -> Result<(), Failure> {
         loop {
             let next = async {
@@ -284,16 +284,16 @@ impl RecordMapper {
     async fn resolve(
         &mut self,
         batch: Batch,
-        questions: &mut mpsc::UnboundedReceiver<Question>,
-        outlet: &mut Outlet,
+        questions: &mut mpsc::UnboundedReceiver<PreparedRequest>,
+        outlet: &mut MapperOutlet,
     ) -> Result<bool, Failure> {
         let (told, is_last) = match batch {
-            Batch::OutOfRange => (Resolved::OutOfRange, true),
-            Batch::Answered => (Resolved::Answered, false),
-            Batch::Trouble(failure) => (Resolved::Trouble(failure), false),
+            Batch::OutOfRange => (MapperOutput::OutOfRange, true),
+            Batch::Answered => (MapperOutput::Answered, false),
+            Batch::Trouble(failure) => (MapperOutput::Trouble(failure), false),
             Batch::Records(records) => match self.records(&records, questions, outlet).await {
                 Ok(()) => return Ok(false),
-                Err(Failure::Definite(stop)) => (Resolved::Stop(stop), true),
+                Err(Failure::Definite(stop)) => (MapperOutput::Stop(stop), true),
                 Err(other) => return Err(other),
             },
         };
@@ -306,8 +306,8 @@ impl RecordMapper {
     async fn records(
         &mut self,
         records: &[fetch::Record],
-        questions: &mut mpsc::UnboundedReceiver<Question>,
-        outlet: &mut Outlet,
+        questions: &mut mpsc::UnboundedReceiver<PreparedRequest>,
+        outlet: &mut MapperOutlet,
     ) -> Result<(), Failure> {
         outlet.expect(records.len());
         for record in records {
@@ -325,7 +325,7 @@ impl RecordMapper {
 
     /// Hands over what is ready. The lane may have enough before it for long, so the catalogue is
     /// looked at meanwhile.
-    async fn hand_over(&mut self, outlet: &mut Outlet) -> Result<(), Failure> {
+    async fn hand_over(&mut self, outlet: &mut MapperOutlet) -> Result<(), Failure> {
         loop {
             tokio::select! {
                 biased;
@@ -336,7 +336,7 @@ impl RecordMapper {
     }
 
     /// Waits until the lane has room for what is resolved next, looking at the catalogue meanwhile.
-    async fn wait_for_room(&mut self, outlet: &mut Outlet) -> Result<(), Failure> {
+    async fn wait_for_room(&mut self, outlet: &mut MapperOutlet) -> Result<(), Failure> {
         loop {
             tokio::select! {
                 biased;
@@ -350,7 +350,7 @@ impl RecordMapper {
     async fn record(
         &mut self,
         record: &fetch::Record,
-        outlet: &mut Outlet,
+        outlet: &mut MapperOutlet,
     ) -> Result<Record, Failure> {
         loop {
             let changes = self.known.changes();
@@ -376,7 +376,7 @@ impl RecordMapper {
     async fn record_as_known(
         &mut self,
         record: &fetch::Record,
-        outlet: &mut Outlet,
+        outlet: &mut MapperOutlet,
     ) -> Result<Record, Failure> {
         let fetch::Record { offset, payload } = record;
         self.tables.set_offset(*offset);
@@ -446,7 +446,11 @@ impl RecordMapper {
     }
 
     /// What a table is that is not known.
-    async fn target(&mut self, wanted: &TableRef, outlet: &mut Outlet) -> Result<Target, Failure> {
+    async fn target(
+        &mut self,
+        wanted: &TableRef,
+        outlet: &mut MapperOutlet,
+    ) -> Result<Target, Failure> {
         let stop = &outlet.stop;
         let table = self.tables.get(wanted, stop, &self.metrics).await?;
         let Read { target, watch } = self.relation(&table, stop).await?;
@@ -544,7 +548,7 @@ impl RecordMapper {
 
     /// Asks whether tables are other than they were read, and tells the lane of it. A session that
     /// fails, or is silent, is opened anew by the next look: whatever is known is watched.
-    async fn look(&mut self, outlet: &mut Outlet) -> Result<(), Failure> {
+    async fn look(&mut self, outlet: &mut MapperOutlet) -> Result<(), Failure> {
         if !self.poll_gate(&outlet.stop).await {
             return Ok(());
         }
@@ -554,7 +558,7 @@ impl RecordMapper {
         looked
     }
 
-    async fn look_now(&mut self, outlet: &mut Outlet) -> Result<(), Failure> {
+    async fn look_now(&mut self, outlet: &mut MapperOutlet) -> Result<(), Failure> {
         self.known.forget_work_tables(&self.rules.options);
         let watched = self.known.watched();
         if watched.is_empty() {

@@ -18,21 +18,21 @@ use crate::table_sync::gate::ParkedTables;
 const TABLES_MAX: usize = 10_000;
 
 /// What a table of the log is on the subscriber.
-struct Place {
+struct CachedTarget {
     target: Target,
     relation: Option<Oid>,
 }
 
 /// All that is known.
 #[derive(Default)]
-pub(crate) struct Known {
-    places: HashMap<TableRef, Place>,
+pub(crate) struct RelationCache {
+    places: HashMap<TableRef, CachedTarget>,
     /// The fingerprints of the relations that are watched.
     watched: HashMap<Oid, String>,
     changes: u64,
 }
 
-impl Known {
+impl RelationCache {
     /// What the table is.
     pub(crate) fn get(&self, table: &TableRef) -> Option<&Target> {
         Some(&self.places.get(table)?.target)
@@ -62,7 +62,7 @@ impl Known {
             }
             self.watched.insert(relation, fingerprint);
         }
-        self.places.insert(table, Place { target, relation });
+        self.places.insert(table, CachedTarget { target, relation });
         has_changed
     }
 
@@ -153,8 +153,8 @@ mod tests {
         Err(Arc::new(missing))
     }
 
-    fn known(places: &[(i32, Option<(Oid, &str)>)]) -> Known {
-        let mut known = Known::default();
+    fn known(places: &[(i32, Option<(Oid, &str)>)]) -> RelationCache {
+        let mut known = RelationCache::default();
         for (schema_id, watch) in places {
             let watch = watch.map(|(relation, fingerprint)| (relation, fingerprint.to_owned()));
             known.insert(table(*schema_id), target(), watch);
@@ -162,7 +162,7 @@ mod tests {
         known
     }
 
-    fn left(known: &Known) -> Vec<i32> {
+    fn left(known: &RelationCache) -> Vec<i32> {
         let ids = 1..=4;
         ids.filter(|id| known.get(&table(*id)).is_some()).collect()
     }
@@ -204,7 +204,7 @@ mod tests {
     #[test]
     fn beyond_the_limit_all_is_forgotten_but_the_newest() {
         let watch = |id: i32| Some((id as Oid, "a".to_owned()));
-        let mut known = Known::default();
+        let mut known = RelationCache::default();
         let last = TABLES_MAX as i32 + 1;
         for id in 1..=last {
             known.insert(table(id), target(), watch(id));

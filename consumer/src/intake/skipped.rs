@@ -11,9 +11,9 @@ const NAMES_MAX: usize = 10_000;
 
 /// The tables that have been logged.
 #[derive(Default)]
-pub(crate) struct Skipped(HashSet<String>);
+pub(crate) struct SkippedTableLog(HashSet<String>);
 
-impl Skipped {
+impl SkippedTableLog {
     pub(crate) fn report(&mut self, table: &Table, options: &Options) {
         if self.0.len() >= NAMES_MAX {
             self.0.clear();

@@ -7,15 +7,15 @@ use walbraid_schemas::lanes::Layout;
 
 use crate::config::application_name;
 use crate::error::{Failure, Retry};
-use crate::hold::gate::Gate;
+use crate::hold::gate::HoldGate;
 use crate::intake::mapper::{RecordMapper, TableRules};
 use crate::lane::context::LaneContext;
 use crate::log::table_cache::Tables;
 use crate::metrics::DependenceMetrics;
-use crate::out_of_sync::Marker;
+use crate::out_of_sync::MarkTracker;
 
 /// Owned by the supervisor and lent to each epoch.
-pub(super) struct Retained {
+pub(super) struct BundleState {
     /// The number of the newest epoch; 0 before the first.
     pub(super) epoch: i64,
     /// `None` before the first epoch and while one runs.
@@ -36,11 +36,11 @@ pub(super) struct Retained {
     pub(super) wider: Option<Layout>,
     /// The error at which the bundle stopped, until a retry gets past it.
     pub(super) failure: Option<Stop>,
-    pub(super) reported: Reported,
+    pub(super) reported: ReportedTotals,
 }
 
 /// The part of the engine's running totals that has been reported.
-pub(super) struct Reported {
+pub(super) struct ReportedTotals {
     pub(super) retries: [u64; walbraid_apply::rule::Cause::ALL.len()],
     pub(super) unknown_old_values: u64,
     pub(super) dependence: DependenceMetrics,
@@ -48,7 +48,7 @@ pub(super) struct Reported {
     pub(super) transactions_before: Option<i64>,
 }
 
-impl Retained {
+impl BundleState {
     /// The state before the first epoch.
     pub(super) fn new(lane: &LaneContext) -> Result<Self, Failure> {
         let config = &lane.config;
@@ -56,7 +56,7 @@ impl Retained {
         let copies = SchemaScan::new(lane.clients.reader(), topic, lane.partition())
             .or_in(lane.partitions().into_iter().skip(1));
         let tables_marked = lane.metrics.tables_out_of_sync.clone();
-        let mut marks = Marker::new(&lane.stream, (*lane.options).clone(), tables_marked);
+        let mut marks = MarkTracker::new(&lane.stream, (*lane.options).clone(), tables_marked);
         marks.is_leader = lane.bundle.is_leader();
         let mapper = RecordMapper::new(
             Tables::with_options(
@@ -75,7 +75,7 @@ impl Retained {
         Ok(Self {
             epoch: 0,
             engine: None,
-            mapper: Some(mapper.with_gate(Gate::new(&config.stream, &lane.bundle.lanes))),
+            mapper: Some(mapper.with_gate(HoldGate::new(&config.stream, &lane.bundle.lanes))),
             offset: None,
             uses_origins: true,
             origin_shortages: 0,
@@ -83,7 +83,7 @@ impl Retained {
             wider: None,
             failure: None,
             retry: Retry::new("applying the lane"),
-            reported: Reported {
+            reported: ReportedTotals {
                 retries: Default::default(),
                 unknown_old_values: 0,
                 dependence: lane.metrics.dependence(),

@@ -21,7 +21,7 @@ const SHARED_FLUSH_MS_MAX: u64 = 100;
 
 /// A bundle and its part of the member's resources.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) struct Share {
+pub(crate) struct BundleShare {
     pub(crate) bundle: Bundle,
     pub(crate) workers: Workers,
     pub(crate) memory_bytes: usize,
@@ -70,7 +70,7 @@ impl LaneContext {
         options: &Arc<Options>,
         stream: &Stream,
         database_oid: u32,
-        share: &Share,
+        share: &BundleShare,
         group: &Arc<Group>,
         all_metrics: &Metrics,
     ) -> Self {

@@ -36,23 +36,23 @@ use walbraid_schemas::notice::Stop;
 
 use self::offsets::OffsetCommitter;
 use self::reader::LogReader;
-use self::reporting::{Reporter, STATUS_MS};
+use self::reporting::{EpochReporter, STATUS_MS};
 use crate::config::application_name;
 use crate::control::fan_out::waive_earlier_prepare;
 use crate::error::{Failure, in_time};
-use crate::intake::mapper::Resolved;
-use crate::intake::mapper::stored::Question;
-use crate::lane::bundle_state::Retained;
+use crate::intake::mapper::MapperOutput;
+use crate::intake::mapper::stored::PreparedRequest;
+use crate::lane::bundle_state::BundleState;
 use crate::lane::context::LaneContext;
 use crate::lane::isolation::{self, BlockWatch, Replan};
-use crate::lane::peers::Peers;
+use crate::lane::peers::PeerConnection;
 use crate::log::fetch::merged;
 use crate::log::seek::Start;
 use crate::subscriber::side_session;
 use crate::table_sync::gate;
 use crate::table_sync::restart::require_current;
-use crate::worker::loss::{Loss, Lost};
-use crate::worker::pool::Pool;
+use crate::worker::loss::{SessionError, SessionErrorSlot};
+use crate::worker::pool::WorkerPool;
 
 /// How long an epoch has to read and apply to count as a success.
 const GOOD_MS: u64 = 2_000;
@@ -82,7 +82,7 @@ pub(crate) enum EpochEnd {
 /// Runs one epoch.
 pub(super) async fn run(
     lane: &LaneContext,
-    retained: &mut Retained,
+    retained: &mut BundleState,
     stop: &CancellationToken,
 ) -> Result<EpochEnd, Failure> {
     let side = application_name(&lane.config.stream, lane.number, "side");
@@ -139,10 +139,10 @@ pub(super) async fn run(
 }
 
 /// What woke the loop.
-enum Woken {
+enum EpochWakeup {
     Event(Event),
     Joined(Result<WorkerId, Failure>),
-    Resolved(Result<Resolved, Failure>),
+    Resolved(Result<MapperOutput, Failure>),
     Time,
     Pause,
     Stop,
@@ -150,7 +150,7 @@ enum Woken {
 
 struct Epoch<'a> {
     lane: &'a LaneContext,
-    retained: &'a mut Retained,
+    retained: &'a mut BundleState,
     /// The row id of lane 0.
     lane_id: i32,
     blocked: BlockWatch,
@@ -158,14 +158,14 @@ struct Epoch<'a> {
     engine: Engine,
     actions: Vec<Action>,
     wake_at_ms: Option<u64>,
-    pool: Pool,
-    peers: Peers,
+    pool: WorkerPool,
+    peers: PeerConnection,
     events: mpsc::UnboundedReceiver<Event>,
-    loss: Loss,
+    loss: SessionErrorSlot,
     flusher: JoinHandle<()>,
     reader: LogReader,
     offsets: OffsetCommitter<'a>,
-    reporter: Reporter<'a>,
+    reporter: EpochReporter<'a>,
     pause: CancellationToken,
     seek_back: bool,
     forget_relations: bool,
@@ -230,9 +230,9 @@ impl Epoch<'_> {
                 continue;
             }
             match self.wait(stop).await {
-                Woken::Stop => return Ok(EpochEnd::Finished),
-                Woken::Pause => return Ok(EpochEnd::Paused),
-                Woken::Event(event) => {
+                EpochWakeup::Stop => return Ok(EpochEnd::Finished),
+                EpochWakeup::Pause => return Ok(EpochEnd::Paused),
+                EpochWakeup::Event(event) => {
                     self.step(event);
                     while self.end.is_none()
                         && let Ok(event) = self.events.try_recv()
@@ -240,9 +240,9 @@ impl Epoch<'_> {
                         self.step(event);
                     }
                 }
-                Woken::Joined(joined) => self.join(joined),
-                Woken::Resolved(resolved) => self.take_in(resolved?)?,
-                Woken::Time => {
+                EpochWakeup::Joined(joined) => self.join(joined),
+                EpochWakeup::Resolved(resolved) => self.take_in(resolved?)?,
+                EpochWakeup::Time => {
                     let now_ms = self.lane.now_ms();
                     if self.wake_at_ms.take_if(|at_ms| *at_ms <= now_ms).is_some() {
                         self.step(Event::Tick);
@@ -254,20 +254,20 @@ impl Epoch<'_> {
         }
     }
 
-    async fn wait(&mut self, stop: &CancellationToken) -> Woken {
+    async fn wait(&mut self, stop: &CancellationToken) -> EpochWakeup {
         let until_wake = self
             .wake_at_ms
             .map(|at_ms| at_ms.saturating_sub(self.lane.now_ms()));
         let pause = until_wake.unwrap_or(STATUS_MS).min(STATUS_MS);
         tokio::select! {
             biased;
-            () = stop.cancelled() => Woken::Stop,
-            () = self.pause.cancelled() => Woken::Pause,
-            Some(event) = self.events.recv() => Woken::Event(event),
-            () = self.peers.advanced() => Woken::Event(Event::Tick),
-            joined = self.pool.joined() => Woken::Joined(joined),
-            resolved = self.reader.next() => Woken::Resolved(resolved),
-            () = tokio::time::sleep(Duration::from_millis(pause)) => Woken::Time,
+            () = stop.cancelled() => EpochWakeup::Stop,
+            () = self.pause.cancelled() => EpochWakeup::Pause,
+            Some(event) = self.events.recv() => EpochWakeup::Event(event),
+            () = self.peers.advanced() => EpochWakeup::Event(Event::Tick),
+            joined = self.pool.joined() => EpochWakeup::Joined(joined),
+            resolved = self.reader.next() => EpochWakeup::Resolved(resolved),
+            () = tokio::time::sleep(Duration::from_millis(pause)) => EpochWakeup::Time,
         }
     }
 
@@ -282,9 +282,9 @@ impl Epoch<'_> {
         }
     }
 
-    fn take_in(&mut self, resolved: Resolved) -> Result<(), Failure> {
+    fn take_in(&mut self, resolved: MapperOutput) -> Result<(), Failure> {
         match resolved {
-            Resolved::Records(records) => {
+            MapperOutput::Records(records) => {
                 for mut record in records {
                     waive_earlier_prepare(&mut record.envelope, self.lane.stream.start_lsn);
                     if let Some(info) = self.reader.lane_info(record.offset) {
@@ -296,24 +296,24 @@ impl Epoch<'_> {
                     }
                 }
             }
-            Resolved::Stored { read, stored } => self.step(Event::Stored { read, stored }),
-            Resolved::Answered => {}
-            Resolved::Withheld(commit_lsn) => self.engine.withhold(commit_lsn),
-            Resolved::TablesChanged => self.step(Event::TablesChanged),
-            Resolved::OutOfRange => {
+            MapperOutput::Stored { read, stored } => self.step(Event::Stored { read, stored }),
+            MapperOutput::Answered => {}
+            MapperOutput::Withheld(commit_lsn) => self.engine.withhold(commit_lsn),
+            MapperOutput::TablesChanged => self.step(Event::TablesChanged),
+            MapperOutput::OutOfRange => {
                 tracing::info!(
                     lane = self.lane.number,
                     "the next offset is no longer in the topic"
                 );
                 self.end = Some(EpochEnd::Again("the next offset is not in the topic"));
             }
-            Resolved::Trouble(Failure::Transient(transient)) => {
+            MapperOutput::Trouble(Failure::Transient(transient)) => {
                 self.lane.metrics.retried(transient.cause);
             }
-            Resolved::Trouble(Failure::Definite(stop)) | Resolved::Stop(stop) => {
+            MapperOutput::Trouble(Failure::Definite(stop)) | MapperOutput::Stop(stop) => {
                 self.step(Event::LogStop(stop));
             }
-            Resolved::Trouble(other) => return Err(other),
+            MapperOutput::Trouble(other) => return Err(other),
         }
         Ok(())
     }
@@ -447,7 +447,7 @@ impl Epoch<'_> {
             }
             Action::ReadPrepared(wanted) => {
                 let lane_id = self.lane_id;
-                self.reader.ask(Question { lane_id, wanted });
+                self.reader.ask(PreparedRequest { lane_id, wanted });
             }
             Action::Connect => self.pool.connect(),
             Action::Disconnect { worker } => self.pool.disconnect(worker),
@@ -474,8 +474,8 @@ impl Epoch<'_> {
     /// How the epoch ends whose session was lost, for the reason it was lost for.
     fn session_lost(&self, otherwise: &str) -> EpochEnd {
         match self.loss.judge(otherwise) {
-            Lost::Session(reason) => EpochEnd::SessionLost(reason),
-            Lost::Broken(stop) => EpochEnd::Stopped(stop),
+            SessionError::Session(reason) => EpochEnd::SessionLost(reason),
+            SessionError::Broken(stop) => EpochEnd::Stopped(stop),
         }
     }
 }

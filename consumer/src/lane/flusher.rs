@@ -33,18 +33,18 @@ use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Sql;
 
 use crate::config::Ack;
-use crate::conflicts::Keeper;
+use crate::conflicts::ConflictRecorder;
 use crate::control::state::{LaneRow, LaneState};
 use crate::control::status;
-use crate::diagnostics::explain::Explainer;
-use crate::diagnostics::recording::requests::Desk;
+use crate::diagnostics::explain::ExplainWriter;
+use crate::diagnostics::recording::requests::RecordingRequests;
 use crate::error::{Cause, Failure, in_time};
 use crate::lane::rows::BundleRows;
 use crate::prepared::store::watch::StoreWatch;
 use crate::subscriber::fence::Ownership;
 use crate::subscriber::flush::flush_wal;
 use crate::table_sync::gate::GateWatch;
-use crate::worker::loss::Loss;
+use crate::worker::loss::SessionErrorSlot;
 
 /// How often the lane's row is written.
 const ROW_INTERVAL_MS: u64 = 1_000;
@@ -69,7 +69,7 @@ const BREAK_OFF_MS: u64 = 100;
 
 /// The newest COMMIT that returned.
 #[derive(Clone, Debug)]
-pub(crate) struct Applied {
+pub(crate) struct AppliedCommit {
     /// The origin it moved, if origins are used.
     pub(crate) origin: Option<Arc<str>>,
     /// Where it moved it.
@@ -77,7 +77,7 @@ pub(crate) struct Applied {
 }
 
 /// What there is to do.
-enum Woken {
+enum FlusherWakeup {
     Applied,
     Recorder,
     Gate,
@@ -101,15 +101,15 @@ pub(crate) struct Flusher {
     /// What is durable.
     pub(crate) flushed: Lsn,
     /// The newest COMMIT that returned; closed when the lane's run ends.
-    pub(crate) applied: watch::Receiver<Applied>,
+    pub(crate) applied: watch::Receiver<AppliedCommit>,
     pub(crate) row: watch::Receiver<LaneRow>,
-    pub(crate) explainer: Explainer,
-    pub(crate) conflicts: Keeper,
-    pub(crate) desk: Desk,
+    pub(crate) explainer: ExplainWriter,
+    pub(crate) conflicts: ConflictRecorder,
+    pub(crate) desk: RecordingRequests,
     pub(crate) gate: GateWatch,
     pub(crate) store: StoreWatch,
     pub(crate) events: mpsc::UnboundedSender<Event>,
-    pub(crate) loss: Loss,
+    pub(crate) loss: SessionErrorSlot,
     /// Progress below this was deleted.
     pub(crate) swept: Lsn,
     pub(crate) swept_at: Instant,
@@ -136,21 +136,21 @@ impl Flusher {
         let mut answered = true;
         loop {
             let woken = tokio::select! {
-                changed = self.applied.changed() => changed.map_or(Woken::End, |()| Woken::Applied),
-                () = self.desk.said() => Woken::Recorder,
-                () = tokio::time::sleep_until(self.gate.due_at) => Woken::Gate,
-                _ = rows.tick() => Woken::Time,
+                changed = self.applied.changed() => changed.map_or(FlusherWakeup::End, |()| FlusherWakeup::Applied),
+                () = self.desk.said() => FlusherWakeup::Recorder,
+                () = tokio::time::sleep_until(self.gate.due_at) => FlusherWakeup::Gate,
+                _ = rows.tick() => FlusherWakeup::Time,
             };
             in_time(self.answer_limit, self.conflicts.record(&self.sql)).await?;
             match woken {
-                Woken::Applied => {
+                FlusherWakeup::Applied => {
                     if let Some(rest) = self.interval.checked_sub(last.elapsed()) {
                         tokio::time::sleep(rest).await;
                     }
                     answered = self.acknowledge().await?;
                     last = Instant::now();
                 }
-                Woken::End => {
+                FlusherWakeup::End => {
                     in_time(self.answer_limit, self.record_failure()).await?;
                     self.acknowledge().await?;
                     self.write_row().await?;
@@ -162,14 +162,14 @@ impl Flusher {
                         false => Ok(()),
                     };
                 }
-                Woken::Recorder => self.tell_recording().await?,
-                Woken::Gate => {
+                FlusherWakeup::Recorder => self.tell_recording().await?,
+                FlusherWakeup::Gate => {
                     let polled = self.gate.poll(&self.sql, &self.stream);
                     if in_time(self.answer_limit, polled).await? {
                         self.write_row().await?;
                     }
                 }
-                Woken::Time => {
+                FlusherWakeup::Time => {
                     if !answered {
                         answered = self.acknowledge().await?;
                     }
@@ -239,7 +239,7 @@ impl Flusher {
         Ok(true)
     }
 
-    async fn flush(&mut self, applied: &Applied) -> Result<(), Failure> {
+    async fn flush(&mut self, applied: &AppliedCommit) -> Result<(), Failure> {
         if applied.lsn <= self.flushed {
             return Ok(());
         }

@@ -10,9 +10,9 @@ use walbraid_apply::engine::Status;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::config::LaneOrder;
-use crate::control::layout::Layout;
+use crate::control::layout::StoredLayout;
 use crate::lane::context::LaneContext;
-use crate::log::lane_progress::Ledger;
+use crate::log::lane_progress::LaneProgressMap;
 
 /// How long an engine may have work without committing any before it counts as blocked.
 const BLOCKED_AFTER: Duration = Duration::from_secs(5);
@@ -24,7 +24,7 @@ const RECOVERED_AFTER: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(crate) enum Replan {
     /// The stream has more lanes or another order.
-    Layout(Layout),
+    Layout(StoredLayout),
     /// This lane holds up the others of its bundle.
     Isolate(u32),
     /// This lane holds up the others of its isolation bundle, which return to their own.
@@ -45,7 +45,11 @@ pub(super) fn is_confined(lane: &LaneContext, stop: &Stop) -> bool {
 }
 
 /// Isolates the lane whose link follows `applied`, if that frees other lanes.
-pub(super) fn isolate(lane: &LaneContext, ledger: &Ledger, applied: Lsn) -> Option<Replan> {
+pub(super) fn isolate(
+    lane: &LaneContext,
+    ledger: &LaneProgressMap,
+    applied: Lsn,
+) -> Option<Replan> {
     let bundle = &lane.bundle;
     if bundle.order != LaneOrder::Dependency || bundle.lanes.len() == 1 {
         return None;
@@ -78,7 +82,7 @@ impl BlockWatch {
     pub(super) fn check(
         &mut self,
         lane: &LaneContext,
-        ledger: &Ledger,
+        ledger: &LaneProgressMap,
         status: &Status,
     ) -> Option<Replan> {
         let is_large = status.large.is_some() && status.waiting.is_none();

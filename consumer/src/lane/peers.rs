@@ -17,23 +17,23 @@ use tokio::task::JoinSet;
 use walbraid_apply::engine::{Activity, Engine, Watermark};
 use walbraid_apply::event::Event;
 
-use self::exchange::Exchange;
+use self::exchange::WatermarkExchange;
 use crate::config::application_name;
-use crate::control::watermarks::{RowKey, Watermarks};
+use crate::control::watermarks::{RowKey, WatermarkTable};
 use crate::error::{Failure, in_time};
 use crate::lane::context::LaneContext;
 use crate::subscriber::side_session;
-use crate::worker::loss::Loss;
+use crate::worker::loss::SessionErrorSlot;
 
 /// How long an ending epoch waits for its last watermark to be written.
 const LAST_WRITE: Duration = Duration::from_secs(1);
 
 /// The exchange that the engines of a process share, while any of them is attached.
 #[derive(Clone, Default)]
-pub(crate) struct SharedExchange(Arc<Mutex<Weak<Running>>>);
+pub(crate) struct SharedExchange(Arc<Mutex<Weak<RunningExchange>>>);
 
-struct Running {
-    exchange: Arc<Exchange>,
+struct RunningExchange {
+    exchange: Arc<WatermarkExchange>,
     /// Dropping the set stops the task.
     _task: JoinSet<()>,
 }
@@ -44,7 +44,7 @@ impl SharedExchange {
         &self,
         lane: &LaneContext,
         lanes: u64,
-    ) -> Result<(Arc<Running>, RowKey), Failure> {
+    ) -> Result<(Arc<RunningExchange>, RowKey), Failure> {
         let limit = lane.config.subscriber.answer_limit();
         let mut current = self.0.lock().await;
         if let Some(running) = current.upgrade()
@@ -59,14 +59,14 @@ impl SharedExchange {
         let name = application_name(&lane.config.stream, lane.number, "peers");
         let open = async {
             let sql = side_session::open(&lane.config.subscriber.side(), &name).await?;
-            let table = Watermarks::prepare(sql, &lane.stream).await?;
+            let table = WatermarkTable::prepare(sql, &lane.stream).await?;
             Ok((table.register(lanes, lane.owner).await?, table))
         };
         let (key, table) = in_time(limit, open).await?;
-        let exchange = Arc::new(Exchange::new(table, limit));
+        let exchange = Arc::new(WatermarkExchange::new(table, limit));
         let mut task = JoinSet::new();
         task.spawn(Arc::clone(&exchange).run());
-        let running = Arc::new(Running {
+        let running = Arc::new(RunningExchange {
             exchange,
             _task: task,
         });
@@ -76,27 +76,27 @@ impl SharedExchange {
 }
 
 /// An epoch's connection to its peers. It does nothing if the engine applies all lanes.
-pub(super) struct Peers {
-    lost: (mpsc::UnboundedSender<Event>, Loss),
-    attached: Option<Attached>,
+pub(super) struct PeerConnection {
+    lost: (mpsc::UnboundedSender<Event>, SessionErrorSlot),
+    attached: Option<PeerAttachment>,
 }
 
-struct Attached {
-    running: Arc<Running>,
+struct PeerAttachment {
+    running: Arc<RunningExchange>,
     id: u64,
     known: watch::Receiver<Vec<Watermark>>,
     reported: (Watermark, Activity),
 }
 
-impl Drop for Attached {
+impl Drop for PeerAttachment {
     fn drop(&mut self) {
         self.running.exchange.detach(self.id);
     }
 }
 
-impl Peers {
+impl PeerConnection {
     /// `lost` is where the epoch learns of a lost session.
-    pub(super) fn new(lost: (mpsc::UnboundedSender<Event>, Loss)) -> Self {
+    pub(super) fn new(lost: (mpsc::UnboundedSender<Event>, SessionErrorSlot)) -> Self {
         Self {
             lost,
             attached: None,
@@ -124,7 +124,7 @@ impl Peers {
                 .exchange
                 .attach(lanes, lane.bundle.lane_count, key, self.lost.clone());
         known.mark_changed();
-        self.attached = Some(Attached {
+        self.attached = Some(PeerAttachment {
             running,
             id,
             known,
@@ -147,7 +147,7 @@ impl Peers {
 
     /// Passes new progress of the lanes to the engine.
     pub(super) fn inform(&mut self, engine: &mut Engine) {
-        if let Some(Attached { known, .. }) = &mut self.attached
+        if let Some(PeerAttachment { known, .. }) = &mut self.attached
             && known.has_changed().unwrap_or_default()
         {
             engine.learn(&known.borrow_and_update());

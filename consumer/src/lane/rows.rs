@@ -7,7 +7,7 @@ use walbraid_wire::Sql;
 
 use crate::control::state::{LaneRow, LaneState, time_of};
 use crate::error::Failure;
-use crate::log::lane_progress::{LaneProgress, Ledger};
+use crate::log::lane_progress::{LaneProgress, LaneProgressMap};
 use crate::subscriber::encoding::legible;
 
 /// A new epoch keeps `quiet_until_lsn` until it applies something, because it starts reading at the
@@ -25,7 +25,7 @@ WHERE l.id = p.id AND l.owner = $1";
 
 /// The writer of a bundle's rows.
 pub(crate) struct BundleRows {
-    pub(crate) ledger: Ledger,
+    pub(crate) ledger: LaneProgressMap,
     pub(crate) owner: Uuid,
     /// The error that this epoch retries. The rows show it until something is applied.
     pub(crate) failure: Option<Stop>,

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use walbraid_schemas::notice::{Stop, StopKind};
 
 use crate::error::{Cause, Failure, Transient};
-use crate::lane::bundle_state::Retained;
+use crate::lane::bundle_state::BundleState;
 use crate::lane::context::LaneContext;
 use crate::lane::epoch::{self, EpochEnd};
 use crate::lane::isolation::{self, Replan};
@@ -30,15 +30,15 @@ const ASK_AGAIN_MS: u64 = 1_000;
 const RETRY_STOPPED: Duration = Duration::from_secs(3);
 
 /// A lane that the group assigned to this process.
-pub(crate) struct Lane {
+pub(crate) struct BundleSupervisor {
     context: LaneContext,
-    retained: Retained,
+    retained: BundleState,
 }
 
-impl Lane {
+impl BundleSupervisor {
     /// A lane that was just assigned.
     pub(crate) fn new(context: LaneContext) -> Result<Self, Failure> {
-        let retained = Retained::new(&context)?;
+        let retained = BundleState::new(&context)?;
         Ok(Self { context, retained })
     }
 

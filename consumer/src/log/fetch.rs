@@ -34,7 +34,7 @@ use walbraid_schemas::{Envelope, Incarnation, Stop};
 
 use crate::error::Failure;
 use crate::log::client::{Clients, ReaderContext};
-use crate::log::filter::{self, Filter};
+use crate::log::filter::{self, StreamRecordFilter};
 use crate::log::locate;
 use crate::log::seek::Start;
 use crate::log::topic;
@@ -176,7 +176,7 @@ impl Reader {
         incarnation: Option<Incarnation>,
         offset: i64,
     ) -> Result<Run, Failure> {
-        let filter = Filter::new(incarnation, offset);
+        let filter = StreamRecordFilter::new(incarnation, offset);
         let mut list = TopicPartitionList::new();
         list.add_partition_offset(&self.topic, self.partition, Offset::Offset(offset))?;
         self.consumer.assign(&list)?;
@@ -191,7 +191,7 @@ impl Reader {
                     let piece = Duration::from_millis(PIECE_MS);
                     watermarks(&consumer, &topic, partition, piece)
                 };
-                let mut source = Partition {
+                let mut source = PartitionSource {
                     consumer: &consumer,
                     chunks: chunk_sender,
                     filter,
@@ -291,13 +291,13 @@ impl Reader {
     async fn with_looker<T: Send + 'static>(
         &self,
         end: i64,
-        search: impl FnOnce(&Looker) -> Result<T, Failure> + Send + 'static,
+        search: impl FnOnce(&RecordProbe) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Failure> {
         let consumer: Arc<BaseConsumer<_>> =
             client::create(&self.clients.looker(), ReaderContext::running())?;
         let given_up = CancellationToken::new();
         let _guard = given_up.clone().drop_guard();
-        let looker = Looker {
+        let looker = RecordProbe {
             consumer: consumer.into(),
             topic: self.topic.clone(),
             partition: self.partition,
@@ -337,7 +337,7 @@ fn listen(consumer: &BaseConsumer<ReaderContext>) {
 }
 
 /// What the thread reads: one partition, or the merge of several.
-trait Source {
+trait RecordSource {
     /// Waits briefly for the next batch. An error follows the returned records.
     fn poll(&mut self) -> (Vec<Record>, Option<KafkaError>);
 
@@ -345,14 +345,14 @@ trait Source {
     fn error(&mut self) -> Option<Stop>;
 }
 
-struct Partition<'a> {
+struct PartitionSource<'a> {
     consumer: &'a BaseConsumer<ReaderContext>,
     chunks: mpsc::UnboundedSender<Vec<u8>>,
-    filter: Filter,
+    filter: StreamRecordFilter,
     ends: &'a dyn Fn() -> KafkaResult<(i64, i64)>,
 }
 
-impl Source for Partition<'_> {
+impl RecordSource for PartitionSource<'_> {
     fn poll(&mut self) -> (Vec<Record>, Option<KafkaError>) {
         poll(self.consumer, &self.chunks, &mut self.filter)
     }
@@ -366,7 +366,7 @@ fn run(
     consumer: &BaseConsumer<ReaderContext>,
     stop: &CancellationToken,
     sender: &mpsc::Sender<Batch>,
-    source: &mut impl Source,
+    source: &mut impl RecordSource,
     ask: impl Fn() -> KafkaResult<(i64, i64)>,
 ) {
     let mut unknown = UnknownTopicCount::default();
@@ -450,7 +450,7 @@ fn inventory_chunk(message: &impl Message) -> Option<&[u8]> {
 fn poll(
     consumer: &BaseConsumer<ReaderContext>,
     chunks: &mpsc::UnboundedSender<Vec<u8>>,
-    filter: &mut Filter,
+    filter: &mut StreamRecordFilter,
 ) -> (Vec<Record>, Option<KafkaError>) {
     let (mut batch, mut bytes, mut foreign) = (Vec::new(), 0, 0);
     let mut next = consumer.poll(Duration::from_millis(POLL_MS));
@@ -511,7 +511,7 @@ fn is_out_of_range(error: &KafkaError) -> bool {
 }
 
 /// Looks at single records.
-struct Looker {
+struct RecordProbe {
     consumer: client::Client<BaseConsumer<ReaderContext>>,
     topic: String,
     partition: i32,
@@ -520,7 +520,7 @@ struct Looker {
     given_up: CancellationToken,
 }
 
-impl Looker {
+impl RecordProbe {
     /// The first link or heartbeat of the incarnation at or after `offset`.
     fn look(
         &self,

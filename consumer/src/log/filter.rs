@@ -11,7 +11,7 @@ use walbraid_schemas::{Incarnation, RECREATE_STREAM, Stop, StopKind, frame, head
 
 /// The filter of one read of the topic.
 #[derive(Debug)]
-pub(crate) struct Filter {
+pub(crate) struct StreamRecordFilter {
     /// The stream's incarnation and the end of its key. `None` accepts every stream.
     own: Option<(Incarnation, String)>,
     /// No record of the stream was seen at or after this offset.
@@ -21,10 +21,10 @@ pub(crate) struct Filter {
     unsupported: Option<Stop>,
 }
 
-impl Filter {
+impl StreamRecordFilter {
     /// A filter for a read that starts at `offset`.
-    pub(crate) fn new(incarnation: Option<Incarnation>, offset: i64) -> Filter {
-        Filter {
+    pub(crate) fn new(incarnation: Option<Incarnation>, offset: i64) -> StreamRecordFilter {
+        StreamRecordFilter {
             own: incarnation.map(|own| (own, headers::key("", own))),
             absent_from: offset,
             other: None,
@@ -56,7 +56,7 @@ impl Filter {
         true
     }
 
-    /// Whether this build knows the record's envelope version. If not, [`Filter::error`] says so.
+    /// Whether this build knows the record's envelope version. If not, [`StreamRecordFilter::error`] says so.
     pub(crate) fn is_supported(&mut self, message: &impl Message) -> bool {
         let mut all = message.headers().into_iter().flat_map(Headers::iter);
         let header = all.find(|header| header.key == headers::VERSION);

@@ -103,7 +103,7 @@ impl Group {
         let place = if named {
             None
         } else {
-            Place::take(&clients.group_id)
+            HostMemberSlot::take(&clients.group_id)
         };
         let instance = place.as_ref().map(|place| place.instance_id(&host_name()));
         tracing::debug!(
@@ -372,13 +372,13 @@ fn partitions(list: &TopicPartitionList) -> Vec<i32> {
 }
 
 /// A member's number on its host, held by a socket that nobody speaks to.
-struct Place {
+struct HostMemberSlot {
     number: u32,
     // Held, not read.
     _socket: UnixDatagram,
 }
 
-impl Place {
+impl HostMemberSlot {
     fn take(group_id: &str) -> Option<Self> {
         (0..MEMBERS_PER_HOST_MAX).find_map(|number| {
             let mut name = format!("walbraid {number} {group_id}").into_bytes();
@@ -426,12 +426,12 @@ mod tests {
     fn members_on_one_host_have_numbers_of_their_own_and_give_them_back() {
         for length in [10, 249] {
             let group = format!("{:x<length$}", std::process::id());
-            let first = Place::take(&group).unwrap();
-            let second = Place::take(&group).unwrap();
+            let first = HostMemberSlot::take(&group).unwrap();
+            let second = HostMemberSlot::take(&group).unwrap();
             assert_eq!((first.number, second.number), (0, 1));
             drop(first);
             assert_eq!(
-                Place::take(&group).unwrap().instance_id("h"),
+                HostMemberSlot::take(&group).unwrap().instance_id("h"),
                 "walbraid-h-0"
             );
         }

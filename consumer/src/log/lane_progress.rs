@@ -31,7 +31,7 @@ pub(crate) struct LaneProgress {
 }
 
 /// A link that is not known to be durable.
-struct Link {
+struct PendingLink {
     /// The offset of its last record in the merged chain.
     merged_offset: i64,
     input: usize,
@@ -45,9 +45,9 @@ struct Link {
 }
 
 #[derive(Default)]
-struct Entries {
+struct ProgressEntries {
     lanes: Vec<LaneProgress>,
-    links: VecDeque<Link>,
+    links: VecDeque<PendingLink>,
     /// The input of the last part that was read.
     last_input: Option<usize>,
     /// The merged offsets at which units start.
@@ -61,18 +61,18 @@ struct Entries {
 
 /// The ledger of one epoch. Clones share it.
 #[derive(Clone)]
-pub(crate) struct Ledger(Arc<Mutex<Entries>>);
+pub(crate) struct LaneProgressMap(Arc<Mutex<ProgressEntries>>);
 
-impl Ledger {
+impl LaneProgressMap {
     /// A ledger of these lanes, in the order of the merge's inputs.
     pub(crate) fn new(lanes: Vec<LaneProgress>) -> Self {
-        Self(Arc::new(Mutex::new(Entries {
+        Self(Arc::new(Mutex::new(ProgressEntries {
             lanes,
-            ..Entries::default()
+            ..ProgressEntries::default()
         })))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Entries> {
+    fn lock(&self) -> MutexGuard<'_, ProgressEntries> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -97,16 +97,21 @@ impl Ledger {
         let mut entries = self.lock();
         entries.last_input = Some(source.input);
         entries.infos.extend(info.map(|info| (merged_offset, info)));
-        entries.links.extend(source.position.map(|position| Link {
-            merged_offset,
-            input: source.input,
-            offset: source.offset,
-            commit_lsn: part.commit_lsn,
-            commit_time_us: part.commit_time_us,
-            position,
-            is_transaction: !matches!(part.kind, LinkKind::Prepare | LinkKind::RollbackPrepared),
-            is_written: false,
-        }));
+        entries
+            .links
+            .extend(source.position.map(|position| PendingLink {
+                merged_offset,
+                input: source.input,
+                offset: source.offset,
+                commit_lsn: part.commit_lsn,
+                commit_time_us: part.commit_time_us,
+                position,
+                is_transaction: !matches!(
+                    part.kind,
+                    LinkKind::Prepare | LinkKind::RollbackPrepared
+                ),
+                is_written: false,
+            }));
     }
 
     /// Removes and returns a part's lane information. Call it for every record, in order.

@@ -118,14 +118,14 @@ impl Search {
 
 /// The earlier starts that remain to be tried after a start proved too late.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) enum Fallback {
+pub(crate) enum SeekFallback {
     #[default]
     Claim,
     Beginning,
     Exhausted,
 }
 
-impl Fallback {
+impl SeekFallback {
     /// The position's claim, then the first record of the partition, then `None`.
     pub(crate) fn next(&mut self, claim_offset: i64, beginning: i64) -> Option<Start> {
         let (floor, rest) = match self {
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn the_fallback_tries_the_claim_and_then_the_beginning() {
-        let mut fallback = Fallback::default();
+        let mut fallback = SeekFallback::default();
         let offsets = [(); 3].map(|()| fallback.next(500, 10).map(|start| start.offset));
         assert_eq!(offsets, [Some(500), Some(10), None]);
     }

@@ -6,16 +6,16 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-type Gauges = Family<Vec<(&'static str, String)>, Gauge>;
+type CopyGauges = Family<Vec<(&'static str, String)>, Gauge>;
 
 /// The gauges of the process that loads copies.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CopyMetrics {
-    state: Gauges,
-    rows: Gauges,
-    bytes: Gauges,
-    seconds_left: Gauges,
-    failures: Gauges,
+    state: CopyGauges,
+    rows: CopyGauges,
+    bytes: CopyGauges,
+    seconds_left: CopyGauges,
+    failures: CopyGauges,
 }
 
 /// One table's values.
@@ -29,7 +29,7 @@ pub(crate) struct CopySample {
 }
 
 impl CopyMetrics {
-    fn families(&self) -> [(&'static str, &'static str, &Gauges); 5] {
+    fn families(&self) -> [(&'static str, &'static str, &CopyGauges); 5] {
         [
             (
                 "copy_state",

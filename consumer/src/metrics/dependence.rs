@@ -85,11 +85,11 @@ impl DependenceFamilies {
 pub struct DependenceMetrics {
     families: DependenceFamilies,
     labels: LaneLabels,
-    told: Told,
+    told: ReportedTally,
 }
 
 #[derive(Debug, Default)]
-struct Told {
+struct ReportedTally {
     transactions: HashMap<&'static str, u64>,
     waits: HashMap<SpaceId, u64>,
     serial: HashMap<(SpaceId, SerialReason), u64>,
@@ -102,7 +102,7 @@ impl DependenceMetrics {
         Self {
             families: families.clone(),
             labels,
-            told: Told::default(),
+            told: ReportedTally::default(),
         }
     }
 

@@ -8,7 +8,7 @@ use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::{self, Difference, Inventory, Member, Remedy, TableName};
 
 use super::local::LocalTables;
-use super::mark::{Condition, Mark};
+use super::mark::{ClearCondition, Mark};
 use super::store;
 use crate::config::{Options, is_work_table};
 use crate::error::Failure;
@@ -149,12 +149,12 @@ impl Baseline {
             Some(Remedy::Remove) => {
                 // A subscriber without the table has no stale rows.
                 let relation = copy.or(local.oid(&mark.table))?;
-                Some(Condition {
+                Some(ClearCondition {
                     relation,
                     belongs: false,
                 })
             }
-            Some(Remedy::Adopt) => copy.map(|relation| Condition {
+            Some(Remedy::Adopt) => copy.map(|relation| ClearCondition {
                 relation,
                 belongs: true,
             }),

@@ -25,14 +25,14 @@ pub struct Mark {
     pub since: SystemTime,
     /// Why an automatic copy could delete rows that the stream did not write.
     pub withheld: Option<String>,
-    pub(super) until: Option<Condition>,
+    pub(super) until: Option<ClearCondition>,
     /// For a new mark, a publisher LSN at which its cause had occurred.
     pub(super) seen_lsn: Option<Lsn>,
 }
 
 /// The state of the subscriber's catalog that clears a mark.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Condition {
+pub(super) struct ClearCondition {
     /// An OID on the subscriber.
     pub(super) relation: u32,
     /// Whether that relation must be, or must not be, the marked table or one of its partitions.

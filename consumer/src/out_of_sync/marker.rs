@@ -1,6 +1,6 @@
 //! Maintains a stream's marks for a running consumer, and reports them in the log and a metric.
 //!
-//! Changes are queued, and written by [`Marker::save`]. The caller saves before it passes on later
+//! Changes are queued, and written by [`MarkTracker::save`]. The caller saves before it passes on later
 //! records, so no progress is committed past a mark that a crash could lose. Marks are written
 //! before the baseline, and each write can be repeated, so a save may be interrupted anywhere.
 //!
@@ -32,7 +32,7 @@ const RESOLVE_INTERVAL: Duration = Duration::from_secs(3);
 const NARROWED: &str = "narrowed";
 
 /// The marks of one stream.
-pub(crate) struct Marker {
+pub(crate) struct MarkTracker {
     stream: String,
     incarnation: Incarnation,
     options: Options,
@@ -53,7 +53,7 @@ pub(crate) struct Marker {
     reported: Vec<Mark>,
 }
 
-impl Marker {
+impl MarkTracker {
     pub(crate) fn new(stream: &Stream, options: Options, tables_marked: Gauge) -> Self {
         Self {
             stream: stream.name.clone(),

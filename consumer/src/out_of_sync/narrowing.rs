@@ -15,7 +15,7 @@ use walbraid_schemas::{Lsn, quote};
 const ROW_BYTES_MAX: usize = 8 << 20;
 
 /// A column that does not preserve a published value.
-pub(crate) struct Narrowed<'a> {
+pub(crate) struct NarrowedColumn<'a> {
     pub(crate) mapped: &'a Mapped,
     /// Its place among the published columns.
     place: usize,
@@ -23,7 +23,7 @@ pub(crate) struct Narrowed<'a> {
     certain: bool,
 }
 
-impl<'a> Narrowed<'a> {
+impl<'a> NarrowedColumn<'a> {
     pub(crate) fn new(mapped: &'a Mapped, place: usize) -> Self {
         Self {
             mapped,
@@ -55,7 +55,7 @@ impl<'a> Narrowed<'a> {
 
 /// Checks the parts of a lane. Checking a part twice in a row is harmless.
 #[derive(Default)]
-pub(crate) struct Detector {
+pub(crate) struct NarrowingDetector {
     /// Fragments of incomplete rows, by commit LSN and part number. Only the last fragment names
     /// the table, so they are kept for all tables.
     fragments: BTreeMap<(Lsn, u32), Bytes>,
@@ -64,9 +64,13 @@ pub(crate) struct Detector {
     completed: Option<(Lsn, u32)>,
 }
 
-impl Detector {
+impl NarrowingDetector {
     /// The columns that change a value of `part`, each once.
-    pub(crate) fn check<'a>(&mut self, part: &Part, targets: &'a [Target]) -> Vec<Narrowed<'a>> {
+    pub(crate) fn check<'a>(
+        &mut self,
+        part: &Part,
+        targets: &'a [Target],
+    ) -> Vec<NarrowedColumn<'a>> {
         let can_narrow = targets
             .iter()
             .flatten()
@@ -110,7 +114,7 @@ impl Detector {
     }
 }
 
-fn by_value<'a>(changes: &[Change], targets: &'a [Target]) -> Vec<Narrowed<'a>> {
+fn by_value<'a>(changes: &[Change], targets: &'a [Target]) -> Vec<NarrowedColumn<'a>> {
     let mut found = BTreeMap::new();
     for change in changes {
         if let Change::Insert { table, new } | Change::Update { table, new, .. } = change
@@ -119,7 +123,7 @@ fn by_value<'a>(changes: &[Change], targets: &'a [Target]) -> Vec<Narrowed<'a>> 
             for place in mapped.narrowed(new) {
                 found.insert(
                     (table, place),
-                    Narrowed {
+                    NarrowedColumn {
                         mapped,
                         place,
                         certain: true,
@@ -132,13 +136,13 @@ fn by_value<'a>(changes: &[Change], targets: &'a [Target]) -> Vec<Narrowed<'a>> 
 }
 
 /// Leaves out user-defined types, which look narrower even if both servers define them alike.
-fn by_type(targets: &[Target]) -> Vec<Narrowed<'_>> {
+fn by_type(targets: &[Target]) -> Vec<NarrowedColumn<'_>> {
     let mut found = Vec::new();
     for mapped in targets.iter().flatten() {
         for &(place, _) in mapped.narrowings() {
             let column = &mapped.relation().columns[mapped.columns()[place].column];
             if Type::from_oid(column.type_oid).is_some() {
-                found.push(Narrowed {
+                found.push(NarrowedColumn {
                     mapped,
                     place,
                     certain: false,

@@ -7,7 +7,7 @@ use tokio_postgres::{Client, Row};
 use walbraid_schemas::inventory::TableName;
 use walbraid_wire::Sql;
 
-use super::mark::{Condition, Mark};
+use super::mark::{ClearCondition, Mark};
 use crate::control::schema::{self, SchemaFeature};
 use crate::error::Failure;
 use crate::subscriber::encoding::{escaped, legible, unescaped};
@@ -43,7 +43,7 @@ pub(super) async fn select(sql: &Sql, stream: &str) -> Result<Vec<Mark>, Failure
             since: row.try_get(5)?,
             withheld: row.try_get(8)?,
             seen_lsn: None,
-            until: until.map(|(relation, belongs)| Condition { relation, belongs }),
+            until: until.map(|(relation, belongs)| ClearCondition { relation, belongs }),
         })
     };
     sql.query(query, &[&stream])

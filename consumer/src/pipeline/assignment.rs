@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use super::plan;
 use crate::config::{Config, LaneOrder, Options};
-use crate::control::layout::{self, Layout};
+use crate::control::layout::{self, StoredLayout};
 use crate::error::{Failure, in_time};
-use crate::lane::context::Share;
+use crate::lane::context::BundleShare;
 use crate::subscriber::side_session;
 
 /// How often a member with unused partitions reads the layout.
@@ -25,8 +25,8 @@ const RECONNECT: Duration = Duration::from_secs(2);
 const LEADER_WRITES: u32 = 4;
 
 /// What a member's plan depends on.
-pub(super) struct Assignment {
-    pub(super) layout: Layout,
+pub(super) struct MemberAssignment {
+    pub(super) layout: StoredLayout,
     pub(super) partitions: BTreeSet<u32>,
     /// In the order of their isolation.
     pub(super) isolated: Vec<u32>,
@@ -34,8 +34,8 @@ pub(super) struct Assignment {
     pub(super) is_confirmed: bool,
 }
 
-impl Assignment {
-    pub(super) fn new(layout: Layout) -> Self {
+impl MemberAssignment {
+    pub(super) fn new(layout: StoredLayout) -> Self {
         Self {
             layout,
             partitions: BTreeSet::new(),
@@ -54,7 +54,7 @@ impl Assignment {
     }
 
     /// The bundles that should run.
-    pub(super) fn shares(&self, config: &Config, options: &Options) -> Vec<Share> {
+    pub(super) fn shares(&self, config: &Config, options: &Options) -> Vec<BundleShare> {
         let (layout, order) = (&self.layout, self.order(options.lane_order));
         if order == LaneOrder::Total || layout.lane_count == 1 {
             let whole = || plan::whole(&config.apply, layout.lane_count, order);
@@ -90,7 +90,7 @@ impl Assignment {
 
 /// Waits until the layout differs from `known`, or dependency order is confirmed. Returns the
 /// layout, and whether its order is confirmed.
-pub(super) async fn watch(config: Arc<Config>, known: Layout) -> (Layout, bool) {
+pub(super) async fn watch(config: Arc<Config>, known: StoredLayout) -> (StoredLayout, bool) {
     loop {
         match poll(&config, known).await {
             Ok(news) => return news,
@@ -103,7 +103,7 @@ pub(super) async fn watch(config: Arc<Config>, known: Layout) -> (Layout, bool) 
     }
 }
 
-async fn poll(config: &Config, mut known: Layout) -> Result<(Layout, bool), Failure> {
+async fn poll(config: &Config, mut known: StoredLayout) -> Result<(StoredLayout, bool), Failure> {
     let (options, limit) = (config.subscriber.side(), config.subscriber.answer_limit());
     let name = format!("walbraid {} standby", config.stream);
     let sql = in_time(limit, side_session::open(&options, &name)).await?;

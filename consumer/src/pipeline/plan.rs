@@ -4,8 +4,8 @@
 //! limits apply to all members together, so a member's part is its part of the lanes.
 
 use crate::config::{Apply, Bundle, LaneOrder, Workers};
-use crate::control::layout::Layout;
-use crate::lane::context::Share;
+use crate::control::layout::StoredLayout;
+use crate::lane::context::BundleShare;
 
 /// The default of `workers_total`.
 const WORKERS_TOTAL: usize = 8;
@@ -19,8 +19,8 @@ const BUNDLE_BYTES_MIN: usize = 2 << 20;
 const ISOLATION_BUNDLES_MAX: usize = 4;
 
 /// One bundle with all lanes and everything that is configured.
-pub(super) fn whole(apply: &Apply, lane_count: u32, order: LaneOrder) -> Share {
-    Share {
+pub(super) fn whole(apply: &Apply, lane_count: u32, order: LaneOrder) -> BundleShare {
+    BundleShare {
         bundle: Bundle {
             lanes: (0..lane_count).collect(),
             lane_count,
@@ -37,10 +37,10 @@ pub(super) fn whole(apply: &Apply, lane_count: u32, order: LaneOrder) -> Share {
 pub(super) fn divide(
     apply: &Apply,
     workers_total: Option<usize>,
-    layout: &Layout,
+    layout: &StoredLayout,
     lanes: &[u32],
     isolated: &[u32],
-) -> Vec<Share> {
+) -> Vec<BundleShare> {
     let own_part = |of_all: usize| of_all * lanes.len() / layout.lane_count as usize;
     let workers_total = workers_total.unwrap_or(apply.workers.most().max(WORKERS_TOTAL));
     let workers = workers_total.min(own_part(layout.origins)).max(1);
@@ -49,7 +49,7 @@ pub(super) fn divide(
         .min(own_part(layout.max_connections / CONNECTIONS_PER_BUNDLE))
         .min(apply.memory_bytes / BUNDLE_BYTES_MIN)
         .max(1);
-    let share = |lanes, limit: usize, is_isolated| Share {
+    let share = |lanes, limit: usize, is_isolated| BundleShare {
         bundle: Bundle {
             lanes,
             lane_count: layout.lane_count,
@@ -75,7 +75,7 @@ pub(super) fn divide(
     let (alone, rest) = isolated.split_at(isolated.len().min(extra - 1));
     for apart in alone.chunks(1).chain([rest]) {
         let own = lanes.iter().copied().filter(|lane| apart.contains(lane));
-        shares.push(Share {
+        shares.push(BundleShare {
             memory_bytes: (apply.memory_bytes / count / extra).max(BUNDLE_BYTES_MIN),
             ..share(own.collect(), 1, true)
         });
@@ -88,8 +88,8 @@ pub(super) fn divide(
 mod tests {
     use super::*;
 
-    fn layout(lane_count: u32) -> Layout {
-        Layout {
+    fn layout(lane_count: u32) -> StoredLayout {
+        StoredLayout {
             leader_id: 1,
             leader_seen: std::time::UNIX_EPOCH,
             order: LaneOrder::Dependency,

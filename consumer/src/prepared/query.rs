@@ -14,15 +14,15 @@ use crate::subscriber::session::commit_time;
 
 /// A value in PostgreSQL's binary format, or NULL.
 #[derive(Debug)]
-struct Binary<'a>(Option<Cow<'a, [u8]>>);
+struct BinaryParameter<'a>(Option<Cow<'a, [u8]>>);
 
 /// SQL and its parameters. Each builder method appends one parameter.
-pub(crate) struct Query<'a> {
+pub(crate) struct StoreQuery<'a> {
     sql: &'static str,
-    parameters: Vec<(Binary<'a>, Type)>,
+    parameters: Vec<(BinaryParameter<'a>, Type)>,
 }
 
-impl<'a> Query<'a> {
+impl<'a> StoreQuery<'a> {
     pub(super) fn new(sql: &'static str) -> Self {
         Self {
             sql,
@@ -31,7 +31,7 @@ impl<'a> Query<'a> {
     }
 
     fn with(mut self, kind: Type, value: Option<Cow<'a, [u8]>>) -> Self {
-        self.parameters.push((Binary(value), kind));
+        self.parameters.push((BinaryParameter(value), kind));
         self
     }
 
@@ -82,7 +82,7 @@ impl<'a> Query<'a> {
     }
 }
 
-impl ToSql for Binary<'_> {
+impl ToSql for BinaryParameter<'_> {
     fn to_sql(&self, _: &Type, out: &mut BytesMut) -> Result<IsNull, Box<dyn Error + Sync + Send>> {
         let Some(value) = &self.0 else {
             return Ok(IsNull::Yes);

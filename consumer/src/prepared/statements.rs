@@ -19,7 +19,7 @@ use walbraid_apply::unit::Ending;
 use walbraid_apply::worker::StoreRequest;
 use walbraid_schemas::lsn::Lsn;
 
-use crate::prepared::query::Query;
+use crate::prepared::query::StoreQuery;
 use crate::subscriber::encoding::escaped;
 
 /// Records read from the store at a time, unless the first of them are larger together.
@@ -27,7 +27,7 @@ const PIECES: i64 = 8;
 const READ_BYTES: i64 = 1 << 20;
 
 /// What the store keeps about a prepared transaction besides its records.
-pub(super) struct Header {
+pub(super) struct PreparedHeader {
     pub(super) xid: u32,
     pub(super) prepare_lsn: Lsn,
     pub(super) pieces: u32,
@@ -36,26 +36,26 @@ pub(super) struct Header {
 
 /// Builds the statements for one lane's store.
 #[derive(Clone, Copy)]
-pub(crate) struct Statements<'a> {
+pub(crate) struct StoreStatements<'a> {
     lane_id: i32,
     encoding: &'a str,
 }
 
-impl<'a> Statements<'a> {
+impl<'a> StoreStatements<'a> {
     /// For the lane whose row has this id, in a database with this encoding.
     pub(crate) fn new(lane_id: i32, encoding: &'a str) -> Self {
         Self { lane_id, encoding }
     }
 
     /// A query whose first two parameters are the lane and the gid.
-    fn on(self, sql: &'static str, gid: &str) -> Query<'a> {
-        Query::new(sql)
+    fn on(self, sql: &'static str, gid: &str) -> StoreQuery<'a> {
+        StoreQuery::new(sql)
             .int4(self.lane_id)
             .text(&escaped(self.encoding, gid))
     }
 
     /// The statement that a worker has requested.
-    pub(crate) fn request(self, request: StoreRequest<'a>) -> Query<'a> {
+    pub(crate) fn request(self, request: StoreRequest<'a>) -> StoreQuery<'a> {
         match request {
             StoreRequest::RollbackOrphan(gid, before) => self.rollback_orphan(gid, before),
             StoreRequest::AcknowledgeBefore(gid, before) => self.acknowledge_before(gid, before),
@@ -64,7 +64,7 @@ impl<'a> Statements<'a> {
         }
     }
 
-    fn finish(self, call: &StoreCall, ending: &Ending) -> Query<'a> {
+    fn finish(self, call: &StoreCall, ending: &Ending) -> StoreQuery<'a> {
         let (gid, xid) = (&*call.gid, call.xid);
         match call.act {
             StoreAct::Prepare {
@@ -72,7 +72,7 @@ impl<'a> Statements<'a> {
                 pieces,
                 size_bytes,
             } => {
-                let header = Header {
+                let header = PreparedHeader {
                     xid,
                     prepare_lsn,
                     pieces,
@@ -90,14 +90,19 @@ impl<'a> Statements<'a> {
         }
     }
 
-    pub(super) fn add_piece(self, gid: &str, number: u32, payload: &'a [u8]) -> Query<'a> {
+    pub(super) fn add_piece(self, gid: &str, number: u32, payload: &'a [u8]) -> StoreQuery<'a> {
         let sql = "INSERT INTO walbraid.prepared_pieces (lane_id, gid, piece, payload) \
                    VALUES ($1, $2, $3, $4)";
         self.on(sql, gid).int4(int4(number)).bytes(payload)
     }
 
     /// Stores a transaction. Returns one row, or none if it was already stored.
-    pub(super) fn prepare(self, gid: &str, header: &Header, ending: Option<&Ending>) -> Query<'a> {
+    pub(super) fn prepare(
+        self,
+        gid: &str,
+        header: &PreparedHeader,
+        ending: Option<&Ending>,
+    ) -> StoreQuery<'a> {
         let sql = "SELECT is_new FROM walbraid.prepare($1, $2, $3, $4, coalesce($5, $4), \
                        coalesce($6, pg_catalog.now()), $7, $8) AS is_new WHERE is_new";
         self.on(sql, gid)
@@ -110,7 +115,7 @@ impl<'a> Statements<'a> {
     }
 
     /// Replaces the records with the applied marker.
-    pub(super) fn commit(self, gid: &str, xid: u32, ending: Option<&Ending>) -> Query<'a> {
+    pub(super) fn commit(self, gid: &str, xid: u32, ending: Option<&Ending>) -> StoreQuery<'a> {
         let sql = "SELECT walbraid.commit_applied($1, $2, $3, $4, $5, $6)";
         self.on(sql, gid)
             .int8(i64::from(xid))
@@ -120,7 +125,7 @@ impl<'a> Statements<'a> {
     }
 
     /// Removes an unapplied transaction, which must have the `expected` xid and end LSN if given.
-    pub(super) fn rollback(self, gid: &str, expected: Option<(u32, Lsn)>) -> Query<'a> {
+    pub(super) fn rollback(self, gid: &str, expected: Option<(u32, Lsn)>) -> StoreQuery<'a> {
         let (xid, prepare_end_lsn) = expected.unzip();
         let sql = "SELECT walbraid.rollback_prepared($1, $2, $3, $4)";
         self.on(sql, gid)
@@ -129,7 +134,7 @@ impl<'a> Statements<'a> {
     }
 
     /// For a ROLLBACK PREPARED whose producer did not see the PREPARE.
-    fn rollback_if_stored(self, gid: &str, xid: u32) -> Query<'a> {
+    fn rollback_if_stored(self, gid: &str, xid: u32) -> StoreQuery<'a> {
         let sql = "SELECT walbraid.rollback_prepared(lane_id, gid, xid, prepare_end_lsn) \
                    FROM walbraid.prepared \
                    WHERE lane_id = $1 AND gid = $2 AND xid = $3 AND commit_end_lsn IS NULL";
@@ -138,7 +143,7 @@ impl<'a> Statements<'a> {
 
     /// A slot does not report the end of a prepared transaction by its gid once two-phase decoding
     /// is off, and not at all if its origin is filtered out.
-    fn rollback_orphan(self, gid: &str, before: Lsn) -> Query<'a> {
+    fn rollback_orphan(self, gid: &str, before: Lsn) -> StoreQuery<'a> {
         let sql = "SELECT walbraid.rollback_prepared(lane_id, gid, xid, prepare_end_lsn) \
                    FROM walbraid.prepared \
                    WHERE lane_id = $1 AND gid = $2 AND prepare_lsn < $3 AND commit_end_lsn IS NULL";
@@ -146,11 +151,11 @@ impl<'a> Statements<'a> {
     }
 
     /// Drops one applied marker.
-    pub(super) fn acknowledge(self, gid: &str) -> Query<'a> {
+    pub(super) fn acknowledge(self, gid: &str) -> StoreQuery<'a> {
         self.on("SELECT walbraid.acknowledge_commit($1, $2, NULL)", gid)
     }
 
-    fn acknowledge_before(self, gid: &str, before: Lsn) -> Query<'a> {
+    fn acknowledge_before(self, gid: &str, before: Lsn) -> StoreQuery<'a> {
         let sql = "SELECT walbraid.acknowledge_before($1, $2, $3)";
         self.on(sql, gid).lsn(before)
     }
@@ -158,24 +163,27 @@ impl<'a> Statements<'a> {
     /// Drops every marker whose commit is flushed and whose offset is committed. The markers are
     /// locked first, because a PREPARE that reuses a gid may drop one concurrently. The function
     /// caches its plans, which must use the index even if the table was small at first.
-    pub(super) fn acknowledge_up_to(self, flushed: Lsn, offset: i64) -> Query<'a> {
+    pub(super) fn acknowledge_up_to(self, flushed: Lsn, offset: i64) -> StoreQuery<'a> {
         let sql = "SELECT pg_catalog.count(walbraid.acknowledge_commit($1, due.gid, due.xid)) \
                    FROM pg_catalog.set_config('enable_seqscan', 'off', true), \
                         (SELECT gid, xid FROM walbraid.prepared \
                          WHERE lane_id = $1 AND commit_end_lsn <= $2 AND commit_offset <= $3 \
                          FOR UPDATE) AS due";
-        Query::new(sql).int4(self.lane_id).lsn(flushed).int8(offset)
+        StoreQuery::new(sql)
+            .int4(self.lane_id)
+            .lsn(flushed)
+            .int8(offset)
     }
 
     /// Locks the entry and returns its xid, its prepare LSN, and whether it is applied.
-    pub(super) fn lock(self, gid: &str) -> Query<'a> {
+    pub(super) fn lock(self, gid: &str) -> StoreQuery<'a> {
         let sql = "SELECT xid, prepare_lsn, commit_end_lsn IS NOT NULL FROM walbraid.prepared \
                    WHERE lane_id = $1 AND gid = $2 FOR UPDATE";
         self.on(sql, gid)
     }
 
     /// Returns how many records an unapplied transaction should have, and how many it has.
-    pub(super) fn count_pieces(self, gid: &str, xid: u32) -> Query<'a> {
+    pub(super) fn count_pieces(self, gid: &str, xid: u32) -> StoreQuery<'a> {
         let sql = "SELECT p.pieces, (SELECT pg_catalog.count(*) FROM walbraid.prepared_pieces s \
                                      WHERE s.lane_id = p.lane_id AND s.gid = p.gid) \
                    FROM walbraid.prepared p \
@@ -184,12 +192,12 @@ impl<'a> Statements<'a> {
     }
 
     /// Returns a sentence that describes the entry under a gid.
-    pub(super) fn describe(self, gid: &str) -> Query<'a> {
+    pub(super) fn describe(self, gid: &str) -> StoreQuery<'a> {
         self.on("SELECT walbraid.prepared_found($1, $2)", gid)
     }
 
     /// Returns one record, or NULL past the last. Returns no row if the record is missing.
-    pub(super) fn read_piece(self, gid: &str, number: u32) -> Query<'a> {
+    pub(super) fn read_piece(self, gid: &str, number: u32) -> StoreQuery<'a> {
         let sql = "SELECT s.payload FROM walbraid.prepared p \
                    LEFT JOIN walbraid.prepared_pieces s \
                        ON s.lane_id = p.lane_id AND s.gid = p.gid AND s.piece = $3 \
@@ -198,7 +206,7 @@ impl<'a> Statements<'a> {
     }
 
     /// Returns the next few records, starting at number `from`.
-    pub(super) fn read_pieces(self, gid: &str, from: u32) -> Query<'a> {
+    pub(super) fn read_pieces(self, gid: &str, from: u32) -> StoreQuery<'a> {
         let sql = "SELECT s.payload \
                    FROM (SELECT n.payload, n.piece, \
                                 pg_catalog.sum(pg_catalog.octet_length(n.payload)) \

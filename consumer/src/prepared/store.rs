@@ -7,10 +7,10 @@ use walbraid_apply::prepared::Wanted;
 use walbraid_wire::Sql;
 
 use crate::error::Failure;
-use crate::prepared::statements::Statements;
+use crate::prepared::statements::StoreStatements;
 
 /// What the store has of a prepared transaction.
-pub(crate) enum Found {
+pub(crate) enum PreparedLookup {
     /// It is there, in so many records.
     Prepared { pieces: u32 },
     /// It is not; what is, in a sentence.
@@ -20,21 +20,27 @@ pub(crate) enum Found {
 }
 
 /// Looks for a prepared transaction.
-pub(crate) async fn find(sql: &Sql, lane_id: i32, wanted: &Wanted) -> Result<Found, Failure> {
-    let statements = Statements::new(lane_id, sql.server_encoding());
+pub(crate) async fn find(
+    sql: &Sql,
+    lane_id: i32,
+    wanted: &Wanted,
+) -> Result<PreparedLookup, Failure> {
+    let statements = StoreStatements::new(lane_id, sql.server_encoding());
     let count = statements.count_pieces(&wanted.gid, wanted.xid);
     if let Some(row) = count.run(sql).await?.pop() {
         let (pieces, there): (i32, i64) = (row.try_get(0)?, row.try_get(1)?);
         return Ok(match i64::from(pieces) == there && pieces > 0 {
-            true => Found::Prepared {
+            true => PreparedLookup::Prepared {
                 pieces: pieces.unsigned_abs(),
             },
-            false => Found::Torn(format!("Only {there} of its {pieces} records are stored.")),
+            false => {
+                PreparedLookup::Torn(format!("Only {there} of its {pieces} records are stored."))
+            }
         });
     }
     let row = statements.describe(&wanted.gid).run(sql).await?.pop();
     let description = row.map(|row| row.try_get(0)).transpose()?;
-    Ok(Found::Other(description.unwrap_or_default()))
+    Ok(PreparedLookup::Other(description.unwrap_or_default()))
 }
 
 /// The next records of a prepared transaction, from the one of that number on.
@@ -44,7 +50,7 @@ pub(crate) async fn read(
     gid: &str,
     from: u32,
 ) -> Result<Vec<Bytes>, Failure> {
-    let statements = Statements::new(lane_id, sql.server_encoding());
+    let statements = StoreStatements::new(lane_id, sql.server_encoding());
     let rows = statements.read_pieces(gid, from).run(sql).await?;
     rows.iter()
         .map(|row| Ok(Bytes::from(row.try_get::<_, Vec<u8>>(0)?)))

@@ -39,7 +39,7 @@ SELECT waits.place - 1, coalesce(worker.place, 0) - 1
 FROM waits LEFT JOIN worker USING (pid) WHERE worker.place IS DISTINCT FROM waits.place";
 
 /// The session, and what is asked on it.
-pub(crate) struct Locks {
+pub(crate) struct LockMonitor {
     options: ConnectOptions,
     name: String,
     answer_limit: Option<Duration>,
@@ -47,7 +47,7 @@ pub(crate) struct Locks {
     task: Option<(mpsc::Sender<Vec<i32>>, JoinHandle<()>)>,
 }
 
-impl Locks {
+impl LockMonitor {
     /// Nothing is opened yet.
     pub(crate) fn new(
         options: ConnectOptions,
@@ -70,7 +70,7 @@ impl Locks {
         self.task.take_if(|(_, task)| task.is_finished());
         let (questions, _) = self.task.get_or_insert_with(|| {
             let (questions, asked) = mpsc::channel(1);
-            let answering = Answering {
+            let answering = LockMonitorTask {
                 options: self.options.clone(),
                 name: self.name.clone(),
                 answer_limit: self.answer_limit,
@@ -95,7 +95,7 @@ impl Locks {
 }
 
 /// What answers.
-struct Answering {
+struct LockMonitorTask {
     options: ConnectOptions,
     name: String,
     answer_limit: Option<Duration>,
@@ -104,7 +104,7 @@ struct Answering {
     is_told: bool,
 }
 
-impl Answering {
+impl LockMonitorTask {
     async fn run(
         mut self,
         mut asked: mpsc::Receiver<Vec<i32>>,

@@ -100,7 +100,7 @@ pub(crate) struct SessionConfig {
 }
 
 /// A session that may write to the lane.
-pub(crate) struct Session {
+pub(crate) struct WriterSession {
     pub(crate) receiver: Receiver,
     pub(crate) sender: Sender,
     /// Cancels what runs on it.
@@ -120,7 +120,7 @@ pub(crate) struct Session {
     origin: Option<String>,
 }
 
-impl Session {
+impl WriterSession {
     /// Connects and goes through all steps.
     pub(crate) async fn open(
         config: &SessionConfig,

@@ -34,7 +34,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 pub(crate) use self::context::LoaderContext;
-use self::coordinator::Coordinator;
+use self::coordinator::LoadCoordinator;
 use crate::error::{Failure, Retry, in_time};
 
 /// The pause after a permanent error that affects all tables, such as a missing Kafka ACL.
@@ -48,7 +48,7 @@ pub(crate) async fn run(context: LoaderContext, wake: Arc<Notify>) -> Infallible
     loop {
         wake.notified().await;
         let attempt = async {
-            let coordinator = Coordinator::open(&context, is_first).await?;
+            let coordinator = LoadCoordinator::open(&context, is_first).await?;
             is_first = false;
             coordinator.run(&mut retry).await
         };

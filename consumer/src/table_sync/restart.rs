@@ -146,12 +146,12 @@ pub(crate) async fn require_current(
 
 /// Tells a recovery from other changes: it keeps the stream's row and replaces the lanes' rows.
 #[derive(Clone, Copy)]
-pub(crate) struct Generation {
+pub(crate) struct StreamGeneration {
     created_at: Option<SystemTime>,
     first_lane_id: Option<i32>,
 }
 
-impl Generation {
+impl StreamGeneration {
     pub(crate) async fn read(client: &Client, stream: &str) -> Result<Self, Failure> {
         let sql = "SELECT min(s.created_at), min(l.id) FROM walbraid.streams s
                    JOIN walbraid.lanes l USING (stream) WHERE stream = $1";

@@ -105,7 +105,7 @@ async fn overlapping(
 
 /// The result of checking a subscriber table for rows.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Content {
+pub(crate) enum TableContent {
     /// The table does not exist.
     Missing,
     Empty {
@@ -117,27 +117,27 @@ pub(crate) enum Content {
 }
 
 /// Looks for a row in the table. The session must not be in a transaction.
-pub(crate) async fn content(sql: &Sql, table: &TableName) -> Result<Content, Failure> {
+pub(crate) async fn content(sql: &Sql, table: &TableName) -> Result<TableContent, Failure> {
     let probe = async {
         let name = quote::qualified(&table.schema, &table.name);
         let find = "SELECT oid, CASE relkind WHEN 'p' THEN '' ELSE 'ONLY' END,
                            row_security_active(oid) OR NOT has_any_column_privilege(oid, 'SELECT')
                     FROM pg_class WHERE oid = to_regclass($1) AND relkind IN ('r', 'p')";
         let Some(found) = sql.query_typed(find, &[(&name, Type::TEXT)]).await?.pop() else {
-            return Ok::<_, Failure>(Content::Missing);
+            return Ok::<_, Failure>(TableContent::Missing);
         };
         let (only, is_hidden): (&str, bool) = (found.try_get(1)?, found.try_get(2)?);
         let select = format!("SELECT FROM {only} {name} LIMIT 1");
         if is_hidden || !sql.query_typed(&select, &[]).await?.is_empty() {
-            return Ok(Content::Rows);
+            return Ok(TableContent::Rows);
         }
-        Ok(Content::Empty {
+        Ok(TableContent::Empty {
             relation: found.try_get(0)?,
         })
     };
     match probe.await {
-        Err(Failure::Transient(busy)) if busy.cause == Cause::Lock => Ok(Content::Locked),
-        Err(Failure::Definite(_)) => Ok(Content::Rows),
+        Err(Failure::Transient(busy)) if busy.cause == Cause::Lock => Ok(TableContent::Locked),
+        Err(Failure::Definite(_)) => Ok(TableContent::Rows),
         other => other,
     }
 }
@@ -149,7 +149,7 @@ pub(super) async fn note_if_empty(
     stream: &str,
     table: &TableName,
 ) -> Result<(), Failure> {
-    if let Content::Empty { relation } = content(sql, table).await? {
+    if let TableContent::Empty { relation } = content(sql, table).await? {
         let insert = "INSERT INTO walbraid.found_empty_writer VALUES ($1, $2)
                       ON CONFLICT DO NOTHING";
         sql.query_typed(insert, &[(&stream, Type::TEXT), (&relation, Type::OID)])

@@ -7,7 +7,7 @@ use walbraid_apply::resolution::{ConflictType, Resolved};
 use walbraid_apply::worker::{Reply, Summary};
 use walbraid_wire::ServerError;
 
-use crate::conflicts::Inbox;
+use crate::conflicts::ConflictInbox;
 use crate::metrics::LaneMetrics;
 
 /// The SQLSTATEs of the INFO messages of `walbraid.resolve`.
@@ -18,12 +18,12 @@ const UNRESOLVED: &str = "WB012";
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct ConflictReporter {
-    pub(super) inbox: Inbox,
+    pub(super) inbox: ConflictInbox,
     logged: HashMap<(String, ConflictType), Instant>,
 }
 
 impl ConflictReporter {
-    pub(super) fn new(inbox: Inbox) -> Self {
+    pub(super) fn new(inbox: ConflictInbox) -> Self {
         Self {
             inbox,
             logged: HashMap::new(),

@@ -18,14 +18,14 @@ use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::notice::StopKind;
 use walbraid_wire::{BackendMessage, Command, SqlState};
 
-use crate::conflicts::Inbox;
+use crate::conflicts::ConflictInbox;
 use crate::error::{Failure, in_time};
-use crate::log::lane_progress::Ledger;
+use crate::log::lane_progress::LaneProgressMap;
 use crate::metrics::LaneMetrics;
-use crate::subscriber::session::Session;
+use crate::subscriber::session::WriterSession;
 use crate::worker::conflicts::ConflictReporter;
-use crate::worker::loss::Loss;
-use crate::worker::reporter::Reporter;
+use crate::worker::loss::SessionErrorSlot;
+use crate::worker::reporter::WorkerReporter;
 use crate::worker::sink::SessionSink;
 
 /// Time after which a send that has not finished is reported to the worker as stalled.
@@ -35,7 +35,7 @@ const STALL_MS: u64 = 20;
 pub(crate) struct WorkerConfig {
     pub(crate) id: WorkerId,
     pub(crate) stream: String,
-    pub(crate) ledger: Option<Ledger>,
+    pub(crate) ledger: Option<LaneProgressMap>,
     /// The row id of lane 0.
     pub(crate) lane_id: i32,
     pub(crate) on_missing: OnMissing,
@@ -43,13 +43,13 @@ pub(crate) struct WorkerConfig {
     /// How long the subscriber may leave without an answer what takes it moments.
     pub(crate) answer_limit: Option<Duration>,
     pub(crate) metrics: LaneMetrics,
-    pub(crate) conflicts: Inbox,
-    pub(crate) loss: Loss,
+    pub(crate) conflicts: ConflictInbox,
+    pub(crate) loss: SessionErrorSlot,
     pub(crate) peers: Arc<Peers>,
 }
 
 /// A message from the pool.
-pub(crate) enum Message {
+pub(crate) enum PoolMessage {
     Order(Order),
     /// Units up to this commit LSN must resolve their unique violations.
     ExamineUntil(Lsn),
@@ -58,27 +58,27 @@ pub(crate) enum Message {
 }
 
 /// One worker's task.
-pub(crate) struct Driver {
+pub(crate) struct WorkerDriver {
     config: WorkerConfig,
     worker: Worker,
     sink: SessionSink,
-    inbox: mpsc::UnboundedReceiver<Message>,
+    inbox: mpsc::UnboundedReceiver<PoolMessage>,
     started: Instant,
     is_leaving: bool,
 }
 
-impl Driver {
+impl WorkerDriver {
     pub(crate) fn new(
         config: WorkerConfig,
-        session: Session,
-        inbox: mpsc::UnboundedReceiver<Message>,
+        session: WriterSession,
+        inbox: mpsc::UnboundedReceiver<PoolMessage>,
         events: mpsc::UnboundedSender<Event>,
     ) -> Self {
         let mut settings = Settings::new(config.id, session.version.major, config.on_missing);
         settings.truncate_cascade = config.truncate_cascade;
         settings.statement_timeout_ms = session.statement_timeout_ms;
         settings.lock_timeout_ms = session.lock_timeout_ms;
-        let reporter = Reporter {
+        let reporter = WorkerReporter {
             stream: config.stream.clone(),
             server_version: session.version.number(),
             metrics: config.metrics.clone(),
@@ -139,11 +139,11 @@ impl Driver {
         u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
 
-    fn accept(&mut self, message: Message) {
+    fn accept(&mut self, message: PoolMessage) {
         match message {
-            Message::Order(order) => self.worker.accept(order),
-            Message::ExamineUntil(lsn) => self.worker.examine_until(lsn),
-            Message::Leave => self.is_leaving = true,
+            PoolMessage::Order(order) => self.worker.accept(order),
+            PoolMessage::ExamineUntil(lsn) => self.worker.examine_until(lsn),
+            PoolMessage::Leave => self.is_leaving = true,
         }
     }
 

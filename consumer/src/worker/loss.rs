@@ -1,5 +1,5 @@
 //! Why a session of the lane was lost: told by whoever had the session, read by whoever ends the
-//! tenure.
+//! epoch.
 //!
 //! The engine needs to know only *that* one was lost; a person and `status` need to know why, and
 //! what cannot be (a message out of step, a statement that cannot be encoded) must end the process
@@ -12,20 +12,20 @@ use walbraid_schemas::notice::{Stop, StopKind};
 
 use crate::error::Failure;
 
-/// The place for the reason, shared by a tenure's tasks.
+/// The place for the reason, shared by an epoch's tasks.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Loss(Arc<Mutex<Option<Stop>>>);
+pub(crate) struct SessionErrorSlot(Arc<Mutex<Option<Stop>>>);
 
 /// What a loss comes to.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Lost {
-    /// A new tenure may mend it.
+pub(crate) enum SessionError {
+    /// A new epoch may mend it.
     Session(String),
     /// An invariant is broken: the process ends.
     Broken(Stop),
 }
 
-impl Loss {
+impl SessionErrorSlot {
     /// Keeps why a session was lost.
     pub(crate) fn tell(&self, failure: Failure) {
         let mut place = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -33,12 +33,12 @@ impl Loss {
     }
 
     /// What the loss comes to; `otherwise` is said of one that nobody told of.
-    pub(crate) fn judge(&self, otherwise: &str) -> Lost {
+    pub(crate) fn judge(&self, otherwise: &str) -> SessionError {
         let mut place = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match place.take() {
-            Some(stop) if stop.kind == StopKind::Internal => Lost::Broken(stop),
-            Some(stop) => Lost::Session(stop.message),
-            None => Lost::Session(otherwise.to_owned()),
+            Some(stop) if stop.kind == StopKind::Internal => SessionError::Broken(stop),
+            Some(stop) => SessionError::Session(stop.message),
+            None => SessionError::Session(otherwise.to_owned()),
         }
     }
 }
@@ -55,13 +55,19 @@ mod tests {
             Failure::transient(Cause::Connection, kind, text)
         };
         let broken = || Failure::definite(StopKind::Internal, "out of step".to_owned());
-        let loss = Loss::default();
-        assert_eq!(loss.judge("nothing"), Lost::Session("nothing".to_owned()));
+        let loss = SessionErrorSlot::default();
+        assert_eq!(
+            loss.judge("nothing"),
+            SessionError::Session("nothing".to_owned())
+        );
         loss.tell(gone());
         loss.tell(broken());
-        assert_eq!(loss.judge("nothing"), Lost::Session("gone".to_owned()));
+        assert_eq!(
+            loss.judge("nothing"),
+            SessionError::Session("gone".to_owned())
+        );
         loss.tell(broken());
         let stop = Stop::new(StopKind::Internal, "out of step");
-        assert_eq!(loss.judge("nothing"), Lost::Broken(stop));
+        assert_eq!(loss.judge("nothing"), SessionError::Broken(stop));
     }
 }

@@ -51,7 +51,7 @@ const SETTINGS: &[(&str, &str)] = &[
 ];
 
 /// A read.
-struct Question {
+struct OldValuesRequest {
     read: ReadId,
     table: Arc<Mapped>,
     keys: Vec<Vec<String>>,
@@ -59,7 +59,7 @@ struct Question {
 
 /// What the session is opened with, and who is told.
 #[derive(Clone)]
-struct Plan {
+struct OldValuesConfig {
     options: ConnectOptions,
     name: String,
     answer_limit: Option<Duration>,
@@ -69,13 +69,13 @@ struct Plan {
 
 /// The session, and what is asked on it.
 pub(crate) struct OldValues {
-    plan: Plan,
+    plan: OldValuesConfig,
     /// None once it has ended.
-    task: Option<Task>,
+    task: Option<OldValuesTask>,
     ended: bool,
 }
 
-type Task = (mpsc::UnboundedSender<Question>, JoinHandle<()>);
+type OldValuesTask = (mpsc::UnboundedSender<OldValuesRequest>, JoinHandle<()>);
 
 impl OldValues {
     /// Nothing is opened yet.
@@ -85,7 +85,7 @@ impl OldValues {
         answer_limit: Option<Duration>,
         (events, metrics): (mpsc::UnboundedSender<Event>, LaneMetrics),
     ) -> Self {
-        let plan = Plan {
+        let plan = OldValuesConfig {
             options,
             name,
             answer_limit,
@@ -108,7 +108,7 @@ impl OldValues {
             let (questions, asked) = mpsc::unbounded_channel();
             (questions, tokio::spawn(answer(self.plan.clone(), asked)))
         });
-        let _ = questions.send(Question { read, table, keys });
+        let _ = questions.send(OldValuesRequest { read, table, keys });
     }
 
     /// Ends and awaits the session.
@@ -123,12 +123,12 @@ impl OldValues {
 }
 
 /// The session and its statements, by table.
-struct Session {
+struct OldValuesSession {
     sql: Sql,
     statements: HashMap<u64, (Statement, usize)>,
 }
 
-async fn answer(plan: Plan, mut asked: mpsc::UnboundedReceiver<Question>) {
+async fn answer(plan: OldValuesConfig, mut asked: mpsc::UnboundedReceiver<OldValuesRequest>) {
     let mut session = None;
     let mut works = true;
     while let Some(question) = asked.recv().await {
@@ -190,11 +190,11 @@ fn tell(works: &mut bool, failure: Option<(Failure, &str)>) {
 }
 
 async fn rows(
-    plan: &Plan,
-    session: &mut Option<Session>,
-    question: &Question,
+    plan: &OldValuesConfig,
+    session: &mut Option<OldValuesSession>,
+    question: &OldValuesRequest,
 ) -> Result<Vec<OldRow>, Failure> {
-    let Question { table, keys, .. } = question;
+    let OldValuesRequest { table, keys, .. } = question;
     session.take_if(|session| session.statements.len() >= STATEMENTS_MAX);
     let session = match session {
         Some(session) => session,
@@ -217,16 +217,16 @@ async fn rows(
     Ok(rows)
 }
 
-async fn open(plan: &Plan) -> Result<Session, Failure> {
+async fn open(plan: &OldValuesConfig) -> Result<OldValuesSession, Failure> {
     let mut settings = [TEXT_SETTINGS, SETTINGS].concat();
     settings.push(("application_name", &plan.name));
-    Ok(Session {
+    Ok(OldValuesSession {
         sql: side_session::open_with(&plan.options, &settings).await?,
         statements: HashMap::new(),
     })
 }
 
-impl Session {
+impl OldValuesSession {
     /// The statement that reads a table's rows, and how many columns it answers with.
     async fn statement(&mut self, table: &Mapped) -> Result<(Statement, usize), Failure> {
         if let Some(known) = self.statements.get(&table.id()) {

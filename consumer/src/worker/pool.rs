@@ -22,16 +22,16 @@ use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_wire::ConnectOptions;
 
 use crate::config::{Config, application_name};
-use crate::conflicts::Inbox;
+use crate::conflicts::ConflictInbox;
 use crate::error::{Cause, Failure, in_time};
-use crate::log::lane_progress::Ledger;
+use crate::log::lane_progress::LaneProgressMap;
 use crate::metrics::LaneMetrics;
 use crate::subscriber::fence::Ownership;
-use crate::subscriber::locks::Locks;
+use crate::subscriber::locks::LockMonitor;
 use crate::subscriber::origin::LaneOrigins;
-use crate::subscriber::session::{Session, SessionConfig};
-use crate::worker::driver::{Driver, Message, WorkerConfig};
-use crate::worker::loss::Loss;
+use crate::subscriber::session::{SessionConfig, WriterSession};
+use crate::worker::driver::{PoolMessage, WorkerConfig, WorkerDriver};
+use crate::worker::loss::SessionErrorSlot;
 use crate::worker::old_values::OldValues;
 
 /// Sessions that a lane opens when it needs them: catalogue, locks, old values. Where connections
@@ -45,7 +45,7 @@ pub(crate) struct BundleConfig {
     pub(crate) leader_id: i32,
     /// The bundle's lanes after the first.
     pub(crate) others: Vec<Ownership>,
-    pub(crate) ledger: Option<Ledger>,
+    pub(crate) ledger: Option<LaneProgressMap>,
     /// Whether other engines apply the stream too.
     pub(crate) has_peers: bool,
 }
@@ -59,14 +59,14 @@ pub(crate) struct PoolConfig<'a> {
     /// None if the role may not use replication origins.
     pub(crate) origins: Option<LaneOrigins>,
     pub(crate) metrics: &'a LaneMetrics,
-    pub(crate) conflicts: Inbox,
+    pub(crate) conflicts: ConflictInbox,
     /// Workers that leave keep their origins, by which rows are attributed to this stream.
     pub(crate) keeps_origins: bool,
 }
 
 /// What every worker of a lane is made with.
 #[derive(Clone)]
-struct Plan {
+struct WorkerTemplate {
     stream: String,
     lane: u32,
     subscriber: ConnectOptions,
@@ -80,7 +80,7 @@ struct Plan {
     on_missing: OnMissing,
     truncate_cascade: bool,
     metrics: LaneMetrics,
-    conflicts: Inbox,
+    conflicts: ConflictInbox,
     keeps_origins: bool,
     peers: Arc<Peers>,
     /// How many there are connections for, where they were short.
@@ -88,19 +88,19 @@ struct Plan {
 }
 
 /// A worker that runs.
-struct Member {
-    orders: mpsc::UnboundedSender<Message>,
+struct RunningWorker {
+    orders: mpsc::UnboundedSender<PoolMessage>,
     process_id: i32,
     task: JoinHandle<()>,
 }
 
 /// The workers of an epoch.
-pub(crate) struct Pool {
-    plan: Plan,
-    members: Vec<Member>,
+pub(crate) struct WorkerPool {
+    plan: WorkerTemplate,
+    members: Vec<RunningWorker>,
     /// By worker; they outlive the members.
     origins: Vec<Arc<str>>,
-    joining: Option<JoinHandle<Result<Session, Failure>>>,
+    joining: Option<JoinHandle<Result<WriterSession, Failure>>>,
     /// One more session is to be opened, once those that leave are gone.
     wanted: bool,
     /// Workers that were told to leave.
@@ -108,25 +108,25 @@ pub(crate) struct Pool {
     /// The last session that was asked for could not be had.
     short_of: Option<StopKind>,
     events: mpsc::UnboundedSender<Event>,
-    loss: Loss,
-    locks: Locks,
+    loss: SessionErrorSlot,
+    locks: LockMonitor,
     old_values: OldValues,
 }
 
-impl Pool {
+impl WorkerPool {
     /// Opens that many sessions, or as many as there are origins for, then starts their workers; on
     /// failure none is left.
     pub(crate) async fn open(
         lane: PoolConfig<'_>,
         workers: usize,
-        (events, loss): (mpsc::UnboundedSender<Event>, Loss),
+        (events, loss): (mpsc::UnboundedSender<Event>, SessionErrorSlot),
     ) -> Result<Self, Failure> {
         let subscriber = &lane.config.subscriber;
         let name = |of| application_name(&lane.config.stream, lane.number, of);
         let reports = (events.clone(), lane.metrics.clone());
         let answer_limit = subscriber.answer_limit();
         let mut pool = Self {
-            plan: Plan {
+            plan: WorkerTemplate {
                 stream: lane.config.stream.clone(),
                 lane: lane.number,
                 subscriber: subscriber.worker(),
@@ -151,7 +151,7 @@ impl Pool {
             wanted: false,
             leaving: Vec::new(),
             short_of: None,
-            locks: Locks::new(
+            locks: LockMonitor::new(
                 subscriber.side(),
                 name("locks"),
                 answer_limit,
@@ -189,7 +189,7 @@ impl Pool {
         Ok(pool)
     }
 
-    fn add(&mut self, session: Session) -> WorkerId {
+    fn add(&mut self, session: WriterSession) -> WorkerId {
         let plan = &self.plan;
         let id = WorkerId(self.members.len());
         let (orders, taken_orders) = mpsc::unbounded_channel();
@@ -209,8 +209,8 @@ impl Pool {
         let process_id = session.process_id;
         self.origins.truncate(id.0);
         self.origins.extend(session.origin().map(Arc::from));
-        let worker = Driver::new(config, session, taken_orders, self.events.clone());
-        self.members.push(Member {
+        let worker = WorkerDriver::new(config, session, taken_orders, self.events.clone());
+        self.members.push(RunningWorker {
             orders,
             process_id,
             task: tokio::spawn(worker.run()),
@@ -230,7 +230,7 @@ impl Pool {
             && let Some(member) = self.members.pop()
         {
             if !self.plan.keeps_origins {
-                let _ = member.orders.send(Message::Leave);
+                let _ = member.orders.send(PoolMessage::Leave);
             }
             self.leaving.push(member.task);
             tracing::debug!(lane = self.plan.lane, worker = worker.0, "releasing worker");
@@ -296,14 +296,14 @@ impl Pool {
         }
         // A worker that is gone has reported its session lost, or the epoch is ending.
         if let Some(member) = self.members.get(worker.0) {
-            let _ = member.orders.send(Message::Order(order));
+            let _ = member.orders.send(PoolMessage::Order(order));
         }
     }
 
     /// Makes a worker resolve the unique violations of units up to this commit LSN.
     pub(crate) fn examine_until(&self, worker: WorkerId, commit_lsn: Lsn) {
         if let Some(member) = self.members.get(worker.0) {
-            let _ = member.orders.send(Message::ExamineUntil(commit_lsn));
+            let _ = member.orders.send(PoolMessage::ExamineUntil(commit_lsn));
         }
     }
 
@@ -377,14 +377,14 @@ impl Pool {
     }
 }
 
-impl Plan {
+impl WorkerTemplate {
     fn origin(&self, number: usize) -> Option<String> {
         let number = u32::try_from(number).unwrap_or(u32::MAX);
         Some(self.origins.as_ref()?.worker(number))
     }
 
     /// Opens the session of a worker.
-    async fn session(self, number: usize) -> Result<Session, Failure> {
+    async fn session(self, number: usize) -> Result<WriterSession, Failure> {
         if number >= self.most {
             let message = "the subscriber had too few free connections at startup".to_owned();
             let kind = StopKind::SubscriberError;
@@ -402,7 +402,7 @@ impl Plan {
             lock_timeout_ms: self.lock_timeout_ms,
         };
         let origin = self.origin(number);
-        let opening = Session::open(&config, &self.ownership, origin.as_deref());
+        let opening = WriterSession::open(&config, &self.ownership, origin.as_deref());
         in_time(self.open_limit, opening).await
     }
 }

@@ -9,7 +9,7 @@ use crate::metrics::LaneMetrics;
 use crate::worker::conflicts::ConflictReporter;
 
 /// The destinations of one worker's reports.
-pub(super) struct Reporter {
+pub(super) struct WorkerReporter {
     pub(super) stream: String,
     /// The subscriber's `server_version_num`, which decides the wording of conflicts.
     pub(super) server_version: u32,
@@ -18,7 +18,7 @@ pub(super) struct Reporter {
     pub(super) events: mpsc::UnboundedSender<Event>,
 }
 
-impl Reporter {
+impl WorkerReporter {
     pub(super) fn event(&self, event: Event) {
         // The receiver is gone when the lane is shutting down.
         let _ = self.events.send(event);

@@ -14,12 +14,12 @@ use walbraid_schemas::chain::Position;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Format;
 
-use crate::log::lane_progress::Ledger;
-use crate::prepared::statements::Statements;
+use crate::log::lane_progress::LaneProgressMap;
+use crate::prepared::statements::StoreStatements;
 use crate::subscriber::session::{
-    BEGIN, COMMIT, MERGED_PROGRESS, PROGRESS, PRUNE, Session, commit_time,
+    BEGIN, COMMIT, MERGED_PROGRESS, PROGRESS, PRUNE, WriterSession, commit_time,
 };
-use crate::worker::reporter::Reporter;
+use crate::worker::reporter::WorkerReporter;
 
 /// Buffered bytes at which a burst is sent although it is not complete.
 const BURST_BYTES: usize = 64 * 1024;
@@ -32,18 +32,18 @@ const UNNAMED: &str = "";
 
 /// A PostgreSQL session as a worker's sink.
 pub(super) struct SessionSink {
-    pub(super) session: Session,
-    pub(super) reporter: Reporter,
+    pub(super) session: WriterSession,
+    pub(super) reporter: WorkerReporter,
     lane_id: i32,
     /// Set in a merged bundle.
-    ledger: Option<Ledger>,
+    ledger: Option<LaneProgressMap>,
     /// Scratch space, kept to avoid an allocation for each statement.
     copy_lines: Vec<u8>,
     formats: Vec<Format>,
 }
 
 impl SessionSink {
-    pub(super) fn new(session: Session, reporter: Reporter, lane_id: i32) -> Self {
+    pub(super) fn new(session: WriterSession, reporter: WorkerReporter, lane_id: i32) -> Self {
         Self {
             session,
             reporter,
@@ -54,7 +54,7 @@ impl SessionSink {
         }
     }
 
-    pub(super) fn with_ledger(self, ledger: Option<Ledger>) -> Self {
+    pub(super) fn with_ledger(self, ledger: Option<LaneProgressMap>) -> Self {
         Self { ledger, ..self }
     }
 
@@ -187,7 +187,7 @@ impl Sink for SessionSink {
     }
 
     fn store(&mut self, request: StoreRequest<'_>) {
-        let query = Statements::new(self.lane_id, &self.session.encoding).request(request);
+        let query = StoreStatements::new(self.lane_id, &self.session.encoding).request(request);
         query.write(&mut self.session.sender);
     }
 

@@ -19,15 +19,15 @@ pub struct Reader {
     claims: Claims,
     /// The offset of setup's heartbeat, which voids the claims of older incarnations.
     setup_offset: i64,
-    firm: Firm,
+    firm: FirmLink,
     /// Another view than F's was newest since F was taken.
     view_changed: bool,
     /// Which commit ends at P, once that link came by.
-    commit: Option<Commit>,
-    run: Option<Run>,
+    commit: Option<CommitIdentity>,
+    run: Option<ArrivingParts>,
     /// Whether the record at hand ended a run that was not whole.
     voided: bool,
-    place: Place,
+    place: StartStatus,
     start: Start,
     first_offset: Option<i64>,
     /// The first record preceded P's claim, both by its offset and by its claim number.
@@ -38,21 +38,21 @@ pub struct Reader {
 /// F, the last link taken that every producer with its options has: P, or what stands before the
 /// messages at P (hazard 16).
 #[derive(Clone, Copy, Debug)]
-struct Firm {
+struct FirmLink {
     end_lsn: Lsn,
     options_hash: Option<i64>,
 }
 
 /// What tells a commit from another one that ends at the same LSN of another WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Commit {
+struct CommitIdentity {
     xid: u32,
     time_us: i64,
 }
 
 /// The link whose parts are arriving.
 #[derive(Clone, Copy, Debug)]
-struct Run {
+struct ArrivingParts {
     commit_lsn: Lsn,
     /// The `seq` of part 0.
     first_seq: i64,
@@ -62,7 +62,7 @@ struct Run {
 
 /// What the reader knows of the place it started at.
 #[derive(Clone, Debug)]
-enum Place {
+enum StartStatus {
     /// Nothing yet.
     Unknown(Start),
     /// Started at or before the place where P was taken.
@@ -84,7 +84,7 @@ impl Reader {
             newest: Current::of_position(&position),
             claims: Claims::default(),
             setup_offset: NO_CLAIM,
-            firm: Firm {
+            firm: FirmLink {
                 end_lsn: position.end_lsn,
                 options_hash: position.options_hash,
             },
@@ -93,7 +93,7 @@ impl Reader {
             commit: None,
             run: None,
             voided: false,
-            place: Place::Unknown(start),
+            place: StartStatus::Unknown(start),
             start,
             first_offset: None,
             started_early: false,
@@ -126,7 +126,10 @@ impl Reader {
 
     /// Whether the reader knows that it started early enough, and has not stopped.
     pub fn is_following(&self) -> bool {
-        matches!(self.place, Place::Following | Place::FollowingFromLogStart)
+        matches!(
+            self.place,
+            StartStatus::Following | StartStatus::FollowingFromLogStart
+        )
     }
 
     /// Says what the record at `offset` is.
@@ -138,7 +141,7 @@ impl Reader {
             Err(Refusal::Stop(_)) if self.is_in_doubt() => self.too_far(),
             Err(Refusal::Stop(stop)) => {
                 self.void_run();
-                self.place = Place::Stopped(stop.clone());
+                self.place = StartStatus::Stopped(stop.clone());
                 Verdict::Stop(stop)
             }
         };
@@ -150,7 +153,7 @@ impl Reader {
 
     fn too_far(&mut self) -> Verdict {
         self.void_run();
-        self.place = Place::TooFar;
+        self.place = StartStatus::TooFar;
         Verdict::SeekBack
     }
 
@@ -158,7 +161,7 @@ impl Reader {
     /// it (hazard 15): what does not fit is no fact before it was read from P's claim on.
     fn is_in_doubt(&self) -> bool {
         let claim_offset = self.position.claim_offset;
-        matches!(self.place, Place::Following)
+        matches!(self.place, StartStatus::Following)
             && self.start == Start::Offset
             && claim_offset != NO_CLAIM
             && !self.started_early
@@ -166,8 +169,8 @@ impl Reader {
 
     fn judge(&mut self, offset: i64, record: &Envelope) -> Result<Verdict, Refusal> {
         match &self.place {
-            Place::Stopped(stop) => return Err(Refusal::Stop(stop.clone())),
-            Place::TooFar => return Err(Refusal::SeekBack),
+            StartStatus::Stopped(stop) => return Err(Refusal::Stop(stop.clone())),
+            StartStatus::TooFar => return Err(Refusal::SeekBack),
             _ => {}
         }
         if offset <= self.last_offset {
@@ -191,7 +194,7 @@ impl Reader {
             Body::Notice(_) => return Ok(Verdict::Notice),
             _ => {}
         }
-        if let Place::Unknown(start) = self.place
+        if let StartStatus::Unknown(start) = self.place
             && let Some(verdict) = self.settle(offset, record, start)?
         {
             return Ok(verdict);
@@ -219,11 +222,13 @@ impl Reader {
     fn foreign(&mut self, offset: i64, record: &Envelope) -> Result<Verdict, Refusal> {
         let void_below = self.newest.number.max(self.setup_offset);
         match self.place {
-            Place::Unknown(_) if self.started_early && offset >= self.position.claim_offset => {
+            StartStatus::Unknown(_)
+                if self.started_early && offset >= self.position.claim_offset =>
+            {
                 Err(Refusal::Stop(refusal::own_claim_missing(&self.position)))
             }
             _ if writer_of(offset, record) < void_below => Ok(Verdict::Nothing(Nothing::Void)),
-            Place::Unknown(start) if self.position.claim_offset == NO_CLAIM => match start {
+            StartStatus::Unknown(start) if self.position.claim_offset == NO_CLAIM => match start {
                 Start::LogStart => Ok(Verdict::Nothing(Nothing::Foreign)),
                 Start::Offset => Err(Refusal::SeekBack),
             },
@@ -273,13 +278,13 @@ impl Reader {
                 if options_hash.is_some_and(|hash| hash != record.options_hash) {
                     return Err(Refusal::Stop(refusal::own_claim_missing(&self.position)));
                 }
-                self.place = Place::Following;
+                self.place = StartStatus::Following;
             }
-            Place::Unknown(_) if self.started_early => {
+            StartStatus::Unknown(_) if self.started_early => {
                 return Err(Refusal::Stop(refusal::own_claim_missing(&self.position)));
             }
-            Place::Unknown(Start::Offset) => return Err(Refusal::SeekBack),
-            Place::Unknown(Start::LogStart) => {}
+            StartStatus::Unknown(Start::Offset) => return Err(Refusal::SeekBack),
+            StartStatus::Unknown(Start::LogStart) => {}
             _ if claim.confirmed_lsn > self.covered.end() => {
                 return Err(refusal::claim_above(
                     offset,
@@ -317,7 +322,7 @@ impl Reader {
             && record.claim_offset < offset;
         match (self.position.side_by_content(record), start) {
             (Side::AtOrBefore, _) => {
-                self.place = Place::Following;
+                self.place = StartStatus::Following;
                 if record.claim_offset != NO_CLAIM {
                     self.newest.generation = self.claims.generation();
                     return Ok(None);
@@ -363,7 +368,7 @@ impl Reader {
         if record.previous_end_lsn != p || !same_view || begun_before {
             return Err(refusal::truncated(offset, record, &self.position));
         }
-        self.place = Place::FollowingFromLogStart;
+        self.place = StartStatus::FollowingFromLogStart;
         Ok(None)
     }
 
@@ -374,9 +379,9 @@ impl Reader {
             let gone = number > offset || self.first_offset.is_some_and(|first| number < first);
             let claim = match (self.claims.resolve(record, covered), &self.place) {
                 (Some(claim), _) => claim,
-                (None, Place::FollowingFromLogStart) if gone => Current::of_record(record),
+                (None, StartStatus::FollowingFromLogStart) if gone => Current::of_record(record),
                 // It was a zombie that said where we are (hazard 15).
-                (None, Place::Following) if gone && self.start == Start::Offset => {
+                (None, StartStatus::Following) if gone && self.start == Start::Offset => {
                     return Err(Refusal::SeekBack);
                 }
                 (None, _) => return Err(refusal::impossible_claim(offset, number)),
@@ -482,7 +487,7 @@ impl Reader {
             self.commit = Some(commit_of(part));
             return Ok(Verdict::Link(self.take(record, may_be_nothing)));
         }
-        self.run = Some(Run {
+        self.run = Some(ArrivingParts {
             commit_lsn: part.commit_lsn,
             first_seq: self.run.map_or(record.seq, |run| run.first_seq),
             next_number: part.number + 1,
@@ -514,7 +519,7 @@ impl Reader {
         self.covered = Coverage::up_to(record.end_lsn);
         if !may_be_nothing {
             self.view_changed = false;
-            self.firm = Firm {
+            self.firm = FirmLink {
                 end_lsn: record.end_lsn,
                 options_hash: Some(record.options_hash),
             };
@@ -545,8 +550,8 @@ impl Reader {
     }
 }
 
-fn commit_of(part: &Part) -> Commit {
-    Commit {
+fn commit_of(part: &Part) -> CommitIdentity {
+    CommitIdentity {
         xid: part.xid,
         time_us: part.commit_time_us,
     }

@@ -133,12 +133,12 @@ pub struct Builder {
     text_only: bool,
     /// The subscriber is of 14, which reads "char" otherwise.
     for_14: bool,
-    recent: Vec<Option<Recent>>,
+    recent: Vec<Option<RecentStatement>>,
 }
 
 /// A statement that was used, by what it was used for.
 #[derive(Debug)]
-struct Recent {
+struct RecentStatement {
     mapped: u64,
     operation: Operation,
     absent: u64,
@@ -256,7 +256,7 @@ impl Builder {
         }
         let statement = mapped.statement(&self.shape);
         let mapped = mapped.id();
-        *slot = Some(Recent {
+        *slot = Some(RecentStatement {
             mapped,
             operation,
             absent,

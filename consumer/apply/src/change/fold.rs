@@ -21,7 +21,7 @@ use crate::mapping::Mapped;
 
 /// The net effect of a row's changes. Statements are written in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Effect {
+enum NetEffect {
     /// Inserted and deleted. The subscriber must not have the key, or the INSERT was a conflict.
     Transient,
     Delete,
@@ -29,7 +29,7 @@ enum Effect {
     Insert,
 }
 
-impl Effect {
+impl NetEffect {
     /// The combined effect, or `None` if the sequence is impossible for a single row.
     fn then(self, next: Self) -> Option<Self> {
         match (self, next) {
@@ -44,7 +44,7 @@ impl Effect {
 
 #[derive(Debug)]
 struct NetRow {
-    effect: Effect,
+    effect: NetEffect,
     /// The newest version, or the old tuple of a DELETE.
     row: Bytes,
     /// Where the last change of the row is in the unit.
@@ -53,7 +53,7 @@ struct NetRow {
 
 /// How many of the publisher's changes a fold stands for.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Folded {
+pub(crate) struct FoldedCounts {
     pub(crate) inserts: u64,
     pub(crate) updates: u64,
     pub(crate) deletes: u64,
@@ -61,7 +61,7 @@ pub(crate) struct Folded {
     pub(crate) is_batched: bool,
 }
 
-impl Folded {
+impl FoldedCounts {
     pub(crate) fn total(self) -> u64 {
         self.inserts + self.updates + self.deletes
     }
@@ -86,7 +86,7 @@ impl NetRun {
 #[derive(Debug)]
 pub(crate) struct TableFold {
     pub(crate) mapped: Arc<Mapped>,
-    pub(crate) folded: Folded,
+    pub(crate) folded: FoldedCounts,
     rows: HashMap<Vec<u8>, NetRow>,
     /// No two changes are combined into an UPDATE.
     keeps_updates: bool,
@@ -96,7 +96,7 @@ impl TableFold {
     pub(crate) fn new(mapped: &Arc<Mapped>, keeps_updates: bool) -> Self {
         Self {
             mapped: Arc::clone(mapped),
-            folded: Folded::default(),
+            folded: FoldedCounts::default(),
             rows: HashMap::new(),
             keeps_updates,
         }
@@ -107,13 +107,13 @@ impl TableFold {
     pub(crate) fn add(&mut self, change: &Change, place: Place) -> Option<usize> {
         let folded = &mut self.folded;
         let (effect, row, count) = match change {
-            Change::Insert { new, .. } => (Effect::Insert, new, &mut folded.inserts),
-            Change::Update { new, .. } => (Effect::Update, new, &mut folded.updates),
-            Change::Delete { old, .. } => (Effect::Delete, &old.row, &mut folded.deletes),
+            Change::Insert { new, .. } => (NetEffect::Insert, new, &mut folded.inserts),
+            Change::Update { new, .. } => (NetEffect::Update, new, &mut folded.updates),
+            Change::Delete { old, .. } => (NetEffect::Delete, &old.row, &mut folded.deletes),
             Change::Truncate { .. } | Change::Message { .. } => return None,
         };
         let (key, is_complete) = read_key(&self.mapped, row)?;
-        if effect == Effect::Insert && !is_complete {
+        if effect == NetEffect::Insert && !is_complete {
             return None;
         }
         if let Change::Update { old: Some(old), .. } = change
@@ -128,10 +128,10 @@ impl TableFold {
         };
         if let Some(earlier) = self.rows.get_mut(&key) {
             net.effect = earlier.effect.then(effect)?;
-            if self.keeps_updates && net.effect == Effect::Update {
+            if self.keeps_updates && net.effect == NetEffect::Update {
                 return None;
             }
-            if effect == Effect::Update && !is_complete {
+            if effect == NetEffect::Update && !is_complete {
                 net.row = overlay(&self.mapped, &earlier.row, row)?;
             }
             *earlier = net;
@@ -153,7 +153,7 @@ impl TableFold {
         for NetRow { effect, row, place } in rows {
             let (form, change) = net_change(effect, row);
             let single = builder.build_text(&change, &targets).ok()??;
-            let expects_no_rows = effect == Effect::Transient;
+            let expects_no_rows = effect == NetEffect::Transient;
             let index = open
                 .entry((single.id(), expects_no_rows))
                 .or_insert(usize::MAX);
@@ -174,11 +174,11 @@ impl TableFold {
     }
 }
 
-fn net_change(effect: Effect, row: Bytes) -> (Form, Change) {
+fn net_change(effect: NetEffect, row: Bytes) -> (Form, Change) {
     let table = 0;
     match effect {
-        Effect::Insert => (Form::Copy, Change::Insert { table, new: row }),
-        Effect::Update => (
+        NetEffect::Insert => (Form::Copy, Change::Insert { table, new: row }),
+        NetEffect::Update => (
             Form::Update,
             Change::Update {
                 table,
@@ -186,7 +186,7 @@ fn net_change(effect: Effect, row: Bytes) -> (Form, Change) {
                 new: row,
             },
         ),
-        Effect::Delete | Effect::Transient => {
+        NetEffect::Delete | NetEffect::Transient => {
             let old = OldTuple {
                 kind: OldKind::Key,
                 row,

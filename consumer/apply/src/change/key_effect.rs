@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::change::referenced_key::differs;
 use crate::mapping::Mapped;
 use crate::resolution::{Handling, Uniqueness};
-use crate::sql::statement::guarded::Verb;
+use crate::sql::statement::guarded::ChangeVerb;
 use crate::table::lookup::Lookup;
 
 /// The effect of one change on its table's unique keys.
@@ -18,7 +18,7 @@ impl KeyEffect {
     pub(crate) fn of(
         mapped: &Mapped,
         handling: &Handling,
-        verb: Verb,
+        verb: ChangeVerb,
         old: Option<&Bytes>,
         new: Option<&Bytes>,
     ) -> Self {
@@ -28,7 +28,8 @@ impl KeyEffect {
         let has_other_unique = mapped.relation().hindrances.several_unique
             || !matches!(mapped.lookup(), Lookup::Unique(_));
         let may_collide = handling.uniqueness != Uniqueness::None
-            && (verb == Verb::Insert || verb == Verb::Update && (changes_key || has_other_unique));
+            && (verb == ChangeVerb::Insert
+                || verb == ChangeVerb::Update && (changes_key || has_other_unique));
         Self {
             changes_key,
             may_collide,

@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::mapping::Mapped;
-use crate::sql::statement::{Expect, Statement, Text};
+use crate::sql::statement::{Expect, Statement, StatementText};
 use crate::table::relation::{Relation, RelationKind, Whole};
 use crate::text::quote;
 
@@ -64,7 +64,7 @@ pub fn truncate(relations: &[&Mapped], restart_identity: bool, cascade: bool) ->
             .collect();
         sql = format!("DO {}", quote::literal(&format!("BEGIN {sql}; {looks}END")));
     }
-    Statement::new(Text::new(sql), Expect::Anything)
+    Statement::new(StatementText::new(sql), Expect::Anything)
 }
 
 /// Empties the relations that are not parked. During a table copy, one TRUNCATE of the publisher
@@ -82,7 +82,7 @@ pub(crate) fn truncate_or_delete(relations: &[&Mapped], restart_identity: bool) 
     }
     body.push_str("END");
     Statement::new(
-        Text::new(format!("DO {}", quote::literal(&body))),
+        StatementText::new(format!("DO {}", quote::literal(&body))),
         Expect::Anything,
     )
 }

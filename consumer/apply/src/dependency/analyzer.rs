@@ -90,7 +90,7 @@ pub struct Analysis {
 
 /// Who touches a key and is not finished.
 #[derive(Debug, Default)]
-struct Entry {
+struct KeyEntry {
     writer: Option<UnitId>,
     readers: Vec<UnitId>,
     freers: Vec<UnitId>,
@@ -99,7 +99,7 @@ struct Entry {
 /// The unfinished units that touch each key.
 #[derive(Debug)]
 pub struct ConflictHash {
-    entries: HashMap<u64, Entry, BuildHasherDefault<AsItIs>>,
+    entries: HashMap<u64, KeyEntry, BuildHasherDefault<AsItIs>>,
     touched: HashMap<UnitId, Vec<u64>>,
     touches: usize,
     touches_max: usize,
@@ -265,7 +265,7 @@ impl ConflictHash {
     }
 }
 
-impl Entry {
+impl KeyEntry {
     fn is_free(&self) -> bool {
         self.writer.is_none() && self.readers.is_empty() && self.freers.is_empty()
     }

@@ -11,11 +11,11 @@ use crate::transaction::unit::UnitId;
 /// Unfinished units and what they wait for.
 #[derive(Debug, Default)]
 pub struct Dag {
-    nodes: HashMap<UnitId, Node>,
+    nodes: HashMap<UnitId, DagNode>,
 }
 
 #[derive(Debug, Default)]
-struct Node {
+struct DagNode {
     predecessors: Vec<Edge>,
     successors: Vec<UnitId>,
 }
@@ -33,7 +33,7 @@ impl Dag {
         }
         let predecessors = waits_for;
         let successors = Vec::new();
-        let node = Node {
+        let node = DagNode {
             predecessors,
             successors,
         };

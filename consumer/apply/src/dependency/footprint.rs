@@ -23,9 +23,9 @@ pub use ask::old_row;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use self::trace::Scratch;
-use crate::keyplan::firing::Operation;
-use crate::keyplan::plan::Shape;
+use self::trace::TraceScratch;
+use crate::keyplan::firing::FiringOperation;
+use crate::keyplan::plan::SignatureSubject;
 use crate::transaction::prepared;
 use crate::transaction::unit::{Piece, Transaction};
 
@@ -51,8 +51,8 @@ pub struct Footprint {
     /// The mapping whose shape is known to be its table's.
     last_mapped: u64,
     /// The signature that each shape has now.
-    shapes: HashMap<Shape, u64>,
-    scratch: Scratch,
+    shapes: HashMap<SignatureSubject, u64>,
+    scratch: TraceScratch,
 }
 
 impl Footprint {
@@ -95,7 +95,7 @@ pub fn add_tables(piece: &Piece, footprint: &mut Footprint) {
     let targets = piece.targets();
     let mut seen = vec![0_u8; targets.len()];
     for change in piece.changes() {
-        let Some((operation, table)) = Operation::of(change) else {
+        let Some((operation, table)) = FiringOperation::of(change) else {
             // A TRUNCATE names its tables as a whole anyway.
             trace::change(change, targets, &mut NoOldValues, footprint);
             continue;

@@ -8,7 +8,7 @@
 //! every later unit that holds anything makes way, once for each head.
 
 use super::Engine;
-use super::entry::Entry;
+use super::entry::UnitEntry;
 use crate::protocol::action::Action;
 use crate::schedule::retry_rule::Cause;
 use crate::transaction::state::State;
@@ -25,12 +25,12 @@ const UNANSWERED_MS: u64 = 3_000;
 
 /// How long the head has been waited for.
 #[derive(Debug, Default)]
-pub(super) struct Patience {
-    watched: Option<Watched>,
+pub(super) struct BlockedHeadTimer {
+    watched: Option<WatchedHead>,
 }
 
 #[derive(Debug)]
-struct Watched {
+struct WatchedHead {
     unit: UnitId,
     until_ms: u64,
     pause_ms: u64,
@@ -40,7 +40,7 @@ struct Watched {
     way_made: bool,
 }
 
-impl Patience {
+impl BlockedHeadTimer {
     /// When it ends, if anything is watched.
     pub(super) fn until_ms(&self) -> Option<u64> {
         self.watched.as_ref().map(|watched| watched.until_ms)
@@ -49,7 +49,7 @@ impl Patience {
     /// True if it is over for this unit.
     fn is_over(&mut self, unit: UnitId, now_ms: u64) -> bool {
         let watched = self.watched.take_if(|watched| watched.unit == unit);
-        let watched = self.watched.insert(watched.unwrap_or(Watched {
+        let watched = self.watched.insert(watched.unwrap_or(WatchedHead {
             unit,
             until_ms: now_ms + FIRST_MS,
             pause_ms: FIRST_MS,
@@ -112,7 +112,7 @@ impl Engine {
 }
 
 /// A statement of it may wait in the server, or its COMMIT: constraints are checked there too.
-fn may_wait(head: &Entry) -> bool {
+fn may_wait(head: &UnitEntry) -> bool {
     head.attempt
         .is_some_and(|attempt| head.state == State::Running || attempt.commit_sent)
 }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::extent::Sent;
-use super::wide::{Touches, Wide};
+use super::extent::SentPieces;
+use super::wide::{OpenUnitTables, UnitTouches};
 use crate::dependency::analyzer::Dependence;
 use crate::schedule::scheduler::WorkerId;
 use crate::transaction::state::{State, Step};
@@ -11,7 +11,7 @@ use crate::transaction::unit::{Ending, Transaction, Unit};
 
 /// An attempt to apply a unit.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Attempt {
+pub(super) struct UnitAttempt {
     pub(super) worker: WorkerId,
     /// When it was sent, everything unfinished before it was on the same worker with its COMMIT on
     /// the way, or there was nothing: what it finds is a fact once it is the head.
@@ -22,7 +22,7 @@ pub(super) struct Attempt {
 }
 
 #[derive(Debug)]
-pub(super) struct Entry {
+pub(super) struct UnitEntry {
     pub(super) unit: Arc<Unit>,
     pub(super) state: State,
     /// A step that did not fit the state: see `Pending::misstep`.
@@ -35,22 +35,22 @@ pub(super) struct Entry {
     /// It empties tables: whoever reads them on the subscriber waits until it has committed, so it
     /// does not begin before its turn.
     pub(super) truncates: bool,
-    pub(super) touches: Touches,
+    pub(super) touches: UnitTouches,
     /// Of an open unit: what it touches beside that, as far as it has arrived.
-    pub(super) wide: Option<Wide>,
-    pub(super) attempt: Option<Attempt>,
+    pub(super) wide: Option<OpenUnitTables>,
+    pub(super) attempt: Option<UnitAttempt>,
     /// Pieces were sent that are not kept: the unit cannot be sent again as it is.
     pub(super) extended: bool,
     /// The ending that came with an extension.
     pub(super) ending: Option<Ending>,
     pub(super) size_bytes: usize,
     /// What of it was given to the worker, if it grows there.
-    pub(super) sent: Sent,
+    pub(super) sent: SentPieces,
 }
 
-impl Entry {
+impl UnitEntry {
     /// A unit that was analysed, of transactions that came from the window.
-    pub(super) fn new(unit: Arc<Unit>, touches: Touches, dependence: Dependence) -> Self {
+    pub(super) fn new(unit: Arc<Unit>, touches: UnitTouches, dependence: Dependence) -> Self {
         let state = match unit.is_open() {
             true => State::Receiving,
             false => State::Buffered,
@@ -69,7 +69,7 @@ impl Entry {
             attempt: None,
             extended: false,
             ending: None,
-            sent: Sent::default(),
+            sent: SentPieces::default(),
         };
         entry.enter(Step::Joined);
         if dependence == Dependence::Unknown {

@@ -33,13 +33,13 @@ impl Extent {
 
 /// What of an open unit was given to its worker.
 #[derive(Debug, Default)]
-pub(super) struct Sent {
+pub(super) struct SentPieces {
     pub(super) sent: Extent,
     /// Pieces that the worker holds, oldest first.
     waiting: VecDeque<Extent>,
 }
 
-impl Sent {
+impl SentPieces {
     /// The beginning of the unit is sent.
     pub(super) fn begin(&mut self, unit: &Unit) {
         *self = Self::default();

@@ -28,7 +28,7 @@ use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::notice::StopKind;
 
 use super::Engine;
-use super::outcome::Fallen;
+use super::outcome::FailedUnit;
 use crate::change::binding::BuildError;
 use crate::change::failure::{Failure, locate};
 use crate::mapping::MappingError;
@@ -39,7 +39,7 @@ use crate::transaction::unit::{Ending, Transaction, Unit, UnitId};
 
 /// A unit that is repeated, known by its oldest transaction.
 #[derive(Clone, Debug)]
-pub(super) struct Retry {
+pub(super) struct UnitRetry {
     commit_lsn: Lsn,
     pub(super) cause: Cause,
     pub(super) since_ms: u64,
@@ -141,7 +141,7 @@ impl Engine {
     /// is not what happened.
     fn applies_singly(
         &mut self,
-        fallen: &Fallen,
+        fallen: &FailedUnit,
         failure: &Failure,
         actions: &mut Vec<Action>,
     ) -> bool {
@@ -165,7 +165,7 @@ impl Engine {
     }
 
     /// The head's transactions run one by one from here on. False if it is one.
-    fn splits(&mut self, fallen: &Fallen) -> bool {
+    fn splits(&mut self, fallen: &FailedUnit) -> bool {
         let several = fallen.unit.transactions.len() > 1;
         if several {
             self.count_retry(Cause::Resources);
@@ -218,7 +218,7 @@ impl Engine {
 
     fn refuse(
         &mut self,
-        fallen: &Fallen,
+        fallen: &FailedUnit,
         failure: &Failure,
         kind: StopKind,
         actions: &mut Vec<Action>,
@@ -282,7 +282,7 @@ impl Engine {
                 pause_ms,
             }));
         }
-        self.retry = Some(Retry {
+        self.retry = Some(UnitRetry {
             commit_lsn: first.commit_lsn,
             cause,
             since_ms: before.map_or(now_ms, |retry| retry.since_ms),
@@ -310,7 +310,7 @@ impl Engine {
     }
 
     pub(super) fn recovered(&mut self, now_ms: u64, ending: &Ending, actions: &mut Vec<Action>) {
-        let over = |retry: &mut Retry| retry.commit_lsn < ending.end_lsn;
+        let over = |retry: &mut UnitRetry| retry.commit_lsn < ending.end_lsn;
         if let Some(retry) = self.retry.take_if(over) {
             actions.push(Action::Report(Report::Recovered {
                 cause: retry.cause,

@@ -6,9 +6,9 @@
 
 use std::sync::Arc;
 
-use super::entry::Entry;
-use super::pending::Pending;
-use super::wide::{Touches, Wide};
+use super::entry::UnitEntry;
+use super::pending::PendingUnits;
+use super::wide::{OpenUnitTables, UnitTouches};
 use crate::dependency::analyzer::{Analysis, Dependence, Edge, LANE};
 use crate::dependency::footprint::{self, Scope};
 use crate::protocol::action::Action;
@@ -19,7 +19,7 @@ use crate::transaction::window::{GroupLimits, Window};
 /// Numbers left free behind each unit, for what it is split into.
 const ID_STRIDE: u64 = 1 << 20;
 
-impl Pending {
+impl PendingUnits {
     /// How many of the transactions that wait may be analysed: with several workers those whose old
     /// values are known, as far as they are going to be.
     fn ready(&mut self, now_ms: u64, window: &Window, actions: &mut Vec<Action>) -> usize {
@@ -44,7 +44,7 @@ impl Pending {
         limits: GroupLimits,
         actions: &mut Vec<Action>,
     ) -> bool {
-        if window.is_empty() || self.units.back().is_some_and(Entry::is_open) {
+        if window.is_empty() || self.units.back().is_some_and(UnitEntry::is_open) {
             return false;
         }
         let released = self.lanes.held_from();
@@ -77,7 +77,7 @@ impl Pending {
         true
     }
 
-    fn analyze(&mut self, unit: Arc<Unit>) -> Entry {
+    fn analyze(&mut self, unit: Arc<Unit>) -> UnitEntry {
         let is_large = self.is_large(&unit);
         let looked_at = self.looks_at(is_large);
         let (touches, wide) = self.touches(&unit, is_large, looked_at);
@@ -98,16 +98,16 @@ impl Pending {
         entry
     }
 
-    fn entry(&mut self, unit: Arc<Unit>, mut touches: Touches) -> (Entry, Vec<Edge>) {
+    fn entry(&mut self, unit: Arc<Unit>, mut touches: UnitTouches) -> (UnitEntry, Vec<Edge>) {
         let Analysis {
             dependence,
             predecessors,
         } = self.hash.analyze(unit.id, &touches.scope, &touches.keys);
         self.dag.add(unit.id, &predecessors);
         if matches!(dependence, Dependence::Unknown | Dependence::Barrier) {
-            touches = Touches::everything();
+            touches = UnitTouches::everything();
         }
-        (Entry::new(unit, touches, dependence), predecessors)
+        (UnitEntry::new(unit, touches, dependence), predecessors)
     }
 
     /// With one worker the connection keeps the order, and nobody need know what a unit touches;
@@ -118,7 +118,12 @@ impl Pending {
     }
 
     /// What the unit touches, if that is `looked_at`.
-    fn touches(&mut self, unit: &Unit, is_large: bool, looked_at: bool) -> (Touches, Option<Wide>) {
+    fn touches(
+        &mut self,
+        unit: &Unit,
+        is_large: bool,
+        looked_at: bool,
+    ) -> (UnitTouches, Option<OpenUnitTables>) {
         let (footprint, resolver) = (&mut self.footprint, &mut self.resolver);
         footprint.clear();
         let mut wide = None;
@@ -130,7 +135,7 @@ impl Pending {
                 footprint::add(transaction, resolver.at(transaction), footprint);
             }
         } else if unit.is_open() {
-            wide = Some(Wide::of(unit, footprint));
+            wide = Some(OpenUnitTables::of(unit, footprint));
             footprint.clear();
             footprint.scope = Scope::Barrier;
             resolver.pass(unit, is_large);
@@ -145,7 +150,7 @@ impl Pending {
             footprint.serial_transactions = unit.transactions.len() as u64;
             resolver.pass(unit, is_large);
         }
-        let touches = Touches {
+        let touches = UnitTouches {
             scope: footprint.scope.clone(),
             keys: footprint.touches.clone(),
         };
@@ -157,7 +162,7 @@ impl Pending {
         let Some(entry) = self.units.back_mut() else {
             return;
         };
-        if let Some(touches) = entry.wide.take().and_then(Wide::finish) {
+        if let Some(touches) = entry.wide.take().and_then(OpenUnitTables::finish) {
             entry.touches = touches;
             if entry.dependence == Dependence::Barrier && !entry.is_serial {
                 entry.dependence = Dependence::Conflict;
@@ -170,7 +175,7 @@ impl Pending {
     pub(super) fn analyze_again(&mut self) {
         self.hash.clear();
         self.dag.clear();
-        for Entry { unit, touches, .. } in &self.units {
+        for UnitEntry { unit, touches, .. } in &self.units {
             let analysis = self.hash.analyze(unit.id, &touches.scope, &touches.keys);
             self.dag.add(unit.id, &analysis.predecessors);
         }

@@ -11,12 +11,12 @@ use crate::transaction::record::Record;
 
 /// What was read and is to be taken in later.
 #[derive(Debug)]
-pub(super) enum Held {
+pub(super) enum HeldInput {
     Record(Box<Record>),
     Stop(Stop),
 }
 
-impl Held {
+impl HeldInput {
     fn size_bytes(&self) -> usize {
         match self {
             Self::Record(record) => buffer::size_as_piece(record),
@@ -28,17 +28,17 @@ impl Held {
 /// All of it, in the log's order.
 #[derive(Debug, Default)]
 pub(super) struct HeldBack {
-    queue: VecDeque<Held>,
+    queue: VecDeque<HeldInput>,
     size_bytes: usize,
 }
 
 impl HeldBack {
-    pub(super) fn push(&mut self, held: Held) {
+    pub(super) fn push(&mut self, held: HeldInput) {
         self.size_bytes += held.size_bytes();
         self.queue.push_back(held);
     }
 
-    pub(super) fn pop(&mut self) -> Option<Held> {
+    pub(super) fn pop(&mut self) -> Option<HeldInput> {
         let held = self.queue.pop_front()?;
         self.size_bytes -= held.size_bytes();
         Some(held)

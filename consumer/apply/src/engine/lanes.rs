@@ -17,8 +17,8 @@ use std::sync::Arc;
 use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::lsn::Lsn;
 
-use super::pending::Pending;
-use super::{Engine, Phase};
+use super::pending::PendingUnits;
+use super::{Engine, EnginePhase};
 use crate::dependency::footprint;
 use crate::protocol::action::{Action, TakeOver};
 use crate::schedule::cross_lane::{LaneWait, WaitCount, WaitReason, Watermark};
@@ -76,7 +76,7 @@ impl Engine {
         let (applied, read) = (self.frontier.applied(), self.buffer.quiet_until());
         // After a stop, records before the withheld link may have been dropped.
         let read = match self.log_stop {
-            None if self.phase == Phase::Applying => read.max(self.pending.lanes.withheld),
+            None if self.phase == EnginePhase::Applying => read.max(self.pending.lanes.withheld),
             _ => read,
         };
         self.pending.lanes.watermark(applied, read)
@@ -110,7 +110,7 @@ impl Engine {
 
     /// Checks what came out of the buffer before it can reach a worker (case 2).
     pub(super) fn check_lanes(&mut self, step: &Buffered, actions: &mut Vec<Action>) {
-        let Pending { lanes, units, .. } = &mut self.pending;
+        let PendingUnits { lanes, units, .. } = &mut self.pending;
         match step {
             Buffered::Transaction(transaction) => {
                 for piece in &transaction.pieces {
@@ -163,7 +163,7 @@ impl Engine {
     }
 }
 
-impl Pending {
+impl PendingUnits {
     /// Whether the other lanes have applied everything before the unit's last transaction.
     pub(super) fn is_settled(&self, unit: &Unit) -> bool {
         let last = unit.transactions.last();

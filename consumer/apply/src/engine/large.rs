@@ -7,9 +7,9 @@
 
 use walbraid_schemas::envelope::LinkKind;
 
-use super::entry::Entry;
+use super::entry::UnitEntry;
 use super::extent::Extent;
-use super::pending::Pending;
+use super::pending::PendingUnits;
 use crate::transaction::unit::Unit;
 use crate::transaction::window::Window;
 
@@ -44,7 +44,7 @@ impl Large {
     }
 }
 
-impl Pending {
+impl PendingUnits {
     /// A unit whose rows are not looked at, and which takes long.
     pub(super) fn is_large(&self, unit: &Unit) -> bool {
         unit.is_open() || unit.size_bytes() > self.unit_bytes_max
@@ -52,14 +52,14 @@ impl Pending {
 
     /// True if a large unit runs, and something waits behind it or runs beside it.
     pub(super) fn runs_large_before_others(&self, window: &Window) -> bool {
-        let large = |entry: &Entry| entry.is_large && entry.attempt.is_some();
+        let large = |entry: &UnitEntry| entry.is_large && entry.attempt.is_some();
         let place = self.units.iter().position(large);
         place.is_some_and(|place| !window.is_empty() || place + 1 < self.units.len())
     }
 
     /// The oldest transaction that is applied while it arrives, or was until its end came.
     pub(super) fn large(&self) -> Option<Large> {
-        let growing = |entry: &&Entry| entry.attempt.is_some() && entry.unit.is_open();
+        let growing = |entry: &&UnitEntry| entry.attempt.is_some() && entry.unit.is_open();
         let entry = self.units.iter().find(growing)?;
         let transaction = entry.unit.transactions.first()?;
         let mut whole = entry.sent.waiting();

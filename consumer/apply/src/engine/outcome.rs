@@ -6,8 +6,8 @@
 
 use std::sync::Arc;
 
-use super::entry::Entry;
-use super::pending::Pending;
+use super::entry::UnitEntry;
+use super::pending::PendingUnits;
 use crate::protocol::action::Action;
 use crate::schedule::commit_order::{self, Progress};
 use crate::schedule::scheduler::WorkerId;
@@ -16,7 +16,7 @@ use crate::transaction::unit::{Ending, Unit, UnitId};
 
 /// A unit that failed, and is now waiting to run again.
 #[derive(Debug)]
-pub(super) struct Fallen {
+pub(super) struct FailedUnit {
     pub(super) unit: Arc<Unit>,
     pub(super) is_head: bool,
     /// What went wrong is a fact (rule 0).
@@ -29,7 +29,7 @@ pub(super) struct Fallen {
 
 /// A unit that committed.
 #[derive(Debug)]
-pub(super) struct Finished {
+pub(super) struct CommittedUnit {
     pub(super) unit: Arc<Unit>,
     pub(super) ending: Ending,
     /// How many changes it had, with those that followed while it ran.
@@ -38,7 +38,7 @@ pub(super) struct Finished {
 
 /// What the counts of a unit are worth.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Counts {
+pub(super) enum CountVerdict {
     /// It waits for its turn to commit, or was called back meanwhile.
     Taken,
     /// Rows were missing, and that is not a fact: it runs again.
@@ -49,10 +49,10 @@ pub(super) enum Counts {
     OutOfTurn,
 }
 
-impl Pending {
+impl PendingUnits {
     /// Takes the open unit away, calling it back from its worker.
     pub(super) fn drop_open(&mut self, actions: &mut Vec<Action>) {
-        if !self.units.back().is_some_and(Entry::is_open) {
+        if !self.units.back().is_some_and(UnitEntry::is_open) {
             return;
         }
         self.call_back(self.units.len() - 1, actions);
@@ -82,7 +82,7 @@ impl Pending {
     /// Rolls a unit back, to run again: as the head, or when a worker is free for it. Returns false
     /// if that cannot be: its COMMIT is on the way, or it is not with a worker.
     fn roll_back(&mut self, place: usize, step: Step, actions: &mut Vec<Action>) -> bool {
-        let held = |entry: &Entry| entry.attempt.is_some_and(|attempt| !attempt.commit_sent);
+        let held = |entry: &UnitEntry| entry.attempt.is_some_and(|attempt| !attempt.commit_sent);
         let can = self.units.get(place).is_some_and(held);
         if can {
             self.call_back(place, actions);
@@ -108,28 +108,28 @@ impl Pending {
         (worker, run, unit): (WorkerId, u64, UnitId),
         missing: bool,
         actions: &mut Vec<Action>,
-    ) -> Counts {
+    ) -> CountVerdict {
         if self.is_stale(worker, run) || self.is_abandoned(worker, unit) {
-            return Counts::Taken;
+            return CountVerdict::Taken;
         }
         let Some(place) = self.position(unit) else {
-            return Counts::OutOfTurn;
+            return CountVerdict::OutOfTurn;
         };
         let Some(entry) = self.units.get_mut(place) else {
-            return Counts::OutOfTurn;
+            return CountVerdict::OutOfTurn;
         };
         if missing && !is_fact(place, entry) {
             let counts = match is_unsettled(place, entry) {
-                true => Counts::Unsettled,
-                false => Counts::NotAFact,
+                true => CountVerdict::Unsettled,
+                false => CountVerdict::NotAFact,
             };
             self.roll_back(place, Step::MadeSerial, actions);
             return counts;
         }
         if entry.enter(Step::Executed) {
-            Counts::Taken
+            CountVerdict::Taken
         } else {
-            Counts::OutOfTurn
+            CountVerdict::OutOfTurn
         }
     }
 
@@ -171,7 +171,7 @@ impl Pending {
     }
 
     /// The head committed. None if it was not the head, or not whole, or not sent.
-    pub(super) fn committed(&mut self, worker: WorkerId, unit: UnitId) -> Option<Finished> {
+    pub(super) fn committed(&mut self, worker: WorkerId, unit: UnitId) -> Option<CommittedUnit> {
         let head = self.units.front_mut().filter(|head| head.unit.id == unit)?;
         let attempt = head.attempt.filter(|attempt| attempt.worker == worker)?;
         let ending = head.ending.as_ref().or(head.unit.ending()).cloned()?;
@@ -184,7 +184,7 @@ impl Pending {
         pool.committed = ending.end_lsn;
         self.hash.committed(unit);
         self.dag.committed(unit);
-        Some(Finished {
+        Some(CommittedUnit {
             changes: head.change_count(),
             unit: head.unit,
             ending,
@@ -193,7 +193,7 @@ impl Pending {
 
     /// A unit failed on its worker: it and all behind it there are undone. None if the report is
     /// about nothing that is pending (a unit called back).
-    pub(super) fn failed(&mut self, worker: WorkerId, unit: UnitId) -> Option<Fallen> {
+    pub(super) fn failed(&mut self, worker: WorkerId, unit: UnitId) -> Option<FailedUnit> {
         let swept = self.scheduler.worker(worker)?.sweep_from(unit)?;
         let mut must_read_again = false;
         for entry in &mut self.units {
@@ -212,7 +212,7 @@ impl Pending {
         let is_unsettled = is_unsettled(place, entry);
         entry.enter(Step::MadeSerial);
         entry.attempt = None;
-        Some(Fallen {
+        Some(FailedUnit {
             unit: Arc::clone(&entry.unit),
             is_head: place == 0,
             is_fact,
@@ -267,7 +267,7 @@ impl Pending {
         if !stuck {
             return false;
         }
-        let held = |entry: &Entry| entry.attempt.is_some_and(|attempt| !attempt.commit_sent);
+        let held = |entry: &UnitEntry| entry.attempt.is_some_and(|attempt| !attempt.commit_sent);
         match self.units.iter().rposition(held) {
             Some(place) => self.roll_back(place, Step::Swept, actions),
             None => false,
@@ -275,11 +275,11 @@ impl Pending {
     }
 }
 
-fn is_fact(place: usize, entry: &Entry) -> bool {
+fn is_fact(place: usize, entry: &UnitEntry) -> bool {
     place == 0 && entry.attempt.is_some_and(|attempt| attempt.in_order)
 }
 
-fn is_unsettled(place: usize, entry: &Entry) -> bool {
+fn is_unsettled(place: usize, entry: &UnitEntry) -> bool {
     place == 0 && entry.attempt.is_some_and(|attempt| attempt.unsettled)
 }
 
@@ -291,7 +291,7 @@ mod tests {
 
     use super::*;
     use crate::dependency::analyzer::Dependence;
-    use crate::engine::wide::Touches;
+    use crate::engine::wide::UnitTouches;
     use crate::engine::{Config, Engine};
     use crate::protocol::event::Event;
 
@@ -308,7 +308,7 @@ mod tests {
             id: UnitId(1),
             transactions: Vec::new(),
         });
-        let mut entry = Entry::new(unit, Touches::default(), Dependence::NoConflict);
+        let mut entry = UnitEntry::new(unit, UnitTouches::default(), Dependence::NoConflict);
         assert!(!entry.enter(Step::Executed), "it was not sent");
         engine.pending.units.push_back(entry);
         let mut actions = Vec::new();

@@ -11,8 +11,8 @@ use walbraid_schemas::lsn::Lsn;
 
 use super::Config;
 use super::counters::Tally;
-use super::entry::{Attempt, Entry};
-use super::recorder::Recorder;
+use super::entry::{UnitAttempt, UnitEntry};
+use super::recorder::UnitRecorder;
 use crate::dependency::analyzer::ConflictHash;
 use crate::dependency::dag::Dag;
 use crate::dependency::footprint::Footprint;
@@ -27,7 +27,7 @@ use crate::transaction::unit::{Extension, Unit, UnitId};
 
 /// Where everything before a unit is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Before {
+enum PredecessorState {
     /// There is nothing.
     Nothing,
     /// All on one worker, their COMMITs on the way.
@@ -36,8 +36,8 @@ enum Before {
     Scattered,
 }
 
-impl Before {
-    fn and(self, attempt: Option<Attempt>) -> Self {
+impl PredecessorState {
+    fn and(self, attempt: Option<UnitAttempt>) -> Self {
         match (self, attempt) {
             (Self::Nothing, Some(attempt)) if attempt.commit_sent => Self::On(attempt.worker),
             (Self::On(worker), Some(attempt))
@@ -60,21 +60,21 @@ impl Before {
 
 /// The next unit that is not sent.
 #[derive(Clone, Debug)]
-pub(super) struct Unsent {
+pub(super) struct UnsentUnit {
     pub(super) is_head: bool,
     pub(super) commit_lsn: Lsn,
     pub(super) mapping_error: Option<Arc<MappingError>>,
 }
 
 #[derive(Debug)]
-pub(super) struct Pending {
-    pub(super) units: VecDeque<Entry>,
+pub(super) struct PendingUnits {
+    pub(super) units: VecDeque<UnitEntry>,
     pub(super) hash: ConflictHash,
     pub(super) dag: Dag,
     pub(super) scheduler: Scheduler,
     pub(super) lanes: CrossLane,
     pub(super) tally: Tally,
-    pub(super) recorder: Recorder,
+    pub(super) recorder: UnitRecorder,
     pub(super) next_id: u64,
     pub(super) footprint: Footprint,
     /// Transactions up to this commit LSN run with conflict detection; `None` disables that.
@@ -86,7 +86,7 @@ pub(super) struct Pending {
     pub(super) singly_until: Lsn,
 }
 
-impl Pending {
+impl PendingUnits {
     pub(super) fn new(config: &Config, applied: Lsn) -> Self {
         let (rows_max, bytes_max) = (config.conflict_keys_max, config.in_flight.bytes_max);
         let mut resolver = Resolver::new(config.resolver, rows_max, bytes_max);
@@ -99,7 +99,7 @@ impl Pending {
             scheduler: Scheduler::new(config.workers, config.in_flight),
             lanes: CrossLane::default(),
             tally: Tally::default(),
-            recorder: Recorder::default(),
+            recorder: UnitRecorder::default(),
             next_id: 0,
             footprint: Footprint::default(),
             examine_until: None,
@@ -121,7 +121,7 @@ impl Pending {
 
     /// True if all that is left is a unit that still arrives.
     pub(super) fn is_empty_but_open(&self) -> bool {
-        self.units.iter().all(Entry::is_open)
+        self.units.iter().all(UnitEntry::is_open)
     }
 
     /// True if a PREPARE TRANSACTION under that gid is not committed.
@@ -150,7 +150,7 @@ impl Pending {
     }
 
     pub(super) fn in_flight(&self) -> usize {
-        let sent = |entry: &&Entry| entry.attempt.is_some();
+        let sent = |entry: &&UnitEntry| entry.attempt.is_some();
         self.units.iter().filter(sent).count()
     }
 
@@ -166,8 +166,8 @@ impl Pending {
         extensions as usize + self.bytes(|entry| !entry.is_open() || entry.attempt.is_none())
     }
 
-    fn bytes(&self, which: impl Fn(&Entry) -> bool) -> usize {
-        let which = |entry: &&Entry| which(entry);
+    fn bytes(&self, which: impl Fn(&UnitEntry) -> bool) -> usize {
+        let which = |entry: &&UnitEntry| which(entry);
         self.units
             .iter()
             .filter(which)
@@ -198,11 +198,11 @@ impl Pending {
     }
 
     /// The oldest unit that is not sent.
-    pub(super) fn unsent(&self) -> Option<Unsent> {
-        let unsent = |entry: &Entry| entry.attempt.is_none();
+    pub(super) fn unsent(&self) -> Option<UnsentUnit> {
+        let unsent = |entry: &UnitEntry| entry.attempt.is_none();
         let place = self.units.iter().position(unsent)?;
         let unit = &self.units.get(place)?.unit;
-        Some(Unsent {
+        Some(UnsentUnit {
             is_head: place == 0,
             commit_lsn: unit.transactions.first()?.commit_lsn,
             mapping_error: unit.mapping_error().cloned(),
@@ -217,14 +217,14 @@ impl Pending {
         actions: &mut Vec<Action>,
     ) -> bool {
         let mut sent = false;
-        let mut before = Before::Nothing;
+        let mut before = PredecessorState::Nothing;
         let mut is_full = None;
         for place in 0..self.units.len() {
             let Some(entry) = self.units.get(place) else {
                 break;
             };
             if entry.attempt.is_none() {
-                if before == Before::Scattered
+                if before == PredecessorState::Scattered
                     && *is_full.get_or_insert_with(|| self.scheduler.is_full())
                 {
                     break;
@@ -243,7 +243,7 @@ impl Pending {
     fn send(
         &mut self,
         place: usize,
-        before: Before,
+        before: PredecessorState,
         on_missing: OnMissing,
         actions: &mut Vec<Action>,
     ) -> bool {
@@ -254,9 +254,9 @@ impl Pending {
         let bound = match before {
             _ if entry.unit.mapping_error().is_some() || entry.lacks_pieces() => Bound::Nowhere,
             _ if self.is_held(&entry.unit) => Bound::Nowhere,
-            Before::Nothing => Bound::Free,
-            Before::On(worker) if entry.is_alone() => Bound::To(worker),
-            Before::Scattered if entry.is_alone() => Bound::Nowhere,
+            PredecessorState::Nothing => Bound::Free,
+            PredecessorState::On(worker) if entry.is_alone() => Bound::To(worker),
+            PredecessorState::Scattered if entry.is_alone() => Bound::Nowhere,
             _ => self.bound(id),
         };
         let Some(worker) = self.scheduler.place(bound, size_bytes) else {
@@ -274,7 +274,7 @@ impl Pending {
             return false;
         }
         pool.takes(id, size_bytes, commit_sent);
-        entry.attempt = Some(Attempt {
+        entry.attempt = Some(UnitAttempt {
             worker,
             in_order,
             unsettled: is_next && !in_order,
@@ -365,7 +365,7 @@ impl Pending {
             let transactions = vec![transaction.clone()];
             let unit = Arc::new(Unit { id, transactions });
             // Each may touch what they touched together.
-            let entry = Entry::new(unit, head.touches.clone(), head.dependence);
+            let entry = UnitEntry::new(unit, head.touches.clone(), head.dependence);
             self.units.push_front(entry);
         }
         self.analyze_again();

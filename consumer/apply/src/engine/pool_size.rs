@@ -13,7 +13,7 @@
 use super::Engine;
 use crate::protocol::action::Action;
 use crate::schedule::pace::Workers;
-use crate::schedule::trial::Work;
+use crate::schedule::trial::UnitWork;
 use crate::transaction::unit::UnitId;
 
 /// How long no further session is asked for after one was refused.
@@ -21,22 +21,22 @@ const CONNECT_AGAIN_MS: u64 = 10_000;
 
 /// What is known of those who come and go.
 #[derive(Debug, Default)]
-pub(super) struct Crew {
+pub(super) struct WorkerPoolSize {
     /// A session was asked for and is not there yet.
     connecting: bool,
     /// When one may be asked for again.
     connect_at_ms: u64,
-    look: Option<Look>,
+    look: Option<DemandSample>,
 }
 
 /// How many workers are needed, looked at for a while.
 #[derive(Debug)]
-struct Look {
+struct DemandSample {
     until_ms: u64,
     needed: usize,
 }
 
-impl Crew {
+impl WorkerPoolSize {
     /// The session that was asked for is there.
     pub(super) fn joined(&mut self) {
         self.connecting = false;
@@ -66,7 +66,7 @@ impl Crew {
 
     /// How many were needed lately, each time that was looked at for long enough.
     fn needed(&mut self, now_ms: u64, spare_ms: u64, needed: usize) -> Option<usize> {
-        let from_now = Look {
+        let from_now = DemandSample {
             until_ms: now_ms.saturating_add(spare_ms),
             needed,
         };
@@ -83,7 +83,7 @@ impl Crew {
 impl Engine {
     /// Updates the wanted number of workers after a commit. Units that were formed for a single
     /// worker run alone even after others have joined, so they do not count against those.
-    pub(super) fn measure(&mut self, now_ms: u64, unit: UnitId, work: Work) {
+    pub(super) fn measure(&mut self, now_ms: u64, unit: UnitId, work: UnitWork) {
         let behind = !self.window.is_empty();
         if Some(unit) <= self.filling.last_serial || self.pace.workers() == 1 {
             self.trial.serial(now_ms, work);

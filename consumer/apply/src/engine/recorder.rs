@@ -322,14 +322,14 @@ impl Recording {
 
 /// A recording that may be on.
 #[derive(Debug, Default)]
-pub(super) struct Recorder {
+pub(super) struct UnitRecorder {
     on: Option<Box<Recording>>,
     now_ms: u64,
     /// Why an attempt is called back, if one is, on what comes in now.
     back: Option<AttemptEnd>,
 }
 
-impl Recorder {
+impl UnitRecorder {
     pub(super) fn begin(&mut self, now_ms: u64, transactions: usize) {
         self.on = Some(Box::new(Recording {
             began_ms: now_ms,

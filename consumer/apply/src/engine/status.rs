@@ -3,7 +3,7 @@
 use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::notice::Notice;
 
-use super::{Engine, Large, Phase, Tally};
+use super::{Engine, EnginePhase, Large, Tally};
 use crate::old_values::reads::Cost;
 use crate::schedule::retry_rule::Cause;
 use crate::transaction::state::State;
@@ -88,7 +88,7 @@ impl Engine {
             + self.window.size_bytes()
             + self.pending.stuck_bytes()
             + self.pending.loose_bytes();
-        let is_drained = self.phase == Phase::Applying
+        let is_drained = self.phase == EnginePhase::Applying
             && self.window.is_empty()
             && self.pending.len() == 0
             && self.buffer.first_offset().is_none()

@@ -22,8 +22,8 @@ use walbraid_schemas::RECREATE_STREAM;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::notice::{Stop, StopKind};
 
-use super::held::Held;
-use super::{Engine, Phase};
+use super::held::HeldInput;
+use super::{Engine, EnginePhase};
 use crate::change::failure::locate;
 use crate::protocol::action::{Action, Report, TakeOver};
 use crate::protocol::event::Stored;
@@ -32,7 +32,7 @@ use crate::transaction::unit::Unit;
 
 /// A COMMIT PREPARED whose transaction the store did not know.
 #[derive(Debug)]
-pub(super) struct Doubt {
+pub(super) struct MissingPrepare {
     gid: Arc<str>,
     commit_lsn: Lsn,
 }
@@ -107,13 +107,13 @@ impl Engine {
 
     /// Takes in what was held, as far as nothing is awaited.
     fn go_on(&mut self, now_ms: u64, actions: &mut Vec<Action>) {
-        while self.phase == Phase::Applying
+        while self.phase == EnginePhase::Applying
             && !self.buffer.awaits()
             && let Some(held) = self.held.pop()
         {
             match held {
-                Held::Record(record) => self.record(now_ms, *record, actions),
-                Held::Stop(stop) => {
+                HeldInput::Record(record) => self.record(now_ms, *record, actions),
+                HeldInput::Stop(stop) => {
                     self.log_stop.get_or_insert(stop);
                 }
             }
@@ -122,7 +122,7 @@ impl Engine {
 
     /// A unit committed: what it keeps in the store is there, whatever was in doubt before.
     pub(super) fn prepared(&mut self, unit: &Unit) {
-        let prepares = |doubt: &mut Doubt| {
+        let prepares = |doubt: &mut MissingPrepare| {
             let mut transactions = unit.transactions.iter();
             transactions.any(|one| one.prepares(&doubt.gid))
         };
@@ -137,7 +137,7 @@ impl Engine {
         let commit_lsn = transaction.commit_lsn;
         let before = self.doubt.as_ref();
         if before.is_none_or(|doubt| doubt.commit_lsn != commit_lsn) {
-            self.doubt = Some(Doubt { gid, commit_lsn });
+            self.doubt = Some(MissingPrepare { gid, commit_lsn });
             self.take_over(TakeOver::StoreInDoubt, actions);
             return;
         }

@@ -22,7 +22,7 @@ const QUEUED_MAX: usize = 2_048;
 
 /// Tracks how fast records arrive.
 #[derive(Debug, Default)]
-pub(super) struct Filling {
+pub(super) struct ArrivalRate {
     counted_since_ms: u64,
     records: u32,
     burst_until_ms: u64,

@@ -13,12 +13,12 @@ use crate::transaction::unit::{Piece, Unit};
 
 /// What a unit touches, kept in case the graph has to be made anew.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Touches {
+pub(super) struct UnitTouches {
     pub(super) scope: Scope,
     pub(super) keys: Vec<Touch>,
 }
 
-impl Touches {
+impl UnitTouches {
     /// Of a unit that runs alone: its keys say nothing more.
     pub(super) fn everything() -> Self {
         Self {
@@ -30,12 +30,12 @@ impl Touches {
 
 /// The tables of an open unit, as far as it has arrived.
 #[derive(Debug, Default)]
-pub(super) struct Wide {
-    touches: Touches,
+pub(super) struct OpenUnitTables {
+    touches: UnitTouches,
     known: HashSet<u64>,
 }
 
-impl Wide {
+impl OpenUnitTables {
     /// Of the pieces that are there.
     pub(super) fn of(unit: &Unit, footprint: &mut Footprint) -> Self {
         let mut wide = Self::default();
@@ -64,7 +64,7 @@ impl Wide {
     }
 
     /// All of them, where nothing forbids to say so.
-    pub(super) fn finish(self) -> Option<Touches> {
+    pub(super) fn finish(self) -> Option<UnitTouches> {
         (self.touches.scope == Scope::Keys).then_some(self.touches)
     }
 }

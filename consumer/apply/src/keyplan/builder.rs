@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use walbraid_schemas::table::{Identity, Table};
 
-use super::equality::kind::{Kind, Published};
-use super::plan::{Index, Parent, Referenced, Slot, Sort, TableKey, seed, whole};
+use super::equality::kind::{EqualityKind, PublishedType};
+use super::plan::{
+    CheckedForeignKey, DigestSeed, KeySlot, PlannedIndex, ReferencedIndex, TableKey, seed, whole,
+};
 use super::reason::SerialReason;
 use crate::keyplan::touch::SpaceId;
 use crate::table::column::MappedColumn;
@@ -14,16 +16,16 @@ use crate::table::lookup::Lookup;
 use crate::table::relation::Relation;
 
 /// A plan in the making.
-pub(crate) struct Draft<'a> {
+pub(crate) struct KeyPlanBuilder<'a> {
     table: &'a Table,
     relation: &'a Relation,
     columns: &'a [MappedColumn],
     pub(crate) root: Root,
-    pub(crate) slots: Vec<Slot>,
+    pub(crate) slots: Vec<KeySlot>,
     pub(crate) names: Vec<(SpaceId, Arc<str>)>,
 }
 
-impl<'a> Draft<'a> {
+impl<'a> KeyPlanBuilder<'a> {
     pub(crate) fn new(
         table: &'a Table,
         relation: &'a Relation,
@@ -46,13 +48,13 @@ impl<'a> Draft<'a> {
         self.columns.iter().position(fits)
     }
 
-    fn slot(&mut self, source: usize, kind: Option<Kind>) -> usize {
-        let known = |slot: &Slot| slot.source == source && slot.kind == kind;
+    fn slot(&mut self, source: usize, kind: Option<EqualityKind>) -> usize {
+        let known = |slot: &KeySlot| slot.source == source && slot.kind == kind;
         if let Some(slot) = self.slots.iter().position(known) {
             return slot;
         }
         let column = &self.columns[source];
-        self.slots.push(Slot {
+        self.slots.push(KeySlot {
             source,
             column: column.column,
             kind,
@@ -66,20 +68,20 @@ impl<'a> Draft<'a> {
         self.slots.len() - 1
     }
 
-    fn kind(&self, source: usize, key_type: &KeyType) -> Option<Kind> {
+    fn kind(&self, source: usize, key_type: &KeyType) -> Option<EqualityKind> {
         let column = &self.table.columns[source];
-        let published = Published {
+        let published = PublishedType {
             type_name: &column.type_name,
             modifier: column.type_modifier,
         };
-        Kind::of(key_type, published)
+        EqualityKind::of(key_type, published)
     }
 
     fn column_name(&self, column: usize) -> Arc<str> {
         self.relation.columns[column].name.as_str().into()
     }
 
-    pub(crate) fn indexes(&mut self, lookup: &Lookup) -> Vec<Index> {
+    pub(crate) fn indexes(&mut self, lookup: &Lookup) -> Vec<PlannedIndex> {
         let keys = &self.relation.keys;
         let found = match lookup {
             Lookup::Unique(_) => keys.indexes.iter().position(|index| finds(index, lookup)),
@@ -90,7 +92,7 @@ impl<'a> Draft<'a> {
         match (found, lookup) {
             (Some(found), _) => {
                 let row = self.index(&keys.indexes[found]);
-                indexes.push(Index { row: true, ..row });
+                indexes.push(PlannedIndex { row: true, ..row });
             }
             (None, Lookup::Nothing) => {}
             (None, _) => indexes.push(self.whole_row(lookup)),
@@ -108,7 +110,7 @@ impl<'a> Draft<'a> {
         indexes
     }
 
-    fn index(&mut self, index: &KeyIndex) -> Index {
+    fn index(&mut self, index: &KeyIndex) -> PlannedIndex {
         let mut reasons = Vec::new();
         let (mut slots, mut exact, mut plain) = (Vec::new(), true, true);
         for column in &index.columns {
@@ -130,13 +132,19 @@ impl<'a> Draft<'a> {
                 continue;
             };
             let kind = match (self.kind(source, &column.key_type), lower) {
-                (Some(Kind::Text | Kind::Padded | Kind::Trimmed | Kind::Folded), true) => {
-                    Some(Kind::Folded)
-                }
+                (
+                    Some(
+                        EqualityKind::Text
+                        | EqualityKind::Padded
+                        | EqualityKind::Trimmed
+                        | EqualityKind::Folded,
+                    ),
+                    true,
+                ) => Some(EqualityKind::Folded),
                 (_, true) => None,
                 (kind, false) => kind,
             };
-            exact &= kind.as_ref().is_some_and(Kind::exact);
+            exact &= kind.as_ref().is_some_and(EqualityKind::exact);
             if kind.is_none() {
                 reasons.push(SerialReason::IncomparableKey {
                     column: self.column_name(place),
@@ -153,10 +161,10 @@ impl<'a> Draft<'a> {
         let hashed = slots.iter().any(|&slot| self.slots[slot].kind.is_some());
         let name = format!("{} ({})", self.root.name, index.name);
         self.names.push((SpaceId(index.oid), name.into()));
-        Index {
+        PlannedIndex {
             space: SpaceId(index.oid),
-            seed: seed(Sort::Value, index.oid),
-            freed: whole(Sort::Freed, index.oid),
+            seed: seed(DigestSeed::Value, index.oid),
+            freed: whole(DigestSeed::Freed, index.oid),
             hashed,
             exact: exact && sure,
             plain: plain && sure,
@@ -172,7 +180,7 @@ impl<'a> Draft<'a> {
 
     /// What finds a row where no unique index does: all that is compared, NULLs alike, in the order
     /// of names, which is the same in all partitions.
-    fn whole_row(&mut self, lookup: &Lookup) -> Index {
+    fn whole_row(&mut self, lookup: &Lookup) -> PlannedIndex {
         let keys = &self.relation.keys;
         let mut compared: Vec<_> = lookup.columns().iter().collect();
         compared.sort_by_key(|column| &self.relation.columns[column.column].name);
@@ -185,10 +193,10 @@ impl<'a> Draft<'a> {
             }
         }
         let hashed = !slots.is_empty();
-        Index {
+        PlannedIndex {
             space: SpaceId(self.root.oid),
-            seed: seed(Sort::Row, self.root.oid),
-            freed: whole(Sort::Freed, self.root.oid),
+            seed: seed(DigestSeed::Row, self.root.oid),
+            freed: whole(DigestSeed::Freed, self.root.oid),
             slots,
             hashed,
             exact: false,
@@ -202,7 +210,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    fn referenced(&mut self, index: &KeyIndex) -> Option<Referenced> {
+    fn referenced(&mut self, index: &KeyIndex) -> Option<ReferencedIndex> {
         let references = &self.relation.keys.referenced;
         let all = || {
             references
@@ -220,10 +228,10 @@ impl<'a> Draft<'a> {
                 slots.push(self.slot(source, Some(kind)));
             }
         }
-        Some(Referenced {
+        Some(ReferencedIndex {
             space: SpaceId(index.oid),
-            seed: seed(Sort::Referenced, index.oid),
-            released: whole(Sort::Released, index.oid),
+            seed: seed(DigestSeed::Referenced, index.oid),
+            released: whole(DigestSeed::Released, index.oid),
             comparable: slots.len() == index.columns.len(),
             value: Box::new(bare(index.oid, slots)),
             reason: SerialReason::ForeignKey {
@@ -239,7 +247,7 @@ impl<'a> Draft<'a> {
         })
     }
 
-    pub(crate) fn parents(&mut self) -> Vec<Parent> {
+    pub(crate) fn parents(&mut self) -> Vec<CheckedForeignKey> {
         let keys = &self.relation.keys;
         let mut parents = Vec::with_capacity(keys.foreign_keys.len());
         for key in &keys.foreign_keys {
@@ -257,12 +265,12 @@ impl<'a> Draft<'a> {
             }
             let name = format!("{} ({})", key.parent.name, key.index_name);
             self.names.push((SpaceId(key.index), name.into()));
-            parents.push(Parent {
+            parents.push(CheckedForeignKey {
                 space: SpaceId(key.index),
                 table: TableKey::of(key.parent.oid),
                 value: bare(key.index, slots),
-                seed: seed(Sort::Referenced, key.index),
-                released: whole(Sort::Released, key.index),
+                seed: seed(DigestSeed::Referenced, key.index),
+                released: whole(DigestSeed::Released, key.index),
                 comparable,
                 reason: SerialReason::ForeignKey {
                     constraint: Arc::clone(&key.name),
@@ -285,11 +293,11 @@ fn finds(index: &KeyIndex, lookup: &Lookup) -> bool {
 }
 
 /// A value of an index as foreign keys look at it.
-fn bare(oid: u32, slots: Vec<usize>) -> Index {
-    Index {
+fn bare(oid: u32, slots: Vec<usize>) -> PlannedIndex {
+    PlannedIndex {
         space: SpaceId(oid),
-        seed: seed(Sort::Value, oid),
-        freed: whole(Sort::Freed, oid),
+        seed: seed(DigestSeed::Value, oid),
+        freed: whole(DigestSeed::Freed, oid),
         slots,
         hashed: true,
         exact: true,
@@ -305,9 +313,9 @@ fn bare(oid: u32, slots: Vec<usize>) -> Index {
 
 /// How both sides of a foreign key hash a value of the referenced column, whatever the publisher's
 /// types are; none if that would depend on them.
-fn simple(key_type: &KeyType) -> Option<Kind> {
-    let kind = Kind::of(key_type, Published::ANY)?;
-    (!matches!(kind, Kind::Array(_))).then_some(kind)
+fn simple(key_type: &KeyType) -> Option<EqualityKind> {
+    let kind = EqualityKind::of(key_type, PublishedType::ANY)?;
+    (!matches!(kind, EqualityKind::Array(_))).then_some(kind)
 }
 
 /// True if the server compares the two as values of the second type.

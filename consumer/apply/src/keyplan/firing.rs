@@ -19,7 +19,7 @@ use crate::table::relation::{Relation, RelationKind};
 
 /// Places in [`super::plan::Plan::lane`].
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Operation {
+pub(crate) enum FiringOperation {
     Insert,
     /// An UPDATE without an old tuple: the key is as it was.
     Update,
@@ -29,15 +29,15 @@ pub(crate) enum Operation {
     Truncate,
 }
 
-const ALL: [Operation; 5] = [
-    Operation::Insert,
-    Operation::Update,
-    Operation::UpdateOfKey,
-    Operation::Delete,
-    Operation::Truncate,
+const ALL: [FiringOperation; 5] = [
+    FiringOperation::Insert,
+    FiringOperation::Update,
+    FiringOperation::UpdateOfKey,
+    FiringOperation::Delete,
+    FiringOperation::Truncate,
 ];
 
-impl Operation {
+impl FiringOperation {
     /// What the change of a row is, and its table.
     pub(crate) fn of(change: &Change) -> Option<(Self, u32)> {
         match change {
@@ -61,7 +61,10 @@ pub(crate) fn lane(
     let keys = &relation.keys;
     let nothing_finds = matches!(lookup, Lookup::Nothing);
     ALL.map(|operation| {
-        let finds = !matches!(operation, Operation::Insert | Operation::Truncate);
+        let finds = !matches!(
+            operation,
+            FiringOperation::Insert | FiringOperation::Truncate
+        );
         if nothing_finds && finds {
             return Some(SerialReason::NoIdentity);
         }
@@ -88,36 +91,43 @@ pub(crate) fn lane(
 /// The operation may be DELETE and INSERT. A key of a partitioned table has the columns that decide
 /// which partition a row is in.
 fn moves(
-    operation: Operation,
+    operation: FiringOperation,
     relation: &Relation,
     columns: &[MappedColumn],
     lookup: &Lookup,
 ) -> bool {
     let is_partitioned = relation.kind == RelationKind::Partitioned;
     match operation {
-        Operation::Update => {
+        FiringOperation::Update => {
             let by_key = matches!(lookup, Lookup::Unique(_));
             (is_partitioned && !by_key) || columns.iter().any(MappedColumn::may_move)
         }
-        Operation::UpdateOfKey => is_partitioned || columns.iter().any(|mapped| mapped.always),
-        Operation::Insert | Operation::Delete | Operation::Truncate => false,
+        FiringOperation::UpdateOfKey => {
+            is_partitioned || columns.iter().any(|mapped| mapped.always)
+        }
+        FiringOperation::Insert | FiringOperation::Delete | FiringOperation::Truncate => false,
     }
 }
 
-fn runs(firing: &Firing, operation: Operation) -> bool {
+fn runs(firing: &Firing, operation: FiringOperation) -> bool {
     match operation {
-        Operation::Insert => firing.insert,
-        Operation::Update | Operation::UpdateOfKey => firing.update,
-        Operation::Delete => firing.delete,
-        Operation::Truncate => firing.truncate,
+        FiringOperation::Insert => firing.insert,
+        FiringOperation::Update | FiringOperation::UpdateOfKey => firing.update,
+        FiringOperation::Delete => firing.delete,
+        FiringOperation::Truncate => firing.truncate,
     }
 }
 
 /// A default runs only where the row brings no value.
-fn calls(call: &Call, operation: Operation, columns: &[MappedColumn]) -> bool {
+fn calls(call: &Call, operation: FiringOperation, columns: &[MappedColumn]) -> bool {
     match (operation, call.default_of) {
-        (Operation::Insert, Some(place)) => !columns.iter().any(|mapped| mapped.column == place),
-        (Operation::Insert | Operation::Update | Operation::UpdateOfKey, None) => true,
+        (FiringOperation::Insert, Some(place)) => {
+            !columns.iter().any(|mapped| mapped.column == place)
+        }
+        (
+            FiringOperation::Insert | FiringOperation::Update | FiringOperation::UpdateOfKey,
+            None,
+        ) => true,
         _ => false,
     }
 }

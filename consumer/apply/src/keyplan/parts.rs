@@ -3,11 +3,11 @@
 use walbraid_schemas::row::{Reader, Value};
 use walbraid_schemas::table::Table;
 
-use super::plan::Slot;
+use super::plan::KeySlot;
 
 /// The value of a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Part {
+pub(crate) enum SlotValue {
     /// Its hash.
     Known(u64),
     /// NULL.
@@ -18,10 +18,10 @@ pub(crate) enum Part {
     Unknown,
 }
 
-impl Part {
+impl SlotValue {
     /// What a value is to a slot.
     #[inline]
-    pub(crate) fn of(value: Value<'_>, slot: &Slot, text: &mut Vec<u8>) -> Self {
+    pub(crate) fn of(value: Value<'_>, slot: &KeySlot, text: &mut Vec<u8>) -> Self {
         match (value, &slot.kind) {
             (Value::Null, _) => Self::Null,
             (Value::Unchanged, _) => Self::Same,
@@ -37,7 +37,7 @@ impl Part {
 
 /// The value that a row has in an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Held {
+pub(crate) enum IndexValue {
     /// Its key.
     Hash(u64),
     /// None that could collide with another's.
@@ -48,30 +48,30 @@ pub(crate) enum Held {
 
 /// The row is not one of its table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Unreadable;
+pub(crate) struct UnreadableRow;
 
 /// Fills `parts` with the values of the slots, which stand in the order of the row.
 #[inline]
 pub(crate) fn read(
     table: &Table,
-    slots: &[Slot],
+    slots: &[KeySlot],
     row: &[u8],
-    parts: &mut Vec<Part>,
+    parts: &mut Vec<SlotValue>,
     text: &mut Vec<u8>,
-) -> Result<(), Unreadable> {
+) -> Result<(), UnreadableRow> {
     parts.clear();
     let mut wanted = slots.iter().peekable();
     for (place, value) in Reader::new(table, row).enumerate() {
         if wanted.peek().is_none() {
             return Ok(());
         }
-        let value = value.map_err(|_| Unreadable)?;
+        let value = value.map_err(|_| UnreadableRow)?;
         while let Some(slot) = wanted.next_if(|slot| slot.source == place) {
-            parts.push(Part::of(value, slot, text));
+            parts.push(SlotValue::of(value, slot, text));
         }
     }
     match parts.len() == slots.len() {
         true => Ok(()),
-        false => Err(Unreadable),
+        false => Err(UnreadableRow),
     }
 }

@@ -14,11 +14,11 @@ use std::sync::Arc;
 
 use walbraid_schemas::table::Table;
 
-use super::builder::Draft;
-use super::equality::digest::Digest;
-use super::equality::kind::Kind;
+use super::builder::KeyPlanBuilder;
+use super::equality::digest::KeyDigest;
+use super::equality::kind::EqualityKind;
 use super::firing;
-use super::parts::{Held, Part};
+use super::parts::{IndexValue, SlotValue};
 use super::reason::SerialReason;
 use crate::keyplan::touch::SpaceId;
 use crate::table::column::MappedColumn;
@@ -28,7 +28,7 @@ use crate::table::relation::Relation;
 
 /// What a number is the digest of; seeds of different kinds never meet.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Sort {
+pub(crate) enum DigestSeed {
     /// A table as a whole.
     Table = 1,
     /// A value of an index.
@@ -45,13 +45,13 @@ pub(crate) enum Sort {
     Number,
 }
 
-pub(crate) fn seed(sort: Sort, oid: u32) -> u64 {
+pub(crate) fn seed(sort: DigestSeed, oid: u32) -> u64 {
     (sort as u64) << 32 | u64::from(oid)
 }
 
 /// A key that stands for all there is of its sort.
-pub(crate) fn whole(sort: Sort, oid: u32) -> u64 {
-    Digest::new(seed(sort, oid)).finish()
+pub(crate) fn whole(sort: DigestSeed, oid: u32) -> u64 {
+    KeyDigest::new(seed(sort, oid)).finish()
 }
 
 /// The key of a table, and its name.
@@ -64,7 +64,7 @@ pub(crate) struct TableKey {
 impl TableKey {
     pub(crate) fn of(oid: u32) -> Self {
         Self {
-            key: whole(Sort::Table, oid),
+            key: whole(DigestSeed::Table, oid),
             space: SpaceId(oid),
         }
     }
@@ -72,13 +72,13 @@ impl TableKey {
 
 /// A published column whose value is needed.
 #[derive(Debug)]
-pub(crate) struct Slot {
+pub(crate) struct KeySlot {
     /// Place in the publisher's columns.
     pub(crate) source: usize,
     /// Place in the subscriber's columns.
     pub(crate) column: usize,
     /// How it is compared; none if all values are alike.
-    pub(crate) kind: Option<Kind>,
+    pub(crate) kind: Option<EqualityKind>,
     /// Part of the publisher's identity: its old value is always known.
     pub(crate) key: bool,
     /// An UPDATE without an old tuple left it as it was.
@@ -87,7 +87,7 @@ pub(crate) struct Slot {
 
 /// An index, or what finds a row where there is none.
 #[derive(Debug)]
-pub(crate) struct Index {
+pub(crate) struct PlannedIndex {
     pub(crate) space: SpaceId,
     pub(crate) seed: u64,
     pub(crate) freed: u64,
@@ -107,17 +107,17 @@ pub(crate) struct Index {
     /// Siblings of the relation do not have it.
     pub(crate) branch: bool,
     pub(crate) serial: Option<SerialReason>,
-    pub(crate) referenced: Option<Referenced>,
+    pub(crate) referenced: Option<ReferencedIndex>,
 }
 
 /// What foreign keys that are checked do with an index.
 #[derive(Debug)]
-pub(crate) struct Referenced {
+pub(crate) struct ReferencedIndex {
     pub(crate) space: SpaceId,
     pub(crate) seed: u64,
     pub(crate) released: u64,
     /// The value as both sides have it, whatever the publisher's types are.
-    pub(crate) value: Box<Index>,
+    pub(crate) value: Box<PlannedIndex>,
     /// Both sides can tell which value is meant.
     pub(crate) comparable: bool,
     pub(crate) reason: SerialReason,
@@ -128,11 +128,11 @@ pub(crate) struct Referenced {
 
 /// A foreign key that is checked.
 #[derive(Debug)]
-pub(crate) struct Parent {
+pub(crate) struct CheckedForeignKey {
     pub(crate) space: SpaceId,
     pub(crate) table: TableKey,
     /// The value as the referenced index has it.
-    pub(crate) value: Index,
+    pub(crate) value: PlannedIndex,
     pub(crate) seed: u64,
     pub(crate) released: u64,
     pub(crate) comparable: bool,
@@ -141,7 +141,7 @@ pub(crate) struct Parent {
 
 /// What a signature is of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Shape {
+pub(crate) enum SignatureSubject {
     /// The rows of a topmost table.
     Rows(u32),
     /// The keys of a relation.
@@ -156,11 +156,11 @@ pub struct Plan {
     pub(crate) table: TableKey,
     /// How rows are found and what is asked of them, by topmost table; how all keys are made, by
     /// the relation itself, for its siblings may have indexes of their own; which table is topmost.
-    pub(crate) signatures: [(Shape, u64); 3],
-    pub(crate) slots: Vec<Slot>,
+    pub(crate) signatures: [(SignatureSubject, u64); 3],
+    pub(crate) slots: Vec<KeySlot>,
     /// The one that finds rows comes first.
-    pub(crate) indexes: Vec<Index>,
-    pub(crate) parents: Vec<Parent>,
+    pub(crate) indexes: Vec<PlannedIndex>,
+    pub(crate) parents: Vec<CheckedForeignKey>,
     pub(crate) truncates: Vec<TableKey>,
     /// Why nothing can be said of each [`firing::Operation`].
     pub(crate) lane: [Option<SerialReason>; 5],
@@ -183,12 +183,12 @@ impl Plan {
             oid: relation.oid,
             name: format!("{}.{}", relation.schema, relation.name).into(),
         });
-        let mut draft = Draft::new(table, relation, columns, root);
+        let mut draft = KeyPlanBuilder::new(table, relation, columns, root);
         let indexes = draft.indexes(lookup);
         let parents = draft.parents();
         let mut plan = Self {
             table: TableKey::of(draft.root.oid),
-            signatures: [(Shape::Root(0), 0); 3],
+            signatures: [(SignatureSubject::Root(0), 0); 3],
             asks: indexes.iter().any(|index| index.wanted),
             slots: draft.slots,
             indexes,
@@ -209,11 +209,14 @@ impl Plan {
         plan.sort_slots();
         let SpaceId(root) = plan.table.space;
         // What only one branch has, no row of another branch is found by or asked for.
-        let rows = |index: &Index| (index.row || index.wanted) && !index.branch;
+        let rows = |index: &PlannedIndex| (index.row || index.wanted) && !index.branch;
         plan.signatures = [
-            (Shape::Rows(root), plan.sign(relation, rows)),
-            (Shape::Keys(relation.oid), plan.sign(relation, |_| true)),
-            (Shape::Root(relation.oid), u64::from(root)),
+            (SignatureSubject::Rows(root), plan.sign(relation, rows)),
+            (
+                SignatureSubject::Keys(relation.oid),
+                plan.sign(relation, |_| true),
+            ),
+            (SignatureSubject::Root(relation.oid), u64::from(root)),
         ];
         plan
     }
@@ -238,7 +241,7 @@ impl Plan {
     }
 
     /// Two plans of a table with the same signature make the same keys of the same row.
-    fn sign(&self, relation: &Relation, of: impl Fn(&Index) -> bool) -> u64 {
+    fn sign(&self, relation: &Relation, of: impl Fn(&PlannedIndex) -> bool) -> u64 {
         let mut text = String::new();
         for index in self.indexes.iter().filter(|index| of(index)) {
             let _ = write!(text, " {:?} {}", index.space, index.row);
@@ -248,7 +251,7 @@ impl Plan {
                 let _ = write!(text, " {name:?} {:?}", slot.kind);
             }
         }
-        let mut digest = Digest::new(0);
+        let mut digest = KeyDigest::new(0);
         digest.bytes(text.as_bytes());
         digest.finish()
     }
@@ -275,7 +278,7 @@ impl Plan {
     }
 
     /// The index that finds rows.
-    pub(crate) fn row(&self) -> Option<&Index> {
+    pub(crate) fn row(&self) -> Option<&PlannedIndex> {
         self.indexes.first().filter(|index| index.row)
     }
 
@@ -307,7 +310,10 @@ fn numbers(
     let mut numbered = relation.keys.numbered.iter();
     let place = *numbered.find(|place| !published(**place))?;
     let column = relation.columns[place].name.as_str().into();
-    Some((whole(Sort::Number, root), SerialReason::Numbered { column }))
+    Some((
+        whole(DigestSeed::Number, root),
+        SerialReason::Numbered { column },
+    ))
 }
 
 fn others(keys: &Keys) -> impl Iterator<Item = &Root> {
@@ -316,32 +322,32 @@ fn others(keys: &Keys) -> impl Iterator<Item = &Root> {
     keys.truncates.iter().chain(cascades).chain(parents)
 }
 
-impl Index {
+impl PlannedIndex {
     /// The value that a row with these parts has in the index.
     #[inline]
-    pub(crate) fn held(&self, parts: &[Part], slots: &[Slot]) -> Held {
+    pub(crate) fn held(&self, parts: &[SlotValue], slots: &[KeySlot]) -> IndexValue {
         if !self.hashed {
-            let null = |&slot: &usize| matches!(parts[slot], Part::Null);
+            let null = |&slot: &usize| matches!(parts[slot], SlotValue::Null);
             if self.nulls_distinct && self.slots.iter().any(null) {
-                return Held::Nothing;
+                return IndexValue::Nothing;
             }
-            return Held::Hash(Digest::new(self.seed).finish());
+            return IndexValue::Hash(KeyDigest::new(self.seed).finish());
         }
-        let mut digest = Digest::new(self.seed);
+        let mut digest = KeyDigest::new(self.seed);
         let (mut same, mut known) = (false, true);
         for &slot in &self.slots {
             match parts[slot] {
-                Part::Known(hash) if slots[slot].kind.is_some() => digest.word(hash),
-                Part::Null if self.nulls_distinct => return Held::Nothing,
-                Part::Null => digest.word(NULL),
-                Part::Same if slots[slot].kind.is_some() => same = true,
-                Part::Unknown if slots[slot].kind.is_some() => known = false,
-                Part::Known(_) | Part::Same | Part::Unknown => {}
+                SlotValue::Known(hash) if slots[slot].kind.is_some() => digest.word(hash),
+                SlotValue::Null if self.nulls_distinct => return IndexValue::Nothing,
+                SlotValue::Null => digest.word(NULL),
+                SlotValue::Same if slots[slot].kind.is_some() => same = true,
+                SlotValue::Unknown if slots[slot].kind.is_some() => known = false,
+                SlotValue::Known(_) | SlotValue::Same | SlotValue::Unknown => {}
             }
         }
         match (known, same) {
-            (true, false) => Held::Hash(digest.finish()),
-            _ => Held::Unknown,
+            (true, false) => IndexValue::Hash(digest.finish()),
+            _ => IndexValue::Unknown,
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use walbraid_schemas::table::{self, Carrier, Identity, Table};
 
 use super::Mapped;
-use crate::sql::batch_form::{Allowed, Batch, Reach};
+use crate::sql::batch_form::{Allowed, BatchCache, BatchReach};
 use crate::table::column_map::ColumnMap;
 use crate::table::keys::KeyType;
 use crate::table::relation::{Column, IdentityColumn, Relation};
@@ -21,7 +21,7 @@ const COLUMNS: [(&str, &str, u32); 5] = [
 
 /// Identifies the table and the definition that parked changes belong to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Parking {
+pub(crate) struct ParkingKey {
     pub(crate) table_id: i32,
     pub(crate) definition: i64,
 }
@@ -74,10 +74,10 @@ impl Mapped {
         let map = ColumnMap::new(Arc::new(table), Arc::new(relation));
         // A view does not accept COPY, but its INSERTs need not interrupt other tables' batches.
         let mut allowed = Allowed::default();
-        allowed.reach = Reach::Own;
+        allowed.reach = BatchReach::Own;
         Self {
-            batch: Batch::new(allowed),
-            parking: Some(Parking {
+            batch: BatchCache::new(allowed),
+            parking: Some(ParkingKey {
                 table_id,
                 definition,
             }),
@@ -90,7 +90,7 @@ impl Mapped {
         self.parking.is_some()
     }
 
-    pub(crate) fn parking(&self) -> Option<Parking> {
+    pub(crate) fn parking(&self) -> Option<ParkingKey> {
         self.parking
     }
 }

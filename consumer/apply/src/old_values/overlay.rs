@@ -38,12 +38,12 @@ use crate::protocol::old_row::ReadId;
 
 /// What a row holds in the indexes that ask for it; mostly that is one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Hashes {
+enum IndexHashes {
     One([Option<u64>; 1]),
     Many(Box<[Option<u64>]>),
 }
 
-impl Hashes {
+impl IndexHashes {
     fn of(hashes: &[Option<u64>]) -> Self {
         match hashes {
             [hash] => Self::One([*hash]),
@@ -61,7 +61,7 @@ impl Hashes {
 
 /// What is known of a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Known {
+enum KnownValues {
     /// It is to be read.
     Wanted,
     /// It is being read.
@@ -70,12 +70,12 @@ enum Known {
     Unknown,
     /// There is no such row.
     Gone,
-    Held(Hashes),
+    Held(IndexHashes),
 }
 
 #[derive(Debug)]
-struct Row {
-    known: Known,
+struct OverlayRow {
+    known: KnownValues,
     /// The place of the transaction that made it so; none if it was read, or that has returned.
     written: Option<Lsn>,
     /// Waiting transactions that want it, each time they do.
@@ -85,7 +85,7 @@ struct Row {
 /// Rows of tables whose old values are not on the wire.
 #[derive(Debug)]
 pub struct Overlay {
-    rows: HashMap<u64, Row, BuildHasherDefault<AsItIs>>,
+    rows: HashMap<u64, OverlayRow, BuildHasherDefault<AsItIs>>,
     /// Entries of transactions, in order.
     written: VecDeque<(Lsn, u64)>,
     /// End of what has returned.
@@ -130,17 +130,17 @@ impl Overlay {
     /// A waiting transaction wants the row. True if the row is to be read for it.
     pub fn want(&mut self, key: u64) -> bool {
         let applied = self.applied;
-        let row = self.rows.entry(key).or_insert(Row {
-            known: Known::Unknown,
+        let row = self.rows.entry(key).or_insert(OverlayRow {
+            known: KnownValues::Unknown,
             written: None,
             interest: 0,
         });
         row.interest += 1;
         let first = row.interest == 1 && row.written.is_none();
         let returned = row.written.is_some_and(|place| place < applied);
-        let wanted = row.known == Known::Unknown && (first || returned);
+        let wanted = row.known == KnownValues::Unknown && (first || returned);
         if wanted {
-            row.known = Known::Wanted;
+            row.known = KnownValues::Wanted;
             row.written = None;
         }
         wanted
@@ -159,24 +159,25 @@ impl Overlay {
     /// The row is not going to be read.
     pub fn give_up(&mut self, key: u64) {
         if let Some(row) = self.rows.get_mut(&key)
-            && matches!(row.known, Known::Wanted | Known::Asked(_))
+            && matches!(row.known, KnownValues::Wanted | KnownValues::Asked(_))
         {
-            row.known = Known::Unknown;
+            row.known = KnownValues::Unknown;
         }
     }
 
     /// No row is going to be read.
     pub fn give_up_all(&mut self) {
         for row in self.rows.values_mut() {
-            if matches!(row.known, Known::Wanted | Known::Asked(_)) {
-                row.known = Known::Unknown;
+            if matches!(row.known, KnownValues::Wanted | KnownValues::Asked(_)) {
+                row.known = KnownValues::Unknown;
             }
         }
     }
 
     /// True if no answer is waited for.
     pub fn is_settled(&self, key: u64) -> bool {
-        let waits = |row: &Row| matches!(row.known, Known::Wanted | Known::Asked(_));
+        let waits =
+            |row: &OverlayRow| matches!(row.known, KnownValues::Wanted | KnownValues::Asked(_));
         !self.rows.get(&key).is_some_and(waits)
     }
 
@@ -189,8 +190,8 @@ impl Overlay {
     pub fn ask(&mut self, read: ReadId, key: u64) -> bool {
         debug_assert!(!self.is_blind(), "a read that says nothing");
         match self.rows.get_mut(&key) {
-            Some(row) if row.known == Known::Wanted => {
-                row.known = Known::Asked(read);
+            Some(row) if row.known == KnownValues::Wanted => {
+                row.known = KnownValues::Asked(read);
                 true
             }
             _ => false,
@@ -200,12 +201,12 @@ impl Overlay {
     /// What a read says of a row.
     pub fn answer(&mut self, read: ReadId, key: u64, old: Old<'_>) {
         if let Some(row) = self.rows.get_mut(&key)
-            && row.known == Known::Asked(read)
+            && row.known == KnownValues::Asked(read)
         {
             row.known = match old {
-                Old::Unknown => Known::Unknown,
-                Old::Gone => Known::Gone,
-                Old::Hashes(hashes) => Known::Held(Hashes::of(hashes)),
+                Old::Unknown => KnownValues::Unknown,
+                Old::Gone => KnownValues::Gone,
+                Old::Hashes(hashes) => KnownValues::Held(IndexHashes::of(hashes)),
             };
         }
     }
@@ -262,9 +263,9 @@ impl Overlay {
 impl OldValues for Overlay {
     fn old(&mut self, _: SpaceId, row_key: u64) -> Old<'_> {
         match self.rows.get(&row_key).map(|row| &row.known) {
-            Some(Known::Gone) => Old::Gone,
-            Some(Known::Held(hashes)) => Old::Hashes(hashes.as_slice()),
-            Some(Known::Wanted | Known::Asked(_) | Known::Unknown) | None => {
+            Some(KnownValues::Gone) => Old::Gone,
+            Some(KnownValues::Held(hashes)) => Old::Hashes(hashes.as_slice()),
+            Some(KnownValues::Wanted | KnownValues::Asked(_) | KnownValues::Unknown) | None => {
                 self.unknown += 1;
                 Old::Unknown
             }
@@ -279,12 +280,12 @@ impl OldValues for Overlay {
             return self.forget();
         }
         let known = match new {
-            NewRow::Unknown => Known::Unknown,
-            NewRow::Gone => Known::Gone,
-            NewRow::Hashes(hashes) => Known::Held(Hashes::of(hashes)),
+            NewRow::Unknown => KnownValues::Unknown,
+            NewRow::Gone => KnownValues::Gone,
+            NewRow::Hashes(hashes) => KnownValues::Held(IndexHashes::of(hashes)),
         };
-        let row = self.rows.entry(row_key).or_insert(Row {
-            known: Known::Unknown,
+        let row = self.rows.entry(row_key).or_insert(OverlayRow {
+            known: KnownValues::Unknown,
             written: None,
             interest: 0,
         });

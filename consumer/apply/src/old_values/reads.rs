@@ -38,35 +38,35 @@ const PAUSE_MS: u64 = 5_000;
 
 /// The reads of all tables, each by the number of its mapping.
 #[derive(Debug, Default)]
-pub(crate) struct Reads {
-    tables: BTreeMap<u64, Table>,
+pub(crate) struct OldValueReads {
+    tables: BTreeMap<u64, TableReads>,
     last: ReadId,
     pub(crate) cost: Cost,
 }
 
 #[derive(Debug)]
-struct Table {
+struct TableReads {
     mapped: Arc<Mapped>,
-    gathered: Vec<Gathered>,
-    reading: Option<Reading>,
+    gathered: Vec<GatheredKeys>,
+    reading: Option<ReadInFlight>,
     not_before_ms: u64,
 }
 
 #[derive(Debug)]
-struct Gathered {
+struct GatheredKeys {
     row: u64,
     texts: Vec<String>,
 }
 
 #[derive(Debug)]
-struct Reading {
+struct ReadInFlight {
     read: ReadId,
     rows: Vec<u64>,
     /// Nobody waits for it any more.
     late: bool,
 }
 
-impl Reads {
+impl OldValueReads {
     /// False while rows of the table cannot be read.
     pub(crate) fn may_gather(&self, mapped: &Mapped, now_ms: u64) -> bool {
         self.tables.get(&mapped.id()).is_none_or(|table| {
@@ -77,13 +77,16 @@ impl Reads {
 
     /// A row to be read.
     pub(crate) fn gather(&mut self, mapped: &Arc<Mapped>, row: u64, texts: Vec<String>) {
-        let table = self.tables.entry(mapped.id()).or_insert_with(|| Table {
-            mapped: Arc::clone(mapped),
-            gathered: Vec::new(),
-            reading: None,
-            not_before_ms: 0,
-        });
-        table.gathered.push(Gathered { row, texts });
+        let table = self
+            .tables
+            .entry(mapped.id())
+            .or_insert_with(|| TableReads {
+                mapped: Arc::clone(mapped),
+                gathered: Vec::new(),
+                reading: None,
+                not_before_ms: 0,
+            });
+        table.gathered.push(GatheredKeys { row, texts });
     }
 
     /// Sends what has gathered of tables that are not being read.
@@ -118,7 +121,7 @@ impl Reads {
                 keys,
             });
             let late = false;
-            table.reading = Some(Reading { read, rows, late });
+            table.reading = Some(ReadInFlight { read, rows, late });
         }
     }
 
@@ -136,7 +139,7 @@ impl Reads {
         }) else {
             return;
         };
-        let Some(Reading { rows, .. }) = table.reading.take() else {
+        let Some(ReadInFlight { rows, .. }) = table.reading.take() else {
             return;
         };
         self.cost.time_us += took_us;

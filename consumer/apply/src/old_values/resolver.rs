@@ -30,7 +30,7 @@ use walbraid_schemas::lsn::Lsn;
 use crate::dependency::footprint::ask;
 use crate::keyplan::old::{NoOldValues, OldValues};
 use crate::old_values::overlay::Overlay;
-use crate::old_values::reads::{Cost, Reads};
+use crate::old_values::reads::{Cost, OldValueReads};
 use crate::protocol::action::Action;
 use crate::protocol::old_row::{OldRow, ReadId};
 use crate::transaction::unit::{Piece, Transaction, Unit};
@@ -44,7 +44,7 @@ const HOLD_MS: u64 = 1_000;
 
 /// A waiting transaction and the rows it wants.
 #[derive(Debug)]
-struct Item {
+struct ResolverItem {
     number: u64,
     rows: Vec<u64>,
 }
@@ -56,9 +56,9 @@ pub struct Resolver {
     /// A transaction larger than this is not looked through.
     transaction_bytes_max: usize,
     overlay: Overlay,
-    reads: Reads,
+    reads: OldValueReads,
     /// Waiting transactions that want rows, in order.
-    items: VecDeque<Item>,
+    items: VecDeque<ResolverItem>,
     /// Of the items, the first ones whose rows are all answered.
     settled: usize,
     /// Rows that the items want.
@@ -73,7 +73,7 @@ pub struct Resolver {
     held_since_ms: Option<u64>,
     /// The place of the last large unit, until it has returned.
     large: Option<Lsn>,
-    scratch: ask::Scratch,
+    scratch: ask::LookupScratch,
     nothing: NoOldValues,
 }
 
@@ -84,7 +84,7 @@ impl Resolver {
             enabled,
             transaction_bytes_max,
             overlay: Overlay::new(Lsn::INVALID, rows_max),
-            reads: Reads::default(),
+            reads: OldValueReads::default(),
             items: VecDeque::new(),
             settled: 0,
             rows: 0,
@@ -94,7 +94,7 @@ impl Resolver {
             wall: false,
             held_since_ms: None,
             large: None,
-            scratch: ask::Scratch::default(),
+            scratch: ask::LookupScratch::default(),
             nothing: NoOldValues,
         }
     }
@@ -176,7 +176,7 @@ impl Resolver {
             if !rows.is_empty() {
                 self.rows += rows.len();
                 let number = self.front + self.scanned as u64;
-                self.items.push_back(Item { number, rows });
+                self.items.push_back(ResolverItem { number, rows });
             }
             self.scanned += 1;
         }

@@ -19,8 +19,8 @@ use walbraid_schemas::envelope::Body;
 use walbraid_schemas::lanes::{Dependency, LANES_MAX, LaneInfo};
 use walbraid_schemas::lsn::Lsn;
 
-use self::coverage::Coverage;
-use self::waits::{BARRIER, FLOOR, RETRY, Waits};
+use self::coverage::KeyCoverage;
+use self::waits::{BARRIER, CrossLaneWaits, FLOOR, RETRY};
 pub use self::waits::{LaneWait, WaitCount, WaitReason};
 use crate::transaction::buffer::Buffer;
 use crate::transaction::record::Record;
@@ -67,7 +67,7 @@ impl Watermark {
 
 /// A link that was read, at least in part, and is not committed.
 #[derive(Debug)]
-struct Link {
+struct UncommittedLink {
     commit_lsn: Lsn,
     claim: i64,
     timeline: u32,
@@ -85,8 +85,8 @@ struct Link {
 }
 
 /// A part that is about to be offered to the chain reader.
-pub(crate) struct Offered {
-    link: Link,
+pub(crate) struct OfferedPart {
+    link: UncommittedLink,
     info: LaneInfo,
     offset: i64,
     /// The reader's position before the part.
@@ -101,7 +101,7 @@ pub(crate) struct CrossLane {
     watermarks: Vec<Watermark>,
     /// Lane information of records that the engine has not taken in yet, by offset.
     announced: VecDeque<(i64, LaneInfo)>,
-    links: VecDeque<Link>,
+    links: VecDeque<UncommittedLink>,
     /// How many of the first links are released.
     released: usize,
     /// The end and the `settled_at` of the newest whole link.
@@ -111,10 +111,10 @@ pub(crate) struct CrossLane {
     deferred: Option<(Lsn, WaitReason)>,
     /// The commit LSN of a link that the shell holds back.
     pub(crate) withheld: Lsn,
-    coverage: Coverage,
+    coverage: KeyCoverage,
     /// The first table of the link that is being announced.
     routed_by: Option<Arc<str>>,
-    pub(crate) waits: Waits,
+    pub(crate) waits: CrossLaneWaits,
 }
 
 impl CrossLane {
@@ -184,7 +184,11 @@ impl CrossLane {
     }
 
     /// Looks at a record before `buffer` takes it. Pass the result to [`Self::after_record`].
-    pub(crate) fn before_record(&mut self, record: &Record, buffer: &Buffer) -> Option<Offered> {
+    pub(crate) fn before_record(
+        &mut self,
+        record: &Record,
+        buffer: &Buffer,
+    ) -> Option<OfferedPart> {
         if !self.has_peers() {
             return None;
         }
@@ -212,7 +216,7 @@ impl CrossLane {
             let table = part.tables.first().map(|table| table.fingerprint);
             WaitReason::new(table.and_then(|table| self.coverage.name(table)), BARRIER)
         });
-        let link = Link {
+        let link = UncommittedLink {
             commit_lsn: part.commit_lsn,
             claim: envelope.claim_offset,
             timeline: envelope.timeline,
@@ -224,7 +228,7 @@ impl CrossLane {
             may_retry: false,
             is_whole: part.last,
         };
-        Some(Offered {
+        Some(OfferedPart {
             link,
             info,
             offset: *offset,
@@ -233,7 +237,7 @@ impl CrossLane {
     }
 
     /// Keeps the waits of a part that `buffer` accepted, and drops a link that it voided.
-    pub(crate) fn after_record(&mut self, offered: Option<Offered>, buffer: &Buffer) {
+    pub(crate) fn after_record(&mut self, offered: Option<OfferedPart>, buffer: &Buffer) {
         if let Some(offered) = offered {
             self.accept(offered, buffer);
         }
@@ -242,7 +246,7 @@ impl CrossLane {
         }
     }
 
-    fn accept(&mut self, offered: Offered, buffer: &Buffer) {
+    fn accept(&mut self, offered: OfferedPart, buffer: &Buffer) {
         let mut link = offered.link;
         let end_lsn = buffer.position().end_lsn;
         let ends = end_lsn != offered.position;
@@ -264,7 +268,7 @@ impl CrossLane {
         self.links.push_back(link);
     }
 
-    fn drop_unfinished(&mut self) -> Option<Link> {
+    fn drop_unfinished(&mut self) -> Option<UncommittedLink> {
         let link = self.links.pop_back_if(|link| !link.is_whole)?;
         self.released = self.released.min(self.links.len());
         Some(link)
@@ -386,14 +390,14 @@ impl CrossLane {
         after.chain(all).collect()
     }
 
-    fn link(&self, commit_lsn: Lsn) -> Option<&Link> {
+    fn link(&self, commit_lsn: Lsn) -> Option<&UncommittedLink> {
         let place = self
             .links
             .binary_search_by_key(&commit_lsn, |link| link.commit_lsn);
         self.links.get(place.ok()?)
     }
 
-    fn unmet(&self, link: &Link) -> Option<LaneWait> {
+    fn unmet(&self, link: &UncommittedLink) -> Option<LaneWait> {
         let wait = |lane, lsn, reason| LaneWait {
             commit_lsn: link.commit_lsn,
             lane,
@@ -418,12 +422,12 @@ impl CrossLane {
         ))
     }
 
-    fn peer_behind(&self, link: &Link, lsn: Lsn) -> Option<u32> {
+    fn peer_behind(&self, link: &UncommittedLink, lsn: Lsn) -> Option<u32> {
         let mut lanes = 0..LANES_MAX - link.peers.leading_zeros();
         lanes.find(|lane| link.peers & bit(*lane) != 0 && !self.has_reached(*lane, lsn, link))
     }
 
-    fn has_reached(&self, lane: u32, lsn: Lsn, link: &Link) -> bool {
+    fn has_reached(&self, lane: u32, lsn: Lsn, link: &UncommittedLink) -> bool {
         let watermark = self.watermarks.get(lane as usize).copied();
         watermark.unwrap_or_default().covers(lsn, link.timeline)
     }

@@ -22,13 +22,13 @@ const CHEAP_MS: u64 = 3_000;
 
 /// A committed unit.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Work {
+pub(crate) struct UnitWork {
     pub(crate) transactions: usize,
     pub(crate) changes: usize,
     pub(crate) busy_us: u64,
 }
 
-impl Work {
+impl UnitWork {
     /// Its size, on one scale for transactions and changes.
     fn size(self) -> f64 {
         cheap_us(self.transactions as f64, self.changes as f64)
@@ -42,7 +42,7 @@ impl Work {
 
 /// Compares the throughput of several workers with that of one.
 #[derive(Debug, Default)]
-pub(crate) struct Trial {
+pub(crate) struct ScalingProbe {
     /// Recent work of a single worker, and how long it took.
     baseline_size: f64,
     baseline_cheap_us: f64,
@@ -55,7 +55,7 @@ pub(crate) struct Trial {
     cheap_until_ms: u64,
 }
 
-impl Trial {
+impl ScalingProbe {
     /// Whether several workers were recently found not to help.
     pub(crate) fn is_paused(&self, now_ms: u64) -> bool {
         now_ms < self.paused_until_ms.max(self.cheap_until_ms)
@@ -69,7 +69,7 @@ impl Trial {
     }
 
     /// Records the commit of a unit that was formed for a single worker.
-    pub(crate) fn serial(&mut self, now_ms: u64, work: Work) {
+    pub(crate) fn serial(&mut self, now_ms: u64, work: UnitWork) {
         if work.transactions >= LARGE_UNIT {
             let is_cheap = !is_slow(work.busy_us as f64, work.cheap_us());
             self.cheap_until_ms = if is_cheap { now_ms + CHEAP_MS } else { 0 };
@@ -82,7 +82,7 @@ impl Trial {
     }
 
     /// Records a commit of one of several workers. Throughput means nothing without a backlog.
-    pub(crate) fn parallel(&mut self, now_ms: u64, work: Work, has_backlog: bool) {
+    pub(crate) fn parallel(&mut self, now_ms: u64, work: UnitWork, has_backlog: bool) {
         let (Some((since_ms, size)), true) = (&mut self.sample, has_backlog) else {
             self.sample = has_backlog.then_some((now_ms, 0.0));
             return;
@@ -113,7 +113,7 @@ impl Trial {
 mod tests {
     use super::*;
 
-    const SLOW: Work = Work {
+    const SLOW: UnitWork = UnitWork {
         transactions: 1,
         changes: 4,
         busy_us: 4_000,
@@ -121,7 +121,7 @@ mod tests {
 
     /// The share of five minutes that is spent on several workers, which commit at this interval.
     fn parallel_share(interval_ms: u64) -> f64 {
-        let (mut trial, mut now_ms, mut parallel_ms) = (Trial::default(), 0, 0);
+        let (mut trial, mut now_ms, mut parallel_ms) = (ScalingProbe::default(), 0, 0);
         while now_ms < 300_000 {
             if trial.is_open(now_ms) {
                 now_ms += interval_ms;
@@ -143,10 +143,10 @@ mod tests {
 
     #[test]
     fn slow_small_units_start_no_trial_soon_after_a_cheap_large_one() {
-        let mut trial = Trial::default();
+        let mut trial = ScalingProbe::default();
         trial.serial(
             0,
-            Work {
+            UnitWork {
                 transactions: LARGE_UNIT,
                 changes: LARGE_UNIT,
                 ..SLOW
@@ -159,10 +159,10 @@ mod tests {
 
     #[test]
     fn a_slow_first_unit_starts_no_trial() {
-        let mut trial = Trial::default();
+        let mut trial = ScalingProbe::default();
         trial.serial(
             0,
-            Work {
+            UnitWork {
                 busy_us: 50_000,
                 ..SLOW
             },
@@ -171,7 +171,7 @@ mod tests {
             assert!(!trial.is_open(0));
             trial.serial(
                 0,
-                Work {
+                UnitWork {
                     busy_us: 100,
                     ..SLOW
                 },

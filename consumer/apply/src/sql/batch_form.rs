@@ -34,13 +34,13 @@ pub struct Allowed {
     delete: bool,
     /// Nothing on the subscriber can observe a row's intermediate versions.
     pub(crate) fold: bool,
-    pub(crate) reach: Reach,
+    pub(crate) reach: BatchReach,
 }
 
 /// How far a change of a table's rows reaches, or may look. Changes of different tables that do not
 /// meet may trade places inside a target transaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Reach {
+pub(crate) enum BatchReach {
     /// Anywhere: something fires or is called that may look at other tables.
     #[default]
     Anything,
@@ -54,7 +54,7 @@ pub(crate) enum Reach {
     Own,
 }
 
-impl Reach {
+impl BatchReach {
     /// True if changes of two different tables may meet.
     pub(crate) fn meets(self, other: Self) -> bool {
         match (self, other) {
@@ -128,11 +128,11 @@ impl Allowed {
                 && joins(Operation::UpdateByNew),
             delete: joins(Operation::Delete),
             reach: match (is_partitioned, hindrances.is_partition) {
-                _ if looks(true) => Reach::Anything,
-                (true, false) => Reach::Root,
-                (true, true) => Reach::Branch,
-                (false, true) => Reach::Leaf,
-                (false, false) => Reach::Own,
+                _ if looks(true) => BatchReach::Anything,
+                (true, false) => BatchReach::Root,
+                (true, true) => BatchReach::Branch,
+                (false, true) => BatchReach::Leaf,
+                (false, false) => BatchReach::Own,
             },
         }
     }
@@ -149,14 +149,14 @@ impl Allowed {
 
 /// What a mapped table keeps for its batches.
 #[derive(Debug, Default)]
-pub(crate) struct Batch {
+pub(crate) struct BatchCache {
     pub(crate) allowed: Allowed,
     copy: OnceLock<Arc<Statement>>,
     delete: OnceLock<Arc<Statement>>,
     update: Mutex<HashMap<Mask, Arc<Statement>>>,
 }
 
-impl Batch {
+impl BatchCache {
     pub(crate) fn new(allowed: Allowed) -> Self {
         Self {
             allowed,

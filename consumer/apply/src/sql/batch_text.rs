@@ -10,7 +10,7 @@
 //! the next ANALYZE, whatever it has grown to.
 
 use crate::sql::condition::equal_looked_up;
-use crate::sql::statement::{Expect, Mask, Statement, Text, touch};
+use crate::sql::statement::{Expect, Mask, Statement, StatementText, touch};
 use crate::table::column::Operation;
 use crate::table::column_map::ColumnMap;
 use crate::table::relation::Column;
@@ -42,14 +42,14 @@ pub(crate) fn copy(mapped: &ColumnMap) -> Statement {
         .collect();
     let (target, names) = (relation.sql(), names.join(", "));
     let sql = format!("COPY {target} ({names}) FROM STDIN");
-    Statement::new(Text::new(sql), Expect::Anything)
+    Statement::new(StatementText::new(sql), Expect::Anything)
 }
 
 /// UPDATE of rows that are found by their key in the new row.
 pub(crate) fn update(mapped: &ColumnMap, absent: &Mask) -> Statement {
     let relation = mapped.relation();
     let operation = Operation::UpdateByNew;
-    let mut arrays = Arrays::default();
+    let mut arrays = JoinArrays::default();
     let mut assignments = Vec::new();
     let mut values = vec![String::new(); mapped.columns().len()];
     for (place, target) in mapped.columns().iter().enumerate() {
@@ -79,7 +79,7 @@ pub(crate) fn update(mapped: &ColumnMap, absent: &Mask) -> Statement {
 /// DELETE of rows that are found by their old key.
 pub(crate) fn delete(mapped: &ColumnMap) -> Statement {
     let relation = mapped.relation();
-    let mut arrays = Arrays::default();
+    let mut arrays = JoinArrays::default();
     let mut values = vec![String::new(); mapped.columns().len()];
     for found in mapped.lookup().columns() {
         values[found.source] = arrays.add(relation.columns[found.column].array_oid);
@@ -99,11 +99,11 @@ fn condition(mapped: &ColumnMap, value: impl Fn(usize) -> String) -> String {
 
 /// The arrays that a join reads its rows from.
 #[derive(Default)]
-struct Arrays {
+struct JoinArrays {
     types: Vec<u32>,
 }
 
-impl Arrays {
+impl JoinArrays {
     /// One more; how its values are named. A column that has no array type has no join.
     fn add(&mut self, array_oid: Option<u32>) -> String {
         self.types.push(array_oid.unwrap_or_default());
@@ -121,6 +121,6 @@ impl Arrays {
         let limit = "LIMIT pg_catalog.cardinality($1)";
         let rows = format!("SELECT * FROM ROWS FROM ({arrays}) AS v {limit}");
         let sql = sql(&format!("({rows}) AS v ({names})"));
-        Statement::new(Text::of_types(sql, self.types), expect)
+        Statement::new(StatementText::of_types(sql, self.types), expect)
     }
 }

@@ -11,12 +11,12 @@ use crate::text::quote;
 /// published. Where it is not, the statement fails with [`GUARD_SQLSTATE`], which nothing else in
 /// it can but a function that it calls, and then the error has a context.
 #[derive(Debug, Default)]
-pub(crate) struct Generated(Vec<String>);
+pub(crate) struct GeneratedChecks(Vec<String>);
 
 /// `cardinality_violation`: a subquery that is evaluated only where a value differs has two rows.
 pub const GUARD_SQLSTATE: &str = "21000";
 
-impl Generated {
+impl GeneratedChecks {
     /// What the column holds must be the parameter's value.
     pub(crate) fn must_equal(&mut self, column: &Column, parameter: &str) {
         let name = quote::identifier(&column.name);

@@ -19,7 +19,7 @@ use walbraid_schemas::table::Identity;
 
 use crate::sql::condition::{NULL, TEXT, conjunction, equal};
 use crate::sql::parameters::Parameters;
-use crate::sql::statement::{Expect, Mask, Shape, Statement, Text};
+use crate::sql::statement::{Expect, Mask, Shape, Statement, StatementText};
 use crate::table::column::Operation;
 use crate::table::column_map::ColumnMap;
 use crate::table::lookup::{LookupColumn, Nulls};
@@ -44,7 +44,7 @@ impl Locator {
     /// column; they come before those of the old row.
     pub(crate) fn new(mapped: &ColumnMap, shape: &Shape, new: &[String]) -> Self {
         let columns = mapped.lookup().columns();
-        let (mut text, mut takes) = (Text::default(), Mask::default());
+        let (mut text, mut takes) = (StatementText::default(), Mask::default());
         let mut parameter = |source: usize, place: usize| {
             takes.insert(place);
             text.parameter(mapped.relation(), &mapped.columns()[source])

@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use crate::sql::condition::{condition, followed};
-use crate::sql::generated::Generated;
+use crate::sql::generated::GeneratedChecks;
 use crate::sql::locator::Locator;
 use crate::sql::parameters::Parameters;
 use crate::table::column::{MappedColumn, Operation};
@@ -129,10 +129,10 @@ pub struct Statement {
 }
 
 impl Statement {
-    pub(crate) fn new(text: Text, expect: Expect) -> Self {
+    pub(crate) fn new(text: StatementText, expect: Expect) -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(1);
         let id = NEXT.fetch_add(1, Ordering::Relaxed);
-        let Text {
+        let StatementText {
             sql,
             parameter_types,
             parameter_columns,
@@ -195,12 +195,12 @@ impl Statement {
 
 /// The statements of one mapped table, by shape. The whole-row forms cost no lock.
 #[derive(Debug, Default)]
-pub(crate) struct Cache {
+pub(crate) struct TableStatements {
     whole: [OnceLock<Arc<Statement>>; 6],
     partial: Mutex<HashMap<Shape, Arc<Statement>>>,
 }
 
-impl Cache {
+impl TableStatements {
     /// The statement of that shape.
     pub(crate) fn statement(&self, mapped: &ColumnMap, shape: &Shape) -> Arc<Statement> {
         if shape.absent.is_empty() && shape.nulls.is_empty() {
@@ -223,7 +223,7 @@ impl Cache {
 
 /// A text in the making: SQL and its parameters.
 #[derive(Debug, Default)]
-pub(crate) struct Text {
+pub(crate) struct StatementText {
     pub(crate) sql: String,
     parameter_types: Vec<u32>,
     /// Places among the relation's columns.
@@ -232,7 +232,7 @@ pub(crate) struct Text {
     locator: Option<Locator>,
 }
 
-impl Text {
+impl StatementText {
     /// A text without parameters.
     pub(crate) fn new(sql: String) -> Self {
         Self {
@@ -262,7 +262,7 @@ impl Text {
     }
 
     /// Has the statement fail where a value that the subscriber made differs.
-    fn returning(&mut self, generated: Generated) {
+    fn returning(&mut self, generated: GeneratedChecks) {
         if let Some(guard) = generated.guard() {
             self.sql += " RETURNING ";
             self.sql += &guard;
@@ -271,7 +271,7 @@ impl Text {
 }
 
 fn write(mapped: &ColumnMap, shape: &Shape) -> Statement {
-    let mut text = Text::default();
+    let mut text = StatementText::default();
     let expect = match shape.operation {
         Operation::Insert => {
             insert(mapped, &shape.absent, &mut text);
@@ -300,11 +300,11 @@ fn write(mapped: &ColumnMap, shape: &Shape) -> Statement {
     Statement::new(text, expect)
 }
 
-fn insert(mapped: &ColumnMap, absent: &Mask, text: &mut Text) {
+fn insert(mapped: &ColumnMap, absent: &Mask, text: &mut StatementText) {
     let relation = mapped.relation();
     let mut names = Vec::new();
     let mut values = Vec::new();
-    let mut generated = Generated::default();
+    let mut generated = GeneratedChecks::default();
     for (place, target) in mapped.columns().iter().enumerate() {
         if absent.contains(place) {
             continue;
@@ -333,7 +333,7 @@ fn insert(mapped: &ColumnMap, absent: &Mask, text: &mut Text) {
     text.returning(generated);
 }
 
-fn update(mapped: &ColumnMap, shape: &Shape, text: &mut Text) {
+fn update(mapped: &ColumnMap, shape: &Shape, text: &mut StatementText) {
     let (parameters, generated) = new_parameters(mapped, shape, text);
     let condition = found_by(mapped, shape, &parameters, text);
     let guard = generated.guard();
@@ -353,9 +353,13 @@ fn found(mapped: &ColumnMap, condition: &str) -> String {
 }
 
 /// Parameters for what the operation takes from the new row, by column, and what must come out.
-fn new_parameters(mapped: &ColumnMap, shape: &Shape, text: &mut Text) -> (Vec<String>, Generated) {
+fn new_parameters(
+    mapped: &ColumnMap,
+    shape: &Shape,
+    text: &mut StatementText,
+) -> (Vec<String>, GeneratedChecks) {
     let relation = mapped.relation();
-    let mut generated = Generated::default();
+    let mut generated = GeneratedChecks::default();
     let mut parameters = vec![String::new(); mapped.columns().len()];
     for (place, target) in mapped.columns().iter().enumerate() {
         if shape.absent.contains(place) || !shape.operation.takes(target) {
@@ -414,7 +418,7 @@ pub(crate) fn touch(mapped: &ColumnMap) -> Option<String> {
 /// An UPDATE where the identity columns that no UPDATE may name stay as they are, and DELETE and
 /// INSERT where one differs: the row itself tells. What is not sent, and what only the subscriber
 /// has, is taken over from the row that goes.
-fn move_row(mapped: &ColumnMap, shape: &Shape, text: &mut Text) {
+fn move_row(mapped: &ColumnMap, shape: &Shape, text: &mut StatementText) {
     let (parameters, generated) = new_parameters(mapped, shape, text);
     let condition = found_by(mapped, shape, &parameters, text);
     text.sql = move_sql(mapped, shape.operation, &parameters, &condition, &generated);
@@ -429,7 +433,7 @@ fn move_sql(
     operation: Operation,
     parameters: &[String],
     condition: &str,
-    generated: &Generated,
+    generated: &GeneratedChecks,
 ) -> String {
     let relation = mapped.relation();
     let mut names = Vec::new();
@@ -490,7 +494,7 @@ fn same_identity(mapped: &ColumnMap, parameters: &[String]) -> String {
 
 /// The condition that finds the row: by the parameters of the new row, or by new ones for the old
 /// row. Where no key finds it, what finds it before.
-fn found_by(mapped: &ColumnMap, shape: &Shape, new: &[String], text: &mut Text) -> String {
+fn found_by(mapped: &ColumnMap, shape: &Shape, new: &[String], text: &mut StatementText) -> String {
     if matches!(mapped.lookup(), Lookup::Row(_)) {
         text.locator = Some(Locator::new(mapped, shape, new));
         return condition(mapped, &[]);

@@ -14,16 +14,16 @@ mod temporal;
 
 use walbraid_schemas::row::Value;
 
-use self::limit::Limit;
+use self::limit::ValueLimit;
 use crate::table::value_type::ValueType;
 
 /// How a subscriber's type can silently change the values of a publisher's type.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Narrowing(Form);
+pub struct Narrowing(NarrowingForm);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Form {
-    Scalar(Limit),
+enum NarrowingForm {
+    Scalar(ValueLimit),
     Array(Box<Narrowing>),
     Range(Box<Narrowing>),
     Composite(Vec<Option<Narrowing>>),
@@ -45,10 +45,10 @@ impl Narrowing {
                     ValueType::Builtin(name, modifier) => (name.as_str(), *modifier),
                     _ => ("", -1),
                 };
-                Form::Scalar(Limit::between(source, (name, *modifier))?)
+                NarrowingForm::Scalar(ValueLimit::between(source, (name, *modifier))?)
             }
-            ValueType::Array(element) => Form::Array(inner(element)?),
-            ValueType::Range(bound) => Form::Range(inner(bound)?),
+            ValueType::Array(element) => NarrowingForm::Array(inner(element)?),
+            ValueType::Range(bound) => NarrowingForm::Range(inner(bound)?),
             ValueType::Composite(targets) => {
                 let sources = match source {
                     ValueType::Composite(sources) => sources.as_slice(),
@@ -61,7 +61,7 @@ impl Narrowing {
                 fields
                     .iter()
                     .any(Option::is_some)
-                    .then_some(Form::Composite(fields))?
+                    .then_some(NarrowingForm::Composite(fields))?
             }
             ValueType::Other => return None,
         }))
@@ -76,7 +76,7 @@ impl Narrowing {
             Value::Float8(number) => self.changes_text(&number.to_string()),
             // The text form is `\x` and two digits for each byte.
             Value::Bytes(bytes) => {
-                matches!(self.0, Form::Scalar(Limit::Bytes(max)) if 2 + 2 * bytes.len() > max)
+                matches!(self.0, NarrowingForm::Scalar(ValueLimit::Bytes(max)) if 2 + 2 * bytes.len() > max)
             }
             Value::Null | Value::Unchanged | Value::NotSent | Value::Bool(_) => false,
         }
@@ -84,12 +84,14 @@ impl Narrowing {
 
     fn changes_text(&self, text: &str) -> bool {
         match &self.0 {
-            Form::Scalar(limit) => limit.changes(text),
-            Form::Array(element) => {
+            NarrowingForm::Scalar(limit) => limit.changes(text),
+            NarrowingForm::Array(element) => {
                 elements::of_array(text).any(|text| element.changes_text(&text))
             }
-            Form::Range(bound) => elements::of_range(text).any(|text| bound.changes_text(&text)),
-            Form::Composite(fields) => {
+            NarrowingForm::Range(bound) => {
+                elements::of_range(text).any(|text| bound.changes_text(&text))
+            }
+            NarrowingForm::Composite(fields) => {
                 elements::of_composite(text)
                     .zip(fields)
                     .any(|(text, field)| {

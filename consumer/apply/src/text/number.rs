@@ -41,8 +41,8 @@ pub fn write_float8(value: f64, out: &mut Vec<u8>) {
             return write_scaled(scaled as i64, digits, out);
         }
     }
-    let rounded = |digits: usize| Decimal::read(format_args!("{value:.digits$e}"));
-    let mut decimal = Decimal::read(format_args!("{value:e}"));
+    let rounded = |digits: usize| DecimalDigits::read(format_args!("{value:.digits$e}"));
+    let mut decimal = DecimalDigits::read(format_args!("{value:e}"));
     let size = value.abs();
     let same = |text: &str| text.parse() == Ok(size);
     if decimal.count >= 16 {
@@ -65,8 +65,8 @@ pub fn write_float4(value: f32, out: &mut Vec<u8>) {
             return write_scaled(scaled as i64, digits, out);
         }
     }
-    let rounded = |digits: usize| Decimal::read(format_args!("{value:.digits$e}"));
-    let mut decimal = Decimal::read(format_args!("{value:e}"));
+    let rounded = |digits: usize| DecimalDigits::read(format_args!("{value:.digits$e}"));
+    let mut decimal = DecimalDigits::read(format_args!("{value:e}"));
     let size = value.abs();
     let same = |text: &str| text.parse() == Ok(size);
     if decimal.count >= 7 {
@@ -128,7 +128,7 @@ fn special(value: f64, out: &mut Vec<u8>) -> bool {
 
 /// A decimal: `d.ddd` times ten to the exponent.
 #[derive(Clone, Copy, Default)]
-struct Decimal {
+struct DecimalDigits {
     negative: bool,
     digits: [u8; 20],
     count: usize,
@@ -137,13 +137,13 @@ struct Decimal {
 
 /// Takes in `-d.ddde-x`, as the standard library writes it.
 #[derive(Default)]
-struct Scientific {
-    decimal: Decimal,
+struct ScientificParser {
+    decimal: DecimalDigits,
     in_exponent: bool,
     exponent_is_negative: bool,
 }
 
-impl Write for Scientific {
+impl Write for ScientificParser {
     fn write_str(&mut self, text: &str) -> std::fmt::Result {
         let decimal = &mut self.decimal;
         for byte in text.bytes() {
@@ -169,12 +169,12 @@ impl Write for Scientific {
     }
 }
 
-impl Decimal {
+impl DecimalDigits {
     fn read(text: std::fmt::Arguments<'_>) -> Self {
-        let mut scientific = Scientific::default();
+        let mut scientific = ScientificParser::default();
         // At most 17 digits are ever asked for: there is room.
         let _ = scientific.write_fmt(text);
-        let Scientific {
+        let ScientificParser {
             mut decimal,
             exponent_is_negative,
             ..

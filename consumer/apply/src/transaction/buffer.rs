@@ -27,7 +27,7 @@ use walbraid_schemas::notice::{Notice, Stop, StopKind};
 
 use crate::mapping::Target;
 use crate::transaction::parked::{has_parked, park};
-use crate::transaction::prepared::{Kept, Wanted};
+use crate::transaction::prepared::{PreparedCache, Wanted};
 use crate::transaction::record::Record;
 use crate::transaction::store_call::{StoreAct, StoreCall, StoredRecord};
 use crate::transaction::unit::{Ending, Extension, Piece, Transaction};
@@ -55,19 +55,19 @@ pub enum Buffered {
 
 /// The link that is arriving.
 #[derive(Debug)]
-struct Run {
-    stage: Stage,
+struct ArrivingLink {
+    stage: ArrivalStage,
     transaction: Transaction,
     pieces_bytes: usize,
     fragment: Vec<u8>,
     grew_at_ms: u64,
     /// Of a prepared transaction.
-    prepare: Prepare,
+    prepare: ArrivingPrepare,
 }
 
 /// A prepared transaction that is arriving.
 #[derive(Debug, Default)]
-struct Prepare {
+struct ArrivingPrepare {
     records: u32,
     size_bytes: u64,
     /// What it changes, unless that is too much.
@@ -76,7 +76,7 @@ struct Prepare {
     is_large: bool,
 }
 
-impl Prepare {
+impl ArrivingPrepare {
     /// Whoever needs them reads them from the store.
     fn keep_no_changes(&mut self) {
         self.is_large = true;
@@ -87,7 +87,7 @@ impl Prepare {
 
 /// A COMMIT PREPARED whose transaction is read from the store.
 #[derive(Debug)]
-struct Awaited {
+struct AwaitedCommit {
     ending: Ending,
     /// Number of the question; none before it was asked.
     read: Option<u64>,
@@ -98,19 +98,19 @@ struct Awaited {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum ArrivalStage {
     Collecting,
     Open,
-    Parked,
+    TimedOut,
 }
 
 /// The transaction buffer of a lane.
 #[derive(Debug)]
 pub struct Buffer {
     reader: Reader,
-    run: Option<Run>,
-    awaited: Option<Awaited>,
-    kept: Kept,
+    run: Option<ArrivingLink>,
+    awaited: Option<AwaitedCommit>,
+    kept: PreparedCache,
     kept_bytes_max: usize,
     /// Questions asked so far.
     reads: u64,
@@ -128,7 +128,7 @@ impl Buffer {
             reader: Reader::new(position, Start::Offset),
             run: None,
             awaited: None,
-            kept: Kept::default(),
+            kept: PreparedCache::default(),
             // Less than one transaction may have: it is a second copy of what waits to be stored.
             kept_bytes_max: transaction_memory_bytes / 2,
             reads: 0,
@@ -148,13 +148,20 @@ impl Buffer {
             awaited.read = None;
             return false;
         }
-        self.run.take().is_some_and(|run| run.stage == Stage::Open)
+        self.run
+            .take()
+            .is_some_and(|run| run.stage == ArrivalStage::Open)
     }
 
     /// Takes in a record; appends what comes out.
     pub fn record(&mut self, now_ms: u64, record: Record, out: &mut Vec<Buffered>) {
         let step = self.reader.offer(record.offset, &record.envelope);
-        if step.voided && self.run.take().is_some_and(|run| run.stage == Stage::Open) {
+        if step.voided
+            && self
+                .run
+                .take()
+                .is_some_and(|run| run.stage == ArrivalStage::Open)
+        {
             out.push(Buffered::Void);
         }
         match step.verdict {
@@ -208,7 +215,9 @@ impl Buffer {
                 store: None,
             }
         });
-        let run = self.run.get_or_insert_with(|| Run::new(offset, &part));
+        let run = self
+            .run
+            .get_or_insert_with(|| ArrivingLink::new(offset, &part));
         run.grew_at_ms = now_ms;
         let prepare_end_lsn = part.prepare_end_lsn;
         let mut piece = match run.piece(part, targets, size_bytes) {
@@ -248,7 +257,7 @@ impl Buffer {
         };
         match kind {
             LinkKind::Prepare => {
-                let Prepare {
+                let ArrivingPrepare {
                     changes, is_large, ..
                 } = std::mem::take(&mut run.prepare);
                 match is_large {
@@ -259,7 +268,7 @@ impl Buffer {
             LinkKind::CommitPrepared => match self.kept.take(&gid, xid) {
                 Some(pieces) => run.transaction.pieces = pieces,
                 None => {
-                    self.awaited = Some(Awaited {
+                    self.awaited = Some(AwaitedCommit {
                         ending,
                         read: None,
                         records: 0,
@@ -334,8 +343,8 @@ impl Buffer {
     /// The store does not know the transaction that is awaited. True if that is right, because
     /// there was nothing in it: then it has come.
     pub fn nothing(&mut self, out: &mut Vec<Buffered>) -> bool {
-        let is_nothing = |one: &mut Awaited| one.may_be_nothing && one.records == 0;
-        let Some(Awaited { ending, .. }) = self.awaited.take_if(is_nothing) else {
+        let is_nothing = |one: &mut AwaitedCommit| one.may_be_nothing && one.records == 0;
+        let Some(AwaitedCommit { ending, .. }) = self.awaited.take_if(is_nothing) else {
             return false;
         };
         let ending = Ending {
@@ -350,21 +359,21 @@ impl Buffer {
         let Some(run) = self.run.as_mut() else { return };
         let whole = ending.is_some();
         match run.stage {
-            Stage::Parked => out.push(Buffered::ReadAgain),
-            Stage::Open => {
+            ArrivalStage::TimedOut => out.push(Buffered::ReadAgain),
+            ArrivalStage::Open => {
                 if piece.is_some() || whole {
                     let piece = Arc::new(piece.unwrap_or_default());
                     out.push(Buffered::Extension(Extension { piece, ending }));
                 }
             }
-            Stage::Collecting => {
+            ArrivalStage::Collecting => {
                 if let Some(piece) = piece {
                     run.pieces_bytes += piece.size_bytes();
                     run.transaction.pieces.push(Arc::new(piece));
                 }
                 run.transaction.ending = ending;
                 if !whole && run.pieces_bytes > self.transaction_memory_bytes {
-                    run.stage = Stage::Open;
+                    run.stage = ArrivalStage::Open;
                     run.pieces_bytes = 0;
                     let pieces = std::mem::take(&mut run.transaction.pieces);
                     let open = Transaction {
@@ -377,7 +386,7 @@ impl Buffer {
         }
         if whole
             && let Some(run) = self.run.take()
-            && run.stage == Stage::Collecting
+            && run.stage == ArrivalStage::Collecting
         {
             out.push(Buffered::Transaction(Box::new(run.transaction)));
         }
@@ -386,7 +395,7 @@ impl Buffer {
     /// Forgets what is kept of prepared transactions, whose changes were mapped when they came.
     /// True if changes of the link that is arriving are here too.
     pub fn forget_mapped(&mut self) -> bool {
-        self.kept = Kept::default();
+        self.kept = PreparedCache::default();
         let Some(run) = &mut self.run else {
             return false;
         };
@@ -403,7 +412,7 @@ impl Buffer {
         let deadline = self.idle_at_ms(run_idle_timeout_ms);
         let idle = deadline.is_some_and(|deadline| now_ms >= deadline);
         if idle && let Some(run) = &mut self.run {
-            run.stage = Stage::Parked;
+            run.stage = ArrivalStage::TimedOut;
         }
         idle
     }
@@ -420,7 +429,10 @@ impl Buffer {
         if self.awaits() {
             return None;
         }
-        let run = self.run.as_ref().filter(|run| run.stage == Stage::Open)?;
+        let run = self
+            .run
+            .as_ref()
+            .filter(|run| run.stage == ArrivalStage::Open)?;
         Some(run.grew_at_ms.saturating_add(run_idle_timeout_ms))
     }
 
@@ -431,7 +443,7 @@ impl Buffer {
 
     /// Memory held.
     pub fn size_bytes(&self) -> usize {
-        let run = self.run.as_ref().map_or(0, Run::size_bytes);
+        let run = self.run.as_ref().map_or(0, ArrivingLink::size_bytes);
         run + self.kept.size_bytes()
     }
 
@@ -451,10 +463,10 @@ impl Buffer {
     }
 }
 
-impl Run {
+impl ArrivingLink {
     fn new(offset: i64, part: &Part) -> Self {
         Self {
-            stage: Stage::Collecting,
+            stage: ArrivalStage::Collecting,
             transaction: Transaction {
                 kind: part.kind,
                 xid: part.xid,
@@ -469,7 +481,7 @@ impl Run {
             pieces_bytes: 0,
             fragment: Vec::new(),
             grew_at_ms: 0,
-            prepare: Prepare::default(),
+            prepare: ArrivingPrepare::default(),
         }
     }
 

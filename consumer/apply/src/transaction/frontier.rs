@@ -15,7 +15,7 @@ use crate::transaction::unit::{Ending, Unit};
 
 /// A unit that is committed and not known to be durable.
 #[derive(Debug)]
-struct Mark {
+struct CommitMark {
     end_lsn: Lsn,
     last_offset: i64,
 }
@@ -26,7 +26,7 @@ pub struct Frontier {
     applied: Lsn,
     durable: Lsn,
     durable_offset: Option<i64>,
-    committed: VecDeque<Mark>,
+    committed: VecDeque<CommitMark>,
     applied_commit_time_us: Option<i64>,
     transactions_applied: u64,
 }
@@ -56,7 +56,7 @@ impl Frontier {
             last_offset,
             ..
         } = *ending;
-        self.committed.push_back(Mark {
+        self.committed.push_back(CommitMark {
             end_lsn,
             last_offset,
         });

@@ -12,7 +12,7 @@ use walbraid_schemas::row::{self, Value};
 use walbraid_schemas::table::Carrier;
 
 use crate::mapping::Target;
-use crate::mapping::parking::Parking;
+use crate::mapping::parking::ParkingKey;
 
 /// The content of one row of `walbraid.parked`.
 #[derive(Debug, PartialEq)]
@@ -27,9 +27,9 @@ pub struct Parked {
 }
 
 /// One future row of `walbraid.parked`.
-struct Pack {
+struct ParkedPack {
     table: u32,
-    parking: Parking,
+    parking: ParkingKey,
     changes: Vec<u8>,
 }
 
@@ -104,7 +104,13 @@ pub(super) fn park(
 }
 
 /// Appends to the table's last pack, unless its definition has changed since.
-fn add(packs: &mut Vec<Pack>, table: u32, parking: Parking, header: &[u8], change: &Change) {
+fn add(
+    packs: &mut Vec<ParkedPack>,
+    table: u32,
+    parking: ParkingKey,
+    header: &[u8],
+    change: &Change,
+) {
     let last = packs
         .iter()
         .rposition(|pack| pack.parking.table_id == parking.table_id);
@@ -112,7 +118,7 @@ fn add(packs: &mut Vec<Pack>, table: u32, parking: Parking, header: &[u8], chang
         .filter(|at| packs[*at].parking == parking)
         .unwrap_or(packs.len());
     if at == packs.len() {
-        packs.push(Pack {
+        packs.push(ParkedPack {
             table,
             parking,
             changes: header.to_vec(),

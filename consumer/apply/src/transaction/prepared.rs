@@ -7,7 +7,7 @@
 //!
 //! Owned here: what a unit does to the store ([`StoreCall`]), and the prepared transactions that
 //! are **kept** in memory so that their COMMIT PREPARED, which mostly follows at once, need not
-//! read the store (`Kept`). What is kept is bounded and may go at any time: the store has it.
+//! read the store (`PreparedCache`). What is kept is bounded and may go at any time: the store has it.
 //!
 //! The oldest goes first when there is no room. A gid is used again, so that what is kept under it
 //! counts only with its xid.
@@ -15,7 +15,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use crate::keyplan::equality::digest::Digest;
+use crate::keyplan::equality::digest::KeyDigest;
 use crate::keyplan::touch::{Access, SpaceId, Touch};
 use crate::transaction::unit::Piece;
 
@@ -37,7 +37,7 @@ pub struct Wanted {
 
 /// The key that all units of one gid touch.
 pub(crate) fn touch(gid: &str) -> Touch {
-    let mut digest = Digest::new(GID_SEED);
+    let mut digest = KeyDigest::new(GID_SEED);
     digest.bytes(gid.as_bytes());
     Touch {
         key: digest.finish(),
@@ -48,22 +48,22 @@ pub(crate) fn touch(gid: &str) -> Touch {
 
 /// Prepared transactions whose changes are at hand, by their gid.
 #[derive(Debug, Default)]
-pub(crate) struct Kept {
-    by_gid: HashMap<Arc<str>, One>,
+pub(crate) struct PreparedCache {
+    by_gid: HashMap<Arc<str>, CachedPrepared>,
     by_age: BTreeMap<u64, Arc<str>>,
     next: u64,
     size_bytes: usize,
 }
 
 #[derive(Debug)]
-struct One {
+struct CachedPrepared {
     xid: u32,
     age: u64,
     pieces: Vec<Arc<Piece>>,
     size_bytes: usize,
 }
 
-impl Kept {
+impl PreparedCache {
     /// Keeps a prepared transaction, in favour of older ones.
     pub(crate) fn insert(
         &mut self,
@@ -87,7 +87,7 @@ impl Kept {
         self.size_bytes += size_bytes;
         self.by_age.insert(self.next, Arc::clone(gid));
         let age = self.next;
-        let one = One {
+        let one = CachedPrepared {
             xid,
             age,
             pieces,
@@ -107,7 +107,7 @@ impl Kept {
         self.remove(gid);
     }
 
-    fn remove(&mut self, gid: &str) -> Option<One> {
+    fn remove(&mut self, gid: &str) -> Option<CachedPrepared> {
         let one = self.by_gid.remove(gid)?;
         self.by_age.remove(&one.age);
         self.size_bytes -= one.size_bytes;
@@ -131,7 +131,7 @@ mod tests {
     #[test]
     fn what_is_kept_is_bounded_and_the_oldest_goes_first() {
         let gid = |name: &str| Arc::<str>::from(name);
-        let mut kept = Kept::default();
+        let mut kept = PreparedCache::default();
         kept.insert(&gid("a"), 1, pieces(60), 100);
         kept.insert(&gid("b"), 2, pieces(30), 100);
         assert_eq!(kept.size_bytes(), 90);
@@ -147,7 +147,7 @@ mod tests {
     #[test]
     fn another_transaction_under_the_same_gid_is_not_taken_for_it() {
         let gid = Arc::<str>::from("g");
-        let mut kept = Kept::default();
+        let mut kept = PreparedCache::default();
         kept.insert(&gid, 1, pieces(1), 100);
         assert!(kept.take("g", 2).is_none());
         assert!(kept.take("g", 1).is_none(), "it is of no use any more");

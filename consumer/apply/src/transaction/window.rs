@@ -29,12 +29,12 @@ pub struct GroupLimits {
 /// Transactions waiting to become units.
 #[derive(Debug, Default)]
 pub struct Window {
-    transactions: VecDeque<Waiting>,
+    transactions: VecDeque<WaitingTransaction>,
     size_bytes: usize,
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct WaitingTransaction {
     transaction: Transaction,
     state: State,
     alone: bool,
@@ -56,7 +56,7 @@ impl Window {
         let size_bytes = transaction.size_bytes();
         self.size_bytes += size_bytes;
         let state = state.unwrap_or(receiving);
-        self.transactions.push_back(Waiting {
+        self.transactions.push_back(WaitingTransaction {
             transaction,
             state,
             alone,

@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 use walbraid_schemas::envelope::Change;
 
-use self::fallback::{Fallback, Fallbacks};
+use self::fallback::{Fallbacks, TableFallback};
 use self::folding::Folding;
 use self::guarded::Guards;
-use super::pending::{Output, Step};
+use super::pending::{ExpectedReply, StatementOutput};
 use super::settings::Settings;
 use super::sink::Sink;
 use super::statement_cache::StatementCache;
-use super::summary::Operation;
+use super::summary::CountedOperation;
 use crate::change::batch::{Form, Gathering, Run, Sharing};
 use crate::change::binding::{BuildError, Builder};
 use crate::change::failure::Place;
@@ -25,7 +25,7 @@ use crate::transaction::unit::Unit;
 
 /// Turns the changes of one unit at a time into statements.
 #[derive(Debug)]
-pub(super) struct Encoder {
+pub(super) struct ChangeEncoder {
     builder: Builder,
     cache: StatementCache,
     gathering: Gathering,
@@ -36,7 +36,7 @@ pub(super) struct Encoder {
     pub(super) fallbacks: Fallbacks,
 }
 
-impl Encoder {
+impl ChangeEncoder {
     pub(super) fn new(settings: &Settings) -> Self {
         Self {
             builder: Builder::new(settings.truncate_cascade).for_version(settings.server_major),
@@ -77,7 +77,7 @@ impl Encoder {
         change: &Change,
         targets: &[Target],
         place: Place,
-        out: &mut Output<'_, impl Sink>,
+        out: &mut StatementOutput<'_, impl Sink>,
     ) -> Result<(), BuildError> {
         let mapped = table_of(change, targets);
         let fallback = mapped.and_then(|mapped| self.fallbacks.get(mapped.relation().oid));
@@ -87,7 +87,7 @@ impl Encoder {
             return Ok(());
         }
         let sharing = match (self.sharing, fallback) {
-            (Sharing::All, Some(Fallback::Unfolded)) => Sharing::Inserts,
+            (Sharing::All, Some(TableFallback::Unfolded)) => Sharing::Inserts,
             (sharing, _) => sharing,
         };
         let held = self
@@ -101,7 +101,7 @@ impl Encoder {
     }
 
     /// Writes every change that was held back.
-    pub(super) fn finish(&mut self, out: &mut Output<'_, impl Sink>) {
+    pub(super) fn finish(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
         self.write_folds(|_| true, out);
         self.gathering.end();
         self.write_ready(out);
@@ -112,22 +112,22 @@ impl Encoder {
         change: &Change,
         targets: &[Target],
         place: Place,
-        out: &mut Output<'_, impl Sink>,
+        out: &mut StatementOutput<'_, impl Sink>,
     ) -> Result<(), BuildError> {
         let Some(statement) = self.builder.build(change, targets)? else {
             return Ok(());
         };
         let operation = match change {
-            Change::Insert { .. } => Operation::Insert,
-            Change::Update { .. } => Operation::Update,
-            Change::Delete { .. } => Operation::Delete,
-            Change::Truncate { .. } | Change::Message { .. } => Operation::Truncate,
+            Change::Insert { .. } => CountedOperation::Insert,
+            Change::Update { .. } => CountedOperation::Update,
+            Change::Delete { .. } => CountedOperation::Delete,
+            Change::Truncate { .. } | Change::Message { .. } => CountedOperation::Truncate,
         };
         let mapped = table_of(change, targets);
         let all = self.builder.parameters();
         if let (Some(locator), Some(mapped)) = (statement.locator(), mapped) {
             let prepared = self.cache.prepare(locator.statement(), out);
-            let step = Step::Find {
+            let step = ExpectedReply::Find {
                 place,
                 statement: Arc::clone(locator.statement()),
                 mapped: Arc::clone(mapped),
@@ -135,14 +135,14 @@ impl Encoder {
             out.expecting(step)
                 .locate(prepared, locator.parameters(all), all);
         }
-        let step = Step::Change {
+        let step = ExpectedReply::Change {
             place,
             operation,
             statement: Arc::clone(&statement),
             mapped: mapped.cloned(),
             uproots: mapped.is_some_and(|mapped| uproots(change, mapped)),
         };
-        if operation == Operation::Truncate {
+        if operation == CountedOperation::Truncate {
             out.expecting(step).truncate(&statement, place);
         } else {
             let prepared = self.cache.prepare(&statement, out);
@@ -152,7 +152,7 @@ impl Encoder {
         Ok(())
     }
 
-    fn write_ready(&mut self, out: &mut Output<'_, impl Sink>) {
+    fn write_ready(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
         while let Some(run) = self.gathering.next_ready() {
             let Some(statement) = run.statement() else {
                 self.write_rows(&run, out);
@@ -161,7 +161,7 @@ impl Encoder {
             let is_join = run.form() != Form::Copy;
             self.wrote_join |= is_join;
             let prepared = self.cache.prepare(&statement, out);
-            let step = Step::Batch {
+            let step = ExpectedReply::Batch {
                 operation: operation(run.form()),
                 rows: is_join.then(|| run.rows().len() as u64),
                 mapped: Arc::clone(run.mapped()),
@@ -171,10 +171,10 @@ impl Encoder {
     }
 
     /// Writes one statement for each row of a run that is too short for a batch.
-    fn write_rows(&mut self, run: &Run, out: &mut Output<'_, impl Sink>) {
+    fn write_rows(&mut self, run: &Run, out: &mut StatementOutput<'_, impl Sink>) {
         let prepared = self.cache.prepare(run.single(), out);
         for (row, &place) in run.rows().rows().zip(run.places()) {
-            let step = Step::Change {
+            let step = ExpectedReply::Change {
                 place,
                 operation: operation(run.form()),
                 statement: Arc::clone(run.single()),
@@ -187,10 +187,10 @@ impl Encoder {
     }
 }
 
-fn operation(form: Form) -> Operation {
+fn operation(form: Form) -> CountedOperation {
     match form {
-        Form::Copy => Operation::Insert,
-        Form::Update => Operation::Update,
-        Form::Delete => Operation::Delete,
+        Form::Copy => CountedOperation::Insert,
+        Form::Update => CountedOperation::Update,
+        Form::Delete => CountedOperation::Delete,
     }
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::missing_rows::Changes;
-use super::order::Attempt;
-use super::pending::Step;
-use super::summary::{Operation, SourceCommit, Summary};
+use super::missing_rows::SentChanges;
+use super::order::OrderedAttempt;
+use super::pending::ExpectedReply;
+use super::summary::{CountedOperation, SourceCommit, Summary};
 use crate::change::failure::{Failure, Place};
 use crate::change::missing::{Answer, Missing};
 use crate::mapping::Mapped;
@@ -18,8 +18,8 @@ const MISSING_NAMED_MAX: usize = 20;
 
 /// A unit that was begun and is not committed.
 #[derive(Debug)]
-pub(super) struct Flight {
-    pub(super) attempt: Attempt,
+pub(super) struct UnitInFlight {
+    pub(super) attempt: OrderedAttempt,
     pub(super) summary: Summary,
     pub(super) timer: BusyTimer,
     /// The lane's count of lock timeouts when the unit began.
@@ -27,16 +27,16 @@ pub(super) struct Flight {
     /// Some row is there and was not changed: nothing is missing, unless the unit runs before its
     /// turn.
     kept: bool,
-    changes: Changes,
+    changes: SentChanges,
     /// Tables of which a transaction, by its place in the unit, has uprooted rows, where foreign
     /// keys act on others in replica mode.
     uprooted: Vec<(usize, Arc<Mapped>)>,
 }
 
-impl Flight {
+impl UnitInFlight {
     pub(super) fn new(run: u64, unit: &Arc<Unit>, lock_timeouts: u32, now_us: u64) -> Self {
         Self {
-            attempt: Attempt { run, unit: unit.id },
+            attempt: OrderedAttempt { run, unit: unit.id },
             summary: Summary {
                 transactions: unit.transactions.iter().map(SourceCommit::of).collect(),
                 ..Summary::default()
@@ -44,7 +44,7 @@ impl Flight {
             timer: BusyTimer::start(now_us),
             lock_timeouts,
             kept: false,
-            changes: Changes::new(Arc::clone(unit)),
+            changes: SentChanges::new(Arc::clone(unit)),
             uprooted: Vec::new(),
         }
     }
@@ -60,11 +60,11 @@ impl Flight {
     }
 
     /// Records a statement's row count. Fails if a batch did not find all of its rows.
-    pub(super) fn count(&mut self, step: Step, counted: u64) -> Result<(), Box<Failure>> {
+    pub(super) fn count(&mut self, step: ExpectedReply, counted: u64) -> Result<(), Box<Failure>> {
         match step {
-            Step::Control | Step::Find { .. } | Step::Commit => {}
-            Step::Former(gid) => self.summary.orphan = (counted > 0).then_some(gid),
-            Step::Change {
+            ExpectedReply::Control | ExpectedReply::Find { .. } | ExpectedReply::Commit => {}
+            ExpectedReply::Former(gid) => self.summary.orphan = (counted > 0).then_some(gid),
+            ExpectedReply::Change {
                 place,
                 operation,
                 statement,
@@ -78,7 +78,7 @@ impl Flight {
                 }
                 self.changed(operation, expect, mapped.as_deref(), place, answer);
             }
-            Step::Batch {
+            ExpectedReply::Batch {
                 operation,
                 rows,
                 mapped,
@@ -87,7 +87,7 @@ impl Flight {
                 self.summary.counts.batched += counted;
                 expect_rows(rows.unwrap_or(counted), counted, &mapped)?;
             }
-            Step::Net {
+            ExpectedReply::Net {
                 rows,
                 folded,
                 mapped,
@@ -149,7 +149,7 @@ impl Flight {
     /// Takes in the answer to a change's statement; what was missing if that is how it went.
     fn changed(
         &mut self,
-        operation: Operation,
+        operation: CountedOperation,
         expect: Expect,
         mapped: Option<&Mapped>,
         place: Place,

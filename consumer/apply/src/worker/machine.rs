@@ -26,14 +26,14 @@ use std::sync::Arc;
 
 use walbraid_schemas::lsn::Lsn;
 
-use super::flight::Flight;
-use super::order::{Attempt, Order, Orders};
+use super::flight::UnitInFlight;
+use super::order::{Order, OrderQueue, OrderedAttempt};
 use super::peers::Peers;
-use super::pending::{Pending, Step};
+use super::pending::{ExpectedReply, PendingReplies};
 use super::server_error::ServerError;
 use super::settings::Settings;
 use super::sink::Sink;
-use super::writer::{Stage, Writer};
+use super::writer::{UnitWriter, WriteStage};
 use crate::change::failure::Failure;
 use crate::protocol::event::{CommitTag, Event};
 use crate::resolution::Resolved;
@@ -89,12 +89,12 @@ pub struct OutOfStep(String);
 
 /// The reasons to roll back. While there is one, nothing is written.
 #[derive(Debug, Default)]
-struct Rollback {
+struct RollbackReasons {
     failure: Option<Box<Failure>>,
     /// The server has reported an error and skips everything up to the next Sync.
     is_aborted: bool,
     is_lock_timeout: bool,
-    abandoned: Option<Attempt>,
+    abandoned: Option<OrderedAttempt>,
     is_cancelled: bool,
 }
 
@@ -103,12 +103,12 @@ struct Rollback {
 pub struct Worker {
     settings: Settings,
     peers: Arc<Peers>,
-    orders: Orders,
-    writer: Writer,
-    pending: Pending,
+    orders: OrderQueue,
+    writer: UnitWriter,
+    pending: PendingReplies,
     /// Units between BEGIN and the reply to COMMIT, oldest first.
-    flights: VecDeque<Flight>,
-    rollback: Option<Rollback>,
+    flights: VecDeque<UnitInFlight>,
+    rollback: Option<RollbackReasons>,
     needs_flush: bool,
     /// When the first unit after the last Sync began.
     unsynced_since_us: Option<u64>,
@@ -120,11 +120,11 @@ impl Worker {
     /// A worker whose session is idle and has no prepared statements.
     pub fn new(settings: Settings, peers: Arc<Peers>) -> Self {
         Self {
-            writer: Writer::new(&settings),
+            writer: UnitWriter::new(&settings),
             settings,
             peers,
-            orders: Orders::default(),
-            pending: Pending::default(),
+            orders: OrderQueue::default(),
+            pending: PendingReplies::default(),
             flights: VecDeque::new(),
             rollback: None,
             needs_flush: false,
@@ -152,7 +152,7 @@ impl Worker {
     pub fn poll(&mut self, now_us: u64, sink: &mut impl Sink) -> Result<Next, OutOfStep> {
         while self.rollback.is_none() && self.advance(now_us, sink)? {
             self.needs_flush = true;
-            if self.writer.stage() == Stage::Writing && sink.is_full() {
+            if self.writer.stage() == WriteStage::Writing && sink.is_full() {
                 return Ok(Next::Send);
             }
         }
@@ -188,13 +188,13 @@ impl Worker {
     /// Takes one step of writing. Returns false if none is possible.
     fn advance(&mut self, now_us: u64, sink: &mut impl Sink) -> Result<bool, OutOfStep> {
         match self.writer.stage() {
-            Stage::Writing => {
+            WriteStage::Writing => {
                 if let Err(failure) = self.writer.write(&mut self.pending.output(sink)) {
                     self.fail(failure);
                 }
             }
-            Stage::Complete => self.commit(sink),
-            Stage::Counting if self.pending.is_empty() => {
+            WriteStage::Complete => self.commit(sink),
+            WriteStage::Counting if self.pending.is_empty() => {
                 self.commit(sink);
                 sink.flush();
             }
@@ -208,9 +208,9 @@ impl Worker {
 
     fn next_order(&mut self, now_us: u64) -> Option<Order> {
         match self.writer.stage() {
-            Stage::Idle if !self.is_sync_overdue(now_us) => self.orders.pop(),
-            Stage::Open => self.orders.pop(),
-            Stage::Held => self.orders.pop_decision(self.flights.back()?.attempt),
+            WriteStage::Idle if !self.is_sync_overdue(now_us) => self.orders.pop(),
+            WriteStage::Open => self.orders.pop(),
+            WriteStage::Held => self.orders.pop_decision(self.flights.back()?.attempt),
             _ => None,
         }
     }
@@ -224,7 +224,7 @@ impl Worker {
                     commit,
                     singly,
                 },
-                Stage::Idle,
+                WriteStage::Idle,
                 _,
             ) => {
                 if self.flights.is_empty() {
@@ -233,7 +233,7 @@ impl Worker {
                 self.unsynced_since_us.get_or_insert(now_us);
                 let timeouts = self.peers.lock_timeouts();
                 self.flights
-                    .push_back(Flight::new(run, &unit, timeouts, now_us));
+                    .push_back(UnitInFlight::new(run, &unit, timeouts, now_us));
                 let out = &mut self.pending.output(sink);
                 self.writer.begin(&unit, commit, singly, timeouts, out);
             }
@@ -241,7 +241,7 @@ impl Worker {
                 Order::Extend {
                     unit, extension, ..
                 },
-                Stage::Open,
+                WriteStage::Open,
                 Some(flight),
             ) => {
                 flight.extend(&extension, now_us);
@@ -249,8 +249,8 @@ impl Worker {
                 let out = &mut self.pending.output(sink);
                 self.writer.extend(unit, extension, age_ms, out);
             }
-            (Order::Commit { .. }, Stage::Held, _) => self.commit(sink),
-            (Order::Abandon { run, unit }, ..) => self.abandon(Attempt { run, unit }),
+            (Order::Commit { .. }, WriteStage::Held, _) => self.commit(sink),
+            (Order::Abandon { run, unit }, ..) => self.abandon(OrderedAttempt { run, unit }),
             (order, stage, _) => {
                 let name = order.name();
                 return Err(OutOfStep(format!("order {name} in stage {stage:?}")));
@@ -274,12 +274,15 @@ impl Worker {
         now_us: u64,
         sink: &mut impl Sink,
     ) -> Result<(), OutOfStep> {
-        let batched = self.pending.front().and_then(Step::batched_relation);
+        let batched = self
+            .pending
+            .front()
+            .and_then(ExpectedReply::batched_relation);
         let (rows, tag) = match reply {
             Reply::Completed(rows) => (rows, CommitTag::RollBack),
             Reply::Committed => (0, CommitTag::Commit),
             Reply::Resolved(resolved) => {
-                if let Some(Step::Change {
+                if let Some(ExpectedReply::Change {
                     mapped: Some(mapped),
                     ..
                 }) = self.pending.front()
@@ -301,7 +304,7 @@ impl Worker {
             }
         };
         match (self.pending.complete(), self.flights.front_mut()) {
-            (Some(Step::Commit), Some(_)) => self.committed(tag, now_us, sink),
+            (Some(ExpectedReply::Commit), Some(_)) => self.committed(tag, now_us, sink),
             (Some(step), Some(flight)) => {
                 if let Err(failure) = flight.count(step, rows) {
                     self.writer.statement_failed(batched, &failure);
@@ -319,8 +322,8 @@ impl Worker {
             return;
         };
         match self.writer.stage() {
-            Stage::Open => flight.timer.pause(now_us),
-            Stage::Held if !flight.timer.is_stopped() => {
+            WriteStage::Open => flight.timer.pause(now_us),
+            WriteStage::Held if !flight.timer.is_stopped() => {
                 flight.timer.stop(self.free_since_us, now_us);
                 if self.settings.on_missing == OnMissing::Error
                     && let Some((missing, place)) = flight.summary.missing.first().cloned()
@@ -368,7 +371,7 @@ impl Worker {
         rollback.failure.get_or_insert(failure);
     }
 
-    fn abandon(&mut self, attempt: Attempt) {
+    fn abandon(&mut self, attempt: OrderedAttempt) {
         self.rollback.get_or_insert_default().abandoned = Some(attempt);
     }
 
@@ -416,7 +419,7 @@ impl Worker {
         };
         self.flights.clear();
         self.peers.became_idle();
-        let (worker, Attempt { run, unit }) = (self.settings.id, flight.attempt);
+        let (worker, OrderedAttempt { run, unit }) = (self.settings.id, flight.attempt);
         if rollback.abandoned == Some(flight.attempt) {
             sink.event(Event::Abandoned { worker, run, unit });
         } else if let Some(failure) = rollback.failure {

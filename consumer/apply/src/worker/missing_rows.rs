@@ -34,7 +34,7 @@ pub struct MissingRow {
 
 /// The changes of a unit in flight.
 #[derive(Debug)]
-pub(super) struct Changes {
+pub(super) struct SentChanges {
     unit: Arc<Unit>,
     /// The newest extensions, each with the number of its first change.
     extensions: VecDeque<(usize, Arc<Piece>)>,
@@ -43,7 +43,7 @@ pub(super) struct Changes {
     described_bytes: usize,
 }
 
-impl Changes {
+impl SentChanges {
     pub(super) fn new(unit: Arc<Unit>) -> Self {
         Self {
             unit,

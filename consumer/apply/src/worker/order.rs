@@ -64,27 +64,27 @@ impl Order {
         }
     }
 
-    fn abandons(&self, attempt: Attempt) -> bool {
-        matches!(*self, Self::Abandon { run, unit } if attempt == Attempt { run, unit })
+    fn abandons(&self, attempt: OrderedAttempt) -> bool {
+        matches!(*self, Self::Abandon { run, unit } if attempt == OrderedAttempt { run, unit })
     }
 }
 
 /// One attempt to apply a unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Attempt {
+pub(super) struct OrderedAttempt {
     pub(super) run: u64,
     pub(super) unit: UnitId,
 }
 
 /// Orders that have not been started. The engine's in-flight limits bound the queue.
 #[derive(Debug, Default)]
-pub(super) struct Orders {
+pub(super) struct OrderQueue {
     queue: VecDeque<Order>,
     /// Orders up to this run depend on a unit that failed, and are dropped.
     failed_run: Option<u64>,
 }
 
-impl Orders {
+impl OrderQueue {
     pub(super) fn push(&mut self, order: Order) {
         if self.failed_run.is_none_or(|failed| order.run() > failed) {
             self.queue.push_back(order);
@@ -96,7 +96,7 @@ impl Orders {
     }
 
     /// Takes the order that commits or abandons the held unit, ahead of the others.
-    pub(super) fn pop_decision(&mut self, held: Attempt) -> Option<Order> {
+    pub(super) fn pop_decision(&mut self, held: OrderedAttempt) -> Option<Order> {
         let decides = |order: &Order| matches!(order, Order::Commit { .. }) || order.abandons(held);
         let index = self.queue.iter().position(decides)?;
         self.queue.remove(index)
@@ -109,7 +109,7 @@ impl Orders {
 
     /// If an order abandons `attempt`, removes it and the unit's remaining pieces. The engine sends
     /// nothing more for that unit until it has been reported as rolled back.
-    pub(super) fn take_abandon(&mut self, attempt: Attempt) -> bool {
+    pub(super) fn take_abandon(&mut self, attempt: OrderedAttempt) -> bool {
         let found = self.queue.iter().any(|order| order.abandons(attempt));
         if found {
             self.queue.retain(|order| match order {

@@ -5,15 +5,15 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::summary::Operation;
+use super::summary::CountedOperation;
 use crate::change::failure::Place;
-use crate::change::fold::Folded;
+use crate::change::fold::FoldedCounts;
 use crate::mapping::Mapped;
 use crate::sql::statement::Statement;
 
 /// A reply that is due.
 #[derive(Debug)]
-pub(super) enum Step {
+pub(super) enum ExpectedReply {
     /// CommandComplete of a statement whose row count does not matter.
     Control,
     /// CommandComplete of what finds the row of the change behind it.
@@ -25,7 +25,7 @@ pub(super) enum Step {
     /// CommandComplete of a change's statement.
     Change {
         place: Place,
-        operation: Operation,
+        operation: CountedOperation,
         statement: Arc<Statement>,
         /// None for TRUNCATE, which has several.
         mapped: Option<Arc<Mapped>>,
@@ -36,7 +36,7 @@ pub(super) enum Step {
     Former(Arc<str>),
     /// CommandComplete of a statement for many rows.
     Batch {
-        operation: Operation,
+        operation: CountedOperation,
         /// How many it must change; COPY takes all or fails.
         rows: Option<u64>,
         mapped: Arc<Mapped>,
@@ -46,14 +46,14 @@ pub(super) enum Step {
         /// How many rows it must affect.
         rows: u64,
         /// The first statement of a fold carries its counts.
-        folded: Folded,
+        folded: FoldedCounts,
         mapped: Arc<Mapped>,
     },
     /// CommandComplete of COMMIT.
     Commit,
 }
 
-impl Step {
+impl ExpectedReply {
     /// The OID of the relation, if this is a statement of a batch or a fold.
     pub(super) fn batched_relation(&self) -> Option<u32> {
         match self {
@@ -65,26 +65,26 @@ impl Step {
 
 /// The statements that were written and not yet answered.
 #[derive(Debug, Default)]
-pub(super) struct Pending {
-    steps: VecDeque<Step>,
+pub(super) struct PendingReplies {
+    steps: VecDeque<ExpectedReply>,
     replies: u64,
     /// For each Parse or Close: the number of replies due before it, and the statement's id. The
     /// next reply after those confirms it.
     unconfirmed: VecDeque<(u64, u64)>,
 }
 
-impl Pending {
+impl PendingReplies {
     pub(super) fn is_empty(&self) -> bool {
         self.steps.is_empty()
     }
 
     /// The step that the next reply or error belongs to.
-    pub(super) fn front(&self) -> Option<&Step> {
+    pub(super) fn front(&self) -> Option<&ExpectedReply> {
         self.steps.front()
     }
 
     /// Takes the step that has just completed.
-    pub(super) fn complete(&mut self) -> Option<Step> {
+    pub(super) fn complete(&mut self) -> Option<ExpectedReply> {
         self.replies += 1;
         while matches!(self.unconfirmed.front(), Some((before, _)) if *before < self.replies) {
             self.unconfirmed.pop_front();
@@ -98,8 +98,8 @@ impl Pending {
         self.unconfirmed.drain(..).map(|(_, id)| id)
     }
 
-    pub(super) fn output<'a, S>(&'a mut self, sink: &'a mut S) -> Output<'a, S> {
-        Output {
+    pub(super) fn output<'a, S>(&'a mut self, sink: &'a mut S) -> StatementOutput<'a, S> {
+        StatementOutput {
             pending: self,
             sink,
         }
@@ -107,14 +107,14 @@ impl Pending {
 }
 
 /// A sink together with the queue, so that a statement and its expected reply are written at once.
-pub(super) struct Output<'a, S> {
-    pending: &'a mut Pending,
+pub(super) struct StatementOutput<'a, S> {
+    pending: &'a mut PendingReplies,
     pub(super) sink: &'a mut S,
 }
 
-impl<S> Output<'_, S> {
+impl<S> StatementOutput<'_, S> {
     /// The sink, for one statement whose reply is `step`.
-    pub(super) fn expecting(&mut self, step: Step) -> &mut S {
+    pub(super) fn expecting(&mut self, step: ExpectedReply) -> &mut S {
         self.pending.steps.push_back(step);
         self.sink
     }

@@ -14,7 +14,7 @@ use crate::change::key_effect::KeyEffect;
 use crate::change::truncate::truncate_or_delete;
 use crate::mapping::Mapped;
 use crate::sql::statement::Statement;
-use crate::sql::statement::guarded::{GuardedShape, Verb, guarded, guarded_truncate};
+use crate::sql::statement::guarded::{ChangeVerb, GuardedShape, guarded, guarded_truncate};
 
 /// The guarded statements of one batch of parked changes.
 #[derive(Debug, Default)]
@@ -31,9 +31,9 @@ impl ReplayStatements {
     ) -> Result<Option<Arc<Statement>>, BuildError> {
         let (map, handling) = (mapped.column_map(), mapped.handling());
         let (verb, old, new) = match change {
-            Change::Insert { new, .. } => (Verb::Insert, None, Some(new)),
-            Change::Update { old, new, .. } => (Verb::Update, old.as_ref(), Some(new)),
-            Change::Delete { old, .. } => (Verb::Delete, Some(old), None),
+            Change::Insert { new, .. } => (ChangeVerb::Insert, None, Some(new)),
+            Change::Update { old, new, .. } => (ChangeVerb::Update, old.as_ref(), Some(new)),
+            Change::Delete { old, .. } => (ChangeVerb::Delete, Some(old), None),
             Change::Truncate {
                 restart_identity, ..
             } => {
@@ -62,7 +62,7 @@ impl ReplayStatements {
             absent: builder.bind_rows(mapped, handling, old, new)?,
             may_collide,
             is_optimistic: false,
-            is_direct: changes_key || verb == Verb::Update && may_collide,
+            is_direct: changes_key || verb == ChangeVerb::Update && may_collide,
         };
         builder.bind_source(xid, commit_lsn, commit_time_us);
         let entry = self.0.entry((mapped.id(), shape));

@@ -1,6 +1,6 @@
 //! Attributes an error of the subscriber to the change, relation and column that caused it.
 
-use super::pending::Step;
+use super::pending::ExpectedReply;
 use crate::change::failure::{Failure, Place, ServerFailure};
 use crate::mapping::Mapped;
 use crate::sql::generated::GUARD_SQLSTATE;
@@ -40,26 +40,26 @@ impl ServerError {
     }
 
     /// The unit's failure, given the step that was running.
-    pub(super) fn into_failure(self, failed: Option<&Step>) -> Failure {
+    pub(super) fn into_failure(self, failed: Option<&ExpectedReply>) -> Failure {
         let (place, relation, refused) = match failed {
-            Some(Step::Change {
+            Some(ExpectedReply::Change {
                 place,
                 mapped: Some(mapped),
                 ..
             }) if self.is_own(GUARD_SQLSTATE) && mapped.generates() => {
                 return generated_otherwise(*place, mapped);
             }
-            Some(Step::Find { place, mapped, .. }) if self.is_own(ALIKE_SQLSTATE) => {
+            Some(ExpectedReply::Find { place, mapped, .. }) if self.is_own(ALIKE_SQLSTATE) => {
                 return alike(*place, mapped);
             }
             Some(
-                Step::Change {
+                ExpectedReply::Change {
                     place,
                     statement,
                     mapped: Some(mapped),
                     ..
                 }
-                | Step::Find {
+                | ExpectedReply::Find {
                     place,
                     statement,
                     mapped,
@@ -69,13 +69,13 @@ impl ServerError {
                 let refused = refused_column(&self, statement, relation);
                 (Some(*place), Some(relation.sql()), refused)
             }
-            Some(Step::Batch { mapped, .. } | Step::Net { mapped, .. }) => {
+            Some(ExpectedReply::Batch { mapped, .. } | ExpectedReply::Net { mapped, .. }) => {
                 return Failure::Batch {
                     error: Some(self.fields),
                     relation: mapped.relation().sql(),
                 };
             }
-            Some(Step::Change { place, .. }) => (Some(*place), None, None),
+            Some(ExpectedReply::Change { place, .. }) => (Some(*place), None, None),
             _ => (None, None, None),
         };
         let mut error = self.fields;

@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 
-use super::pending::Output;
+use super::pending::StatementOutput;
 use super::sink::{Prepared, Sink};
 use crate::sql::statement::Statement;
 
@@ -14,7 +14,7 @@ use crate::sql::statement::Statement;
 const STATEMENTS_MAX: usize = 1_000;
 
 #[derive(Debug)]
-struct Entry {
+struct StatementEntry {
     name: String,
     used: u64,
 }
@@ -22,7 +22,7 @@ struct Entry {
 /// All statements of a session but those that frame a unit.
 #[derive(Debug, Default)]
 pub(super) struct StatementCache {
-    by_id: HashMap<u64, Entry>,
+    by_id: HashMap<u64, StatementEntry>,
     clock: u64,
 }
 
@@ -31,7 +31,7 @@ impl StatementCache {
     pub(super) fn prepare<'a>(
         &'a mut self,
         statement: &'a Statement,
-        out: &mut Output<'_, impl Sink>,
+        out: &mut StatementOutput<'_, impl Sink>,
     ) -> Prepared<'a> {
         let id = statement.id();
         if self.by_id.len() >= STATEMENTS_MAX && !self.by_id.contains_key(&id) {
@@ -43,7 +43,7 @@ impl StatementCache {
                 name: &name,
                 statement,
             });
-            Entry { name, used: 0 }
+            StatementEntry { name, used: 0 }
         });
         self.clock += 1;
         entry.used = self.clock;
@@ -53,7 +53,7 @@ impl StatementCache {
         }
     }
 
-    fn evict(&mut self, out: &mut Output<'_, impl Sink>) {
+    fn evict(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
         let entries = self.by_id.iter();
         let mut ages: Vec<(u64, u64)> = entries.map(|(id, entry)| (entry.used, *id)).collect();
         ages.sort_unstable();

@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use super::pending::{Output, Step};
+use super::pending::{ExpectedReply, StatementOutput};
 use super::sink::{Sink, StoreRequest};
 use crate::transaction::store_call::{StoreAct, StoredRecord};
 use crate::transaction::unit::Ending;
@@ -22,41 +22,48 @@ pub(super) struct StoreWriter {
 
 impl StoreWriter {
     /// Stores one record of a prepared transaction.
-    pub(super) fn add(&self, record: &StoredRecord, out: &mut Output<'_, impl Sink>) {
+    pub(super) fn add(&self, record: &StoredRecord, out: &mut StatementOutput<'_, impl Sink>) {
         if record.number == 0 {
             let request = StoreRequest::RollbackOrphan(&record.gid, record.prepare_lsn);
-            self.remove(request, Step::Former(Arc::clone(&record.gid)), out);
+            self.remove(request, ExpectedReply::Former(Arc::clone(&record.gid)), out);
         }
-        out.expecting(Step::Control)
+        out.expecting(ExpectedReply::Control)
             .store(StoreRequest::AddRecord(record));
     }
 
     /// Writes the call that ends the unit, if it has one.
-    pub(super) fn finish(&self, ending: &Ending, out: &mut Output<'_, impl Sink>) {
+    pub(super) fn finish(&self, ending: &Ending, out: &mut StatementOutput<'_, impl Sink>) {
         let Some(call) = &ending.store else { return };
         let request = StoreRequest::Finish(call, ending);
         match call.act {
             StoreAct::Prepare { prepare_lsn, .. } => {
                 let acknowledge = StoreRequest::AcknowledgeBefore(&call.gid, prepare_lsn);
-                out.expecting(Step::Control).store(acknowledge);
-                out.expecting(Step::Control).store(request);
+                out.expecting(ExpectedReply::Control).store(acknowledge);
+                out.expecting(ExpectedReply::Control).store(request);
             }
             StoreAct::Commit | StoreAct::Rollback { .. } => {
-                self.remove(request, Step::Control, out);
+                self.remove(request, ExpectedReply::Control, out);
             }
         }
     }
 
     /// Writes a call that deletes all records of a transaction. It runs without a statement
     /// timeout; otherwise a large transaction would be applied and rolled back for ever.
-    fn remove(&self, request: StoreRequest<'_>, step: Step, out: &mut Output<'_, impl Sink>) {
+    fn remove(
+        &self,
+        request: StoreRequest<'_>,
+        step: ExpectedReply,
+        out: &mut StatementOutput<'_, impl Sink>,
+    ) {
         const SETTING: &str = "statement_timeout";
         let limit_ms = self.statement_timeout_ms;
         if limit_ms == 0 {
             return out.expecting(step).store(request);
         }
-        out.expecting(Step::Control).set_timeout(SETTING, 0);
+        out.expecting(ExpectedReply::Control)
+            .set_timeout(SETTING, 0);
         out.expecting(step).store(request);
-        out.expecting(Step::Control).set_timeout(SETTING, limit_ms);
+        out.expecting(ExpectedReply::Control)
+            .set_timeout(SETTING, limit_ms);
     }
 }

@@ -56,7 +56,7 @@ impl SourceCommit {
 
 /// What a change was, for counting.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Operation {
+pub(super) enum CountedOperation {
     Insert,
     Update,
     Delete,
@@ -89,12 +89,12 @@ impl Counts {
         self.missing_updates + self.missing_deletes
     }
 
-    pub(super) fn add(&mut self, operation: Operation, rows: u64) {
+    pub(super) fn add(&mut self, operation: CountedOperation, rows: u64) {
         match operation {
-            Operation::Insert => self.inserts += rows,
-            Operation::Update => self.updates += rows,
-            Operation::Delete => self.deletes += rows,
-            Operation::Truncate => self.truncates += 1,
+            CountedOperation::Insert => self.inserts += rows,
+            CountedOperation::Update => self.updates += rows,
+            CountedOperation::Delete => self.deletes += rows,
+            CountedOperation::Truncate => self.truncates += 1,
         }
     }
 }

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use walbraid_schemas::lsn::Lsn;
 
-use super::encoder::Encoder;
+use super::encoder::ChangeEncoder;
 use super::lock_timeout::LockTimeout;
-use super::pending::{Output, Step};
+use super::pending::{ExpectedReply, StatementOutput};
 use super::settings::Settings;
 use super::sink::Sink;
 use super::store::StoreWriter;
@@ -22,7 +22,7 @@ use crate::transaction::unit::{Ending, Extension, Piece, Unit, UnitId};
 
 /// How far the current unit has been written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(super) enum WriteStage {
     /// There is no current unit.
     Idle,
     /// Changes remain to be written.
@@ -39,7 +39,7 @@ pub(super) enum Stage {
 
 /// The changes that remain to be written.
 #[derive(Debug, Default)]
-struct Cursor {
+struct ChangeCursor {
     /// Each piece with the place of its first change.
     pieces: VecDeque<(Place, Arc<Piece>)>,
     /// Changes of the first piece that are written.
@@ -50,12 +50,12 @@ struct Cursor {
 
 /// The writing half of a worker.
 #[derive(Debug)]
-pub(super) struct Writer {
-    encoder: Encoder,
+pub(super) struct UnitWriter {
+    encoder: ChangeEncoder,
     store: StoreWriter,
     lock_timeout: LockTimeout,
-    stage: Stage,
-    cursor: Cursor,
+    stage: WriteStage,
+    cursor: ChangeCursor,
     commit: Commit,
     ending: Option<Ending>,
     /// The unit and size of the extension that is being written.
@@ -63,16 +63,16 @@ pub(super) struct Writer {
     uses_custom_plans: bool,
 }
 
-impl Writer {
+impl UnitWriter {
     pub(super) fn new(settings: &Settings) -> Self {
         Self {
-            encoder: Encoder::new(settings),
+            encoder: ChangeEncoder::new(settings),
             store: StoreWriter {
                 statement_timeout_ms: settings.statement_timeout_ms,
             },
             lock_timeout: LockTimeout::new(settings.lock_timeout_ms),
-            stage: Stage::Idle,
-            cursor: Cursor::default(),
+            stage: WriteStage::Idle,
+            cursor: ChangeCursor::default(),
             commit: Commit::InBurst,
             ending: None,
             extension: None,
@@ -91,7 +91,7 @@ impl Writer {
         }
     }
 
-    pub(super) fn stage(&self) -> Stage {
+    pub(super) fn stage(&self) -> WriteStage {
         self.stage
     }
 
@@ -102,15 +102,15 @@ impl Writer {
         commit: Commit,
         singly: bool,
         lock_timeouts: u32,
-        out: &mut Output<'_, impl Sink>,
+        out: &mut StatementOutput<'_, impl Sink>,
     ) {
-        self.stage = Stage::Writing;
+        self.stage = WriteStage::Writing;
         self.commit = commit;
         self.ending = unit.ending().cloned();
         self.uses_custom_plans = false;
         self.encoder.guards.begin(unit);
         self.encoder.begin(Sharing::of(unit, singly), unit);
-        out.expecting(Step::Control).begin(unit.id);
+        out.expecting(ExpectedReply::Control).begin(unit.id);
         set_lock_timeout(self.lock_timeout.begin(lock_timeouts), out);
         for (index, transaction) in unit.transactions.iter().enumerate() {
             self.cursor.queued = 0;
@@ -126,19 +126,24 @@ impl Writer {
         unit: UnitId,
         extension: Extension,
         age_ms: u64,
-        out: &mut Output<'_, impl Sink>,
+        out: &mut StatementOutput<'_, impl Sink>,
     ) {
-        self.stage = Stage::Writing;
+        self.stage = WriteStage::Writing;
         self.ending = extension.ending;
         self.extension = Some((unit, extension.piece.size_bytes()));
         set_lock_timeout(self.lock_timeout.extend(age_ms), out);
         self.queue(0, extension.piece, out);
     }
 
-    fn queue(&mut self, transaction: usize, piece: Arc<Piece>, out: &mut Output<'_, impl Sink>) {
+    fn queue(
+        &mut self,
+        transaction: usize,
+        piece: Arc<Piece>,
+        out: &mut StatementOutput<'_, impl Sink>,
+    ) {
         if !self.uses_custom_plans && needs_custom_plans(&piece) {
             self.uses_custom_plans = true;
-            out.expecting(Step::Control).force_custom_plans();
+            out.expecting(ExpectedReply::Control).force_custom_plans();
         }
         let change = self.cursor.queued;
         self.cursor.queued += piece.changes().len();
@@ -150,8 +155,11 @@ impl Writer {
     }
 
     /// Writes changes until none remain, or until the sink is full, which leaves the stage at
-    /// [`Stage::Writing`]. Fails if no statement can be built for a change.
-    pub(super) fn write(&mut self, out: &mut Output<'_, impl Sink>) -> Result<(), Box<Failure>> {
+    /// [`WriteStage::Writing`]. Fails if no statement can be built for a change.
+    pub(super) fn write(
+        &mut self,
+        out: &mut StatementOutput<'_, impl Sink>,
+    ) -> Result<(), Box<Failure>> {
         while let Some((first, piece)) = self.cursor.pieces.front() {
             while let Some(change) = piece.changes().get(self.cursor.written) {
                 if out.sink.is_full() {
@@ -183,22 +191,22 @@ impl Writer {
         self.encoder.write_insert_check(out);
         self.release_extension(out.sink);
         self.stage = match (&self.ending, self.commit) {
-            (None, _) => Stage::Open,
-            (Some(_), Commit::WhenCounted) => Stage::Held,
-            (Some(_), Commit::InBurst) if self.encoder.wrote_join() => Stage::Counting,
-            (Some(_), Commit::InBurst) => Stage::Complete,
+            (None, _) => WriteStage::Open,
+            (Some(_), Commit::WhenCounted) => WriteStage::Held,
+            (Some(_), Commit::InBurst) if self.encoder.wrote_join() => WriteStage::Counting,
+            (Some(_), Commit::InBurst) => WriteStage::Complete,
         };
         Ok(())
     }
 
     /// Writes the progress row and COMMIT together, so that a unit that waits for its turn, and may
     /// still be rolled back, has not touched its replication origin.
-    pub(super) fn commit(&mut self, out: &mut Output<'_, impl Sink>) {
-        self.stage = Stage::Idle;
+    pub(super) fn commit(&mut self, out: &mut StatementOutput<'_, impl Sink>) {
+        self.stage = WriteStage::Idle;
         if let Some(ending) = self.ending.take() {
             self.store.finish(&ending, out);
-            out.expecting(Step::Control).progress(&ending);
-            out.expecting(Step::Commit).commit();
+            out.expecting(ExpectedReply::Control).progress(&ending);
+            out.expecting(ExpectedReply::Commit).commit();
         }
     }
 
@@ -208,8 +216,8 @@ impl Writer {
         unconfirmed: impl Iterator<Item = u64>,
         sink: &mut impl Sink,
     ) -> Vec<String> {
-        self.stage = Stage::Idle;
-        self.cursor = Cursor::default();
+        self.stage = WriteStage::Idle;
+        self.cursor = ChangeCursor::default();
         self.ending = None;
         self.release_extension(sink);
         unconfirmed.map(|id| self.encoder.forget(id)).collect()
@@ -222,9 +230,9 @@ impl Writer {
     }
 }
 
-fn set_lock_timeout(limit_ms: Option<u64>, out: &mut Output<'_, impl Sink>) {
+fn set_lock_timeout(limit_ms: Option<u64>, out: &mut StatementOutput<'_, impl Sink>) {
     if let Some(limit_ms) = limit_ms {
-        out.expecting(Step::Control)
+        out.expecting(ExpectedReply::Control)
             .set_timeout("lock_timeout", limit_ms);
     }
 }

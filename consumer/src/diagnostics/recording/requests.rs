@@ -1,7 +1,7 @@
 //! The consumer's side of recordings: the side session looks for requests and takes answers to
-//! their row; the tenure, which has the engine, records.
+//! their row; the epoch, which has the engine, records.
 //!
-//! Between them are two cells that hold the newest word of each. A request that a tenure before
+//! Between them are two cells that hold the newest word of each. A request that an epoch before
 //! began is begun anew by the next one; whoever asks waits for one answer only.
 
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ use crate::subscriber::fence::Ownership;
 
 /// What is wanted.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) struct Wanted {
+pub(crate) struct RecordingRequest {
     id: Uuid,
     transactions: usize,
     until: Instant,
@@ -26,26 +26,26 @@ pub(crate) struct Wanted {
 
 /// What is said of a request.
 #[derive(Clone, Debug)]
-enum Word {
+enum RecordingProgress {
     /// Recording has begun.
     Begun(Uuid),
     /// The recording, as JSON.
     Done(Uuid, String),
 }
 
-/// The tenure's end.
+/// The epoch's end.
 #[derive(Debug)]
-pub(crate) struct Recorder {
-    wanted: watch::Receiver<Option<Wanted>>,
-    word: watch::Sender<Option<Word>>,
-    records: Option<Wanted>,
+pub(crate) struct EpochRecorder {
+    wanted: watch::Receiver<Option<RecordingRequest>>,
+    word: watch::Sender<Option<RecordingProgress>>,
+    records: Option<RecordingRequest>,
 }
 
 /// The side session's end.
 #[derive(Debug)]
-pub(crate) struct Desk {
-    wanted: watch::Sender<Option<Wanted>>,
-    word: watch::Receiver<Option<Word>>,
+pub(crate) struct RecordingRequests {
+    wanted: watch::Sender<Option<RecordingRequest>>,
+    word: watch::Receiver<Option<RecordingProgress>>,
     /// What was said last could not be written for a moment.
     untold: bool,
     /// It may not be read or written: said once.
@@ -53,15 +53,15 @@ pub(crate) struct Desk {
 }
 
 /// Both ends.
-pub(crate) fn open() -> (Recorder, Desk) {
+pub(crate) fn open() -> (EpochRecorder, RecordingRequests) {
     let (wanted, is_wanted) = watch::channel(None);
     let (word, is_said) = watch::channel(None);
-    let recorder = Recorder {
+    let recorder = EpochRecorder {
         wanted: is_wanted,
         word,
         records: None,
     };
-    let desk = Desk {
+    let desk = RecordingRequests {
         wanted,
         word: is_said,
         untold: false,
@@ -70,20 +70,20 @@ pub(crate) fn open() -> (Recorder, Desk) {
     (recorder, desk)
 }
 
-impl Recorder {
+impl EpochRecorder {
     /// Begins what is newly wanted, and ends what is complete or whose time is over.
     pub(crate) fn look(&mut self, engine: &mut Engine, now_ms: u64) {
         if self.wanted.has_changed().unwrap_or_default() {
             self.records = *self.wanted.borrow_and_update();
-            if let Some(Wanted {
+            if let Some(RecordingRequest {
                 id, transactions, ..
             }) = self.records
             {
                 engine.begin_recording(now_ms, transactions);
-                self.word.send_replace(Some(Word::Begun(id)));
+                self.word.send_replace(Some(RecordingProgress::Begun(id)));
             }
         }
-        let is_over = |wanted: &Wanted| Instant::now() >= wanted.until;
+        let is_over = |wanted: &RecordingRequest| Instant::now() >= wanted.until;
         if engine.recording_is_complete() || self.records.as_ref().is_some_and(is_over) {
             self.end(engine, now_ms);
         }
@@ -92,28 +92,29 @@ impl Recorder {
     /// Ends what is being recorded.
     pub(crate) fn end(&mut self, engine: &mut Engine, now_ms: u64) {
         if let Some(recorded) = engine.end_recording()
-            && let Some(Wanted { id, .. }) = self.records.take()
+            && let Some(RecordingRequest { id, .. }) = self.records.take()
             && let Ok(text) = serde_json::to_string(&Recording::of(&recorded, now_ms))
         {
-            self.word.send_replace(Some(Word::Done(id, text)));
+            self.word
+                .send_replace(Some(RecordingProgress::Done(id, text)));
         }
     }
 }
 
-impl Desk {
-    /// Waits until the tenure has said something; for ever if nobody can.
+impl RecordingRequests {
+    /// Waits until the epoch has said something; for ever if nobody can.
     pub(crate) async fn said(&mut self) {
         if self.refused || self.word.changed().await.is_err() {
             std::future::pending::<()>().await;
         }
     }
 
-    /// Takes what the tenure said last to the request's row.
+    /// Takes what the epoch said last to the request's row.
     pub(crate) async fn tell(&mut self, sql: &Client, owner: &Ownership) -> Result<(), Failure> {
         let word = self.word.borrow_and_update().clone();
         let (id, recording) = match word {
-            Some(Word::Begun(id)) => (id, None),
-            Some(Word::Done(id, recording)) => (id, Some(recording)),
+            Some(RecordingProgress::Begun(id)) => (id, None),
+            Some(RecordingProgress::Done(id, recording)) => (id, Some(recording)),
             None => return Ok(()),
         };
         let Ownership {
@@ -128,7 +129,7 @@ impl Desk {
         self.judge(written.map(drop).map_err(Failure::from))
     }
 
-    /// True if the tenure has said something that was not told.
+    /// True if the epoch has said something that was not told.
     pub(crate) fn has_news(&self) -> bool {
         !self.refused && (self.untold || self.word.has_changed().unwrap_or_default())
     }
@@ -155,7 +156,7 @@ impl Desk {
         self.wanted.send_if_modified(|wanted| {
             let is_new = wanted.is_none_or(|before| before.id != id);
             if is_new {
-                *wanted = Some(Wanted {
+                *wanted = Some(RecordingRequest {
                     id,
                     transactions,
                     until,

@@ -6,14 +6,14 @@ use walbraid_schemas::merge::{Merge, Refused};
 use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Part, Stop, StopKind};
 
 use super::Start;
-use super::partition::Partition;
+use super::partition::PartitionReader;
 use crate::error::Failure;
 
 /// Reading this many records is faster than another step of the search.
 const SEARCH_RECORDS_MIN: i64 = 500;
 
-pub(super) struct Lane {
-    partition: Partition,
+pub(super) struct LaneReader {
+    partition: PartitionReader,
     incarnation: Incarnation,
     /// The end of the link before the first record that starts a link or is a heartbeat.
     pub(super) first: Option<Lsn>,
@@ -21,9 +21,9 @@ pub(super) struct Lane {
     pub(super) lane_count: u32,
 }
 
-impl Lane {
+impl LaneReader {
     pub(super) async fn open(
-        mut partition: Partition,
+        mut partition: PartitionReader,
         incarnation: Incarnation,
         start: Start,
         follows: bool,

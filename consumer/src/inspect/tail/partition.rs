@@ -19,14 +19,14 @@ use crate::log::client::{Clients, ReaderContext};
 const TIMEOUT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(2);
 
-pub(super) struct Record {
+pub(super) struct PartitionRecord {
     pub(super) offset: i64,
     pub(super) envelope: Envelope,
     pub(super) wal_previous: Lsn,
     pub(super) lane_count: u32,
 }
 
-pub(super) struct Partition {
+pub(super) struct PartitionReader {
     consumer: Arc<BaseConsumer<ReaderContext>>,
     topic: String,
     number: i32,
@@ -37,7 +37,7 @@ pub(super) struct Partition {
     retry: Retry,
 }
 
-impl Partition {
+impl PartitionReader {
     pub(super) async fn open(clients: &Clients, topic: &str, lane: u32) -> Result<Self, Failure> {
         let mut config = clients.reader();
         config.set("enable.partition.eof", "true");
@@ -69,7 +69,7 @@ impl Partition {
     }
 
     /// The next record. Waits only for those that existed when the partition was opened.
-    pub(super) async fn read(&mut self) -> Result<Option<Record>, Failure> {
+    pub(super) async fn read(&mut self) -> Result<Option<PartitionRecord>, Failure> {
         let mut since = Instant::now();
         while self.follows || self.next < self.offsets.end {
             let polled = self.consumer.poll(Duration::ZERO);
@@ -100,8 +100,8 @@ impl Partition {
     }
 
     /// The last heartbeat or part of the newest writer among the last records.
-    pub(super) async fn newest(mut self) -> Result<Option<Record>, Failure> {
-        let writer = |record: &Record| match record.envelope.claim_offset {
+    pub(super) async fn newest(mut self) -> Result<Option<PartitionRecord>, Failure> {
+        let writer = |record: &PartitionRecord| match record.envelope.claim_offset {
             NO_CLAIM => record.offset,
             claim => claim,
         };
@@ -128,7 +128,7 @@ impl Partition {
     ) -> Result<i64, Failure> {
         self.seek(offset, false)?;
         while !lsn.is_invalid()
-            && let Some(Record { envelope, .. }) = self.read().await?
+            && let Some(PartitionRecord { envelope, .. }) = self.read().await?
         {
             match envelope.end_lsn {
                 end if end.is_invalid() || envelope.incarnation != incarnation => {}
@@ -147,7 +147,7 @@ impl Partition {
         lsn: Lsn,
     ) -> Result<bool, Failure> {
         self.seek(offset, false)?;
-        while let Some(Record { envelope, .. }) = self.read().await? {
+        while let Some(PartitionRecord { envelope, .. }) = self.read().await? {
             if envelope.incarnation == incarnation && !envelope.end_lsn.is_invalid() {
                 return Ok(envelope.end_lsn < lsn);
             }
@@ -157,7 +157,7 @@ impl Partition {
 }
 
 /// Returns `None` for the record of another application.
-fn decode(message: &impl Message) -> Result<Option<Record>, Failure> {
+fn decode(message: &impl Message) -> Result<Option<PartitionRecord>, Failure> {
     let offset = message.offset();
     let decoded = frame::split(message.payload().unwrap_or_default())
         .ok()
@@ -172,7 +172,7 @@ fn decode(message: &impl Message) -> Result<Option<Record>, Failure> {
             stop.hint("Use the producer's version of walbraid."),
         ));
     }
-    Ok(decoded.map(|(envelope, lanes)| Record {
+    Ok(decoded.map(|(envelope, lanes)| PartitionRecord {
         offset,
         wal_previous: lanes
             .as_ref()

@@ -6,9 +6,9 @@ use walbraid_apply::mapping::{Mapped, Target};
 use walbraid_schemas::envelope::Part;
 
 use super::RecordMapper;
-use super::outlet::Outlet;
+use super::outlet::MapperOutlet;
 use crate::config::Config;
-use crate::conflicts::Skip;
+use crate::conflicts::SkipRequest;
 use crate::error::Failure;
 use crate::subscriber::catalog::Session;
 use crate::subscriber::target::set_handling;
@@ -16,12 +16,12 @@ use crate::subscriber::target::set_handling;
 /// Present if the subscriber's schema can hold conflicts.
 pub(super) struct Detection {
     config: Arc<Config>,
-    skips: Vec<Skip>,
+    skips: Vec<SkipRequest>,
 }
 
 impl RecordMapper {
     /// Enables conflict handling for the next epoch.
-    pub(crate) fn detect_conflicts(&mut self, config: Arc<Config>, skips: Vec<Skip>) {
+    pub(crate) fn detect_conflicts(&mut self, config: Arc<Config>, skips: Vec<SkipRequest>) {
         if self
             .detection
             .replace(Detection { config, skips })
@@ -60,7 +60,7 @@ impl RecordMapper {
         stream: &str,
         part: &Part,
         targets: &mut [Target],
-        outlet: &Outlet,
+        outlet: &MapperOutlet,
     ) -> Result<(), Failure> {
         if part.number == 0 {
             tracing::info!(

@@ -6,16 +6,16 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use walbraid_schemas::{Body, Envelope};
 
-use super::outlet::Outlet;
-use super::{LOOK_MS, RecordMapper, Resolved};
+use super::outlet::MapperOutlet;
+use super::{LOOK_MS, MapperOutput, RecordMapper};
 use crate::error::{Failure, in_time};
-use crate::hold::gate::Gate;
+use crate::hold::gate::HoldGate;
 
 const POLL: Duration = Duration::from_millis(20);
 
 impl RecordMapper {
     /// Makes the mapper obey the holds of `gate`'s stream.
-    pub(crate) fn with_gate(self, gate: Gate) -> Self {
+    pub(crate) fn with_gate(self, gate: HoldGate) -> Self {
         Self { gate, ..self }
     }
 
@@ -23,11 +23,11 @@ impl RecordMapper {
     pub(super) async fn hold(
         &mut self,
         next: &Envelope,
-        outlet: &mut Outlet,
+        outlet: &mut MapperOutlet,
     ) -> Result<(), Failure> {
         if let Body::Part(part) = &next.body {
             // Other lanes may wait for this one to reach an LSN before the held link.
-            outlet.queue(Resolved::Withheld(part.commit_lsn));
+            outlet.queue(MapperOutput::Withheld(part.commit_lsn));
         }
         self.hand_over(outlet).await?;
         let poll = tokio::time::sleep_until(self.look_at);

@@ -14,24 +14,24 @@ use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
 use walbraid_apply::event::Record;
 
-use super::Resolved;
+use super::MapperOutput;
 use crate::error::Failure;
 
 /// The way to the lane.
-pub(super) struct Outlet {
-    resolved: mpsc::Sender<Resolved>,
+pub(super) struct MapperOutlet {
+    resolved: mpsc::Sender<MapperOutput>,
     changed: Arc<Notify>,
     pub(super) stop: CancellationToken,
     /// What there was no room for yet, oldest first.
-    waiting: VecDeque<Resolved>,
+    waiting: VecDeque<MapperOutput>,
     /// Records behind that.
     ready: Vec<Record>,
 }
 
-impl Outlet {
+impl MapperOutlet {
     /// Nothing was told yet; `changed` is told out of turn.
     pub(super) fn new(
-        resolved: mpsc::Sender<Resolved>,
+        resolved: mpsc::Sender<MapperOutput>,
         changed: Arc<Notify>,
         stop: CancellationToken,
     ) -> Self {
@@ -57,7 +57,7 @@ impl Outlet {
     /// What is pushed from here on is mapped to other tables than what was before.
     pub(super) fn tables_changed(&mut self) {
         self.changed.notify_one();
-        self.queue(Resolved::TablesChanged);
+        self.queue(MapperOutput::TablesChanged);
     }
 
     /// Hands over what is ready. An error is that nobody listens any more.
@@ -79,12 +79,12 @@ impl Outlet {
     }
 
     /// Tells something else, behind what is ready.
-    pub(super) async fn tell(&mut self, one: Resolved) -> Result<(), Failure> {
+    pub(super) async fn tell(&mut self, one: MapperOutput) -> Result<(), Failure> {
         self.queue(one);
         self.flush().await
     }
 
-    pub(super) fn queue(&mut self, one: Resolved) {
+    pub(super) fn queue(&mut self, one: MapperOutput) {
         self.close();
         self.waiting.push_back(one);
     }
@@ -92,15 +92,15 @@ impl Outlet {
     fn close(&mut self) {
         if !self.ready.is_empty() {
             let records = std::mem::take(&mut self.ready);
-            self.waiting.push_back(Resolved::Records(records));
+            self.waiting.push_back(MapperOutput::Records(records));
         }
     }
 }
 
 async fn room<'a>(
-    resolved: &'a mpsc::Sender<Resolved>,
+    resolved: &'a mpsc::Sender<MapperOutput>,
     stop: &CancellationToken,
-) -> Result<mpsc::Permit<'a, Resolved>, Failure> {
+) -> Result<mpsc::Permit<'a, MapperOutput>, Failure> {
     tokio::select! {
         room = resolved.reserve() => room.map_err(|_| Failure::Shutdown),
         () = stop.cancelled() => Err(Failure::Shutdown),

@@ -12,31 +12,31 @@ use tokio_util::sync::CancellationToken;
 use walbraid_apply::event::Stored;
 use walbraid_apply::prepared::Wanted;
 
-use super::outlet::Outlet;
-use super::{RecordMapper, Resolved};
+use super::outlet::MapperOutlet;
+use super::{MapperOutput, RecordMapper};
 use crate::error::{Failure, Retry, in_time};
 use crate::log::fetch;
-use crate::prepared::store::{self, Found};
+use crate::prepared::store::{self, PreparedLookup};
 
 /// No answer is waited for longer.
 const LONGEST_ANSWER: Duration = Duration::from_secs(600);
 
 /// A prepared transaction that is wanted, of a lane's row.
 #[derive(Debug)]
-pub(crate) struct Question {
+pub(crate) struct PreparedRequest {
     pub(crate) lane_id: i32,
     pub(crate) wanted: Wanted,
 }
 
 /// What the store is asked.
-enum Ask {
+enum StoreCommand {
     Find,
     Read(u32),
 }
 
 /// What it answers.
-enum Answer {
-    Found(Found),
+enum StoreReply {
+    Found(PreparedLookup),
     Records(Vec<Bytes>),
 }
 
@@ -44,8 +44,8 @@ impl RecordMapper {
     /// Answers a question. An error is that nobody listens any more.
     pub(super) async fn answer(
         &mut self,
-        question: &Question,
-        outlet: &mut Outlet,
+        question: &PreparedRequest,
+        outlet: &mut MapperOutlet,
     ) -> Result<(), Failure> {
         let stored = match self.tell(question, outlet).await {
             Ok(None) => return Ok(()),
@@ -54,26 +54,33 @@ impl RecordMapper {
             Err(failure) => Stored::Unusable(failure.into_stop()),
         };
         let read = question.wanted.read;
-        outlet.tell(Resolved::Stored { read, stored }).await
+        outlet.tell(MapperOutput::Stored { read, stored }).await
     }
 
     /// Tells the records that the store has; what is to be told instead, if it has not all of them.
     async fn tell(
         &mut self,
-        question: &Question,
-        outlet: &mut Outlet,
+        question: &PreparedRequest,
+        outlet: &mut MapperOutlet,
     ) -> Result<Option<Stored>, Failure> {
         let Wanted { read, from, .. } = question.wanted;
-        let pieces = match self.ask(question, &Ask::Find, &outlet.stop).await? {
-            Answer::Found(Found::Prepared { pieces }) => pieces,
-            Answer::Found(Found::Other(found)) => return Ok(Some(Stored::Unknown(found))),
-            Answer::Found(Found::Torn(found)) => return Ok(Some(Stored::Torn(found))),
-            Answer::Records(_) => 0,
+        let pieces = match self
+            .ask(question, &StoreCommand::Find, &outlet.stop)
+            .await?
+        {
+            StoreReply::Found(PreparedLookup::Prepared { pieces }) => pieces,
+            StoreReply::Found(PreparedLookup::Other(found)) => {
+                return Ok(Some(Stored::Unknown(found)));
+            }
+            StoreReply::Found(PreparedLookup::Torn(found)) => return Ok(Some(Stored::Torn(found))),
+            StoreReply::Records(_) => 0,
         };
         let mut next = from;
         while next < pieces {
-            let asked = self.ask(question, &Ask::Read(next), &outlet.stop).await?;
-            let Answer::Records(records) = asked else {
+            let asked = self
+                .ask(question, &StoreCommand::Read(next), &outlet.stop)
+                .await?;
+            let StoreReply::Records(records) = asked else {
                 break;
             };
             if records.is_empty() {
@@ -91,7 +98,7 @@ impl RecordMapper {
                     record: Box::new(self.record(&record, outlet).await?),
                     last: next == pieces,
                 };
-                outlet.tell(Resolved::Stored { read, stored }).await?;
+                outlet.tell(MapperOutput::Stored { read, stored }).await?;
             }
         }
         Ok(None)
@@ -101,10 +108,10 @@ impl RecordMapper {
     /// may take longer the next time: a record is as large as the producer's limit lets it be.
     async fn ask(
         &mut self,
-        question: &Question,
-        ask: &Ask,
+        question: &PreparedRequest,
+        ask: &StoreCommand,
         stop: &CancellationToken,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<StoreReply, Failure> {
         let mut retry = Retry::seen("reading a prepared transaction", self.trouble.clone());
         let mut limit = self.answer_limit;
         loop {
@@ -132,16 +139,20 @@ impl RecordMapper {
         }
     }
 
-    async fn try_ask(&mut self, question: &Question, ask: &Ask) -> Result<Answer, Failure> {
-        let Question { lane_id, wanted } = question;
+    async fn try_ask(
+        &mut self,
+        question: &PreparedRequest,
+        ask: &StoreCommand,
+    ) -> Result<StoreReply, Failure> {
+        let PreparedRequest { lane_id, wanted } = question;
         let session = match self.session.take() {
             Some(session) => session,
             None => self.open().await?,
         };
         let answer = match ask {
-            Ask::Find => Answer::Found(store::find(&session, *lane_id, wanted).await?),
-            Ask::Read(from) => {
-                Answer::Records(store::read(&session, *lane_id, &wanted.gid, *from).await?)
+            StoreCommand::Find => StoreReply::Found(store::find(&session, *lane_id, wanted).await?),
+            StoreCommand::Read(from) => {
+                StoreReply::Records(store::read(&session, *lane_id, &wanted.gid, *from).await?)
             }
         };
         self.session = Some(session);

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::lane::context::LaneContext;
-use crate::log::lane_progress::Ledger;
+use crate::log::lane_progress::LaneProgressMap;
 
 /// The interval between offset commits.
 const COMMIT_MS: u64 = 1_000;
@@ -16,23 +16,23 @@ const COMMIT_MS: u64 = 1_000;
 const FETCH_MS: u64 = 5_000;
 
 /// Partitions and their offsets.
-type Offsets = Vec<(i32, i64)>;
+type PartitionOffsets = Vec<(i32, i64)>;
 
 /// The offset committer of an epoch.
 pub(super) struct OffsetCommitter<'a> {
     lane: &'a LaneContext,
     /// Supplies the offsets of a merged bundle, whose engine only sees synthetic ones.
-    ledger: Option<Ledger>,
+    ledger: Option<LaneProgressMap>,
     /// The newest offset that the engine allows to be committed.
     allowed: Option<i64>,
-    committed: watch::Sender<Offsets>,
+    committed: watch::Sender<PartitionOffsets>,
     acknowledged: watch::Sender<Option<i64>>,
     requested_at: Instant,
     request: Option<JoinHandle<()>>,
 }
 
 impl<'a> OffsetCommitter<'a> {
-    pub(super) fn new(lane: &'a LaneContext, ledger: Option<Ledger>) -> Self {
+    pub(super) fn new(lane: &'a LaneContext, ledger: Option<LaneProgressMap>) -> Self {
         Self {
             lane,
             ledger,
@@ -54,7 +54,7 @@ impl<'a> OffsetCommitter<'a> {
     }
 
     /// Asks the group for its committed offsets.
-    pub(super) async fn fetch(&self) -> Offsets {
+    pub(super) async fn fetch(&self) -> PartitionOffsets {
         let (partitions, limit) = (self.lane.partitions(), Duration::from_millis(FETCH_MS));
         let offsets = self.lane.group.committed_all(&partitions, limit);
         let offsets = offsets.await.unwrap_or_default();
@@ -70,7 +70,7 @@ impl<'a> OffsetCommitter<'a> {
     }
 
     /// The offsets that may be committed, unless the group has them already.
-    fn pending(&self) -> Option<Offsets> {
+    fn pending(&self) -> Option<PartitionOffsets> {
         let offsets = match &self.ledger {
             Some(ledger) => ledger.offsets(),
             None => vec![(self.lane.partition(), self.allowed?)],
@@ -118,7 +118,7 @@ impl<'a> OffsetCommitter<'a> {
         }
     }
 
-    fn commit(&self, offsets: Offsets) -> impl Future<Output = ()> + use<> {
+    fn commit(&self, offsets: PartitionOffsets) -> impl Future<Output = ()> + use<> {
         let (group, lanes) = (Arc::clone(&self.lane.group), self.lane.lane_metrics.clone());
         let (acknowledged, committed) = (self.acknowledged.clone(), self.committed.clone());
         async move {

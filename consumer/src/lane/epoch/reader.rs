@@ -11,17 +11,17 @@ use walbraid_schemas::notice::{Stop, StopKind};
 
 use super::log_end::LogEnd;
 use crate::error::{Failure, Retry, Trouble};
-use crate::intake::mapper::stored::Question;
-use crate::intake::mapper::{BATCHES_MAX, RecordMapper, Resolved};
+use crate::intake::mapper::stored::PreparedRequest;
+use crate::intake::mapper::{BATCHES_MAX, MapperOutput, RecordMapper};
 use crate::log::fetch::{Reader, Run};
-use crate::log::lane_progress::Ledger;
-use crate::log::seek::{Fallback, Start};
+use crate::log::lane_progress::LaneProgressMap;
+use crate::log::seek::{SeekFallback, Start};
 use crate::log::topic;
 
 /// The running mapper task.
-struct Reading {
-    questions: mpsc::UnboundedSender<Question>,
-    resolved: mpsc::Receiver<Resolved>,
+struct MapperTask {
+    questions: mpsc::UnboundedSender<PreparedRequest>,
+    resolved: mpsc::Receiver<MapperOutput>,
     /// Signals changed tables ahead of the records queued in `resolved`.
     changed: Arc<Notify>,
     task: JoinHandle<RecordMapper>,
@@ -34,13 +34,13 @@ pub(super) struct LogReader {
     reader: Arc<Reader>,
     position: Position,
     /// Set in a merged bundle.
-    pub(super) ledger: Option<Ledger>,
-    fallback: Fallback,
+    pub(super) ledger: Option<LaneProgressMap>,
+    fallback: SeekFallback,
     /// The mapper, while its task is not running.
     mapper: Option<RecordMapper>,
-    reading: Option<Reading>,
+    reading: Option<MapperTask>,
     /// A read of the prepared store that waits for the task to start.
-    question: Option<Question>,
+    question: Option<PreparedRequest>,
     paused: bool,
     log_end: LogEnd,
     kafka: Retry,
@@ -52,14 +52,14 @@ impl LogReader {
     pub(super) fn new(
         reader: Reader,
         position: Position,
-        ledger: Option<Ledger>,
+        ledger: Option<LaneProgressMap>,
         mapper: Option<RecordMapper>,
     ) -> Self {
         Self {
             reader: Arc::new(reader),
             position,
             ledger,
-            fallback: Fallback::default(),
+            fallback: SeekFallback::default(),
             mapping: mapper
                 .as_ref()
                 .map(RecordMapper::trouble)
@@ -103,7 +103,7 @@ impl LogReader {
     /// Seeks in each lane, and starts merging and mapping. Returns the first lane's offset.
     pub(super) async fn start_merged(
         &mut self,
-        ledger: Ledger,
+        ledger: LaneProgressMap,
         hints: &[(i32, i64)],
         lane_count: u32,
     ) -> Result<Option<i64>, Failure> {
@@ -129,7 +129,7 @@ impl LogReader {
         let stop = CancellationToken::new();
         let tell = (sender, Arc::clone(&changed));
         let task = tokio::spawn(mapper.run(self.position, run, asked, tell, stop.clone()));
-        self.reading = Some(Reading {
+        self.reading = Some(MapperTask {
             questions,
             resolved,
             changed,
@@ -140,18 +140,18 @@ impl LogReader {
     }
 
     /// The mapper's next output. Cancel-safe.
-    pub(super) async fn next(&mut self) -> Result<Resolved, Failure> {
+    pub(super) async fn next(&mut self) -> Result<MapperOutput, Failure> {
         let Some(reading) = &mut self.reading else {
             return std::future::pending().await;
         };
         let resolved = tokio::select! {
             biased;
-            () = reading.changed.notified() => Resolved::TablesChanged,
+            () = reading.changed.notified() => MapperOutput::TablesChanged,
             next = reading.resolved.recv(), if !self.paused => next.ok_or_else(lost_mapper)?,
         };
         match &resolved {
-            Resolved::Records(_) | Resolved::Answered => self.kafka.worked(),
-            Resolved::Trouble(Failure::Transient(transient)) => {
+            MapperOutput::Records(_) | MapperOutput::Answered => self.kafka.worked(),
+            MapperOutput::Trouble(Failure::Transient(transient)) => {
                 // librdkafka retries by itself, so the error is only logged.
                 let _ = self.kafka.failed(transient);
             }
@@ -161,7 +161,7 @@ impl LogReader {
     }
 
     /// Requests a read of the prepared store.
-    pub(super) fn ask(&mut self, question: Question) {
+    pub(super) fn ask(&mut self, question: PreparedRequest) {
         match &self.reading {
             // A task that has ended has already reported why.
             Some(reading) => drop(reading.questions.send(question)),

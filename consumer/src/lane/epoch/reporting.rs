@@ -12,11 +12,11 @@ use walbraid_schemas::lsn::Lsn;
 use super::reader::LogReader;
 use crate::control::state::{LaneRow, LaneState, unix_us};
 use crate::diagnostics::explain::Statistics;
-use crate::diagnostics::recording::requests::Recorder;
-use crate::lane::bundle_state::Reported;
+use crate::diagnostics::recording::requests::EpochRecorder;
+use crate::lane::bundle_state::ReportedTotals;
 use crate::lane::context::LaneContext;
-use crate::lane::flusher::Applied;
-use crate::worker::pool::Pool;
+use crate::lane::flusher::AppliedCommit;
+use crate::worker::pool::WorkerPool;
 
 /// How often the row and the metrics are brought up to date.
 pub(super) const STATUS_MS: u64 = 200;
@@ -32,14 +32,14 @@ const LANE_WAIT_MS: u64 = 1_000;
 
 /// The channels on which the flusher receives what it writes to the subscriber.
 pub(super) struct FlusherInputs {
-    pub(super) applied: watch::Sender<Applied>,
+    pub(super) applied: watch::Sender<AppliedCommit>,
     pub(super) row: watch::Sender<LaneRow>,
     pub(super) explained: watch::Sender<Statistics>,
-    pub(super) recorder: Recorder,
+    pub(super) recorder: EpochRecorder,
 }
 
 /// The reporter of an epoch.
-pub(super) struct Reporter<'a> {
+pub(super) struct EpochReporter<'a> {
     lane: &'a LaneContext,
     flusher: FlusherInputs,
     /// The worker whose COMMIT returned last.
@@ -50,7 +50,7 @@ pub(super) struct Reporter<'a> {
     large_at: Option<Instant>,
 }
 
-impl<'a> Reporter<'a> {
+impl<'a> EpochReporter<'a> {
     pub(super) fn new(lane: &'a LaneContext, flusher: FlusherInputs) -> Self {
         Self {
             lane,
@@ -68,10 +68,12 @@ impl<'a> Reporter<'a> {
     }
 
     /// Passes a new applied position to the flusher.
-    pub(super) fn applied(&self, lsn: Lsn, pool: &Pool) {
+    pub(super) fn applied(&self, lsn: Lsn, pool: &WorkerPool) {
         if self.flusher.applied.borrow().lsn < lsn {
             let origin = pool.origin(self.last_worker);
-            self.flusher.applied.send_replace(Applied { origin, lsn });
+            self.flusher
+                .applied
+                .send_replace(AppliedCommit { origin, lsn });
         }
     }
 
@@ -85,7 +87,7 @@ impl<'a> Reporter<'a> {
         &mut self,
         engine: &mut Engine,
         reader: &mut LogReader,
-        reported: &mut Reported,
+        reported: &mut ReportedTotals,
     ) {
         self.status_at = Instant::now();
         let status = engine.status();
@@ -103,8 +105,8 @@ impl<'a> Reporter<'a> {
         &mut self,
         state: LaneState,
         engine: &mut Engine,
-        pool: &Pool,
-        reported: &mut Reported,
+        pool: &WorkerPool,
+        reported: &mut ReportedTotals,
     ) {
         let status = engine.status();
         self.report_lag(engine, &status);
@@ -129,7 +131,7 @@ impl<'a> Reporter<'a> {
 
     /// Reports a wait for another lane. No large transaction runs meanwhile, so the wait takes its
     /// place in the row.
-    fn tell_lane_wait(&self, engine: &Engine, reported: &Reported) {
+    fn tell_lane_wait(&self, engine: &Engine, reported: &ReportedTotals) {
         let wait = engine.lane_wait();
         let waited_ms = wait.map_or(0, |wait| self.lane.now_ms().saturating_sub(wait.since_ms));
         reported.dependence.set_blocked(waited_ms);
@@ -143,7 +145,7 @@ impl<'a> Reporter<'a> {
     }
 
     /// Sums up what transactions waited for.
-    fn explain(&mut self, engine: &Engine, reported: &mut Reported) {
+    fn explain(&mut self, engine: &Engine, reported: &mut ReportedTotals) {
         self.explained_at = Instant::now();
         reported.dependence.count(engine.tally());
         reported.dependence.count_lanes(engine);
@@ -155,7 +157,12 @@ impl<'a> Reporter<'a> {
         });
     }
 
-    fn tell_status(&mut self, status: &Status, reader: &mut LogReader, reported: &mut Reported) {
+    fn tell_status(
+        &mut self,
+        status: &Status,
+        reader: &mut LogReader,
+        reported: &mut ReportedTotals,
+    ) {
         let metrics = &self.lane.metrics;
         metrics.applied_lsn.set(status.applied_lsn.0);
         metrics.flushed_lsn.set(status.flushed_lsn.0);
@@ -221,7 +228,7 @@ impl<'a> Reporter<'a> {
         });
     }
 
-    fn fill_row(&self, status: &Status, state: LaneState, reported: &Reported) {
+    fn fill_row(&self, status: &Status, state: LaneState, reported: &ReportedTotals) {
         let before = reported.transactions_before.unwrap_or_default();
         let stopped = matches!(state, LaneState::Stopped(_));
         let drained = status.is_drained && !stopped;

@@ -15,21 +15,21 @@ use walbraid_wire::Sql;
 
 use super::offsets::OffsetCommitter;
 use super::reader::LogReader;
-use super::reporting::{FlusherInputs, Reporter};
+use super::reporting::{EpochReporter, FlusherInputs};
 use super::shutdown::LAST_MS;
-use super::takeover::{Owned, position};
+use super::takeover::{OwnedBundle, position};
 use super::{Epoch, ORIGIN_SHORTAGES_MAX};
-use crate::conflicts::{Keeper, requested_skips};
+use crate::conflicts::{ConflictRecorder, requested_skips};
 use crate::control::state::{LaneRow, LaneState, unix_us};
 use crate::control::stream;
-use crate::diagnostics::explain::{Explainer, Statistics};
+use crate::diagnostics::explain::{ExplainWriter, Statistics};
 use crate::diagnostics::recording;
 use crate::error::{Failure, in_time};
-use crate::lane::bundle_state::Retained;
+use crate::lane::bundle_state::BundleState;
 use crate::lane::context::LaneContext;
-use crate::lane::flusher::{Applied, Flusher};
+use crate::lane::flusher::{AppliedCommit, Flusher};
 use crate::lane::isolation::BlockWatch;
-use crate::lane::peers::Peers;
+use crate::lane::peers::PeerConnection;
 use crate::lane::rows::BundleRows;
 use crate::log::fetch::Reader;
 use crate::prepared::store::watch::StoreWatch;
@@ -37,8 +37,8 @@ use crate::subscriber::fence::Taken;
 use crate::subscriber::origin::LaneOrigins;
 use crate::subscriber::origin::privileges::OriginPrivileges;
 use crate::table_sync::gate::GateWatch;
-use crate::worker::loss::Loss;
-use crate::worker::pool::{BundleConfig, Pool, PoolConfig};
+use crate::worker::loss::SessionErrorSlot;
+use crate::worker::pool::{BundleConfig, PoolConfig, WorkerPool};
 
 /// Leaves word in the lane's row why it was not taken, or could not be applied. What else the row
 /// says stays: by that the next one who takes the lane sees what was lost.
@@ -76,20 +76,20 @@ impl<'a> Epoch<'a> {
     /// Starts the workers and the flusher. On failure the side session is given back.
     pub(super) async fn start(
         lane: &'a LaneContext,
-        retained: &'a mut Retained,
+        retained: &'a mut BundleState,
         sql: Sql,
-        owned: &Owned,
+        owned: &OwnedBundle,
     ) -> Result<Self, (Failure, Box<Sql>)> {
         let (taken, ledger) = (&owned.taken, &owned.ledger);
         let (tell, events) = mpsc::unbounded_channel();
-        let loss = Loss::default();
+        let loss = SessionErrorSlot::default();
         let opened = open(lane, retained, &sql, owned, (tell.clone(), loss.clone())).await;
         let (pool, reader, conflicts) = match opened {
             Ok(opened) => opened,
             Err(failure) => return Err((failure, Box::new(sql))),
         };
-        let peers = Peers::new((tell.clone(), loss.clone()));
-        let first = Applied {
+        let peers = PeerConnection::new((tell.clone(), loss.clone()));
+        let first = AppliedCommit {
             origin: pool.origin(WorkerId(0)),
             lsn: taken.applied_lsn,
         };
@@ -104,7 +104,7 @@ impl<'a> Epoch<'a> {
             conflicts,
             gate: GateWatch::new(&lane.options, &lane.wake_loader),
             store: StoreWatch::new(offsets.acknowledged(), age_warning, lane.metrics.clone()),
-            explainer: Explainer::new(explained_seen, lane.since),
+            explainer: ExplainWriter::new(explained_seen, lane.since),
             sql,
             stream: lane.stream.name.clone(),
             lane: lane.number,
@@ -150,7 +150,7 @@ impl<'a> Epoch<'a> {
             flusher: tokio::spawn(flusher.run()),
             reader,
             offsets,
-            reporter: Reporter::new(lane, inputs),
+            reporter: EpochReporter::new(lane, inputs),
             seek_back: false,
             forget_relations: false,
             end: None,
@@ -161,9 +161,9 @@ impl<'a> Epoch<'a> {
 /// The bundle's engine, at the position that was found at the takeover.
 fn resume_engine(
     lane: &LaneContext,
-    retained: &mut Retained,
+    retained: &mut BundleState,
     taken: &Taken,
-    pool: &Pool,
+    pool: &WorkerPool,
 ) -> Engine {
     let position = position(lane, taken);
     let mut engine = match retained.engine.take() {
@@ -186,7 +186,11 @@ fn resume_engine(
     engine
 }
 
-fn bundle_rows(lane: &LaneContext, retained: &Retained, owned: &Owned) -> Option<BundleRows> {
+fn bundle_rows(
+    lane: &LaneContext,
+    retained: &BundleState,
+    owned: &OwnedBundle,
+) -> Option<BundleRows> {
     Some(BundleRows {
         ledger: owned.ledger.clone()?,
         owner: lane.owner,
@@ -197,11 +201,11 @@ fn bundle_rows(lane: &LaneContext, retained: &Retained, owned: &Owned) -> Option
 /// Prepares the subscriber and the mapper for conflict handling.
 async fn start_conflicts(
     lane: &LaneContext,
-    retained: &mut Retained,
+    retained: &mut BundleState,
     sql: &Sql,
-) -> Result<Keeper, Failure> {
+) -> Result<ConflictRecorder, Failure> {
     let (config, limit) = (&lane.config, lane.config.subscriber.answer_limit());
-    let keeper = Keeper::start(sql, config, &lane.options, lane.number, &lane.metrics);
+    let keeper = ConflictRecorder::start(sql, config, &lane.options, lane.number, &lane.metrics);
     let keeper = in_time(limit, keeper).await?;
     if keeper.is_available
         && let Some(mapper) = &mut retained.mapper
@@ -216,7 +220,7 @@ async fn start_conflicts(
 /// `None` if the role may not use origins.
 async fn worker_origins(
     lane: &LaneContext,
-    retained: &mut Retained,
+    retained: &mut BundleState,
     sql: &Sql,
 ) -> Result<Option<LaneOrigins>, Failure> {
     let limit = lane.config.subscriber.answer_limit();
@@ -253,11 +257,11 @@ async fn worker_origins(
 /// Opens the reader, and the sessions of the workers that are there from the start.
 async fn open(
     lane: &LaneContext,
-    retained: &mut Retained,
+    retained: &mut BundleState,
     sql: &Sql,
-    owned: &Owned,
-    report: (mpsc::UnboundedSender<Event>, Loss),
-) -> Result<(Pool, Reader, Keeper), Failure> {
+    owned: &OwnedBundle,
+    report: (mpsc::UnboundedSender<Event>, SessionErrorSlot),
+) -> Result<(WorkerPool, Reader, ConflictRecorder), Failure> {
     let origins = worker_origins(lane, retained, sql).await?;
     let conflicts = start_conflicts(lane, retained, sql).await?;
     let topic = &lane.config.kafka.topic;
@@ -281,6 +285,6 @@ async fn open(
         conflicts: conflicts.inbox.clone(),
         keeps_origins: lane.options.conflicts.reads_origins(),
     };
-    let pool = Pool::open(config, workers, report).await?;
+    let pool = WorkerPool::open(config, workers, report).await?;
     Ok((pool, reader, conflicts))
 }

@@ -8,20 +8,20 @@ use walbraid_schemas::chain::Position;
 use walbraid_schemas::merge;
 use walbraid_wire::Sql;
 
-use crate::control::layout::{self, Layout};
+use crate::control::layout::{self, StoredLayout};
 use crate::control::status::{self, LaneStatus};
 use crate::control::stream;
 use crate::error::{Failure, in_time};
-use crate::lane::bundle_state::Retained;
+use crate::lane::bundle_state::BundleState;
 use crate::lane::context::LaneContext;
-use crate::log::lane_progress::{LaneProgress, Ledger};
+use crate::log::lane_progress::{LaneProgress, LaneProgressMap};
 use crate::subscriber::fence::{self, LaneKey, Ownership, Taken};
 
 /// The pause before a bundle ends to be planned again. Lane 0 may be about to store its order.
 const REPLAN_DELAY: Duration = Duration::from_millis(100);
 
 /// A bundle whose lanes this process owns.
-pub(super) struct Owned {
+pub(super) struct OwnedBundle {
     /// The first lane's ownership, and the position at which the engine starts.
     pub(super) taken: Taken,
     /// The ownership of the other lanes.
@@ -29,16 +29,16 @@ pub(super) struct Owned {
     /// The row id of lane 0.
     pub(super) leader_id: i32,
     /// `None` if the stream has one lane, which is read without a merge.
-    pub(super) ledger: Option<Ledger>,
+    pub(super) ledger: Option<LaneProgressMap>,
 }
 
 /// Takes the lanes, or breaks with the layout if the member must plan its bundles again.
 pub(super) async fn take(
     lane: &LaneContext,
-    retained: &mut Retained,
+    retained: &mut BundleState,
     sql: &Sql,
     stop: &CancellationToken,
-) -> Result<ControlFlow<Layout, Owned>, Failure> {
+) -> Result<ControlFlow<StoredLayout, OwnedBundle>, Failure> {
     let (bundle, limit) = (&lane.bundle, lane.config.subscriber.answer_limit());
     let layout = in_time(limit, read_layout(lane, retained, sql)).await?;
     let is_overruled = !bundle.is_leader() && layout.order != bundle.order;
@@ -66,7 +66,7 @@ pub(super) async fn take(
         taken.applied_lsn = start.end_lsn;
         (taken.claim_offset, taken.options_hash) = (start.claim_offset, start.options_hash);
     }
-    Ok(ControlFlow::Continue(Owned {
+    Ok(ControlFlow::Continue(OwnedBundle {
         taken,
         others: all.iter().skip(1).map(|one| one.ownership).collect(),
         leader_id: layout.leader_id,
@@ -77,9 +77,9 @@ pub(super) async fn take(
 /// Reads the layout, after adding the lanes that the previous epoch found in the log.
 async fn read_layout(
     lane: &LaneContext,
-    retained: &mut Retained,
+    retained: &mut BundleState,
     sql: &Sql,
-) -> Result<Layout, Failure> {
+) -> Result<StoredLayout, Failure> {
     if retained.is_merged {
         layout::require_support(sql).await?;
     }
@@ -118,7 +118,7 @@ pub(super) fn position(lane: &LaneContext, taken: &Taken) -> Position {
     }
 }
 
-fn ledger(lane: &LaneContext, all: &[Taken], rows: &[LaneStatus]) -> Ledger {
+fn ledger(lane: &LaneContext, all: &[Taken], rows: &[LaneStatus]) -> LaneProgressMap {
     let lanes = all.iter().zip(&lane.lane_metrics);
     let progress = lanes.map(|(taken, (number, metrics))| LaneProgress {
         number: *number,
@@ -131,5 +131,5 @@ fn ledger(lane: &LaneContext, all: &[Taken], rows: &[LaneStatus]) -> Ledger {
         transactions: taken.transactions_applied,
         metrics: metrics.clone(),
     });
-    Ledger::new(progress.collect())
+    LaneProgressMap::new(progress.collect())
 }

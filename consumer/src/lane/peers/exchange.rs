@@ -16,9 +16,9 @@ use walbraid_apply::scheduler::WorkerId;
 use walbraid_schemas::notice::Stop;
 
 use crate::control::stream::Stream;
-use crate::control::watermarks::{Published, RowKey, Watermarks};
+use crate::control::watermarks::{PublishedWatermark, RowKey, WatermarkTable};
 use crate::error::{Failure, in_time};
-use crate::worker::loss::Loss;
+use crate::worker::loss::SessionErrorSlot;
 
 /// The interval while an engine has just begun to wait. It grows with the length of the wait.
 const WAITING: Duration = Duration::from_micros(200);
@@ -30,7 +30,7 @@ const RELAXED: Duration = Duration::from_millis(25);
 const RECENT: Duration = Duration::from_millis(500);
 
 /// An attached engine.
-struct Local {
+struct LocalEngine {
     /// One bit for each of its lanes.
     lanes: u64,
     key: RowKey,
@@ -38,13 +38,13 @@ struct Local {
     activity: Activity,
     changed_at: Instant,
     waited_at: Option<Instant>,
-    written: Published,
-    lost: (mpsc::UnboundedSender<Event>, Loss),
+    written: PublishedWatermark,
+    lost: (mpsc::UnboundedSender<Event>, SessionErrorSlot),
 }
 
-impl Local {
-    fn unwritten(&self) -> Option<Published> {
-        let row = Published {
+impl LocalEngine {
+    fn unwritten(&self) -> Option<PublishedWatermark> {
+        let row = PublishedWatermark {
             watermark: self.watermark,
             waiting: self.waited_at.is_some_and(|at| at.elapsed() < RECENT),
         };
@@ -79,8 +79,8 @@ impl Local {
 }
 
 #[derive(Default)]
-struct State {
-    engines: BTreeMap<u64, Local>,
+struct ExchangeState {
+    engines: BTreeMap<u64, LocalEngine>,
     next_id: u64,
     lane_count: u32,
     /// An engine of another member has recently waited.
@@ -90,7 +90,7 @@ struct State {
     lost: Option<Stop>,
 }
 
-impl State {
+impl ExchangeState {
     /// The lanes that no attached engine applies.
     fn remote(&self) -> impl Iterator<Item = u32> {
         let local = self.engines.values().fold(0, |set, one| set | one.lanes);
@@ -104,24 +104,24 @@ impl State {
         let writes = engines().filter_map(|one| one.write_interval(self.is_awaited));
         let reads = engines()
             .filter(|_| has_remote)
-            .filter_map(Local::read_interval);
+            .filter_map(LocalEngine::read_interval);
         writes.chain(reads).min()
     }
 }
 
 /// The progress of all lanes as one process knows it, and the session that it is valid for.
-pub(super) struct Exchange {
-    pub(super) table: Watermarks,
+pub(super) struct WatermarkExchange {
+    pub(super) table: WatermarkTable,
     answer_limit: Option<Duration>,
-    state: Mutex<State>,
+    state: Mutex<ExchangeState>,
     known: watch::Sender<Vec<Watermark>>,
     /// Wakes the task when a round trip is needed sooner than planned.
     sooner: Notify,
     exchanged: Notify,
 }
 
-impl Exchange {
-    pub(super) fn new(table: Watermarks, answer_limit: Option<Duration>) -> Self {
+impl WatermarkExchange {
+    pub(super) fn new(table: WatermarkTable, answer_limit: Option<Duration>) -> Self {
         Self {
             table,
             answer_limit,
@@ -132,7 +132,7 @@ impl Exchange {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, ExchangeState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -147,16 +147,16 @@ impl Exchange {
         lanes: u64,
         lane_count: u32,
         key: RowKey,
-        lost: (mpsc::UnboundedSender<Event>, Loss),
+        lost: (mpsc::UnboundedSender<Event>, SessionErrorSlot),
     ) -> (u64, watch::Receiver<Vec<Watermark>>) {
-        let engine = Local {
+        let engine = LocalEngine {
             lanes,
             key,
             watermark: Watermark::default(),
             activity: Activity::Idle,
             changed_at: Instant::now(),
             waited_at: None,
-            written: Published::default(),
+            written: PublishedWatermark::default(),
             lost,
         };
         let mut state = self.state();

@@ -25,13 +25,13 @@ use walbraid_schemas::{Body, Envelope, LinkKind, Lsn, Stop, StopKind, frame};
 
 use super::{
     BATCH_BYTES_MAX, BATCH_RECORDS_MAX, BATCHES_MAX, Batch, HEARTBEAT_BYTES_MAX, PIECE_MS, POLL_MS,
-    Reader, Record, Run, Source, inventory_chunk, run,
+    Reader, Record, RecordSource, Run, inventory_chunk, run,
 };
 use crate::error::Failure;
 use crate::log::client::{Clients, ReaderContext};
-use crate::log::filter::Filter;
-use crate::log::lane_progress::Ledger;
-use crate::log::seek::{Fallback, Start};
+use crate::log::filter::StreamRecordFilter;
+use crate::log::lane_progress::LaneProgressMap;
+use crate::log::seek::{SeekFallback, Start};
 use crate::log::{locate, topic};
 
 /// How many lanes are searched at a time. Each search has its own client.
@@ -108,7 +108,7 @@ impl Reader {
     /// Finds where to start each lane of the ledger. `hints` are partitions and their offsets.
     pub(crate) async fn seek_merged(
         &self,
-        ledger: &Ledger,
+        ledger: &LaneProgressMap,
         hints: &[(i32, i64)],
     ) -> Result<Vec<LaneStart>, Failure> {
         let mut seeks = Vec::new();
@@ -162,14 +162,14 @@ impl Reader {
     pub(crate) fn start_merged(
         &self,
         starts: Vec<LaneStart>,
-        ledger: Ledger,
+        ledger: LaneProgressMap,
         lane_count: u32,
     ) -> Run {
         let (sender, batches) = mpsc::channel(BATCHES_MAX);
         let (chunk_sender, chunks) = mpsc::unbounded_channel();
         let (decoded_sender, decoded) = mpsc::unbounded_channel();
         let stop = CancellationToken::new();
-        let mut merger = Merger {
+        let mut merger = MergeSource {
             consumer: Arc::clone(&self.consumer),
             topic: self.topic.clone(),
             lane_count,
@@ -239,21 +239,21 @@ fn restored(commit_lsn: Lsn) -> Stop {
         .hint("Run \"walbraid resync --all\".")
 }
 
-struct Input {
+struct MergedLane {
     lane: LaneStart,
     queue: PartitionQueue<ReaderContext>,
-    filter: Filter,
-    fallback: Fallback,
+    filter: StreamRecordFilter,
+    fallback: SeekFallback,
     must_seek_back: bool,
 }
 
-struct Merger {
+struct MergeSource {
     consumer: Arc<BaseConsumer<ReaderContext>>,
     topic: String,
     lane_count: u32,
     merge: Merge<(Bytes, Option<LaneInfo>)>,
-    inputs: Vec<Input>,
-    ledger: Ledger,
+    inputs: Vec<MergedLane>,
+    ledger: LaneProgressMap,
     chunks: mpsc::UnboundedSender<Vec<u8>>,
     decoded: mpsc::UnboundedSender<Decoded>,
     /// Records taken from librdkafka so far.
@@ -261,7 +261,7 @@ struct Merger {
     stop: Option<Stop>,
 }
 
-impl Source for Merger {
+impl RecordSource for MergeSource {
     fn poll(&mut self) -> (Vec<Record>, Option<KafkaError>) {
         let (mut records, mut envelopes, polled) = (Vec::new(), Vec::new(), self.polled);
         let trouble = self.fill(&mut records, &mut envelopes).err();
@@ -289,7 +289,7 @@ impl Source for Merger {
     }
 }
 
-impl Merger {
+impl MergeSource {
     /// The queues are split off before fetching starts, so no record reaches the main queue.
     fn assign(&mut self, starts: &[LaneStart]) -> KafkaResult<()> {
         let mut list = TopicPartitionList::new();
@@ -303,11 +303,11 @@ impl Merger {
             queue.set_nonempty_callback(move || thread.unpark());
             let offset = lane.start.offset;
             list.add_partition_offset(&self.topic, lane.partition, Offset::Offset(offset))?;
-            self.inputs.push(Input {
+            self.inputs.push(MergedLane {
                 lane,
                 queue,
-                filter: Filter::new(Some(lane.position.incarnation), offset),
-                fallback: Fallback::default(),
+                filter: StreamRecordFilter::new(Some(lane.position.incarnation), offset),
+                fallback: SeekFallback::default(),
                 must_seek_back: false,
             });
         }
@@ -357,7 +357,7 @@ impl Merger {
                 break;
             }
             let (offset, payload) = {
-                let Input { queue, filter, .. } = &mut self.inputs[number];
+                let MergedLane { queue, filter, .. } = &mut self.inputs[number];
                 let Some(message) = queue.poll(Duration::ZERO).transpose()? else {
                     break;
                 };
@@ -451,7 +451,7 @@ impl Merger {
         let offset = Offset::Offset(start.offset);
         self.consumer
             .seek(&self.topic, partition, offset, TIMEOUT)?;
-        input.filter = Filter::new(Some(position.incarnation), start.offset);
+        input.filter = StreamRecordFilter::new(Some(position.incarnation), start.offset);
         (input.fallback, input.must_seek_back) = (fallback, false);
         input.lane.has_skipped = false;
         self.merge.restart(number, place(start));

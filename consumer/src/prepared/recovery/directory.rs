@@ -41,7 +41,7 @@ pub struct DirectoryStore {
 pub struct DirectoryScope {
     store: DirectoryStore,
     /// The payload that is being read.
-    payload: Option<Stored>,
+    payload: Option<StoredFile>,
 }
 
 impl DirectoryStore {
@@ -68,7 +68,8 @@ impl DirectoryStore {
         let place = self.place(slot, gid);
         for (file, applied) in [("applied", true), ("prepared", false)] {
             let path = place.join(file);
-            let stored = Stored::open(&path).map_err(|error| unread(&path, slot, gid, &error))?;
+            let stored =
+                StoredFile::open(&path).map_err(|error| unread(&path, slot, gid, &error))?;
             if let Some(stored) = stored {
                 let source = Source {
                     slot: slot.to_owned(),
@@ -190,7 +191,7 @@ impl Scope for DirectoryScope {
         let path = self.store.place(slot, gid).join("prepared");
         let unread = |error| unread(&path, slot, gid, &error);
         if number == 0 {
-            self.payload = Stored::open(&path).map_err(unread)?;
+            self.payload = StoredFile::open(&path).map_err(unread)?;
         }
         let stored = self.payload.as_mut();
         let stored = stored.filter(|stored| stored.xid == *xid && stored.next == number);
@@ -215,7 +216,7 @@ impl Scope for DirectoryScope {
 
 /// A file of the store that is read piece by piece.
 #[derive(Debug)]
-struct Stored {
+struct StoredFile {
     file: BufReader<File>,
     xid: u32,
     prepare_lsn: Lsn,
@@ -226,7 +227,7 @@ struct Stored {
     left_bytes: u64,
 }
 
-impl Stored {
+impl StoredFile {
     /// Reads whose it is; none where there is no such file.
     fn open(path: &Path) -> io::Result<Option<Self>> {
         let file = match File::open(path) {

@@ -15,7 +15,7 @@ use tokio_postgres::types::PgLsn;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Sql;
 
-use crate::prepared::statements::{Header, Statements};
+use crate::prepared::statements::{PreparedHeader, StoreStatements};
 
 use super::{ErrorKind, Found, RecoveryError, Scope, Source, Store, torn};
 
@@ -45,8 +45,8 @@ impl TableStore {
         }
     }
 
-    fn statements(&self) -> Statements<'_> {
-        Statements::new(self.lane_id, self.sql.server_encoding())
+    fn statements(&self) -> StoreStatements<'_> {
+        StoreStatements::new(self.lane_id, self.sql.server_encoding())
     }
 
     /// A lane is one slot's.
@@ -97,7 +97,7 @@ impl TableStore {
     }
 
     async fn keep(&self, source: &Source, payload: &[Bytes]) -> Result<(), RecoveryError> {
-        let header = Header {
+        let header = PreparedHeader {
             xid: source.xid,
             prepare_lsn: source.prepare_lsn,
             pieces: u32::try_from(payload.len()).unwrap_or(u32::MAX),

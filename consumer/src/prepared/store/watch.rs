@@ -5,7 +5,7 @@
 //! has reached its record: then no consumer needs it. That is looked at about once a second while
 //! something has moved, the rest every few seconds.
 //!
-//! How old a prepared transaction is, is asked of the lane and not of the clock alone (`Reach`):
+//! How old a prepared transaction is, is asked of the lane and not of the clock alone (`OutcomeHorizon`):
 //! where the lane lags, the end of one that was prepared long ago may wait in the log.
 
 use std::collections::HashSet;
@@ -18,7 +18,7 @@ use walbraid_wire::Sql;
 use crate::control::state::{LaneRow, LaneState, time_of};
 use crate::error::{Cause, Failure};
 use crate::metrics::LaneMetrics;
-use crate::prepared::statements::Statements;
+use crate::prepared::statements::StoreStatements;
 use crate::subscriber::encoding::unescaped;
 
 /// How often it is looked at what is prepared.
@@ -29,12 +29,12 @@ const NAMED_MAX: i64 = 20;
 
 /// Up to when the lane knows what ended on the publisher.
 #[derive(Default)]
-struct Reach {
+struct OutcomeHorizon {
     /// Where the lane was the last time, if nothing was left to apply.
     quiet_at: Option<Lsn>,
 }
 
-impl Reach {
+impl OutcomeHorizon {
     /// The time up to which it knows; none for now. What was read may all be applied while the log
     /// has more, for a moment: so it is now once nothing has come between two looks.
     fn until(&mut self, row: &LaneRow) -> Option<SystemTime> {
@@ -56,7 +56,7 @@ pub(crate) struct StoreWatch {
     /// Where markers were dropped up to.
     acknowledged: (Lsn, i64),
     looked_at: Option<Instant>,
-    reach: Reach,
+    reach: OutcomeHorizon,
     /// What is older is told of; zero for never.
     age_warning: Duration,
     told: HashSet<(String, i64)>,
@@ -74,7 +74,7 @@ impl StoreWatch {
             offset,
             acknowledged: (Lsn::INVALID, -1),
             looked_at: None,
-            reach: Reach::default(),
+            reach: OutcomeHorizon::default(),
             age_warning,
             told: HashSet::new(),
             metrics,
@@ -109,7 +109,7 @@ impl StoreWatch {
         if let Some(offset) = offset
             && self.acknowledged != (flushed, offset)
         {
-            Statements::new(lane_id, client.server_encoding())
+            StoreStatements::new(lane_id, client.server_encoding())
                 .acknowledge_up_to(flushed, offset)
                 .run(client)
                 .await?;
@@ -216,7 +216,7 @@ mod tests {
             member: String::new(),
             large: None,
         };
-        let mut reach = Reach::default();
+        let mut reach = OutcomeHorizon::default();
         for &(quiet, applied, committed, until) in CASES {
             row.applied_lsn = Lsn(applied);
             row.applied_commit_time_us = committed.map(|seconds| seconds * 1_000_000);

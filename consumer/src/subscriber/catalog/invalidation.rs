@@ -28,15 +28,15 @@ const AGE_MAX: Duration = Duration::from_secs(600);
 /// The fingerprints that one session has read.
 #[derive(Default)]
 pub(super) struct FingerprintCache {
-    groups: Vec<Group>,
+    groups: Vec<SentinelGroup>,
 }
 
 #[derive(Default)]
-struct Group {
+struct SentinelGroup {
     relations: Vec<Oid>,
     fingerprints: HashMap<Oid, String>,
     /// `None` if the fingerprints must be read again.
-    sentinel: Option<Sentinel>,
+    sentinel: Option<CatalogSentinel>,
 }
 
 impl FingerprintCache {
@@ -78,9 +78,9 @@ impl FingerprintCache {
         self.groups.extend(
             relations
                 .chunks(GROUP_RELATIONS_MAX)
-                .map(|relations| Group {
+                .map(|relations| SentinelGroup {
                     relations: relations.to_vec(),
-                    ..Group::default()
+                    ..SentinelGroup::default()
                 }),
         );
     }
@@ -98,7 +98,7 @@ impl FingerprintCache {
     }
 }
 
-impl Group {
+impl SentinelGroup {
     async fn refresh(&mut self, session: &Session) -> Result<(), Failure> {
         if let Some(sentinel) = &self.sentinel
             && sentinel.is_current(session).await?
@@ -106,7 +106,7 @@ impl Group {
             return Ok(());
         }
         let tables = fingerprint::sources(session, &self.relations).await?;
-        let sentinel = Sentinel::new(session, &tables).await?;
+        let sentinel = CatalogSentinel::new(session, &tables).await?;
         self.fingerprints = fingerprint::read(session, &self.relations).await?;
         // A partition or foreign key may have been added just before the sentinel was prepared.
         let is_complete = fingerprint::sources(session, &self.relations).await? == tables;
@@ -116,13 +116,13 @@ impl Group {
 }
 
 /// A statement whose result changes when one of its tables does.
-struct Sentinel {
+struct CatalogSentinel {
     statement: Statement,
     result: String,
     created: Instant,
 }
 
-impl Sentinel {
+impl CatalogSentinel {
     async fn new(session: &Session, tables: &[Oid]) -> Result<Self, Failure> {
         let tables: Vec<String> = tables
             .iter()

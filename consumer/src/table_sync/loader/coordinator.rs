@@ -12,11 +12,11 @@ use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
-use super::feed::Feed;
-use super::job::{Done, Job};
-use super::sessions::{self, Sessions};
-use super::store::{self, Lanes, SyncRow};
-use super::table::{SyncTable, Tables};
+use super::feed::ChunkFeed;
+use super::job::{LoadJob, LoadOutcome};
+use super::sessions::{self, LoaderSessions};
+use super::store::{self, LanePositions, SyncRow};
+use super::table::{SyncTable, SyncTables};
 use super::{ddl, handover, repair};
 use crate::error::{Failure, Retry, in_time};
 use crate::subscriber::catalog::Session;
@@ -53,14 +53,14 @@ const COPY_BACK_OFF: BackOff = BackOff {
 };
 
 /// The loader from its fence until it has no work or meets a temporary error.
-pub(super) struct Coordinator<'a> {
+pub(super) struct LoadCoordinator<'a> {
     context: &'a Arc<LoaderContext>,
     sql: Sql,
-    sessions: Sessions,
-    feed: Option<Feed>,
-    tables: Tables,
-    lanes: Lanes,
-    jobs: JoinSet<(Id, Session, Result<Done, Failure>)>,
+    sessions: LoaderSessions,
+    feed: Option<ChunkFeed>,
+    tables: SyncTables,
+    lanes: LanePositions,
+    jobs: JoinSet<(Id, Session, Result<LoadOutcome, Failure>)>,
     /// The request that got the last step. Tables take turns, and alternate with chunks.
     turn: Id,
     chunks_first: bool,
@@ -70,7 +70,7 @@ pub(super) struct Coordinator<'a> {
     failed_pauses: u32,
 }
 
-impl<'a> Coordinator<'a> {
+impl<'a> LoadCoordinator<'a> {
     pub(super) async fn open(
         context: &'a Arc<LoaderContext>,
         retry_ddl: bool,
@@ -86,9 +86,9 @@ impl<'a> Coordinator<'a> {
         Ok(Self {
             context,
             sql,
-            sessions: Sessions::new(context),
+            sessions: LoaderSessions::new(context),
             feed: None,
-            tables: Tables::new(),
+            tables: SyncTables::new(),
             lanes,
             jobs: JoinSet::new(),
             turn: Id::default(),
@@ -140,12 +140,12 @@ impl<'a> Coordinator<'a> {
             let (request, session, result) = ended.map_err(|error| {
                 Failure::definite(StopKind::Internal, format!("a copy task failed: {error}"))
             })?;
-            if let Ok(Done::Chunk { .. } | Done::Completed) = result {
+            if let Ok(LoadOutcome::Chunk { .. } | LoadOutcome::Completed) = result {
                 retry.worked();
             }
             match result {
                 // A client keeps buffers as large as its largest message.
-                Ok(Done::Chunk { was_large: true }) | Err(_) => {
+                Ok(LoadOutcome::Chunk { was_large: true }) | Err(_) => {
                     self.sessions.discard(session, &self.sql).await?;
                 }
                 Ok(_) => self.sessions.release(session),
@@ -217,7 +217,7 @@ impl<'a> Coordinator<'a> {
     /// Sends requests and releases to the producer, and handles its answers.
     async fn exchange(&mut self) -> Result<(), Failure> {
         if self.feed.is_none() && !self.tables.is_empty() {
-            self.feed = Some(Feed::open(self.context).await?);
+            self.feed = Some(ChunkFeed::open(self.context).await?);
         }
         let Some(feed) = &mut self.feed else {
             return Ok(());
@@ -285,7 +285,7 @@ impl<'a> Coordinator<'a> {
         Ok(())
     }
 
-    async fn next_job(&mut self) -> Result<Option<(Id, Job)>, Failure> {
+    async fn next_job(&mut self) -> Result<Option<(Id, LoadJob)>, Failure> {
         for _ in 0..2 {
             self.chunks_first = !self.chunks_first;
             let next = match &mut self.feed {
@@ -299,7 +299,7 @@ impl<'a> Coordinator<'a> {
         Ok(None)
     }
 
-    fn next_table_job(&mut self) -> Option<(Id, Job)> {
+    fn next_table_job(&mut self) -> Option<(Id, LoadJob)> {
         use std::ops::Bound::{Excluded, Unbounded};
         let reached = self.lanes.reached;
         let step =
@@ -368,7 +368,7 @@ impl<'a> Coordinator<'a> {
     async fn job_ended(
         &mut self,
         request: Id,
-        result: Result<Done, Failure>,
+        result: Result<LoadOutcome, Failure>,
     ) -> Result<(), Failure> {
         let table = self
             .tables

@@ -8,15 +8,15 @@ use walbraid_schemas::StopKind;
 use walbraid_schemas::snapshot::{Chunk, ChunkHeader, CopyFailure, Id, Message};
 
 use super::context::LoaderContext;
-use super::job::Job;
-use super::table::{SyncTable, Tables};
+use super::job::LoadJob;
+use super::table::{SyncTable, SyncTables};
 use crate::error::Failure;
 
 /// Only a single large row makes a chunk exceed this size.
 const LARGE_CHUNK_BYTES: usize = 4 << 20;
 
 /// The Kafka clients of a loader.
-pub(super) struct Feed {
+pub(super) struct ChunkFeed {
     topics: SideTopics,
     control: Control,
     subscriber: String,
@@ -28,7 +28,7 @@ pub(super) struct Feed {
     large: Arc<Semaphore>,
 }
 
-impl Feed {
+impl ChunkFeed {
     pub(super) async fn open(context: &LoaderContext) -> Result<Self, Failure> {
         let kafka = &context.config.kafka;
         let topics = SideTopics::new(&kafka.topic, &kafka.properties);
@@ -51,7 +51,7 @@ impl Feed {
     }
 
     /// Requests the copies that `tables` need, and releases this subscriber's other copies.
-    pub(super) async fn reconcile(&mut self, tables: &Tables) -> Result<(), Failure> {
+    pub(super) async fn reconcile(&mut self, tables: &SyncTables) -> Result<(), Failure> {
         let ledger = self.control.ledger();
         let mut messages = Vec::new();
         for entry in ledger.entries() {
@@ -82,7 +82,7 @@ impl Feed {
     }
 
     /// Tells each table what the producer offers, and opens or closes the chunk reader.
-    pub(super) async fn update(&mut self, tables: &mut Tables) -> Result<(), Failure> {
+    pub(super) async fn update(&mut self, tables: &mut SyncTables) -> Result<(), Failure> {
         let mut start: Option<Vec<i64>> = None;
         for (&request, table) in tables.iter_mut() {
             let entry = self
@@ -120,7 +120,7 @@ impl Feed {
 
     /// Waits for a chunk, and reads the control topic meanwhile. Until the first copy is announced,
     /// it also returns after control messages. Cancel-safe.
-    pub(super) async fn receive(&mut self, tables: &Tables) -> Result<(), Failure> {
+    pub(super) async fn receive(&mut self, tables: &SyncTables) -> Result<(), Failure> {
         let is_wanted = |header: &ChunkHeader| {
             tables.get(&header.request).is_some_and(|table| {
                 let load = table.load.as_ref().filter(|load| load.copy == header.copy);
@@ -149,8 +149,8 @@ impl Feed {
     /// The step that stores the held chunk, or that begins its copy.
     pub(super) async fn next_job(
         &mut self,
-        tables: &mut Tables,
-    ) -> Result<Option<(Id, Job)>, Failure> {
+        tables: &mut SyncTables,
+    ) -> Result<Option<(Id, LoadJob)>, Failure> {
         let Some(chunk) = self.held.take() else {
             return Ok(None);
         };
@@ -194,7 +194,7 @@ impl Feed {
         load.checksum ^= checksum;
         Ok(Some((
             request,
-            Job::Chunk(Arc::clone(&load.plan), chunk, permit),
+            LoadJob::Chunk(Arc::clone(&load.plan), chunk, permit),
         )))
     }
 

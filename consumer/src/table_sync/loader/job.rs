@@ -8,33 +8,38 @@ use walbraid_schemas::snapshot::{Chunk, TableCopy};
 
 use super::context::LoaderContext;
 use super::ddl;
-use super::load::{self, Load};
-use super::plan::Plan;
-use super::replay::Replay;
+use super::load::{self, TableLoad};
+use super::plan::LoadPlan;
+use super::replay::TableReplay;
 use super::store::SyncRow;
 use crate::error::Failure;
 use crate::subscriber::catalog::Session;
 
 /// A step. Only chunks of the same table run concurrently.
-pub(super) enum Job {
+pub(super) enum LoadJob {
     Begin(TableCopy),
     /// A large chunk has a permit.
-    Chunk(Arc<Plan>, Chunk, Option<OwnedSemaphorePermit>),
-    Complete(Load),
+    Chunk(Arc<LoadPlan>, Chunk, Option<OwnedSemaphorePermit>),
+    Complete(TableLoad),
     BuildIndexes,
-    CatchUp(Replay, Lsn),
+    CatchUp(TableReplay, Lsn),
 }
 
 /// The result of a step that committed.
-pub(super) enum Done {
-    Begun(Load, Lsn),
-    Chunk { was_large: bool },
+pub(super) enum LoadOutcome {
+    Begun(TableLoad, Lsn),
+    Chunk {
+        was_large: bool,
+    },
     Completed,
     IndexesBuilt,
-    Replayed { replay: Replay, has_caught_up: bool },
+    Replayed {
+        replay: TableReplay,
+        has_caught_up: bool,
+    },
 }
 
-impl Job {
+impl LoadJob {
     /// Runs the step. After an error the session must be discarded: a COPY that is refused at its
     /// start leaves the client out of step with the server.
     pub(super) async fn run(
@@ -42,28 +47,28 @@ impl Job {
         session: &Session,
         context: &LoaderContext,
         row: &SyncRow,
-    ) -> Result<Done, Failure> {
+    ) -> Result<LoadOutcome, Failure> {
         Ok(match self {
             Self::Begin(copy) => {
-                Done::Begun(load::begin(session, context, row, &copy).await?, copy.lsn)
+                LoadOutcome::Begun(load::begin(session, context, row, &copy).await?, copy.lsn)
             }
             Self::Chunk(plan, chunk, permit) => {
                 load::chunk(session, context, row, &plan, chunk).await?;
-                Done::Chunk {
+                LoadOutcome::Chunk {
                     was_large: permit.is_some(),
                 }
             }
             Self::Complete(loaded) => {
                 load::complete(session, context, row, &loaded).await?;
-                Done::Completed
+                LoadOutcome::Completed
             }
             Self::BuildIndexes => {
                 ddl::run(session, &context.stream.name, Some(&row.name)).await?;
-                Done::IndexesBuilt
+                LoadOutcome::IndexesBuilt
             }
             Self::CatchUp(mut replay, reached) => {
                 let has_caught_up = replay.catch_up(session, context, reached).await?;
-                Done::Replayed {
+                LoadOutcome::Replayed {
                     replay,
                     has_caught_up,
                 }

@@ -13,7 +13,7 @@ use walbraid_schemas::snapshot::{Chunk, Id, TableCopy};
 use walbraid_schemas::{Stop, StopKind};
 
 use super::context::LoaderContext;
-use super::plan::Plan;
+use super::plan::LoadPlan;
 use super::sessions::redact;
 use super::store::SyncRow;
 use crate::error::Failure;
@@ -62,9 +62,9 @@ SELECT EXISTS (
 
 /// A copy that accepts chunks.
 #[derive(Debug)]
-pub(super) struct Load {
+pub(super) struct TableLoad {
     pub(super) copy: Id,
-    pub(super) plan: Arc<Plan>,
+    pub(super) plan: Arc<LoadPlan>,
     /// Whether chunks go into the table instead of being staged.
     pub(super) is_direct: bool,
     /// The chunks that are stored or being stored, and the XOR of their checksums.
@@ -78,10 +78,10 @@ pub(super) async fn begin(
     context: &LoaderContext,
     row: &SyncRow,
     copy: &TableCopy,
-) -> Result<Load, Failure> {
-    let mut load = Load {
+) -> Result<TableLoad, Failure> {
+    let mut load = TableLoad {
         copy: copy.id,
-        plan: Arc::new(Plan::read(session, context, &copy.definition).await?),
+        plan: Arc::new(LoadPlan::read(session, context, &copy.definition).await?),
         is_direct: row.is_partial,
         chunks: HashSet::new(),
         checksum: 0,
@@ -129,7 +129,7 @@ pub(super) async fn chunk(
     session: &Session,
     context: &LoaderContext,
     row: &SyncRow,
-    plan: &Plan,
+    plan: &LoadPlan,
     chunk: Chunk,
 ) -> Result<(), Failure> {
     let (header, data) = (chunk.header, Bytes::from(chunk.data));
@@ -155,7 +155,7 @@ pub(super) async fn complete(
     session: &Session,
     context: &LoaderContext,
     row: &SyncRow,
-    load: &Load,
+    load: &TableLoad,
 ) -> Result<(), Failure> {
     session.batch_execute("BEGIN").await?;
     if row.is_staged() {
@@ -182,7 +182,7 @@ pub(super) async fn complete(
 async fn protect_other_writers(
     session: &Session,
     row: &SyncRow,
-    plan: &Plan,
+    plan: &LoadPlan,
 ) -> Result<(), Failure> {
     if let Some(why) = row.other_writers
         && row.reason != Reason::Resync
@@ -197,7 +197,7 @@ async fn protect_other_writers(
     Ok(())
 }
 
-async fn has_rows(session: &Session, plan: &Plan) -> Result<bool, Failure> {
+async fn has_rows(session: &Session, plan: &LoadPlan) -> Result<bool, Failure> {
     let select = format!("SELECT FROM {} LIMIT 1", plan.own_rows);
     Ok(!session.query_typed(&select, &[]).await?.is_empty())
 }
@@ -207,7 +207,7 @@ async fn delete_rows(
     session: &Session,
     context: &LoaderContext,
     row: &SyncRow,
-    plan: &Plan,
+    plan: &LoadPlan,
 ) -> Result<(), Failure> {
     if let Some(key) = session.query(ACTING_KEY, &[&plan.name]).await?.first() {
         let (name, table): (&str, &str) = (key.try_get(0)?, key.try_get(1)?);

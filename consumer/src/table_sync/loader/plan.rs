@@ -17,7 +17,7 @@ use walbraid_schemas::{Table, quote};
 use super::context::LoaderContext;
 use super::sessions::redact;
 use crate::error::Failure;
-use crate::out_of_sync::narrowing::Narrowed;
+use crate::out_of_sync::narrowing::NarrowedColumn;
 use crate::out_of_sync::{self, Mark};
 use crate::subscriber::catalog::{self, Session};
 use crate::subscriber::target;
@@ -39,7 +39,7 @@ WHERE n.nspname = $1 AND c.relname = $2 AND c.relkind IN ('r', 'p')
 
 /// The statements that load one copy.
 #[derive(Debug)]
-pub(super) struct Plan {
+pub(super) struct LoadPlan {
     /// The quoted name.
     pub(super) name: String,
     /// The same with ONLY, unless the table is partitioned.
@@ -49,7 +49,7 @@ pub(super) struct Plan {
     filter: Option<CopyFilter>,
 }
 
-impl Plan {
+impl LoadPlan {
     pub(super) async fn read(
         session: &Session,
         context: &LoaderContext,
@@ -175,7 +175,7 @@ pub(super) async fn mark_narrowed(
     places: BTreeSet<usize>,
 ) -> Result<(), Failure> {
     for place in places {
-        let narrowed = Narrowed::new(mapped, place);
+        let narrowed = NarrowedColumn::new(mapped, place);
         let name = TableName::new(&*mapped.table().schema, &*mapped.table().name);
         let mark = Mark::new(name, "narrowed", narrowed.reason()).about(narrowed.column());
         out_of_sync::insert(session, &context.stream.name, &mark).await?;

@@ -9,7 +9,7 @@ use walbraid_wire::Sql;
 use super::context::LoaderContext;
 use crate::error::Failure;
 use crate::out_of_sync::{self, Mark, REPAIR_HINT};
-use crate::table_sync::writers::{self, Content, OtherWriters};
+use crate::table_sync::writers::{self, OtherWriters, TableContent};
 use crate::table_sync::{self, Reason};
 
 /// How long a mark may wait for the DDL on the subscriber that would clear it without a copy.
@@ -59,9 +59,9 @@ pub(super) async fn request(
             continue;
         };
         match writers::content(sql, &table).await? {
-            Content::Missing | Content::Empty { .. } => safe.push(table),
-            Content::Rows => doubtful.push((table, marks, why)),
-            Content::Locked => {
+            TableContent::Missing | TableContent::Empty { .. } => safe.push(table),
+            TableContent::Rows => doubtful.push((table, marks, why)),
+            TableContent::Locked => {
                 has_more = true;
                 break;
             }

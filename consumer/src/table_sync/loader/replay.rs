@@ -56,7 +56,7 @@ DELETE FROM walbraid.parked_writer WHERE table_id = $1 AND commit_lsn >= $2 AND 
 
 /// The replay of one table.
 #[derive(Debug)]
-pub(super) struct Replay {
+pub(super) struct TableReplay {
     table_id: i32,
     snapshot_lsn: Lsn,
     /// Nothing is parked below this LSN.
@@ -64,7 +64,7 @@ pub(super) struct Replay {
     mappings: HashMap<i64, Arc<Mapped>>,
 }
 
-impl Replay {
+impl TableReplay {
     pub(super) fn new(table_id: i32, snapshot_lsn: Lsn) -> Self {
         Self {
             table_id,
@@ -113,7 +113,7 @@ impl Replay {
     ) -> Result<(), Failure> {
         let (mut lsn, mut position, end) = (self.start(), -1_i64, PgLsn::from(end.0));
         let mut builder = Builder::new(false).for_version(session.server_version().major);
-        let mut pipeline = Pipeline {
+        let mut pipeline = ReplayPipeline {
             session,
             prepared: HashMap::new(),
             replies: Vec::new(),
@@ -212,7 +212,7 @@ fn damaged() -> Failure {
 }
 
 /// Sends statements in order without waiting for each reply.
-struct Pipeline<'a> {
+struct ReplayPipeline<'a> {
     session: &'a Session,
     prepared: HashMap<u64, tokio_postgres::Statement>,
     /// Each reply is true if the change's row was missing.
@@ -221,7 +221,7 @@ struct Pipeline<'a> {
     missing_rows: u64,
 }
 
-impl Pipeline<'_> {
+impl ReplayPipeline<'_> {
     async fn change(
         &mut self,
         builder: &mut Builder,
@@ -235,14 +235,18 @@ impl Pipeline<'_> {
         };
         let all = builder.parameters();
         if let Some(locator) = statement.locator() {
-            let values = Encoded::all(locator.statement(), locator.parameters(all));
+            let values = EncodedParameter::all(locator.statement(), locator.parameters(all));
             self.send(locator.statement(), values).await?;
         }
-        let values = Encoded::all(&statement, statement.parameters(all));
+        let values = EncodedParameter::all(&statement, statement.parameters(all));
         self.send(&statement, values).await
     }
 
-    async fn send(&mut self, statement: &Statement, values: Vec<Encoded>) -> Result<(), Failure> {
+    async fn send(
+        &mut self,
+        statement: &Statement,
+        values: Vec<EncodedParameter>,
+    ) -> Result<(), Failure> {
         let known = self.prepared.get(&statement.id()).cloned();
         if known.is_none() || self.replies.len() >= PIPELINE_MAX {
             self.finish().await?;
@@ -284,12 +288,12 @@ impl Pipeline<'_> {
 
 /// A parameter that is already in PostgreSQL's text or binary format.
 #[derive(Debug)]
-struct Encoded {
+struct EncodedParameter {
     value: Option<Vec<u8>>,
     is_binary: bool,
 }
 
-impl Encoded {
+impl EncodedParameter {
     fn all<'a>(statement: &Statement, values: impl Iterator<Item = Option<&'a [u8]>>) -> Vec<Self> {
         values
             .enumerate()
@@ -301,7 +305,7 @@ impl Encoded {
     }
 }
 
-impl ToSql for Encoded {
+impl ToSql for EncodedParameter {
     fn to_sql(
         &self,
         _: &Type,

@@ -47,7 +47,7 @@ pub(super) async fn open_control(context: &LoaderContext) -> Result<Sql, Failure
 }
 
 /// The sessions that write to the user's tables. They are opened when first needed.
-pub(super) struct Sessions {
+pub(super) struct LoaderSessions {
     idle: Vec<Session>,
     busy: usize,
     limit: usize,
@@ -56,7 +56,7 @@ pub(super) struct Sessions {
     origin: Option<String>,
 }
 
-impl Sessions {
+impl LoaderSessions {
     pub(super) fn new(context: &LoaderContext) -> Self {
         let needs_origin = context.options.needs_origins();
         let origins = stream::origins(context.database_oid, &context.stream, 0);

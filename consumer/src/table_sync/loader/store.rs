@@ -88,7 +88,7 @@ pub(super) async fn unfinished(sql: &Sql, stream: &str) -> Result<Vec<SyncRow>, 
 
 /// The progress of the stream's lanes.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Lanes {
+pub(super) struct LanePositions {
     /// Every transaction that commits below this LSN is applied or parked.
     pub(super) reached: Lsn,
     /// Whether this process's lane 0 does not apply all lanes.
@@ -96,7 +96,7 @@ pub(super) struct Lanes {
 }
 
 /// Fails with [`Failure::Fenced`] if lane 0 has another owner or the stream another incarnation.
-pub(super) async fn lanes(sql: &Sql, context: &LoaderContext) -> Result<Lanes, Failure> {
+pub(super) async fn lanes(sql: &Sql, context: &LoaderContext) -> Result<LanePositions, Failure> {
     let select = "
         SELECT min(greatest(l.flushed_lsn, l.quiet_until_lsn, s.start_lsn)),
                bool_or(l.owner IS DISTINCT FROM $3)
@@ -110,7 +110,7 @@ pub(super) async fn lanes(sql: &Sql, context: &LoaderContext) -> Result<Lanes, F
         )
         .await?;
     let row = found.ok_or(Failure::Fenced)?;
-    Ok(Lanes {
+    Ok(LanePositions {
         reached: Lsn(row.try_get::<_, PgLsn>(0)?.into()),
         has_peers: row.try_get(1)?,
     })

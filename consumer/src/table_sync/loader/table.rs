@@ -7,9 +7,9 @@ use uuid::Uuid;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::snapshot::{Id, TableCopy};
 
-use super::job::{Done, Job};
-use super::load::Load;
-use super::replay::Replay;
+use super::job::{LoadJob, LoadOutcome};
+use super::load::TableLoad;
+use super::replay::TableReplay;
 use super::store::SyncRow;
 use crate::table_sync::State;
 
@@ -17,7 +17,7 @@ use crate::table_sync::State;
 const REPLAY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The tables that are not ready, by request id.
-pub(super) type Tables = BTreeMap<Id, SyncTable>;
+pub(super) type SyncTables = BTreeMap<Id, SyncTable>;
 
 /// One request for a table. While it lasts, this state is newer than the stored one.
 pub(super) struct SyncTable {
@@ -32,8 +32,8 @@ pub(super) struct SyncTable {
     pub(super) expected: Option<(u64, u64)>,
     /// The producer's error that was last stored.
     pub(super) reported: Option<String>,
-    pub(super) load: Option<Load>,
-    replay: Option<Replay>,
+    pub(super) load: Option<TableLoad>,
+    replay: Option<TableReplay>,
     /// When a replay last ended with little left to do.
     pub(super) caught_up_at: Option<Instant>,
 }
@@ -59,7 +59,7 @@ impl SyncTable {
     }
 
     /// The load of the producer's current copy.
-    pub(super) fn current_load(&self) -> Option<&Load> {
+    pub(super) fn current_load(&self) -> Option<&TableLoad> {
         let offered = self.offered.as_ref()?;
         self.load.as_ref().filter(|load| load.copy == offered.id)
     }
@@ -84,22 +84,22 @@ impl SyncTable {
     }
 
     /// The table's replay; `None` if its copy was abandoned.
-    pub(super) fn replay(&mut self) -> Option<&mut Replay> {
+    pub(super) fn replay(&mut self) -> Option<&mut TableReplay> {
         let lsn = self.row.snapshot_lsn?;
         Some(
             self.replay
-                .get_or_insert_with(|| Replay::new(self.row.id, lsn)),
+                .get_or_insert_with(|| TableReplay::new(self.row.id, lsn)),
         )
     }
 
     /// The step that begins the offered copy, unless an earlier step is still running.
-    pub(super) fn begin(&self) -> Option<Job> {
+    pub(super) fn begin(&self) -> Option<LoadJob> {
         let offered = self.offered.as_ref().filter(|_| self.running == 0)?;
-        Some(Job::Begin(offered.clone()))
+        Some(LoadJob::Begin(offered.clone()))
     }
 
     /// The next step other than a chunk.
-    pub(super) fn next_job(&mut self, reached: Lsn) -> Option<Job> {
+    pub(super) fn next_job(&mut self, reached: Lsn) -> Option<LoadJob> {
         if self.running > 0 || self.is_obsolete {
             return None;
         }
@@ -110,23 +110,23 @@ impl SyncTable {
             // Replaced rows are visible at once, and must not be ahead of the other tables.
             let is_due =
                 self.has_all_chunks() && (!self.row.is_staged() || self.is_passed(reached));
-            return self.load.take_if(|_| is_due).map(Job::Complete);
+            return self.load.take_if(|_| is_due).map(LoadJob::Complete);
         }
         self.replay()?;
         if self.row.has_ddl {
-            return Some(Job::BuildIndexes);
+            return Some(LoadJob::BuildIndexes);
         }
         let is_due = self.row.has_backlog
             && self.is_passed(reached)
             && self
                 .caught_up_at
                 .is_none_or(|at| at.elapsed() >= REPLAY_INTERVAL);
-        Some(Job::CatchUp(self.replay.take_if(|_| is_due)?, reached))
+        Some(LoadJob::CatchUp(self.replay.take_if(|_| is_due)?, reached))
     }
 
-    pub(super) fn finish(&mut self, done: Done) {
+    pub(super) fn finish(&mut self, done: LoadOutcome) {
         match done {
-            Done::Begun(load, lsn) => {
+            LoadOutcome::Begun(load, lsn) => {
                 let reason = self.row.reason.name();
                 tracing::info!(reason, snapshot = %lsn, "copying table {}", self.row.name);
                 self.row.state = State::Copying;
@@ -135,10 +135,10 @@ impl SyncTable {
                 self.row.snapshot_lsn = Some(lsn);
                 self.load = Some(load);
             }
-            Done::Chunk { .. } => {}
-            Done::Completed => self.row.state = State::CatchingUp,
-            Done::IndexesBuilt => self.row.has_ddl = false,
-            Done::Replayed {
+            LoadOutcome::Chunk { .. } => {}
+            LoadOutcome::Completed => self.row.state = State::CatchingUp,
+            LoadOutcome::IndexesBuilt => self.row.has_ddl = false,
+            LoadOutcome::Replayed {
                 replay,
                 has_caught_up,
             } => {

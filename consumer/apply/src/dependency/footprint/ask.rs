@@ -9,15 +9,15 @@ use walbraid_schemas::envelope::Change;
 use walbraid_schemas::row::{Reader, Value};
 
 use crate::keyplan::equality::kind;
-use crate::keyplan::firing::Operation;
-use crate::keyplan::parts::{Held, Part};
+use crate::keyplan::firing::FiringOperation;
+use crate::keyplan::parts::{IndexValue, SlotValue};
 use crate::keyplan::plan::Plan;
 use crate::mapping::{Mapped, Target};
 
 /// What is used again for every row.
 #[derive(Debug, Default)]
-pub(crate) struct Scratch {
-    parts: Vec<Part>,
+pub(crate) struct LookupScratch {
+    parts: Vec<SlotValue>,
     text: Vec<u8>,
 }
 
@@ -45,7 +45,7 @@ pub(crate) fn asked<'a>(
 
 /// True if the change makes worthless whatever was read before it, as far as its table tells.
 pub(crate) fn forgets(change: &Change, targets: &[Target]) -> bool {
-    let Some((operation, table)) = Operation::of(change) else {
+    let Some((operation, table)) = FiringOperation::of(change) else {
         return matches!(change, Change::Truncate { .. });
     };
     match targets.get(table as usize) {
@@ -55,12 +55,12 @@ pub(crate) fn forgets(change: &Change, targets: &[Target]) -> bool {
 }
 
 /// The hash of the key by which a row is found; none if it is not known.
-pub(crate) fn row_key(mapped: &Mapped, tuple: &[u8], scratch: &mut Scratch) -> Option<u64> {
+pub(crate) fn row_key(mapped: &Mapped, tuple: &[u8], scratch: &mut LookupScratch) -> Option<u64> {
     let plan = mapped.conflict();
     let row = plan.row()?;
-    let Scratch { parts, text } = scratch;
+    let LookupScratch { parts, text } = scratch;
     parts.clear();
-    parts.resize(plan.slots.len(), Part::Unknown);
+    parts.resize(plan.slots.len(), SlotValue::Unknown);
     let mut left = row.slots.len();
     for (place, value) in Reader::new(mapped.table(), tuple).enumerate() {
         if left == 0 {
@@ -69,14 +69,14 @@ pub(crate) fn row_key(mapped: &Mapped, tuple: &[u8], scratch: &mut Scratch) -> O
         let value = value.ok()?;
         for &slot in &row.slots {
             if plan.slots[slot].source == place {
-                parts[slot] = Part::of(value, &plan.slots[slot], text);
+                parts[slot] = SlotValue::of(value, &plan.slots[slot], text);
                 left -= 1;
             }
         }
     }
     match row.held(parts, &plan.slots) {
-        Held::Hash(key) => Some(key),
-        Held::Nothing | Held::Unknown => None,
+        IndexValue::Hash(key) => Some(key),
+        IndexValue::Nothing | IndexValue::Unknown => None,
     }
 }
 
@@ -85,7 +85,7 @@ pub(crate) fn row_key(mapped: &Mapped, tuple: &[u8], scratch: &mut Scratch) -> O
 pub(crate) fn key_texts(
     mapped: &Mapped,
     tuple: &[u8],
-    scratch: &mut Scratch,
+    scratch: &mut LookupScratch,
 ) -> Option<Vec<String>> {
     let mut wanted = mapped.lookup().columns().iter().peekable();
     let mut texts = Vec::with_capacity(wanted.len());
@@ -120,19 +120,19 @@ impl Plan {
 pub fn old_row(mapped: &Mapped, texts: &[Option<&str>]) -> Option<Box<[Option<u64>]>> {
     let plan = mapped.conflict();
     let columns = plan.old_columns();
-    let mut parts = vec![Part::Unknown; plan.slots.len()];
+    let mut parts = vec![SlotValue::Unknown; plan.slots.len()];
     let mut scratch = Vec::new();
     for (part, slot) in parts.iter_mut().zip(&plan.slots) {
         if let Ok(place) = columns.binary_search(&slot.column) {
             let value = texts.get(place)?.map_or(Value::Null, Value::Text);
-            *part = Part::of(value, slot, &mut scratch);
+            *part = SlotValue::of(value, slot, &mut scratch);
         }
     }
     let wanted = plan.indexes.iter().filter(|index| index.wanted);
     let hashes = wanted.map(|index| match index.held(&parts, &plan.slots) {
-        Held::Hash(hash) => Some(Some(hash)),
-        Held::Nothing => Some(None),
-        Held::Unknown => None,
+        IndexValue::Hash(hash) => Some(Some(hash)),
+        IndexValue::Nothing => Some(None),
+        IndexValue::Unknown => None,
     });
     hashes.collect()
 }

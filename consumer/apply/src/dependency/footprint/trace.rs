@@ -21,11 +21,13 @@
 use walbraid_schemas::envelope::{Change, OldTuple};
 
 use super::{Access, Footprint, Scope, SpaceId, Touch};
-use crate::keyplan::equality::digest::Digest;
-use crate::keyplan::firing::Operation;
+use crate::keyplan::equality::digest::KeyDigest;
+use crate::keyplan::firing::FiringOperation;
 use crate::keyplan::old::{NewRow, NoOldValues, Old, OldValues};
-use crate::keyplan::parts::{self, Held, Part, Unreadable};
-use crate::keyplan::plan::{Index, Parent, Plan, Referenced, Shape, TableKey};
+use crate::keyplan::parts::{self, IndexValue, SlotValue, UnreadableRow};
+use crate::keyplan::plan::{
+    CheckedForeignKey, Plan, PlannedIndex, ReferencedIndex, SignatureSubject, TableKey,
+};
 use crate::keyplan::reason::SerialReason;
 use crate::mapping::{Mapped, Target};
 
@@ -34,9 +36,9 @@ const UNKNOWN: SpaceId = SpaceId(0);
 
 /// What is used again for every row.
 #[derive(Debug, Default)]
-pub(super) struct Scratch {
-    new: Vec<Part>,
-    old: Vec<Part>,
+pub(super) struct TraceScratch {
+    new: Vec<SlotValue>,
+    old: Vec<SlotValue>,
     text: Vec<u8>,
     /// The old values of the row's wanted indexes, as they are known from elsewhere.
     old_hashes: Vec<Option<u64>>,
@@ -52,7 +54,7 @@ pub(super) fn change(
     footprint: &mut Footprint,
 ) {
     let mut scratch = std::mem::take(&mut footprint.scratch);
-    let mut trace = Trace {
+    let mut trace = FootprintTracer {
         footprint,
         old,
         scratch: &mut scratch,
@@ -62,9 +64,13 @@ pub(super) fn change(
 }
 
 /// Adds a table as a whole, with all that such a change of some row of it may touch.
-pub(super) fn whole(operation: Operation, target: Option<&Target>, footprint: &mut Footprint) {
+pub(super) fn whole(
+    operation: FiringOperation,
+    target: Option<&Target>,
+    footprint: &mut Footprint,
+) {
     let mut scratch = std::mem::take(&mut footprint.scratch);
-    let mut trace = Trace {
+    let mut trace = FootprintTracer {
         footprint,
         old: &mut NoOldValues,
         scratch: &mut scratch,
@@ -73,10 +79,10 @@ pub(super) fn whole(operation: Operation, target: Option<&Target>, footprint: &m
     footprint.scratch = scratch;
 }
 
-struct Trace<'a> {
+struct FootprintTracer<'a> {
     footprint: &'a mut Footprint,
     old: &'a mut dyn OldValues,
-    scratch: &'a mut Scratch,
+    scratch: &'a mut TraceScratch,
 }
 
 /// What is known of the row's wanted indexes from elsewhere.
@@ -87,12 +93,12 @@ enum LookedUp {
     Known,
 }
 
-impl Trace<'_> {
+impl FootprintTracer<'_> {
     fn change(&mut self, change: &Change, targets: &[Target]) {
         if let Change::Truncate { tables, .. } = change {
             return self.truncate(tables, targets);
         }
-        let Some((operation, table)) = Operation::of(change) else {
+        let Some((operation, table)) = FiringOperation::of(change) else {
             return;
         };
         let Some(Ok(mapped)) = targets.get(table as usize) else {
@@ -115,7 +121,7 @@ impl Trace<'_> {
         self.read_table(plan.table);
     }
 
-    fn whole(&mut self, operation: Operation, target: Option<&Target>) {
+    fn whole(&mut self, operation: FiringOperation, target: Option<&Target>) {
         let Some(Ok(mapped)) = target else {
             return self.alone(UNKNOWN, SerialReason::Unmapped);
         };
@@ -157,7 +163,9 @@ impl Trace<'_> {
             let before = self.footprint.shapes.insert(shape, signature);
             if before.is_some_and(|before| before != signature) {
                 match shape {
-                    Shape::Root(_) => self.alone(plan.table.space, SerialReason::ShapeChanged),
+                    SignatureSubject::Root(_) => {
+                        self.alone(plan.table.space, SerialReason::ShapeChanged)
+                    }
                     _ => self.write_table(plan.table, SerialReason::ShapeChanged),
                 }
                 self.old.forget();
@@ -174,7 +182,7 @@ impl Trace<'_> {
             };
             self.shape(mapped);
             let plan = mapped.conflict();
-            if let Some(reason) = &plan.lane[Operation::Truncate as usize] {
+            if let Some(reason) = &plan.lane[FiringOperation::Truncate as usize] {
                 self.alone(plan.table.space, reason.clone());
             }
             for table in std::iter::once(&plan.table).chain(&plan.truncates) {
@@ -183,9 +191,9 @@ impl Trace<'_> {
         }
     }
 
-    fn insert(&mut self, mapped: &Mapped, new: &[u8]) -> Result<(), Unreadable> {
+    fn insert(&mut self, mapped: &Mapped, new: &[u8]) -> Result<(), UnreadableRow> {
         let plan = mapped.conflict();
-        let Scratch {
+        let TraceScratch {
             new: parts, text, ..
         } = &mut *self.scratch;
         parts::read(mapped.table(), &plan.slots, new, parts, text)?;
@@ -211,12 +219,12 @@ impl Trace<'_> {
         }
         if let Some(row) = plan.row() {
             let held = row.held(&self.scratch.new, &plan.slots);
-            self.record_row(plan, Held::Nothing, held, all_known);
+            self.record_row(plan, IndexValue::Nothing, held, all_known);
         }
         Ok(())
     }
 
-    fn delete(&mut self, mapped: &Mapped, old: &OldTuple) -> Result<(), Unreadable> {
+    fn delete(&mut self, mapped: &Mapped, old: &OldTuple) -> Result<(), UnreadableRow> {
         let plan = mapped.conflict();
         self.read_old(mapped, Some(old))?;
         let row = plan
@@ -238,7 +246,7 @@ impl Trace<'_> {
             self.unlink(parent, held);
         }
         if let Some(row) = row {
-            self.record_row(plan, row, Held::Nothing, true);
+            self.record_row(plan, row, IndexValue::Nothing, true);
         }
         Ok(())
     }
@@ -248,22 +256,22 @@ impl Trace<'_> {
         mapped: &Mapped,
         old: Option<&OldTuple>,
         new: &[u8],
-    ) -> Result<(), Unreadable> {
+    ) -> Result<(), UnreadableRow> {
         let plan = mapped.conflict();
-        let Scratch {
+        let TraceScratch {
             new: parts, text, ..
         } = &mut *self.scratch;
         parts::read(mapped.table(), &plan.slots, new, parts, text)?;
         self.read_old(mapped, old)?;
-        let Scratch {
+        let TraceScratch {
             new, old: before, ..
         } = &mut *self.scratch;
         for (new, before) in new.iter_mut().zip(before.iter()) {
-            if *new == Part::Same && matches!(before, Part::Known(_) | Part::Null) {
+            if *new == SlotValue::Same && matches!(before, SlotValue::Known(_) | SlotValue::Null) {
                 *new = *before;
             }
         }
-        let held = |row: &Index, parts| row.held(parts, &plan.slots);
+        let held = |row: &PlannedIndex, parts| row.held(parts, &plan.slots);
         let row_old = plan.row().map(|row| held(row, &self.scratch.old));
         let row_new = plan.row().map(|row| held(row, &self.scratch.new));
         let looked_up = self.look_up_old(plan, row_old);
@@ -274,7 +282,7 @@ impl Trace<'_> {
             let before = self.old_held(plan, index, looked_up, &mut place);
             let unchanged = index.plain && self.unchanged(plan, index, old.is_none());
             let mut after = index.held(&self.scratch.new, &plan.slots);
-            if after == Held::Unknown && (unchanged || self.all_toasted_unchanged(index)) {
+            if after == IndexValue::Unknown && (unchanged || self.all_toasted_unchanged(index)) {
                 after = before;
             }
             all_known &= self.push_new_hash(index, after);
@@ -310,9 +318,9 @@ impl Trace<'_> {
 
     /// The old values: of an UPDATE without an old tuple those of the identity, which did not
     /// change. A tuple of the key says nothing of other columns.
-    fn read_old(&mut self, mapped: &Mapped, old: Option<&OldTuple>) -> Result<(), Unreadable> {
+    fn read_old(&mut self, mapped: &Mapped, old: Option<&OldTuple>) -> Result<(), UnreadableRow> {
         let slots = &mapped.conflict().slots;
-        let Scratch {
+        let TraceScratch {
             new,
             old: parts,
             text,
@@ -322,18 +330,18 @@ impl Trace<'_> {
             Some(old) => {
                 parts::read(mapped.table(), slots, &old.row, parts, text)?;
                 for part in parts {
-                    if *part == Part::Same {
-                        *part = Part::Unknown;
+                    if *part == SlotValue::Same {
+                        *part = SlotValue::Unknown;
                     }
                 }
             }
             None => {
                 parts.clear();
-                let known = |(slot, part): (&crate::keyplan::plan::Slot, &Part)| match (
+                let known = |(slot, part): (&crate::keyplan::plan::KeySlot, &SlotValue)| match (
                     slot.stays, *part,
                 ) {
-                    (true, Part::Known(_) | Part::Null) => *part,
-                    _ => Part::Unknown,
+                    (true, SlotValue::Known(_) | SlotValue::Null) => *part,
+                    _ => SlotValue::Unknown,
                 };
                 parts.extend(slots.iter().zip(new.iter()).map(known));
             }
@@ -342,8 +350,8 @@ impl Trace<'_> {
     }
 
     /// Looks up the old values that are not on the wire.
-    fn look_up_old(&mut self, plan: &Plan, row: Option<Held>) -> LookedUp {
-        let (Some(index), Some(Held::Hash(key))) = (plan.row(), row) else {
+    fn look_up_old(&mut self, plan: &Plan, row: Option<IndexValue>) -> LookedUp {
+        let (Some(index), Some(IndexValue::Hash(key))) = (plan.row(), row) else {
             return LookedUp::Unknown;
         };
         if !plan.asks {
@@ -361,32 +369,38 @@ impl Trace<'_> {
     }
 
     /// The old value in an index, from the wire or from elsewhere. `place` counts the wanted ones.
-    fn old_held(&self, plan: &Plan, index: &Index, looked_up: LookedUp, place: &mut usize) -> Held {
+    fn old_held(
+        &self,
+        plan: &Plan,
+        index: &PlannedIndex,
+        looked_up: LookedUp,
+        place: &mut usize,
+    ) -> IndexValue {
         let number = *place;
         *place += usize::from(index.wanted);
         let held = index.held(&self.scratch.old, &plan.slots);
-        if held != Held::Unknown || !index.wanted {
+        if held != IndexValue::Unknown || !index.wanted {
             return held;
         }
         match looked_up {
-            LookedUp::Unknown => Held::Unknown,
-            LookedUp::Gone => Held::Nothing,
+            LookedUp::Unknown => IndexValue::Unknown,
+            LookedUp::Gone => IndexValue::Nothing,
             LookedUp::Known => match self.scratch.old_hashes.get(number) {
-                Some(Some(hash)) => Held::Hash(*hash),
-                Some(None) => Held::Nothing,
-                None => Held::Unknown,
+                Some(Some(hash)) => IndexValue::Hash(*hash),
+                Some(None) => IndexValue::Nothing,
+                None => IndexValue::Unknown,
             },
         }
     }
 
     /// All columns of the index are toasted and did not change.
-    fn all_toasted_unchanged(&self, index: &Index) -> bool {
-        let same = |&slot: &usize| self.scratch.new[slot] == Part::Same;
+    fn all_toasted_unchanged(&self, index: &PlannedIndex) -> bool {
+        let same = |&slot: &usize| self.scratch.new[slot] == SlotValue::Same;
         index.slots.iter().all(same)
     }
 
     /// No column of the index changed; `kept`: the identity did not.
-    fn unchanged(&self, plan: &Plan, index: &Index, kept: bool) -> bool {
+    fn unchanged(&self, plan: &Plan, index: &PlannedIndex, kept: bool) -> bool {
         index.slots.iter().all(|&slot| {
             let exact = || {
                 plan.slots[slot]
@@ -395,8 +409,8 @@ impl Trace<'_> {
                     .is_some_and(|kind| kind.exact())
             };
             match (self.scratch.new[slot], self.scratch.old[slot]) {
-                (Part::Same, _) | (Part::Null, Part::Null) => true,
-                (Part::Known(new), Part::Known(old)) => {
+                (SlotValue::Same, _) | (SlotValue::Null, SlotValue::Null) => true,
+                (SlotValue::Known(new), SlotValue::Known(old)) => {
                     kept && plan.slots[slot].stays || new == old && exact()
                 }
                 _ => false,
@@ -404,14 +418,14 @@ impl Trace<'_> {
         })
     }
 
-    /// Keeps the row's new value in a wanted index for [`Trace::record_row`]. Returns false if it
+    /// Keeps the row's new value in a wanted index for [`FootprintTracer::record_row`]. Returns false if it
     /// is not known.
-    fn push_new_hash(&mut self, index: &Index, held: Held) -> bool {
+    fn push_new_hash(&mut self, index: &PlannedIndex, held: IndexValue) -> bool {
         if index.wanted {
             self.scratch.new_hashes.push(match held {
-                Held::Hash(hash) => Some(hash),
-                Held::Nothing => None,
-                Held::Unknown => return false,
+                IndexValue::Hash(hash) => Some(hash),
+                IndexValue::Nothing => None,
+                IndexValue::Unknown => return false,
             });
         }
         true
@@ -419,20 +433,20 @@ impl Trace<'_> {
 
     /// Notes what the change made of the row, for those who change it next. `all_known` says that
     /// `new_hashes` holds the row's value in every wanted index.
-    fn record_row(&mut self, plan: &Plan, before: Held, after: Held, all_known: bool) {
+    fn record_row(&mut self, plan: &Plan, before: IndexValue, after: IndexValue, all_known: bool) {
         let Some(index) = plan.row().filter(|_| plan.asks) else {
             return;
         };
-        if before == Held::Unknown || after == Held::Unknown {
+        if before == IndexValue::Unknown || after == IndexValue::Unknown {
             // It may have been any row.
             self.old.forget();
         }
-        if let Held::Hash(key) = before
+        if let IndexValue::Hash(key) = before
             && before != after
         {
             self.old.write(index.space, key, NewRow::Gone);
         }
-        if let Held::Hash(key) = after {
+        if let IndexValue::Hash(key) = after {
             let row = match all_known {
                 true => NewRow::Hashes(&self.scratch.new_hashes),
                 false => NewRow::Unknown,
@@ -442,17 +456,17 @@ impl Trace<'_> {
     }
 
     /// The row gives up a value.
-    fn release(&mut self, plan: &Plan, index: &Index, held: Held) {
+    fn release(&mut self, plan: &Plan, index: &PlannedIndex, held: IndexValue) {
         let unknown = SerialReason::UnknownOldValue {
             readable: index.wanted,
         };
         match held {
-            Held::Hash(key) => self.touch(key, Access::Write, index.space),
-            Held::Nothing => {}
-            Held::Unknown if index.row || index.referenced.is_some() => {
+            IndexValue::Hash(key) => self.touch(key, Access::Write, index.space),
+            IndexValue::Nothing => {}
+            IndexValue::Unknown if index.row || index.referenced.is_some() => {
                 self.write_table(plan.table, unknown);
             }
-            Held::Unknown => {
+            IndexValue::Unknown => {
                 self.touch(index.freed, Access::Free, index.space);
                 self.serial(index.space, &unknown);
             }
@@ -460,38 +474,38 @@ impl Trace<'_> {
     }
 
     /// The row takes a value.
-    fn take(&mut self, plan: &Plan, index: &Index, held: Held) {
+    fn take(&mut self, plan: &Plan, index: &PlannedIndex, held: IndexValue) {
         match held {
-            Held::Hash(key) => {
+            IndexValue::Hash(key) => {
                 self.touch(key, Access::Write, index.space);
                 // What finds rows is never freed, nor is what has one value only.
                 if !index.row && index.hashed {
                     self.touch(index.freed, Access::Take, index.space);
                 }
             }
-            Held::Nothing => {}
-            Held::Unknown => self.write_table(plan.table, SerialReason::UnknownNewValue),
+            IndexValue::Nothing => {}
+            IndexValue::Unknown => self.write_table(plan.table, SerialReason::UnknownNewValue),
         }
     }
 
     /// A row that foreign keys may reference comes.
-    fn referenced_new(&mut self, plan: &Plan, referenced: &Referenced, held: Held) {
+    fn referenced_new(&mut self, plan: &Plan, referenced: &ReferencedIndex, held: IndexValue) {
         match held {
-            Held::Hash(value) if referenced.comparable => {
+            IndexValue::Hash(value) if referenced.comparable => {
                 let key = mix(referenced.seed, value);
                 self.touch(key, Access::Write, referenced.space);
             }
-            Held::Nothing => {}
-            Held::Hash(_) | Held::Unknown => {
+            IndexValue::Nothing => {}
+            IndexValue::Hash(_) | IndexValue::Unknown => {
                 self.write_table(plan.table, referenced.reason.clone());
             }
         }
     }
 
     /// A row that foreign keys may reference goes.
-    fn referenced_old(&mut self, plan: &Plan, referenced: &Referenced, held: Held) {
+    fn referenced_old(&mut self, plan: &Plan, referenced: &ReferencedIndex, held: IndexValue) {
         self.referenced_new(plan, referenced, held);
-        if held == Held::Nothing {
+        if held == IndexValue::Nothing {
             return;
         }
         self.touch(referenced.released, Access::Take, referenced.space);
@@ -504,13 +518,13 @@ impl Trace<'_> {
     }
 
     /// A row comes to reference a value.
-    fn link(&mut self, parent: &Parent, held: Held) {
+    fn link(&mut self, parent: &CheckedForeignKey, held: IndexValue) {
         match held {
-            Held::Nothing => return,
-            Held::Hash(value) if parent.comparable => {
+            IndexValue::Nothing => return,
+            IndexValue::Hash(value) if parent.comparable => {
                 self.touch(mix(parent.seed, value), Access::Read, parent.space);
             }
-            Held::Hash(_) | Held::Unknown => {
+            IndexValue::Hash(_) | IndexValue::Unknown => {
                 return self.write_table(parent.table, parent.reason.clone());
             }
         }
@@ -518,9 +532,9 @@ impl Trace<'_> {
     }
 
     /// A row no longer references a value.
-    fn unlink(&mut self, parent: &Parent, held: Held) {
+    fn unlink(&mut self, parent: &CheckedForeignKey, held: IndexValue) {
         match held {
-            Held::Unknown if parent.comparable => {
+            IndexValue::Unknown if parent.comparable => {
                 self.touch(parent.released, Access::Free, parent.space);
                 self.read_table(parent.table);
             }
@@ -529,7 +543,7 @@ impl Trace<'_> {
     }
 
     /// Reports an index of which one key stands for all values.
-    fn report(&mut self, index: &Index) {
+    fn report(&mut self, index: &PlannedIndex) {
         if let Some(reason) = &index.serial {
             self.serial(index.space, reason);
         }
@@ -561,12 +575,12 @@ impl Trace<'_> {
     }
 }
 
-fn known(held: Held) -> bool {
-    held != Held::Unknown
+fn known(held: IndexValue) -> bool {
+    held != IndexValue::Unknown
 }
 
 fn mix(seed: u64, value: u64) -> u64 {
-    let mut digest = Digest::new(seed);
+    let mut digest = KeyDigest::new(seed);
     digest.word(value);
     digest.finish()
 }

@@ -5,20 +5,20 @@
 
 use std::str::from_utf8;
 
-use super::digest::Digest;
+use super::digest::KeyDigest;
 
 /// How a clock's time is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Clock {
+pub(crate) struct ClockFormat {
     /// Digits of a second that the column keeps.
     pub(crate) digits_max: usize,
     /// Its zone.
-    pub(crate) zone: Zone,
+    pub(crate) zone: ZoneFormat,
 }
 
 /// The zone of a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Zone {
+pub(crate) enum ZoneFormat {
     /// None is written.
     None,
     /// Always `+00`.
@@ -79,11 +79,11 @@ fn minutes(rest: &mut &[u8], digits_max: usize) -> Option<()> {
     Some(())
 }
 
-fn zone(rest: &mut &[u8], zone: Zone) -> Option<()> {
+fn zone(rest: &mut &[u8], zone: ZoneFormat) -> Option<()> {
     match zone {
-        Zone::None => {}
-        Zone::Utc => *rest = rest.strip_prefix(b"+00")?,
-        Zone::Any => {
+        ZoneFormat::None => {}
+        ZoneFormat::Utc => *rest = rest.strip_prefix(b"+00")?,
+        ZoneFormat::Any => {
             let [sign @ (b'+' | b'-'), tail @ ..] = *rest else {
                 return None;
             };
@@ -126,7 +126,7 @@ pub(crate) fn date(text: &[u8]) -> Option<&[u8]> {
 }
 
 /// A time as it is written.
-pub(crate) fn time_of_day(text: &[u8], clock: Clock) -> Option<&[u8]> {
+pub(crate) fn time_of_day(text: &[u8], clock: ClockFormat) -> Option<&[u8]> {
     let mut rest = text;
     match text.strip_prefix(b"24:00:00") {
         Some(tail) => rest = tail,
@@ -137,7 +137,7 @@ pub(crate) fn time_of_day(text: &[u8], clock: Clock) -> Option<&[u8]> {
 }
 
 /// A timestamp as it is written.
-pub(crate) fn timestamp(text: &[u8], clock: Clock) -> Option<&[u8]> {
+pub(crate) fn timestamp(text: &[u8], clock: ClockFormat) -> Option<&[u8]> {
     let mut rest = text;
     if !infinite(text) {
         calendar(&mut rest)?;
@@ -150,7 +150,7 @@ pub(crate) fn timestamp(text: &[u8], clock: Clock) -> Option<&[u8]> {
 }
 
 /// An interval: microseconds, a month taken for 30 days and a day for 24 hours.
-pub(crate) fn interval(text: &[u8], digest: &mut Digest) -> Option<()> {
+pub(crate) fn interval(text: &[u8], digest: &mut KeyDigest) -> Option<()> {
     if infinite(text) {
         digest.word(text.len() as u64);
         return Some(());

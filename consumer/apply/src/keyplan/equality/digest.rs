@@ -10,11 +10,11 @@ const STEP: u64 = 0xd6e8_feb8_6659_fd93;
 const LAST: u64 = 0xa076_1d64_78bd_642f;
 
 /// A number in the making. What is put in is not told apart by length: fields of various length
-/// carry theirs ([`Digest::bytes`] does).
+/// carry theirs ([`KeyDigest::bytes`] does).
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Digest(u64);
+pub(crate) struct KeyDigest(u64);
 
-impl Digest {
+impl KeyDigest {
     /// Starts with a number that tells what it is a digest of.
     #[inline]
     pub(crate) fn new(seed: u64) -> Self {
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     fn of(bytes: &[u8]) -> u64 {
-        let mut digest = Digest::new(1);
+        let mut digest = KeyDigest::new(1);
         digest.bytes(bytes);
         digest.finish()
     }
@@ -84,7 +84,7 @@ mod tests {
     fn low_bits_are_spread() {
         let mut count = [0_u32; 256];
         for number in 0..25_600_u64 {
-            let mut digest = Digest::new(7);
+            let mut digest = KeyDigest::new(7);
             digest.word(number);
             count[(digest.finish() & 255) as usize] += 1;
         }

@@ -7,19 +7,19 @@
 //! subscriber's own type would write is no value here (`None`), and whoever asked must then take
 //! the value for any value at all.
 //!
-//! A type that cannot be mirrored has no [`Kind`]: all its values are taken for equal.
+//! A type that cannot be mirrored has no [`EqualityKind`]: all its values are taken for equal.
 
 use walbraid_schemas::row::Value;
 use walbraid_schemas::text::{parse_float4, parse_float8};
 
-use super::digest::Digest;
+use super::digest::KeyDigest;
 use super::{clock, nested, scalar};
 use crate::table::keys::{KeyType, TypeForm};
 use crate::text::number;
 
 /// How values of a type are compared.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum EqualityKind {
     /// Booleans.
     Bool,
     /// Integers of any width.
@@ -50,9 +50,9 @@ pub(crate) enum Kind {
     /// Calendar dates.
     Date,
     /// Times of day.
-    Time(clock::Clock),
+    Time(clock::ClockFormat),
     /// Timestamps.
-    Timestamp(clock::Clock),
+    Timestamp(clock::ClockFormat),
     /// Intervals: a month has 30 days, a day 24 hours.
     Interval,
     /// UUIDs.
@@ -70,23 +70,23 @@ pub(crate) enum Kind {
     /// jsonb.
     Jsonb,
     /// Arrays.
-    Array(Box<Kind>),
+    Array(Box<EqualityKind>),
     /// Ranges.
-    Range(Box<Kind>),
+    Range(Box<EqualityKind>),
     /// Multiranges.
-    Multirange(Box<Kind>),
+    Multirange(Box<EqualityKind>),
 }
 
 /// The publisher's type of a column.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Published<'a> {
+pub(crate) struct PublishedType<'a> {
     /// As the log has it: `pg_catalog.int4`.
     pub(crate) type_name: &'a str,
     /// Its modifier.
     pub(crate) modifier: i32,
 }
 
-impl Published<'_> {
+impl PublishedType<'_> {
     /// Any type at all.
     pub(crate) const ANY: Self = Self {
         type_name: "",
@@ -94,10 +94,10 @@ impl Published<'_> {
     };
 }
 
-impl Kind {
+impl EqualityKind {
     /// How values of that type are compared that come from a column of the publisher's type; none
     /// if it cannot be mirrored.
-    pub(crate) fn of(key_type: &KeyType, published: Published<'_>) -> Option<Self> {
+    pub(crate) fn of(key_type: &KeyType, published: PublishedType<'_>) -> Option<Self> {
         if !key_type.stock_equality || !key_type.deterministic {
             return None;
         }
@@ -110,7 +110,7 @@ impl Kind {
                     ..KeyType::clone(element)
                 };
                 let type_name = published.type_name.replacen("._", ".", 1);
-                let published = Published {
+                let published = PublishedType {
                     type_name: &type_name,
                     ..published
                 };
@@ -130,7 +130,7 @@ impl Kind {
     }
 
     fn base(oid: u32, modifier: i32) -> Option<Self> {
-        let with_zone = |zone| clock::Clock {
+        let with_zone = |zone| clock::ClockFormat {
             digits_max: usize::try_from(modifier).unwrap_or(6),
             zone,
         };
@@ -154,10 +154,10 @@ impl Kind {
             1043 if modifier == -1 => Self::Text,
             1043 => Self::Trimmed,
             1082 => Self::Date,
-            1083 => Self::Time(with_zone(clock::Zone::None)),
-            1266 => Self::Time(with_zone(clock::Zone::Any)),
-            1114 => Self::Timestamp(with_zone(clock::Zone::None)),
-            1184 => Self::Timestamp(with_zone(clock::Zone::Utc)),
+            1083 => Self::Time(with_zone(clock::ZoneFormat::None)),
+            1266 => Self::Time(with_zone(clock::ZoneFormat::Any)),
+            1114 => Self::Timestamp(with_zone(clock::ZoneFormat::None)),
+            1184 => Self::Timestamp(with_zone(clock::ZoneFormat::Utc)),
             1186 if modifier == -1 => Self::Interval,
             1560 | 1562 => Self::Bit,
             1700 => Self::Numeric((modifier >= 4).then_some(scale(modifier))),
@@ -190,7 +190,7 @@ impl Kind {
     /// The number of a value that is neither NULL nor absent; `None` where it may be any value.
     #[inline]
     pub(crate) fn digest(&self, value: Value<'_>, scratch: &mut Vec<u8>) -> Option<u64> {
-        let mut digest = Digest::new(0);
+        let mut digest = KeyDigest::new(0);
         match (self, value) {
             (Self::Int, Value::Int(value)) => digest.word(value as u64),
             (_, Value::Text(text)) => self.text(text.as_bytes(), &mut digest)?,
@@ -207,7 +207,7 @@ impl Kind {
     }
 
     /// Adds a value in PostgreSQL's text form. What is added ends by itself.
-    pub(crate) fn text(&self, text: &[u8], digest: &mut Digest) -> Option<()> {
+    pub(crate) fn text(&self, text: &[u8], digest: &mut KeyDigest) -> Option<()> {
         match self {
             Self::Text => digest.bytes(text),
             Self::Int => digest.word(scalar::integer(text)? as u64),
@@ -250,7 +250,7 @@ fn scale(modifier: i32) -> i32 {
 }
 
 /// -0 is 0, and all NaN are one.
-fn float(value: f64, digest: &mut Digest) {
+fn float(value: f64, digest: &mut KeyDigest) {
     let value = if value.is_nan() {
         f64::NAN
     } else {
@@ -281,11 +281,11 @@ mod tests {
     /// Texts with `~` between them are equal, those with a space are not, and those behind `!` may
     /// be any value.
     fn check(key_type: &KeyType, published: &str, texts: &str) {
-        let published = Published {
+        let published = PublishedType {
             type_name: published,
             modifier: -1,
         };
-        let kind = Kind::of(key_type, published).unwrap();
+        let kind = EqualityKind::of(key_type, published).unwrap();
         let number = |text: &str| {
             let text = text.replace('_', " ");
             kind.digest(Value::Text(&text), &mut Vec::new())
@@ -434,11 +434,16 @@ mod tests {
     #[test]
     fn what_cannot_be_mirrored() {
         let none = |key_type: &KeyType, type_name: &str| {
-            let published = Published {
+            let published = PublishedType {
                 type_name,
                 modifier: -1,
             };
-            assert_eq!(Kind::of(key_type, published), None, "{}", key_type.name);
+            assert_eq!(
+                EqualityKind::of(key_type, published),
+                None,
+                "{}",
+                key_type.name
+            );
         };
         none(&KeyType::builtin(2249, "record"), "pg_catalog.record");
         none(&KeyType::builtin(3802, "jsonb"), "pg_catalog.json");

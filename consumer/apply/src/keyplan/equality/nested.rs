@@ -5,8 +5,8 @@
 
 use std::borrow::Cow;
 
-use super::digest::Digest;
-use super::kind::Kind;
+use super::digest::KeyDigest;
+use super::kind::EqualityKind;
 use super::scalar;
 
 const NULL: u64 = 1;
@@ -14,7 +14,7 @@ const VALUE: u64 = 2;
 const INFINITE: u64 = 3;
 
 /// `{1,NULL,"x"}`, `[0:1]={…}`: equal if lower bounds, lengths and elements are.
-pub(crate) fn array(text: &[u8], element: &Kind, digest: &mut Digest) -> Option<()> {
+pub(crate) fn array(text: &[u8], element: &EqualityKind, digest: &mut KeyDigest) -> Option<()> {
     let mut rest = bounds(text, digest)?;
     let mut depth = 0_usize;
     // What stands before: a brace, a comma, or an element, which is written as a quote.
@@ -59,7 +59,7 @@ pub(crate) fn array(text: &[u8], element: &Kind, digest: &mut Digest) -> Option<
 }
 
 /// Takes `[0:1][3:4]=` off, which stands there only if not all lower bounds are 1.
-fn bounds<'a>(text: &'a [u8], digest: &mut Digest) -> Option<&'a [u8]> {
+fn bounds<'a>(text: &'a [u8], digest: &mut KeyDigest) -> Option<&'a [u8]> {
     if text.first() != Some(&b'[') {
         return Some(text);
     }
@@ -116,13 +116,13 @@ fn quoted(text: &[u8], doubles: bool) -> Option<(Cow<'_, [u8]>, &[u8])> {
 }
 
 /// `[1,5)`, `(,"a b"]`, `empty`.
-pub(crate) fn range(text: &[u8], bound: &Kind, digest: &mut Digest) -> Option<()> {
+pub(crate) fn range(text: &[u8], bound: &EqualityKind, digest: &mut KeyDigest) -> Option<()> {
     let rest = one_range(text, bound, digest)?;
     rest.is_empty().then_some(())
 }
 
 /// `{[1,5),[7,9)}`.
-pub(crate) fn multirange(text: &[u8], bound: &Kind, digest: &mut Digest) -> Option<()> {
+pub(crate) fn multirange(text: &[u8], bound: &EqualityKind, digest: &mut KeyDigest) -> Option<()> {
     let mut rest = text.strip_prefix(b"{")?;
     let mut count = 0;
     while rest != b"}" {
@@ -136,7 +136,7 @@ pub(crate) fn multirange(text: &[u8], bound: &Kind, digest: &mut Digest) -> Opti
     Some(())
 }
 
-fn one_range<'a>(text: &'a [u8], kind: &Kind, digest: &mut Digest) -> Option<&'a [u8]> {
+fn one_range<'a>(text: &'a [u8], kind: &EqualityKind, digest: &mut KeyDigest) -> Option<&'a [u8]> {
     if let Some(rest) = text.strip_prefix(b"empty") {
         digest.word(0);
         return Some(rest);
@@ -152,7 +152,7 @@ fn one_range<'a>(text: &'a [u8], kind: &Kind, digest: &mut Digest) -> Option<&'a
     Some(rest)
 }
 
-fn bound<'a>(text: &'a [u8], kind: &Kind, digest: &mut Digest) -> Option<&'a [u8]> {
+fn bound<'a>(text: &'a [u8], kind: &EqualityKind, digest: &mut KeyDigest) -> Option<&'a [u8]> {
     if text.first() == Some(&b'"') {
         let (value, rest) = quoted(text, true)?;
         digest.word(VALUE);
@@ -172,7 +172,7 @@ fn bound<'a>(text: &'a [u8], kind: &Kind, digest: &mut Digest) -> Option<&'a [u8
 }
 
 /// jsonb as it is written; numbers as numerics, so that 1.0 is 1.00.
-pub(crate) fn jsonb(text: &[u8], digest: &mut Digest) -> Option<()> {
+pub(crate) fn jsonb(text: &[u8], digest: &mut KeyDigest) -> Option<()> {
     let mut rest = text;
     while let Some(&byte) = rest.first() {
         let length = match byte {
@@ -181,7 +181,7 @@ pub(crate) fn jsonb(text: &[u8], digest: &mut Digest) -> Option<()> {
                 let inside = |byte: &u8| !matches!(byte, b',' | b']' | b'}' | b' ' | b':');
                 let length = rest.iter().take_while(|byte| inside(byte)).count();
                 digest.word(VALUE);
-                Kind::Numeric(None).text(&rest[..length], digest)?;
+                EqualityKind::Numeric(None).text(&rest[..length], digest)?;
                 rest = &rest[length..];
                 continue;
             }

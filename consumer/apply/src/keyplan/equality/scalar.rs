@@ -7,7 +7,7 @@
 use std::net::IpAddr;
 use std::str::from_utf8;
 
-use super::digest::Digest;
+use super::digest::KeyDigest;
 
 /// A decimal without a plus sign and without zeros in front.
 pub(crate) fn integer(text: &[u8]) -> Option<i64> {
@@ -39,7 +39,7 @@ pub(crate) fn trimmed(text: &[u8]) -> &[u8] {
 /// Text without regard to case, in whatever way some locale takes case. `lower()` changes a
 /// character outside of ASCII to one inside only for i (İ, and I in Turkish is ı) and k (the Kelvin
 /// sign), so these and all outside of ASCII are left out.
-pub(crate) fn folded(text: &[u8], digest: &mut Digest) {
+pub(crate) fn folded(text: &[u8], digest: &mut KeyDigest) {
     let (mut word, mut length) = (0_u64, 0_u64);
     for byte in trimmed(text) {
         let byte = byte.to_ascii_lowercase();
@@ -65,7 +65,7 @@ pub(crate) fn char(text: &[u8]) -> Option<&[u8]> {
 }
 
 /// `\x` and pairs of digits.
-pub(crate) fn bytea(text: &[u8], digest: &mut Digest) -> Option<()> {
+pub(crate) fn bytea(text: &[u8], digest: &mut KeyDigest) -> Option<()> {
     let digits = text.strip_prefix(b"\\x")?;
     let (pairs, rest) = digits.as_chunks::<2>();
     let mut bytes = Vec::with_capacity(pairs.len());
@@ -79,7 +79,7 @@ pub(crate) fn bytea(text: &[u8], digest: &mut Digest) -> Option<()> {
 
 /// A numeric, `scale` digits behind the point at most: sign, place of the first digit, digits
 /// without zeros at either end.
-pub(crate) fn numeric(text: &[u8], scale: Option<i32>, digest: &mut Digest) -> Option<()> {
+pub(crate) fn numeric(text: &[u8], scale: Option<i32>, digest: &mut KeyDigest) -> Option<()> {
     match text {
         b"NaN" => return one(1 << 32, digest),
         b"Infinity" => return one(2 << 32, digest),
@@ -129,7 +129,7 @@ pub(crate) fn numeric(text: &[u8], scale: Option<i32>, digest: &mut Digest) -> O
 }
 
 /// A value that is one number.
-fn one(word: u64, digest: &mut Digest) -> Option<()> {
+fn one(word: u64, digest: &mut KeyDigest) -> Option<()> {
     digest.word(word);
     Some(())
 }
@@ -154,7 +154,7 @@ fn hexadecimal(byte: u8) -> bool {
 }
 
 /// An address and the bits of its network.
-pub(crate) fn inet(text: &[u8], digest: &mut Digest) -> Option<()> {
+pub(crate) fn inet(text: &[u8], digest: &mut KeyDigest) -> Option<()> {
     let text = from_utf8(text).ok()?;
     let (address, bits) = match text.split_once('/') {
         Some((address, bits)) => (address, Some(unsigned(bits.as_bytes())?)),
@@ -190,7 +190,7 @@ pub(crate) fn bit(text: &[u8]) -> Option<&[u8]> {
 }
 
 /// `-$1,234.56`.
-pub(crate) fn money(text: &[u8], digest: &mut Digest) -> Option<()> {
+pub(crate) fn money(text: &[u8], digest: &mut KeyDigest) -> Option<()> {
     let (negative, text) = match text.strip_prefix(b"-") {
         Some(text) => (true, text),
         None => (false, text),

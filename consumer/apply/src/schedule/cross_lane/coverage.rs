@@ -12,9 +12,9 @@ use walbraid_schemas::lanes::{KeyKind, LaneInfo};
 use walbraid_schemas::table::Carrier;
 
 use super::waits::WaitReason;
-use crate::keyplan::equality::kind::Kind;
-use crate::keyplan::firing::Operation;
-use crate::keyplan::plan::{Index, Slot};
+use crate::keyplan::equality::kind::EqualityKind;
+use crate::keyplan::firing::FiringOperation;
+use crate::keyplan::plan::{KeySlot, PlannedIndex};
 use crate::keyplan::reason::SerialReason;
 use crate::mapping::{Mapped, Target};
 use crate::transaction::unit::Piece;
@@ -29,22 +29,22 @@ const SUBSCRIBER_SEQUENCE: &str = "subscriber_sequence";
 
 /// The keys that the producer must track for one mapped table.
 #[derive(Debug)]
-struct Required {
+struct RequiredKeys {
     fingerprint: i64,
     keys: Vec<(KeyKind, Vec<usize>)>,
 }
 
 /// The subscriber's requirements, and the keys that were tracked for the newest link.
 #[derive(Debug, Default)]
-pub(super) struct Coverage {
+pub(super) struct KeyCoverage {
     /// By [`Mapped::id`].
-    required: BTreeMap<u64, Required>,
+    required: BTreeMap<u64, RequiredKeys>,
     /// Table names by schema fingerprint.
     names: HashMap<i64, Arc<str>>,
     newest: LaneInfo,
 }
 
-impl Coverage {
+impl KeyCoverage {
     /// Notes the tables of a part and their mappings.
     pub(super) fn register(&mut self, tables: &[TableRef], targets: &[Target]) {
         if self.required.len() >= MAPPINGS_MAX {
@@ -55,7 +55,7 @@ impl Coverage {
             let Ok(mapped) = target else { continue };
             self.required.entry(mapped.id()).or_insert_with(|| {
                 self.names.insert(table.fingerprint, name(mapped));
-                Required::of(mapped, table.fingerprint)
+                RequiredKeys::of(mapped, table.fingerprint)
             });
         }
     }
@@ -78,7 +78,7 @@ impl Coverage {
     /// Why the tracked keys are not enough for a piece of the newest link, if they are not.
     pub(super) fn untracked(&self, piece: &Piece) -> Option<WaitReason> {
         let mut previous = None;
-        let mut operations = piece.changes().iter().filter_map(Operation::of);
+        let mut operations = piece.changes().iter().filter_map(FiringOperation::of);
         operations.find_map(|(operation, table)| {
             let this = (operation as usize, table);
             if previous.replace(this) == Some(this) {
@@ -90,7 +90,7 @@ impl Coverage {
         })
     }
 
-    fn cause(&self, mapped: &Mapped, operation: Operation) -> Option<&'static str> {
+    fn cause(&self, mapped: &Mapped, operation: FiringOperation) -> Option<&'static str> {
         let (plan, keys) = (mapped.conflict(), &mapped.relation().keys);
         let alone = plan.lane[operation as usize].as_ref();
         if alone.is_some_and(|reason| *reason != SerialReason::NoIdentity) {
@@ -99,7 +99,7 @@ impl Coverage {
         if !keys.foreign_keys.is_empty() || !keys.referenced.is_empty() {
             return Some(SUBSCRIBER_FOREIGN_KEY);
         }
-        if plan.numbers.is_some() && matches!(operation, Operation::Insert) {
+        if plan.numbers.is_some() && matches!(operation, FiringOperation::Insert) {
             return Some(SUBSCRIBER_SEQUENCE);
         }
         let is_tracked = self.required.get(&mapped.id()).is_some_and(|required| {
@@ -110,10 +110,10 @@ impl Coverage {
     }
 }
 
-impl Required {
+impl RequiredKeys {
     fn of(mapped: &Mapped, fingerprint: i64) -> Self {
         let plan = mapped.conflict();
-        let key = |index: &Index| {
+        let key = |index: &PlannedIndex| {
             let kind = match index.nulls_distinct {
                 true => KeyKind::Unique,
                 false => KeyKind::UniqueWithNulls,
@@ -132,7 +132,7 @@ impl Required {
 }
 
 /// Whether values that are equal in the subscriber's index are also equal on the publisher.
-fn compares_alike(mapped: &Mapped, slot: &Slot) -> bool {
+fn compares_alike(mapped: &Mapped, slot: &KeySlot) -> bool {
     let published = &mapped.table().columns[slot.source];
     let is_integer = matches!(
         published.carrier,
@@ -140,8 +140,8 @@ fn compares_alike(mapped: &Mapped, slot: &Slot) -> bool {
     );
     match &slot.kind {
         None => false,
-        Some(Kind::Text) => true,
-        Some(Kind::Int) => is_integer,
+        Some(EqualityKind::Text) => true,
+        Some(EqualityKind::Int) => is_integer,
         Some(kind) => {
             let own = mapped.relation().keys.columns.get(slot.column);
             let own = own.map(|key_type| &*key_type.name);

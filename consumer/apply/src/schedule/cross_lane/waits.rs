@@ -68,7 +68,7 @@ pub struct WaitCount {
 
 /// The current wait and the totals.
 #[derive(Debug, Default)]
-pub(crate) struct Waits {
+pub(crate) struct CrossLaneWaits {
     pub(crate) current: Option<LaneWait>,
     pub(crate) totals: BTreeMap<WaitReason, WaitCount>,
     /// Transactions by lane and by the table of their first change.
@@ -78,7 +78,7 @@ pub(crate) struct Waits {
     counted_until_ms: u64,
 }
 
-impl Waits {
+impl CrossLaneWaits {
     /// Notes what the engine waits for from now on.
     pub(super) fn note(&mut self, now_ms: u64, wait: Option<LaneWait>) {
         let elapsed_ms = now_ms.saturating_sub(self.counted_until_ms);

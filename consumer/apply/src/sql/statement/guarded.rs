@@ -9,10 +9,10 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{Expect, Mask, Statement, Text, assign, move_sql};
+use super::{Expect, Mask, Statement, StatementText, assign, move_sql};
 use crate::resolution::{ConflictType, Handling, Resolution, Uniqueness, VALUE_CHARS_MAX};
 use crate::sql::condition::{condition, conjunction, equal, followed};
-use crate::sql::generated::Generated;
+use crate::sql::generated::GeneratedChecks;
 use crate::sql::locator;
 use crate::table::column::{Moves, Operation};
 use crate::table::column_map::ColumnMap;
@@ -36,7 +36,7 @@ const LOCKED: &str = "t.tableoid = $2 AND t.ctid = $3";
 
 /// The kind of a row change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Verb {
+pub(crate) enum ChangeVerb {
     Insert,
     Update,
     Delete,
@@ -45,7 +45,7 @@ pub(crate) enum Verb {
 /// Everything that a guarded statement depends on, besides its table.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct GuardedShape {
-    pub(crate) verb: Verb,
+    pub(crate) verb: ChangeVerb,
     /// The columns of the new row that have no value.
     pub(crate) absent: Mask,
     /// The change can violate a unique index.
@@ -58,21 +58,21 @@ pub(crate) struct GuardedShape {
 
 /// The SQL expressions for a change's values.
 #[derive(Default)]
-struct Operands {
+struct GuardOperands {
     /// By published column; empty if the column has no value.
     new: Vec<String>,
     /// By lookup column.
     key: Vec<String>,
 }
 
-struct Guarded<'a> {
+struct GuardedBuilder<'a> {
     map: &'a ColumnMap,
     handling: &'a Handling,
     shape: &'a GuardedShape,
     /// The statement's parameters.
-    outer: Operands,
+    outer: GuardOperands,
     /// The same values within the function, which receives them as an array of text.
-    inner: Operands,
+    inner: GuardOperands,
     /// The elements of that array.
     texts: Vec<String>,
     /// The names of those elements, quoted for an array literal: the new row's, then the key's.
@@ -81,18 +81,19 @@ struct Guarded<'a> {
 
 /// The guarded statement for changes of this shape.
 pub(crate) fn guarded(map: &ColumnMap, handling: &Handling, shape: &GuardedShape) -> Statement {
-    let mut text = Text::default();
-    let mut guarded = Guarded {
+    let mut text = StatementText::default();
+    let mut guarded = GuardedBuilder {
         map,
         handling,
         shape,
-        outer: Operands::default(),
-        inner: Operands::default(),
+        outer: GuardOperands::default(),
+        inner: GuardOperands::default(),
         texts: Vec::new(),
         names: Default::default(),
     };
     for place in 0..map.columns().len() {
-        let (outer, inner) = match shape.verb == Verb::Delete || shape.absent.contains(place) {
+        let (outer, inner) = match shape.verb == ChangeVerb::Delete || shape.absent.contains(place)
+        {
             true => Default::default(),
             false => guarded.parameter(place, false, &mut text),
         };
@@ -113,7 +114,7 @@ pub(crate) fn guarded(map: &ColumnMap, handling: &Handling, shape: &GuardedShape
 pub(crate) fn guarded_truncate(map: &ColumnMap, handling: Option<&Handling>) -> Statement {
     let relation = map.relation();
     let target = quote::literal(&relation.target_sql());
-    let mut text = Text::new(match handling.filter(|one| one.rules.is_convergent()) {
+    let mut text = StatementText::new(match handling.filter(|one| one.rules.is_convergent()) {
         None => format!("SELECT walbraid.truncate_older('', {target}, 'infinity')"),
         Some(handling) => format!(
             "SELECT walbraid.await_clock($3, {}), walbraid.truncate_older({stream}, {target}, $3), \
@@ -132,7 +133,10 @@ pub(crate) fn guarded_truncate(map: &ColumnMap, handling: Option<&Handling>) -> 
 pub(crate) fn store_skipped() -> Statement {
     let sql = "INSERT INTO walbraid.skipped_changes_writer (stream, commit_lsn, change) \
                VALUES ($1, $2, $3)";
-    Statement::new(Text::of_types(sql.to_owned(), vec![0; 3]), Expect::Anything)
+    Statement::new(
+        StatementText::of_types(sql.to_owned(), vec![0; 3]),
+        Expect::Anything,
+    )
 }
 
 /// Ends a transaction whose INSERTs were plain. It requests a rerun if one of their tables has, or
@@ -141,14 +145,14 @@ pub(crate) fn store_skipped() -> Statement {
 pub(crate) fn check_inserts(handling: &Handling, tables: &[u32]) -> Statement {
     let (stream, skew_ms) = (quote::literal(&handling.stream), handling.clock_skew_ms);
     let tables = Vec::from_iter(tables.iter().map(u32::to_string)).join(",");
-    let mut text = Text::new(format!(
+    let mut text = StatementText::new(format!(
         "SELECT FROM walbraid.check_inserts({stream}, '{{{tables}}}', {skew_ms}, $3)"
     ));
     add_source(&mut text);
     Statement::new(text, Expect::Anything)
 }
 
-fn add_source(text: &mut Text) {
+fn add_source(text: &mut StatementText) {
     text.parameter_types.extend(SOURCE_TYPES);
     text.binary.extend([true; 3]);
 }
@@ -168,13 +172,18 @@ fn cast_type(column: &Column) -> &str {
     }
 }
 
-impl Guarded<'_> {
+impl GuardedBuilder<'_> {
     fn column(&self, place: usize) -> &Column {
         &self.map.relation().columns[self.map.columns()[place].column]
     }
 
     /// Adds a parameter for a published column, and returns its outer and inner expression.
-    fn parameter(&mut self, place: usize, is_key: bool, text: &mut Text) -> (String, String) {
+    fn parameter(
+        &mut self,
+        place: usize,
+        is_key: bool,
+        text: &mut StatementText,
+    ) -> (String, String) {
         let (relation, mapped) = (self.map.relation(), &self.map.columns()[place]);
         let column = &relation.columns[mapped.column];
         let outer = text.parameter(relation, mapped);
@@ -201,8 +210,11 @@ impl Guarded<'_> {
             hash.unwrap_or_else(|| "NULL".to_owned())
         };
         let verb = self.shape.verb;
-        let old_hash = hash(&self.outer.key, verb != Verb::Insert);
-        let new_hash = hash(&self.new_key(&self.outer), has_key && verb != Verb::Delete);
+        let old_hash = hash(&self.outer.key, verb != ChangeVerb::Insert);
+        let new_hash = hash(
+            &self.new_key(&self.outer),
+            has_key && verb != ChangeVerb::Delete,
+        );
         let call = format!(
             "walbraid.apply_change({}, ARRAY[{}]::text[], {old_hash}, {new_hash}, {source})",
             quote::literal(&self.plan().to_string()),
@@ -216,7 +228,7 @@ impl Guarded<'_> {
             quote::literal(&self.handling.stream),
             self.map.relation().oid,
         );
-        if verb == Verb::Insert && self.shape.is_optimistic && rules.deletes_compete() {
+        if verb == ChangeVerb::Insert && self.shape.is_optimistic && rules.deletes_compete() {
             return format!(
                 "{} RETURNING {time} < clock_timestamp() OR walbraid.await_clock({time}, {}), \
                  walbraid.recheck_deletes({stream}, '{oid}', {new_hash}, {time}, '23505')",
@@ -231,7 +243,7 @@ impl Guarded<'_> {
                 .compares_times()
                 .then(|| format!("{time} < clock_timestamp()")),
         );
-        if verb != Verb::Insert {
+        if verb != ChangeVerb::Insert {
             guards.push(condition(self.map, &self.outer.key));
             let is_own = format!("walbraid.is_own_row(t.xmin, {stream})");
             guards.extend(rules.reads_origins().then_some(is_own));
@@ -244,25 +256,25 @@ impl Guarded<'_> {
         }
         let guards = guards.join(" AND ");
         let plain = match verb {
-            Verb::Insert => format!(
+            ChangeVerb::Insert => format!(
                 "{} WHERE {guards} ON CONFLICT DO NOTHING RETURNING {returned}",
                 self.insert(&self.outer)
             ),
-            Verb::Update => assign(
+            ChangeVerb::Update => assign(
                 self.map,
                 Operation::UpdateByNew,
                 &self.outer.new,
                 &guards,
                 Some(returned),
             ),
-            Verb::Delete => format!(
+            ChangeVerb::Delete => format!(
                 "DELETE FROM {} AS t WHERE {guards} \
                  RETURNING walbraid.add_tombstone({stream}, '{oid}', {old_hash}, {source})",
                 self.map.relation().target_sql()
             ),
         };
         // The server copies a statement's text for each execution, and the plan is long.
-        let call = match verb != Verb::Insert && self.shape.is_optimistic {
+        let call = match verb != ChangeVerb::Insert && self.shape.is_optimistic {
             true => "walbraid.request_rerun()",
             false => call.as_str(),
         };
@@ -277,12 +289,12 @@ impl Guarded<'_> {
         let hindrances = &self.map.relation().hindrances;
         let has_key = matches!(self.map.lookup(), Lookup::Unique(_));
         let is_simple = match self.shape.verb {
-            Verb::Insert => self.handling.uniqueness != Uniqueness::Deferrable,
-            Verb::Update => has_key && !self.map.columns().iter().any(|one| one.may_move()),
-            Verb::Delete => has_key,
+            ChangeVerb::Insert => self.handling.uniqueness != Uniqueness::Deferrable,
+            ChangeVerb::Update => has_key && !self.map.columns().iter().any(|one| one.may_move()),
+            ChangeVerb::Delete => has_key,
         };
-        let may_diverge =
-            !self.shape.absent.is_empty() || self.shape.verb != Verb::Insert && self.is_keyless();
+        let may_diverge = !self.shape.absent.is_empty()
+            || self.shape.verb != ChangeVerb::Insert && self.is_keyless();
         let breaks_convergence = self.handling.rules.is_convergent() && may_diverge;
         is_simple
             && !self.shape.is_direct
@@ -293,7 +305,7 @@ impl Guarded<'_> {
 
     /// An UPDATE that keeps its key needs the key's hash only if the row is missing.
     fn hashes_on_demand(&self) -> bool {
-        self.shape.verb == Verb::Update && self.can_try_first()
+        self.shape.verb == ChangeVerb::Update && self.can_try_first()
     }
 
     fn is_keyless(&self) -> bool {
@@ -301,7 +313,7 @@ impl Guarded<'_> {
     }
 
     /// The lookup's values after the change.
-    fn new_key(&self, operands: &Operands) -> Vec<String> {
+    fn new_key(&self, operands: &GuardOperands) -> Vec<String> {
         let columns = self.map.lookup().columns().iter().zip(&operands.key);
         columns
             .map(|(column, old)| match &operands.new[column.source] {
@@ -364,7 +376,7 @@ impl Guarded<'_> {
     /// The published columns that have a value, and are or are not writable.
     fn sent<'s>(
         &'s self,
-        operands: &'s Operands,
+        operands: &'s GuardOperands,
         writable: bool,
     ) -> impl Iterator<Item = (&'s Column, &'s str)> {
         let values = operands.new.iter().enumerate();
@@ -375,7 +387,7 @@ impl Guarded<'_> {
             .map(|(at, value)| (self.column(at), value.as_str()))
     }
 
-    fn insert(&self, operands: &Operands) -> String {
+    fn insert(&self, operands: &GuardOperands) -> String {
         let (names, values): (Vec<String>, Vec<&str>) = self
             .sent(operands, true)
             .map(|(column, value)| (quote::identifier(&column.name), value))
@@ -396,9 +408,9 @@ impl Guarded<'_> {
             (conflict.name().to_owned(), Value::from(resolution.name()))
         };
         let operation = match self.shape.verb {
-            Verb::Insert => "insert",
-            Verb::Update => "update",
-            Verb::Delete => "delete",
+            ChangeVerb::Insert => "insert",
+            ChangeVerb::Update => "update",
+            ChangeVerb::Delete => "delete",
         };
         let mut plan = json!({
             "stream": handling.stream,
@@ -427,12 +439,12 @@ impl Guarded<'_> {
         if self.is_keyless() {
             plan["keyless"] = "its replica identity does not include a primary key".into();
         }
-        if self.shape.verb != Verb::Insert {
+        if self.shape.verb != ChangeVerb::Insert {
             self.add_lookup(&mut plan);
         } else if self.resolves_by_key() {
             plan["occupant"] = self.find(&condition(self.map, &self.inner.key)).into();
         }
-        if self.shape.verb != Verb::Delete {
+        if self.shape.verb != ChangeVerb::Delete {
             self.add_writes(&mut plan);
         }
         plan
@@ -496,7 +508,7 @@ impl Guarded<'_> {
 
     fn add_writes(&self, plan: &mut Value) {
         let (map, relation, new) = (self.map, self.map.relation(), &self.inner.new);
-        let mut generated = Generated::default();
+        let mut generated = GeneratedChecks::default();
         for (column, value) in self.sent(&self.inner, false) {
             generated.must_equal(column, value);
         }

@@ -4,14 +4,14 @@ use std::fmt::LowerExp;
 use std::str::FromStr;
 
 /// The magnitude of a finite number other than zero.
-pub(super) struct Decimal<'a> {
+pub(super) struct DecimalMagnitude<'a> {
     /// From the first to the last digit that is not zero; may include the decimal point.
     significant: &'a str,
     /// The decimal place of the last of these digits: 2 for 0.25, -2 for 300.
     pub(super) scale: i64,
 }
 
-impl<'a> Decimal<'a> {
+impl<'a> DecimalMagnitude<'a> {
     /// `None` for zero, NaN, the infinities, and text that is not a number.
     pub(super) fn parse(text: &'a str) -> Option<Self> {
         let text = text.trim().trim_start_matches(['-', '+', '$']);
@@ -41,12 +41,13 @@ const FLOAT_DIGITS_MAX: usize = 800;
 
 /// Whether the nearest `F` differs from the number in a digit that the text has.
 pub(super) fn float_rounds<F: FromStr + LowerExp>(text: &str) -> bool {
-    let (Some(number), Ok(float)) = (Decimal::parse(text), text.trim().parse::<F>()) else {
+    let (Some(number), Ok(float)) = (DecimalMagnitude::parse(text), text.trim().parse::<F>())
+    else {
         return false;
     };
     // Overflow and underflow do not parse here. The server rejects both.
     let differs = |stored: String| {
-        Decimal::parse(&stored).is_some_and(|stored| {
+        DecimalMagnitude::parse(&stored).is_some_and(|stored| {
             stored.scale != number.scale || stored.digits().ne(number.digits())
         })
     };

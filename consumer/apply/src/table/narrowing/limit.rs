@@ -1,8 +1,8 @@
 //! What each scalar type of PostgreSQL discards from its input without an error.
 
-use super::decimal::{Decimal, float_rounds};
+use super::decimal::{DecimalMagnitude, float_rounds};
 use super::json;
-use super::temporal::Fields;
+use super::temporal::IntervalFields;
 
 /// The modifiers of `numeric`, `varchar` and `bpchar` include the size of a length header.
 const HEADER: i32 = 4;
@@ -12,7 +12,7 @@ const NAME_BYTES_MAX: usize = 63;
 const MONEY_SCALE: i32 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Limit {
+pub(super) enum ValueLimit {
     /// Rounds to this many decimal places.
     Scale(i32),
     Float4,
@@ -25,7 +25,7 @@ pub(super) enum Limit {
     Numeric(Option<i32>),
     /// `oid` wraps negative numbers around.
     Unsigned,
-    Temporal(Fields),
+    Temporal(IntervalFields),
     /// Drops spaces beyond this many characters.
     Characters(usize),
     /// `character` does not distinguish trailing spaces from padding.
@@ -36,7 +36,7 @@ pub(super) enum Limit {
     UniqueKeys,
 }
 
-impl Limit {
+impl ValueLimit {
     /// Each type is a `typname` and a modifier. An unknown source has an empty name.
     pub(super) fn between(source: (&str, i32), target: (&str, i32)) -> Option<Self> {
         if source == target {
@@ -74,9 +74,9 @@ impl Limit {
             (_, "char") => Some(Self::Bytes(1)),
             (_, "jsonb") => Some(Self::UniqueKeys),
             _ => {
-                let kept = Fields::of_type(to, modifier)?;
-                let fits =
-                    Fields::of_type(from, from_modifier).is_some_and(|sent| kept.holds(sent));
+                let kept = IntervalFields::of_type(to, modifier)?;
+                let fits = IntervalFields::of_type(from, from_modifier)
+                    .is_some_and(|sent| kept.holds(sent));
                 (!fits).then_some(Self::Temporal(kept))
             }
         }
@@ -84,7 +84,9 @@ impl Limit {
 
     pub(super) fn changes(self, text: &str) -> bool {
         match self {
-            Self::Scale(kept) => Decimal::parse(text).is_some_and(|sent| sent.scale > kept.into()),
+            Self::Scale(kept) => {
+                DecimalMagnitude::parse(text).is_some_and(|sent| sent.scale > kept.into())
+            }
             Self::Float4 => float_rounds::<f32>(text),
             Self::Float8 => float_rounds::<f64>(text),
             Self::Float4OfFloat8 => match (text.parse::<f64>(), text.parse::<f32>()) {
@@ -102,7 +104,7 @@ impl Limit {
                     || scale.is_some_and(|kept| Self::Scale(kept).changes(text))
             }
             Self::Unsigned => text.parse::<i32>().is_ok_and(i32::is_negative),
-            Self::Temporal(kept) => !kept.holds(Fields::of_value(text)),
+            Self::Temporal(kept) => !kept.holds(IntervalFields::of_value(text)),
             Self::Characters(max) => {
                 let exceeds = |text: &str| text.chars().count() > max;
                 text.ends_with(' ') && exceeds(text) && !exceeds(text.trim_end_matches(' '))

@@ -12,14 +12,14 @@ const SECOND: i32 = 0;
 const MICROSECOND: i32 = 6;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Fields {
+pub(super) struct IntervalFields {
     date: bool,
     /// An offset from UTC.
     zone: bool,
     resolution: i32,
 }
 
-impl Fields {
+impl IntervalFields {
     /// `None` if the type is not temporal.
     pub(super) fn of_type(name: &str, modifier: i32) -> Option<Self> {
         let precision = (modifier & 0xffff).min(MICROSECOND);

@@ -16,7 +16,7 @@ const COLLISIONS: [&str; 2] = ["23505", "23P01"];
 
 /// How a table is applied after a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fallback {
+pub(super) enum TableFallback {
     /// Folded, but every UPDATE is kept, in its order.
     Ordered,
     /// Not folded. Only INSERTs are batched.
@@ -25,7 +25,7 @@ pub(super) enum Fallback {
 
 /// The fallbacks of one worker, by relation OID, each with the units that it still lasts.
 #[derive(Debug, Default)]
-pub(in crate::worker) struct Fallbacks(HashMap<u32, (Fallback, u32)>);
+pub(in crate::worker) struct Fallbacks(HashMap<u32, (TableFallback, u32)>);
 
 impl Fallbacks {
     /// Records the failure of a statement on this relation. Errors that batching does not cause
@@ -36,13 +36,13 @@ impl Fallbacks {
         };
         let fallback = match error {
             Some(error) if !COLLISIONS.contains(&error.sqlstate.as_str()) => return,
-            Some(_) if !self.0.contains_key(&relation) => Fallback::Ordered,
-            _ => Fallback::Unfolded,
+            Some(_) if !self.0.contains_key(&relation) => TableFallback::Ordered,
+            _ => TableFallback::Unfolded,
         };
         self.0.insert(relation, (fallback, UNITS));
     }
 
-    pub(super) fn get(&self, relation: u32) -> Option<Fallback> {
+    pub(super) fn get(&self, relation: u32) -> Option<TableFallback> {
         self.0.get(&relation).map(|(fallback, _)| *fallback)
     }
 
@@ -83,7 +83,7 @@ mod tests {
         for (relation, sqlstate) in failures {
             fallbacks.record(relation, &failure(sqlstate));
         }
-        let (ordered, unfolded) = (Some(Fallback::Ordered), Some(Fallback::Unfolded));
+        let (ordered, unfolded) = (Some(TableFallback::Ordered), Some(TableFallback::Unfolded));
         (1..UNITS).for_each(|_| fallbacks.age());
         assert_eq!(
             [1, 2, 3, 4].map(|relation| fallbacks.get(relation)),

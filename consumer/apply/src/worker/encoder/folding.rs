@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use walbraid_schemas::envelope::Change;
 
-use super::Encoder;
-use super::fallback::Fallback;
+use super::ChangeEncoder;
+use super::fallback::TableFallback;
 use crate::change::batch::{Form, interact};
 use crate::change::failure::{Failure, Place};
 use crate::change::fold::{NetRun, TableFold};
 use crate::mapping::{Mapped, Target, table_of};
-use crate::worker::pending::{Output, Step};
+use crate::worker::pending::{ExpectedReply, StatementOutput};
 use crate::worker::sink::Sink;
 
 /// Row bytes after which all folds are written. It bounds what enters the sink at once.
@@ -39,15 +39,15 @@ impl Folding {
     }
 }
 
-impl Encoder {
+impl ChangeEncoder {
     /// Folds the change and returns true, or writes the folds that must precede it.
     pub(super) fn fold(
         &mut self,
         change: &Change,
         targets: &[Target],
-        fallback: Option<Fallback>,
+        fallback: Option<TableFallback>,
         place: Place,
-        out: &mut Output<'_, impl Sink>,
+        out: &mut StatementOutput<'_, impl Sink>,
     ) -> bool {
         if !self.folding.is_enabled || matches!(change, Change::Message { .. }) {
             return false;
@@ -61,7 +61,7 @@ impl Encoder {
             self.write_folds(|_| true, out);
         }
         if !mapped.batch().allowed.fold
-            || fallback == Some(Fallback::Unfolded)
+            || fallback == Some(TableFallback::Unfolded)
             || self.guards.apply_to(mapped)
         {
             self.write_folds(|other| interact(mapped, other), out);
@@ -76,7 +76,7 @@ impl Encoder {
             self.gathering.make_way(change, targets);
             self.write_ready(out);
             self.write_folds(|other| interact(mapped, other), out);
-            let keeps_updates = fallback == Some(Fallback::Ordered);
+            let keeps_updates = fallback == Some(TableFallback::Ordered);
             let fold = TableFold::new(mapped, keeps_updates);
             self.folding.tables.push(fold);
             self.folding.tables.len() - 1
@@ -93,7 +93,7 @@ impl Encoder {
     pub(super) fn write_folds(
         &mut self,
         select: impl Fn(&Mapped) -> bool,
-        out: &mut Output<'_, impl Sink>,
+        out: &mut StatementOutput<'_, impl Sink>,
     ) {
         let due = self
             .folding
@@ -104,7 +104,7 @@ impl Encoder {
         }
     }
 
-    fn write_fold(&mut self, fold: TableFold, out: &mut Output<'_, impl Sink>) {
+    fn write_fold(&mut self, fold: TableFold, out: &mut StatementOutput<'_, impl Sink>) {
         let (mapped, mut folded) = (Arc::clone(&fold.mapped), fold.folded);
         let Some(runs) = fold.into_runs(&mut self.builder) else {
             let relation = mapped.relation().sql();
@@ -123,7 +123,7 @@ impl Encoder {
         {
             // An INSERT writes its row or fails, so COMMIT need not wait for its count.
             self.wrote_join |= run.form() != Form::Copy;
-            let mut step = |rows: usize| Step::Net {
+            let mut step = |rows: usize| ExpectedReply::Net {
                 rows: if expects_no_rows { 0 } else { rows as u64 },
                 folded: std::mem::take(&mut folded),
                 mapped: Arc::clone(&mapped),

@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 use walbraid_schemas::envelope::Change;
 use walbraid_schemas::lsn::Lsn;
 
-use super::Encoder;
+use super::ChangeEncoder;
 use crate::change::binding::BuildError;
 use crate::change::failure::Place;
 use crate::change::json;
@@ -15,12 +15,12 @@ use crate::mapping::{Mapped, Target, target};
 use crate::resolution::{FEEDBACK_PREFIX, Handling};
 use crate::sql::statement::Statement;
 use crate::sql::statement::guarded::{
-    GuardedShape, Verb, check_inserts, guarded, guarded_truncate, store_skipped,
+    ChangeVerb, GuardedShape, check_inserts, guarded, guarded_truncate, store_skipped,
 };
 use crate::transaction::unit::Unit;
-use crate::worker::pending::{Output, Step};
+use crate::worker::pending::{ExpectedReply, StatementOutput};
 use crate::worker::sink::Sink;
-use crate::worker::summary::Operation;
+use crate::worker::summary::CountedOperation;
 
 /// Beyond this many guarded statements, all are generated again.
 const STATEMENTS_MAX: usize = 1_000;
@@ -93,10 +93,10 @@ impl Guards {
     }
 
     /// Whether a conflict of this change reruns the unit instead of being resolved in place.
-    fn is_optimistic(&self, verb: Verb, handling: &Handling) -> bool {
+    fn is_optimistic(&self, verb: ChangeVerb, handling: &Handling) -> bool {
         match verb {
-            Verb::Insert => !self.examines && self.cautious_units == 0,
-            Verb::Update | Verb::Delete => {
+            ChangeVerb::Insert => !self.examines && self.cautious_units == 0,
+            ChangeVerb::Update | ChangeVerb::Delete => {
                 handling.guards_inserts && self.defers_check && self.cautious_lookup_units == 0
             }
         }
@@ -117,19 +117,21 @@ impl Guards {
     }
 }
 
-impl Encoder {
+impl ChangeEncoder {
     /// Writes the change unless a plain statement is enough, and returns whether it did.
     pub(super) fn write_guarded(
         &mut self,
         change: &Change,
         targets: &[Target],
         place: Place,
-        out: &mut Output<'_, impl Sink>,
+        out: &mut StatementOutput<'_, impl Sink>,
     ) -> Result<bool, BuildError> {
         let (verb, table, old, new) = match change {
-            Change::Insert { table, new } => (Verb::Insert, table, None, Some(new)),
-            Change::Update { table, old, new } => (Verb::Update, table, old.as_ref(), Some(new)),
-            Change::Delete { table, old } => (Verb::Delete, table, Some(old), None),
+            Change::Insert { table, new } => (ChangeVerb::Insert, table, None, Some(new)),
+            Change::Update { table, old, new } => {
+                (ChangeVerb::Update, table, old.as_ref(), Some(new))
+            }
+            Change::Delete { table, old } => (ChangeVerb::Delete, table, Some(old), None),
             Change::Truncate { tables, .. } => {
                 return Ok(self.write_truncate(change, tables, targets, place, out));
             }
@@ -149,13 +151,13 @@ impl Encoder {
             return Ok(self.write_skipped(change, mapped, targets, place, out));
         };
         let is_guarded = match verb {
-            Verb::Insert => handling.guards_inserts,
-            Verb::Update | Verb::Delete => handling.guards_lookups,
+            ChangeVerb::Insert => handling.guards_inserts,
+            ChangeVerb::Update | ChangeVerb::Delete => handling.guards_lookups,
         };
         if !is_guarded && !self.guards.examines {
             return Ok(false);
         }
-        if verb == Verb::Insert && self.guards.defers_check {
+        if verb == ChangeVerb::Insert && self.guards.defers_check {
             let unchecked = &mut self.guards.unchecked;
             if !unchecked.iter().any(|other| other.id() == mapped.id()) {
                 unchecked.push(Arc::clone(mapped));
@@ -178,7 +180,8 @@ impl Encoder {
             absent: self.builder.bind_rows(mapped, handling, old, new)?,
             may_collide,
             is_optimistic: self.guards.is_optimistic(verb, handling),
-            is_direct: changes_key || verb == Verb::Update && may_collide && self.guards.examines,
+            is_direct: changes_key
+                || verb == ChangeVerb::Update && may_collide && self.guards.examines,
         };
         let statements = &mut self.guards.statements;
         if statements.len() >= STATEMENTS_MAX {
@@ -191,16 +194,19 @@ impl Encoder {
             })
             .clone();
         let operation = match verb {
-            Verb::Insert => Operation::Insert,
-            Verb::Update => Operation::Update,
-            Verb::Delete => Operation::Delete,
+            ChangeVerb::Insert => CountedOperation::Insert,
+            ChangeVerb::Update => CountedOperation::Update,
+            ChangeVerb::Delete => CountedOperation::Delete,
         };
         self.execute(&statement, operation, mapped, place, out);
         Ok(true)
     }
 
     /// Writes the deferred check of the unit's INSERTs, all of which must have been written.
-    pub(in crate::worker) fn write_insert_check(&mut self, out: &mut Output<'_, impl Sink>) {
+    pub(in crate::worker) fn write_insert_check(
+        &mut self,
+        out: &mut StatementOutput<'_, impl Sink>,
+    ) {
         let unchecked = &self.guards.unchecked;
         let Some(handling) = unchecked.first().and_then(|mapped| mapped.handling()) else {
             return;
@@ -222,7 +228,7 @@ impl Encoder {
             .entry(oids)
             .or_insert_with_key(|oids| check_inserts(handling, oids));
         let prepared = self.cache.prepare(check, out);
-        out.expecting(Step::Control)
+        out.expecting(ExpectedReply::Control)
             .change(prepared, self.builder.parameters(), place);
         self.builder.forget_parameters();
         self.guards.unchecked.clear();
@@ -234,7 +240,7 @@ impl Encoder {
         tables: &[u32],
         targets: &[Target],
         place: Place,
-        out: &mut Output<'_, impl Sink>,
+        out: &mut StatementOutput<'_, impl Sink>,
     ) -> bool {
         let tables: Option<Vec<_>> = tables.iter().map(|table| target(targets, *table)).collect();
         let tables = tables.unwrap_or_default();
@@ -247,7 +253,7 @@ impl Encoder {
         self.builder.forget_parameters();
         for mapped in tables.into_iter().filter(|mapped| !mapped.is_parking()) {
             let statement = Arc::new(guarded_truncate(mapped.column_map(), mapped.handling()));
-            self.execute(&statement, Operation::Truncate, mapped, place, out);
+            self.execute(&statement, CountedOperation::Truncate, mapped, place, out);
         }
         true
     }
@@ -259,7 +265,7 @@ impl Encoder {
         mapped: &Mapped,
         targets: &[Target],
         place: Place,
-        out: &mut Output<'_, impl Sink>,
+        out: &mut StatementOutput<'_, impl Sink>,
     ) -> bool {
         let Some(stream) = mapped.skipped_in() else {
             return false;
@@ -271,7 +277,7 @@ impl Encoder {
         self.builder
             .bind_text(&json::whole(change, mapped, targets));
         let prepared = self.cache.prepare(&STORE_SKIPPED, out);
-        out.expecting(Step::Control)
+        out.expecting(ExpectedReply::Control)
             .change(prepared, self.builder.parameters(), place);
         self.builder.forget_parameters();
         true
@@ -281,14 +287,14 @@ impl Encoder {
     fn execute(
         &mut self,
         statement: &Arc<Statement>,
-        operation: Operation,
+        operation: CountedOperation,
         mapped: &Arc<Mapped>,
         place: Place,
-        out: &mut Output<'_, impl Sink>,
+        out: &mut StatementOutput<'_, impl Sink>,
     ) {
         let (xid, commit_lsn, commit_time_us) = self.guards.source(place);
         self.builder.bind_source(xid, commit_lsn, commit_time_us);
-        let step = Step::Change {
+        let step = ExpectedReply::Change {
             place,
             operation,
             statement: Arc::clone(statement),
