@@ -27,7 +27,8 @@ pub mod fence {
 
 /// Re-exports from `log::fetch`.
 pub mod fetch {
-    pub use crate::log::fetch::{Batch, Reader, Record, Run};
+    pub use crate::log::fetch::Reader;
+    pub use crate::log::fetch::raw::{Batch, Record, Run};
 }
 
 /// Re-exports from `config`.

@@ -1,8 +1,7 @@
-//! What a consumer is told. The command line fills it in; here nothing is parsed.
+//! Consumer configuration. The command line parses the values and fills it in.
 //!
-//! One memory budget is split: half for what is read and not committed, of which a single
-//! transaction may take half before it is applied while it arrives, and a quarter for what
-//! librdkafka holds.
+//! Half of the memory budget is for records that are read and not committed, and a quarter is for
+//! librdkafka's queue. A transaction that exceeds half of the first share is applied as it arrives.
 
 mod conflicts;
 mod lanes;

@@ -1,12 +1,12 @@
-//! What an error means for the consumer: try again, stop and say why, or it is ours no longer.
+//! Classifies the consumer's errors: retry, stop with a message, or give up a lost lane.
 //!
-//! The one place where errors of PostgreSQL, Kafka and the registry become a decision. A transient
-//! error is waited out for ever, with a growing pause, and is told of once when it starts and once
-//! when it is over; a definite one ends the process with its own exit code, after what came before
-//! it has been applied.
+//! Errors of PostgreSQL, Kafka and the registry are all classified here. A transient error is
+//! retried without limit, with a growing pause, and is logged once when it starts and once when it
+//! ends. A definite error ends the process with its exit code, after all earlier transactions have
+//! been applied.
 //!
-//! What goes wrong inside a unit is not judged here alone: the engine's rule says whether it is a
-//! fact (`apply::rule`); this module only says what the SQLSTATE would mean if it were.
+//! For an error inside a unit, the engine decides whether it is final (`apply::rule`). This module
+//! only says what its SQLSTATE means in that case.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};

@@ -1,6 +1,11 @@
 //! Maps fetched records to the subscriber's tables.
 
+pub(crate) mod admission;
+pub(crate) mod catalog_session;
+pub(crate) mod catalog_watcher;
 mod index_watch;
 pub(crate) mod mapper;
-pub(crate) mod relation_cache;
+mod mark_writer;
+pub(crate) mod prepared_reader;
+mod relation_cache;
 mod skipped;

@@ -5,6 +5,8 @@ pub(crate) mod context;
 mod epoch;
 mod flusher;
 pub(crate) mod isolation;
+mod maintenance;
 pub(crate) mod peers;
 mod rows;
+mod side_session;
 pub(crate) mod supervisor;

@@ -6,6 +6,7 @@ mod filter;
 pub(crate) mod group;
 pub(crate) mod lane_progress;
 mod locate;
+pub(crate) mod record;
 pub(crate) mod seek;
 pub(crate) mod table_cache;
 pub(crate) mod topic;

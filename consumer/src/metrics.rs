@@ -1,7 +1,7 @@
-//! What a consumer counts, for Prometheus.
+//! The consumer's Prometheus metrics.
 //!
-//! Counters and gauges are atomics that their users hold; nothing here decides anything. All carry
-//! the stream and, where one has several, the lane.
+//! Counters and gauges are atomics that their users hold. Each is labelled with the stream and,
+//! if it is kept per lane, with the lane.
 
 mod conflicts;
 pub(crate) mod copies;

@@ -1,5 +1,4 @@
-//! A consumer, top to bottom: what it needs is there → it joins the group → it applies the lanes it
-//! is given → it ends.
+//! The consumer's main loop: it checks its prerequisites, joins the group and applies its lanes.
 //!
 //! The group assigns partitions, from which the member plans its bundles of lanes. Each bundle is a
 //! task that is owned and awaited here. One that fails ends the process, after the others have

@@ -1,31 +1,29 @@
-//! The engine of a lane: events in, actions out.
+//! The apply engine of a lane: a state machine that turns each [`Input`] into [`Output`]s.
 //!
-//! It owns every decision about order: which transactions become a unit, which worker runs it and
-//! when, when it may commit, what a failure means, how far the lane is, and which offset may be
-//! committed. It owns no connection and no clock; `now_ms` is any clock that does not go back.
+//! The engine makes every decision about order: which transactions form a unit, which worker runs
+//! it, when it may commit, what a failure means, and which offset may be committed. It has no
+//! connection and no clock; `now_ms` can come from any monotonic clock.
 //!
-//! **What the shell promises.** It executes the actions of one [`Engine::step`] in order, before it
-//! calls the next one. After [`Action::SeekBack`] and [`Action::TakeOver`] it discards the records
-//! it has fetched already. A worker executes what it is given in the order in which it was given.
-//! A unit that failed takes with it everything that was sent behind it on its connection: the
-//! worker drops those runs, the engine counts them as undone. A run sent before the failure was
-//! known carries a number that the worker drops (see [`Action::Run`]).
+//! **The caller's duties.** It executes the outputs of one [`Engine::handle`] in order, before the
+//! next call. After [`Action::SeekBack`] and [`Action::TakeOver`], it discards the records that it
+//! has fetched. A worker executes its orders in sequence. When a unit fails, the worker drops all
+//! later runs on that connection, and the engine counts them as undone. That includes runs that
+//! were sent before the failure was known (see [`Action::Run`]).
 //!
-//! **What the engine promises.** At any time the committed units are a prefix of the log. An offset
-//! to commit never passes the first record of anything that is not durable. A failure is a stop
-//! only if it is a fact (`schedule::retry_rule`), and everything before it is committed by
-//! then.
+//! **Guarantees.** The committed units are always a prefix of the log. A committed offset never
+//! passes the first record of anything that is not durable. A failure stops the lane only if it is
+//! final (`schedule::retry_rule`), and everything before it is committed by then.
 //!
-//! **Memory.** What is read and not yet committed is bounded by `buffer_bytes_max`, above which
-//! fetching pauses. A transaction larger than `transaction_memory_bytes` becomes an open unit while
-//! it still arrives: its worker applies what is there and gets the rest piece by piece; the pieces
-//! are not kept, so should it have to run again, it is read from the log again. What cannot be
-//! bounded is a single row: its fragments are put together before it can be applied.
+//! **Memory.** Fetching pauses when uncommitted records exceed `buffer_bytes_max`. A transaction
+//! larger than `transaction_memory_bytes` becomes an open unit, which its worker applies piece by
+//! piece as it arrives. The pieces are not kept, so a retry reads them from the log again. A single
+//! row cannot be bounded, because its fragments must be joined before it is applied.
 
 mod blocked_head;
 mod config;
 mod counters;
 mod entry;
+mod entry_point;
 mod examination;
 mod extent;
 mod failed;
@@ -48,6 +46,7 @@ use walbraid_schemas::notice::{Stop, StopKind};
 
 pub use self::config::{Config, SPARE_MS};
 pub use self::counters::{KeyTally, Named, SerialTally, TableTally, Tally};
+pub use self::entry_point::{Input, InputRecord, Output};
 pub use self::extent::Extent;
 pub use self::lanes::{Activity, OTHER_SESSION};
 pub use self::large::Large;
@@ -60,7 +59,7 @@ pub use crate::schedule::cross_lane::{LaneWait, WaitCount, WaitReason, Watermark
 use self::blocked_head::BlockedHeadTimer;
 use self::entry::UnitEntry;
 use self::failed::UnitRetry;
-use self::held::{HeldBack, HeldInput};
+use self::held::{HeldBack, HeldInput, LogEnd};
 use self::outcome::{CommittedUnit, CountVerdict};
 use self::pending::PendingUnits;
 use self::pool_size::WorkerPoolSize;
@@ -82,6 +81,7 @@ use crate::transaction::window::Window;
 enum EnginePhase {
     Applying,
     TakingOver,
+    Remerging,
     Stopped,
 }
 
@@ -99,7 +99,7 @@ pub struct Engine {
     patience: BlockedHeadTimer,
     crew: WorkerPoolSize,
     frontier: Frontier,
-    log_stop: Option<Stop>,
+    log_end: Option<LogEnd>,
     retry: Option<UnitRetry>,
     /// What waits was mapped to tables that have changed since.
     outdated: bool,
@@ -120,6 +120,8 @@ pub struct Engine {
     offset: Option<i64>,
     wake_at_ms: Option<u64>,
     buffered: Vec<Buffered>,
+    /// A buffer that [`Engine::handle`] reuses.
+    actions: Vec<Action>,
 }
 
 impl Engine {
@@ -138,7 +140,7 @@ impl Engine {
             patience: BlockedHeadTimer::default(),
             crew: WorkerPoolSize::default(),
             frontier: Frontier::new(&position),
-            log_stop: None,
+            log_end: None,
             retry: None,
             outdated: false,
             outdated_until: Lsn(0),
@@ -152,6 +154,7 @@ impl Engine {
             offset: None,
             wake_at_ms: None,
             buffered: Vec::new(),
+            actions: Vec::new(),
             config,
         }
     }
@@ -166,7 +169,7 @@ impl Engine {
         self.transactions_before += self.frontier.transactions_applied();
         self.frontier = Frontier::new(&position);
         self.buffer = Buffer::new(position, self.config.transaction_memory_bytes);
-        self.log_stop = None;
+        self.log_end = None;
         self.held.clear();
         self.outdated = false;
         self.outdated_until = Lsn(0);
@@ -181,7 +184,7 @@ impl Engine {
         self.crew.refused(now_ms);
     }
 
-    /// Takes in one event; appends what is to be done.
+    /// Takes one event and appends its actions. [`Engine::handle`] also takes the newer inputs.
     pub fn step(&mut self, now_ms: u64, event: Event, actions: &mut Vec<Action>) {
         if self.phase != EnginePhase::Applying {
             return;
@@ -221,13 +224,8 @@ impl Engine {
                     self.drop_open(actions);
                 }
             }
-            Event::LogStop(stop) if self.buffer.awaits() => {
-                self.held.push(HeldInput::Stop(stop));
-            }
             Event::Stored { read, stored } => self.stored(now_ms, read, stored, actions),
-            Event::LogStop(stop) => {
-                self.log_stop.get_or_insert(stop);
-            }
+            Event::LogStop(stop) => self.end_log(LogEnd::Stop(stop)),
             Event::TablesChanged => self.tables_changed(),
             Event::Committed {
                 worker,
@@ -284,8 +282,17 @@ impl Engine {
         }
     }
 
+    /// Notes that no record follows the ones that were received.
+    fn end_log(&mut self, end: LogEnd) {
+        if self.buffer.awaits() {
+            self.held.push(HeldInput::End(end));
+        } else {
+            self.log_end.get_or_insert(end);
+        }
+    }
+
     fn record(&mut self, now_ms: u64, record: Record, actions: &mut Vec<Action>) {
-        if self.log_stop.is_some() {
+        if self.log_end.is_some() {
             return;
         }
         let mut buffered = std::mem::take(&mut self.buffered);
@@ -320,7 +327,7 @@ impl Engine {
             Buffered::SeekBack => actions.push(Action::SeekBack),
             Buffered::ReadAgain => self.take_over(TakeOver::ReadAgain, actions),
             Buffered::Stop(stop) => {
-                self.log_stop.get_or_insert(*stop);
+                self.log_end.get_or_insert(LogEnd::Stop(*stop));
             }
         }
     }
@@ -461,8 +468,10 @@ impl Engine {
     /// The log cannot be read on: stop once all that was read is committed.
     fn stop_at_the_end(&mut self, actions: &mut Vec<Action>) {
         let done = self.window.is_empty() && self.pending.is_empty_but_open();
-        if done && let Some(stop) = self.log_stop.take() {
-            self.stop(stop, actions);
+        match self.log_end.take_if(|_| done) {
+            Some(LogEnd::Stop(stop)) => self.stop(stop, actions),
+            Some(LogEnd::Remerge) => self.phase = EnginePhase::Remerging,
+            None => {}
         }
     }
 

@@ -1,18 +1,16 @@
-//! From the records of a lane to what to run on the subscriber, and when to commit it.
+//! Decides which statements apply a lane's records on the subscriber, and when they commit.
 //!
-//! This crate is pure: events in, actions out. It knows no socket, no clock and no randomness; the
-//! shell (`walbraid-consumer`) reads Kafka, talks to the subscriber, and reports back.
+//! This crate is pure: it has no socket, clock or randomness. `walbraid-consumer` reads Kafka,
+//! talks to the subscriber, and reports the results.
 //!
-//! Two halves:
-//!
-//! - **The engine** ([`engine::Engine`]) turns records into units, decides which worker runs what,
-//!   in which order target transactions commit, what is a fact and what only a bad moment
-//!   ([`rule`]), and which offset may be committed ([`frontier`]).
+//! - **The engine** ([`engine::Engine`]) groups records into units, assigns them to workers and
+//!   orders their commits. It decides which errors are final ([`rule`]) and which offset may be
+//!   committed ([`frontier`]).
 //! - **The statements** ([`statement`]) turn one change into SQL text and parameters, through the
 //!   mapping ([`mapping`]) of the publisher's table to the subscriber's relation ([`relation`]).
 //!
-//! A [`worker`] holds both ends together: it is handed units, and asks [`binding::Builder`] for
-//! each change's statement.
+//! A [`worker`] connects the two: it receives units, and gets the statement for each change from
+//! [`binding::Builder`].
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

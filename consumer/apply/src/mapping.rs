@@ -1,12 +1,12 @@
-//! The mapping of one shape of a publisher's table to one shape of the subscriber's relation.
+//! Maps one definition of a publisher's table to one definition of the subscriber's relation.
 //!
-//! Columns meet by name; the subscriber's order, its extra columns and its defaults are its own.
-//! A [`Mapped`] never changes: another shape on either side makes another one, so whatever is
-//! derived from it (lookup, statement texts) may be kept as long as it lives.
+//! Columns are matched by name, so the subscriber may have its own order, extra columns and
+//! defaults. A [`Mapped`] is immutable: a new definition on either side creates another one. Its
+//! lookup and statement texts can therefore be cached for as long as it lives.
 //!
-//! A mapping that cannot be made is a [`MappingError`], a value like any other. It travels with the
-//! transaction that needs it and becomes a stop only when that transaction is the oldest one that
-//! is not committed: what stands before it must still arrive.
+//! A failed mapping is a [`MappingError`] value that travels with the transaction that needs it.
+//! It stops the lane only when that transaction is the oldest uncommitted one, so all earlier
+//! transactions are still applied.
 
 pub(crate) mod parking;
 

@@ -1,9 +1,7 @@
-//! What is known of the subscriber's relations: what each table of the log is there, and, of what
-//! is watched, the fingerprint of the catalogue that it was read with.
+//! Caches the mapping of each table in the topic, and the fingerprint of each mapped relation.
 //!
-//! A relation whose fingerprint is another now is forgotten, with every shape of the table that is
-//! mapped to it; the others stay. Of a table that has no relation nothing is watched: a unit that
-//! needs it makes the lane read the catalogue anew.
+//! When a relation's fingerprint changes, all mappings to it are forgotten. A table without a
+//! relation is not watched: a unit that needs it makes the lane read the catalog again.
 
 use std::collections::HashMap;
 
@@ -23,7 +21,7 @@ struct CachedTarget {
     relation: Option<Oid>,
 }
 
-/// All that is known.
+/// The cached mappings.
 #[derive(Default)]
 pub(crate) struct RelationCache {
     places: HashMap<TableRef, CachedTarget>,
@@ -39,23 +37,15 @@ impl RelationCache {
     }
 
     /// Keeps what the table is, as it was just read, and watches its relation from here on if that
-    /// has a fingerprint. What was known of the relation under another one is forgotten; true if
-    /// anything was.
-    pub(crate) fn insert(
-        &mut self,
-        table: TableRef,
-        target: Target,
-        watch: Option<(Oid, String)>,
-    ) -> bool {
+    /// has a fingerprint. What was known of the relation under another one is forgotten.
+    pub(crate) fn insert(&mut self, table: TableRef, target: Target, watch: Option<(Oid, String)>) {
         if self.places.len() >= TABLES_MAX {
             self.forget();
         }
         let relation = watch.as_ref().map(|(relation, _)| *relation);
-        let mut has_changed = false;
         if let Some((relation, fingerprint)) = watch {
             let before = self.watched.remove(&relation);
-            has_changed = before.is_some_and(|before| before != fingerprint);
-            if has_changed {
+            if before.is_some_and(|before| before != fingerprint) {
                 self.changes += 1;
                 self.places
                     .retain(|_, place| place.relation != Some(relation));
@@ -63,7 +53,6 @@ impl RelationCache {
             self.watched.insert(relation, fingerprint);
         }
         self.places.insert(table, CachedTarget { target, relation });
-        has_changed
     }
 
     /// The tables that are mapped to a relation.

@@ -7,8 +7,10 @@ use walbraid_schemas::lanes::Layout;
 
 use crate::config::application_name;
 use crate::error::{Failure, Retry};
-use crate::hold::gate::HoldGate;
-use crate::intake::mapper::{RecordMapper, TableRules};
+use crate::intake::admission::Admission;
+use crate::intake::catalog_session::CatalogSession;
+use crate::intake::catalog_watcher::{CatalogWatcher, TableRules};
+use crate::intake::mapper::RecordMapper;
 use crate::lane::context::LaneContext;
 use crate::log::table_cache::Tables;
 use crate::metrics::DependenceMetrics;
@@ -58,24 +60,22 @@ impl BundleState {
         let tables_marked = lane.metrics.tables_out_of_sync.clone();
         let mut marks = MarkTracker::new(&lane.stream, (*lane.options).clone(), tables_marked);
         marks.is_leader = lane.bundle.is_leader();
-        let mapper = RecordMapper::new(
-            Tables::with_options(
-                &config.registry,
-                &lane.options.registry,
-                topic,
-                Some(copies),
-            )?,
-            &config.subscriber,
-            application_name(&config.stream, lane.number, "catalogue"),
-            &config.kafka.topic,
-            lane.metrics.clone(),
+        let tables = Tables::with_options(
+            &config.registry,
+            &lane.options.registry,
+            topic,
+            Some(copies),
+        )?;
+        let name = application_name(&config.stream, lane.number, "catalogue");
+        let catalog = CatalogWatcher::new(
+            CatalogSession::new(&config.subscriber, name, lane.metrics.clone()),
             TableRules::new(&config.apply, &lane.options, lane.bundle.has_peers()),
-            marks,
         );
+        let admission = Admission::new(&config.stream, &lane.bundle.lanes);
         Ok(Self {
             epoch: 0,
             engine: None,
-            mapper: Some(mapper.with_gate(HoldGate::new(&config.stream, &lane.bundle.lanes))),
+            mapper: Some(RecordMapper::new(topic, tables, catalog, admission, marks)),
             offset: None,
             uses_origins: true,
             origin_shortages: 0,

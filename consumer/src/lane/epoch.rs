@@ -27,12 +27,13 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use walbraid_apply::action::{Action, TakeOver};
-use walbraid_apply::engine::{Engine, Status};
+use walbraid_apply::engine::{Engine, Input, Output, Status};
 use walbraid_apply::event::Event;
 use walbraid_apply::scheduler::WorkerId;
 use walbraid_apply::worker::Order;
 use walbraid_schemas::chain;
-use walbraid_schemas::notice::Stop;
+use walbraid_schemas::lanes::Layout;
+use walbraid_schemas::notice::{Stop, StopKind};
 
 use self::offsets::OffsetCommitter;
 use self::reader::LogReader;
@@ -41,12 +42,11 @@ use crate::config::application_name;
 use crate::control::fan_out::waive_earlier_prepare;
 use crate::error::{Failure, in_time};
 use crate::intake::mapper::MapperOutput;
-use crate::intake::mapper::stored::PreparedRequest;
+use crate::intake::prepared_reader::PreparedRequest;
 use crate::lane::bundle_state::BundleState;
 use crate::lane::context::LaneContext;
 use crate::lane::isolation::{self, BlockWatch, Replan};
 use crate::lane::peers::PeerConnection;
-use crate::log::fetch::merged;
 use crate::log::seek::Start;
 use crate::subscriber::side_session;
 use crate::table_sync::gate;
@@ -72,7 +72,7 @@ pub(crate) enum EpochEnd {
     /// The lane is to be taken anew, because its sessions are lost or in doubt.
     SessionLost(String),
     /// The log must be read again with a new merge.
-    Reload,
+    Remerge,
     /// The bundle ends, and the member plans its bundles again.
     Replan(Replan),
     /// A person must act.
@@ -99,7 +99,7 @@ pub(super) async fn run(
         stop.run_until_cancelled(gate::enter(&sql, &lane.stream.name, &lane.options, limit));
     let parked = entered.await.ok_or(Failure::Shutdown)??;
     if let Some(mapper) = &mut retained.mapper {
-        mapper.set_parked(parked);
+        mapper.catalog.set_parked(parked);
     }
     // Whoever holds the lane's row or its lock may take long to end. An epoch that was raised by a
     // take-over that is given up says nothing.
@@ -156,7 +156,7 @@ struct Epoch<'a> {
     blocked: BlockWatch,
     began: Instant,
     engine: Engine,
-    actions: Vec<Action>,
+    outputs: Vec<Output>,
     wake_at_ms: Option<u64>,
     pool: WorkerPool,
     peers: PeerConnection,
@@ -167,6 +167,8 @@ struct Epoch<'a> {
     offsets: OffsetCommitter<'a>,
     reporter: EpochReporter<'a>,
     pause: CancellationToken,
+    /// The layout that the reader met before it asked for a new merge.
+    wider: Option<Layout>,
     seek_back: bool,
     forget_relations: bool,
     end: Option<EpochEnd>,
@@ -285,12 +287,9 @@ impl Epoch<'_> {
     fn take_in(&mut self, resolved: MapperOutput) -> Result<(), Failure> {
         match resolved {
             MapperOutput::Records(records) => {
-                for mut record in records {
-                    waive_earlier_prepare(&mut record.envelope, self.lane.stream.start_lsn);
-                    if let Some(info) = self.reader.lane_info(record.offset) {
-                        self.engine.announce(&record, info);
-                    }
-                    self.step(Event::Record(Box::new(record)));
+                for mut input in records {
+                    waive_earlier_prepare(&mut input.record.envelope, self.lane.stream.start_lsn);
+                    self.handle(Input::Record(input));
                     if self.end.is_some() || self.seek_back {
                         break;
                     }
@@ -298,7 +297,11 @@ impl Epoch<'_> {
             }
             MapperOutput::Stored { read, stored } => self.step(Event::Stored { read, stored }),
             MapperOutput::Answered => {}
-            MapperOutput::Withheld(commit_lsn) => self.engine.withhold(commit_lsn),
+            MapperOutput::Withheld(commit_lsn) => self.handle(Input::Withheld(commit_lsn)),
+            MapperOutput::Remerge(wider) => {
+                self.wider = wider;
+                self.handle(Input::Remerge);
+            }
             MapperOutput::TablesChanged => self.step(Event::TablesChanged),
             MapperOutput::OutOfRange => {
                 tracing::info!(
@@ -361,13 +364,8 @@ impl Epoch<'_> {
     }
 
     /// How the epoch ends after its engine stopped.
-    fn stopped(&mut self, stop: Stop) -> EpochEnd {
+    fn stopped(&self, stop: Stop) -> EpochEnd {
         let ledger = self.reader.ledger.as_ref();
-        if stop == merged::reload() {
-            self.retained.is_merged = true;
-            self.retained.wider = ledger.and_then(|ledger| ledger.wider());
-            return EpochEnd::Reload;
-        }
         let applied = self.engine.status().applied_lsn;
         ledger
             .filter(|_| isolation::is_confined(self.lane, &stop))
@@ -384,18 +382,38 @@ impl Epoch<'_> {
         }
     }
 
-    /// Feeds one event, and does what the engine wants done.
+    /// Passes one event to the engine.
     fn step(&mut self, event: Event) {
         if let Event::Committed { worker, .. } = &event {
             self.reporter.committed(*worker);
         }
-        let mut actions = std::mem::take(&mut self.actions);
-        self.peers.inform(&mut self.engine);
-        self.engine.step(self.lane.now_ms(), event, &mut actions);
-        for action in actions.drain(..) {
-            self.act(action);
+        self.handle(Input::Event(event));
+    }
+
+    /// Passes any new progress of the peers and then `input` to the engine, and acts on the output.
+    fn handle(&mut self, input: Input) {
+        let (now_ms, mut outputs) = (self.lane.now_ms(), std::mem::take(&mut self.outputs));
+        if let Some(watermarks) = self.peers.new_watermarks() {
+            self.engine
+                .handle(now_ms, Input::Watermarks(watermarks), &mut outputs);
         }
-        self.actions = actions;
+        self.engine.handle(now_ms, input, &mut outputs);
+        for output in outputs.drain(..) {
+            match output {
+                Output::Action(action) => self.act(action),
+                Output::Examine { worker, until, .. } => self.pool.examine_until(worker, until),
+                Output::Remerge => {
+                    self.retained.is_merged = true;
+                    self.retained.wider = self.wider.take();
+                    self.end = Some(EpochEnd::Remerge);
+                }
+                _ => {
+                    let message = "the engine returned an output that the consumer cannot execute";
+                    self.end = Some(EpochEnd::Stopped(Stop::new(StopKind::Internal, message)));
+                }
+            }
+        }
+        self.outputs = outputs;
     }
 
     fn act(&mut self, action: Action) {
@@ -407,9 +425,6 @@ impl Epoch<'_> {
                 commit,
                 singly,
             } => {
-                if let Some(commit_lsn) = self.engine.examines(&unit) {
-                    self.pool.examine_until(worker, commit_lsn);
-                }
                 self.pool.order(
                     worker,
                     Order::Run {

@@ -145,13 +145,11 @@ impl PeerConnection {
         std::future::pending::<()>().await;
     }
 
-    /// Passes new progress of the lanes to the engine.
-    pub(super) fn inform(&mut self, engine: &mut Engine) {
-        if let Some(PeerAttachment { known, .. }) = &mut self.attached
-            && known.has_changed().unwrap_or_default()
-        {
-            engine.learn(&known.borrow_and_update());
-        }
+    /// The progress of all lanes, if it has changed since the last call.
+    pub(super) fn new_watermarks(&mut self) -> Option<Vec<Watermark>> {
+        let known = &mut self.attached.as_mut()?.known;
+        let has_changed = known.has_changed().unwrap_or_default();
+        has_changed.then(|| known.borrow_and_update().clone())
     }
 
     /// Publishes the engine's progress if it has changed.

@@ -73,7 +73,7 @@ impl BundleSupervisor {
             let transient = match end {
                 Ok(EpochEnd::Finished) | Err(Failure::Shutdown) => return Ok(None),
                 Ok(EpochEnd::Replan(replan)) => return Ok(Some(replan)),
-                Ok(EpochEnd::Reload) => continue,
+                Ok(EpochEnd::Remerge) => continue,
                 Ok(EpochEnd::Stopped(error)) if isolation::is_confined(&self.context, &error) => {
                     self.pause_after(error, began.elapsed(), &stop).await;
                     continue;
@@ -131,7 +131,7 @@ impl BundleSupervisor {
         }
         self.retained.failure = Some(error);
         if let Some(mapper) = &mut self.retained.mapper {
-            mapper.forget_relations();
+            mapper.catalog.forget_relations();
         }
         stop.run_until_cancelled(tokio::time::sleep(pause)).await;
         self.wait_until_ours(stop).await;

@@ -1,41 +1,34 @@
-//! Reading a lane's records: a client, and a thread that polls it.
+//! Reads a lane's records with a Kafka client and a thread that polls it.
 //!
-//! The thread hands batches to a bounded channel and waits when it is full; librdkafka's own queue,
-//! bounded too, then stops asking the broker. Nothing is lost by stopping: a reader is told where
-//! to start, and a new start is a new run of the thread.
-//!
-//! Payloads are copied out of librdkafka once, so that a record's life is the unit's and not the
-//! client's.
-//!
-//! What somebody else wrote into the topic is passed over here: Kafka cannot take a single record
-//! away, and nothing is lost with it, since the chain tells what the log lacks.
+//! The thread decodes the records and sends them in batches on a bounded channel. When that is
+//! full, it waits, and librdkafka stops fetching once its own queue is full too. Stopping loses
+//! nothing, because each fetch starts at an offset that the caller chooses.
 
 pub(crate) mod merged;
+pub(crate) mod raw;
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
-use rdkafka::message::Headers;
 use rdkafka::message::Message;
 use rdkafka::{Offset, TopicPartitionList};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use walbraid_kafka::client;
 use walbraid_kafka::error::is_unknown_topic;
 use walbraid_kafka::topic::{RECHECK_DELAY, UnknownTopicCount, find_twice, watermarks};
 use walbraid_schemas::chain::Position;
-use walbraid_schemas::inventory;
-use walbraid_schemas::{Envelope, Incarnation, Stop};
+use walbraid_schemas::{Envelope, Incarnation};
 
 use crate::error::Failure;
 use crate::log::client::{Clients, ReaderContext};
 use crate::log::filter::{self, StreamRecordFilter};
 use crate::log::locate;
+use crate::log::record::{FetchedBatch, FetchedRecord};
 use crate::log::seek::Start;
 use crate::log::topic;
 
@@ -44,9 +37,6 @@ const BATCH_RECORDS_MAX: usize = 512;
 
 /// Bytes handed over at once, but for a record that is larger alone.
 const BATCH_BYTES_MAX: usize = 256 * 1024;
-
-/// No heartbeat is longer, so the headers of longer records need not be parsed.
-const HEARTBEAT_BYTES_MAX: usize = 176;
 
 /// Batches on their way.
 const BATCHES_MAX: usize = 4;
@@ -70,28 +60,6 @@ const ASK_AGAIN_MS: u64 = 1_000;
 /// How long closing the client is waited for.
 const CLOSE_MS: u64 = 2_000;
 
-/// A record of the lane.
-#[derive(Clone, Debug)]
-pub struct Record {
-    /// Its offset.
-    pub offset: i64,
-    /// Its value.
-    pub payload: Bytes,
-}
-
-/// What the thread hands over.
-#[derive(Debug)]
-pub enum Batch {
-    /// Records, in the order of their offsets.
-    Records(Vec<Record>),
-    /// The offset to read next is not in the log.
-    OutOfRange,
-    /// The client is in trouble; it goes on trying, unless the error is definite.
-    Trouble(Failure),
-    /// The trouble is over, whether there is something to read or not.
-    Answered,
-}
-
 /// A client that reads one lane.
 pub struct Reader {
     consumer: Arc<BaseConsumer<ReaderContext>>,
@@ -100,37 +68,31 @@ pub struct Reader {
     partition: i32,
 }
 
-/// A run of the reader's thread.
-pub struct Run {
-    /// What it reads.
-    pub batches: mpsc::Receiver<Batch>,
-    /// Bounded by `batches`, because each chunk counts towards the size of its batch.
-    chunks: mpsc::UnboundedReceiver<Vec<u8>>,
-    /// For a merged read: one message for each batch of records.
-    decoded: Option<mpsc::UnboundedReceiver<merged::Decoded>>,
-    stop: CancellationToken,
+/// A running fetch.
+pub(crate) struct Fetch<B = FetchedBatch> {
+    pub(crate) batches: mpsc::Receiver<B>,
     thread: JoinHandle<()>,
+    /// Stops the thread when dropped.
+    stop: DropGuard,
 }
 
-impl Run {
-    /// The next chunk of an inventory. It is available before the batch that contains its record.
-    pub(crate) fn inventory_chunk(&mut self) -> Option<Vec<u8>> {
-        self.chunks.try_recv().ok()
+impl<B: Send + 'static> Fetch<B> {
+    /// Runs `read` on a thread, with the sender of the batches and the signal to stop.
+    fn spawn(read: impl FnOnce(&mpsc::Sender<B>, &CancellationToken) + Send + 'static) -> Self {
+        let (sender, batches) = mpsc::channel(BATCHES_MAX);
+        let stop = CancellationToken::new();
+        Self {
+            batches,
+            stop: stop.clone().drop_guard(),
+            thread: tokio::task::spawn_blocking(move || read(&sender, &stop)),
+        }
     }
 
     /// Stops the thread and waits for it.
-    pub async fn stop(mut self) {
-        self.stop.cancel();
-        // Frees a thread that waits for room.
-        self.batches.close();
-        while self.batches.recv().await.is_some() {}
-        let _ = (&mut self.thread).await;
-    }
-}
-
-impl Drop for Run {
-    fn drop(&mut self) {
-        self.stop.cancel();
+    pub(crate) async fn stop(self) {
+        // Dropping the receiver frees a thread that waits for room.
+        drop((self.stop, self.batches));
+        let _ = self.thread.await;
     }
 }
 
@@ -165,50 +127,36 @@ impl Reader {
         })
     }
 
-    /// Starts the thread at an offset.
-    pub fn start(&self, offset: i64) -> Result<Run, Failure> {
-        self.start_for(None, offset)
+    /// Fetches the records of one incarnation from `offset`, until the stream has several lanes.
+    pub(crate) fn fetch(&self, incarnation: Incarnation, offset: i64) -> Result<Fetch, Failure> {
+        self.fetch_partition(Some(incarnation), offset)
     }
 
-    /// Like [`Reader::start`], and skips the records of any other incarnation.
-    pub(crate) fn start_for(
+    /// Without an incarnation, fetches the records of every stream and never asks for a merge.
+    fn fetch_partition<B: From<FetchedBatch> + Send + 'static>(
         &self,
         incarnation: Option<Incarnation>,
         offset: i64,
-    ) -> Result<Run, Failure> {
-        let filter = StreamRecordFilter::new(incarnation, offset);
+    ) -> Result<Fetch<B>, Failure> {
         let mut list = TopicPartitionList::new();
         list.add_partition_offset(&self.topic, self.partition, Offset::Offset(offset))?;
         self.consumer.assign(&list)?;
-        let (sender, batches) = mpsc::channel(BATCHES_MAX);
-        let (chunk_sender, chunks) = mpsc::unbounded_channel();
-        let stop = CancellationToken::new();
-        let thread = tokio::task::spawn_blocking({
-            let (consumer, stop) = (Arc::clone(&self.consumer), stop.clone());
-            let (topic, partition) = (self.topic.clone(), self.partition);
-            move || {
-                let ask = || {
-                    let piece = Duration::from_millis(PIECE_MS);
-                    watermarks(&consumer, &topic, partition, piece)
-                };
-                let mut source = PartitionSource {
-                    consumer: &consumer,
-                    chunks: chunk_sender,
-                    filter,
-                    ends: &ask,
-                };
-                run(&consumer, &stop, &sender, &mut source, ask);
-                // An error only says that the client has nothing assigned, which is wanted.
-                let _ = consumer.unassign();
-            }
-        });
-        Ok(Run {
-            chunks,
-            decoded: None,
-            batches,
-            stop,
-            thread,
-        })
+        let consumer = Arc::clone(&self.consumer);
+        let (topic, partition) = (self.topic.clone(), self.partition);
+        Ok(Fetch::spawn(move |sender, stop| {
+            let piece = Duration::from_millis(PIECE_MS);
+            let ask = || watermarks(&consumer, &topic, partition, piece);
+            let mut source = PartitionSource {
+                consumer: &consumer,
+                filter: StreamRecordFilter::new(incarnation, offset),
+                ends: &ask,
+                ends_at_lanes: incarnation.is_some(),
+                needs_merge: false,
+            };
+            run(&consumer, stop, sender, &mut source, ask);
+            // An error only means that nothing is assigned.
+            let _ = consumer.unassign();
+        }))
     }
 
     /// The log's first offset, and the one behind its last.
@@ -336,39 +284,72 @@ fn listen(consumer: &BaseConsumer<ReaderContext>) {
     while consumer.poll(Duration::from_millis(LISTEN_MS)).is_some() {}
 }
 
-/// What the thread reads: one partition, or the merge of several.
+/// The source of a fetch thread: one partition, or the merge of several.
 trait RecordSource {
     /// Waits briefly for the next batch. An error follows the returned records.
-    fn poll(&mut self) -> (Vec<Record>, Option<KafkaError>);
+    fn poll(&mut self) -> (Vec<FetchedRecord>, Option<KafkaError>);
 
-    /// Why reading cannot continue after the last batch.
-    fn error(&mut self) -> Option<Stop>;
+    /// The last batch, if reading cannot continue after the records that were returned.
+    fn end(&mut self) -> Option<FetchedBatch>;
 }
 
 struct PartitionSource<'a> {
     consumer: &'a BaseConsumer<ReaderContext>,
-    chunks: mpsc::UnboundedSender<Vec<u8>>,
     filter: StreamRecordFilter,
     ends: &'a dyn Fn() -> KafkaResult<(i64, i64)>,
+    /// Whether reading ends at the first record of a stream with several lanes.
+    ends_at_lanes: bool,
+    needs_merge: bool,
 }
 
 impl RecordSource for PartitionSource<'_> {
-    fn poll(&mut self) -> (Vec<Record>, Option<KafkaError>) {
-        poll(self.consumer, &self.chunks, &mut self.filter)
+    fn poll(&mut self) -> (Vec<FetchedRecord>, Option<KafkaError>) {
+        let (mut batch, mut bytes, mut foreign) = (Vec::new(), 0, 0);
+        let mut next = self.consumer.poll(Duration::from_millis(POLL_MS));
+        while let Some(polled) = next {
+            match polled {
+                Ok(message) if !self.filter.is_own(&message) => {
+                    foreign += 1;
+                    let context = self.consumer.context();
+                    context.passes_over(message.topic(), message.offset());
+                }
+                Ok(message) if !self.filter.is_supported(&message) => break,
+                Ok(message) => {
+                    let record = FetchedRecord::from_message(&message);
+                    if self.ends_at_lanes && record.lane_info.is_some() {
+                        self.needs_merge = true;
+                        break;
+                    }
+                    bytes += record.size_bytes();
+                    batch.push(record);
+                }
+                Err(error) => return (batch, Some(error)),
+            }
+            if batch.len() + foreign >= BATCH_RECORDS_MAX || bytes >= BATCH_BYTES_MAX {
+                break;
+            }
+            next = self.consumer.poll(Duration::ZERO);
+        }
+        (batch, None)
     }
 
-    fn error(&mut self) -> Option<Stop> {
-        self.filter.error(|| (self.ends)().ok())
+    fn end(&mut self) -> Option<FetchedBatch> {
+        if self.needs_merge {
+            return Some(FetchedBatch::Remerge(None));
+        }
+        let stop = self.filter.error(|| (self.ends)().ok())?;
+        Some(FetchedBatch::Trouble(Failure::Definite(stop)))
     }
 }
 
-fn run(
+fn run<B: From<FetchedBatch>>(
     consumer: &BaseConsumer<ReaderContext>,
     stop: &CancellationToken,
-    sender: &mpsc::Sender<Batch>,
+    sender: &mpsc::Sender<B>,
     source: &mut impl RecordSource,
     ask: impl Fn() -> KafkaResult<(i64, i64)>,
 ) {
+    let send = |batch: FetchedBatch| sender.blocking_send(batch.into());
     let mut unknown = UnknownTopicCount::default();
     let mut in_trouble_since: Option<Instant> = None;
     // librdkafka says that all brokers are down whenever its last connection closes, also where it
@@ -380,15 +361,12 @@ fn run(
             in_trouble_since = None;
             all_down = None;
             unknown = UnknownTopicCount::default();
-            if sender.blocking_send(Batch::Records(batch)).is_err() {
+            if send(FetchedBatch::Records(batch)).is_err() {
                 return;
             }
         }
-        if let Some(stop) = source.error() {
-            if sender
-                .blocking_send(Batch::Trouble(Failure::Definite(stop)))
-                .is_ok()
-            {
+        if let Some(last) = source.end() {
+            if send(last).is_ok() {
                 // The mapper must stay alive for the prepared transactions before this record.
                 tokio::runtime::Handle::current().block_on(sender.closed());
             }
@@ -404,17 +382,17 @@ fn run(
                 let told = match answer {
                     Ok(_) => {
                         all_down = None;
-                        Batch::Answered
+                        FetchedBatch::Answered
                     }
                     Err(error) if is_unknown_topic(&error) && !is_doubted => {
-                        Batch::Trouble(error.into())
+                        FetchedBatch::Trouble(error.into())
                     }
                     Err(_) => match all_down.take() {
-                        Some(error) => Batch::Trouble(error.into()),
+                        Some(error) => FetchedBatch::Trouble(error.into()),
                         None => continue,
                     },
                 };
-                if sender.blocking_send(told).is_err() {
+                if send(told).is_err() {
                     return;
                 }
             }
@@ -431,60 +409,14 @@ fn run(
         }
         let out_of_range = is_out_of_range(&error);
         let told = if out_of_range {
-            Batch::OutOfRange
+            FetchedBatch::OutOfRange
         } else {
-            Batch::Trouble(consumer.context().failure(error))
+            FetchedBatch::Trouble(consumer.context().failure(error))
         };
-        if sender.blocking_send(told).is_err() || out_of_range {
+        if send(told).is_err() || out_of_range {
             return;
         }
     }
-}
-
-fn inventory_chunk(message: &impl Message) -> Option<&[u8]> {
-    let mut all = message.headers()?.iter();
-    all.find(|header| header.key == inventory::HEADER)?.value
-}
-
-/// What is there, as far as it fits one batch, and what came in its way.
-fn poll(
-    consumer: &BaseConsumer<ReaderContext>,
-    chunks: &mpsc::UnboundedSender<Vec<u8>>,
-    filter: &mut StreamRecordFilter,
-) -> (Vec<Record>, Option<KafkaError>) {
-    let (mut batch, mut bytes, mut foreign) = (Vec::new(), 0, 0);
-    let mut next = consumer.poll(Duration::from_millis(POLL_MS));
-    while let Some(polled) = next {
-        match polled {
-            Ok(message) if !filter.is_own(&message) => {
-                foreign += 1;
-                consumer
-                    .context()
-                    .passes_over(message.topic(), message.offset());
-            }
-            Ok(message) if !filter.is_supported(&message) => break,
-            Ok(message) => {
-                let payload = Bytes::copy_from_slice(message.payload().unwrap_or_default());
-                bytes += payload.len();
-                if payload.len() <= HEARTBEAT_BYTES_MAX
-                    && let Some(chunk) = inventory_chunk(&message)
-                {
-                    bytes += chunk.len();
-                    let _ = chunks.send(chunk.to_vec());
-                }
-                batch.push(Record {
-                    offset: message.offset(),
-                    payload,
-                });
-            }
-            Err(error) => return (batch, Some(error)),
-        }
-        if batch.len() + foreign >= BATCH_RECORDS_MAX || bytes >= BATCH_BYTES_MAX {
-            break;
-        }
-        next = consumer.poll(Duration::ZERO);
-    }
-    (batch, None)
 }
 
 /// Whether a question was not answered in its time, or nobody was there to be asked.

@@ -8,7 +8,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use walbraid_apply::unit::Unit;
 use walbraid_schemas::chain::Position;
-use walbraid_schemas::lanes::{LaneInfo, Layout};
 use walbraid_schemas::merge::Source;
 use walbraid_schemas::{LinkKind, Lsn, Part};
 
@@ -52,14 +51,11 @@ struct ProgressEntries {
     last_input: Option<usize>,
     /// The merged offsets at which units start.
     unit_starts: BTreeSet<i64>,
-    /// By merged offset, for the parts that the engine has yet to receive.
-    infos: VecDeque<(i64, LaneInfo)>,
     /// The partitions and offsets that may be committed.
     acknowledged: Vec<(i32, i64)>,
-    wider: Option<Layout>,
 }
 
-/// The ledger of one epoch. Clones share it.
+/// The progress of a bundle's lanes in one epoch. Clones share it.
 #[derive(Clone)]
 pub(crate) struct LaneProgressMap(Arc<Mutex<ProgressEntries>>);
 
@@ -87,16 +83,9 @@ impl LaneProgressMap {
     }
 
     /// Records a part that left the merge.
-    pub(crate) fn read<T>(
-        &self,
-        merged_offset: i64,
-        part: &Part,
-        source: &Source<T>,
-        info: Option<LaneInfo>,
-    ) {
+    pub(crate) fn read<T>(&self, merged_offset: i64, part: &Part, source: &Source<T>) {
         let mut entries = self.lock();
         entries.last_input = Some(source.input);
-        entries.infos.extend(info.map(|info| (merged_offset, info)));
         entries
             .links
             .extend(source.position.map(|position| PendingLink {
@@ -112,13 +101,6 @@ impl LaneProgressMap {
                 ),
                 is_written: false,
             }));
-    }
-
-    /// Removes and returns a part's lane information. Call it for every record, in order.
-    pub(crate) fn take_info(&self, merged_offset: i64) -> Option<LaneInfo> {
-        let mut entries = self.lock();
-        let found = entries.infos.pop_front_if(|(at, _)| *at == merged_offset);
-        found.map(|(_, info)| info)
     }
 
     /// Records the extent of a unit before a worker receives it.
@@ -198,15 +180,5 @@ impl LaneProgressMap {
         let link = (entries.links.iter()).find(|link| link.position.end_lsn > applied);
         let input = link.map(|link| link.input).or(entries.last_input)?;
         Some(entries.lanes[input].number)
-    }
-
-    /// Records that the log continues with more lanes than the subscriber has.
-    pub(crate) fn widen(&self, layout: Layout) {
-        self.lock().wider = Some(layout);
-    }
-
-    /// The layout that was passed to [`Self::widen`].
-    pub(crate) fn wider(&self) -> Option<Layout> {
-        self.lock().wider
     }
 }

@@ -14,7 +14,8 @@ use crate::transaction::unit::{Transaction, Unit};
 const UNIQUE_VIOLATION: &str = "23505";
 
 impl Engine {
-    /// Enables both. The caller must then pass [`Engine::examines`] on to its workers.
+    /// Enables both. The caller must then pass [`super::Output::Examine`], or the result of
+    /// [`Engine::examines`], on to its workers.
     pub fn detect_conflicts(&mut self) {
         self.pending.examine_until.get_or_insert(Lsn(0));
     }

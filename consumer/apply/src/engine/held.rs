@@ -9,18 +9,27 @@ use walbraid_schemas::notice::Stop;
 use crate::transaction::buffer;
 use crate::transaction::record::Record;
 
+/// Why no further record can be read.
+#[derive(Debug)]
+pub(super) enum LogEnd {
+    /// The next record cannot be used.
+    Stop(Stop),
+    /// The lanes must be merged again.
+    Remerge,
+}
+
 /// What was read and is to be taken in later.
 #[derive(Debug)]
 pub(super) enum HeldInput {
     Record(Box<Record>),
-    Stop(Stop),
+    End(LogEnd),
 }
 
 impl HeldInput {
     fn size_bytes(&self) -> usize {
         match self {
             Self::Record(record) => buffer::size_as_piece(record),
-            Self::Stop(_) => 0,
+            Self::End(_) => 0,
         }
     }
 }

@@ -52,21 +52,19 @@ impl Engine {
         self.pending.lanes.join(own);
     }
 
-    /// Passes the lane information of a record, in either order. Call it just before the record.
+    /// Passes [`super::InputRecord::lane_info`] just before the record, for [`Engine::step`].
     pub fn announce(&mut self, record: &Record, info: LaneInfo) {
-        if self.log_stop.is_none() {
+        if self.log_end.is_none() {
             self.pending.lanes.announce(record, info);
         }
     }
 
-    /// Passes the lanes' progress, indexed by lane. It takes effect with the next step, and
-    /// [`Engine::resume`] forgets it.
+    /// Has the effect of [`super::Input::Watermarks`].
     pub fn learn(&mut self, watermarks: &[Watermark]) {
         self.pending.lanes.learn(watermarks);
     }
 
-    /// Reports that the shell has passed on every link before `commit_lsn` and holds that one back,
-    /// so that peers need not wait for it to be read.
+    /// Has the effect of [`super::Input::Withheld`].
     pub fn withhold(&mut self, commit_lsn: Lsn) {
         self.pending.lanes.withheld = commit_lsn;
     }
@@ -75,7 +73,7 @@ impl Engine {
     pub fn watermark(&self) -> Watermark {
         let (applied, read) = (self.frontier.applied(), self.buffer.quiet_until());
         // After a stop, records before the withheld link may have been dropped.
-        let read = match self.log_stop {
+        let read = match self.log_end {
             None if self.phase == EnginePhase::Applying => read.max(self.pending.lanes.withheld),
             _ => read,
         };

@@ -22,7 +22,7 @@ use walbraid_schemas::RECREATE_STREAM;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::notice::{Stop, StopKind};
 
-use super::held::HeldInput;
+use super::held::{HeldInput, LogEnd};
 use super::{Engine, EnginePhase};
 use crate::change::failure::locate;
 use crate::protocol::action::{Action, Report, TakeOver};
@@ -57,7 +57,7 @@ impl Engine {
         stored: Stored,
         actions: &mut Vec<Action>,
     ) {
-        if !self.buffer.awaits_read(read) || self.log_stop.is_some() {
+        if !self.buffer.awaits_read(read) || self.log_end.is_some() {
             return;
         }
         match stored {
@@ -74,7 +74,7 @@ impl Engine {
             }
             Stored::Torn(found) => self.in_doubt(&found, actions),
             Stored::Unusable(stop) => {
-                self.log_stop.get_or_insert(stop);
+                self.log_end.get_or_insert(LogEnd::Stop(stop));
             }
         }
     }
@@ -113,9 +113,7 @@ impl Engine {
         {
             match held {
                 HeldInput::Record(record) => self.record(now_ms, *record, actions),
-                HeldInput::Stop(stop) => {
-                    self.log_stop.get_or_insert(stop);
-                }
+                HeldInput::End(end) => self.end_log(end),
             }
         }
     }
@@ -149,6 +147,6 @@ impl Engine {
              {RECREATE_STREAM}"
             ));
         let stop = locate(stop, &self.config.stream, transaction);
-        self.log_stop.get_or_insert(stop);
+        self.log_end.get_or_insert(LogEnd::Stop(stop));
     }
 }

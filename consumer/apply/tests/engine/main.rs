@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod cross_lane;
+mod entry_point;
 mod lane;
 mod large;
 mod parallel;

@@ -292,8 +292,7 @@ impl Consumer {
     }
 
     fn tell(&mut self, event: Event) {
-        let mut actions = Vec::new();
-        self.engine.step(self.now_ms, event, &mut actions);
+        let actions = crate::engine::handle(&mut self.engine, self.now_ms, event);
         for action in actions {
             self.execute(action);
         }

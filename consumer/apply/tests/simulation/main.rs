@@ -17,6 +17,7 @@
 
 mod consumer;
 mod driver;
+mod engine;
 mod lanes;
 mod log;
 mod mesh;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
-use walbraid_apply::event::Record;
+use walbraid_apply::engine::InputRecord;
 
 use super::MapperOutput;
 use crate::error::Failure;
@@ -25,7 +25,7 @@ pub(super) struct MapperOutlet {
     /// What there was no room for yet, oldest first.
     waiting: VecDeque<MapperOutput>,
     /// Records behind that.
-    ready: Vec<Record>,
+    ready: Vec<InputRecord>,
 }
 
 impl MapperOutlet {
@@ -50,7 +50,7 @@ impl MapperOutlet {
     }
 
     /// The next record.
-    pub(super) fn push(&mut self, record: Record) {
+    pub(super) fn push(&mut self, record: InputRecord) {
         self.ready.push(record);
     }
 

@@ -6,14 +6,13 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use walbraid_schemas::chain::Position;
-use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::notice::{Stop, StopKind};
 
 use super::log_end::LogEnd;
 use crate::error::{Failure, Retry, Trouble};
-use crate::intake::mapper::stored::PreparedRequest;
 use crate::intake::mapper::{BATCHES_MAX, MapperOutput, RecordMapper};
-use crate::log::fetch::{Reader, Run};
+use crate::intake::prepared_reader::PreparedRequest;
+use crate::log::fetch::{Fetch, Reader};
 use crate::log::lane_progress::LaneProgressMap;
 use crate::log::seek::{SeekFallback, Start};
 use crate::log::topic;
@@ -94,10 +93,8 @@ impl LogReader {
 
     /// Starts the mapper task at `offset`.
     pub(super) fn start(&mut self, offset: i64) -> Result<(), Failure> {
-        let run = self
-            .reader
-            .start_for(Some(self.position.incarnation), offset)?;
-        self.map(run)
+        let fetch = self.reader.fetch(self.position.incarnation, offset)?;
+        self.map(fetch)
     }
 
     /// Seeks in each lane, and starts merging and mapping. Returns the first lane's offset.
@@ -109,16 +106,11 @@ impl LogReader {
     ) -> Result<Option<i64>, Failure> {
         let starts = self.reader.seek_merged(&ledger, hints).await?;
         let offset = starts.first().map(|lane| lane.start.offset);
-        let run = self.reader.start_merged(starts, ledger, lane_count);
-        self.map(run).map(|()| offset)
+        let fetch = self.reader.fetch_merged(starts, ledger, lane_count);
+        self.map(fetch).map(|()| offset)
     }
 
-    /// How a part relates to other lanes. Call it once for every record, in order.
-    pub(super) fn lane_info(&self, offset: i64) -> Option<LaneInfo> {
-        self.ledger.as_ref()?.take_info(offset)
-    }
-
-    fn map(&mut self, run: Run) -> Result<(), Failure> {
+    fn map(&mut self, fetch: Fetch) -> Result<(), Failure> {
         let mapper = self.mapper.take().ok_or_else(lost_mapper)?;
         let (sender, resolved) = mpsc::channel(BATCHES_MAX);
         let changed = Arc::new(Notify::new());
@@ -128,7 +120,7 @@ impl LogReader {
         }
         let stop = CancellationToken::new();
         let tell = (sender, Arc::clone(&changed));
-        let task = tokio::spawn(mapper.run(self.position, run, asked, tell, stop.clone()));
+        let task = tokio::spawn(mapper.run(self.position, fetch, asked, tell, stop.clone()));
         self.reading = Some(MapperTask {
             questions,
             resolved,

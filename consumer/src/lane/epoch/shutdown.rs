@@ -42,7 +42,7 @@ impl Epoch<'_> {
             Ok(EpochEnd::Stopped(stop)) | Err(Failure::Definite(stop)) => {
                 Some(LaneState::Stopped(stop.clone()))
             }
-            Ok(EpochEnd::Reload | EpochEnd::Replan(_)) => Some(LaneState::Running),
+            Ok(EpochEnd::Remerge | EpochEnd::Replan(_)) => Some(LaneState::Running),
             // The subscriber's sessions are sound.
             Err(Failure::Transient(transient)) if transient.cause == Cause::Kafka => {
                 let reason = transient.stop.message.clone();
@@ -66,7 +66,7 @@ impl Epoch<'_> {
         self.retained.engine = Some(self.engine);
         self.retained.mapper = self.reader.close().await;
         if forget_relations && let Some(mapper) = &mut self.retained.mapper {
-            mapper.forget_relations();
+            mapper.catalog.forget_relations();
         }
         end
     }

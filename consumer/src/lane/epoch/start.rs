@@ -29,8 +29,10 @@ use crate::lane::bundle_state::BundleState;
 use crate::lane::context::LaneContext;
 use crate::lane::flusher::{AppliedCommit, Flusher};
 use crate::lane::isolation::BlockWatch;
+use crate::lane::maintenance::Maintenance;
 use crate::lane::peers::PeerConnection;
 use crate::lane::rows::BundleRows;
+use crate::lane::side_session::SideSession;
 use crate::log::fetch::Reader;
 use crate::prepared::store::watch::StoreWatch;
 use crate::subscriber::fence::Taken;
@@ -98,21 +100,25 @@ impl<'a> Epoch<'a> {
         let age_warning = Duration::from_millis(lane.config.apply.prepared_age_warning_ms);
         let (row, row_seen) = watch::channel(new_row(lane, taken));
         let (explained, explained_seen) = watch::channel(Statistics::default());
-        let (recorder, desk) = recording::requests::open();
+        let (recorder, recordings) = recording::requests::open();
         let flusher = Flusher {
-            desk,
-            conflicts,
-            gate: GateWatch::new(&lane.options, &lane.wake_loader),
-            store: StoreWatch::new(offsets.acknowledged(), age_warning, lane.metrics.clone()),
-            explainer: ExplainWriter::new(explained_seen, lane.since),
-            sql,
-            stream: lane.stream.name.clone(),
-            lane: lane.number,
-            ownership: taken.ownership,
+            session: SideSession {
+                sql,
+                stream: lane.stream.name.clone(),
+                lane: lane.number,
+                ownership: taken.ownership,
+                answer_limit: lane.config.subscriber.answer_limit(),
+            },
+            maintenance: Maintenance {
+                recordings,
+                conflicts,
+                gate: GateWatch::new(&lane.options, &lane.wake_loader),
+                store: StoreWatch::new(offsets.acknowledged(), age_warning, lane.metrics.clone()),
+                explainer: ExplainWriter::new(explained_seen, lane.since),
+            },
             bundle: bundle_rows(lane, retained, owned),
             ack: lane.config.apply.ack,
             interval: Duration::from_millis(lane.flush_interval_ms()),
-            answer_limit: lane.config.subscriber.answer_limit(),
             flushed: taken.applied_lsn,
             applied: applied_seen,
             row: row_seen,
@@ -123,7 +129,7 @@ impl<'a> Epoch<'a> {
         };
         let position = position(lane, taken);
         let mut engine = resume_engine(lane, retained, taken, &pool);
-        if flusher.conflicts.is_available {
+        if flusher.maintenance.conflicts.is_available {
             engine.detect_conflicts();
         }
         let inputs = FlusherInputs {
@@ -140,13 +146,14 @@ impl<'a> Epoch<'a> {
             blocked: BlockWatch::new(),
             began: Instant::now(),
             engine,
-            actions: Vec::new(),
+            outputs: Vec::new(),
+            wider: None,
             wake_at_ms: None,
             pool,
             peers,
             events,
             loss,
-            pause: flusher.gate.pause.clone(),
+            pause: flusher.maintenance.gate.pause.clone(),
             flusher: tokio::spawn(flusher.run()),
             reader,
             offsets,
@@ -205,15 +212,16 @@ async fn start_conflicts(
     sql: &Sql,
 ) -> Result<ConflictRecorder, Failure> {
     let (config, limit) = (&lane.config, lane.config.subscriber.answer_limit());
-    let keeper = ConflictRecorder::start(sql, config, &lane.options, lane.number, &lane.metrics);
-    let keeper = in_time(limit, keeper).await?;
-    if keeper.is_available
+    let recorder = ConflictRecorder::start(sql, config, &lane.options, lane.number, &lane.metrics);
+    let recorder = in_time(limit, recorder).await?;
+    if recorder.is_available
         && let Some(mapper) = &mut retained.mapper
     {
         let skips = in_time(limit, requested_skips(sql, &config.stream)).await?;
-        mapper.detect_conflicts(config.clone(), skips);
+        mapper.catalog.detect_conflicts(config.clone());
+        mapper.admission.set_skips(skips);
     }
-    Ok(keeper)
+    Ok(recorder)
 }
 
 /// The origins for this epoch's workers, after dropping the surplus ones of an earlier epoch.

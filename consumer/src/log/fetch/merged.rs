@@ -13,24 +13,21 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::message::Message;
 use rdkafka::{Offset, TopicPartitionList};
-use tokio::sync::mpsc;
-use tokio_util::sync::CancellationToken;
 use walbraid_kafka::client;
 use walbraid_kafka::topic::watermarks;
 use walbraid_schemas::chain::{self, Position};
-use walbraid_schemas::envelope::{self, DecodeError};
 use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::merge::{Merge, Refused};
-use walbraid_schemas::{Body, Envelope, LinkKind, Lsn, Stop, StopKind, frame};
+use walbraid_schemas::{Body, Envelope, LinkKind, Lsn, Stop, StopKind};
 
 use super::{
-    BATCH_BYTES_MAX, BATCH_RECORDS_MAX, BATCHES_MAX, Batch, HEARTBEAT_BYTES_MAX, PIECE_MS, POLL_MS,
-    Reader, Record, RecordSource, Run, inventory_chunk, run,
+    BATCH_BYTES_MAX, BATCH_RECORDS_MAX, Fetch, PIECE_MS, POLL_MS, Reader, RecordSource, run,
 };
 use crate::error::Failure;
 use crate::log::client::{Clients, ReaderContext};
 use crate::log::filter::StreamRecordFilter;
 use crate::log::lane_progress::LaneProgressMap;
+use crate::log::record::{FetchedBatch, FetchedRecord, undecodable};
 use crate::log::seek::{SeekFallback, Start};
 use crate::log::{locate, topic};
 
@@ -41,41 +38,6 @@ const SEEKS_MAX: usize = 8;
 const SKIP_RECORDS_MIN: i64 = 512;
 
 const TIMEOUT: Duration = Duration::from_millis(PIECE_MS);
-
-/// The payload of a record that the merge created. Its envelope is in [`Decoded`].
-const EMPTY_FRAME: &[u8] = &[0; frame::HEADER_BYTES];
-
-/// Ends reading like an error, so that the engine first applies what precedes it. The epoch then
-/// restarts with a new merge instead of stopping.
-pub(crate) fn reload() -> Stop {
-    Stop::new(StopKind::Internal, "the lanes must be merged again")
-}
-
-/// The envelopes of a merged batch. They replace those in the payloads.
-#[derive(Default)]
-pub(crate) struct Decoded {
-    first_offset: i64,
-    envelopes: Vec<Envelope>,
-}
-
-impl Decoded {
-    /// The envelope of a record. Fails with [`reload`] if a reader of a single partition has met a
-    /// record of several lanes. Stored records have a negative offset.
-    pub(crate) fn envelope(
-        &self,
-        offset: i64,
-        datum: &Bytes,
-    ) -> Result<Result<Envelope, DecodeError>, Failure> {
-        let index = usize::try_from(offset - self.first_offset).ok();
-        if let Some(envelope) = index.and_then(|index| self.envelopes.get(index)) {
-            return Ok(Ok(envelope.clone()));
-        }
-        match envelope::decode_with_lanes(datum) {
-            Ok((_, Some(_))) if offset >= 0 => Err(Failure::Definite(reload())),
-            decoded => Ok(decoded.map(|(envelope, _)| envelope)),
-        }
-    }
-}
 
 /// Where reading a lane starts.
 #[derive(Clone, Copy)]
@@ -159,56 +121,34 @@ impl Reader {
     }
 
     /// Starts the thread that merges. `lane_count` is the number of lanes that the subscriber has.
-    pub(crate) fn start_merged(
+    pub(crate) fn fetch_merged(
         &self,
         starts: Vec<LaneStart>,
         ledger: LaneProgressMap,
         lane_count: u32,
-    ) -> Run {
-        let (sender, batches) = mpsc::channel(BATCHES_MAX);
-        let (chunk_sender, chunks) = mpsc::unbounded_channel();
-        let (decoded_sender, decoded) = mpsc::unbounded_channel();
-        let stop = CancellationToken::new();
-        let mut merger = MergeSource {
+    ) -> Fetch {
+        let mut source = MergeSource {
             consumer: Arc::clone(&self.consumer),
             topic: self.topic.clone(),
             lane_count,
             merge: Merge::new(starts.iter().map(|one| (one.position, place(one.start)))),
             inputs: Vec::new(),
             ledger,
-            chunks: chunk_sender,
-            decoded: decoded_sender,
+            inventory_chunks: Vec::new(),
             polled: 0,
-            stop: None,
+            end: None,
         };
-        let (consumer, stopped) = (Arc::clone(&self.consumer), stop.clone());
+        let consumer = Arc::clone(&self.consumer);
         let (topic, partition) = (self.topic.clone(), self.partition);
-        let thread = tokio::task::spawn_blocking(move || {
+        Fetch::spawn(move |sender, stop| {
             let ask = || watermarks(&consumer, &topic, partition, TIMEOUT);
-            match merger.assign(&starts) {
-                Ok(()) => run(&consumer, &stopped, &sender, &mut merger, ask),
-                Err(error) => drop(sender.blocking_send(Batch::Trouble(error.into()))),
+            match source.assign(&starts) {
+                Ok(()) => run(&consumer, stop, sender, &mut source, ask),
+                Err(error) => drop(sender.blocking_send(FetchedBatch::Trouble(error.into()))),
             }
             // An error only means that nothing is assigned.
             let _ = consumer.unassign();
-        });
-        Run {
-            batches,
-            chunks,
-            decoded: Some(decoded),
-            stop,
-            thread,
-        }
-    }
-}
-
-impl Run {
-    /// The envelopes of the batch that was just received, if it is a merged one.
-    pub(crate) fn decoded(&mut self, batch: &Batch) -> Decoded {
-        match (&mut self.decoded, batch) {
-            (Some(decoded), Batch::Records(_)) => decoded.try_recv().unwrap_or_default(),
-            _ => Decoded::default(),
-        }
+        })
     }
 }
 
@@ -247,43 +187,48 @@ struct MergedLane {
     must_seek_back: bool,
 }
 
+/// The fields of a part's [`FetchedRecord`] that wait in the merge with its envelope.
+struct PartFields {
+    payload: Bytes,
+    schema_id: Option<i32>,
+    lane_info: Option<LaneInfo>,
+}
+
 struct MergeSource {
     consumer: Arc<BaseConsumer<ReaderContext>>,
     topic: String,
     lane_count: u32,
-    merge: Merge<(Bytes, Option<LaneInfo>)>,
+    merge: Merge<PartFields>,
     inputs: Vec<MergedLane>,
     ledger: LaneProgressMap,
-    chunks: mpsc::UnboundedSender<Vec<u8>>,
-    decoded: mpsc::UnboundedSender<Decoded>,
+    /// The chunks of heartbeats that the merge absorbed. They leave with the next record.
+    inventory_chunks: Vec<Vec<u8>>,
     /// Records taken from librdkafka so far.
     polled: u64,
-    stop: Option<Stop>,
+    /// The last batch, once reading cannot continue.
+    end: Option<FetchedBatch>,
+}
+
+fn stopped(stop: Stop) -> FetchedBatch {
+    FetchedBatch::Trouble(Failure::Definite(stop))
 }
 
 impl RecordSource for MergeSource {
-    fn poll(&mut self) -> (Vec<Record>, Option<KafkaError>) {
-        let (mut records, mut envelopes, polled) = (Vec::new(), Vec::new(), self.polled);
-        let trouble = self.fill(&mut records, &mut envelopes).err();
-        match records.first() {
-            Some(first) => drop(self.decoded.send(Decoded {
-                first_offset: first.offset,
-                envelopes,
-            })),
-            None if self.polled == polled && trouble.is_none() => {
-                std::thread::park_timeout(Duration::from_millis(POLL_MS));
-            }
-            None => {}
+    fn poll(&mut self) -> (Vec<FetchedRecord>, Option<KafkaError>) {
+        let (mut records, polled) = (Vec::new(), self.polled);
+        let trouble = self.fill(&mut records).err();
+        if records.is_empty() && self.polled == polled && trouble.is_none() {
+            std::thread::park_timeout(Duration::from_millis(POLL_MS));
         }
         (records, trouble)
     }
 
-    fn error(&mut self) -> Option<Stop> {
-        self.stop.take().or_else(|| {
+    fn end(&mut self) -> Option<FetchedBatch> {
+        self.end.take().or_else(|| {
             self.inputs.iter_mut().find_map(|input| {
                 let partition = input.lane.partition;
                 let ends = || watermarks(&self.consumer, &self.topic, partition, TIMEOUT).ok();
-                input.filter.error(ends)
+                input.filter.error(ends).map(stopped)
             })
         })
     }
@@ -315,31 +260,33 @@ impl MergeSource {
     }
 
     /// Appends the records that can leave the merge now, up to the size of a batch.
-    fn fill(
-        &mut self,
-        records: &mut Vec<Record>,
-        envelopes: &mut Vec<Envelope>,
-    ) -> KafkaResult<()> {
+    fn fill(&mut self, records: &mut Vec<FetchedRecord>) -> KafkaResult<()> {
         self.consumer.poll(Duration::ZERO).transpose()?;
         for input in 0..self.inputs.len() {
             self.feed(input)?;
         }
         let mut bytes = 0;
-        while self.stop.is_none()
+        while self.end.is_none()
             && records.len() < BATCH_RECORDS_MAX
             && bytes < BATCH_BYTES_MAX
             && let Some(merged) = self.merge.pop()
         {
-            let (offset, mut payload) = (merged.offset, Bytes::from_static(EMPTY_FRAME));
-            let mut emptied = None;
-            if let (Some(mut source), Body::Part(part)) = (merged.source, &merged.envelope.body) {
-                let info = source.tag.1.take();
-                self.ledger.read(offset, part, &source, info);
-                (payload, emptied) = (source.tag.0, Some(source.input));
+            let mut record = FetchedRecord::from_merge(merged.offset, merged.envelope);
+            let emptied = merged.source.as_ref().map(|source| source.input);
+            if let Some(source) = merged.source
+                && let Ok(envelope) = &record.envelope
+                && let Body::Part(part) = &envelope.body
+            {
+                self.ledger.read(record.offset, part, &source);
+                PartFields {
+                    payload: record.payload,
+                    schema_id: record.schema_id,
+                    lane_info: record.lane_info,
+                } = source.tag;
             }
-            bytes += payload.len();
-            records.push(Record { offset, payload });
-            envelopes.push(merged.envelope);
+            record.inventory_chunks = std::mem::take(&mut self.inventory_chunks);
+            bytes += record.size_bytes();
+            records.push(record);
             if let Some(input) = emptied {
                 self.feed(input)?;
             }
@@ -353,10 +300,10 @@ impl MergeSource {
             if self.inputs[number].must_seek_back {
                 self.seek_back(number)?;
             }
-            if self.stop.is_some() || !self.merge.wants(number) {
+            if self.end.is_some() || !self.merge.wants(number) {
                 break;
             }
-            let (offset, payload) = {
+            let mut record = {
                 let MergedLane { queue, filter, .. } = &mut self.inputs[number];
                 let Some(message) = queue.poll(Duration::ZERO).transpose()? else {
                     break;
@@ -368,22 +315,19 @@ impl MergeSource {
                     continue;
                 }
                 if !filter.is_supported(&message) {
-                    self.stop = filter.error(|| None);
+                    self.end = filter.error(|| None).map(stopped);
                     break;
                 }
-                let payload = Bytes::copy_from_slice(message.payload().unwrap_or_default());
-                if payload.len() <= HEARTBEAT_BYTES_MAX
-                    && let Some(chunk) = inventory_chunk(&message)
-                {
-                    let _ = self.chunks.send(chunk.to_vec());
-                    self.merge.repeat_heartbeat();
-                }
-                (message.offset(), payload)
+                FetchedRecord::from_message(&message)
             };
-            match self.offer(number, offset, payload) {
+            if !record.inventory_chunks.is_empty() {
+                self.inventory_chunks.append(&mut record.inventory_chunks);
+                self.merge.repeat_heartbeat();
+            }
+            match self.offer(number, record) {
                 Ok(()) => {}
                 Err(Refused::SeekBack) => self.inputs[number].must_seek_back = true,
-                Err(Refused::Reordered) => self.stop = Some(reload()),
+                Err(Refused::Reordered) => self.end = Some(FetchedBatch::Remerge(None)),
                 Err(Refused::Stop(_)) if self.inputs[number].lane.has_skipped => {
                     self.inputs[number].must_seek_back = true;
                 }
@@ -393,23 +337,14 @@ impl MergeSource {
         Ok(())
     }
 
-    fn offer(&mut self, number: usize, offset: i64, payload: Bytes) -> Result<(), Refused> {
-        let refused = |kind, what: &str| {
-            Stop::new(
-                kind,
-                format!("record {offset} of topic \"{}\" {what}", self.topic),
-            )
-        };
-        let undecodable = |error: &dyn std::fmt::Display| {
-            let stop = refused(StopKind::Undecodable, "cannot be decoded");
-            Refused::Stop(stop.detail(format!("{error}.")))
-        };
-        let (_, datum) = frame::split(&payload).map_err(|error| undecodable(&error))?;
-        let decoded = envelope::decode_with_lanes(&payload.slice_ref(datum));
-        let (envelope, info) = decoded.map_err(|error| undecodable(&error))?;
+    fn offer(&mut self, number: usize, record: FetchedRecord) -> Result<(), Refused> {
+        let (topic, offset, info) = (&self.topic, record.offset, record.lane_info);
+        let refused = |error: String| Refused::Stop(undecodable(topic, offset, &error));
+        let envelope = record.envelope.map_err(refused)?;
         let lane = info.as_ref().map_or(0, |info| info.lane);
         if lane.cast_signed() != self.inputs[number].lane.partition {
-            let stop = refused(StopKind::TopicMismatch, &format!("belongs to lane {lane}"));
+            let message = format!("record {offset} of topic \"{topic}\" belongs to lane {lane}");
+            let stop = Stop::new(StopKind::TopicMismatch, message);
             let hint = "A mirror of the topic must keep each record in its partition.";
             return Err(Refused::Stop(stop.hint(hint)));
         }
@@ -423,15 +358,19 @@ impl MergeSource {
             return Err(Refused::SeekBack);
         }
         let before = self.merge.read_until(number);
+        let fields = PartFields {
+            payload: record.payload,
+            schema_id: record.schema_id,
+            lane_info: info,
+        };
         self.merge
-            .offer(number, offset, envelope, previous, (payload, info))?;
+            .offer(number, offset, envelope, previous, fields)?;
         let is_accepted = !self.merge.wants(number) || self.merge.read_until(number) != before;
         if let Some(lsn) = commit_lsn.filter(|lsn| *lsn < before && !self.merge.wants(number)) {
             self.fail(number, restored(lsn));
         } else if let Some(layout) = layout.filter(|one| is_accepted && one.lanes > self.lane_count)
         {
-            self.ledger.widen(layout);
-            self.stop = Some(reload());
+            self.end = Some(FetchedBatch::Remerge(Some(layout)));
         }
         Ok(())
     }
@@ -463,6 +402,6 @@ impl MergeSource {
             "lane {}: {}",
             self.inputs[number].lane.partition, stop.message
         );
-        self.stop = Some(stop);
+        self.end = Some(stopped(stop));
     }
 }

@@ -164,7 +164,7 @@ impl FootprintTracer<'_> {
             if before.is_some_and(|before| before != signature) {
                 match shape {
                     SignatureSubject::Root(_) => {
-                        self.alone(plan.table.space, SerialReason::ShapeChanged)
+                        self.alone(plan.table.space, SerialReason::ShapeChanged);
                     }
                     _ => self.write_table(plan.table, SerialReason::ShapeChanged),
                 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
 use walbraid_apply::action::{Action, TakeOver};
-use walbraid_apply::engine::{Engine, OTHER_SESSION};
+use walbraid_apply::engine::{Engine, Input, InputRecord, OTHER_SESSION};
 use walbraid_apply::event::{Event, Record, Stored};
 use walbraid_apply::footprint::old_row;
 use walbraid_apply::mapping::Mapped;
@@ -120,7 +120,8 @@ impl Bundle {
     fn exchange(&mut self, env: &mut Environment<'_>) {
         if self.lanes.len() < env.topic.lanes.len() {
             env.subscriber.publish(&self.lanes, self.engine.watermark());
-            self.engine.learn(&env.subscriber.state.watermarks);
+            let watermarks = env.subscriber.state.watermarks.clone();
+            self.step(Input::Watermarks(watermarks), env);
         }
         self.step(Event::Tick, env);
         env.seen
@@ -148,16 +149,14 @@ impl Bundle {
         let Some(merged) = epoch.merge.pop() else {
             return;
         };
-        let record = record(merged.offset, merged.envelope, env);
+        let mut input = InputRecord::from(record(merged.offset, merged.envelope, env));
         if let Some(source) = merged.source {
             epoch
                 .positions
                 .extend(source.position.map(|one| (one.end_lsn, one)));
-            if let Some(info) = source.tag {
-                self.engine.announce(&record, info);
-            }
+            input.lane_info = source.tag;
         }
-        self.step(Event::Record(record), env);
+        self.step(Input::Record(input), env);
     }
 
     fn work(&mut self, env: &mut Environment<'_>) {
@@ -174,9 +173,8 @@ impl Bundle {
         }
     }
 
-    fn step(&mut self, event: Event, env: &mut Environment<'_>) {
-        let mut actions = Vec::new();
-        self.engine.step(env.now_ms, event, &mut actions);
+    fn step(&mut self, input: impl Into<Input>, env: &mut Environment<'_>) {
+        let actions = crate::engine::handle(&mut self.engine, env.now_ms, input);
         if self.epoch.is_fenced {
             return;
         }

@@ -388,8 +388,7 @@ impl Run {
 
     fn tell(&mut self, event: Event) {
         self.meet(&event);
-        let mut actions = Vec::new();
-        self.engine.step(self.now_ms, event, &mut actions);
+        let actions = crate::engine::handle(&mut self.engine, self.now_ms, event);
         for action in actions {
             self.execute(action);
         }

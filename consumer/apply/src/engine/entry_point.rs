@@ -1,0 +1,118 @@
+//! The engine's extensible entry point.
+//!
+//! [`Event`], [`Action`] and [`Record`] are released and cannot grow. A new input, output or
+//! per-record field belongs in [`Input`], [`Output`] or [`InputRecord`].
+
+use walbraid_schemas::lanes::LaneInfo;
+use walbraid_schemas::lsn::Lsn;
+
+use super::held::LogEnd;
+use super::{Engine, EnginePhase, Watermark};
+use crate::protocol::action::Action;
+use crate::protocol::event::Event;
+use crate::schedule::scheduler::WorkerId;
+use crate::transaction::record::Record;
+
+/// A mapped record and everything that the topic stores with it.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct InputRecord {
+    /// The record.
+    pub record: Box<Record>,
+    /// How a part relates to the other lanes, if the stream has several.
+    pub lane_info: Option<LaneInfo>,
+}
+
+impl From<Box<Record>> for InputRecord {
+    fn from(record: Box<Record>) -> Self {
+        Self {
+            record,
+            lane_info: None,
+        }
+    }
+}
+
+/// An input of [`Engine::handle`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Input {
+    /// An event.
+    Event(Event),
+    /// The next record of the log.
+    Record(InputRecord),
+    /// The progress of all lanes, indexed by lane. It takes effect with the next event or record,
+    /// and [`Engine::resume`] forgets it.
+    Watermarks(Vec<Watermark>),
+    /// The caller has passed on every link before this commit LSN and holds that link back, so
+    /// peers need not wait for it to be read. It causes no output.
+    Withheld(Lsn),
+    /// The rest of the log needs a new merge of the lanes. The engine commits what precedes this
+    /// input, and then returns [`Output::Remerge`].
+    Remerge,
+}
+
+impl From<Event> for Input {
+    fn from(event: Event) -> Self {
+        match event {
+            Event::Record(record) => Self::Record(record.into()),
+            event => Self::Event(event),
+        }
+    }
+}
+
+/// An output of [`Engine::handle`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Output {
+    /// An action.
+    Action(Action),
+    /// The worker must detect conflicts. It precedes the [`Action::Run`] that needs it, and occurs
+    /// only after [`Engine::detect_conflicts`].
+    #[non_exhaustive]
+    Examine {
+        /// The worker.
+        worker: WorkerId,
+        /// The commit LSN of the last transaction that needs detection.
+        until: Lsn,
+    },
+    /// Everything before [`Input::Remerge`] is committed. The engine ignores events and records
+    /// until [`Engine::resume`].
+    Remerge,
+}
+
+impl Engine {
+    /// Takes one input and appends its outputs, which the caller must execute in order.
+    pub fn handle(&mut self, now_ms: u64, input: Input, outputs: &mut Vec<Output>) {
+        let event = match input {
+            Input::Event(event) => event,
+            Input::Record(InputRecord { record, lane_info }) => {
+                if let Some(info) = lane_info {
+                    self.announce(&record, info);
+                }
+                Event::Record(record)
+            }
+            Input::Watermarks(watermarks) => return self.learn(&watermarks),
+            Input::Withheld(commit_lsn) => return self.withhold(commit_lsn),
+            Input::Remerge => {
+                self.end_log(LogEnd::Remerge);
+                Event::Tick
+            }
+        };
+        let was_applying = self.phase == EnginePhase::Applying;
+        let mut actions = std::mem::take(&mut self.actions);
+        self.step(now_ms, event, &mut actions);
+        for action in actions.drain(..) {
+            if let Action::Run { worker, unit, .. } = &action
+                && let Some(until) = self.examines(unit)
+            {
+                let worker = *worker;
+                outputs.push(Output::Examine { worker, until });
+            }
+            outputs.push(Output::Action(action));
+        }
+        self.actions = actions;
+        if was_applying && self.phase == EnginePhase::Remerging {
+            outputs.push(Output::Remerge);
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Decides which transactions reach the engine: `verify` can hold them, and `skip` can divert them.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use walbraid_schemas::{Envelope, Lsn, Part};
+
+use crate::conflicts::SkipRequest;
+use crate::error::in_time;
+use crate::hold::gate::HoldGate;
+use crate::intake::catalog_session::CatalogSession;
+
+/// How often the gate is polled during and shortly after a hold.
+const ALERT_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The hold gate and the requested skips of one bundle.
+pub(crate) struct Admission {
+    pub(super) stream: String,
+    gate: HoldGate,
+    skips: Vec<SkipRequest>,
+}
+
+impl Admission {
+    pub(crate) fn new(stream: &str, lanes: &[u32]) -> Self {
+        Self {
+            stream: stream.to_owned(),
+            gate: HoldGate::new(stream, lanes),
+            skips: Vec::new(),
+        }
+    }
+
+    /// Sets the transactions that the next epoch skips.
+    pub(crate) fn set_skips(&mut self, skips: Vec<SkipRequest>) {
+        self.skips = skips;
+    }
+
+    /// Notes that reading starts again at the applied position.
+    pub(super) fn restart(&mut self, applied: Lsn) {
+        self.gate.restart(applied);
+    }
+
+    /// Whether the record may go on. If not, the caller offers it again after the next poll.
+    pub(super) fn admits(&mut self, envelope: &Envelope) -> bool {
+        self.gate.admits(envelope)
+    }
+
+    /// Whether the part belongs to a transaction whose changes are stored instead of applied.
+    pub(super) fn skips(&self, part: &Part) -> bool {
+        self.skips.iter().any(|skip| skip.covers(part))
+    }
+
+    /// Follows the current hold request. An error opens the gate, which fails that request.
+    pub(super) async fn poll(&mut self, session: &mut CatalogSession, stop: &CancellationToken) {
+        let limit = session.answer_limit;
+        let poll = async {
+            let open = session.take().await?;
+            Ok(self.gate.poll(session.put_back(open)).await?)
+        };
+        let polled = stop
+            .run_until_cancelled(Box::pin(in_time(limit, poll)))
+            .await;
+        let request = polled.unwrap_or(Ok(None)).unwrap_or_else(|failure| {
+            let error = failure.into_stop().message;
+            tracing::debug!(error, "could not poll for a hold");
+            session.reset();
+            None
+        });
+        self.gate.follow(request);
+    }
+
+    /// When to poll next, if a hold makes that urgent.
+    pub(super) fn urgent_poll_at(&self) -> Option<Instant> {
+        let is_alert = self.gate.is_alert();
+        is_alert.then(|| Instant::now() + ALERT_POLL_INTERVAL)
+    }
+}

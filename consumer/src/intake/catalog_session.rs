@@ -1,0 +1,102 @@
+//! The mapper's session on the subscriber, which is opened on demand.
+//!
+//! A user takes the session and puts it back after success. A session whose use failed or was
+//! cancelled is therefore dropped, and the next user opens a new one.
+
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+use walbraid_wire::ConnectOptions;
+
+use crate::config::Subscriber;
+use crate::error::{Failure, Retry, Trouble};
+use crate::metrics::LaneMetrics;
+use crate::subscriber::catalog::Session;
+use crate::subscriber::side_session;
+
+/// How long closing the session may take.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The session for the catalog, holds, marks and the prepared store.
+pub(crate) struct CatalogSession {
+    options: ConnectOptions,
+    application_name: String,
+    /// How long the subscriber may take to respond.
+    pub(super) answer_limit: Option<Duration>,
+    /// The error that the mapper is retrying.
+    pub(super) trouble: Trouble,
+    pub(super) metrics: LaneMetrics,
+    session: Option<Session>,
+}
+
+impl CatalogSession {
+    pub(crate) fn new(
+        subscriber: &Subscriber,
+        application_name: String,
+        metrics: LaneMetrics,
+    ) -> Self {
+        Self {
+            options: subscriber.side(),
+            application_name,
+            answer_limit: subscriber.answer_limit(),
+            trouble: Trouble::default(),
+            metrics,
+            session: None,
+        }
+    }
+
+    /// Takes the open session, or opens one.
+    pub(super) async fn take(&mut self) -> Result<Session, Failure> {
+        if let Some(session) = self.session.take() {
+            return Ok(session);
+        }
+        let sql = side_session::open(&self.options, &self.application_name).await?;
+        Session::for_lookups(sql).await
+    }
+
+    /// Keeps the session for the next user.
+    pub(super) fn put_back(&mut self, session: Session) -> &Session {
+        self.session.insert(session)
+    }
+
+    /// Drops the session.
+    pub(super) fn reset(&mut self) {
+        self.session = None;
+    }
+
+    /// Starts a series of attempts whose errors appear in the lane's status.
+    pub(super) fn start_retry(&self, activity: &'static str) -> Retry {
+        Retry::seen(activity, self.trouble.clone())
+    }
+
+    /// Returns the result of an attempt. After a temporary error, it pauses and returns `None`. An
+    /// `outcome` of `None` means that `stop` cancelled the attempt.
+    pub(super) async fn finish_attempt<T>(
+        &mut self,
+        outcome: Option<Result<T, Failure>>,
+        retry: &mut Retry,
+        stop: &CancellationToken,
+    ) -> Result<Option<T>, Failure> {
+        match outcome.ok_or(Failure::Shutdown)? {
+            Ok(value) => {
+                retry.worked();
+                Ok(Some(value))
+            }
+            Err(Failure::Transient(transient)) => {
+                self.reset();
+                self.metrics.retried(transient.cause);
+                let pause = tokio::time::sleep(retry.failed(&transient));
+                let paused = stop.run_until_cancelled(pause).await;
+                paused.map(|()| None).ok_or(Failure::Shutdown)
+            }
+            Err(other) => Err(other),
+        }
+    }
+
+    /// Closes the session, without waiting long for an unresponsive server.
+    pub(super) async fn close(self) {
+        if let Some(session) = self.session {
+            let _ = tokio::time::timeout(CLOSE_TIMEOUT, session.close()).await;
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Finds the out-of-sync marks that records cause, and saves them on the catalog session.
+
+use tokio_util::sync::CancellationToken;
+use walbraid_apply::mapping::Target;
+use walbraid_schemas::envelope::Part;
+use walbraid_schemas::inventory::TableName;
+
+use crate::error::{Failure, in_time};
+use crate::intake::catalog_session::CatalogSession;
+use crate::out_of_sync::MarkTracker;
+use crate::out_of_sync::narrowing::NarrowingDetector;
+
+/// The marks of the mapper's stream.
+pub(super) struct MarkWriter {
+    pub(super) tracker: MarkTracker,
+    narrowing: NarrowingDetector,
+}
+
+impl MarkWriter {
+    pub(super) fn new(tracker: MarkTracker) -> Self {
+        Self {
+            tracker,
+            narrowing: NarrowingDetector::default(),
+        }
+    }
+
+    /// Queues a mark for each column that would change a value of `part`.
+    pub(super) fn mark_narrowed(&mut self, part: &Part, targets: &[Target]) {
+        for narrowed in self.narrowing.check(part, targets) {
+            let table = narrowed.mapped.table();
+            let name = TableName::new(table.schema.as_str(), table.name.as_str());
+            self.tracker
+                .mark_narrowed(name, narrowed.column(), narrowed.reason());
+        }
+    }
+
+    /// Saves the queued marks, waiting for a subscriber that is unreachable.
+    pub(super) async fn save(
+        &mut self,
+        session: &mut CatalogSession,
+        stop: &CancellationToken,
+    ) -> Result<(), Failure> {
+        let mut retry = session.start_retry("saving out-of-sync marks");
+        loop {
+            let outcome = stop.run_until_cancelled(self.try_save(session)).await;
+            if let Some(()) = session.finish_attempt(outcome, &mut retry, stop).await? {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Notices marks that were cleared. After an error, the next call tries again.
+    pub(super) async fn refresh(&mut self, session: &mut CatalogSession, stop: &CancellationToken) {
+        if let Some(Err(failure)) = stop.run_until_cancelled(self.try_save(session)).await {
+            let error = failure.into_stop().message;
+            tracing::debug!(error, "could not refresh the out-of-sync marks");
+        }
+    }
+
+    async fn try_save(&mut self, session: &mut CatalogSession) -> Result<(), Failure> {
+        let limit = session.answer_limit;
+        let save = async {
+            let open = session.take().await?;
+            self.tracker.save(&open).await?;
+            session.put_back(open);
+            Ok(())
+        };
+        // Boxed so that it does not enlarge the future of every record.
+        Box::pin(in_time(limit, save)).await
+    }
+}

@@ -1,0 +1,136 @@
+//! The periodic work of an epoch besides flushing: conflict records, `explain`, `dag`, the gate for
+//! table copies, and the markers of prepared transactions.
+//!
+//! The flusher calls it between flushes. It must use the flusher's session, which holds the locks.
+
+use walbraid_schemas::lsn::Lsn;
+
+use crate::conflicts::ConflictRecorder;
+use crate::control::state::{LaneRow, LaneState};
+use crate::control::status;
+use crate::diagnostics::explain::ExplainWriter;
+use crate::diagnostics::recording::requests::RecordingRequests;
+use crate::error::{Failure, in_time};
+use crate::lane::rows::BundleRows;
+use crate::lane::side_session::SideSession;
+use crate::prepared::store::watch::StoreWatch;
+use crate::table_sync::gate::GateWatch;
+
+/// Work that is due before the next tick.
+pub(super) enum MaintenanceTask {
+    WriteRecording,
+    PollGate,
+}
+
+/// The maintenance of one epoch.
+pub(super) struct Maintenance {
+    pub(super) conflicts: ConflictRecorder,
+    pub(super) explainer: ExplainWriter,
+    pub(super) recordings: RecordingRequests,
+    pub(super) gate: GateWatch,
+    pub(super) store: StoreWatch,
+}
+
+impl Maintenance {
+    /// Waits until a task is due. Cancel-safe.
+    pub(super) async fn next_task(&mut self) -> MaintenanceTask {
+        tokio::select! {
+            () = self.recordings.said() => MaintenanceTask::WriteRecording,
+            () = tokio::time::sleep_until(self.gate.due_at) => MaintenanceTask::PollGate,
+        }
+    }
+
+    /// Runs a task. Returns true if the lane's row must be written now.
+    pub(super) async fn run_task(
+        &mut self,
+        session: &SideSession,
+        task: MaintenanceTask,
+    ) -> Result<bool, Failure> {
+        match task {
+            MaintenanceTask::WriteRecording => self.write_recording(session).await.map(|()| false),
+            MaintenanceTask::PollGate => {
+                let polled = self.gate.poll(&session.sql, &session.stream);
+                in_time(session.answer_limit, polled).await
+            }
+        }
+    }
+
+    /// Records the rows that committed units did not find.
+    pub(super) async fn record_conflicts(&mut self, session: &SideSession) -> Result<(), Failure> {
+        in_time(session.answer_limit, self.conflicts.record(&session.sql)).await
+    }
+
+    /// Does the work of each second. `flushed` is `None` in a merged bundle.
+    pub(super) async fn tick(
+        &mut self,
+        session: &SideSession,
+        row: &LaneRow,
+        flushed: Option<Lsn>,
+    ) -> Result<(), Failure> {
+        let (sql, limit) = (&session.sql, session.answer_limit);
+        // The store of prepared transactions belongs to lane 0.
+        if session.lane == 0 {
+            in_time(limit, self.watch_store(session, row, flushed)).await?;
+        }
+        in_time(limit, self.conflicts.tick(sql)).await?;
+        if self.explainer.is_due() {
+            self.write_statistics(session).await?;
+        }
+        if self.recordings.has_news() {
+            self.write_recording(session).await?;
+        }
+        in_time(limit, self.recordings.look(sql, &session.ownership)).await
+    }
+
+    /// Records the transaction that stopped the engine, under its own lane.
+    pub(super) async fn record_failure(
+        &mut self,
+        session: &SideSession,
+        row: &LaneRow,
+        bundle: Option<&BundleRows>,
+    ) -> Result<(), Failure> {
+        let lane = bundle.and_then(|bundle| bundle.ledger.lane_after(row.applied_lsn));
+        let retried = bundle.and_then(|bundle| bundle.failure.clone());
+        let is_retry = retried.is_some_and(|stop| row.state == LaneState::Stopped(stop));
+        let lane = lane.unwrap_or(session.lane);
+        let recorded = self
+            .conflicts
+            .finish(&session.sql, &row.state, lane, is_retry);
+        in_time(session.answer_limit, recorded).await
+    }
+
+    /// Writes the last recording and statistics of the epoch.
+    pub(super) async fn finish(&mut self, session: &SideSession) -> Result<(), Failure> {
+        if self.recordings.has_news() {
+            self.write_recording(session).await?;
+        }
+        if self.explainer.has_news() {
+            self.write_statistics(session).await?;
+        }
+        Ok(())
+    }
+
+    async fn watch_store(
+        &mut self,
+        session: &SideSession,
+        row: &LaneRow,
+        flushed: Option<Lsn>,
+    ) -> Result<(), Failure> {
+        let flushed = match flushed {
+            Some(flushed) => flushed,
+            None => status::reached(&session.sql, &session.stream).await?,
+        };
+        let lane_id = session.ownership.lane_id;
+        self.store.tick(&session.sql, lane_id, flushed, row).await
+    }
+
+    async fn write_recording(&mut self, session: &SideSession) -> Result<(), Failure> {
+        let written = self.recordings.tell(&session.sql, &session.ownership);
+        in_time(session.answer_limit, written).await
+    }
+
+    async fn write_statistics(&mut self, session: &SideSession) -> Result<(), Failure> {
+        let written = self.explainer.write(&session.sql, &session.ownership);
+        in_time(session.answer_limit, written).await
+    }
+}
