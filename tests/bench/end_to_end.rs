@@ -49,10 +49,16 @@ async fn against_native(workload: Workload, rounds: u32, percent: u32) -> (Strin
     let variants = std::env::var("WALBRAID_BENCH_VARIANTS").unwrap_or_default();
     let variants = variants.split_terminator(';');
     systems.extend(variants.map(|settings| System::Walbraid(settings.to_owned())));
+    let baseline = std::env::var_os("WALBRAID_BENCH_BASELINE");
+    systems.extend(baseline.map(|binary| System::Baseline(binary.into())));
     let series = measure(workload, &systems, rounds, percent).await;
     let (native, walbraid) = (&series[0], &series[1]);
     let ratio = native.seconds().over(&walbraid.seconds());
     println!("ratio {ratio}\n");
+    if let (Some(System::Baseline(_)), Some(baseline)) = (systems.last(), series.last()) {
+        let ratio = baseline.seconds().over(&walbraid.seconds());
+        println!("ratio to the baseline {ratio}\n");
+    }
     plot::update(workload, &ratio);
     let verdict = workload.verdict(ratio.median());
     let megabytes = walbraid.peak_megabytes();

@@ -47,7 +47,11 @@ impl Outcome {
 }
 
 fn command(config: &Path, arguments: &[&str]) -> Command {
-    let mut command = Command::new(walbraid());
+    command_of(walbraid(), config, arguments)
+}
+
+fn command_of(binary: &Path, config: &Path, arguments: &[&str]) -> Command {
+    let mut command = Command::new(binary);
     // A variable of the harness or of a shell would be taken for a key of the configuration.
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("WALBRAID_")) {
         command.env_remove(name);
@@ -104,7 +108,12 @@ pub struct Process {
 impl Process {
     /// Starts it.
     pub fn start(config: &Path, arguments: &[&str]) -> Self {
-        let mut command = command(config, arguments);
+        Self::start_binary(walbraid(), config, arguments)
+    }
+
+    /// Starts the command with another build of walbraid.
+    pub fn start_binary(binary: &Path, config: &Path, arguments: &[&str]) -> Self {
+        let mut command = command_of(binary, config, arguments);
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         Self::spawn(command, arguments)
     }

@@ -8,6 +8,7 @@ use walbraid_tests::bed::Bed;
 use walbraid_tests::process::{Process, peak_resident_bytes};
 use walbraid_tests::session::Session;
 use walbraid_tests::wait::until;
+use walbraid_tests::workspace::walbraid;
 
 use super::report::Measurement;
 use super::workload::Workload;
@@ -24,12 +25,15 @@ pub(super) enum System {
     Native,
     /// With these `key=value` overrides, separated by spaces.
     Walbraid(String),
+    /// Another build, with the default settings.
+    Baseline(PathBuf),
 }
 
 impl fmt::Display for System {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Native => f.write_str("native"),
+            Self::Baseline(_) => f.write_str("baseline"),
             Self::Walbraid(settings) if settings.is_empty() => f.write_str("walbraid"),
             Self::Walbraid(settings) => write!(f, "walbraid with {settings}"),
         }
@@ -41,14 +45,23 @@ pub(super) struct Replica {
     bed: Bed,
     /// `None` for a native subscription.
     config: Option<PathBuf>,
+    binary: PathBuf,
 }
 
 impl Replica {
     pub(super) async fn new(source: &Bed, system: &System, workload: Workload) -> Self {
         let bed = source.with_copied_subscriber().await;
-        let System::Walbraid(settings) = system else {
-            native::subscribe(&bed).await;
-            return Self { bed, config: None };
+        let (binary, settings) = match system {
+            System::Baseline(binary) => (binary.clone(), ""),
+            System::Walbraid(settings) => (walbraid().to_owned(), settings.as_str()),
+            System::Native => {
+                native::subscribe(&bed).await;
+                return Self {
+                    bed,
+                    config: None,
+                    binary: PathBuf::new(),
+                };
+            }
         };
         let mut config = bed.config();
         if workload == Workload::Trigger {
@@ -64,7 +77,11 @@ impl Replica {
             }
         }
         let config = Some(bed.set_up(&config).await.config);
-        Self { bed, config }
+        Self {
+            bed,
+            config,
+            binary,
+        }
     }
 
     /// Drains the backlog, compares the tables with `expected`, and drops the database.
@@ -73,7 +90,7 @@ impl Replica {
         let (before, started) = (Reading::take(), Instant::now());
         let mut processes = Vec::new();
         match &self.config {
-            Some(config) => processes.extend(start(config)),
+            Some(config) => processes.extend(start(&self.binary, config)),
             None => native::enable(&self.bed).await,
         }
         await_marker(&subscriber, 1, &mut processes).await;
@@ -100,9 +117,9 @@ impl Replica {
 }
 
 /// Starts the producer and the consumer.
-pub(super) fn start(config: &Path) -> [(&'static str, Process); 2] {
+pub(super) fn start(binary: &Path, config: &Path) -> [(&'static str, Process); 2] {
     [("producer", "produce"), ("consumer", "consume")].map(|(name, command)| {
-        let mut process = Process::start(config, &[command]);
+        let mut process = Process::start_binary(binary, config, &[command]);
         // Warnings are printed with the log, and do not invalidate a measurement.
         process.expect_in_log(" WARN ");
         (name, process)
