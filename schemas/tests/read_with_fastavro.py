@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Reads walbraid's log with fastavro: an independent reader, after docs/log-format.md alone.
+"""Reads walbraid's log with fastavro: an independent reader of docs/reference/formats.md.
 
 As a module: split_frame, Envelope, rows, fingerprint, Chain.
 As a program: read_with_fastavro.py DIRECTORY checks the samples that the test

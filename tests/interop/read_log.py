@@ -3,7 +3,7 @@
 
 Reads from standard input {"registry": URL, "records": [HEX, ...]}, the values of a lane's records
 in order, and writes to standard output one JSON line for each: the envelope, with every row
-decoded by its table's own schema. It knows docs/log-format.md and Avro (fastavro), nothing else.
+decoded by its table's own schema. It knows only docs/reference/formats.md and Avro (fastavro).
 
 fastavro comes from an environment of its own, made once beside the build.
 """

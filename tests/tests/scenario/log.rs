@@ -150,7 +150,7 @@ async fn each_link_names_the_one_before_it() {
     let envelopes = tokio::task::spawn_blocking(move || read_elsewhere(&registry, &records))
         .await
         .unwrap();
-    // The chain by the rules of docs/log-format.md, as a stranger would write it.
+    // The chain by the rules of docs/reference/formats.md, as a stranger would write it.
     let number = |envelope: &Value, key: &str| envelope[key].as_i64().unwrap();
     let mut position = number(&envelopes[0], "end_lsn");
     let (mut claim, mut links) = (-1, 0);

@@ -1,4 +1,4 @@
-//! A subscriber that follows `docs/snapshot-format.md` and shares no code with the consumer.
+//! A subscriber that follows `docs/reference/formats.md` and shares no code with the consumer.
 
 use std::collections::BTreeMap;
 
