@@ -28,4 +28,5 @@ pub use compat::*;
 pub use config::{Config, Options};
 pub use control::fan_out;
 pub use control::queries;
+pub use log::transactions;
 pub use pipeline::{run, run_with, run_with_options};

@@ -10,3 +10,4 @@ pub(crate) mod record;
 pub(crate) mod seek;
 pub(crate) mod table_cache;
 pub(crate) mod topic;
+pub mod transactions;

@@ -5,8 +5,8 @@ mod printer;
 
 use std::io::{self, ErrorKind, Write};
 
-use walbraid_consumer::inspect::tail::{Start, Tail};
 use walbraid_consumer::policy::Failure;
+use walbraid_consumer::transactions::{Start, TransactionReader};
 use walbraid_schemas::{Stop, StopKind};
 
 use self::printer::Printer;
@@ -33,7 +33,7 @@ async fn print(config: &Config, options: &diagnosis::Tail) -> Result<(), Stop> {
         None if options.follow => Start::Recent(RECENT_RECORDS),
         lsn => Start::Lsn(lsn.unwrap_or_default()),
     };
-    let tail = Tail::open(
+    let tail = TransactionReader::open(
         &config.consumer,
         &config.consumer_options,
         start,

@@ -31,7 +31,6 @@ use walbraid_apply::engine::{Engine, Input, Output, Status};
 use walbraid_apply::event::Event;
 use walbraid_apply::scheduler::WorkerId;
 use walbraid_apply::worker::Order;
-use walbraid_schemas::chain;
 use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::notice::{Stop, StopKind};
 
@@ -211,10 +210,7 @@ impl Epoch<'_> {
             "started reading"
         );
         self.retained.offset.get_or_insert(offset);
-        self.step(Event::ReadFrom(match is_beginning {
-            true => chain::Start::LogStart,
-            false => chain::Start::Offset,
-        }));
+        self.step(Event::ReadFrom(start.in_chain()));
         self.reader.start(offset)
     }
 

@@ -9,7 +9,7 @@
 //! Any start at or before the place is right; an earlier one only costs reading. Two are always
 //! right: the position's own claim, and the log's first record.
 
-use walbraid_schemas::chain::Side;
+use walbraid_schemas::chain::{self, Position, Side};
 
 /// Records that are read through rather than searched for.
 const CLOSE_ENOUGH: i64 = 128;
@@ -39,6 +39,17 @@ pub struct Start {
     pub offset: i64,
     /// Nothing older is in the log.
     pub is_beginning: bool,
+}
+
+impl Start {
+    /// The same start, for the chain's reader.
+    pub(crate) fn in_chain(self) -> chain::Start {
+        if self.is_beginning {
+            chain::Start::LogStart
+        } else {
+            chain::Start::Offset
+        }
+    }
 }
 
 /// A search for the offset to start from: ask [`Search::wanted`] for an offset to look at, tell it
@@ -127,7 +138,18 @@ pub(crate) enum SeekFallback {
 
 impl SeekFallback {
     /// The position's claim, then the first record of the partition, then `None`.
-    pub(crate) fn next(&mut self, claim_offset: i64, beginning: i64) -> Option<Start> {
+    pub(crate) fn next_in(
+        &mut self,
+        position: &Position,
+        beginning: i64,
+        end: i64,
+    ) -> Option<Start> {
+        // In a mirror, the claim number can lie past the last offset.
+        let claim = Some(position.claim_offset).filter(|claim| *claim < end);
+        self.next(claim.unwrap_or(beginning), beginning)
+    }
+
+    fn next(&mut self, claim_offset: i64, beginning: i64) -> Option<Start> {
         let (floor, rest) = match self {
             Self::Claim => (claim_offset, Self::Beginning),
             Self::Beginning => (beginning, Self::Exhausted),

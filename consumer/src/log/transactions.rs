@@ -1,10 +1,15 @@
-//! Reads the topic's transactions in commit order, without a subscriber or a consumer group.
+//! Reads the topic's whole transactions in commit order, without a subscriber or a consumer group.
 //!
-//! Unlike a consumer, this reader has no stored position: each lane starts at an arbitrary record,
-//! and reading can stop at the end of the topic.
+//! The reader merges the lanes, drops repeats and the records of replaced producers, and joins
+//! fragments. A transaction arrives as one or more [`Piece`]s, so that memory stays bounded.
+//!
+//! A caller that stores [`TransactionReader::position`] together with its own output, and passes it
+//! to [`TransactionReader::resume`], gets every transaction exactly once. If a transaction after
+//! that position is no longer in the topic, reading fails.
 
 mod lane;
 mod partition;
+mod position;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,17 +18,20 @@ use bytes::BytesMut;
 use futures_util::future::try_join_all;
 use tokio_util::sync::CancellationToken;
 use walbraid_kafka::topic::SchemaScan;
-use walbraid_schemas::chain::{self, Position};
+use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::merge::Merge;
 use walbraid_schemas::{Body, Incarnation, Lsn, Part, Stop, StopKind, Table, envelope};
 
 use self::lane::LaneReader;
 use self::partition::PartitionReader;
+use self::position::LanePosition;
+pub use self::position::ReadPosition;
 use crate::config::{Config, Options};
 use crate::error::{Failure, Trouble};
 use crate::log::client::Clients;
 use crate::log::fetch::Reader;
 use crate::log::table_cache::Tables;
+use crate::log::topic;
 use crate::metrics::{LaneMetrics, Metrics};
 
 const QUEUE_BYTES: usize = 2 << 20;
@@ -55,13 +63,17 @@ pub struct Piece {
     pub tables: Vec<Arc<Table>>,
 }
 
-/// A reader of the newest incarnation in a topic.
-pub struct Tail {
+/// A reader of the transactions of the newest incarnation in a topic.
+pub struct TransactionReader {
     clients: Clients,
     topic: String,
     incarnation: Incarnation,
     start: Start,
     follows: bool,
+    /// Whether a lane that starts after a gap is an error.
+    is_resumed: bool,
+    /// The end of the last transaction that was returned.
+    end_lsn: Lsn,
     lanes: Vec<LaneReader>,
     merge: Merge<()>,
     fragments: BytesMut,
@@ -70,7 +82,8 @@ pub struct Tail {
     metrics: LaneMetrics,
 }
 
-impl Tail {
+impl TransactionReader {
+    /// Starts reading without a position. With `follows`, the reader waits for new transactions.
     /// Returns `None` if the topic has no records of walbraid.
     pub async fn open(
         config: &Config,
@@ -78,6 +91,62 @@ impl Tail {
         start: Start,
         follows: bool,
     ) -> Result<Option<Self>, Failure> {
+        let Some((mut reader, layout)) = Self::connect(config, options, start, follows).await?
+        else {
+            return Ok(None);
+        };
+        reader.add_lanes(layout).await?;
+        if let Start::Recent(_) = start {
+            // Start where every lane is complete, so that the output has no gaps.
+            reader.fill().await?;
+            let complete = reader.lanes.iter().filter_map(|lane| lane.first).max();
+            reader.start = Start::Lsn(Lsn(complete.unwrap_or_default().0 + 1));
+            reader.place_empty_lanes();
+        }
+        Ok(Some(reader))
+    }
+
+    /// Continues with the transaction after `position`. Fails if the stream has been recreated.
+    pub async fn resume(
+        config: &Config,
+        options: &Options,
+        position: &ReadPosition,
+        follows: bool,
+    ) -> Result<Self, Failure> {
+        let start = Start::Lsn(Lsn(position.end_lsn.0.saturating_add(1)));
+        let connected = Self::connect(config, options, start, follows).await?;
+        let emptied = || Failure::Definite(topic::emptied(&config.kafka.topic));
+        let (mut reader, _) = connected.ok_or_else(emptied)?;
+        position.require_incarnation(reader.incarnation)?;
+        reader.is_resumed = true;
+        let lanes = (0..).zip(&position.lanes);
+        let opened = lanes.map(|(number, lane)| reader.open_lane(number, *lane));
+        reader.lanes = try_join_all(opened).await?;
+        let start = reader.start_lsn();
+        for (input, lane) in reader.lanes.iter().enumerate() {
+            lane.place(&mut reader.merge, input, start);
+        }
+        Ok(reader)
+    }
+
+    /// The position after the last transaction whose last piece was returned. After an error or a
+    /// cancelled [`Self::next_piece`], it is still valid, but the reader must be resumed from it.
+    pub fn position(&self) -> ReadPosition {
+        let before_start = Lsn(self.start_lsn().0.saturating_sub(1));
+        ReadPosition {
+            incarnation: self.incarnation,
+            end_lsn: self.end_lsn.max(before_start),
+            lanes: self.lanes.iter().map(|lane| lane.position).collect(),
+        }
+    }
+
+    /// A reader without lanes, and the newest layout of the topic.
+    async fn connect(
+        config: &Config,
+        options: &Options,
+        start: Start,
+        follows: bool,
+    ) -> Result<Option<(Self, Layout)>, Failure> {
         let topic = config.kafka.topic.clone();
         let clients = Clients {
             properties: config.kafka.properties.clone(),
@@ -104,12 +173,14 @@ impl Tail {
         let copies = Some(SchemaScan::new(clients.reader(), &topic, 0));
         let tables = Tables::with_options(&config.registry, &options.registry, &topic, copies)?;
         let trouble = Trouble::default();
-        let mut tail = Self {
+        let reader = Self {
             clients,
             topic,
             incarnation: newest.envelope.incarnation,
             start,
             follows,
+            is_resumed: false,
+            end_lsn: Lsn::INVALID,
             lanes: Vec::new(),
             merge: Merge::new([]),
             fragments: BytesMut::new(),
@@ -117,15 +188,7 @@ impl Tail {
             trouble,
             metrics: Metrics::new(&config.stream, &mut Default::default()).lane(0),
         };
-        tail.widen(newest.lane_count).await?;
-        if let Start::Recent(_) = start {
-            // Start where every lane is complete, so that the output has no gaps.
-            tail.fill().await?;
-            let complete = tail.lanes.iter().filter_map(|lane| lane.first).max();
-            tail.start = Start::Lsn(Lsn(complete.unwrap_or_default().0 + 1));
-            tail.place_empty_lanes();
-        }
-        Ok(Some(tail))
+        Ok(Some((reader, newest.layout)))
     }
 
     /// The next piece, or `None` at the end of a topic that is not followed.
@@ -140,16 +203,30 @@ impl Tail {
                 continue;
             };
             let end_lsn = merged.envelope.end_lsn;
-            if let (Some(source), Body::Part(part)) = (merged.source, merged.envelope.body) {
-                // A restarted producer can repeat a link from before the start.
-                let is_too_old = part.number == 0 && part.last && end_lsn < self.start_lsn();
-                if !is_too_old {
-                    return self
-                        .resolve(source.input as u32, part, end_lsn)
-                        .await
-                        .map(Some);
-                }
+            let (Some(source), Body::Part(part)) = (merged.source, merged.envelope.body) else {
+                continue;
+            };
+            if self.precedes_start(source.input, &part, end_lsn) {
+                continue;
             }
+            let piece = self.build_piece(source.input as u32, part, end_lsn).await?;
+            // The position moves only once nothing can fail or be cancelled any more.
+            if let Some(position) = source.position {
+                self.lanes[source.input].position = LanePosition::After(position);
+                self.end_lsn = end_lsn;
+            }
+            return Ok(Some(piece));
+        }
+    }
+
+    /// Whether a part repeats a link from before the start, which a restarted producer can write.
+    /// In a lane that resumed after a link, the chain has already dropped those.
+    fn precedes_start(&self, input: usize, part: &Part, end_lsn: Lsn) -> bool {
+        let start = self.start_lsn();
+        match self.lanes[input].position {
+            _ if !self.is_resumed => part.number == 0 && part.last && end_lsn < start,
+            LanePosition::Unread { .. } => part.commit_lsn.0 + 1 < start.0,
+            LanePosition::After(_) => false,
         }
     }
 
@@ -158,34 +235,47 @@ impl Tail {
         let (start, mut input) = (self.start_lsn(), 0);
         while let Some(lane) = self.lanes.get_mut(input) {
             lane.fill(&mut self.merge, input, start).await?;
-            let count = lane.lane_count;
-            if count as usize > self.lanes.len() {
-                self.widen(count).await?;
+            let layout = lane.layout;
+            if layout.lanes as usize > self.lanes.len() {
+                self.add_lanes(layout).await?;
             }
             input += 1;
         }
         Ok(())
     }
 
-    /// Opens the lanes below `count` that are not open yet.
-    async fn widen(&mut self, count: u32) -> Result<(), Failure> {
-        let open = async |number| {
-            let partition = PartitionReader::open(&self.clients, &self.topic, number).await?;
-            LaneReader::open(partition, self.incarnation, self.start, self.follows).await
+    /// Opens the lanes of `layout` that are not open yet.
+    async fn add_lanes(&mut self, layout: Layout) -> Result<(), Failure> {
+        let unread = LanePosition::Unread {
+            empty_until: layout.since_lsn,
         };
-        let added = try_join_all((0..count).skip(self.lanes.len()).map(open)).await?;
+        let numbers = (0..layout.lanes).skip(self.lanes.len());
+        let added = try_join_all(numbers.map(|number| self.open_lane(number, unread))).await?;
         self.lanes.extend(added);
         self.place_empty_lanes();
         Ok(())
     }
 
+    async fn open_lane(&self, number: u32, position: LanePosition) -> Result<LaneReader, Failure> {
+        let partition = PartitionReader::open(&self.clients, &self.topic, number).await?;
+        let mut lane = LaneReader::new(partition, self.incarnation, position, self.is_resumed);
+        match position {
+            LanePosition::Unread { .. } => lane.seek_start(self.start, self.follows).await?,
+            LanePosition::After(after) => {
+                let reader = Reader::open(&self.clients, &self.topic, number.cast_signed())?;
+                lane.seek_after(after, reader.seek(after, None).await?, self.follows)?;
+                reader.close().await;
+            }
+        }
+        Ok(lane)
+    }
+
     /// Keeps the merge from waiting for links before the start in lanes that had no record yet.
     fn place_empty_lanes(&mut self) {
-        let position = Position::start(self.incarnation, Lsn(self.start_lsn().0.saturating_sub(1)));
+        let start = self.start_lsn();
         for (input, lane) in self.lanes.iter().enumerate() {
             if lane.first.is_none() {
-                self.merge
-                    .set_input(input, position, chain::Start::LogStart);
+                lane.place(&mut self.merge, input, start);
             }
         }
     }
@@ -197,7 +287,12 @@ impl Tail {
         }
     }
 
-    async fn resolve(&mut self, lane: u32, mut part: Part, end_lsn: Lsn) -> Result<Piece, Failure> {
+    async fn build_piece(
+        &mut self,
+        lane: u32,
+        mut part: Part,
+        end_lsn: Lsn,
+    ) -> Result<Piece, Failure> {
         if part.number == 0 {
             self.fragments.clear();
         }

@@ -38,6 +38,7 @@ mod schema;
 mod sharing;
 mod silence;
 mod texts;
+mod transaction_reader;
 mod triggers;
 mod trouble;
 mod truncate;

@@ -3,7 +3,7 @@
 use std::fmt::{Display, Write};
 
 use serde_json::json;
-use walbraid_consumer::inspect::tail::Piece;
+use walbraid_consumer::transactions::Piece;
 use walbraid_schemas::{Change, Stop, StopKind, Value, quote, row};
 
 use crate::args::diagnosis::{Tail, selects};

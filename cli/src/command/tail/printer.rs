@@ -6,7 +6,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use serde_json::json;
-use walbraid_consumer::inspect::tail::Piece;
+use walbraid_consumer::transactions::Piece;
 use walbraid_schemas::{LinkKind, Stop};
 
 use super::change;

@@ -81,9 +81,7 @@ impl LogReader {
     pub(super) async fn seek_back(&mut self) -> Result<Option<Start>, Failure> {
         self.stop().await;
         let (beginning, end) = self.reader.ends().await?;
-        // In a mirror, the claim number can lie past the last offset.
-        let claim = Some(self.position.claim_offset).filter(|claim| *claim < end);
-        Ok(self.fallback.next(claim.unwrap_or(beginning), beginning))
+        Ok(self.fallback.next_in(&self.position, beginning, end))
     }
 
     /// The error for a partition that no longer contains the applied position.

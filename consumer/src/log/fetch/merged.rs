@@ -15,7 +15,7 @@ use rdkafka::message::Message;
 use rdkafka::{Offset, TopicPartitionList};
 use walbraid_kafka::client;
 use walbraid_kafka::topic::watermarks;
-use walbraid_schemas::chain::{self, Position};
+use walbraid_schemas::chain::Position;
 use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::merge::{Merge, Refused};
 use walbraid_schemas::{Body, Envelope, LinkKind, Lsn, Stop, StopKind};
@@ -131,7 +131,11 @@ impl Reader {
             consumer: Arc::clone(&self.consumer),
             topic: self.topic.clone(),
             lane_count,
-            merge: Merge::new(starts.iter().map(|one| (one.position, place(one.start)))),
+            merge: Merge::new(
+                starts
+                    .iter()
+                    .map(|one| (one.position, one.start.in_chain())),
+            ),
             inputs: Vec::new(),
             ledger,
             inventory_chunks: Vec::new(),
@@ -149,13 +153,6 @@ impl Reader {
             // An error only means that nothing is assigned.
             let _ = consumer.unassign();
         })
-    }
-}
-
-fn place(start: Start) -> chain::Start {
-    match start.is_beginning {
-        true => chain::Start::LogStart,
-        false => chain::Start::Offset,
     }
 }
 
@@ -380,10 +377,8 @@ impl MergeSource {
         let input = &mut self.inputs[number];
         let (partition, position) = (input.lane.partition, input.lane.position);
         let (beginning, end) = watermarks(&self.consumer, &self.topic, partition, TIMEOUT)?;
-        // In a mirror, the claim number can lie past the last offset.
-        let claim = Some(position.claim_offset).filter(|claim| *claim < end);
         let mut fallback = input.fallback;
-        let Some(start) = fallback.next(claim.unwrap_or(beginning), beginning) else {
+        let Some(start) = fallback.next_in(&position, beginning, end) else {
             self.fail(number, topic::truncated(position.end_lsn));
             return Ok(());
         };
@@ -393,7 +388,7 @@ impl MergeSource {
         input.filter = StreamRecordFilter::new(Some(position.incarnation), start.offset);
         (input.fallback, input.must_seek_back) = (fallback, false);
         input.lane.has_skipped = false;
-        self.merge.restart(number, place(start));
+        self.merge.restart(number, start.in_chain());
         Ok(())
     }
 

@@ -1,13 +1,16 @@
-//! One lane of a tail: finds its start, and feeds its records to the merge.
+//! One lane of a transaction reader: finds its start, and feeds its records to the merge.
 
 use walbraid_schemas::chain::{self, Position};
 use walbraid_schemas::envelope::NO_CLAIM;
+use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::merge::{Merge, Refused};
 use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Part, Stop, StopKind};
 
 use super::Start;
-use super::partition::PartitionReader;
+use super::partition::{PartitionReader, single_lane};
+use super::position::{LanePosition, truncated};
 use crate::error::Failure;
+use crate::log::seek::{self, SeekFallback};
 
 /// Reading this many records is faster than another step of the search.
 const SEARCH_RECORDS_MIN: i64 = 500;
@@ -17,17 +20,74 @@ pub(super) struct LaneReader {
     incarnation: Incarnation,
     /// The end of the link before the first record that starts a link or is a heartbeat.
     pub(super) first: Option<Lsn>,
-    /// The highest number of lanes that a record has announced.
-    pub(super) lane_count: u32,
+    /// The first layout with the highest number of lanes that a record has announced.
+    pub(super) layout: Layout,
+    pub(super) position: LanePosition,
+    /// Whether a gap before the first record is an error.
+    is_resumed: bool,
+    /// Set if reading resumed after a link.
+    resumed: Option<ResumedStart>,
+}
+
+/// Where reading resumed, and the earlier offsets to try if that was too late.
+struct ResumedStart {
+    position: Position,
+    start: seek::Start,
+    fallback: SeekFallback,
 }
 
 impl LaneReader {
-    pub(super) async fn open(
-        mut partition: PartitionReader,
+    pub(super) fn new(
+        partition: PartitionReader,
         incarnation: Incarnation,
-        start: Start,
+        position: LanePosition,
+        is_resumed: bool,
+    ) -> Self {
+        Self {
+            partition,
+            incarnation,
+            first: None,
+            layout: single_lane(),
+            position,
+            is_resumed,
+            resumed: None,
+        }
+    }
+
+    /// Starts at `start`, which is at or before the link that ends at `position`.
+    pub(super) fn seek_after(
+        &mut self,
+        position: Position,
+        start: seek::Start,
         follows: bool,
-    ) -> Result<Self, Failure> {
+    ) -> Result<(), Failure> {
+        self.first = Some(position.end_lsn);
+        self.resumed = Some(ResumedStart {
+            position,
+            start,
+            fallback: SeekFallback::default(),
+        });
+        self.partition.seek(start.offset, follows)
+    }
+
+    /// Gives the merge this lane's position before its first record.
+    pub(super) fn place(&self, merge: &mut Merge<()>, input: usize, start: Lsn) {
+        let (position, start) = match &self.resumed {
+            Some(resumed) => (resumed.position, resumed.start.in_chain()),
+            None => {
+                let before = Lsn(start.0.saturating_sub(1));
+                (
+                    Position::start(self.incarnation, before),
+                    chain::Start::LogStart,
+                )
+            }
+        };
+        merge.set_input(input, position, start);
+    }
+
+    /// Searches for `start`, in a lane without a position.
+    pub(super) async fn seek_start(&mut self, start: Start, follows: bool) -> Result<(), Failure> {
+        let (partition, incarnation) = (&mut self.partition, self.incarnation);
         let (mut low, mut high) = (partition.offsets.start, partition.offsets.end);
         match start {
             Start::Recent(records) => low = low.max(high - i64::from(records)),
@@ -42,13 +102,7 @@ impl LaneReader {
                 low = partition.skip_to(low, incarnation, lsn).await?;
             }
         }
-        partition.seek(low, follows)?;
-        Ok(Self {
-            partition,
-            incarnation,
-            first: None,
-            lane_count: 1,
-        })
+        partition.seek(low, follows)
     }
 
     /// Reads until this input of the merge is full or the lane has no more records.
@@ -74,12 +128,15 @@ impl LaneReader {
                 if !can_start_at(&envelope) {
                     continue;
                 }
+                self.check_first(envelope.previous_end_lsn, start)?;
                 let mut position = Position::start(self.incarnation, envelope.previous_end_lsn);
                 position.claim_offset = envelope.claim_offset;
                 merge.set_input(input, position, chain::Start::LogStart);
                 self.first = Some(position.end_lsn);
             }
-            self.lane_count = self.lane_count.max(record.lane_count);
+            if record.layout.lanes > self.layout.lanes {
+                self.layout = record.layout;
+            }
             let is_early = matches!(&envelope.body, Body::Part(part) if part.commit_lsn < start);
             match merge.offer(
                 input,
@@ -89,7 +146,8 @@ impl LaneReader {
                 (),
             ) {
                 Err(Refused::Stop(stop)) => return Err(Failure::Definite(stop)),
-                Err(_) if !is_early => {
+                Err(Refused::SeekBack) if self.resumed.is_some() => self.seek_back(merge, input)?,
+                Err(_) if !is_early || self.resumed.is_some() => {
                     let message = format!(
                         "record {} of partition {input} precedes a transaction that was read",
                         record.offset
@@ -102,6 +160,33 @@ impl LaneReader {
             }
         }
         Ok(())
+    }
+
+    /// Checks the lane's first record, which follows the link that ends at `previous_end`. A reader
+    /// without a position accepts that earlier links are gone, and so does its later position.
+    fn check_first(&mut self, previous_end: Lsn, start: Lsn) -> Result<(), Failure> {
+        if let LanePosition::Unread { empty_until } = &mut self.position {
+            if self.is_resumed && previous_end >= start && previous_end > *empty_until {
+                return Err(truncated(Lsn(start.0.saturating_sub(1))));
+            }
+            *empty_until = previous_end.max(*empty_until);
+        }
+        Ok(())
+    }
+
+    /// Continues at an earlier offset, because the resumed start was too late.
+    fn seek_back(&mut self, merge: &mut Merge<()>, input: usize) -> Result<(), Failure> {
+        let Some(ResumedStart {
+            position, fallback, ..
+        }) = &mut self.resumed
+        else {
+            return Ok(());
+        };
+        let offsets = &self.partition.offsets;
+        let start = fallback.next_in(position, offsets.start, offsets.end);
+        let start = start.ok_or_else(|| truncated(position.end_lsn))?;
+        merge.restart(input, start.in_chain());
+        self.partition.seek(start.offset, self.partition.follows)
     }
 }
 

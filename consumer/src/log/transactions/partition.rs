@@ -4,17 +4,18 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::{Message, Offset, TopicPartitionList};
 use walbraid_kafka::client;
 use walbraid_kafka::topic::watermarks;
-use walbraid_schemas::envelope::{self, NO_CLAIM};
-use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Stop, StopKind, frame, headers};
+use walbraid_schemas::envelope::NO_CLAIM;
+use walbraid_schemas::lanes::Layout;
+use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Stop, StopKind, headers};
 
 use crate::error::{Failure, Retry};
 use crate::log::client::{Clients, ReaderContext};
+use crate::log::record::FetchedRecord;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(2);
@@ -23,7 +24,7 @@ pub(super) struct PartitionRecord {
     pub(super) offset: i64,
     pub(super) envelope: Envelope,
     pub(super) wal_previous: Lsn,
-    pub(super) lane_count: u32,
+    pub(super) layout: Layout,
 }
 
 pub(super) struct PartitionReader {
@@ -33,7 +34,7 @@ pub(super) struct PartitionReader {
     /// The offsets that the partition had when it was opened.
     pub(super) offsets: Range<i64>,
     next: i64,
-    follows: bool,
+    pub(super) follows: bool,
     retry: Retry,
 }
 
@@ -156,13 +157,22 @@ impl PartitionReader {
     }
 }
 
+/// The layout of a record without lane information.
+pub(super) fn single_lane() -> Layout {
+    let mut layout = Layout::default();
+    layout.lanes = 1;
+    layout
+}
+
 /// Returns `None` for the record of another application.
 fn decode(message: &impl Message) -> Result<Option<PartitionRecord>, Failure> {
-    let offset = message.offset();
-    let decoded = frame::split(message.payload().unwrap_or_default())
-        .ok()
-        .and_then(|(_, datum)| envelope::decode_with_lanes(&Bytes::copy_from_slice(datum)).ok());
-    if decoded.is_none() && message.key().is_some_and(headers::is_key) {
+    let FetchedRecord {
+        offset,
+        envelope,
+        lane_info: lanes,
+        ..
+    } = FetchedRecord::from_message(message);
+    if envelope.is_err() && message.key().is_some_and(headers::is_key) {
         let text = format!(
             "record {offset} of partition {} cannot be decoded",
             message.partition()
@@ -172,12 +182,12 @@ fn decode(message: &impl Message) -> Result<Option<PartitionRecord>, Failure> {
             stop.hint("Use the producer's version of walbraid."),
         ));
     }
-    Ok(decoded.map(|(envelope, lanes)| PartitionRecord {
+    Ok(envelope.ok().map(|envelope| PartitionRecord {
         offset,
         wal_previous: lanes
             .as_ref()
             .map_or(envelope.previous_end_lsn, |one| one.wal_previous_lsn),
-        lane_count: lanes.map_or(1, |one| one.layout.lanes),
+        layout: lanes.map_or_else(single_lane, |one| one.layout),
         envelope,
     }))
 }

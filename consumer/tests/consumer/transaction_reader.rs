@@ -1,0 +1,155 @@
+//! A transaction reader that resumes from a stored position gets each transaction exactly once.
+
+use std::collections::BTreeMap;
+
+use futures_util::{StreamExt, stream};
+use walbraid_consumer::config::{Apply, Kafka, Registry, Subscriber};
+use walbraid_consumer::transactions::{ReadPosition, Start, TransactionReader};
+use walbraid_consumer::{Config, Options};
+use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_tests::bed::Bed;
+use walbraid_wire::{ConnectOptions, Environment};
+
+const TABLE: &str = "CREATE TABLE t (id serial PRIMARY KEY, body text)";
+
+/// The lane, end LSN and number of changes of a transaction.
+type Summary = (u32, Lsn, usize);
+
+/// A configuration whose subscriber does not exist.
+fn config(bed: &Bed) -> Config {
+    let absent = format!(
+        "host={} user=nobody",
+        std::env::temp_dir().join(&bed.name).display()
+    );
+    Config {
+        stream: bed.name.clone(),
+        subscriber: Subscriber {
+            connect: ConnectOptions::parse(&absent, &Environment::empty()).unwrap(),
+            statement_timeout_ms: 0,
+            lock_timeout_ms: 0,
+            answer_timeout_ms: 0,
+        },
+        kafka: Kafka {
+            properties: BTreeMap::from([("bootstrap.servers".into(), bed.topic.kafka.clone())]),
+            topic: bed.topic.name.clone(),
+            group_id: None,
+        },
+        registry: Registry {
+            urls: vec![bed.stack.addresses.registry_url.clone()],
+            user: None,
+            password: None,
+            ca_file: None,
+            timeout_ms: 30_000,
+        },
+        apply: Apply::default(),
+        shutdown_timeout_ms: 0,
+    }
+}
+
+/// Commits `count` small transactions and one of several records, and waits until Kafka has them.
+async fn produce(bed: &Bed, count: u32) {
+    let publisher = bed.publisher().await;
+    let small = format!(
+        "DO $$ BEGIN FOR i IN 1..{count} LOOP
+             INSERT INTO t DEFAULT VALUES; COMMIT; END LOOP; END $$"
+    );
+    publisher.run(&small).await;
+    publisher
+        .run("INSERT INTO t (body) VALUES (repeat('x', 40000)), ('y')")
+        .await;
+    let lsn = publisher.value("SELECT pg_current_wal_flush_lsn()").await;
+    bed.until_confirmed(&lsn).await;
+}
+
+async fn open(bed: &Bed) -> TransactionReader {
+    let (config, options) = (config(bed), Options::default());
+    let opened = TransactionReader::open(&config, &options, Start::Lsn(Lsn::INVALID), false);
+    opened.await.unwrap().unwrap()
+}
+
+/// Reads to the end. Returns the transactions, and each position with their number before it.
+async fn read(mut reader: TransactionReader) -> Result<(Vec<Summary>, Vec<(usize, String)>), Stop> {
+    let (mut transactions, mut changes) = (Vec::new(), 0);
+    let mut positions = vec![(0, reader.position().to_json())];
+    while let Some(piece) = reader.next_piece().await.map_err(|one| one.into_stop())? {
+        if piece.part.number == 0 {
+            changes = 0;
+        }
+        changes += piece.part.changes.len();
+        if piece.part.last && !piece.tables.is_empty() {
+            transactions.push((piece.lane, piece.end_lsn, changes));
+        }
+        positions.push((transactions.len(), reader.position().to_json()));
+    }
+    Ok((transactions, positions))
+}
+
+async fn resume(bed: &Bed, stored: &str) -> Result<Vec<Summary>, Stop> {
+    let position = ReadPosition::from_json(stored)?;
+    let reader =
+        TransactionReader::resume(&config(bed), &Options::default(), &position, false).await;
+    Ok(read(reader.map_err(|one| one.into_stop())?).await?.0)
+}
+
+#[tokio::test]
+async fn every_position_resumes_with_the_next_transaction_across_new_lanes_and_producers() {
+    let bed = Bed::new().await;
+    bed.both(TABLE).await;
+    let mut settings = bed.config();
+    settings.set("producer", "record_bytes_max", 16384);
+    let mut pipeline = bed.set_up(&settings).await;
+    pipeline.start_producer();
+    produce(&bed, 2).await;
+    let (_, mut positions) = read(open(&bed).await).await.unwrap();
+    settings
+        .set("kafka", "partitions", 3)
+        .text("lanes", "key", "id");
+    bed.write(&settings, "walbraid");
+    for _ in 0..2 {
+        pipeline.restart_producer().await;
+        produce(&bed, 6).await;
+    }
+    pipeline.terminate().await;
+
+    let (all, later) = read(open(&bed).await).await.unwrap();
+    assert_eq!(all.len(), 17);
+    assert_eq!(all.iter().map(|one| one.2).sum::<usize>(), 20);
+    assert!(all.is_sorted_by_key(|one| one.1) && all.iter().any(|one| one.0 > 0));
+    positions.extend(later);
+    positions.dedup();
+    let resumed = positions.iter().map(|(_, stored)| resume(&bed, stored));
+    let resumed: Vec<_> = stream::iter(resumed).buffered(4).collect().await;
+    for ((count, stored), rest) in positions.iter().zip(resumed) {
+        assert_eq!(rest.as_deref(), Ok(&all[*count..]), "{stored}");
+    }
+}
+
+#[tokio::test]
+async fn a_position_is_refused_only_if_later_transactions_are_gone() {
+    let bed = Bed::new().await;
+    bed.both(TABLE).await;
+    let mut pipeline = bed.set_up(&bed.config()).await;
+    pipeline.start_producer();
+    produce(&bed, 2).await;
+    let end = bed.topic.end_after(1).await;
+    produce(&bed, 2).await;
+    pipeline.terminate().await;
+    let (all, positions) = read(open(&bed).await).await.unwrap();
+    assert_eq!(all.len(), 6);
+
+    bed.topic.delete_before(end).await;
+    for (count, stored) in &positions {
+        let expected = if *count < 3 {
+            Err(StopKind::LogTruncated)
+        } else {
+            Ok(all[*count..].to_vec())
+        };
+        let rest = resume(&bed, stored).await.map_err(|stop| stop.kind);
+        assert_eq!(rest, expected, "{stored}");
+    }
+
+    let mut other: serde_json::Value = serde_json::from_str(&positions[0].1).unwrap();
+    other["incarnation"] = "01010101-0101-0101-0101-010101010101".into();
+    let refused = resume(&bed, &other.to_string()).await.unwrap_err();
+    assert_eq!(refused.kind, StopKind::Incarnation);
+}
