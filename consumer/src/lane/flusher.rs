@@ -114,7 +114,10 @@ impl Flusher {
         let mut answered = true;
         loop {
             let woken = tokio::select! {
-                changed = self.applied.changed() => changed.map_or(FlusherWakeup::End, |()| FlusherWakeup::Applied),
+                changed = self.applied.changed() => match changed {
+                    Ok(()) => FlusherWakeup::Applied,
+                    Err(_) => FlusherWakeup::End,
+                },
                 task = self.maintenance.next_task() => FlusherWakeup::Maintenance(task),
                 _ = rows.tick() => FlusherWakeup::Time,
             };

@@ -56,7 +56,7 @@ impl StreamRecordFilter {
         true
     }
 
-    /// Whether this build knows the record's envelope version. If not, [`StreamRecordFilter::error`] says so.
+    /// Whether this build knows the record's envelope version. If not, [`Self::error`] says so.
     pub(crate) fn is_supported(&mut self, message: &impl Message) -> bool {
         let mut all = message.headers().into_iter().flat_map(Headers::iter);
         let header = all.find(|header| header.key == headers::VERSION);

@@ -8,7 +8,8 @@ use walbraid_schemas::inventory::TableName;
 
 /// What to do about a marked table.
 pub const REPAIR_HINT: &str = "Run `walbraid resync SCHEMA.TABLE` to copy the table again, or \
-    repair it yourself (see docs/guides/copy-and-resync.md) and run `walbraid mark-synced SCHEMA.TABLE`.";
+    repair it yourself (see docs/guides/copy-and-resync.md) and run \
+    `walbraid mark-synced SCHEMA.TABLE`.";
 
 /// One reason why a table may differ from the publisher's.
 #[derive(Clone, Debug, PartialEq)]

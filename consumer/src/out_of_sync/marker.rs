@@ -1,8 +1,8 @@
 //! Maintains a stream's marks for a running consumer, and reports them in the log and a metric.
 //!
-//! Changes are queued, and written by [`MarkTracker::save`]. The caller saves before it passes on later
-//! records, so no progress is committed past a mark that a crash could lose. Marks are written
-//! before the baseline, and each write can be repeated, so a save may be interrupted anywhere.
+//! Changes are queued, and written by [`MarkTracker::save`]. The caller saves before it passes on
+//! later records, so no progress is committed past a mark that a crash could lose. Marks are
+//! written before the baseline, and each write can be repeated, so a save may be interrupted.
 //!
 //! While the schema is too old to store marks, they stay queued in memory.
 

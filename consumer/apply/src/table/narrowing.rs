@@ -76,7 +76,8 @@ impl Narrowing {
             Value::Float8(number) => self.changes_text(&number.to_string()),
             // The text form is `\x` and two digits for each byte.
             Value::Bytes(bytes) => {
-                matches!(self.0, NarrowingForm::Scalar(ValueLimit::Bytes(max)) if 2 + 2 * bytes.len() > max)
+                let length = 2 + 2 * bytes.len();
+                matches!(self.0, NarrowingForm::Scalar(ValueLimit::Bytes(max)) if length > max)
             }
             Value::Null | Value::Unchanged | Value::NotSent | Value::Bool(_) => false,
         }

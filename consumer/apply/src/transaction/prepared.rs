@@ -7,7 +7,8 @@
 //!
 //! Owned here: what a unit does to the store ([`StoreCall`]), and the prepared transactions that
 //! are **kept** in memory so that their COMMIT PREPARED, which mostly follows at once, need not
-//! read the store (`PreparedCache`). What is kept is bounded and may go at any time: the store has it.
+//! read the store (`PreparedCache`). What is kept is bounded and may go at any time: the store
+//! has it.
 //!
 //! The oldest goes first when there is no room. A gid is used again, so that what is kept under it
 //! counts only with its xid.

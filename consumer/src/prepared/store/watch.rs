@@ -5,7 +5,7 @@
 //! has reached its record: then no consumer needs it. That is looked at about once a second while
 //! something has moved, the rest every few seconds.
 //!
-//! How old a prepared transaction is, is asked of the lane and not of the clock alone (`OutcomeHorizon`):
+//! The age of a prepared transaction also depends on how far the lane has read (`OutcomeHorizon`):
 //! where the lane lags, the end of one that was prepared long ago may wait in the log.
 
 use std::collections::HashSet;

@@ -418,8 +418,8 @@ impl FootprintTracer<'_> {
         })
     }
 
-    /// Keeps the row's new value in a wanted index for [`FootprintTracer::record_row`]. Returns false if it
-    /// is not known.
+    /// Keeps the row's new value in a wanted index for [`FootprintTracer::record_row`]. Returns
+    /// false if it is not known.
     fn push_new_hash(&mut self, index: &PlannedIndex, held: IndexValue) -> bool {
         if index.wanted {
             self.scratch.new_hashes.push(match held {
