@@ -105,14 +105,16 @@ async fn every_position_resumes_with_the_next_transaction_across_new_lanes_and_p
         .set("kafka", "partitions", 3)
         .text("lanes", "key", "id");
     bed.write(&settings, "walbraid");
-    for _ in 0..2 {
-        pipeline.restart_producer().await;
-        produce(&bed, 6).await;
-    }
+    pipeline.restart_producer().await;
+    // The new lanes start at the end of the WAL that the producer finds, so they may miss these.
+    produce(&bed, 2).await;
+    produce(&bed, 6).await;
+    pipeline.restart_producer().await;
+    produce(&bed, 2).await;
     pipeline.terminate().await;
 
     let (all, later) = read(open(&bed).await).await.unwrap();
-    assert_eq!(all.len(), 17);
+    assert_eq!(all.len(), 16);
     assert_eq!(all.iter().map(|one| one.2).sum::<usize>(), 20);
     assert!(all.is_sorted_by_key(|one| one.1) && all.iter().any(|one| one.0 > 0));
     positions.extend(later);
