@@ -72,6 +72,8 @@ pub struct TransactionReader {
     follows: bool,
     /// Whether a lane that starts after a gap is an error.
     is_resumed: bool,
+    /// The LSN at which the first reader was opened. Resuming does not change it.
+    first_start_lsn: Lsn,
     /// The end of the last transaction that was returned.
     end_lsn: Lsn,
     lanes: Vec<LaneReader>,
@@ -96,13 +98,15 @@ impl TransactionReader {
             return Ok(None);
         };
         reader.add_lanes(layout).await?;
+        // The position depends on the first record of each lane.
+        reader.fill().await?;
         if let Start::Recent(_) = start {
             // Start where every lane is complete, so that the output has no gaps.
-            reader.fill().await?;
             let complete = reader.lanes.iter().filter_map(|lane| lane.first).max();
             reader.start = Start::Lsn(Lsn(complete.unwrap_or_default().0 + 1));
             reader.place_empty_lanes();
         }
+        reader.first_start_lsn = reader.start_lsn();
         Ok(Some(reader))
     }
 
@@ -119,6 +123,7 @@ impl TransactionReader {
         let (mut reader, _) = connected.ok_or_else(emptied)?;
         position.require_incarnation(reader.incarnation)?;
         reader.is_resumed = true;
+        reader.first_start_lsn = position.start_lsn;
         let lanes = (0..).zip(&position.lanes);
         let opened = lanes.map(|(number, lane)| reader.open_lane(number, *lane));
         reader.lanes = try_join_all(opened).await?;
@@ -135,6 +140,7 @@ impl TransactionReader {
         let before_start = Lsn(self.start_lsn().0.saturating_sub(1));
         ReadPosition {
             incarnation: self.incarnation,
+            start_lsn: self.first_start_lsn,
             end_lsn: self.end_lsn.max(before_start),
             lanes: self.lanes.iter().map(|lane| lane.position).collect(),
         }
@@ -180,6 +186,7 @@ impl TransactionReader {
             start,
             follows,
             is_resumed: false,
+            first_start_lsn: Lsn::INVALID,
             end_lsn: Lsn::INVALID,
             lanes: Vec::new(),
             merge: Merge::new([]),
@@ -206,7 +213,8 @@ impl TransactionReader {
             let (Some(source), Body::Part(part)) = (merged.source, merged.envelope.body) else {
                 continue;
             };
-            if self.precedes_start(source.input, &part, end_lsn) {
+            // A restarted producer can repeat a link from before the start.
+            if part.number == 0 && part.last && end_lsn < self.first_start_lsn {
                 continue;
             }
             let piece = self.build_piece(source.input as u32, part, end_lsn).await?;
@@ -216,17 +224,6 @@ impl TransactionReader {
                 self.end_lsn = end_lsn;
             }
             return Ok(Some(piece));
-        }
-    }
-
-    /// Whether a part repeats a link from before the start, which a restarted producer can write.
-    /// In a lane that resumed after a link, the chain has already dropped those.
-    fn precedes_start(&self, input: usize, part: &Part, end_lsn: Lsn) -> bool {
-        let start = self.start_lsn();
-        match self.lanes[input].position {
-            _ if !self.is_resumed => part.number == 0 && part.last && end_lsn < start,
-            LanePosition::Unread { .. } => part.commit_lsn.0 + 1 < start.0,
-            LanePosition::After(_) => false,
         }
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, stream};
+use rdkafka::message::{Message, OwnedMessage};
 use walbraid_consumer::config::{Apply, Kafka, Registry, Subscriber};
 use walbraid_consumer::transactions::{ReadPosition, Start, TransactionReader};
 use walbraid_consumer::{Config, Options};
@@ -61,9 +62,9 @@ async fn produce(bed: &Bed, count: u32) {
     bed.until_confirmed(&lsn).await;
 }
 
-async fn open(bed: &Bed) -> TransactionReader {
+async fn open(bed: &Bed, start: Lsn) -> TransactionReader {
     let (config, options) = (config(bed), Options::default());
-    let opened = TransactionReader::open(&config, &options, Start::Lsn(Lsn::INVALID), false);
+    let opened = TransactionReader::open(&config, &options, Start::Lsn(start), false);
     opened.await.unwrap().unwrap()
 }
 
@@ -100,7 +101,7 @@ async fn every_position_resumes_with_the_next_transaction_across_new_lanes_and_p
     let mut pipeline = bed.set_up(&settings).await;
     pipeline.start_producer();
     produce(&bed, 2).await;
-    let (_, mut positions) = read(open(&bed).await).await.unwrap();
+    let (_, mut positions) = read(open(&bed, Lsn::INVALID).await).await.unwrap();
     settings
         .set("kafka", "partitions", 3)
         .text("lanes", "key", "id");
@@ -113,7 +114,7 @@ async fn every_position_resumes_with_the_next_transaction_across_new_lanes_and_p
     produce(&bed, 2).await;
     pipeline.terminate().await;
 
-    let (all, later) = read(open(&bed).await).await.unwrap();
+    let (all, later) = read(open(&bed, Lsn::INVALID).await).await.unwrap();
     assert_eq!(all.len(), 16);
     assert_eq!(all.iter().map(|one| one.2).sum::<usize>(), 20);
     assert!(all.is_sorted_by_key(|one| one.1) && all.iter().any(|one| one.0 > 0));
@@ -124,6 +125,19 @@ async fn every_position_resumes_with_the_next_transaction_across_new_lanes_and_p
     for ((count, stored), rest) in positions.iter().zip(resumed) {
         assert_eq!(rest.as_deref(), Ok(&all[*count..]), "{stored}");
     }
+
+    // The first transactions are older than the newest layout, and no lane has been read yet.
+    let unread = open(&bed, Lsn::INVALID).await.position().to_json();
+    let records = bed.topic.records().await;
+    let has_large_row =
+        |record: &&OwnedMessage| record.payload().unwrap_or_default().len() > 10_000;
+    let large = records
+        .iter()
+        .filter(|record| record.partition() == 0)
+        .find(has_large_row);
+    bed.topic.delete_before(large.unwrap().offset()).await;
+    let refused = resume(&bed, &unread).await.unwrap_err();
+    assert_eq!(refused.kind, StopKind::LogTruncated);
 }
 
 #[tokio::test]
@@ -136,8 +150,12 @@ async fn a_position_is_refused_only_if_later_transactions_are_gone() {
     let end = bed.topic.end_after(1).await;
     produce(&bed, 2).await;
     pipeline.terminate().await;
-    let (all, positions) = read(open(&bed).await).await.unwrap();
+    let (all, positions) = read(open(&bed, Lsn::INVALID).await).await.unwrap();
     assert_eq!(all.len(), 6);
+
+    // A start at a transaction's end includes that transaction, also after resuming.
+    let unread = open(&bed, all[2].1).await.position().to_json();
+    assert_eq!(resume(&bed, &unread).await.as_deref(), Ok(&all[2..]));
 
     bed.topic.delete_before(end).await;
     for (count, stored) in &positions {

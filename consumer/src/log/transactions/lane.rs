@@ -166,10 +166,11 @@ impl LaneReader {
     /// without a position accepts that earlier links are gone, and so does its later position.
     fn check_first(&mut self, previous_end: Lsn, start: Lsn) -> Result<(), Failure> {
         if let LanePosition::Unread { empty_until } = &mut self.position {
-            if self.is_resumed && previous_end >= start && previous_end > *empty_until {
+            if !self.is_resumed {
+                *empty_until = previous_end;
+            } else if previous_end >= start && previous_end > *empty_until {
                 return Err(truncated(Lsn(start.0.saturating_sub(1))));
             }
-            *empty_until = previous_end.max(*empty_until);
         }
         Ok(())
     }

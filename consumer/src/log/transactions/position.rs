@@ -16,6 +16,8 @@ const START_AGAIN: &str = "Start again without the position, from a new copy of 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadPosition {
     pub(super) incarnation: Incarnation,
+    /// The LSN at which the first reader was opened.
+    pub(super) start_lsn: Lsn,
     pub(super) end_lsn: Lsn,
     pub(super) lanes: Vec<LanePosition>,
 }
@@ -33,6 +35,7 @@ pub(super) enum LanePosition {
 struct PositionForm {
     format: u32,
     incarnation: String,
+    start_lsn: Lsn,
     end_lsn: Lsn,
     lanes: Vec<LaneForm>,
 }
@@ -69,6 +72,7 @@ impl ReadPosition {
         let form = PositionForm {
             format: FORMAT,
             incarnation: self.incarnation.to_string(),
+            start_lsn: self.start_lsn,
             end_lsn: self.end_lsn,
             lanes: self.lanes.iter().map(lane_form).collect(),
         };
@@ -111,6 +115,7 @@ impl ReadPosition {
         };
         Ok(Self {
             incarnation,
+            start_lsn: form.start_lsn,
             end_lsn: form.end_lsn,
             lanes: form.lanes.into_iter().map(lane).collect(),
         })
@@ -142,7 +147,8 @@ mod tests {
     use super::*;
 
     const STORED: &str = r#"{"format": 1, "incarnation": "01010101-0101-0101-0101-010101010101",
-        "end_lsn": "0/20", "lanes": [{"after": {"end_lsn": "0/20", "claim": 3, "options_hash": -7}},
+        "start_lsn": "0/1", "end_lsn": "0/20",
+        "lanes": [{"after": {"end_lsn": "0/20", "claim": 3, "options_hash": -7}},
         {"unread": {"empty_until": "0/10"}}]}"#;
 
     #[test]
