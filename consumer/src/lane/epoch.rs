@@ -389,7 +389,10 @@ impl Epoch<'_> {
     /// Passes any new progress of the peers and then `input` to the engine, and acts on the output.
     fn handle(&mut self, input: Input) {
         let (now_ms, mut outputs) = (self.lane.now_ms(), std::mem::take(&mut self.outputs));
-        if let Some(watermarks) = self.peers.new_watermarks() {
+        // `Withheld` starts no work, so new progress must stay pending and wake the loop.
+        if !matches!(input, Input::Withheld(_))
+            && let Some(watermarks) = self.peers.new_watermarks()
+        {
             self.engine
                 .handle(now_ms, Input::Watermarks(watermarks), &mut outputs);
         }
