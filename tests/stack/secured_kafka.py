@@ -32,6 +32,7 @@ SECURED = "registry"
 PROPERTIES = """\
 process.roles=broker,controller
 node.id={number}
+initial.broker.registration.timeout.ms=180000
 controller.quorum.voters={voters}
 listeners={listeners},CONTROLLER://127.0.0.1:{controller}
 advertised.listeners={listeners}

@@ -82,6 +82,10 @@ async fn a_publisher_without_logical_wal_a_free_slot_or_a_free_walsender_is_refu
     frozen.pause();
     pipeline.start_producer();
     pipeline.producer().expect(&[SLOT_IN_USE]);
+    // The old walsender releases the slot before it exits, and a retry can fall in between.
+    pipeline
+        .producer()
+        .expect_in_log("exceeds \"max_wal_senders\"");
     let waits = "is in use; waiting until its walsender exits";
     pipeline.producer().wait_for_log(waits).await;
     frozen.kill().await;

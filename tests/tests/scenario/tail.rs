@@ -126,10 +126,10 @@ mod long {
             assert_eq!(tail(&config, &["--lsn", lsn]).await, all[from..]);
         }
         let late = Process::start(&config, &["tail", "--follow"]);
-        late.wait_for_log("id=2100").await;
+        late.wait_for_log("{id=2100}").await;
         publisher.run("INSERT INTO t DEFAULT VALUES").await;
         for (process, count) in [(follower, 2101..2102), (late, 2..302)] {
-            process.wait_for_log("id=2101").await;
+            process.wait_for_log("{id=2101}").await;
             assert!(count.contains(&process.count_in_log("INSERT")));
             process.terminate().await;
         }
