@@ -75,6 +75,15 @@ impl SetupRun<'_> {
         for (what, objects) in &plan.omitted {
             tracing::warn!("did not create {what}: {}", list(objects));
         }
+        if !plan.invokers.is_empty() {
+            tracing::warn!(
+                hint = "To restore one, give it its owner with ALTER ROUTINE ... OWNER TO, and \
+                        then run ALTER ROUTINE ... SECURITY DEFINER.",
+                "created SECURITY DEFINER functions as SECURITY INVOKER, because they belong to \
+                 the subscriber's role: {}",
+                list(&plan.invokers)
+            );
+        }
         Ok(())
     }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use tokio_postgres::Row;
 use walbraid_schemas::Stop;
+use walbraid_schemas::inventory::PUBLICATION_TABLES;
 use walbraid_schemas::inventory::TableName;
 
 use super::archive::ObjectAddress;
@@ -25,7 +26,7 @@ const TABLES: &str = "
 WITH published AS MATERIALIZED (
     SELECT schemaname, tablename, bool_and(to_jsonb(t) ->> 'rowfilter' IS NOT NULL) AS filtered,
            max(to_jsonb(t) ->> 'attnames')::jsonb AS listed
-    FROM pg_publication_tables t WHERE pubname = ANY ($1) GROUP BY 1, 2
+    FROM %s t WHERE relid = target GROUP BY 1, 2
 )
 SELECT t.schemaname::text, t.tablename::text, c.oid, t.filtered,
        ARRAY(SELECT relid::oid FROM pg_partition_tree(c.oid)) AS partitions,
@@ -84,14 +85,52 @@ JOIN pg_depend d ON d.classid = 1259 AND d.objid = k.conindid AND d.deptype = 'n
 LEFT JOIN pg_depend e ON e.classid = d.refclassid AND e.objid = d.refobjid AND e.deptype = 'e'
 WHERE k.conexclop IS NOT NULL AND k.contype <> 'f'";
 
-/// The names by which a function body can refer to a function or type, or to their extension.
+/// The names by which a function body can refer to a function or type, or to their extension. The
+/// name is null if a built-in function has it too. The last column says whether the owner has the
+/// privileges of a replicated table's owner, whose code runs on the subscriber in any case.
 const NAMES: &str = "
-SELECT coalesce(d.refclassid, o.class), coalesce(d.refobjid, o.oid), lower(o.name)
-FROM (SELECT tableoid, oid, proname FROM pg_proc
-      UNION ALL SELECT tableoid, oid, typname FROM pg_type) o (class, oid, name)
+WITH owners AS MATERIALIZED (SELECT DISTINCT relowner FROM pg_class WHERE oid = ANY ($1))
+SELECT coalesce(d.refclassid, o.class), coalesce(d.refobjid, o.oid),
+       CASE WHEN NOT EXISTS (SELECT FROM pg_proc WHERE proname = o.name AND oid < 16384)
+            THEN lower(o.name) END,
+       o.owner, d.objid IS NOT NULL OR EXISTS (
+           SELECT FROM owners WHERE pg_has_role(o.owner, relowner, 'MEMBER'))
+FROM (SELECT tableoid, oid, proname, proowner FROM pg_proc
+      UNION ALL SELECT tableoid, oid, typname, typowner FROM pg_type) o (class, oid, name, owner)
 LEFT JOIN pg_depend d ON d.classid = o.class AND d.objid = o.oid AND d.deptype = 'e'
-WHERE o.oid >= 16384
-  AND NOT EXISTS (SELECT FROM pg_proc WHERE proname = o.name AND oid < 16384)";
+WHERE o.oid >= 16384";
+
+/// The statements that take back what PUBLIC gets on a new object, but lacks on the publisher. An
+/// extension's member may be absent on the subscriber, or belong to a superuser; REVOKE then only
+/// warns.
+const REVOCATIONS: &str = "
+SELECT coalesce(d.refclassid, o.class), coalesce(d.refobjid, o.oid),
+       CASE WHEN d.objid IS NULL THEN revocation ELSE format('DO %L', format(
+           'BEGIN IF %1$s THEN %2$s; IF %1$s THEN RAISE insufficient_privilege USING MESSAGE = %3$L;
+            END IF; END IF; END', is_granted, revocation,
+           'cannot revoke the privileges of PUBLIC on ' || o.name)) END
+FROM (SELECT tableoid, oid, 'ROUTINE', oid::regprocedure::text,
+             'has_function_privilege(''public'', to_regprocedure(%L), ''EXECUTE'')'
+      FROM pg_proc WHERE oid >= 16384 AND NOT has_function_privilege('public', oid, 'EXECUTE')
+      UNION ALL
+      SELECT CASE WHEN c.oid IS NULL THEN t.tableoid ELSE c.tableoid END, coalesce(c.oid, t.oid),
+             'TYPE', format_type(t.oid, NULL),
+             'has_type_privilege(''public'', to_regtype(%L), ''USAGE'')'
+      FROM pg_type t LEFT JOIN pg_class c ON c.oid = t.typrelid AND c.relkind <> 'c'
+      WHERE t.oid >= 16384 AND t.typacl IS NOT NULL
+        AND NOT has_type_privilege('public', t.oid, 'USAGE')
+      UNION ALL
+      SELECT tableoid, oid, 'LANGUAGE', quote_ident(lanname),
+             'has_language_privilege(''public'', (parse_ident(%L))[1], ''USAGE'')'
+      FROM pg_language
+      WHERE oid >= 16384 AND lanpltrusted AND NOT has_language_privilege('public', oid, 'USAGE')
+) o (class, oid, kind, name, test)
+LEFT JOIN pg_depend d ON d.classid = o.class AND d.objid = o.oid AND d.deptype = 'e',
+     format('REVOKE ALL ON %s %s FROM PUBLIC', o.kind, o.name) AS revocation,
+     format(o.test, o.name) AS is_granted";
+
+const DEFINERS: &str =
+    "SELECT tableoid, oid, oid::regprocedure::text FROM pg_proc WHERE prosecdef AND oid >= 16384";
 
 /// All keys are the publisher's OIDs.
 #[derive(Default)]
@@ -106,6 +145,18 @@ pub(super) struct SchemaCatalog {
     /// Dependencies that the dump omits.
     pub(super) needs: HashMap<ObjectAddress, Vec<ObjectAddress>>,
     pub(super) names: HashMap<String, Vec<ObjectAddress>>,
+    /// The owners of functions and types.
+    pub(super) owners: HashMap<ObjectAddress, ObjectOwner>,
+    /// Statements to run after an object is created.
+    pub(super) revocations: HashMap<ObjectAddress, Vec<String>>,
+    /// The signatures of SECURITY DEFINER functions and procedures.
+    pub(super) definers: HashMap<ObjectAddress, String>,
+}
+
+pub(super) struct ObjectOwner {
+    pub(super) role: u32,
+    /// Whether the object is an extension, or the role could alter a replicated table.
+    pub(super) is_trusted: bool,
 }
 
 pub(super) struct ReplicatedTable {
@@ -147,7 +198,6 @@ pub(super) async fn read(
     publications: &[String],
     replicated: &[TableName],
 ) -> Result<SchemaCatalog, Stop> {
-    let address = |row: &Row| -> ObjectAddress { (row.get(0), row.get(1)) };
     let identity = |row: &Row| -> (u32, Option<String>) { (row.get(0), row.get(2)) };
     let mut catalog = SchemaCatalog::default();
     publisher
@@ -164,7 +214,7 @@ pub(super) async fn read(
             .map(address),
     );
     for row in publisher
-        .query(TABLES, &[&publications])
+        .query(&TABLES.replace("%s", PUBLICATION_TABLES), &[&publications])
         .await
         .or_stop("publisher")?
     {
@@ -195,13 +245,9 @@ pub(super) async fn read(
         };
         catalog.parts.insert(address(&row), part);
     }
-    for row in publisher.query(NAMES, &[]).await.or_stop("publisher")? {
-        catalog
-            .names
-            .entry(row.get(2))
-            .or_default()
-            .push(address(&row));
-    }
+    read_privileges(publisher, &mut catalog)
+        .await
+        .or_stop("publisher")?;
     for row in publisher
         .query(INDEX_NEEDS, &[])
         .await
@@ -211,4 +257,32 @@ pub(super) async fn read(
         needs.push((row.get(2), row.get(3)));
     }
     Ok(catalog)
+}
+
+fn address(row: &Row) -> ObjectAddress {
+    (row.get(0), row.get(1))
+}
+
+/// Reads the names, owners and privileges of functions and types.
+async fn read_privileges(
+    publisher: &Session,
+    catalog: &mut SchemaCatalog,
+) -> Result<(), tokio_postgres::Error> {
+    let tables = Vec::from_iter(catalog.targets.keys());
+    for row in publisher.query(NAMES, &[&tables]).await? {
+        let (role, is_trusted) = (row.get(3), row.get(4));
+        let owner = ObjectOwner { role, is_trusted };
+        catalog.owners.insert(address(&row), owner);
+        if let Some(name) = row.get(2) {
+            catalog.names.entry(name).or_default().push(address(&row));
+        }
+    }
+    for row in publisher.query(REVOCATIONS, &[]).await? {
+        let statements = catalog.revocations.entry(address(&row)).or_default();
+        statements.push(row.get(2));
+    }
+    for row in publisher.query(DEFINERS, &[]).await? {
+        catalog.definers.insert(address(&row), row.get(2));
+    }
+    Ok(())
 }

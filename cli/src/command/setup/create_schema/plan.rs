@@ -3,7 +3,7 @@
 //! Choosing an entry also chooses what it depends on, its parts and its replicated partitions,
 //! unless the subscriber has them. Within a batch the entries keep pg_dump's order.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind, quote};
@@ -14,11 +14,15 @@ use super::catalog::{DependentObject, RELATION, SchemaCatalog};
 /// A batch is closed once it has this many entries.
 const BATCH_ENTRIES: usize = 200;
 
+const DISTRUSTED: &str = "other roles' functions and types whose names occur in a function";
+
 #[derive(Default)]
 pub(in super::super) struct SchemaPlan {
     pub(super) batches: Vec<SchemaBatch>,
     /// The parts of new tables that are not created, by kind.
     pub(super) omitted: BTreeMap<&'static str, Vec<String>>,
+    /// The SECURITY DEFINER functions that are created as SECURITY INVOKER.
+    pub(super) invokers: Vec<String>,
 }
 
 /// One transaction on the subscriber.
@@ -65,6 +69,12 @@ impl SchemaPlan {
             }
         }
         planner.close_batch(chosen);
+        for place in planner.distrusted {
+            if !planner.visited[place] {
+                let omitted = planner.plan.omitted.entry(DISTRUSTED).or_default();
+                omitted.push(qualified(&entries[place]));
+            }
+        }
         Ok(planner.plan)
     }
 }
@@ -87,6 +97,8 @@ struct SchemaPlanner<'a> {
     /// For each entry, the entries that are created with it.
     companions: Vec<Vec<usize>>,
     visited: Vec<bool>,
+    /// The entries that [`Self::mentioned`] has left out.
+    distrusted: BTreeSet<usize>,
     plan: SchemaPlan,
 }
 
@@ -103,6 +115,7 @@ impl<'a> SchemaPlanner<'a> {
                 .collect(),
             companions: vec![Vec::new(); entries.len()],
             visited: vec![false; entries.len()],
+            distrusted: BTreeSet::new(),
             plan: SchemaPlan::default(),
         };
         for (entry, place) in places() {
@@ -153,7 +166,8 @@ impl<'a> SchemaPlanner<'a> {
     fn choose(&mut self, first: usize, chosen: &mut Vec<usize>) {
         let mut queue = vec![first];
         while let Some(place) = queue.pop() {
-            let entry = &self.entries[place];
+            let entries = self.entries;
+            let entry = &entries[place];
             if std::mem::replace(&mut self.visited[place], true) || self.is_present(entry) {
                 continue;
             }
@@ -171,7 +185,7 @@ impl<'a> SchemaPlanner<'a> {
                 queue.extend(self.dependencies(entry));
             }
             if entry.kind == "FUNCTION" {
-                queue.extend(self.mentioned(&entry.sql));
+                queue.extend(self.mentioned(entry));
             }
         }
     }
@@ -211,14 +225,38 @@ impl<'a> SchemaPlanner<'a> {
     }
 
     /// PostgreSQL records no dependencies for a function body that is a string, so every function
-    /// and type whose name occurs in it counts as one.
-    fn mentioned(&self, sql: &str) -> Vec<usize> {
-        sql.to_lowercase()
-            .split(|letter: char| !letter.is_alphanumeric() && letter != '_')
-            .filter_map(|word| self.catalog.names.get(word))
-            .flatten()
-            .filter_map(|address| self.by_address.get(address).copied())
-            .collect()
+    /// and type whose name occurs in it counts as one. Any role could choose such a name to have
+    /// its code run on the subscriber, so the objects of unrelated roles are left out.
+    fn mentioned(&mut self, function: &ArchiveEntry) -> Vec<usize> {
+        let catalog = self.catalog;
+        let role = catalog.owners.get(&function.address).map(|one| one.role);
+        let sql = function.sql.to_lowercase();
+        let words = sql.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
+        let mut places = Vec::new();
+        for address in words.filter_map(|word| catalog.names.get(word)).flatten() {
+            let Some(&place) = self.by_address.get(address) else {
+                continue;
+            };
+            let owner = catalog.owners.get(address);
+            if owner.is_some_and(|owner| owner.is_trusted || Some(owner.role) == role) {
+                places.push(place);
+            } else if !catalog.existing.contains(address) {
+                self.distrusted.insert(place);
+            }
+        }
+        places
+    }
+
+    /// The statements that keep a new object from giving more privileges than on the publisher.
+    /// It belongs to the subscriber's role, whose privileges a SECURITY DEFINER function would use.
+    fn restrictions(&mut self, entry: &ArchiveEntry) -> Vec<String> {
+        let revocations = self.catalog.revocations.get(&entry.address);
+        let mut statements = revocations.cloned().unwrap_or_default();
+        if let Some(signature) = self.catalog.definers.get(&entry.address) {
+            statements.push(format!("ALTER ROUTINE {signature} SECURITY INVOKER"));
+            self.plan.invokers.push(signature.clone());
+        }
+        statements
     }
 
     fn close_batch(&mut self, mut chosen: Vec<usize>) {
@@ -226,7 +264,8 @@ impl<'a> SchemaPlanner<'a> {
         let mut batch = SchemaBatch::default();
         // An index can be attached once its parent exists, and referenced once it is attached.
         let (mut attachments, mut last) = (Vec::new(), Vec::new());
-        for entry in chosen.into_iter().map(|place| &self.entries[place]) {
+        let entries = self.entries;
+        for entry in chosen.into_iter().map(|place| &entries[place]) {
             let step = |sql: &str, timing| SchemaStep {
                 object: format!("{} {}", entry.kind.to_lowercase(), qualified(entry)),
                 sql: sql.to_owned(),
@@ -260,6 +299,9 @@ impl<'a> SchemaPlanner<'a> {
                     batch.steps.push(step(&sql, CreationTiming::Now));
                 }
                 _ => batch.steps.push(step(&entry.sql, CreationTiming::Now)),
+            }
+            for sql in self.restrictions(entry) {
+                batch.steps.push(step(&sql, CreationTiming::Now));
             }
             if let (RELATION, oid) = entry.address
                 && let Some(table) = self.catalog.tables.get(&oid)
