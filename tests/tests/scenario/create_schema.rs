@@ -156,4 +156,75 @@ mod long {
             .run(&format!("DROP OWNED BY {role}; DROP ROLE {role}"))
             .await;
     }
+
+    #[tokio::test]
+    async fn no_role_gains_a_privilege() {
+        let pg_dump = Client::find("pg_dump").await;
+        let bed = bed(&pg_dump).await;
+        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let role = &bed.name;
+        publisher
+            .run(&format!(
+                "CREATE EXTENSION citext; CREATE DOMAIN secret AS citext;
+                 CREATE FUNCTION stamp() RETURNS name LANGUAGE sql SECURITY DEFINER
+                     AS 'SELECT current_user';
+                 CREATE TABLE t (id int PRIMARY KEY, who name DEFAULT stamp(), s secret);
+                 REVOKE ALL ON FUNCTION stamp, citext_hash FROM PUBLIC;
+                 REVOKE ALL ON TYPE secret, t FROM PUBLIC;
+                 CREATE FUNCTION definer() RETURNS int RETURN 1;
+                 CREATE ROLE {role}; ALTER FUNCTION definer OWNER TO {role}"
+            ))
+            .await;
+        let pipeline = bed.not_set_up(&bed.config());
+        let warnings = create(&pg_dump, &pipeline).await.expect(0).stderr;
+        for text in ["SECURITY INVOKER", "public.stamp()", "public.definer()"] {
+            assert!(warnings.contains(text), "{warnings}");
+        }
+        let gains = "SELECT has_function_privilege('public', 'stamp()', 'EXECUTE')
+            OR has_function_privilege('public', 'citext_hash(citext)', 'EXECUTE')
+            OR has_type_privilege('public', 'secret', 'USAGE')
+            OR has_type_privilege('public', 't', 'USAGE')
+            OR EXISTS (SELECT FROM pg_proc WHERE pronamespace = 'public'::regnamespace
+                                             AND (prosecdef OR proname = 'definer'))";
+        assert!(!subscriber.holds(gains).await);
+        publisher
+            .run(&format!("DROP OWNED BY {role}; DROP ROLE {role}"))
+            .await;
+    }
+
+    #[tokio::test]
+    async fn indexes_that_are_attached_at_the_same_time_become_valid() {
+        let pg_dump = Client::find("pg_dump").await;
+        let bed = bed(&pg_dump).await;
+        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        publisher
+            .run(
+                "CREATE TABLE m (k int UNIQUE) PARTITION BY LIST (k);
+                 CREATE TABLE b PARTITION OF m DEFAULT;
+                 CREATE TABLE a PARTITION OF m FOR VALUES IN (1) PARTITION BY LIST (k);
+                 CREATE TABLE a1 PARTITION OF a DEFAULT",
+            )
+            .await;
+        let mut pipeline = bed.not_set_up(bed.config().text("snapshot", "mode", "initial"));
+        create(&pg_dump, &pipeline).await.expect(0);
+        // Unless it has to wait, b is attached between the ATTACH and the COMMIT of a1.
+        subscriber
+            .run(
+                "CREATE FUNCTION delay() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN
+                     PERFORM pg_sleep(CASE
+                         WHEN TG_EVENT ~ 'end' AND current_query() ~ 'PARTITION public.a1' THEN 3
+                         WHEN TG_EVENT ~ 'start' AND current_query() ~ 'PARTITION public.b' THEN 1
+                         ELSE 0 END);
+                 END $$;
+                 CREATE EVENT TRIGGER early ON ddl_command_start EXECUTE FUNCTION delay();
+                 CREATE EVENT TRIGGER late ON ddl_command_end EXECUTE FUNCTION delay();
+                 ALTER EVENT TRIGGER early ENABLE ALWAYS; ALTER EVENT TRIGGER late ENABLE ALWAYS",
+            )
+            .await;
+        pipeline.start_producer();
+        pipeline.start_consumer();
+        pipeline.producer().expect_in_log("no replica identity");
+        pipeline.catch_up().await;
+        assert_same_definitions(&bed).await;
+    }
 }

@@ -2,6 +2,7 @@
 
 mod long;
 mod other_writers;
+mod refusals;
 
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;

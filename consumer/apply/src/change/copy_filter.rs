@@ -45,8 +45,34 @@ impl CopyFilter {
         rows: &[u8],
         narrowed: &mut BTreeSet<usize>,
     ) -> Result<Vec<u8>, BuildError> {
-        let (relation, narrowings) = (self.mapped.relation(), self.mapped.narrowings());
         let mut out = Vec::with_capacity(rows.len());
+        self.each_row(rows, narrowed, false, |row| {
+            copy_row(row.values(), &mut out);
+        })?;
+        Ok(out)
+    }
+
+    /// Like [`Self::apply`], but returns the text of each value, including the generated ones.
+    pub fn values(
+        &self,
+        rows: &[u8],
+        narrowed: &mut BTreeSet<usize>,
+    ) -> Result<Vec<Vec<Option<Vec<u8>>>>, BuildError> {
+        let mut out = Vec::new();
+        self.each_row(rows, narrowed, true, |row| {
+            out.push(row.values().map(|text| text.map(<[u8]>::to_vec)).collect());
+        })?;
+        Ok(out)
+    }
+
+    fn each_row(
+        &self,
+        rows: &[u8],
+        narrowed: &mut BTreeSet<usize>,
+        keeps_generated: bool,
+        mut receive: impl FnMut(&Parameters),
+    ) -> Result<(), BuildError> {
+        let (relation, narrowings) = (self.mapped.relation(), self.mapped.narrowings());
         let (mut values, mut scratch) = (Parameters::default(), Vec::new());
         for line in rows.split_inclusive(|byte| *byte == b'\n') {
             let fields = line
@@ -55,7 +81,7 @@ impl CopyFilter {
                 .split(|byte| *byte == b'\t');
             values.clear();
             for (place, (field, column)) in fields.zip(self.mapped.columns()).enumerate() {
-                if !column.writable {
+                if !column.writable && !keeps_generated {
                     continue;
                 }
                 if field == b"\\N" {
@@ -82,9 +108,9 @@ impl CopyFilter {
                 };
                 values.push(Value::Text(converted.as_deref().unwrap_or(text)), false);
             }
-            copy_row(values.values(), &mut out);
+            receive(&values);
         }
-        Ok(out)
+        Ok(())
     }
 }
 

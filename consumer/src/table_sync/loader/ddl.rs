@@ -3,7 +3,7 @@
 use walbraid_schemas::inventory::TableName;
 use walbraid_wire::Sql;
 
-use super::sessions::redact;
+use super::sessions::{SEARCH_PATH_HINT, redact};
 use super::store::error_text;
 use crate::error::{Cause, Failure};
 use crate::subscriber::encoding::escaped;
@@ -11,6 +11,10 @@ use crate::subscriber::encoding::escaped;
 /// Lanes queue behind DDL that waits for a lock, so the wait is short. It exceeds the default
 /// `deadlock_timeout`, after which PostgreSQL cancels a blocking autovacuum.
 const BEGIN: &str = "BEGIN; SET LOCAL lock_timeout = 1200";
+
+/// Attaching the last partition makes an index valid. Concurrent attachments do not see each other,
+/// and would all leave it invalid, so they take this lock ("wali") first.
+const ATTACH_LOCK: &str = "SELECT pg_advisory_xact_lock(2002873449, 0);";
 
 /// The pause after a lock timeout, in which the lanes can catch up.
 const LOCK_PAUSE: std::time::Duration = std::time::Duration::from_secs(2);
@@ -36,8 +40,10 @@ pub(super) async fn run(sql: &Sql, stream: &str, table: Option<&TableName>) -> R
     let name = table.map(|table| escaped(sql.server_encoding(), &table.name));
     while let Some(row) = sql.query_opt(next, &[&stream, &schema, &name]).await? {
         let (id, statement): (i32, &str) = (row.try_get(0)?, row.try_get(1)?);
+        let is_attachment = statement.starts_with("ALTER INDEX ");
+        let lock = if is_attachment { ATTACH_LOCK } else { "" };
         let batch = format!(
-            "{BEGIN}; {statement}\n; \
+            "{BEGIN}; {lock} {statement}\n; \
              DELETE FROM walbraid.deferred_ddl_writer WHERE id = {id}; COMMIT"
         );
         let Err(failure) = sql.batch_execute(&batch).await.map_err(redact) else {
@@ -52,9 +58,14 @@ pub(super) async fn run(sql: &Sql, stream: &str, table: Option<&TableName>) -> R
             Failure::Definite(stop) => {
                 let hint = "Fix the cause and restart the consumer, or delete the statement from \
                             walbraid.deferred_ddl.";
+                // The remedies for refused rows do not apply to a constraint that is being added.
+                let hint = match stop.hint.filter(|remedy| remedy == SEARCH_PATH_HINT) {
+                    Some(remedy) => format!("{remedy} {hint}"),
+                    None => hint.to_owned(),
+                };
                 tracing::error!(statement, hint, "deferred DDL failed: {}", stop.message);
                 let update = "UPDATE walbraid.deferred_ddl_writer SET error = $2 WHERE id = $1";
-                sql.execute(update, &[&id, &error_text(sql, &stop.message, Some(hint))])
+                sql.execute(update, &[&id, &error_text(sql, &stop.message, Some(&hint))])
                     .await?;
             }
             other => return Err(other),

@@ -1,7 +1,7 @@
 //! How copied rows are written to one of the subscriber's tables.
 //!
-//! If the published columns have the same built-in types on both sides, one catalog query is
-//! enough. Any other table is mapped as it is for streaming.
+//! If the published columns have the same built-in types on both sides, and the table has no
+//! rules, one catalog query is enough. Any other table is mapped as it is for streaming.
 
 use std::collections::{BTreeSet, HashMap};
 use std::pin::pin;
@@ -15,6 +15,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Table, quote};
 
 use super::context::LoaderContext;
+use super::generated;
 use super::sessions::redact;
 use crate::error::Failure;
 use crate::out_of_sync::narrowing::NarrowedColumn;
@@ -33,7 +34,7 @@ FROM pg_class c
 JOIN pg_namespace n ON n.oid = c.relnamespace
 JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND a.attgenerated = ''
 JOIN pg_type t ON t.oid = a.atttypid
-WHERE n.nspname = $1 AND c.relname = $2 AND c.relkind IN ('r', 'p')
+WHERE n.nspname = $1 AND c.relname = $2 AND c.relkind IN ('r', 'p') AND NOT c.relhasrules
   AND (t.typnamespace = 'pg_catalog'::regnamespace OR t.typtype = 'e')
   AND t.typname NOT IN ('char', '_char')";
 
@@ -44,7 +45,7 @@ pub(super) struct LoadPlan {
     pub(super) name: String,
     /// The same with ONLY, unless the table is partitioned.
     pub(super) own_rows: String,
-    /// The quoted columns that are written.
+    /// The published columns, quoted.
     columns: Vec<String>,
     filter: Option<CopyFilter>,
 }
@@ -86,13 +87,10 @@ impl LoadPlan {
             });
         }
         let mapped = map(session, context, Arc::new(table.clone())).await?;
-        let written = columns.into_iter().zip(mapped.columns());
         Ok(Self {
             name,
             own_rows: mapped.relation().target_sql(),
-            columns: written
-                .filter_map(|(name, column)| column.writable.then_some(name))
-                .collect(),
+            columns,
             filter: CopyFilter::new(&mapped, session.server_version().major),
         })
     }
@@ -105,6 +103,13 @@ impl LoadPlan {
         narrowed: &mut BTreeSet<usize>,
     ) -> Result<(), Failure> {
         let name = &self.name;
+        if let Some(filter) = &self.filter
+            && filter.mapped().generates()
+        {
+            let rows = filter.values(&rows, narrowed);
+            let rows = rows.map_err(|error| Failure::Definite(error.stop()))?;
+            return generated::insert(session, filter.mapped(), rows).await;
+        }
         if self.columns.is_empty() {
             // COPY has no syntax for an empty column list.
             let count = rows.iter().filter(|byte| **byte == b'\n').count();

@@ -8,10 +8,9 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::BytesMut;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use tokio_postgres::types::{Format, IsNull, Kind, PgLsn, ToSql, Type, to_sql_checked};
+use tokio_postgres::types::PgLsn;
 use walbraid_apply::binding::Builder;
 use walbraid_apply::mapping::Mapped;
 use walbraid_apply::statement::{Expect, Statement};
@@ -19,6 +18,7 @@ use walbraid_apply::{ReplayStatements, unpack_parked};
 use walbraid_schemas::{Change, Lsn, StopKind, Table};
 
 use super::context::LoaderContext;
+use super::parameter::{EncodedParameter, prepare};
 use super::plan;
 use super::sessions::redact;
 use crate::config::OnMissing;
@@ -255,10 +255,7 @@ impl ReplayPipeline<'_> {
         let prepared = match known {
             Some(prepared) => prepared,
             None => {
-                let by_oid =
-                    |oid: &u32| Type::new(String::new(), *oid, Kind::Simple, String::new());
-                let types: Vec<Type> = statement.parameter_types().iter().map(by_oid).collect();
-                let prepared = session.prepare_typed(statement.sql(), &types).await?;
+                let prepared = prepare(session, statement).await?;
                 self.prepared.insert(statement.id(), prepared.clone());
                 prepared
             }
@@ -284,51 +281,4 @@ impl ReplayPipeline<'_> {
         }
         Ok(())
     }
-}
-
-/// A parameter that is already in PostgreSQL's text or binary format.
-#[derive(Debug)]
-struct EncodedParameter {
-    value: Option<Vec<u8>>,
-    is_binary: bool,
-}
-
-impl EncodedParameter {
-    fn all<'a>(statement: &Statement, values: impl Iterator<Item = Option<&'a [u8]>>) -> Vec<Self> {
-        values
-            .enumerate()
-            .map(|(at, value)| Self {
-                value: value.map(<[u8]>::to_vec),
-                is_binary: statement.binary().get(at) == Some(&true),
-            })
-            .collect()
-    }
-}
-
-impl ToSql for EncodedParameter {
-    fn to_sql(
-        &self,
-        _: &Type,
-        out: &mut BytesMut,
-    ) -> Result<IsNull, Box<dyn std::error::Error + Sync + Send>> {
-        let Some(value) = &self.value else {
-            return Ok(IsNull::Yes);
-        };
-        out.extend_from_slice(value);
-        Ok(IsNull::No)
-    }
-
-    fn accepts(_: &Type) -> bool {
-        true
-    }
-
-    fn encode_format(&self, _: &Type) -> Format {
-        if self.is_binary {
-            Format::Binary
-        } else {
-            Format::Text
-        }
-    }
-
-    to_sql_checked!();
 }

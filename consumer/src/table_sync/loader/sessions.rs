@@ -5,8 +5,9 @@
 
 use std::time::Duration;
 
+use tokio_postgres::error::DbError;
 use walbraid_apply::failure::{self, ServerFailure};
-use walbraid_schemas::quote;
+use walbraid_schemas::{Stop, quote};
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
@@ -24,6 +25,10 @@ const LOADER_CLASS: i32 = 0x7761_6c6c;
 
 /// The pause between two attempts to take the lock from an earlier loader.
 const FENCE_PAUSE: Duration = Duration::from_millis(50);
+
+pub(super) const SEARCH_PATH_HINT: &str = "Functions in constraints, indexes, defaults and \
+    triggers run with search_path = pg_catalog. On the subscriber, schema-qualify the names in \
+    them or use ALTER FUNCTION ... SET search_path, and create the objects that they need.";
 
 /// Opens the coordinator's session. When this returns, no earlier loader can commit.
 pub(super) async fn open_control(context: &LoaderContext) -> Result<Sql, Failure> {
@@ -164,10 +169,40 @@ pub(super) fn redact(error: tokio_postgres::Error) -> Failure {
         }
         .message()
     });
+    let hint = error.as_db_error().and_then(remedy);
     match (Failure::from(error), message) {
         (Failure::Definite(stop), Some(message)) => {
-            Failure::definite(stop.kind, format!("subscriber: {message}"))
+            let mut stop = Stop::new(stop.kind, format!("subscriber: {message}"));
+            stop.hint = hint.map(str::to_owned);
+            Failure::Definite(stop)
         }
         (other, _) => other,
     }
+}
+
+/// What to do about a row that the publisher holds and the subscriber refuses.
+fn remedy(error: &DbError) -> Option<&'static str> {
+    let is_in_function = error.where_().is_some();
+    Some(match error.code().code() {
+        "23514" if error.constraint().is_none() => {
+            "Create a partition for these rows on the subscriber."
+        }
+        "23502" | "23514" => {
+            "The publisher can hold such rows if the constraint is NOT VALID there, or reads other \
+             rows. Drop the constraint from the subscriber's table or domain, run `walbraid wait`, \
+             and add it again as NOT VALID."
+        }
+        "23503" | "23505" | "23P01" => {
+            "Drop the constraint on the subscriber until the table is ready, or fix the rows."
+        }
+        // A missing table, function, type or schema.
+        "42P01" | "42883" | "42704" | "3F000" if is_in_function => SEARCH_PATH_HINT,
+        // A function raised an error, or found no row.
+        state if state.starts_with("P0") => {
+            "A function of the subscriber refused the row. Drop the constraint or disable the \
+             trigger that calls it until the table is ready, and then add the constraint again as \
+             NOT VALID."
+        }
+        _ => return None,
+    })
 }

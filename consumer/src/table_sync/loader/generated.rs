@@ -1,0 +1,58 @@
+//! Loads a table that generates published columns itself.
+//!
+//! COPY cannot compare the generated values with the published ones. Each row is therefore written
+//! by the INSERT that streaming uses, which does.
+
+use futures_util::{StreamExt, stream};
+use walbraid_apply::generated::GUARD_SQLSTATE;
+use walbraid_apply::mapping::Mapped;
+use walbraid_apply::statement::{Mask, Operation, Shape};
+use walbraid_schemas::{Stop, StopKind};
+
+use super::parameter::{EncodedParameter, prepare};
+use super::sessions::redact;
+use crate::error::Failure;
+use crate::subscriber::catalog::Session;
+
+/// Statements sent before their replies are read.
+const PIPELINE_MAX: usize = 256;
+
+/// Each row has the text of every published column.
+pub(super) async fn insert(
+    session: &Session,
+    mapped: &Mapped,
+    rows: Vec<Vec<Option<Vec<u8>>>>,
+) -> Result<(), Failure> {
+    let statement = mapped.statement(&Shape {
+        operation: Operation::Insert,
+        absent: Mask::default(),
+        nulls: Mask::default(),
+    });
+    let prepared = prepare(session, &statement).await?;
+    let mut replies = stream::iter(rows)
+        .map(|row| {
+            let values = Vec::from_iter(row.into_iter().map(EncodedParameter::text));
+            session.execute_raw(&prepared, values)
+        })
+        .buffered(PIPELINE_MAX);
+    while let Some(reply) = replies.next().await {
+        reply.map_err(|error| failure(mapped, error))?;
+    }
+    Ok(())
+}
+
+fn failure(mapped: &Mapped, error: tokio_postgres::Error) -> Failure {
+    let differs = error
+        .as_db_error()
+        .is_some_and(|error| error.code().code() == GUARD_SQLSTATE && error.where_().is_none());
+    if !differs {
+        return redact(error);
+    }
+    let message = format!(
+        "the subscriber generates a different value than was published: {}",
+        mapped.generated()
+    );
+    let hint = "Make it an ordinary column on the subscriber, or give it the publisher's \
+                expression.";
+    Failure::Definite(Stop::new(StopKind::SubscriberShape, message).hint(hint))
+}
