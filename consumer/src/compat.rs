@@ -50,7 +50,8 @@ pub mod holder {
 pub mod marks {
     pub use crate::control::schema::UPGRADE_HINT;
     pub use crate::out_of_sync::{
-        Mark, REPAIR_HINT, clear, is_available, pending, published_tables, read, set_baseline,
+        Mark, MarkSnapshot, REPAIR_HINT, clear, is_available, pending, published_tables, read,
+        set_baseline,
     };
 }
 

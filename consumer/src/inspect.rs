@@ -14,3 +14,4 @@ pub mod tables;
 pub mod tail;
 
 pub use published::Published;
+pub use walbraid_apply::mapping::{Narrowing, ValueType};

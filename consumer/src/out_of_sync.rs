@@ -8,10 +8,12 @@ mod local;
 mod mark;
 mod marker;
 pub(crate) mod narrowing;
+mod snapshot;
 mod store;
 
 pub use baseline::{pending, published_tables, set_baseline};
 pub use mark::{Mark, REPAIR_HINT};
 pub(crate) use marker::MarkTracker;
+pub use snapshot::MarkSnapshot;
 pub use store::{clear, is_available, read};
 pub(crate) use store::{insert, withhold};

@@ -7,17 +7,20 @@
 mod align;
 mod at_rest;
 mod compare;
+mod conversion;
 mod in_flight;
 mod outcome;
 mod plan;
 mod recheck;
 mod repair;
+mod row_writer;
 mod side;
 mod snapshot;
 mod standby;
 
 use std::process::ExitCode;
 
+use walbraid_consumer::marks::MarkSnapshot;
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::table_sync;
 use walbraid_schemas::{Lsn, Stop, StopKind};
@@ -48,6 +51,9 @@ pub(crate) async fn is_equal(config: &Config, options: &VerifyArgs) -> Result<bo
             .hint("Stop writes, run walbraid verify, and update the rows that it lists."));
     }
     let pair = ServerPair::connect(config, options).await?;
+    // Read first, so that the plans and the snapshots are newer than the cause of each mark.
+    let marks = MarkSnapshot::read(&pair.control, &config.stream).await;
+    let marks = marks.map_err(Failure::into_stop)?;
     let mut tables = plan::read(&pair).await?;
     let mut lsn = compare_pending(&pair, &mut tables).await?;
     if pair.is_two_way() {
@@ -73,6 +79,16 @@ pub(crate) async fn is_equal(config: &Config, options: &VerifyArgs) -> Result<bo
             }
         }
         lsn = compare_pending(&pair, &mut tables).await?.max(lsn);
+    }
+    for table in &mut tables {
+        // Extra rows can be what a mark is about.
+        if let Some(plan) = &table.plan
+            && table.status == VerifyStatus::Equal
+            && !options.ignore_extra
+        {
+            let cleared = marks.clear(&pair.control, &plan.name).await;
+            table.is_unmarked = cleared.map_err(Failure::into_stop)?;
+        }
     }
     outcome::print(&pair, &tables, lsn);
     match tables.iter().find_map(|table| table.error.clone()) {

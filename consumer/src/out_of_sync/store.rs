@@ -54,6 +54,7 @@ pub(super) async fn select(sql: &Sql, stream: &str) -> Result<Vec<Mark>, Failure
 }
 
 /// Adds a mark. If it exists with a different condition, only a manual repair can clear it.
+/// An existing row is always written, so that a [`super::MarkSnapshot`] notices the recurrence.
 pub(crate) async fn insert(sql: &Sql, stream: &str, mark: &Mark) -> Result<(), Failure> {
     let insert = "
         INSERT INTO walbraid.out_of_sync_writer AS m
@@ -61,9 +62,7 @@ pub(crate) async fn insert(sql: &Sql, stream: &str, mark: &Mark) -> Result<(), F
         VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)
         ON CONFLICT (stream, table_schema, table_name, cause, subject) DO UPDATE
         SET relation = CASE WHEN m.relation = excluded.relation THEN m.relation END,
-            repairing = false, seen_lsn = excluded.seen_lsn
-        WHERE m.repairing
-           OR (m.relation, m.seen_lsn) IS DISTINCT FROM (excluded.relation, excluded.seen_lsn)";
+            repairing = false, seen_lsn = excluded.seen_lsn";
     let [schema, name, cause, subject] = key(sql, mark);
     let reason = legible(sql.server_encoding(), mark.reason.clone());
     let (relation, belongs) = mark

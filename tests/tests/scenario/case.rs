@@ -78,3 +78,23 @@ pub(crate) async fn check(bed: &Bed, cases: &'static [Case]) {
     bed.assert_equal().await;
     pipeline.terminate().await;
 }
+
+/// Like [`check`]. The tables are then emptied and filled by a repair, and replaced by a copy.
+pub(crate) async fn check_every_writer(bed: &Bed, cases: &'static [Case]) {
+    const EMPTY: &str = "DO $$ BEGIN EXECUTE (
+        SELECT 'TRUNCATE ' || string_agg(oid::regclass::text, ', ') FROM pg_class
+        WHERE relnamespace = 'public'::regnamespace AND relkind = 'r'); END $$";
+    make(bed, cases).await;
+    let mut pipeline = bed.pipeline().await;
+    pipeline.consumer().expect_in_log("out of sync");
+    work(bed, &pipeline, cases).await;
+    let subscriber = bed.subscriber().await;
+    for writer in [["verify", "--repair"], ["resync", "--all"]] {
+        subscriber.run(EMPTY).await;
+        let [command, option] = writer;
+        pipeline.run(&[command, option, "--yes"]).await.expect(0);
+        pipeline.catch_up().await;
+        bed.assert_equal().await;
+    }
+    pipeline.run(&["verify"]).await.expect(0);
+}

@@ -3,7 +3,7 @@
 use walbraid_tests::bed::Bed;
 
 use crate::case::Step::{Both, Run};
-use crate::case::{Case, alike, apart, check, make, work};
+use crate::case::{Case, alike, apart, check, check_every_writer, make, work};
 
 /// Published under the names of their leaves, or of their root.
 const ALIKE: &[Case] = &[
@@ -135,6 +135,13 @@ async fn a_root_is_applied_to_a_table_that_is_partitioned_otherwise_or_not_at_al
     let bed = Bed::new().await;
     bed.publisher().await.run(UNDER_THE_ROOT).await;
     check(&bed, OTHERWISE).await;
+}
+
+#[tokio::test]
+async fn partitioned_tables_are_repaired_and_copied() {
+    let bed = Bed::new().await;
+    bed.publisher().await.run(UNDER_THE_ROOT).await;
+    check_every_writer(&bed, OTHERWISE).await;
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use walbraid_tests::bed::Bed;
 
 use crate::case::Step::{Both, Run};
-use crate::case::{Case, alike, apart, check};
+use crate::case::{Case, alike, apart, check, check_every_writer};
 
 const CASES: &[Case] = &[
     alike(
@@ -105,6 +105,11 @@ const CASES: &[Case] = &[
 #[tokio::test]
 async fn tables_of_every_shape_arrive() {
     check(&Bed::new().await, CASES).await;
+}
+
+#[tokio::test]
+async fn tables_of_every_shape_are_repaired_and_copied() {
+    check_every_writer(&Bed::new().await, CASES).await;
 }
 
 #[tokio::test]

@@ -65,7 +65,7 @@ pub(super) struct ServerPair<'a> {
     pub(super) zone: String,
     /// Sessions outside the snapshots, on the publisher and on the subscriber.
     source: Session,
-    control: Session,
+    pub(super) control: Session,
     /// The last snapshot was an ordinary one that matched no LSN.
     needs_slot: Cell<bool>,
     /// A snapshot may have missed a commit that waits for a synchronous standby.

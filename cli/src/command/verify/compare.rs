@@ -71,18 +71,19 @@ impl RowGroup {
     /// The query for the rows that meet `condition`.
     pub(super) fn select(plan: &ComparisonPlan, side: usize, condition: &str) -> String {
         let (key, row, rows) = (plan.key_hash(side), plan.row_hash(side), plan.rows(side));
-        let sign = ["", "-"][side];
+        let (sign, narrowable) = (["", "-"][side], plan.narrowable(side));
         format!(
-            "SELECT tableoid, tidsend(min(ctid)), {key}, {row}, {sign}count(*)::int4
-             {rows} AND {condition} GROUP BY 1, 3, 4"
+            "SELECT tableoid, tidsend(min(ctid)), {key}, {row}, {sign}count(*)::int4, {narrowable}
+             {rows} AND {condition} GROUP BY 1, 3, 4, 6"
         )
     }
 
-    pub(super) fn of(row: &Row) -> Self {
+    /// A row with a value that the subscriber cannot store gets a hash that no row there has.
+    pub(super) fn of(plan: &ComparisonPlan, row: &Row) -> Self {
         Self {
             place: RowLocation::of(row),
             key_hash: row.get(2),
-            row_hash: row.get(3),
+            row_hash: row.get::<_, i64>(3) ^ i64::from(plan.is_narrowed(row, 5)),
             count: row.get(4),
         }
     }
@@ -142,14 +143,19 @@ pub(super) async fn table(
     let sums = on_both(async |side| {
         let mut sums = vec![(0_i64, 0_i64); buckets];
         let (bucket, hash) = (plan.bucket(side, buckets - 1), plan.row_hash(side));
-        let rows = plan.rows(side);
+        let (rows, narrowable) = (plan.rows(side), plan.narrowable(side));
         let query = |range: &str| {
-            format!("SELECT {bucket}, count(*), sum({hash})::text {rows} AND {range} GROUP BY 1")
+            format!(
+                "SELECT {bucket}, count(*), concat(sum({hash})), {narrowable}
+                 {rows} AND {range} GROUP BY 1, 4"
+            )
         };
         let add = |row: &Row| {
             let (count, sum) = &mut sums[row.get::<_, i64>(0) as usize];
             *count += row.get::<_, i64>(1);
             *sum = sum.wrapping_add(row.get::<_, &str>(2).parse::<i128>().unwrap_or(0) as i64);
+            // The bucket must differ even if the subscriber has the converted value.
+            *sum = sum.wrapping_add(plan.is_narrowed(row, 3).into());
         };
         pair.sides()[side]
             .scan((plan.oids[side], &name), &pair.meter, query, add)
@@ -180,7 +186,7 @@ pub(super) async fn table(
             let query =
                 |range: &str| RowGroup::select(plan, side, &format!("{wanted} AND {range}"));
             let mut entries = Vec::new();
-            let add = |row: &Row| entries.push(RowGroup::of(row));
+            let add = |row: &Row| entries.push(RowGroup::of(plan, row));
             pair.sides()[side]
                 .scan((plan.oids[side], &name), &pair.meter, query, add)
                 .await?;

@@ -37,6 +37,8 @@ pub(super) struct VerifyOutcome {
     pub(super) repaired: u64,
     /// Rows of a two-way stream that differed at first, and were equal later.
     pub(super) in_flight: i64,
+    /// The table was marked out of sync, and this run has cleared a mark.
+    pub(super) is_unmarked: bool,
     pub(super) error: Option<Stop>,
 }
 
@@ -58,6 +60,21 @@ impl VerifyOutcome {
         columns
             .zip(&row.key)
             .map(|(column, value)| (column.name.clone(), json!(value)))
+    }
+
+    /// One note for each column that cannot store a value of the publisher.
+    fn narrowing_notes(&self) -> impl Iterator<Item = String> {
+        let columns = self.plan.iter().flat_map(|plan| &plan.columns);
+        columns
+            .filter(|column| column.is_narrowed.get() && self.status == VerifyStatus::Different)
+            .map(|column| {
+                format!(
+                    "Column {} of table {} is narrower on the subscriber, and rounds or truncates \
+                     values. Widen it before a repair, or list it in consumer.allow_narrowing.",
+                    column.sql(),
+                    self.name
+                )
+            })
     }
 
     fn json(&self, options: &VerifyArgs) -> Value {
@@ -135,6 +152,9 @@ impl VerifyOutcome {
             }
             VerifyStatus::Pending | VerifyStatus::Error => {}
         }
+        if self.is_unmarked {
+            say("cleared", "the out-of-sync mark");
+        }
         if let Some(stop) = &self.error {
             say("error", &stop.message);
         }
@@ -149,7 +169,9 @@ pub(super) fn print(pair: &ServerPair<'_>, tables: &[VerifyOutcome], lsn: Lsn) {
         pair.is_two_way().then_some(TWO_WAY),
         pair.is_in_doubt.get().then_some(standby::NOTE),
     ];
-    let notes = Vec::from_iter(notes.into_iter().flatten().filter(|_| different > 0));
+    let notes = notes.into_iter().flatten().filter(|_| different > 0);
+    let mut notes = Vec::from_iter(notes.map(str::to_owned));
+    notes.extend(tables.iter().flat_map(VerifyOutcome::narrowing_notes));
     if options.json {
         return output::json(&json!({
             "equal": different + count(VerifyStatus::Error) == 0,
@@ -170,10 +192,11 @@ pub(super) fn print(pair: &ServerPair<'_>, tables: &[VerifyOutcome], lsn: Lsn) {
     }
     if different > 0 && !options.repair && notes.is_empty() {
         line("Fix rows with \"walbraid verify --repair\", or a table with \"walbraid resync\".");
-    } else if tables
-        .iter()
-        .any(|one| one.repaired > 0 && one.status == VerifyStatus::Different)
-    {
+    } else if tables.iter().any(|one| {
+        one.repaired > 0
+            && one.status == VerifyStatus::Different
+            && one.narrowing_notes().next().is_none()
+    }) {
         line("One run repairs about 100,000 rows of a table. Run it again, or use resync.");
     }
 }

@@ -2,24 +2,32 @@
 //!
 //! Arrays of two hold the publisher's item first.
 
+use std::cell::Cell;
+
 use futures_util::future::try_join_all;
 use tokio_postgres::Row;
 use walbraid_consumer::config::is_work_table;
-use walbraid_consumer::inspect::Published;
+use walbraid_consumer::inspect::{Narrowing, Published};
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::row::Value;
 use walbraid_schemas::{Stop, StopKind, Table, quote};
 
 use super::align::ServerPair;
+use super::conversion::{self, ColumnType, output};
 use super::outcome::{VerifyOutcome, VerifyStatus};
 use super::side::VerifySide;
 use crate::args::diagnosis::selects;
 use crate::servers::session::OrStop;
 
-/// One row for each column of a table. `base` is the type below all domains, without a modifier.
+/// One row for each column of a table. `b` is the type below all domains and arrays.
 const COLUMNS: &str = "
-SELECT c.oid, c.relkind = 'p' AS partitioned, a.attname, format_type(b.oid, -1) AS base,
-       format_type(b.oid, b.modifier) AS exact, b.oid < 10000 AS builtin,
-       t.typcategory::text AS category, a.attgenerated <> '' AS generated,
+SELECT c.oid, c.relkind = 'p' AS partitioned, a.attname, a.atttypid, t.typname, b.modifier,
+       b.oid AS base_oid, format_type(b.oid, -1) AS base, format_type(b.oid, b.modifier) AS exact,
+       b.arrays > 0 AS is_array, b.oid < 10000 AND b.arrays < 2 AS builtin,
+       quote_ident(f.proname) AS input, f.pronargs > 1 AS takes_modifier,
+       t.typcategory = 'N' AS is_number, a.attgenerated <> '' AS generated,
+       (SELECT min(rulename::text) FROM pg_rewrite
+        WHERE ev_class = c.oid AND ev_enabled IN ('A', 'R')) AS rule,
        a.attidentity = 'a' AS identity, (a.attnum = ANY (k.columns)) IS TRUE AS key,
        (SELECT sum(pg_relation_size(relid))::int8 / 8192
         FROM (SELECT to_regclass($1) UNION SELECT relid FROM pg_partition_tree(to_regclass($1)))
@@ -27,13 +35,17 @@ SELECT c.oid, c.relkind = 'p' AS partitioned, a.attname, format_type(b.oid, -1) 
 FROM pg_class c
 LEFT JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
 LEFT JOIN LATERAL (
-    WITH RECURSIVE below (oid, modifier, depth) AS (
-        SELECT a.atttypid, a.atttypmod, 0
+    WITH RECURSIVE below (oid, modifier, arrays, depth) AS (
+        SELECT a.atttypid, a.atttypmod, 0, 0
         UNION ALL
-        SELECT typbasetype, typtypmod, depth + 1 FROM below JOIN pg_type USING (oid)
-        WHERE typtype = 'd')
+        SELECT CASE typtype WHEN 'd' THEN typbasetype ELSE typelem END,
+               CASE typtype WHEN 'd' THEN typtypmod ELSE modifier END,
+               arrays + (typtype <> 'd')::int, depth + 1
+        FROM below JOIN pg_type USING (oid)
+        WHERE typtype = 'd' OR typinput = 'array_in'::regproc)
     SELECT * FROM below ORDER BY depth DESC LIMIT 1) b ON true
 LEFT JOIN pg_type t ON t.oid = b.oid
+LEFT JOIN pg_proc f ON f.oid = t.typinput
 LEFT JOIN LATERAL (
     SELECT indkey[0:indnkeyatts - 1] FROM pg_index
     WHERE indrelid = c.oid AND (indisprimary OR indisreplident)
@@ -50,10 +62,14 @@ pub(super) struct ComparedColumn {
     values: [String; 2],
     direct: Option<DirectHash>,
     pub(super) is_key: bool,
-    /// The subscriber's type, in a form that a cast does not truncate to.
-    pub(super) target_type: String,
-    /// Both servers can look up the same literal in an index.
-    pub(super) is_searchable: bool,
+    /// The subscriber's type.
+    pub(super) type_oid: u32,
+    /// The type of a literal that both servers can look up in an index.
+    pub(super) search_type: Option<String>,
+    /// How the subscriber's type can change a value, unless that is allowed.
+    narrowing: Option<Narrowing>,
+    /// The publisher has a value that the subscriber's type changes.
+    pub(super) is_narrowed: Cell<bool>,
     pub(super) is_generated: bool,
     pub(super) is_identity: bool,
 }
@@ -75,6 +91,10 @@ pub(super) struct ComparisonPlan {
     pub(super) relations: [String; 2],
     filter: String,
     pub(super) columns: Vec<ComparedColumn>,
+    /// The subscriber's columns that are neither published nor generated, quoted.
+    pub(super) own_columns: Vec<String>,
+    /// A rule of the subscriber's table that fires in replica mode.
+    pub(super) rule: Option<String>,
     pub(super) has_key: bool,
     /// The size on both servers together.
     pub(super) pages: u64,
@@ -103,6 +123,31 @@ impl ComparisonPlan {
         self.hash(self.key(), side)
     }
 
+    /// An array of the values that [`Self::is_narrowed`] examines. It is NULL if there are none.
+    pub(super) fn narrowable(&self, side: usize) -> String {
+        let columns = self.columns.iter().filter(|one| one.narrowing.is_some());
+        let texts = Vec::from_iter(columns.map(ComparedColumn::text));
+        match side == 0 && !texts.is_empty() {
+            true => format!("ARRAY[{}]", texts.join(", ")),
+            false => "NULL::text[]".to_owned(),
+        }
+    }
+
+    /// Whether the subscriber cannot store one of the values in column `at` of `row`.
+    pub(super) fn is_narrowed(&self, row: &Row, at: usize) -> bool {
+        let texts: Option<Vec<Option<&str>>> = row.get(at);
+        let columns = self.columns.iter();
+        let columns = columns.filter_map(|one| Some((one, one.narrowing.as_ref()?)));
+        let mut is_narrowed = false;
+        for (text, (column, narrowing)) in texts.into_iter().flatten().zip(columns) {
+            if text.is_some_and(|text| narrowing.changes(Value::Text(text))) {
+                column.is_narrowed.set(true);
+                is_narrowed = true;
+            }
+        }
+        is_narrowed
+    }
+
     /// A number from 0 to `mask` that depends only on the key.
     pub(super) fn bucket(&self, side: usize, mask: usize) -> String {
         format!("({} & {mask})", self.key_hash(side))
@@ -125,7 +170,8 @@ impl ComparisonPlan {
             _ if printed.is_empty() => "0::int8".to_owned(),
             true => format!("hashtextextended({text} COLLATE \"C\", 0)"),
             false => {
-                format!("('x' || encode(sha256(convert_to({text}, 'UTF8')), 'hex'))::bit(64)::int8")
+                let digits = format!("left(encode(sha256(convert_to({text}, 'UTF8')), 'hex'), 16)");
+                format!("bit_in(textout('x' || {digits}), 0, 64)::int8")
             }
         };
         direct
@@ -144,13 +190,14 @@ enum DirectHash {
 }
 
 impl DirectHash {
-    fn of(base: &str, exact: &str) -> Option<Self> {
-        match base {
+    fn of(column: &ColumnType<'_>) -> Option<Self> {
+        match column.base {
+            _ if column.is_array || !column.is_builtin => None,
             "text" | "character varying" => Some(Self::Text),
             // Without a length, trailing spaces can differ, and the hash ignores them.
-            "bpchar" if exact != base => Some(Self::Padded),
+            "bpchar" if column.exact != column.base => Some(Self::Padded),
             "uuid" => Some(Self::Uuid),
-            _ => INTEGERS.contains(&base).then_some(Self::Integer),
+            _ => column.is_integer().then_some(Self::Integer),
         }
     }
 
@@ -171,16 +218,6 @@ impl DirectHash {
 
 /// Bounds the nesting of a hash expression.
 const DIRECT_COLUMNS_MAX: usize = 100;
-
-const INTEGERS: [&str; 3] = ["smallint", "integer", "bigint"];
-
-/// The suffix of an array type's name.
-const ARRAY: [char; 2] = ['[', ']'];
-
-/// The value's text as replication sends it, which a cast to text does not always give.
-fn output(value: &str) -> String {
-    format!("(CASE WHEN num_nulls({value}) = 0 THEN concat({value}) COLLATE \"C\" END)")
-}
 
 /// One outcome for each selected table; those that can be compared are pending.
 pub(super) async fn read(pair: &ServerPair<'_>) -> Result<Vec<VerifyOutcome>, Stop> {
@@ -296,7 +333,14 @@ fn build(
             .unwrap_or(0)
             .unsigned_abs()
     };
+    let own_columns = catalogs[1].iter().filter_map(|row| {
+        let name: &str = row.get::<_, Option<&str>>("attname")?;
+        let is_published = columns.iter().any(|column| column.name == name);
+        (!is_published && !row.get::<_, bool>("generated")).then(|| quote::identifier(name))
+    });
     Ok(ComparisonPlan {
+        own_columns: own_columns.collect(),
+        rule: target.get("rule"),
         oids: [source, target].map(|row| row.get("oid")),
         relations: [source, target].map(|row| {
             let only = if row.get("partitioned") { "" } else { "ONLY " };
@@ -313,35 +357,19 @@ fn build(
 
 /// Different types are compared by value: a wider column is equal, and one that rounded is not.
 fn column(name: &str, source: &Row, target: &Row, may_narrow: bool, zone: &str) -> ComparedColumn {
-    let both = |field: &str| [source, target].map(|row| row.get::<_, &str>(field));
-    let (base, exact, category) = (both("base"), both("exact"), both("category"));
-    let (sql, is_builtin): (String, bool) = (quote::identifier(name), target.get("builtin"));
-    let is_alike = exact[0] == exact[1] || base.iter().all(|base| INTEGERS.contains(base));
-    let converted = |to: &str| [format!("{}::{to}", output(&sql)), sql.clone()];
-    let has_no_zone =
-        ["date", "timestamp without time zone"].contains(&base[0].trim_matches(ARRAY));
-    let zoned = |value: &str| {
-        let target = if may_narrow { exact[1] } else { base[1] }.trim_matches(ARRAY);
-        format!("({value}::timestamp AT TIME ZONE {zone})::{target}")
-    };
-    let values = match base[1] {
-        _ if is_alike || !is_builtin => [sql.clone(), sql.clone()],
-        "timestamp with time zone" if has_no_zone => [zoned(&sql), sql.clone()],
-        "timestamp with time zone[]" if has_no_zone => [zoned("e"), "e".to_owned()]
-            .map(|e| format!("ROW(array_dims({sql}), ARRAY(SELECT {e} FROM unnest({sql}) e))")),
-        _ if may_narrow || category[1] == "A" => converted(exact[1]),
-        "numeric" => converted("numeric").map(|value| format!("trim_scale({value})")),
-        "bpchar" => converted("bpchar").map(|value| format!("{value}::text")),
-        "real" if category[0] == "N" => [(); 2].map(|()| format!("{sql}::text::float8")),
-        other => converted(other),
-    };
+    let (from, to) = (ColumnType::of(source), ColumnType::of(target));
+    let is_alike = from.is_like(&to);
+    let is_scalar = to.is_builtin && !from.is_array && !to.is_array;
+    let is_searchable = is_scalar && (is_alike || from.base == to.base && !may_narrow);
     ComparedColumn {
         name: name.to_owned(),
-        values,
-        direct: DirectHash::of(base[1], exact[1]).filter(|_| is_alike && is_builtin),
+        values: conversion::values(&quote::identifier(name), [&from, &to], may_narrow, zone),
+        direct: DirectHash::of(&to).filter(|_| is_alike),
         is_key: source.get("key"),
-        target_type: base[1].to_owned(),
-        is_searchable: is_builtin && (is_alike || base[0] == base[1] && !may_narrow),
+        type_oid: target.get("atttypid"),
+        search_type: is_searchable.then(|| to.base.to_owned()),
+        narrowing: from.narrowing(&to).filter(|_| !is_alike && !may_narrow),
+        is_narrowed: Cell::new(false),
         is_generated: target.get("generated"),
         is_identity: target.get("identity"),
     }

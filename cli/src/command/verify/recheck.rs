@@ -19,7 +19,8 @@ pub(super) async fn rows(
         let select = RowGroup::select(plan, side, &condition(plan, side, batch));
         pair.sides()[side].query(&select).await
     });
-    let entries = rows.await?.iter().flatten().map(RowGroup::of).collect();
+    let rows = rows.await?;
+    let entries = Vec::from_iter(rows.iter().flatten().map(|row| RowGroup::of(plan, row)));
     let differences = compare::differences(entries, pair.options.ignore_extra);
     Ok((!compare::was_rewritten(pair, plan).await?).then_some(differences))
 }
@@ -31,12 +32,12 @@ fn condition(plan: &ComparisonPlan, side: usize, batch: &[RowDifference]) -> Str
     let columns = plan
         .key()
         .enumerate()
-        .filter(|(_, one)| plan.has_key && one.is_searchable);
+        .filter(|(_, one)| plan.has_key && one.search_type.is_some());
     let columns = Vec::from_iter(columns);
     let tuple = |row: &RowDifference| {
         let values = columns.iter().map(|(at, column)| {
             let value = quote::literal(row.key.get(*at)?.as_ref()?);
-            Some(format!("{value}::{}", column.target_type))
+            Some(format!("{value}::{}", column.search_type.as_ref()?))
         });
         Some(values.collect::<Option<Vec<_>>>()?.join(", "))
     };

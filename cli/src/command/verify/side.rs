@@ -5,11 +5,14 @@
 //! be checked afterwards: an old snapshot sees a rewritten table as empty.
 
 use std::cell::{Cell, RefCell};
+use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::TryStreamExt;
 use futures_util::future::{join_all, try_join_all};
 use tokio::time::Instant;
 use tokio_postgres::Row;
+use tokio_postgres::types::Type;
 use walbraid_schemas::{Stop, quote};
 use walbraid_wire::ConnectOptions;
 
@@ -124,14 +127,33 @@ impl VerifySide {
     }
 
     pub(super) async fn query(&self, sql: &str) -> Result<Vec<Row>, Stop> {
-        self.query_on(self.main(), sql).await
+        let mut rows = Vec::new();
+        self.query_on(self.main(), sql, |row| rows.push(row))
+            .await?;
+        Ok(rows)
     }
 
-    async fn query_on(&self, session: &Session, sql: &str) -> Result<Vec<Row>, Stop> {
-        let rows = session.query_typed(sql, &[]).await;
+    /// Passes on each row as it arrives, because a chunk's rows can hold large values.
+    async fn query_on(
+        &self,
+        session: &Session,
+        sql: &str,
+        mut receive: impl FnMut(Row),
+    ) -> Result<(), Stop> {
+        let read = async {
+            let mut rows = pin!(
+                session
+                    .query_typed_raw(sql, Vec::<(i32, Type)>::new())
+                    .await?
+            );
+            while let Some(row) = rows.try_next().await? {
+                receive(row);
+            }
+            Ok(())
+        };
+        let read: Result<(), tokio_postgres::Error> = read.await;
         let released = session.batch_execute("ROLLBACK TO chunk").await;
-        rows.and_then(|rows| released.map(|()| rows))
-            .or_stop(self.name)
+        read.and(released).or_stop(self.name)
     }
 
     /// Runs `query` for each range of the table's pages, given as a condition.
@@ -164,9 +186,9 @@ impl VerifySide {
                 meter
                     .advance(left.iter().map(|left| step.min(*left)).sum(), name)
                     .await;
-                let rows = self.query_on(session, &query(&range)).await;
-                let rows = rows.inspect_err(|_| next.set(None))?;
-                rows.iter().for_each(&mut *receive.borrow_mut());
+                let pass_on = |row: Row| (*receive.borrow_mut())(&row);
+                let read = self.query_on(session, &query(&range), pass_on).await;
+                read.inspect_err(|_| next.set(None))?;
             }
             Ok(())
         };
