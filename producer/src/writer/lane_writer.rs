@@ -12,6 +12,7 @@
 //! we wrote behind it void, and ends this claim. Offsets that go back are those of another log.
 
 mod beats;
+mod room;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -518,7 +519,7 @@ impl ClaimedLanes {
                 Ok(()) => break,
                 // Settling may write a record of its own, into the buffer that holds this one. The
                 // report on this one settles all.
-                Err(SendError::Full) => self.wait_unsettled().await?,
+                Err(SendError::Full) => self.wait_for_room().await?,
                 Err(unsent) => return Err(record::unsent(unsent, &self.config.topic)),
             }
         }
