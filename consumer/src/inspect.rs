@@ -12,6 +12,7 @@ pub mod sequences;
 pub mod server;
 pub mod tables;
 pub mod tail;
+pub mod trust;
 
 pub use published::Published;
 pub use walbraid_apply::mapping::{Narrowing, ValueType};

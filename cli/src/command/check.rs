@@ -13,6 +13,7 @@ use std::process::ExitCode;
 
 use serde_json::{Value, json};
 use walbraid_consumer::inspect::conflicts::is_two_way;
+use walbraid_consumer::inspect::trust;
 use walbraid_producer::{inspect, lane, slot, standing, topic};
 use walbraid_schemas::finding::{Finding, Standing};
 use walbraid_schemas::{Stop, StopKind};
@@ -20,7 +21,7 @@ use walbraid_schemas::{Stop, StopKind};
 use crate::args;
 use crate::config::Config;
 use crate::report::finding;
-use crate::report::output::{json as print_json, line};
+use crate::report::output::{block, json as print_json, line};
 use crate::servers::conflicts;
 use crate::servers::fan_out;
 use crate::servers::out_of_sync;
@@ -58,6 +59,7 @@ pub(crate) async fn run(config: &Config, options: &args::CheckArgs) -> Result<Ex
         true => subscriber(config, &mut findings).await,
         false => set_up_by_producer_side(config).await,
     };
+    findings.extend(owners(config, &findings).await);
     findings.extend(config.sides.omitted().map(omitted));
     match set_up {
         SetUp::Yes if !config.sides.publisher => {}
@@ -106,6 +108,23 @@ async fn try_kafka(config: &Config, set_up: SetUp, findings: &mut Vec<Finding>) 
     if has_topic && set_up == SetUp::Yes {
         findings.extend(backlog::check(config, has_registry).await);
     }
+}
+
+/// Checks the owners on the servers that `earlier` found reachable.
+async fn owners(config: &Config, earlier: &[Finding]) -> Vec<Finding> {
+    let is_reachable = |subject| {
+        let mut earlier = earlier.iter();
+        earlier.any(|one| one.subject == subject && one.stop().is_none())
+    };
+    let (mut publisher, mut subscriber) = (None, None);
+    if is_reachable("publisher: connection") {
+        publisher = session::publisher(config, "walbraid check").await.ok();
+    }
+    if is_reachable("subscriber: connection") {
+        subscriber = session::subscriber(config, "walbraid check").await.ok();
+    }
+    let findings = tables::owners(config, publisher.as_ref(), subscriber.as_ref()).await;
+    findings.unwrap_or_else(|cause| vec![unchecked("subscriber: owners", &cause)])
 }
 
 fn omitted(side: &str) -> Finding {
@@ -161,6 +180,8 @@ async fn subscriber(config: &Config, findings: &mut Vec<Finding>) -> SetUp {
     };
     if set_up == SetUp::Yes {
         findings.extend(out_of_sync::findings(config, &session).await);
+        // Other checks report a schema that cannot be read.
+        findings.extend(trust::check_schema(&session).await.ok().flatten());
     }
     findings.extend(conflicts::findings(config, &session).await);
     // A publisher that is away is reported already.
@@ -296,7 +317,7 @@ fn report(findings: &[Finding], set_up: SetUp, options: &args::CheckArgs) {
     }
     finding::entries(findings, options.verbose)
         .iter()
-        .for_each(line);
+        .for_each(block);
     let plural = |count, one: &str| format!("{count} {one}{}", if count == 1 { "" } else { "s" });
     line(format_args!(
         "{}, {}",

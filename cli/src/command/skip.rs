@@ -5,7 +5,7 @@ use walbraid_consumer::policy::Failure;
 use walbraid_schemas::{Lsn, Stop};
 
 use crate::config::Config;
-use crate::report::output::line;
+use crate::report::output::block;
 use crate::servers::{session, unknown_stream};
 
 /// Records the request, which the consumer carries out when it next reaches the transaction.
@@ -14,10 +14,10 @@ pub(crate) async fn run(config: &Config, lsn: Lsn) -> Result<(), Stop> {
     let stream = unknown_stream::require(config, &subscriber).await?.name;
     let xid = conflicts::request_skip(&subscriber, &stream, lsn).await;
     let xid = xid.map_err(Failure::into_stop)?;
-    line(format_args!(
+    block(format_args!(
         "transaction {xid}, committed at {lsn}, will be skipped; restart the consumer if it has \
          exited\n\
-         Its changes will be kept on the subscriber:\n  \
+         Its tables will be marked out of sync. Its changes will be kept on the subscriber:\n  \
          SELECT change FROM walbraid.skipped_changes \
          WHERE stream = '{stream}' AND commit_lsn = '{lsn}' ORDER BY id;"
     ));

@@ -1,6 +1,6 @@
 //! Runs the consumer's table checks on the tables that the publisher publishes.
 
-use walbraid_consumer::inspect::{Published, sequences, tables};
+use walbraid_consumer::inspect::{Published, sequences, tables, trust};
 use walbraid_consumer::policy::Failure;
 use walbraid_schemas::Stop;
 use walbraid_schemas::finding::Finding;
@@ -14,6 +14,25 @@ pub(crate) async fn look(config: &Config, publisher: &Session) -> Result<Vec<Fin
     let subscriber = session::subscriber(config, "walbraid check").await?;
     let findings = tables::check(subscriber, &config.consumer_options, &published).await;
     findings.map_err(Failure::into_stop)
+}
+
+/// Reports the owners, on either server, that could gain the privileges of walbraid's role.
+pub(crate) async fn owners(
+    config: &Config,
+    publisher: Option<&Session>,
+    subscriber: Option<&Session>,
+) -> Result<Vec<Finding>, Stop> {
+    let (options, mut published, mut findings) = (&config.consumer_options, Vec::new(), Vec::new());
+    if let Some(publisher) = publisher {
+        published = self::published(config, publisher).await?;
+        let found = trust::check_publisher(publisher, options, &published).await;
+        findings.extend(found.map_err(Failure::into_stop)?);
+    }
+    if let Some(subscriber) = subscriber {
+        let found = trust::check_subscriber(subscriber, options, &published).await;
+        findings.extend(found.map_err(Failure::into_stop)?);
+    }
+    Ok(findings)
 }
 
 /// Reports the subscriber's sequences that lag behind the replicated rows.

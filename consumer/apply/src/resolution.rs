@@ -235,6 +235,8 @@ pub struct Handling {
     pub(crate) on_missing: Resolution,
     pub(crate) clock_skew_ms: u64,
     pub(crate) uniqueness: Uniqueness,
+    /// PostgreSQL refuses ON CONFLICT on a table with an UPDATE rule, even one that does not fire.
+    pub(crate) has_update_rule: bool,
     /// Whether every INSERT needs a guarded statement.
     pub(crate) guards_inserts: bool,
     /// Whether every UPDATE and DELETE needs one.
@@ -257,8 +259,18 @@ impl Handling {
             on_missing,
             clock_skew_ms,
             uniqueness,
+            has_update_rule: false,
             guards_inserts: rules.compares_times(),
             guards_lookups: rules.reads_origins() || rules.sets(ConflictType::is_missing_row),
+        }
+    }
+
+    /// Sets whether the table has an ON UPDATE rule.
+    #[must_use]
+    pub fn with_update_rule(self, has_update_rule: bool) -> Self {
+        Self {
+            has_update_rule,
+            ..self
         }
     }
 }

@@ -3,7 +3,9 @@
 pub(crate) mod batch_form;
 pub(crate) mod batch_text;
 pub(crate) mod condition;
+pub(crate) mod conversion;
 pub(crate) mod generated;
 pub(crate) mod locator;
+pub(crate) mod missed_update;
 pub(crate) mod parameters;
 pub(crate) mod statement;

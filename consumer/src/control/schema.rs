@@ -14,7 +14,7 @@ use walbraid_schemas::quote;
 use crate::error::Failure;
 
 /// The version that this process installs and understands.
-pub const VERSION: i32 = 4;
+pub const VERSION: i32 = 5;
 
 /// The oldest version on which a stream runs, without any [`SchemaFeature`].
 const OLDEST_USABLE: i32 = 3;
@@ -56,6 +56,13 @@ pub const STEPS: [&str; VERSION as usize] = [
         include_str!("schema/version_4/resolution.sql"),
         include_str!("schema/version_4/finish.sql"),
     ),
+    concat!(
+        include_str!("schema/version_5/start.sql"),
+        include_str!("schema/version_5/definers.sql"),
+        include_str!("schema/version_5/writer_views.sql"),
+        include_str!("schema/version_5/missed_updates.sql"),
+        include_str!("schema/version_5/finish.sql"),
+    ),
 ];
 
 /// What to do if the schema is too old for a feature.
@@ -94,6 +101,10 @@ async fn install_in_transaction(client: &Client) -> Result<Installed, Failure> {
         Some(older @ 1..VERSION) => (older.unsigned_abs(), Installed::Upgraded),
         Some(other) => return Err(Failure::Definite(unknown_version(other))),
     };
+    // The steps name built-in objects without their schema.
+    client
+        .batch_execute("SET LOCAL search_path = pg_catalog, pg_temp")
+        .await?;
     for step in STEPS.iter().skip(from as usize) {
         client.batch_execute(step).await?;
     }
@@ -139,20 +150,37 @@ pub async fn require(client: &Client) -> Result<(), Failure> {
 /// Upgrades a usable schema when a consumer starts. The consumer also runs without the upgrade,
 /// because its role may not own the schema. The commit does not wait for synchronous standbys.
 pub(crate) async fn try_upgrade(client: &Client) -> Result<(), Failure> {
-    if !matches!(version(client).await?, Some(OLDEST_USABLE..VERSION)) {
+    let Some(found @ OLDEST_USABLE..VERSION) = version(client).await? else {
         return Ok(());
-    }
+    };
     client.batch_execute("BEGIN").await?;
     match finish(client, install_in_transaction(client).await).await {
         Ok(_) => tracing::info!("upgraded schema \"walbraid\" to version {VERSION}"),
-        Err(failure) => tracing::warn!(
-            hint = UPGRADE_HINT,
-            "cannot store out-of-sync marks, verify, copy tables, handle conflicts or apply \
-             several lanes: schema \"walbraid\" could not be upgraded: {}",
-            failure.into_stop().message
-        ),
+        Err(failure) => {
+            let stop = failure.into_stop();
+            tracing::warn!(
+                hint = UPGRADE_HINT,
+                "{}: schema \"walbraid\" could not be upgraded: {}",
+                shortcomings(found),
+                stop.message
+            );
+        }
     }
     Ok(())
+}
+
+/// What walbraid cannot do on a usable schema of an older version.
+pub(crate) fn shortcomings(version: i32) -> &'static str {
+    match version {
+        ..=3 => {
+            "cannot store out-of-sync marks, verify, copy tables, handle conflicts or apply \
+             several lanes"
+        }
+        _ => {
+            "cannot mark a table whose UPDATE finds no row, or keep other roles from gaining \
+             privileges and reading conflict records"
+        }
+    }
 }
 
 /// Removes the schema; only when no stream stands in it any more.

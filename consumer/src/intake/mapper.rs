@@ -415,7 +415,7 @@ impl RecordMapper {
         Ok(target)
     }
 
-    /// Replaces the targets of a skipped part by ones that store its changes.
+    /// Replaces the targets of a skipped part by ones that store its changes, and marks them.
     async fn divert_part(
         &mut self,
         part: &Part,
@@ -435,6 +435,7 @@ impl RecordMapper {
             if !target.as_ref().is_ok_and(|mapped| mapped.is_excluded()) {
                 let table = self.tables.get(reference, stop, metrics).await?;
                 *target = Ok(Arc::new(Mapped::skipped(&table, stream)));
+                self.marks.mark_skipped(part, &table);
             }
         }
         Ok(())

@@ -2,7 +2,8 @@
 
 use tokio_util::sync::CancellationToken;
 use walbraid_apply::mapping::Target;
-use walbraid_schemas::envelope::Part;
+use walbraid_schemas::Table;
+use walbraid_schemas::envelope::{LinkKind, Part};
 use walbraid_schemas::inventory::TableName;
 
 use crate::error::{Failure, in_time};
@@ -32,6 +33,14 @@ impl MarkWriter {
             self.tracker
                 .mark_narrowed(name, narrowed.column(), narrowed.reason());
         }
+    }
+
+    /// Queues a mark for a table whose changes in `part` are skipped.
+    pub(super) fn mark_skipped(&mut self, part: &Part, table: &Table) {
+        let name = TableName::new(table.schema.as_str(), table.name.as_str());
+        // A prepared transaction does not know where it commits.
+        let commit_lsn = (part.kind != LinkKind::Prepare).then_some(part.commit_lsn);
+        self.tracker.mark_skipped(name, commit_lsn);
     }
 
     /// Saves the queued marks, waiting for a subscriber that is unreachable.

@@ -10,8 +10,8 @@ use std::collections::{HashSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use prometheus_client::metrics::gauge::Gauge;
-use walbraid_schemas::Incarnation;
 use walbraid_schemas::inventory::{Inventory, Member, Reassembler, TableName};
+use walbraid_schemas::{Incarnation, Lsn};
 use walbraid_wire::Sql;
 
 use super::baseline::Baseline;
@@ -90,6 +90,15 @@ impl MarkTracker {
         let needs_save = self.needs_save || is_new;
         self.mark(mark);
         self.needs_save = needs_save;
+    }
+
+    /// Queues a mark for a table of a skipped transaction, which commits at `commit_lsn`.
+    pub(crate) fn mark_skipped(&mut self, table: TableName, commit_lsn: Option<Lsn>) {
+        let reason = "a transaction that changed it was skipped";
+        self.mark(Mark {
+            seen_lsn: commit_lsn,
+            ..Mark::new(table, "skipped", reason)
+        });
     }
 
     /// Queues the removal of a mark, which need not exist.

@@ -12,11 +12,13 @@ use crate::error::Failure;
 use crate::subscriber::catalog::value_types::ValueTypes;
 use crate::subscriber::catalog::{Session, leaves};
 
+/// Whether all unique indexes are immediate, and whether there is an ON UPDATE rule.
 /// pg_partition_tree would lock every partition.
-const ARE_IMMEDIATE: &str = "
+const ON_CONFLICT_OBSTACLES: &str = "
 WITH RECURSIVE tree (oid) AS (
     SELECT $1::oid UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = tree.oid)
-SELECT bool_and(indimmediate) FROM pg_index
+SELECT bool_and(indimmediate), EXISTS (SELECT FROM pg_rewrite WHERE ev_class = $1 AND ev_type = '2')
+FROM pg_index
 WHERE indrelid = ANY (ARRAY(SELECT oid FROM tree)) AND (indisunique OR indisexclusion)";
 
 /// Maps `table`, whose columns have `published_types`, to the subscriber's relation of that name.
@@ -65,9 +67,10 @@ pub(crate) async fn set_handling(
     mapped: &Mapped,
 ) -> Result<(), Failure> {
     let (relation, settings) = (mapped.relation(), &options.conflicts);
-    let rows = session.query(ARE_IMMEDIATE, &[&relation.oid]).await?;
-    let are_immediate = rows.first().map(|row| row.try_get::<_, Option<bool>>(0));
-    let uniqueness = match are_immediate.transpose()?.flatten() {
+    let obstacles = session
+        .query_one(ON_CONFLICT_OBSTACLES, &[&relation.oid])
+        .await?;
+    let uniqueness = match obstacles.try_get(0)? {
         None => Uniqueness::None,
         Some(true) => Uniqueness::Immediate,
         Some(false) => Uniqueness::Deferrable,
@@ -78,12 +81,7 @@ pub(crate) async fn set_handling(
     };
     let rules = settings.rules_for(&relation.schema, &relation.name);
     let skew_ms = u64::try_from(settings.max_clock_skew.as_millis()).unwrap_or(u64::MAX);
-    mapped.set_handling(Handling::new(
-        &config.stream,
-        rules,
-        on_missing,
-        skew_ms,
-        uniqueness,
-    ));
+    let handling = Handling::new(&config.stream, rules, on_missing, skew_ms, uniqueness);
+    mapped.set_handling(handling.with_update_rule(obstacles.try_get(1)?));
     Ok(())
 }

@@ -1,5 +1,7 @@
 //! The `walbraid` schema: made, found, upgraded, refused.
 
+mod privileges;
+
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::schema::{self, Installed, STEPS, VERSION};
 use walbraid_schemas::notice::StopKind;
@@ -15,9 +17,13 @@ struct Place {
 
 impl Place {
     async fn new(test: &str) -> Self {
+        Self::with_options(test, "").await
+    }
+
+    async fn with_options(test: &str, options: &str) -> Self {
         let name = format!("c{}_schema_{test}", std::process::id());
         let server = variable("WALBRAID_SUBSCRIBER_URL");
-        let create = format!("CREATE DATABASE {name}");
+        let create = format!("CREATE DATABASE {name} {options}");
         connect(&server).await.batch_execute(&create).await.unwrap();
         let sql = connect(&with_database(&server, &name)).await;
         Self { name, sql }
@@ -95,5 +101,16 @@ async fn a_newer_schema_is_refused_and_left_as_it_is() {
     assert_eq!(hint(schema::install(sql).await.unwrap_err()), expected);
     assert_eq!(hint(schema::require(sql).await.unwrap_err()), expected);
     assert_eq!(schema::version(sql).await.unwrap(), Some(VERSION + 1));
+    place.done("").await;
+}
+
+/// The mark of a missed UPDATE is written in SQL, and must have the name that Rust would store.
+#[tokio::test(flavor = "multi_thread")]
+async fn names_are_stored_escaped_in_a_database_that_is_not_utf8() {
+    let options = "ENCODING WIN1252 LOCALE 'C' TEMPLATE template0";
+    let place = Place::with_options("encoding", options).await;
+    schema::install(&place.sql).await.unwrap();
+    let is_escaped = r"walbraid.stored_name('aé€\') = 'a\u{e9}\u{20ac}\u{5c}'";
+    assert!(place.flag(is_escaped).await);
     place.done("").await;
 }

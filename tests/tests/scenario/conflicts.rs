@@ -1,8 +1,10 @@
 //! Apply conflicts: detection, resolution, skipping, and two-way replication.
 
 mod long;
+mod marks;
 mod mesh;
 mod two_way;
+mod user_code;
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -52,6 +54,7 @@ async fn skip_error(pipeline: &mut Pipeline, code: i32, expected: &str) -> Strin
     assert!(refusal.contains(lsn), "{refusal}");
     pipeline.run(&["skip", "--lsn", lsn]).await.expect(0);
     pipeline.start_consumer();
+    pipeline.consumer().expect_in_log("is out of sync");
     lsn.to_owned()
 }
 

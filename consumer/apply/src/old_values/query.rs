@@ -1,6 +1,6 @@
 //! How old values are read: one statement for many rows of a table.
 //!
-//! Keys come as arrays of text, one for each column of the lookup, and are cast as if they were
+//! Keys come as arrays of text, one for each column of the lookup, and are parsed as if they were
 //! given to the column; they are compared with the lookup's own operators, so that what is found
 //! is what the change will find. Each row found is answered by the place of its key, from 1 on, and
 //! the asked columns as the type's own output function writes them (a cast to text would write some
@@ -14,6 +14,7 @@ use std::fmt::Write;
 
 use crate::mapping::Mapped;
 use crate::sql::condition::{equal, equal_looked_up};
+use crate::sql::conversion::{from_text, type_without_length};
 use crate::table::lookup::Lookup;
 use crate::text::quote;
 
@@ -50,7 +51,7 @@ pub fn query(mapped: &Mapped) -> Query {
     for (place, key) in keys.iter().enumerate() {
         let number = place + 1;
         let column = &relation.columns[key.column];
-        let value = format!("k.k{number}::{}", column.type_sql);
+        let value = from_text(column, type_without_length(column), &format!("k.k{number}"));
         arrays.push(format!("pg_catalog.unnest(${number}::pg_catalog.text[])"));
         names.push(format!("k{number}, "));
         // An array of arrays would be another array.

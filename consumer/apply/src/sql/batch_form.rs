@@ -105,7 +105,7 @@ impl Allowed {
         };
         let is_replaceable =
             |(place, column): (usize, &crate::table::relation::Column)| match published(place) {
-                true => column.array_oid.is_some() || batch_text::cast_from_text(column).is_some(),
+                true => column.array_oid.is_some() || batch_text::parsed_type(column).is_some(),
                 false => column.generated,
             };
         let rounds_key = columns

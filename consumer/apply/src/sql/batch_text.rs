@@ -10,6 +10,7 @@
 //! the next ANALYZE, whatever it has grown to.
 
 use crate::sql::condition::equal_looked_up;
+use crate::sql::conversion::from_text;
 use crate::sql::statement::{Expect, Mask, Statement, StatementText, touch};
 use crate::table::column::Operation;
 use crate::table::column_map::ColumnMap;
@@ -19,9 +20,8 @@ use crate::text::quote;
 const TEXT_ARRAY_OID: u32 = 1009;
 
 /// Arrays and composite values cannot be unnested from an array, so they travel as text and are
-/// cast to this type. An explicit cast silently truncates to a length limit, so the type must have
-/// none: the assignment checks the length.
-pub(crate) fn cast_from_text(column: &Column) -> Option<&str> {
+/// parsed as this type. It has no length limit, which the assignment checks.
+pub(crate) fn parsed_type(column: &Column) -> Option<&str> {
     match column.type_sql.split_once('(') {
         _ if column.domain => None,
         _ if column.type_modifier < 0 => Some(&column.type_sql),
@@ -57,8 +57,8 @@ pub(crate) fn update(mapped: &ColumnMap, absent: &Mask) -> Statement {
             continue;
         }
         let column = &relation.columns[target.column];
-        let value = match (column.array_oid, cast_from_text(column)) {
-            (None, Some(cast)) => format!("{}::{cast}", arrays.add(Some(TEXT_ARRAY_OID))),
+        let value = match (column.array_oid, parsed_type(column)) {
+            (None, Some(parsed)) => from_text(column, parsed, &arrays.add(Some(TEXT_ARRAY_OID))),
             (array_oid, _) => arrays.add(array_oid),
         };
         if operation.assigns(target) {

@@ -4,6 +4,7 @@
 //! that finds the row, and so that an index can serve; the SQL of one row, of many and of the
 //! resolver says the same ([`equal`]).
 
+use crate::sql::conversion::to_text;
 use crate::sql::locator;
 use crate::table::column_map::ColumnMap;
 use crate::table::lookup::{Lookup, LookupColumn};
@@ -51,8 +52,6 @@ pub(crate) fn conjunction(
 /// IS NULL would also be true of a composite value all of whose fields are NULL.
 pub(crate) const NULL: &str = "IS NOT DISTINCT FROM NULL";
 
-pub(crate) const TEXT: &str = "::pg_catalog.text COLLATE pg_catalog.\"C\"";
-
 /// The column of `row` has the value, as the column would hold it.
 pub(crate) fn equal(mapped: &ColumnMap, found: &LookupColumn, row: &str, value: &str) -> String {
     let (operand, operator, value) = comparison(mapped, found, row, value);
@@ -86,11 +85,7 @@ fn comparison(
     };
     let Some(operator) = &found.equality else {
         let operator = "OPERATOR(pg_catalog.=)".to_owned();
-        return (
-            format!("{operand}{TEXT}"),
-            operator,
-            format!("{value}{TEXT}"),
-        );
+        return (to_text(column, &operand), operator, to_text(column, &value));
     };
     if let Some(collation) = found.collation.as_ref().or(column.collation.as_ref()) {
         value = format!("{value} COLLATE {collation}");

@@ -3,7 +3,7 @@
 //!
 //! Owns the expression that compares, which a statement returns.
 
-use crate::sql::condition::TEXT;
+use crate::sql::conversion::to_text;
 use crate::table::relation::Column;
 use crate::text::quote;
 
@@ -19,10 +19,9 @@ pub const GUARD_SQLSTATE: &str = "21000";
 impl GeneratedChecks {
     /// What the column holds must be the parameter's value.
     pub(crate) fn must_equal(&mut self, column: &Column, parameter: &str) {
-        let name = quote::identifier(&column.name);
-        let held = column.held(parameter);
-        self.0
-            .push(format!("{name}{TEXT} IS DISTINCT FROM {held}{TEXT}"));
+        let stored = to_text(column, &quote::identifier(&column.name));
+        let sent = to_text(column, &column.held(parameter));
+        self.0.push(format!("{stored} IS DISTINCT FROM {sent}"));
     }
 
     /// The expression that fails where one differs; none where nothing is generated.

@@ -17,7 +17,8 @@ use std::sync::Arc;
 
 use walbraid_schemas::table::Identity;
 
-use crate::sql::condition::{NULL, TEXT, conjunction, equal};
+use crate::sql::condition::{NULL, conjunction, equal};
+use crate::sql::conversion::to_text;
 use crate::sql::parameters::Parameters;
 use crate::sql::statement::{Expect, Mask, Shape, Statement, StatementText};
 use crate::table::column::Operation;
@@ -168,8 +169,10 @@ fn one_row(mapped: &ColumnMap, columns: &[LookupColumn], parameters: &[String]) 
     let texts = columns.iter().zip(parameters);
     let texts = texts.filter(|(_, parameter)| !parameter.is_empty());
     let texts = texts.map(|(column, parameter)| {
-        let (operand, kind) = (operand(column), &relation.columns[column.column].type_sql);
-        let same = format!("{operand}{TEXT} OPERATOR(pg_catalog.=) {parameter}::{kind}{TEXT}");
+        let (operand, target) = (operand(column), &relation.columns[column.column]);
+        let stored = to_text(target, &operand);
+        let sent = to_text(target, &format!("{parameter}::{}", target.type_sql));
+        let same = format!("{stored} OPERATOR(pg_catalog.=) {sent}");
         match column.nulls {
             Nulls::Never | Nulls::Apart => same,
             Nulls::Either => format!("({same} OR {operand} {NULL})"),

@@ -22,6 +22,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use crate::sql::condition::{condition, followed};
 use crate::sql::generated::GeneratedChecks;
 use crate::sql::locator::Locator;
+use crate::sql::missed_update::noting_sql;
 use crate::sql::parameters::Parameters;
 use crate::table::column::{MappedColumn, Operation};
 use crate::table::column_map::ColumnMap;
@@ -126,6 +127,7 @@ pub struct Statement {
     binary: Vec<bool>,
     expect: Expect,
     locator: Option<Locator>,
+    noting_form: OnceLock<Option<Box<Statement>>>,
 }
 
 impl Statement {
@@ -147,7 +149,24 @@ impl Statement {
             binary,
             expect,
             locator,
+            noting_form: OnceLock::new(),
         }
+    }
+
+    /// The form of this UPDATE that notes a missing row itself, if there is one.
+    pub(crate) fn noting_form(&self, mapped: &ColumnMap) -> Option<&Self> {
+        let build = || {
+            let returns_rows = mapped.columns().iter().any(|column| !column.writable);
+            let text = StatementText {
+                sql: noting_sql(&self.sql, returns_rows, mapped.relation().oid)?,
+                parameter_types: self.parameter_types.clone(),
+                parameter_columns: self.parameter_columns.clone(),
+                binary: self.binary.clone(),
+                locator: None,
+            };
+            Some(Box::new(Self::new(text, self.expect)))
+        };
+        self.noting_form.get_or_init(build).as_deref()
     }
 
     /// A number that no other statement of this process has.

@@ -21,6 +21,8 @@ use crate::change::binding::{BuildError, Builder};
 use crate::change::failure::Place;
 use crate::change::referenced_key::uproots;
 use crate::mapping::{Target, table_of};
+use crate::schedule::commit_order::Commit;
+use crate::sql::missed_update::note_table;
 use crate::transaction::unit::Unit;
 
 /// Turns the changes of one unit at a time into statements.
@@ -30,7 +32,10 @@ pub(super) struct ChangeEncoder {
     cache: StatementCache,
     gathering: Gathering,
     sharing: Sharing,
-    wrote_join: bool,
+    needs_counts: bool,
+    /// The unit's COMMIT is sent only after its row counts have arrived, or it is large enough that
+    /// waiting for them costs little.
+    may_await_counts: bool,
     pub(super) guards: Guards,
     pub(super) folding: Folding,
     pub(super) fallbacks: Fallbacks,
@@ -43,7 +48,8 @@ impl ChangeEncoder {
             cache: StatementCache::default(),
             gathering: Gathering::default(),
             sharing: Sharing::default(),
-            wrote_join: false,
+            needs_counts: false,
+            may_await_counts: false,
             guards: Guards::default(),
             folding: Folding::default(),
             fallbacks: Fallbacks::default(),
@@ -51,19 +57,26 @@ impl ChangeEncoder {
     }
 
     /// Starts the next unit.
-    pub(super) fn begin(&mut self, sharing: Sharing, unit: &Unit) {
+    pub(super) fn begin(&mut self, sharing: Sharing, unit: &Unit, commit: Commit) {
         self.folding = Folding::new(sharing.folds(unit));
         if sharing == Sharing::All {
             self.fallbacks.age();
         }
         self.gathering.clear();
         self.sharing = sharing;
-        self.wrote_join = false;
+        self.needs_counts = false;
+        self.may_await_counts = sharing == Sharing::All || commit == Commit::WhenCounted;
     }
 
-    /// True if the unit has a batched UPDATE or DELETE, whose count must be checked before COMMIT.
-    pub(super) fn wrote_join(&self) -> bool {
-        self.wrote_join
+    /// True if the row counts of the unit's UPDATEs and DELETEs must be read before COMMIT.
+    pub(super) fn needs_counts(&self) -> bool {
+        self.needs_counts
+    }
+
+    /// Notes a table in which an UPDATE of the unit found no row.
+    pub(super) fn write_missed_update(oid: u32, out: &mut StatementOutput<'_, impl Sink>) {
+        out.expecting(ExpectedReply::Control)
+            .execute_once(&note_table(oid));
     }
 
     /// Forgets a prepared statement and returns the name to close.
@@ -145,7 +158,15 @@ impl ChangeEncoder {
         if operation == CountedOperation::Truncate {
             out.expecting(step).truncate(&statement, place);
         } else {
-            let prepared = self.cache.prepare(&statement, out);
+            // A table without conflict handling has no stream whose marks could be written.
+            let marked = mapped.filter(|mapped| {
+                operation == CountedOperation::Update && mapped.handling().is_some()
+            });
+            let noting = marked
+                .filter(|_| !self.may_await_counts)
+                .and_then(|mapped| statement.noting_form(mapped.column_map()));
+            self.needs_counts |= marked.is_some() && noting.is_none();
+            let prepared = self.cache.prepare(noting.unwrap_or(&statement), out);
             out.expecting(step).change(prepared, all, place);
         }
         self.builder.forget_parameters();
@@ -159,7 +180,7 @@ impl ChangeEncoder {
                 continue;
             };
             let is_join = run.form() != Form::Copy;
-            self.wrote_join |= is_join;
+            self.needs_counts |= is_join;
             let prepared = self.cache.prepare(&statement, out);
             let step = ExpectedReply::Batch {
                 operation: operation(run.form()),
@@ -172,6 +193,7 @@ impl ChangeEncoder {
 
     /// Writes one statement for each row of a run that is too short for a batch.
     fn write_rows(&mut self, run: &Run, out: &mut StatementOutput<'_, impl Sink>) {
+        self.needs_counts |= run.form() == Form::Update && run.mapped().handling().is_some();
         let prepared = self.cache.prepare(run.single(), out);
         for (row, &place) in run.rows().rows().zip(run.places()) {
             let step = ExpectedReply::Change {

@@ -1,5 +1,6 @@
 //! A unit between BEGIN and COMMIT: its row counts, and how long the server was busy with it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::missing_rows::SentChanges;
@@ -24,6 +25,8 @@ pub(super) struct UnitInFlight {
     pub(super) timer: BusyTimer,
     /// The lane's count of lock timeouts when the unit began.
     pub(super) lock_timeouts: u32,
+    /// The OIDs of the tables to mark because an UPDATE found no row.
+    pub(super) missed_updates: BTreeSet<u32>,
     /// Some row is there and was not changed: nothing is missing, unless the unit runs before its
     /// turn.
     kept: bool,
@@ -43,6 +46,7 @@ impl UnitInFlight {
             },
             timer: BusyTimer::start(now_us),
             lock_timeouts,
+            missed_updates: BTreeSet::new(),
             kept: false,
             changes: SentChanges::new(Arc::clone(unit)),
             uprooted: Vec::new(),
@@ -173,6 +177,9 @@ impl UnitInFlight {
             _ => self.summary.counts.missing_updates += 1,
         }
         let is_delete = expect == Expect::DeletedRow;
+        if let Some(mapped) = mapped.filter(|mapped| !is_delete && mapped.handling().is_some()) {
+            self.missed_updates.insert(mapped.relation().oid);
+        }
         let row = mapped.and_then(|mapped| self.changes.describe(is_delete, mapped, place));
         self.summary.missing_rows.extend(row);
         if self.summary.missing.len() < MISSING_NAMED_MAX

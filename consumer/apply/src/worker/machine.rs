@@ -26,6 +26,7 @@ use std::sync::Arc;
 
 use walbraid_schemas::lsn::Lsn;
 
+use super::encoder::ChangeEncoder;
 use super::flight::UnitInFlight;
 use super::order::{Order, OrderQueue, OrderedAttempt};
 use super::peers::Peers;
@@ -260,7 +261,16 @@ impl Worker {
     }
 
     fn commit(&mut self, sink: &mut impl Sink) {
-        self.writer.commit(&mut self.pending.output(sink));
+        let out = &mut self.pending.output(sink);
+        for oid in self
+            .flights
+            .back()
+            .iter()
+            .flat_map(|one| &one.missed_updates)
+        {
+            ChangeEncoder::write_missed_update(*oid, out);
+        }
+        self.writer.commit(out);
         if self.peers.several_are_busy() {
             // Another worker may be waiting for this COMMIT, so its reply must not be buffered.
             sink.flush();

@@ -72,6 +72,16 @@ pub trait Sink {
     /// Applies several changes with one COPY or join.
     fn batch(&mut self, prepared: Prepared<'_>, run: &Run);
 
+    /// Runs a statement that is used once, has no parameters and belongs to no change. By default
+    /// it takes the way of a TRUNCATE.
+    fn execute_once(&mut self, statement: &Statement) {
+        let place = Place {
+            transaction: 0,
+            change: 0,
+        };
+        self.truncate(statement, place);
+    }
+
     /// Changes the store of prepared transactions.
     fn store(&mut self, request: StoreRequest<'_>);
 

@@ -31,7 +31,7 @@ pub(super) enum WriteStage {
     Open,
     /// COMMIT can follow at once.
     Complete,
-    /// COMMIT follows when the row counts of the unit's joins have been checked.
+    /// COMMIT follows when the unit's row counts have been checked.
     Counting,
     /// COMMIT follows when the engine orders it.
     Held,
@@ -109,7 +109,7 @@ impl UnitWriter {
         self.ending = unit.ending().cloned();
         self.uses_custom_plans = false;
         self.encoder.guards.begin(unit);
-        self.encoder.begin(Sharing::of(unit, singly), unit);
+        self.encoder.begin(Sharing::of(unit, singly), unit, commit);
         out.expecting(ExpectedReply::Control).begin(unit.id);
         set_lock_timeout(self.lock_timeout.begin(lock_timeouts), out);
         for (index, transaction) in unit.transactions.iter().enumerate() {
@@ -193,7 +193,7 @@ impl UnitWriter {
         self.stage = match (&self.ending, self.commit) {
             (None, _) => WriteStage::Open,
             (Some(_), Commit::WhenCounted) => WriteStage::Held,
-            (Some(_), Commit::InBurst) if self.encoder.wrote_join() => WriteStage::Counting,
+            (Some(_), Commit::InBurst) if self.encoder.needs_counts() => WriteStage::Counting,
             (Some(_), Commit::InBurst) => WriteStage::Complete,
         };
         Ok(())

@@ -295,6 +295,7 @@ fn old_values_are_read_by_key_in_one_statement() {
          FROM (SELECT * FROM ROWS FROM (pg_catalog.unnest($1::pg_catalog.text[])) \
          WITH ORDINALITY AS k LIMIT pg_catalog.cardinality($1)) AS k (k1, n) \
          JOIN ONLY \"public\".\"users\" AS t \
-         ON t.\"id\" OPERATOR(\"pg_catalog\".=) k.k1::integer"
+         ON t.\"id\" OPERATOR(\"pg_catalog\".=) \
+         (pg_catalog.int4in(pg_catalog.textout(k.k1))::integer)"
     );
 }

@@ -8,7 +8,9 @@ use walbraid_schemas::table::Identity;
 
 use Value::{Int, Null, Unchanged};
 
-use crate::tables::{FOUND, built, check, delete, finds, mapped, relation, table, tuple, update};
+use crate::tables::{
+    FOUND, built, check, delete, finds, mapped, relation, table, text_of, tuple, update,
+};
 
 #[test]
 fn full_identity_uses_the_subscribers_primary_key() {
@@ -31,17 +33,21 @@ fn full_identity_without_a_key_takes_exactly_one_row() {
     let table = table(Identity::Full, &["a:int4", "j:json"]);
     let target = mapped(&table, relation(&["a:int4", "j:json"], &[]));
     let sql = built(&target, &delete(&table, &[Int(1), Null]));
-    let text = "::pg_catalog.text COLLATE pg_catalog.\"C\"";
+    let same = |output: &str, stored: &str, sent: &str| {
+        let (stored, sent) = (text_of(output, stored), text_of(output, sent));
+        format!("{stored} OPERATOR(pg_catalog.=) {sent}")
+    };
     let null = "IS NOT DISTINCT FROM NULL";
     let finds = finds(
         &format!(
             "(s.\"a\" = $1 OR (s.\"a\" {null} AND $1 {null})) \
-             AND (s.\"j\"{text} OPERATOR(pg_catalog.=) $2{text} OR (s.\"j\" {null} AND $2 {null}))"
+             AND ({} OR (s.\"j\" {null} AND $2 {null}))",
+            same("json_out", "s.\"j\"", "$2")
         ),
         &format!(
-            "((s.\"a\"{text} OPERATOR(pg_catalog.=) $1::int4{text} OR s.\"a\" {null}) \
-             AND (s.\"j\"{text} OPERATOR(pg_catalog.=) $2::json{text} OR s.\"j\" {null})) DESC, \
-             s.tableoid, s.ctid LIMIT 1"
+            "(({} OR s.\"a\" {null}) AND ({} OR s.\"j\" {null})) DESC, s.tableoid, s.ctid LIMIT 1",
+            same("int4out", "s.\"a\"", "$1::int4"),
+            same("json_out", "s.\"j\"", "$2::json")
         ),
     );
     let expected =
@@ -53,7 +59,6 @@ fn full_identity_without_a_key_takes_exactly_one_row() {
 fn a_null_of_an_indexed_column_makes_another_statement() {
     let table = table(Identity::Full, &["a:int4", "b:int4"]);
     let target = mapped(&table, relation(&["a:int4 indexed", "b:int4 indexed"], &[]));
-    let text = "::pg_catalog.text COLLATE pg_catalog.\"C\"";
     let check = |old: &[Value<'_>], found: &str, order: &str, parameters: &str| {
         let finds = finds(found, &format!("{order}s.tableoid, s.ctid LIMIT 1"));
         let change = format!("DELETE FROM ONLY \"s\".\"t\" AS t WHERE {FOUND} | ");
@@ -61,7 +66,9 @@ fn a_null_of_an_indexed_column_makes_another_statement() {
         assert_eq!(built(&target, &delete(&table, old)), expected);
     };
     let same = |name: &str, number: u32| {
-        format!("s.\"{name}\"{text} OPERATOR(pg_catalog.=) ${number}::int4{text}")
+        let stored = text_of("int4out", &format!("s.\"{name}\""));
+        let sent = text_of("int4out", &format!("${number}::int4"));
+        format!("{stored} OPERATOR(pg_catalog.=) {sent}")
     };
     check(
         &[Int(1), Int(2)],

@@ -20,7 +20,9 @@ use walbraid_schemas::row::Value;
 use walbraid_schemas::table::{Identity, Table};
 
 use Value::{Bool, Bytes as Binary, Float8, Int, NotSent, Null, Text, Unchanged};
-use tables::{FOUND, built, check, delete, finds, insert, mapped, relation, table, tuple, update};
+use tables::{
+    FOUND, built, check, delete, finds, insert, mapped, relation, table, text_of, tuple, update,
+};
 
 #[test]
 fn columns_meet_by_name_in_any_order() {
@@ -129,9 +131,9 @@ fn a_generated_column_is_not_written_and_must_come_out_as_published() {
         &table,
         relation(&["id:int4", "x:int4", "y:int4 generated"], &[0]),
     );
-    let text = "::pg_catalog.text COLLATE pg_catalog.\"C\"";
+    let (stored, sent) = (text_of("int4out", "\"y\""), text_of("int4out", "$3::int4"));
     let guard = format!(
-        "RETURNING CASE WHEN \"y\"{text} IS DISTINCT FROM $3::int4{text} \
+        "RETURNING CASE WHEN {stored} IS DISTINCT FROM {sent} \
          THEN (SELECT 1 FROM pg_catalog.generate_series(1, 2)) END"
     );
     check(

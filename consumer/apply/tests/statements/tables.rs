@@ -222,3 +222,8 @@ fn written(statement: &Statement, values: Vec<Option<&[u8]>>) -> String {
 pub(crate) fn check(target: &Target, change: &Change, expected: &str) {
     assert_eq!(built(target, change), expected);
 }
+
+/// The text of `value`, by the output function `output`.
+pub(crate) fn text_of(output: &str, value: &str) -> String {
+    format!("pg_catalog.textin(pg_catalog.{output}({value})) COLLATE pg_catalog.\"C\"")
+}

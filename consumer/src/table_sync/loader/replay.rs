@@ -15,6 +15,7 @@ use walbraid_apply::binding::Builder;
 use walbraid_apply::mapping::Mapped;
 use walbraid_apply::statement::{Expect, Statement};
 use walbraid_apply::{ReplayStatements, unpack_parked};
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Change, Lsn, StopKind, Table};
 
 use super::context::LoaderContext;
@@ -23,6 +24,7 @@ use super::plan;
 use super::sessions::redact;
 use crate::config::OnMissing;
 use crate::error::Failure;
+use crate::out_of_sync::{self, Mark};
 use crate::subscriber::catalog::Session;
 use crate::subscriber::target::set_handling;
 use crate::table_sync::writers::has_conflict_rules;
@@ -119,6 +121,7 @@ impl TableReplay {
             replies: Vec::new(),
             statements: ReplayStatements::default(),
             missing_rows: 0,
+            missed_update: false,
         };
         let mut narrowed: HashMap<i64, BTreeSet<usize>> = HashMap::new();
         loop {
@@ -160,15 +163,10 @@ impl TableReplay {
             }
             pipeline.finish().await?;
         }
-        if pipeline.missing_rows > 0
-            && let Some(mapped) = self.mappings.values().next()
-        {
-            tracing::warn!(
-                changes = pipeline.missing_rows,
-                "skipped parked changes of table {}.{} because their rows are missing",
-                mapped.table().schema,
-                mapped.table().name
-            );
+        if let Some(mapped) = self.mappings.values().next() {
+            pipeline
+                .report_missing(context, mapped.table(), Lsn(lsn.into()))
+                .await?;
         }
         for (definition, places) in narrowed {
             plan::mark_narrowed(session, context, &self.mappings[&definition], places).await?;
@@ -215,10 +213,11 @@ fn damaged() -> Failure {
 struct ReplayPipeline<'a> {
     session: &'a Session,
     prepared: HashMap<u64, tokio_postgres::Statement>,
-    /// Each reply is true if the change's row was missing.
-    replies: Vec<BoxFuture<'a, Result<bool, tokio_postgres::Error>>>,
+    /// Each reply is the kind of row that the change did not find, if any.
+    replies: Vec<BoxFuture<'a, Result<Option<Expect>, tokio_postgres::Error>>>,
     statements: ReplayStatements,
     missing_rows: u64,
+    missed_update: bool,
 }
 
 impl ReplayPipeline<'_> {
@@ -260,10 +259,10 @@ impl ReplayPipeline<'_> {
                 prepared
             }
         };
-        let needs_row = statement.expect() != Expect::Anything;
+        let needed = Some(statement.expect()).filter(|expect| *expect != Expect::Anything);
         let mut reply = async move {
             let rows = session.execute_raw(&prepared, values).await;
-            rows.map(|rows| needs_row && rows == 0)
+            rows.map(|rows| needed.filter(|_| rows == 0))
         }
         .boxed();
         // The first poll queues the statement, which fixes its place in the order.
@@ -277,7 +276,33 @@ impl ReplayPipeline<'_> {
     /// Reads all replies. It must precede any other statement on the session.
     async fn finish(&mut self) -> Result<(), Failure> {
         for reply in std::mem::take(&mut self.replies) {
-            self.missing_rows += u64::from(reply.await.map_err(redact)?);
+            let missing = reply.await.map_err(redact)?;
+            self.missing_rows += u64::from(missing.is_some());
+            self.missed_update |= missing == Some(Expect::UpdatedRow);
+        }
+        Ok(())
+    }
+
+    /// Logs the rows that were not found, and marks the table if an UPDATE was among them.
+    async fn report_missing(
+        self,
+        context: &LoaderContext,
+        table: &Table,
+        last_lsn: Lsn,
+    ) -> Result<(), Failure> {
+        let name = TableName::new(table.schema.as_str(), table.name.as_str());
+        if self.missing_rows > 0 {
+            tracing::warn!(
+                changes = self.missing_rows,
+                "skipped parked changes of table {name} because their rows are missing"
+            );
+        }
+        // A statement with conflict handling reports no count, but leaves this note.
+        let is_noted = "SELECT FROM current_setting('walbraid.missed_updates', true) AS noted
+                        WHERE noted <> ''";
+        if self.missed_update || !self.session.query(is_noted, &[]).await?.is_empty() {
+            let mark = Mark::missed_update(name, last_lsn);
+            out_of_sync::insert(self.session, &context.stream.name, &mark).await?;
         }
         Ok(())
     }

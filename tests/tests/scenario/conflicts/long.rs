@@ -404,6 +404,7 @@ async fn a_stopped_lane_resumes_after_skip() {
         .await;
     let records = recorded(&pipeline).await;
     let lsn = records[0]["remote_commit_lsn"].as_str().unwrap();
+    pipeline.consumer().expect_in_log("is out of sync");
     pipeline.run(&["skip", "--lsn", lsn]).await.expect(0);
     until_holds(
         &subscriber,

@@ -292,7 +292,8 @@ const _: () = {
         FUNCTIONS, Installed, SETUP_FUNCTIONS, STEPS, VERSION, install, remove, require,
         rights_sql, version,
     };
-    constants! { FUNCTIONS: &[&str]; SETUP_FUNCTIONS: &[&str]; STEPS: [&str; 4]; VERSION: i32; }
+    constants! { FUNCTIONS: &[&str]; SETUP_FUNCTIONS: &[&str]; VERSION: i32; }
+    constants! { STEPS: [&str; VERSION as usize]; }
     calls! { rights_sql(&str, u32) -> Vec<String>; }
     async_calls! {
         install(&tokio_postgres::Client) -> Result<Installed, consumer::policy::Failure>;

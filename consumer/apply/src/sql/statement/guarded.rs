@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 use super::{Expect, Mask, Statement, StatementText, assign, move_sql};
 use crate::resolution::{ConflictType, Handling, Resolution, Uniqueness, VALUE_CHARS_MAX};
 use crate::sql::condition::{condition, conjunction, equal, followed};
+use crate::sql::conversion::{from_text, to_text, type_without_length};
 use crate::sql::generated::GeneratedChecks;
 use crate::sql::locator;
 use crate::table::column::{Moves, Operation};
@@ -157,21 +158,6 @@ fn add_source(text: &mut StatementText) {
     text.binary.extend([true; 3]);
 }
 
-/// The column's type, without a length that an explicit cast would cut values to.
-fn cast_type(column: &Column) -> &str {
-    match column.type_oid {
-        BPCHAR => "bpchar",
-        1014 => "bpchar[]",
-        1043 => "varchar",
-        1015 => "varchar[]",
-        1560 => "\"bit\"",
-        1561 => "\"bit\"[]",
-        1562 => "varbit",
-        1563 => "varbit[]",
-        _ => &column.type_sql,
-    }
-}
-
 impl GuardedBuilder<'_> {
     fn column(&self, place: usize) -> &Column {
         &self.map.relation().columns[self.map.columns()[place].column]
@@ -190,12 +176,16 @@ impl GuardedBuilder<'_> {
         self.texts.push(match column.type_oid {
             // The cast would drop trailing spaces.
             BPCHAR => format!("textin(bpcharout({outer}))"),
-            _ => format!("{outer}::text COLLATE \"default\""),
+            _ => format!("({}) COLLATE \"default\"", to_text(column, &outer)),
         });
         let position = self.texts.len();
         let name = column.name.replace('\\', "\\\\").replace('"', "\\\"");
         self.names[usize::from(is_key)].push(format!("\"{name}\""));
-        (outer, format!("($1[{position}]::{})", cast_type(column)))
+        let element = format!("$1[{position}]");
+        (
+            outer,
+            from_text(column, type_without_length(column), &element),
+        )
     }
 
     fn sql(&self) -> String {
@@ -289,7 +279,9 @@ impl GuardedBuilder<'_> {
         let hindrances = &self.map.relation().hindrances;
         let has_key = matches!(self.map.lookup(), Lookup::Unique(_));
         let is_simple = match self.shape.verb {
-            ChangeVerb::Insert => self.handling.uniqueness != Uniqueness::Deferrable,
+            ChangeVerb::Insert => {
+                self.handling.uniqueness != Uniqueness::Deferrable && !self.handling.has_update_rule
+            }
             ChangeVerb::Update => has_key && !self.map.columns().iter().any(|one| one.may_move()),
             ChangeVerb::Delete => has_key,
         };
@@ -457,7 +449,8 @@ impl GuardedBuilder<'_> {
                 quote::literal(&column.name),
                 quote::identifier(&column.name),
             );
-            format!("{key}, left(t.{name}::text COLLATE \"C\", {VALUE_CHARS_MAX})")
+            let text = to_text(column, &format!("t.{name}"));
+            format!("{key}, left({text}, {VALUE_CHARS_MAX})")
         };
         let pairs: Vec<String> = self.map.relation().columns.iter().map(pair).collect();
         let has_new_key = match self.map.lookup().columns() {

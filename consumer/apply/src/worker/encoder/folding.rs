@@ -122,7 +122,7 @@ impl ChangeEncoder {
         } in runs
         {
             // An INSERT writes its row or fails, so COMMIT need not wait for its count.
-            self.wrote_join |= run.form() != Form::Copy;
+            self.needs_counts |= run.form() != Form::Copy;
             let mut step = |rows: usize| ExpectedReply::Net {
                 rows: if expects_no_rows { 0 } else { rows as u64 },
                 folded: std::mem::take(&mut folded),
