@@ -18,6 +18,7 @@ mod validated;
 mod value;
 
 use std::fmt;
+use std::io::Read;
 use std::path::Path;
 
 use walbraid_wire::{ConnectOptions, Environment};
@@ -90,6 +91,9 @@ impl ConfigViolations {
     }
 }
 
+/// Parsing takes about 25 times the size of the file.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
 /// Reads the file and all that overrides it.
 pub(crate) fn load(
     path: &Path,
@@ -103,7 +107,18 @@ pub(crate) fn load(
         hint: Some("Specify the file with --config.".to_owned()),
     };
     let invalid = |violation| ConfigViolations::of(&file, violation);
-    let bytes = std::fs::read(path).map_err(unreadable).map_err(invalid)?;
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)
+        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
+        .map_err(unreadable)
+        .map_err(invalid)?;
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        return Err(invalid(ConfigViolation {
+            source: None,
+            message: "the file is larger than the limit of 1 MiB".to_owned(),
+            hint: Some("Check that --config names the right file, or shorten it.".to_owned()),
+        }));
+    }
     let text = syntax::decode(&bytes).map_err(invalid)?;
     // A variable whose name or value is no UTF-8 cannot be one of ours.
     let environment = std::env::vars_os()

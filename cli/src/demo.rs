@@ -33,7 +33,7 @@ use walbraid_schemas::{Stop, StopKind};
 use crate::args::{self, DemoArgs, DemoPart};
 use crate::command::{setup, teardown, wait};
 use crate::config::{self, Config};
-use crate::report::output::line;
+use crate::report::output::{block, line};
 use crate::servers::session::{self, OrStop};
 use crate::signals::Interrupts;
 
@@ -245,7 +245,7 @@ fn look_at_it(directory: &Path, config: &Config, pipeline: DemoPipeline) {
     let program = std::env::current_exe().unwrap_or_else(|_| "walbraid".into());
     let pids = pipeline.leave();
     let variables = config::variables();
-    line(farewell::text(
+    block(farewell::text(
         &program, directory, config, &pids, &variables,
     ));
 }

@@ -6,6 +6,7 @@
 mod conflicts;
 pub(crate) mod copies;
 mod dependence;
+mod label;
 
 use std::sync::atomic::{AtomicI64, AtomicU64};
 

@@ -63,7 +63,7 @@ pub(crate) async fn run(config: &Config, options: &args::ConflictsArgs) -> Resul
 
 fn print(record: &Value) {
     let field = |name: &str| match &record[name] {
-        Value::String(text) => text.replace(char::is_control, "?"),
+        Value::String(text) => text.clone(),
         Value::Null => "unknown".to_owned(),
         other => other.to_string(),
     };

@@ -16,7 +16,7 @@ use walbraid_schemas::{Lsn, Stop, Table, quote};
 use super::{verify, wait};
 use crate::args::diagnosis::{CutoverArgs, VerifyArgs};
 use crate::config::Config;
-use crate::report::output::{line, printable};
+use crate::report::output::line;
 use crate::report::verdict::NegativeVerdict;
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::{out_of_sync, unknown_stream};
@@ -63,7 +63,7 @@ pub(crate) async fn run(config: &Config, options: &CutoverArgs) -> Result<ExitCo
 /// Prints the obstacles and the verdict.
 fn conclude(obstacles: Result<Vec<String>, Stop>) -> Result<ExitCode, Stop> {
     for obstacle in obstacles.iter().flatten() {
-        line(format_args!("refused   {}", printable(obstacle)));
+        line(format_args!("refused   {obstacle}"));
     }
     if obstacles.as_ref().is_ok_and(Vec::is_empty) {
         line("It is safe to switch to the subscriber. Do not write to the publisher again.");

@@ -19,7 +19,7 @@ use walbraid_schemas::{Stop, StopKind};
 
 use crate::args;
 use crate::config::Config;
-use crate::report::output::{json as print_json, line};
+use crate::report::output::{block, json as print_json, line};
 use crate::servers::session::{self, Session};
 
 /// How often the answer is looked for.
@@ -81,7 +81,7 @@ pub(crate) async fn run(config: &Config, options: &args::DagArgs) -> Result<(), 
     } else if options.html.is_none() {
         let texts = lanes.iter().map(|lane| text::lane(stream, lane));
         let notes = notes.iter().map(|note| format!("stream {stream} {note}"));
-        texts.chain(notes).for_each(line);
+        texts.chain(notes).for_each(block);
     }
     Ok(())
 }

@@ -23,7 +23,7 @@ use self::finding::FindingLevel;
 use self::server::ServerReport;
 use crate::args::diagnosis::DoctorArgs;
 use crate::config::Config;
-use crate::report::output::{self, line};
+use crate::report::output::{self, block};
 use crate::report::verdict::NegativeVerdict;
 
 /// How long one server may take, so that a monitoring check always ends.
@@ -90,8 +90,8 @@ async fn examine_all(
         match (report, options.json) {
             (Ok(report), true) => servers.push(json!(report)),
             (Err(stop), true) => servers.push(json!({ "server": name, "error": stop.message })),
-            (Ok(report), false) => line(report),
-            (Err(stop), false) => line(format_args!("{name}: not examined: {}\n", stop.message)),
+            (Ok(report), false) => block(report),
+            (Err(stop), false) => block(format_args!("{name}: not examined: {}\n", stop.message)),
         }
     }
     if options.json {

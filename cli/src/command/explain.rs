@@ -18,7 +18,7 @@ use walbraid_schemas::Stop;
 
 use self::lanes::LanesSummary;
 use crate::config::Config;
-use crate::report::output::{json as print_json, line};
+use crate::report::output::{block, json as print_json, printable};
 use crate::report::time;
 use crate::servers::session;
 
@@ -42,10 +42,10 @@ pub(crate) async fn run(config: &Config, json: bool) -> Result<(), Stop> {
         print_json(&report);
     } else {
         if shares.len() > 1 {
-            line(LanesSummary(&shares).text(stream));
+            block(LanesSummary(&shares).text(stream));
         }
         lanes.retain(|lane| !is_merged(lane.lane));
-        lanes.iter().for_each(|lane| line(text(stream, lane)));
+        lanes.iter().for_each(|lane| block(text(stream, lane)));
     }
     Ok(())
 }
@@ -208,12 +208,17 @@ fn table(table: &TableExplained, text: &mut String) {
         waits,
         serial,
     } = table;
+    let table = printable(table);
     *text += &format!(
         "\n{table}: {transactions} transactions, {parallel} in parallel, {waited} waited, {alone} \
          alone"
     );
     for wait in waits {
-        *text += &format!("\n  {} waited for {}", wait.transactions, wait.key);
+        *text += &format!(
+            "\n  {} waited for {}",
+            wait.transactions,
+            printable(&wait.key)
+        );
     }
     crate::command::explain::serial(serial, text);
 }
@@ -228,7 +233,7 @@ fn serial(serial: &[Serial], text: &mut String) {
     {
         let of = match key.as_str() {
             "" => String::new(),
-            key => format!(" for {key}"),
+            key => format!(" for {}", printable(key)),
         };
         *text += &format!("\n  {transactions} serial{of}: {reason}");
         *text += &format!("\n      {remedy}");

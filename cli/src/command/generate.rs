@@ -7,13 +7,13 @@ use clap_complete::Shell;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::args::CommandLine;
-use crate::report::output::line;
+use crate::report::output::block;
 
 /// Prints the completion script.
 pub(crate) fn completions(shell: Shell) {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut CommandLine::command(), "walbraid", &mut script);
-    line(String::from_utf8_lossy(&script));
+    block(String::from_utf8_lossy(&script));
 }
 
 /// Writes `walbraid.1` and one page per command.

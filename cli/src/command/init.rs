@@ -12,7 +12,7 @@ use walbraid_wire::Environment;
 
 use crate::args::install::InitArgs;
 use crate::config::{self, ServerSides};
-use crate::report::output::line;
+use crate::report::output::block;
 
 /// Writes the file, unless it exists, and prints the SQL for both servers.
 pub(crate) fn run(path: &Path, options: &InitArgs) -> Result<(), Stop> {
@@ -39,17 +39,17 @@ pub(crate) fn run(path: &Path, options: &InitArgs) -> Result<(), Stop> {
     )?;
     write(path, &text)?;
     let new_publication = options.publication.is_none().then_some(name.as_str());
-    line(format_args!("-- Wrote {path:?}. Review its addresses.\n"));
-    line(grants::publisher(
+    block(format_args!("-- Wrote {path:?}. Review its addresses.\n"));
+    block(grants::publisher(
         &config.producer.publisher.connect,
         &options.schemas,
         new_publication,
     ));
-    line(grants::subscriber(
+    block(grants::subscriber(
         &config.consumer.subscriber.connect,
         &options.schemas,
     ));
-    line("-- Next: walbraid setup --create-schema, then walbraid run");
+    block("-- Next: walbraid setup --create-schema, then walbraid run");
     Ok(())
 }
 

@@ -12,6 +12,7 @@ use walbraid_schemas::{Stop, StopKind};
 use self::printer::Printer;
 use crate::args::diagnosis;
 use crate::config::Config;
+use crate::report::output::printable_lines;
 use crate::signals::Interrupts;
 
 /// How far back `--follow` starts in each lane.
@@ -64,7 +65,7 @@ async fn print(config: &Config, options: &diagnosis::Tail) -> Result<(), Stop> {
 
 /// Returns false if the reader has closed the pipe.
 fn write(text: &str) -> Result<bool, Stop> {
-    match io::stdout().write_all(text.as_bytes()) {
+    match io::stdout().write_all(printable_lines(text).as_bytes()) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
         Err(error) => Err(Stop::new(

@@ -9,7 +9,7 @@ use super::board::grouped;
 use super::compare::DemoComparison;
 use super::probe::{self, LatencySample};
 use super::workload::WorkloadResult;
-use crate::report::output::line;
+use crate::report::output::block;
 
 /// For how long after the kill a beat that is committed may be late because of it.
 const RECOVERY_S: u64 = 5;
@@ -55,7 +55,7 @@ impl DemoOutcome {
             ..
         } = &self.found;
         let seconds = self.load.as_secs_f64();
-        line(format_args!(
+        block(format_args!(
             "\ntransactions   {} committed in {seconds:.1} s ({:.0}/s), {} rolled back; drained in \
              {:.1} s",
             grouped(*committed),
@@ -64,7 +64,7 @@ impl DemoOutcome {
             self.drain.as_secs_f64()
         ));
         self.tell_latencies();
-        line(format_args!(
+        block(format_args!(
             "second reader  {} checks of the total balance: {}",
             grouped(audit.looks),
             if audit.broken.is_empty() {
@@ -76,7 +76,7 @@ impl DemoOutcome {
         audit
             .broken
             .iter()
-            .for_each(|look| line(format_args!("               {look}")));
+            .for_each(|look| block(format_args!("               {look}")));
     }
 
     fn tell_latencies(&self) {
@@ -99,7 +99,7 @@ impl DemoOutcome {
             Some(_) => format!(", without the {RECOVERY_S} s after the kill"),
             None => String::new(),
         };
-        line(format_args!(
+        block(format_args!(
             "commit→visible p50 {:.1} ms, p99 {:.1} ms ({} samples{without}); maximum {:.0} ms",
             ms(probe::quantile(&mut calm, 0.5)),
             ms(probe::quantile(&mut calm, 0.99)),
@@ -113,7 +113,7 @@ impl DemoOutcome {
         for table in tables {
             let verdict = table.difference.as_deref().unwrap_or("equal");
             let rows = grouped(table.rows.unsigned_abs());
-            line(format_args!(
+            block(format_args!(
                 "{:<14} {rows:>9} rows  {verdict}",
                 table.table
             ));
@@ -132,7 +132,7 @@ impl DemoOutcome {
             let message = "the second reader saw an inconsistent total balance";
             return broken(message.to_owned());
         }
-        line("both sides are equal");
+        block("both sides are equal");
         DemoVerdict::Equal
     }
 }

@@ -4,6 +4,8 @@ use std::io::{self, IsTerminal};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
+use super::output::printable;
+
 const TEMPLATE: &str = "{prefix} [{bar:20}] {percent:>3}% {wide_msg}";
 
 /// Appears at the first [`TerminalBar::show`] and is erased when dropped.
@@ -29,7 +31,7 @@ impl TerminalBar {
             state.set_len(total.max(done).max(1));
             state.set_pos(done);
         });
-        self.0.set_message(message.replace(char::is_control, " "));
+        self.0.set_message(printable(message));
     }
 
     /// Hides the bar while `print` writes to the terminal.

@@ -7,8 +7,11 @@ use std::collections::HashMap;
 use std::fmt::Write;
 
 use serde_json::{Value, json};
+use walbraid_schemas::Stop;
 pub(crate) use walbraid_schemas::finding::Finding;
 use walbraid_schemas::finding::{Standing, Statement};
+
+use super::output::{printable, printable_sql};
 
 /// Up to this many similar findings are printed one by one.
 const SEPARATE_MAX: usize = 3;
@@ -49,7 +52,7 @@ fn entry(group: &[&Finding], verbose: bool) -> String {
     }
     let shown = if verbose { usize::MAX } else { LISTED_MAX };
     for statement in statements.iter().take(shown) {
-        let _ = write!(text, "{INDENT}{statement}");
+        let _ = write!(text, "{INDENT}{}", printable_sql(statement));
     }
     if let more @ 1.. = statements.len().saturating_sub(shown) {
         let _ = write!(text, "{INDENT}-- and {more} more ({SEE_ALL})");
@@ -63,6 +66,11 @@ fn single(finding: &Finding, verbose: bool) -> String {
     if let (Standing::Warning { message, .. }, false) = (&mut finding.standing, verbose) {
         *message = list(&message.split(", ").collect::<Vec<_>>());
     }
+    finding.subject = printable(&finding.subject);
+    let (Standing::Good(message)
+    | Standing::Warning { message, .. }
+    | Standing::Error(Stop { message, .. })) = &mut finding.standing;
+    *message = printable(message);
     finding.text()
 }
 
@@ -78,9 +86,14 @@ fn summary(group: &[&Finding]) -> Option<String> {
         "{level:<7}  {}: {} ({count}): {}",
         common.subject,
         common.summary,
-        list(&objects)
+        printable(&list(&objects))
     );
-    for (label, part) in [("FIRST", Some(message)), ("DETAIL", detail), ("HINT", hint)] {
+    let message = printable(message);
+    for (label, part) in [
+        ("FIRST", Some(&*message)),
+        ("DETAIL", detail),
+        ("HINT", hint),
+    ] {
         if let Some(part) = part {
             let _ = write!(text, "{INDENT}{label}:  {part}");
         }

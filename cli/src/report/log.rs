@@ -3,14 +3,19 @@
 //! `WALBRAID_LOG` filters it as `RUST_LOG` does elsewhere (`debug`,
 //! `walbraid_consumer=debug,info`).
 
+use std::fmt;
 use std::io::{self, IsTerminal, Write};
 
+use tracing::field::{Field, Visit};
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::field::{RecordFields, VisitOutput};
+use tracing_subscriber::fmt::format::{DefaultVisitor, FormatFields, Writer};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::last_error::LastErrorLayer;
+use super::output::{printable, printable_lines};
 use crate::args::LogFormat;
 use crate::config::ConfigViolations;
 
@@ -33,8 +38,13 @@ pub(crate) fn start(format: LogFormat) {
         .log_internal_errors(false)
         .with_ansi(io::stderr().is_terminal());
     match format {
-        LogFormat::Text => builder.finish().with(LastErrorLayer).init(),
+        LogFormat::Text => builder
+            .fmt_fields(EscapedFields)
+            .finish()
+            .with(LastErrorLayer)
+            .init(),
         LogFormat::Json => builder
+            .with_writer(|| EscapedStderr)
             .json()
             .flatten_event(true)
             .finish()
@@ -43,11 +53,49 @@ pub(crate) fn start(format: LogFormat) {
     }
 }
 
+/// Standard error without control characters other than line breaks. Each write must be whole text.
+pub(super) struct EscapedStderr;
+
+impl Write for EscapedStderr {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let text = printable_lines(&String::from_utf8_lossy(bytes));
+        io::stderr()
+            .write_all(text.as_bytes())
+            .map(|()| bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stderr().flush()
+    }
+}
+
+/// Escapes the values in a line of the text log, but not the colors around them.
+struct EscapedFields;
+
+impl<'w> FormatFields<'w> for EscapedFields {
+    fn format_fields<R: RecordFields>(&self, writer: Writer<'w>, fields: R) -> fmt::Result {
+        let mut visitor = EscapingVisitor(DefaultVisitor::new(writer, true));
+        fields.record(&mut visitor);
+        visitor.0.finish()
+    }
+}
+
+struct EscapingVisitor<'w>(DefaultVisitor<'w>);
+
+impl Visit for EscapingVisitor<'_> {
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        let text = printable(&format!("{value:?}"));
+        self.0.record_debug(field, &format_args!("{text}"));
+    }
+}
+
 /// Says why a command failed: in PostgreSQL's form, or as one JSON object like every other.
 pub(crate) fn stop(format: LogFormat, stop: &Stop) {
     match format {
         LogFormat::Text => {
-            let _ = writeln!(io::stderr().lock(), "{stop}");
+            let mut stop = stop.clone();
+            stop.message = printable(&stop.message);
+            let _ = EscapedStderr.write_all(format!("{stop}\n").as_bytes());
         }
         LogFormat::Json => tracing::error!(
             stop = stop.kind.name(),
@@ -64,7 +112,7 @@ pub(crate) fn stop(format: LogFormat, stop: &Stop) {
 pub(crate) fn invalid(format: LogFormat, invalid: &ConfigViolations) {
     match format {
         LogFormat::Text => {
-            let _ = writeln!(io::stderr().lock(), "{invalid}");
+            let _ = EscapedStderr.write_all(format!("{invalid}\n").as_bytes());
         }
         LogFormat::Json => {
             let exit_code = StopKind::Usage.exit_code();

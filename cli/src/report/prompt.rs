@@ -4,6 +4,9 @@ use std::io::{self, IsTerminal, Write};
 
 use walbraid_schemas::{Stop, StopKind};
 
+use super::log::EscapedStderr;
+use super::output::printable;
+
 /// Whether a user can see a question and answer it.
 pub(crate) fn is_interactive() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
@@ -13,7 +16,7 @@ pub(crate) fn is_interactive() -> bool {
 pub(crate) async fn ask(question: &str) -> bool {
     let question = format!("{question} [y/N] ");
     let answer = tokio::task::spawn_blocking(move || {
-        io::stderr().write_all(question.as_bytes()).ok()?;
+        EscapedStderr.write_all(question.as_bytes()).ok()?;
         io::stdin().lines().next()?.ok()
     });
     let answer = answer.await.ok().flatten().unwrap_or_default();
@@ -31,7 +34,7 @@ pub(crate) async fn confirm(action: &str, consequence: &str, yes: bool) -> Resul
             .detail(consequence)
             .hint("Run the command in a terminal, or add --yes."));
     }
-    if ask(&format!("{consequence}\nContinue?")).await {
+    if ask(&format!("{}\nContinue?", printable(consequence))).await {
         return Ok(());
     }
     let message = format!("{action} canceled; nothing was changed");

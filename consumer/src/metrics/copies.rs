@@ -6,7 +6,9 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-type CopyGauges = Family<Vec<(&'static str, String)>, Gauge>;
+use super::label::LabelText;
+
+type CopyGauges = Family<Vec<(&'static str, LabelText)>, Gauge>;
 
 /// The gauges of the process that loads copies.
 #[derive(Clone, Debug, Default)]
@@ -67,13 +69,7 @@ impl CopyMetrics {
             family.clear();
         }
         for sample in samples {
-            // The encoder does not escape label values.
-            let table = sample
-                .table
-                .replace('\\', "\\\\")
-                .replace('"', "\\\"")
-                .replace('\n', "\\n");
-            let mut labels = vec![("stream", stream.to_owned()), ("table", table)];
+            let mut labels = vec![("stream", stream.into()), ("table", sample.table.into())];
             for (family, value) in [
                 (&self.rows, Some(sample.rows)),
                 (&self.bytes, Some(sample.bytes)),
@@ -89,7 +85,7 @@ impl CopyMetrics {
                         .set(i64::try_from(value).unwrap_or(i64::MAX));
                 }
             }
-            labels.push(("state", sample.state.to_owned()));
+            labels.push(("state", sample.state.into()));
             self.state.get_or_create(&labels).set(1);
         }
     }

@@ -18,6 +18,7 @@ use walbraid_apply::footprint::{SerialReason, SpaceId};
 
 use self::cross_lane::CrossLaneFamilies;
 use super::LaneLabels;
+use super::label::LabelText;
 
 /// A lane and what was found of a transaction.
 #[derive(Clone, Debug, EncodeLabelSet, Eq, Hash, PartialEq)]
@@ -32,7 +33,7 @@ struct DependenceLabels {
 struct KeyLabels {
     stream: String,
     lane: u32,
-    key: String,
+    key: LabelText,
 }
 
 /// A lane, a table and why it was serial.
@@ -40,7 +41,7 @@ struct KeyLabels {
 struct SerialLabels {
     stream: String,
     lane: u32,
-    table: String,
+    table: LabelText,
     reason: &'static str,
 }
 
@@ -145,7 +146,7 @@ impl DependenceMetrics {
                 let labels = KeyLabels {
                     stream: stream.clone(),
                     lane,
-                    key: waited.key.name.to_string(),
+                    key: waited.key.name.to_string().into(),
                 };
                 families.waits.get_or_create(&labels).inc_by(new);
             });
@@ -157,7 +158,7 @@ impl DependenceMetrics {
                 let labels = SerialLabels {
                     stream: stream.clone(),
                     lane,
-                    table: table.unwrap_or_default(),
+                    table: table.unwrap_or_default().into(),
                     reason: reason.name(),
                 };
                 families.serial.get_or_create(&labels).inc_by(new);
@@ -217,16 +218,17 @@ mod tests {
         lane.dependence.waits.get_or_create_owned(&KeyLabels {
             stream: stream.clone(),
             lane: number,
-            key: String::new(),
+            key: "a\"b\\c\n".into(),
         });
         lane.dependence.serial.get_or_create_owned(&SerialLabels {
             stream,
             lane: number,
-            table: String::new(),
+            table: "a\"b\\c\n".into(),
             reason: "",
         });
         let mut text = String::new();
         encode(&mut text, &registry).unwrap();
+        assert_eq!(text.matches(r#"="a\"b\\c\n""#).count(), 2, "{text}");
         let words = ASKING
             .iter()
             .flat_map(|asking| asking.split(|letter| !matches!(letter, 'a'..='z' | '_')))

@@ -7,6 +7,8 @@ use walbraid_consumer::recording::{Attempt, Recording, Unit};
 use super::RecordedLane;
 use super::timeline::{AttemptOutcome, TimelineBar, TimelineBars};
 
+use crate::report::output::printable;
+
 /// Columns of a worker's lane.
 const COLUMNS: usize = 80;
 
@@ -110,11 +112,11 @@ fn unit(unit: &Unit, text: &mut String) {
         if tables.is_empty() {
             "no table".to_owned()
         } else {
-            tables.join(", ")
+            printable(&tables.join(", "))
         }
     );
     for edge in edges(unit) {
-        let _ = write!(text, "\n        waits for {edge}");
+        let _ = write!(text, "\n        waits for {}", printable(&edge));
     }
     for one in &unit.attempts {
         let _ = write!(text, "\n        {}", attempt(one));

@@ -4,9 +4,10 @@
 //! `/health` says that the pipeline runs: it tells nothing of other servers, because who restarts a
 //! process for their failures only adds one of its own.
 //!
-//! Invariant: the listener ends when the pipeline does. Connections beyond the limit wait in the
-//! kernel's queue; one that says nothing for a while is closed.
+//! Invariant: the listener ends when the pipeline does. At the connection limit, a new connection
+//! replaces the oldest one, so that clients that stall cannot block the others.
 
+use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,13 +23,16 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use prometheus_client::encoding::text::encode;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use walbraid_schemas::notice::{Stop, StopKind};
 
 use super::page::{self, StatusPage};
 
 const CONNECTIONS_MAX: usize = 64;
+/// A connection is not replaced before this age, so that a burst of requests is answered.
+const GRACE: Duration = Duration::from_millis(250);
 const REQUEST_TIMEOUT_MS: u64 = 10_000;
 const ACCEPT_PAUSE_MS: u64 = 100;
 const METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -61,15 +65,30 @@ impl HttpListener {
         let mut connections = JoinSet::new();
         let mut sampling = tokio::time::interval(page::SAMPLE_INTERVAL);
         sampling.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        // The open connections, oldest first.
+        let mut open: VecDeque<(Instant, AbortHandle)> = VecDeque::new();
         loop {
+            open.retain(|(_, task)| !task.is_finished());
+            let oldest = open.front().filter(|_| open.len() >= CONNECTIONS_MAX);
+            let room_at = oldest.map(|(since, _)| *since + GRACE);
+            let accept = async {
+                if let Some(room_at) = room_at {
+                    tokio::time::sleep_until(room_at).await;
+                }
+                self.socket.accept().await
+            };
             tokio::select! {
                 () = shutdown.cancelled() => break,
                 _ = sampling.tick() => self.page.sample(),
                 Some(_) = connections.join_next() => {}
-                accepted = self.socket.accept(), if connections.len() < CONNECTIONS_MAX => {
+                accepted = accept => {
                     match accepted {
                         Ok((stream, _)) => {
-                            connections.spawn(connection(stream, Arc::clone(&self.page)));
+                            if let Some((_, oldest)) = room_at.and_then(|_| open.pop_front()) {
+                                oldest.abort();
+                            }
+                            let served = connection(stream, Arc::clone(&self.page));
+                            open.push_back((Instant::now(), connections.spawn(served)));
                         }
                         Err(error) => {
                             // Out of descriptors, mostly: without a pause this would spin.
@@ -188,6 +207,29 @@ mod tests {
             "GET",
         )
         .await;
+    }
+
+    #[tokio::test]
+    async fn clients_that_stall_do_not_block_health() {
+        use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+        let any = SocketAddr::from(([127, 0, 0, 1], 0));
+        let listener = HttpListener::bind(any, Arc::default()).await.unwrap();
+        let address = listener.socket.local_addr().unwrap();
+        tokio::spawn(listener.serve(CancellationToken::new()));
+        let mut stalled = Vec::new();
+        for _ in 0..CONNECTIONS_MAX + 10 {
+            stalled.push(TcpStream::connect(address).await.unwrap());
+        }
+        let mut client = TcpStream::connect(address).await.unwrap();
+        client
+            .write_all(b"GET /health HTTP/1.0\r\n\r\n")
+            .await
+            .unwrap();
+        let (mut response, limit) = (String::new(), Duration::from_millis(REQUEST_TIMEOUT_MS / 2));
+        let read = tokio::time::timeout(limit, client.read_to_string(&mut response));
+        read.await.unwrap().unwrap();
+        assert!(response.ends_with("ok\n"), "{response}");
     }
 
     #[tokio::test]

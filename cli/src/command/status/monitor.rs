@@ -1,17 +1,15 @@
 //! `status --watch` and `status --check`.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 use std::time::{Duration, SystemTime};
 
 use walbraid_schemas::{Stop, StopKind};
 
 use super::lane::LaneReport;
 use crate::args::StatusArgs;
-use crate::report::output::line;
+use crate::report::output::{clear_screen, line};
 use crate::report::time;
 use crate::signals::Interrupts;
-
-const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 
 /// Repeats `report` until a signal arrives or standard output closes. With `--check`, the first
 /// failure ends it too.
@@ -43,12 +41,8 @@ pub(super) async fn watch(
 /// Starts a repeated text report with the time. On a terminal it replaces the previous report.
 pub(super) fn begin_report(options: &StatusArgs) {
     if options.watch.is_some() && !options.json {
-        let clear = if io::stdout().is_terminal() {
-            CLEAR_SCREEN
-        } else {
-            ""
-        };
-        line(format_args!("{clear}{}", time::rfc3339(SystemTime::now())));
+        clear_screen();
+        line(time::rfc3339(SystemTime::now()));
     }
 }
 

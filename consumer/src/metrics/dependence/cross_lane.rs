@@ -10,12 +10,13 @@ use prometheus_client::registry::Registry;
 use walbraid_apply::engine::{Engine, WaitCount, WaitReason};
 
 use crate::metrics::LaneLabels;
+use crate::metrics::label::LabelText;
 
 #[derive(Clone, Debug, Default, EncodeLabelSet, Eq, Hash, PartialEq)]
 struct WaitLabels {
     stream: String,
     lane: u32,
-    table: String,
+    table: LabelText,
     cause: &'static str,
 }
 
@@ -64,7 +65,7 @@ impl CrossLaneFamilies {
             let labels = WaitLabels {
                 stream: lane.stream.clone(),
                 lane: lane.lane,
-                table: escape(reason.table.as_deref().unwrap_or_default()),
+                table: reason.table.as_deref().unwrap_or_default().into(),
                 cause: reason.cause,
             };
             for (family, now, before) in [
@@ -93,12 +94,4 @@ impl CrossLaneFamilies {
         }
         self.set_blocked(lane, 0);
     }
-}
-
-/// The encoder writes label values as they are.
-fn escape(value: &str) -> String {
-    value
-        .replace('\\', "\\\\")
-        .replace('"', "\\\"")
-        .replace('\n', "\\n")
 }

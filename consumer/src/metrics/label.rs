@@ -1,0 +1,26 @@
+//! Label values that come from users, such as table names.
+
+use std::fmt::{self, Write};
+
+use prometheus_client::encoding::{EncodeLabelValue, LabelValueEncoder};
+
+/// A label value that is escaped when it is encoded. The library writes strings unchanged.
+#[derive(Clone, Debug, Default, Eq, Hash, PartialEq)]
+pub(super) struct LabelText(String);
+
+impl<T: Into<String>> From<T> for LabelText {
+    fn from(text: T) -> Self {
+        Self(text.into())
+    }
+}
+
+impl EncodeLabelValue for LabelText {
+    fn encode(&self, encoder: &mut LabelValueEncoder<'_>) -> fmt::Result {
+        self.0.chars().try_for_each(|character| match character {
+            '\\' => encoder.write_str("\\\\"),
+            '"' => encoder.write_str("\\\""),
+            '\n' => encoder.write_str("\\n"),
+            _ => encoder.write_char(character),
+        })
+    }
+}
