@@ -15,6 +15,28 @@ use serde::{Deserialize, Serialize};
 pub use chunk::{HEADER, Reassembler, chunks};
 pub use difference::{Difference, Remedy, differences};
 
+/// A subquery: the rows of `pg_publication_tables` for the publications in `$1`, with the table's
+/// OID as `relid`, and as `target` the OID of the table under whose name pgoutput sends it.
+///
+/// The view describes each publication alone. pgoutput uses the highest ancestor that any of them
+/// lists, and only the row filters and column lists of the rows where `relid = target`. INSERT,
+/// UPDATE and DELETE are sent if any row for the partition or its ancestors publishes them.
+/// [`Member::target`] follows the same rule.
+pub const PUBLICATION_TABLES: &str = "(
+    WITH listed AS MATERIALIZED (
+        SELECT t.*, c.oid AS relid
+        FROM pg_catalog.pg_publication_tables t
+        JOIN pg_catalog.pg_namespace n ON n.nspname = t.schemaname
+        JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename
+        WHERE t.pubname = ANY ($1))
+    SELECT l.*, coalesce((
+        SELECT a.relid::pg_catalog.oid
+        FROM pg_catalog.pg_partition_ancestors(l.relid) WITH ORDINALITY a (relid, level)
+        -- IS TRUE keeps this a hashed subplan, which is built once.
+        WHERE (a.relid::pg_catalog.oid IN (SELECT relid FROM listed)) IS TRUE
+        ORDER BY a.level DESC LIMIT 1), l.relid) AS target
+    FROM listed l)";
+
 /// A schema-qualified table name, unquoted.
 #[derive(Clone, Debug, Default, Deserialize, Eq, Hash, Ord, PartialEq, PartialOrd, Serialize)]
 #[non_exhaustive]
@@ -96,6 +118,13 @@ pub struct Member {
     /// versions that connect the table to it. A route found in two inventories existed throughout.
     /// An unlogged table has none.
     pub routes: Vec<(u32, i64)>,
+    /// For a partition, a hash of its ancestors' names and of how it was attached; otherwise 0.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub tree: i64,
+    /// For a partition, its routes without the catalog rows that `tree` covers. Unlike the routes,
+    /// these do not depend on the name under which it is published.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub listings: Vec<(u32, i64)>,
     /// A hash of the published operations, row filters and column lists.
     pub definition: i64,
     /// What it contained when it became published.
@@ -107,6 +136,10 @@ pub struct Member {
     pub truncated_by: u32,
     /// What created that file.
     pub storage: Storage,
+}
+
+fn is_zero(hash: &i64) -> bool {
+    *hash == 0
 }
 
 impl Member {

@@ -7,6 +7,7 @@ use tokio_postgres::types::Oid;
 use tokio_postgres::{Client, Error, Row};
 use walbraid_apply::mapping::{LeafIdentity, ValueType};
 use walbraid_schemas::finding::Finding;
+use walbraid_schemas::inventory::PUBLICATION_TABLES;
 use walbraid_schemas::names::OWN_SCHEMA;
 use walbraid_schemas::{Carrier, Column, Identity, Table, quote};
 
@@ -19,17 +20,40 @@ pub(super) const TABLES: &str = "subscriber: tables";
 /// PostgreSQL 14 has no `attnames`, so the view is read as JSON. Up to 17, `attnames` can list
 /// generated columns, which are never sent.
 const COLUMNS: &str = "
-WITH published AS MATERIALIZED (
-    SELECT t.schemaname, t.tablename, bool_or(p.pubinsert) AS inserts,
-           bool_or(p.pubupdate) AS updates, bool_or(p.pubdelete) AS deletes,
-           bool_or(p.pubtruncate) AS truncates, max(to_jsonb(t) ->> 'attnames')::jsonb AS listed,
-           bool_and(to_jsonb(t) ->> 'rowfilter' IS NOT NULL) AS filtered,
-           string_agg('(' || (to_jsonb(t) ->> 'rowfilter') || ')', ' OR ') AS row_filter
-    FROM pg_publication p JOIN pg_publication_tables t ON t.pubname = p.pubname
-    WHERE p.pubname = ANY ($1) AND t.schemaname <> $2
-    GROUP BY 1, 2
+WITH listed AS MATERIALIZED (
+    SELECT t.schemaname, t.tablename, t.relid, t.target,
+           to_jsonb(t) ->> 'attnames' AS attnames, to_jsonb(t) ->> 'rowfilter' AS rowfilter,
+           p.pubinsert, p.pubupdate, p.pubdelete, p.pubtruncate
+    FROM pg_publication p JOIN %s t ON t.pubname = p.pubname
+), own AS (
+    SELECT schemaname, tablename, target, bool_or(pubtruncate) AS truncates,
+           bool_or(pubinsert) AND bool_or(pubupdate) AND bool_or(pubdelete) AS is_complete,
+           max(attnames)::jsonb AS listed, bool_and(rowfilter IS NOT NULL) AS filtered,
+           string_agg('(' || rowfilter || ')', ' OR ') AS row_filter,
+           -- Each operation has its own filters, where '' stands for all rows.
+           array_agg(coalesce(rowfilter, '')) FILTER (WHERE pubinsert) AS inserted,
+           array_agg(coalesce(rowfilter, '')) FILTER (WHERE pubupdate) AS updated,
+           array_agg(coalesce(rowfilter, '')) FILTER (WHERE pubdelete) AS deleted
+    FROM listed WHERE relid = target AND schemaname <> $2
+    GROUP BY 1, 2, 3
+), published AS MATERIALIZED (
+    SELECT *, CASE WHEN NOT ('' = ANY (updated) OR updated @> inserted) THEN false
+                   WHEN NOT ('' = ANY (deleted) OR deleted @> inserted) THEN false
+                   WHEN is_complete THEN true
+                   WHEN NOT (inserts AND updates AND deletes) THEN false
+                   ELSE NOT EXISTS (
+                       SELECT FROM pg_partition_tree(target) leaf
+                       WHERE leaf.isleaf AND NOT (
+                           SELECT bool_or(pubinsert) AND bool_or(pubupdate) AND bool_or(pubdelete)
+                           FROM listed l JOIN pg_partition_ancestors(leaf.relid) a
+                             ON a.relid::oid = l.relid)) END AS mirrored
+    FROM own JOIN (
+        SELECT target, bool_or(pubinsert) AS inserts, bool_or(pubupdate) AS updates,
+               bool_or(pubdelete) AS deletes
+        FROM listed GROUP BY 1) operations USING (target)
 )
 SELECT t.schemaname, t.tablename, t.inserts, t.updates, t.deletes, t.truncates, t.filtered, c.oid,
+       t.mirrored,
        t.row_filter, c.relreplident::text, c.relkind = 'p' AS partitioned, a.attname, a.atttypid,
        a.atttypmod, format_type(a.atttypid, a.atttypmod) AS type_sql,
        (SELECT y.typnamespace::regnamespace || '.' || y.typname FROM pg_type y
@@ -41,8 +65,7 @@ SELECT t.schemaname, t.tablename, t.inserts, t.updates, t.deletes, t.truncates, 
              AND CASE c.relreplident WHEN 'd' THEN i.indisprimary AND i.indimmediate
                                      WHEN 'i' THEN i.indisreplident END) AS key
 FROM published t
-JOIN pg_namespace n ON n.nspname = t.schemaname
-JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename
+JOIN pg_class c ON c.oid = t.target
 LEFT JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
  AND (t.listed IS NULL OR t.listed ? a.attname::text)
  AND (a.attgenerated = '' OR current_setting('server_version_num')::int >= 180000)
@@ -57,6 +80,8 @@ pub struct Published {
     pub(super) operations: Vec<&'static str>,
     /// The columns that UPDATE and DELETE identify a row by; empty if neither is published.
     pub(super) key: Vec<String>,
+    /// INSERT, UPDATE and DELETE are published for every partition and every inserted row.
+    is_mirrored: bool,
     /// A row filter applies.
     pub(super) is_filtered: bool,
     /// The row filters of the publications that have one, joined with OR.
@@ -77,7 +102,10 @@ impl Published {
     pub async fn read(publisher: &Client, publications: &[String]) -> Result<Vec<Self>, Error> {
         publisher.batch_execute("SET jit = off").await?;
         let rows = publisher
-            .query(COLUMNS, &[&publications, &OWN_SCHEMA])
+            .query(
+                &COLUMNS.replace("%s", PUBLICATION_TABLES),
+                &[&publications, &OWN_SCHEMA],
+            )
             .await?;
         let oids = rows.iter().filter_map(|row| row.get("atttypid")).collect();
         let types = ValueTypes::read_once(publisher, oids).await?;
@@ -140,6 +168,7 @@ impl Published {
             columns: details,
             operations: operations.map(|(operation, _)| operation).collect(),
             key: Vec::new(),
+            is_mirrored: first.get("mirrored"),
             is_filtered: first.get("filtered"),
             row_filters: first.get("row_filter"),
         }
@@ -147,9 +176,7 @@ impl Published {
 
     /// Whether INSERT, UPDATE and DELETE are all published, so that both sides should be equal.
     pub fn is_mirrored(&self) -> bool {
-        ["INSERT", "UPDATE", "DELETE"]
-            .iter()
-            .all(|operation| self.operations.contains(operation))
+        self.is_mirrored
     }
 
     /// The name and the published columns.

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 use tokio_postgres::Client;
 use tokio_postgres::types::PgLsn;
 use walbraid_schemas::Lsn;
+use walbraid_schemas::inventory::PUBLICATION_TABLES;
 use walbraid_schemas::names::OWN_SCHEMA;
 use walbraid_schemas::quote;
 use walbraid_wire::Error;
@@ -16,10 +17,11 @@ pub async fn published_tables(
     client: &Client,
     publications: &[String],
 ) -> Result<Vec<(String, String)>, Error> {
-    let sql = "SELECT DISTINCT schemaname::text, tablename::text
-               FROM pg_catalog.pg_publication_tables
-               WHERE pubname = ANY ($1) AND schemaname <> $2 ORDER BY 1, 2";
-    let rows = client.query(sql, &[&publications, &OWN_SCHEMA]).await?;
+    let sql = format!(
+        "SELECT DISTINCT schemaname::text, tablename::text FROM {PUBLICATION_TABLES} t
+         WHERE relid = target AND schemaname <> $2 ORDER BY 1, 2"
+    );
+    let rows = client.query(&sql, &[&publications, &OWN_SCHEMA]).await?;
     Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
 }
 

@@ -212,6 +212,10 @@ async fn publication_findings(sql: &Sql, facts: &Facts, config: &Config) -> Vec<
     let warnings = [
         (&PARTITIONED, partitioned),
         (&FOLDED, publication::folded(sql, names).await),
+        (
+            &HASHED_ON_ENUM,
+            publication::hashed_on_enum(sql, names).await,
+        ),
         (&FILTERED, publication::filtered(sql, names).await),
         (&UNIDENTIFIED, publication::unidentified(sql, names).await),
         (
@@ -264,6 +268,15 @@ const FOLDED: TableWarning = TableWarning {
     detail: "PostgreSQL does not send a TRUNCATE of one of their partitions: its rows stay on the \
              subscriber.",
     hint: "DELETE the rows, or set publish_via_partition_root to false.",
+    needs_full_identity: false,
+};
+
+const HASHED_ON_ENUM: TableWarning = TableWarning {
+    subject: "publisher: hash partitions",
+    message: "tables that are hash-partitioned on an enum are published by partition",
+    detail: "An enum is hashed by the OIDs of its values, which differ between servers. The \
+             subscriber's partition of the same name can refuse the rows.",
+    hint: "Publish the partitioned table with publish_via_partition_root = true.",
     needs_full_identity: false,
 };
 

@@ -5,6 +5,7 @@
 //! it decodes, so that what is mended now may still be wrong there.
 
 use tokio_postgres::Client;
+use walbraid_schemas::inventory::PUBLICATION_TABLES;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::Error;
 
@@ -135,8 +136,8 @@ pub(crate) async fn explain_missed(publisher: &config::Publisher, stop: Stop) ->
 /// The list is read through the row as JSON: 14 has none.
 const LISTS: &str = "\
 select pg_catalog.quote_ident(schemaname) || '.' || pg_catalog.quote_ident(tablename)
-  from pg_catalog.pg_publication_tables t
- where pubname = any ($1)
+  from %s t
+ where relid = target
  group by schemaname, tablename
 having pg_catalog.count(distinct pg_catalog.to_jsonb(t) ->> 'attnames') > 1
  order by 1
@@ -145,7 +146,8 @@ having pg_catalog.count(distinct pg_catalog.to_jsonb(t) ->> 'attnames') > 1
 /// A stop if two publications show other columns of one table. The walsender refuses it at the
 /// first row, and goes on refusing it when the publications are mended: it reads them as they were.
 pub async fn contradictory(client: &Client, names: &[String]) -> Result<Option<Stop>, Error> {
-    let Some(row) = client.query_opt(LISTS, &[&names]).await? else {
+    let sql = LISTS.replace("%s", PUBLICATION_TABLES);
+    let Some(row) = client.query_opt(&sql, &[&names]).await? else {
         return Ok(None);
     };
     let table: String = row.try_get(0)?;
@@ -283,16 +285,63 @@ pub async fn partitioned(client: &Client, names: &[String]) -> Result<Vec<String
 const FOLDED: &str = "\
 select distinct pg_catalog.quote_ident(n.nspname) || '.' || pg_catalog.quote_ident(c.relname)
   from pg_catalog.pg_publication p
-  join pg_catalog.pg_publication_tables t on t.pubname = p.pubname
-  join pg_catalog.pg_namespace n on n.nspname = t.schemaname
-  join pg_catalog.pg_class c on c.relnamespace = n.oid and c.relname = t.tablename
- where p.pubname = any ($1) and p.pubviaroot and p.pubtruncate and c.relkind = 'p'
+  join %s t on t.pubname = p.pubname
+  join pg_catalog.pg_class c on c.oid = t.target
+  join pg_catalog.pg_namespace n on n.oid = c.relnamespace
+ where p.pubtruncate and c.relkind = 'p'
  order by 1";
 
 /// Partitioned tables published under their own name: a TRUNCATE of one partition is not in what
 /// the publisher sends.
 pub async fn folded(client: &Client, names: &[String]) -> Result<Vec<String>, Error> {
-    named(client, FOLDED, names).await
+    named(client, &FOLDED.replace("%s", PUBLICATION_TABLES), names).await
+}
+
+/// `hashed` has the types in each hash partition key, and the types that those consist of. The
+/// operator class stands in for the type of an expression.
+const HASHED_ON_ENUM: &str = "\
+with recursive hashed (relid, type) as (
+    select k.partrelid, key.type
+      from pg_catalog.pg_partitioned_table k, lateral (
+           select a.atttypid from pg_catalog.pg_attribute a
+            where a.attrelid = k.partrelid and a.attnum = any (k.partattrs)
+           union all
+           select o.opcintype from pg_catalog.pg_opclass o where o.oid = any (k.partclass)
+           ) key (type)
+     where k.partstrat = 'h'
+    union
+    select h.relid, part.type
+      from hashed h join pg_catalog.pg_type y on y.oid = h.type, lateral (
+           values (y.typbasetype), (y.typelem)
+           union all
+           select r.rngsubtype from pg_catalog.pg_range r
+            where y.oid in (r.rngtypid, r.rngmultitypid)
+           union all
+           select a.atttypid from pg_catalog.pg_attribute a where a.attrelid = y.typrelid
+           ) part (type)
+)
+select distinct pg_catalog.quote_ident(n.nspname) || '.' || pg_catalog.quote_ident(c.relname)
+  from hashed h
+  join pg_catalog.pg_type y on y.oid = h.type
+  join pg_catalog.pg_class c on c.oid = h.relid
+  join pg_catalog.pg_namespace n on n.oid = c.relnamespace
+ where (y.typtype = 'e' or y.oid = 'pg_catalog.anyenum'::pg_catalog.regtype)
+   and h.relid in (select a.relid::pg_catalog.oid
+                     from %s t, pg_catalog.pg_partition_ancestors(t.target) a
+                    where a.relid::pg_catalog.oid <> t.target)
+ order by 1";
+
+/// Tables that are hash-partitioned on an enum and whose partitions are sent under their own names.
+pub(crate) async fn hashed_on_enum(
+    client: &Client,
+    names: &[String],
+) -> Result<Vec<String>, Error> {
+    named(
+        client,
+        &HASHED_ON_ENUM.replace("%s", PUBLICATION_TABLES),
+        names,
+    )
+    .await
 }
 
 #[cfg(test)]

@@ -138,13 +138,23 @@ impl<'a> InventoryComparison<'a> {
 
     fn stayed(&mut self, was: &'a Member, now: &'a Member) {
         let has_moved = was.target() != now.target();
-        if has_moved {
+        // The partition is where it was, and the publications send it under another ancestor.
+        let has_switched =
+            has_moved && was.tree != 0 && was.tree == now.tree && was.table == now.table;
+        let is_continuous = if has_switched {
+            let event = format!("was previously published as {}", was.target());
+            self.add(now, "moved", &event, Some(Remedy::Adopt));
+            self.is_continuous(&was.listings, &now.listings)
+        } else if has_moved {
             self.moved(was, now);
-        }
+            true
+        } else {
+            self.is_continuous(&was.routes, &now.routes)
+        };
         if was.definition != now.definition {
             let event = "got a different row filter, column list or publish option";
             self.add(now, "redefined", event, None);
-        } else if !has_moved && !self.is_continuous(was, now) {
+        } else if !is_continuous {
             let event = "may have been unpublished, or published differently, for a time";
             self.add(now, "interrupted", event, None);
         }
@@ -178,20 +188,17 @@ impl<'a> InventoryComparison<'a> {
     }
 
     /// Whether the table was published all the time between the two inventories.
-    fn is_continuous(&self, was: &Member, now: &Member) -> bool {
-        now.routes.iter().any(
+    fn is_continuous(&self, was: &[(u32, i64)], now: &[(u32, i64)]) -> bool {
+        now.iter().any(
             |route| match (find(self.old, route.0), find(self.new, route.0)) {
                 (Some(old), Some(new)) => {
                     let was_changed_back = old.settings == new.settings && old.xid != new.xid;
-                    was.routes.contains(route) && !was_changed_back
+                    was.contains(route) && !was_changed_back
                 }
                 // The stream was switched to another publication, as opposed to a recreated one.
                 (None, Some(new)) => {
                     self.old.iter().all(|old| old.name != new.name)
-                        && was
-                            .routes
-                            .iter()
-                            .any(|(oid, _)| find(self.new, *oid).is_none())
+                        && was.iter().any(|(oid, _)| find(self.new, *oid).is_none())
                 }
                 (_, None) => false,
             },

@@ -8,6 +8,9 @@ use walbraid_schemas::inventory::Member;
 
 use super::catalog::{CatalogPublication, CatalogSnapshot, CatalogTable, CommandStamp};
 
+/// INSERT, UPDATE and DELETE: all that counts of a publication that names a table below the target.
+const ROW_OPERATIONS: i32 = 7;
+
 /// One reason why a publication covers a table.
 struct MembershipPath<'a> {
     publication: &'a CatalogPublication,
@@ -38,18 +41,24 @@ pub(super) fn of(
     member.root = (target > 0).then(|| lineage[target].name.clone());
     member.file = table.file;
     member.definition = definition(&routes, target, lineage[target]);
+    let step =
+        |pair: &[&CatalogTable]| format!("{} {:?}", pair[0].attached.xid, pair[1].name.to_string());
+    if lineage.len() > 1 {
+        member.tree = fingerprint::of(&String::from_iter(lineage.windows(2).map(step)));
+    }
     let mut entries = Vec::new();
     for route in &routes {
         let partitions = lineage[..route.level.max(target)].iter();
         let links = route.stamps.iter().copied();
         if table.is_logged {
-            let all = links
-                .clone()
-                .chain(partitions.clone().map(|one| one.attached));
-            let xids: String = all.map(|stamp| format!("{} ", stamp.xid)).collect();
+            let publication = route.publication.summary.oid;
+            let attached = partitions.clone().map(|one| one.attached);
             member
                 .routes
-                .push((route.publication.summary.oid, fingerprint::of(&xids)));
+                .push((publication, hash(links.clone().chain(attached))));
+            if member.tree != 0 {
+                member.listings.push((publication, hash(links.clone())));
+            }
         }
         let attached = partitions.filter(|one| !one.is_original_partition);
         entries.push(
@@ -59,6 +68,12 @@ pub(super) fn of(
         );
     }
     Some((member, entries.into_iter().min()?))
+}
+
+fn hash(stamps: impl Iterator<Item = CommandStamp>) -> i64 {
+    fingerprint::of(&String::from_iter(
+        stamps.map(|stamp| format!("{} ", stamp.xid)),
+    ))
 }
 
 /// The publications that cover `lineage[0]`; none if an ancestor's name is published instead.
@@ -108,9 +123,11 @@ fn routes<'a>(
 
 /// Operations and row filters are combined with OR, so one route without a filter disables all.
 fn definition(routes: &[MembershipPath<'_>], level: usize, target: &CatalogTable) -> i64 {
-    let operations = routes
-        .iter()
-        .fold(0, |all, route| all | route.publication.operations);
+    let effective = |route: &MembershipPath<'_>| match route.target == level {
+        true => route.publication.operations,
+        false => route.publication.operations & ROW_OPERATIONS,
+    };
+    let operations = routes.iter().map(effective).fold(0, |all, one| all | one);
     let listings = routes
         .iter()
         .filter(|route| route.target == level)
