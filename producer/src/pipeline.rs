@@ -31,6 +31,7 @@ use crate::retry;
 use crate::snapshot::TableCopier;
 use crate::source::facts;
 use crate::source::failover;
+use crate::source::message;
 use crate::source::publication;
 use crate::source::slot;
 use crate::source::standby;
@@ -72,6 +73,7 @@ pub fn run_with_options(
         trouble: None,
         has_logged_in: false,
         settled: None,
+        omits_messages: false,
         told_of_two_phase: false,
         told_of_commits: false,
         checked_failover: false,
@@ -118,6 +120,8 @@ struct Producer {
     has_logged_in: bool,
     /// The last claim, if it ended with everything in the log confirmed.
     settled: Option<SettledClaim>,
+    /// The next claim reads the existing WAL without logical messages, to get past one of them.
+    omits_messages: bool,
     told_of_two_phase: bool,
     told_of_commits: bool,
     checked_failover: bool,
@@ -189,6 +193,10 @@ impl Producer {
             })
             .filter(|settled| !settled.confirmed.is_invalid()),
             _ => None,
+        };
+        self.omits_messages = match &ended {
+            Err(failure) if message::is_unsendable(failure) => true,
+            _ => self.omits_messages && self.settled.is_none(),
         };
         if let Err(ProducerFailure::Definite(stop)) = &ended {
             self.steps().leave_notice(&preflight, claimed, stop).await;
@@ -311,6 +319,13 @@ impl Producer {
                 session.timelines.wal_end
             );
         }
+        if self.omits_messages {
+            tracing::info!(
+                "logical messages from {} to {} are left out; rows are not affected",
+                session.confirmed,
+                session.timelines.wal_end
+            );
+        }
         let ended = match self.claim(plan, preflight, &session, claimed).await {
             Ok(placed) => {
                 let layout = placed.writer_config.layout;
@@ -352,7 +367,8 @@ impl Producer {
         session.status.close().await;
         session.receiver.end(END_TIME).await;
         if let Err(failure) = &ended
-            && publication::is_missed(&config.publisher.publications, failure)
+            && (publication::is_missed(&config.publisher.publications, failure)
+                || message::is_unsendable(failure))
         {
             // Its walsender failed and took no more updates. Under the new name of one that was
             // renamed, WAL from before cannot be read.
@@ -377,6 +393,7 @@ impl Producer {
             .filter(|settled| settled.claim_offset == before.claim_offset);
         TopicFacts {
             is_draining,
+            omits_messages: self.omits_messages,
             reader,
             claim_offset: before.claim_offset,
             timeline: before.timeline,
@@ -482,11 +499,13 @@ impl Producer {
             two_phase: session.options.two_phase,
         };
         let silence_ms = 2 * session.facts.wal_sender_timeout_ms;
+        let is_temporary = session.decoding == TwoPhaseDecoding::NotYet
+            || session.is_behind
+            || self.omits_messages;
         let loop_config = LoopConfig {
             record_bytes_max: preflight.topic.record_bytes_max(limits),
             confirmed: lane.confirmed(),
-            until: (session.decoding == TwoPhaseDecoding::NotYet || session.is_behind)
-                .then_some(session.timelines.wal_end),
+            until: is_temporary.then_some(session.timelines.wal_end),
             local_origin_only: publisher.local_origin_only,
             silence: Duration::from_millis(silence_ms.max(intervals.receive_timeout_ms)),
             retry_backoff_max_ms: intervals.retry_backoff_max_ms,

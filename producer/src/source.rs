@@ -6,6 +6,7 @@ pub(crate) mod failover;
 pub(crate) mod feedback;
 pub(crate) mod inventory;
 pub(crate) mod keys;
+pub(crate) mod message;
 pub(crate) mod publication;
 pub(crate) mod rolled_back;
 pub(crate) mod slot;

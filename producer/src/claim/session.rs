@@ -41,6 +41,7 @@ use crate::source::connect::{PublisherTimelines, connect, sql, timelines};
 use crate::source::facts::{self, Facts};
 use crate::source::failover;
 use crate::source::feedback::FeedbackTask;
+use crate::source::message;
 use crate::source::publication;
 use crate::source::slot::{self, Slot};
 use crate::source::two_phase::{self, TwoPhaseDecoding};
@@ -92,6 +93,8 @@ pub(crate) struct TopicFacts<'a> {
     pub settled: Option<Lsn>,
     /// The claim uses earlier publications, which may have been dropped since.
     pub is_draining: bool,
+    /// The claim does not ask for logical messages.
+    pub omits_messages: bool,
 }
 
 /// Takes the slot.
@@ -158,7 +161,7 @@ impl SessionOpening<'_> {
             Ok(held) => held,
             Err(failure) => {
                 status.close().await;
-                return Err(let_go(receiver, failure).await);
+                return Err(let_go(receiver, &publisher.slot, failure).await);
             }
         };
         status.feedback().confirm(confirmed);
@@ -328,6 +331,7 @@ impl SessionOpening<'_> {
         );
         asked.protocol_version = options.protocol;
         asked.two_phase = options.two_phase;
+        asked.messages = !self.log.omits_messages;
         asked.streaming = match told.streaming_at(timelines.wal_end).0 {
             Streaming::Off => replication::Streaming::Off,
             Streaming::On => replication::Streaming::On,
@@ -413,9 +417,13 @@ const LAST_WORDS_TIME: Duration = Duration::from_secs(1);
 
 /// Why a walsender that was started does not hold the slot any more. It may have failed at the
 /// first change that it read, and says so behind what it has sent; if not, `failure` stands.
-async fn let_go(receiver: ReplicationReceiver, failure: ProducerFailure) -> ProducerFailure {
+async fn let_go(
+    receiver: ReplicationReceiver,
+    slot: &str,
+    failure: ProducerFailure,
+) -> ProducerFailure {
     match receiver.end(LAST_WORDS_TIME).await {
-        Some(error) if error.server_error().is_some() => error::publisher(&error),
+        Some(error) if error.server_error().is_some() => message::classify(&error, slot),
         _ => failure,
     }
 }

@@ -37,7 +37,7 @@ use crate::metrics::{ProducerMetrics, RetryCause};
 use crate::retry;
 use crate::source::feedback::{FeedbackSender, FeedbackTask};
 use crate::source::inventory::InventoryWatcher;
-use crate::source::publication;
+use crate::source::{message, publication};
 use crate::stream::spool::SpoolSet;
 use crate::writer::lane_writer::ClaimedLanes;
 pub(crate) use names::SeenTableNames;
@@ -188,8 +188,10 @@ impl<'a> ReplicationLoop<'a> {
                 self.wind_down(false).await.map(|()| ClaimEnd::Shutdown)
             }
             Err(failure) => {
-                // The slot is to stand behind all that was written with the publications as it was.
-                match publication::is_missed(&self.publisher.publications, &failure) {
+                // The next claim uses other options, so it must start after all that was written.
+                match publication::is_missed(&self.publisher.publications, &failure)
+                    || message::is_unsendable(&failure)
+                {
                     true => self.wind_down(true).await.and(Err(failure)),
                     false => Err(failure),
                 }
@@ -259,13 +261,17 @@ impl<'a> ReplicationLoop<'a> {
                     self.inventory = Some(inventory);
                 }
                 message = receiver.next(), if reading => {
-                    let message = message.map_err(|error| error::publisher(&error))?;
+                    let message = message.map_err(|error| self.failure(&error))?;
                     self.messages(message, receiver).await?;
                 }
                 error = status.failed() => return Err(error::publisher(&error)),
                 () = tokio::time::sleep_until(wake_at.into()) => self.check_silence(reading)?,
             }
         }
+    }
+
+    fn failure(&self, error: &Error) -> ProducerFailure {
+        message::classify(error, &self.publisher.slot)
     }
 
     fn is_done(&self) -> bool {
@@ -321,9 +327,7 @@ impl<'a> ReplicationLoop<'a> {
             {
                 break;
             }
-            let next = receiver
-                .try_next()
-                .map_err(|error| error::publisher(&error))?;
+            let next = receiver.try_next().map_err(|error| self.failure(&error))?;
             match next {
                 Some(message) => self.message(message).await?,
                 None => break,
@@ -364,7 +368,8 @@ impl<'a> ReplicationLoop<'a> {
             routing.described();
         }
         self.hold(&message.data);
-        for event in self.assembler.push(message.start, &message.data)? {
+        let events = self.assembler.push(message.start, &message.data);
+        for event in events.map_err(message::classify_undecodable)? {
             self.step(event).await?;
         }
         self.release();

@@ -483,7 +483,7 @@ impl Reader {
         }
         let names_tables = !part.tables.is_empty() || self.run.is_some_and(|run| run.names_tables);
         if part.last {
-            let may_be_nothing = part.kind == LinkKind::Transaction && !names_tables;
+            let may_be_nothing = may_be_omitted(part) && !names_tables;
             self.commit = Some(commit_of(part));
             return Ok(Verdict::Link(self.take(record, may_be_nothing)));
         }
@@ -565,7 +565,12 @@ fn writer_of(offset: i64, record: &Envelope) -> i64 {
     }
 }
 
-/// Whether the part is a whole transaction that changes no table.
+/// Whether another producer may omit a link of this kind if it changes no table.
+fn may_be_omitted(part: &Part) -> bool {
+    matches!(part.kind, LinkKind::Transaction | LinkKind::Message)
+}
+
+/// Whether the part is a whole link that holds only logical messages.
 fn holds_only_messages(part: &Part) -> bool {
-    part.kind == LinkKind::Transaction && part.number == 0 && part.last && part.tables.is_empty()
+    may_be_omitted(part) && part.number == 0 && part.last && part.tables.is_empty()
 }
