@@ -1,9 +1,13 @@
-//! Requests about a topic: its existence, offsets and ACLs, and the schema copies in it.
+//! Requests about a topic: its creation, existence, offsets and ACLs, and the records in it.
 
 mod access;
+mod creation;
 mod existence;
 mod schema_scan;
+mod unreadable;
 
 pub use access::{may_join, may_write};
+pub use creation::{TopicRefusal, create};
 pub use existence::{RECHECK_DELAY, UnknownTopicCount, find_twice, watermarks};
 pub use schema_scan::SchemaScan;
+pub use unreadable::UnreadableBatch;

@@ -44,6 +44,10 @@ pub(crate) async fn run(config: &Config, options: &args::ResyncArgs) -> Result<(
         upgraded.map_err(|failure| failure.into_stop().hint(marks::UPGRADE_HINT))?;
     }
     copy_targets::create_side_topics(config).await?;
+    let recovery = match recovery {
+        Some(recovery) => recovery.prepare(config, &subscriber, &stream).await?,
+        None => None,
+    };
     match recovery {
         Some(recovery) => recovery.run(config, &subscriber, &stream).await?,
         None => request(&subscriber, &stream.name, &tables).await?,

@@ -43,9 +43,37 @@ pub(crate) fn side_topics(config: &Config) -> SideTopics {
 
 /// Creates the control and snapshot topics. False if they existed.
 pub(crate) async fn create_side_topics(config: &Config) -> Result<bool, Stop> {
+    let policies = side_topic_policies(config).await;
+    if let Some(stop) = policies.iter().find_map(Finding::stop) {
+        return Err(stop.clone());
+    }
     Ok(side_topics(config)
         .create(&config.producer_options.snapshot)
         .await?)
+}
+
+/// Reports each existing side topic that is compacted, or whose policy cannot be read.
+pub(crate) async fn side_topic_policies(config: &Config) -> Vec<Finding> {
+    const SUBJECT: &str = "kafka: topics for copies";
+    let topics = side_topics(config);
+    let finding = async |name: &str| {
+        let mut kafka = config.producer.kafka.clone();
+        name.clone_into(&mut kafka.topic);
+        // Whoever needs the topic reports that it is missing or inaccessible.
+        let topic = walbraid_producer::topic::inspect(&kafka).await.ok()??;
+        let Some(policy) = topic.cleanup_policy else {
+            let message = format!("cannot read the cleanup.policy of topic \"{name}\"");
+            let hint = "It must be \"delete\". Grant the Kafka user DESCRIBE_CONFIGS on the topic.";
+            return Some(Finding::warning(SUBJECT, message, hint));
+        };
+        let message = format!("topic \"{name}\" has cleanup.policy \"{policy}\"");
+        let stop = Stop::new(StopKind::TopicMismatch, message)
+            .detail("Compaction removes records that table copies need.")
+            .hint("Set cleanup.policy of the topic to \"delete\".");
+        (policy != "delete").then(|| Finding::error(SUBJECT, stop))
+    };
+    let (control, snapshot) = tokio::join!(finding(topics.control()), finding(topics.snapshot()));
+    control.into_iter().chain(snapshot).collect()
 }
 
 /// The tables that this subscriber replicates, in order and without duplicates.

@@ -43,6 +43,8 @@ pub(crate) enum RecoveryAction {
         /// The stream's name in the producer's configuration.
         producer_stream: String,
     },
+    /// The topic holds a batch that cannot be read. It is emptied and then diagnosed again.
+    EmptyTopic { cause: String },
 }
 
 impl RecoveryAction {
@@ -59,7 +61,30 @@ impl RecoveryAction {
                  this command too.",
                 stream.slot, stream.topic
             ),
+            Self::EmptyTopic { cause } => format!(
+                "The stream cannot continue: {cause}. All records of topic \"{}\" will be \
+                 deleted, and slot \"{}\" may be recreated. Other subscribers of the topic may \
+                 then have to run this command too.",
+                stream.topic, stream.slot
+            ),
         }
+    }
+
+    /// Empties the topic if that is needed, and returns the recovery that remains.
+    pub(crate) async fn prepare(
+        self,
+        config: &Config,
+        subscriber: &Session,
+        stream: &Stream,
+    ) -> Result<Option<Self>, Stop> {
+        let Self::EmptyTopic { cause } = self else {
+            return Ok(Some(self));
+        };
+        copy_targets::side_topics(config).empty_main_topic().await?;
+        line(format_args!("emptied the topic: {cause}"));
+        diagnose(config, subscriber, stream)
+            .await
+            .map_err(unfinished)
     }
 
     /// Restarts the stream and requests a copy of every table.
@@ -75,7 +100,7 @@ impl RecoveryAction {
         // Someone else may have recovered the stream while the confirmation was open.
         let recovery = match self {
             Self::Recreate { .. } => diagnose(config, subscriber, old).await?,
-            rejoin @ Self::Rejoin(_) => Some(rejoin),
+            other => Some(other),
         };
         let publisher = session::primary(config, APPLICATION).await?;
         let identity = session::identify(config).await?;
@@ -94,6 +119,9 @@ impl RecoveryAction {
                 recreate(&config, &publisher, subscriber, identity.timeline)
                     .await
                     .map_err(unfinished)?
+            }
+            Some(Self::EmptyTopic { cause }) => {
+                return Err(unfinished(Stop::new(StopKind::Undecodable, cause)));
             }
             None => {
                 return Err(unfinished(Stop::new(

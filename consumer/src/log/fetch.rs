@@ -20,7 +20,9 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use walbraid_kafka::client;
 use walbraid_kafka::error::is_unknown_topic;
-use walbraid_kafka::topic::{RECHECK_DELAY, UnknownTopicCount, find_twice, watermarks};
+use walbraid_kafka::topic::{
+    RECHECK_DELAY, UnknownTopicCount, UnreadableBatch, find_twice, watermarks,
+};
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::{Envelope, Incarnation};
 
@@ -148,6 +150,8 @@ impl Reader {
             let ask = || watermarks(&consumer, &topic, partition, piece);
             let mut source = PartitionSource {
                 consumer: &consumer,
+                topic: &topic,
+                partition,
                 filter: StreamRecordFilter::new(incarnation, offset),
                 ends: &ask,
                 ends_at_lanes: incarnation.is_some(),
@@ -295,6 +299,8 @@ trait RecordSource {
 
 struct PartitionSource<'a> {
     consumer: &'a BaseConsumer<ReaderContext>,
+    topic: &'a str,
+    partition: i32,
     filter: StreamRecordFilter,
     ends: &'a dyn Fn() -> KafkaResult<(i64, i64)>,
     /// Whether reading ends at the first record of a stream with several lanes.
@@ -322,6 +328,13 @@ impl RecordSource for PartitionSource<'_> {
                     }
                     bytes += record.size_bytes();
                     batch.push(record);
+                }
+                Err(error)
+                    if self
+                        .filter
+                        .is_unreadable(&error, self.topic, self.partition) =>
+                {
+                    break;
                 }
                 Err(error) => return (batch, Some(error)),
             }
@@ -481,6 +494,8 @@ impl RecordProbe {
                 }
                 // Retention went past it while it was looked for: nothing stands there.
                 Some(Err(error)) if is_out_of_range(&error) => return Ok(None),
+                // The search continues earlier, and the fetch reports the batch if it reaches it.
+                Some(Err(error)) if UnreadableBatch::cause(&error).is_some() => return Ok(None),
                 Some(Err(error)) => match self.consumer.context().failure(error) {
                     Failure::Transient(_) => {}
                     definite => return Err(definite),

@@ -5,7 +5,9 @@
 //! skipped: if it cannot be decoded, the consumer stops.
 
 use bytes::Bytes;
+use rdkafka::error::KafkaError;
 use rdkafka::message::{Headers, Message};
+use walbraid_kafka::topic::UnreadableBatch;
 use walbraid_schemas::envelope::{self, Envelope, Version};
 use walbraid_schemas::{Incarnation, RECREATE_STREAM, Stop, StopKind, frame, headers};
 
@@ -18,6 +20,8 @@ pub(crate) struct StreamRecordFilter {
     absent_from: i64,
     /// The last envelope, if it belongs to another incarnation.
     other: Option<(i64, Incarnation)>,
+    /// The offset after the last record of any kind.
+    next_offset: i64,
     unsupported: Option<Stop>,
 }
 
@@ -28,12 +32,14 @@ impl StreamRecordFilter {
             own: incarnation.map(|own| (own, headers::key("", own))),
             absent_from: offset,
             other: None,
+            next_offset: offset,
             unsupported: None,
         }
     }
 
     /// Whether the record belongs to the stream.
     pub(crate) fn is_own(&mut self, message: &impl Message) -> bool {
+        self.next_offset = message.offset() + 1;
         let has_key = message.key().is_some_and(|key| match &self.own {
             Some((_, suffix)) => key.ends_with(suffix.as_bytes()),
             None => headers::is_key(key),
@@ -65,7 +71,13 @@ impl StreamRecordFilter {
         self.unsupported.is_none()
     }
 
-    /// Why reading must stop: an unknown version, or a topic that now holds another incarnation
+    /// Whether a poll's error reports an unreadable batch. If so, [`Self::error`] names it.
+    pub(crate) fn is_unreadable(&mut self, error: &KafkaError, topic: &str, lane: i32) -> bool {
+        self.unsupported = UnreadableBatch::stop(error, topic, lane, self.next_offset);
+        self.unsupported.is_some()
+    }
+
+    /// Why reading must stop: an unreadable record, or a topic that now holds another incarnation
     /// and nothing of this one. `ends` gives the topic's first and end offsets.
     pub(crate) fn error(&mut self, ends: impl FnOnce() -> Option<(i64, i64)>) -> Option<Stop> {
         if self.unsupported.is_some() {

@@ -1,18 +1,18 @@
-//! The librdkafka calls that change a live client's credentials. rdkafka does not wrap them.
+//! The librdkafka calls that rdkafka lacks: new credentials, and the reason for a refused topic.
 //!
 //! rdkafka's token callback is no substitute: it runs only while a client is polled, which an admin
 //! client never is, and it cannot send SASL extensions.
 
 #![allow(unsafe_code)]
 
-use std::ffi::{CStr, CString};
+use std::ffi::{CStr, CString, c_char};
 use std::time::Duration;
 
-use rdkafka::admin::AdminClient;
+use rdkafka::admin::{AdminClient, NewTopic, TopicReplication};
 use rdkafka::client::Client;
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext, StreamConsumer};
 use rdkafka::producer::{FutureProducer, Producer, ProducerContext, ThreadedProducer};
-use rdkafka::types::RDKafkaRespErr;
+use rdkafka::types::{RDKafkaErrorCode, RDKafkaRespErr};
 use rdkafka::{ClientContext, bindings};
 
 use crate::auth::token::BearerToken;
@@ -131,4 +131,88 @@ pub(super) fn set_password(client: &impl Handle, user: &str, password: &str) -> 
         );
     }
     Ok(())
+}
+
+/// Creates a topic and blocks until the broker responds. A failure includes the broker's reason,
+/// which rdkafka discards.
+pub(crate) fn create_topic(
+    client: &impl Handle,
+    topic: &NewTopic<'_>,
+    timeout: Duration,
+) -> Result<(), (RDKafkaErrorCode, String)> {
+    let invalid = |reason: String| (RDKafkaErrorCode::InvalidArgument, reason);
+    let text = |text| CString::new(text).map_err(|error| invalid(error.to_string()));
+    let name = text(topic.name)?;
+    let mut settings = Vec::new();
+    for (key, value) in &topic.config {
+        settings.push((text(key)?, text(value)?));
+    }
+    let TopicReplication::Fixed(replicas) = topic.replication else {
+        return Err(invalid("replica assignments are not supported".to_owned()));
+    };
+    let (handle, mut reason) = (client.handle().native_ptr(), [0u8; 512]);
+    // SAFETY: the client and the strings outlive the calls, which copy them, and both lengths are
+    // those of `reason`. Each object is destroyed once, after its last use. The request has its own
+    // timeout, so the poll returns its result event, which owns the strings read from it.
+    unsafe {
+        let mut request = bindings::rd_kafka_NewTopic_new(
+            name.as_ptr(),
+            topic.num_partitions,
+            replicas,
+            reason.as_mut_ptr().cast(),
+            reason.len(),
+        );
+        if request.is_null() {
+            return Err(invalid(owned(reason.as_ptr().cast())));
+        }
+        for (key, value) in &settings {
+            bindings::rd_kafka_NewTopic_set_config(request, key.as_ptr(), value.as_ptr());
+        }
+        let operation = bindings::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_CREATETOPICS;
+        let options = bindings::rd_kafka_AdminOptions_new(handle, operation);
+        bindings::rd_kafka_AdminOptions_set_operation_timeout(
+            options,
+            timeout.as_millis() as i32,
+            reason.as_mut_ptr().cast(),
+            reason.len(),
+        );
+        let queue = bindings::rd_kafka_queue_new(handle);
+        bindings::rd_kafka_CreateTopics(handle, &raw mut request, 1, options, queue);
+        bindings::rd_kafka_NewTopic_destroy(request);
+        bindings::rd_kafka_AdminOptions_destroy(options);
+        let event = bindings::rd_kafka_queue_poll(queue, -1);
+        bindings::rd_kafka_queue_destroy(queue);
+        if event.is_null() {
+            return Err((RDKafkaErrorCode::Unknown, "no response".to_owned()));
+        }
+        let mut code = bindings::rd_kafka_event_error(event);
+        let mut reason = bindings::rd_kafka_event_error_string(event);
+        let (result, mut count) = (bindings::rd_kafka_event_CreateTopics_result(event), 0);
+        if code == RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR && !result.is_null() {
+            let topics = bindings::rd_kafka_CreateTopics_result_topics(result, &raw mut count);
+            if count > 0 {
+                code = bindings::rd_kafka_topic_result_error(*topics);
+                reason = bindings::rd_kafka_topic_result_error_string(*topics);
+            }
+        }
+        let reason = owned(reason);
+        bindings::rd_kafka_event_destroy(event);
+        match code.into() {
+            RDKafkaErrorCode::NoError => Ok(()),
+            code => Err((code, reason)),
+        }
+    }
+}
+
+/// # Safety
+///
+/// `text` must be null or point to a NUL-terminated string.
+unsafe fn owned(text: *const c_char) -> String {
+    if text.is_null() {
+        return String::new();
+    }
+    // SAFETY: the caller guarantees it.
+    unsafe { CStr::from_ptr(text) }
+        .to_string_lossy()
+        .into_owned()
 }

@@ -81,7 +81,7 @@ impl ChunkReader {
             let record = match timeout_at(idle_at, self.reader.recv()).await {
                 Ok(Ok(record)) => record,
                 Ok(Err(error)) => {
-                    check_read_error(&error, &self.topic)?;
+                    check_read_error(&error, &self.topic, &self.positions)?;
                     continue;
                 }
                 Err(_) => break,

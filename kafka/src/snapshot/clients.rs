@@ -12,6 +12,7 @@ use walbraid_schemas::{Stop, StopKind};
 pub(super) use crate::client::Client;
 use crate::client::{self, Handle, LastError};
 use crate::error::{Error, classify_call};
+use crate::topic::UnreadableBatch;
 
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -79,8 +80,18 @@ pub(super) fn partition_list(topic: &str, offsets: &[Offset]) -> KafkaResult<Top
     Ok(list)
 }
 
-/// Fails unless the reader recovers from this error by itself.
-pub(super) fn check_read_error(error: &KafkaError, topic: &str) -> Result<(), Error> {
+/// Fails unless the reader recovers from this error by itself. `next` has the offset that it has
+/// reached in each partition.
+pub(super) fn check_read_error(error: &KafkaError, topic: &str, next: &[i64]) -> Result<(), Error> {
+    if let Some(cause) = UnreadableBatch::cause(error) {
+        let message = format!("cannot read a record batch of topic \"{topic}\": {cause}");
+        let position = |(partition, offset)| format!("offset {offset} of partition {partition}");
+        let positions: Vec<String> = next.iter().enumerate().map(position).collect();
+        return Err(Stop::new(StopKind::Undecodable, message)
+            .detail(format!("Reading had reached {}.", positions.join(", ")))
+            .hint("Delete that topic, then run \"walbraid setup\" and resync unfinished tables.")
+            .into());
+    }
     let classified = classify(error, topic).retrying_login();
     match error.rdkafka_error_code() {
         // librdkafka looks up the group's coordinator although it never joins.

@@ -111,7 +111,7 @@ impl Control {
         let record = loop {
             match self.reader.recv().await {
                 Ok(record) => break record,
-                Err(error) => check_read_error(&error, &self.topic)?,
+                Err(error) => check_read_error(&error, &self.topic, &[self.next_offset])?,
             }
         };
         self.next_offset = record.offset() + 1;

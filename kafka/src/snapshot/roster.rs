@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use rdkafka::admin::{NewTopic, TopicReplication};
 use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::{Message, Offset};
@@ -15,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use walbraid_schemas::StopKind;
 
 use super::clients::{self, Client, REQUEST_TIMEOUT, check_read_error, partition_list};
-use super::topics::{SideTopicAdmin, SideTopics, options, until_propagated, visible};
+use super::topics::{SideTopicAdmin, SideTopics, options, until_propagated, visible, with_reason};
 use super::writer::Writer;
 use crate::client::Probe;
 use crate::error::{Error, classify_call};
@@ -94,7 +93,7 @@ impl Roster {
                 }
                 Ok(Err(KafkaError::PartitionEOF(_))) => return Ok(latest.into_values().collect()),
                 Ok(Err(error)) => {
-                    check_read_error(&error, &self.name).map_err(|_| self.error(&error))?;
+                    check_read_error(&error, &self.name, &[]).map_err(|_| self.error(&error))?;
                 }
                 Err(_) => {
                     let late = KafkaError::MessageConsumption(Code::OperationTimedOut);
@@ -124,15 +123,13 @@ impl Roster {
             return Ok(());
         }
         let replicas = admin.replicas(&self.main).await?.into_iter().min();
-        let replicas = TopicReplication::Fixed(replicas.map_or(-1, |count| count as i32));
-        let topic = NewTopic::new(&self.name, 1, replicas).set("cleanup.policy", "compact");
-        let results = admin.create_topics([&topic], &options()).await;
-        match results.map_err(|error| self.error(&error))?.pop() {
-            Some(Err((_, code))) if code != Code::TopicAlreadyExists => {
-                Err(self.error(&KafkaError::AdminOp(code)))
-            }
-            _ => until_propagated(&admin, &self.name, true).await,
-        }
+        let replicas = replicas.map_or(-1, |count| count as i32);
+        let settings = [("cleanup.policy", "compact")];
+        let created = crate::topic::create(&admin, &self.name, (1, replicas), &settings).await;
+        created.map_err(|refusal| {
+            with_reason(self.error(&KafkaError::AdminOp(refusal.code)), &refusal)
+        })?;
+        until_propagated(&admin, &self.name, true).await
     }
 
     /// Deletes the topic.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
+use rdkafka::admin::{AdminClient, AdminOptions};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::{ClientConfig, Offset};
 use walbraid_schemas::{SnapshotSettings, StopKind};
@@ -12,6 +12,7 @@ use super::clients::{Client, REQUEST_TIMEOUT, classify, partition_list};
 use super::writer::Writer;
 use crate::client::{self, LastError, Probe};
 use crate::error::Error;
+use crate::topic::{self, TopicRefusal};
 
 /// Kafka frees disk space by whole segments, which have 1 GB by default.
 const SEGMENT_BYTES: &str = "134217728";
@@ -123,18 +124,17 @@ impl SideTopics {
             let replicas = admin.replicas(&self.main).await.unwrap_or_default();
             let replicas = replicas.into_iter().min().map_or(-1, |count| count as i32);
             let retention_ms = retention_ms.to_string();
-            let topic = NewTopic::new(name, partitions, TopicReplication::Fixed(replicas))
-                .set("cleanup.policy", "delete")
-                .set("retention.ms", &retention_ms)
-                .set("retention.bytes", "-1")
-                .set("segment.bytes", SEGMENT_BYTES)
-                .set("max.message.bytes", MESSAGE_BYTES_MAX);
-            let results = admin.create_topics([&topic], &options()).await;
-            match results.map_err(|error| classify(&error, name))?.pop() {
-                Some(Err((_, Code::TopicAlreadyExists))) => {}
-                Some(Err((_, code))) => return Err(classify(&KafkaError::AdminOp(code), name)),
-                _ => has_created = true,
-            }
+            let settings = [
+                ("cleanup.policy", "delete"),
+                ("retention.ms", &retention_ms),
+                ("retention.bytes", "-1"),
+                ("segment.bytes", SEGMENT_BYTES),
+                ("max.message.bytes", MESSAGE_BYTES_MAX),
+            ];
+            let created = topic::create(&admin, name, (partitions, replicas), &settings).await;
+            has_created |= created.map_err(|refusal| {
+                with_reason(classify(&KafkaError::AdminOp(refusal.code), name), &refusal)
+            })?;
             until_propagated(&admin, name, true).await?;
         }
         Ok(has_created)
@@ -190,6 +190,17 @@ impl SideTopics {
                 error
             })
     }
+}
+
+/// Adds the broker's reason to the error for a side topic that was not created.
+pub(super) fn with_reason(mut error: Error, refusal: &TopicRefusal) -> Error {
+    error.stop.detail = Some(format!("Kafka reported: {}", refusal.reason));
+    if error.stop.kind == StopKind::Usage {
+        let hint = "Ask the Kafka administrator to create the topic. Its settings are in \
+                    docs/reference/formats.md.";
+        error.stop.hint = Some(hint.to_owned());
+    }
+    error
 }
 
 async fn delete_records(

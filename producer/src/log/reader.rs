@@ -20,7 +20,7 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{BorrowedMessage, Headers, Message};
 use rdkafka::{Offset, TopicPartitionList};
 use walbraid_kafka::client::{self, Client, Probe};
-use walbraid_kafka::topic::watermarks;
+use walbraid_kafka::topic::{UnreadableBatch, watermarks};
 use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::{Body, Envelope, Lsn, Stop, StopKind, envelope, frame, headers};
 
@@ -371,8 +371,28 @@ struct WindowRead<'a> {
 impl WindowRead<'_> {
     fn run(
         mut self,
-        each: impl FnMut(i32, Found, Option<LaneInfo>),
+        mut each: impl FnMut(i32, Found, Option<LaneInfo>),
     ) -> Result<(), ProducerFailure> {
+        if self.read_ranges(&mut each)?.is_none() {
+            return Ok(());
+        }
+        // The error does not name its partition, so the rest is read one partition at a time.
+        for (lane, range) in std::mem::take(&mut self.ranges) {
+            self.ranges = [(lane, range)].into();
+            if let Some(error) = self.read_ranges(&mut each)?
+                && let Some(rest) = self.ranges.get(&lane)
+                && let Some(stop) = UnreadableBatch::stop(&error, self.topic, lane, rest.start)
+            {
+                return Err(stop.into());
+            }
+        }
+        Ok(())
+    }
+
+    fn read_ranges(
+        &mut self,
+        each: impl FnMut(i32, Found, Option<LaneInfo>),
+    ) -> Result<Option<KafkaError>, ProducerFailure> {
         let topic = self.topic;
         let failed = |error: KafkaError| error::kafka_call(&error, topic);
         let mut assignment = TopicPartitionList::new();
@@ -387,10 +407,11 @@ impl WindowRead<'_> {
         result
     }
 
+    /// Returns the error of an unreadable batch, which may lie beyond the ranges.
     fn records(
         &mut self,
         mut each: impl FnMut(i32, Found, Option<LaneInfo>),
-    ) -> Result<(), ProducerFailure> {
+    ) -> Result<Option<KafkaError>, ProducerFailure> {
         let mut heard = Instant::now();
         while !self.cancelled.load(Ordering::Relaxed) {
             match self.consumer.poll(POLL) {
@@ -405,18 +426,23 @@ impl WindowRead<'_> {
                     {
                         each(lane, found, info);
                     }
-                    if offset + 1 >= range.end {
-                        self.ranges.remove(&lane);
-                    }
+                    let rest = range.start.max(offset + 1)..range.end;
+                    match rest.is_empty() {
+                        true => self.ranges.remove(&lane),
+                        false => self.ranges.insert(lane, rest),
+                    };
                 }
                 Some(Err(KafkaError::PartitionEOF(lane))) => {
                     self.ranges.remove(&lane);
+                }
+                Some(Err(error)) if UnreadableBatch::cause(&error).is_some() => {
+                    return Ok(Some(error));
                 }
                 Some(Err(error)) => self.bearable(error)?,
                 None => {}
             }
             if self.ranges.is_empty() {
-                return Ok(());
+                return Ok(None);
             }
             if heard.elapsed() > self.patience {
                 let code = RDKafkaErrorCode::OperationTimedOut;

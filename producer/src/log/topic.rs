@@ -11,9 +11,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rdkafka::admin::{
-    AdminClient, AdminOptions, NewPartitions, NewTopic, ResourceSpecifier, TopicReplication,
-};
+use rdkafka::admin::{AdminClient, AdminOptions, NewPartitions, ResourceSpecifier};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::Consumer;
 use rdkafka::error::RDKafkaErrorCode;
@@ -195,25 +193,21 @@ pub async fn create(kafka: &Kafka) -> Result<bool, Stop> {
         return Ok(false);
     }
     let retention_ms = kafka.retention_ms.to_string();
-    let topic = NewTopic::new(
-        &kafka.topic,
-        kafka.partitions,
-        TopicReplication::Fixed(kafka.replication_factor),
-    )
-    .set("cleanup.policy", "delete")
-    .set("retention.ms", &retention_ms)
-    .set("retention.bytes", "-1");
-    let options = AdminOptions::new().operation_timeout(Some(REQUEST_TIMEOUT));
-    let results = admin.client.create_topics([&topic], &options).await;
-    let created = results.map_err(|error| error::once(error::kafka_call(&error, &kafka.topic)))?;
-    match created.into_iter().next() {
-        Some(Err((_, RDKafkaErrorCode::TopicAlreadyExists))) => Ok(false),
-        Some(Err((name, code))) => Err(error::topic_refused(code, TopicOperation::Make, &name)),
-        Some(Ok(_)) | None => listed(&admin, kafka, true)
-            .await
-            .map_err(error::once)
-            .map(|()| true),
+    let settings = [
+        ("cleanup.policy", "delete"),
+        ("retention.ms", &retention_ms),
+        ("retention.bytes", "-1"),
+    ];
+    let size = (kafka.partitions, kafka.replication_factor);
+    let created = walbraid_kafka::topic::create(&admin.client, &kafka.topic, size, &settings).await;
+    let is_new = created.map_err(|refusal| {
+        error::topic_refused(refusal.code, TopicOperation::Make, &kafka.topic)
+            .detail(format!("Kafka reported: {}", refusal.reason))
+    })?;
+    if is_new {
+        listed(&admin, kafka, true).await.map_err(error::once)?;
     }
+    Ok(is_new)
 }
 
 /// Waits until the broker that is asked for the topic knows that it was made, or removed: for

@@ -24,5 +24,6 @@ mod subscriber;
 mod table_sync;
 mod topic;
 mod twophase;
+mod unreadable_batch;
 mod without_origins;
 mod zombies;

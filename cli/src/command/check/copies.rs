@@ -1,4 +1,4 @@
-//! Checks the privileges and limits that table copies need, if `snapshot.mode` is `initial`.
+//! Checks the side topics and, with `snapshot.mode = initial`, the other needs of table copies.
 
 use walbraid_kafka::snapshot::Control;
 use walbraid_schemas::finding::Finding;
@@ -36,13 +36,20 @@ pub(super) async fn check(
     has_kafka: bool,
     findings: &mut Vec<Finding>,
 ) {
+    // A resync uses the side topics in every mode.
+    let policies = match has_kafka {
+        true => copy_targets::side_topic_policies(config).await,
+        false => Vec::new(),
+    };
+    let may_use_topics = has_kafka && policies.iter().all(|one| one.stop().is_none());
+    findings.extend(policies);
     if !config.consumer_options.snapshot.initial {
         return;
     }
     if let Err(cause) = databases(config, set_up, findings).await {
         findings.push(unchecked("configuration: table copies", &cause));
     }
-    if has_kafka && let Err(stop) = topics(config, set_up, findings).await {
+    if may_use_topics && let Err(stop) = topics(config, set_up, findings).await {
         findings.push(Finding::error(TOPICS, stop));
     }
 }

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::stream::Stream;
 use walbraid_consumer::{holder, status};
+use walbraid_kafka::topic::UnreadableBatch;
 use walbraid_producer::lane::{self, Found};
 use walbraid_producer::slot::{self, Slot};
 use walbraid_producer::{inspect, join, publication, publisher, standing, topic};
@@ -65,7 +66,14 @@ pub(crate) async fn diagnose(
         let slot = slot::inspect(&publisher, &stream.slot)
             .await
             .or_stop("publisher")?;
-        let recovery = examination.run(slot.as_ref()).await?;
+        let recovery = match examination.run(slot.as_ref()).await {
+            Err(stop) if UnreadableBatch::named_in(&stop.message).is_some() => {
+                Some(RecoveryAction::EmptyTopic {
+                    cause: stop.message,
+                })
+            }
+            examined => examined?,
+        };
         let is_held = slot.is_some_and(|slot| slot.active_pid.is_some());
         let may_improve = match &recovery {
             Some(RecoveryAction::Recreate { .. }) => true,
@@ -73,7 +81,7 @@ pub(crate) async fn diagnose(
             Some(RecoveryAction::Rejoin(start)) => {
                 start.lsn < wal_end && began.elapsed() < CATCH_UP
             }
-            None => false,
+            Some(RecoveryAction::EmptyTopic { .. }) | None => false,
         };
         if !(is_held && may_improve) {
             return Ok(recovery);
@@ -141,6 +149,9 @@ impl StreamExamination<'_> {
         {
             return Ok(recreate(cause));
         }
+        if let Some(cause) = self.unreadable_batch().await? {
+            return Ok(Some(RecoveryAction::EmptyTopic { cause }));
+        }
         let options = resume::producer_options(self.config);
         if let Some(stop) = standing::look_with_options(&producer, &options).await? {
             return loss(stop).map(recreate);
@@ -164,6 +175,24 @@ impl StreamExamination<'_> {
             }))),
             Err(stop) => loss(stop).map(recreate),
         }
+    }
+
+    /// The error of a consumer that stopped at an unreadable batch, if the topic still holds it.
+    async fn unreadable_batch(&self) -> Result<Option<String>, Stop> {
+        let lanes = status::read(self.subscriber, &self.stream.name)
+            .await
+            .map_err(Failure::into_stop)?;
+        for reason in lanes.into_iter().filter_map(|lane| lane.reason) {
+            let Some(batch) = UnreadableBatch::named_in(&reason.message) else {
+                continue;
+            };
+            let mut kafka = self.config.producer.kafka.clone();
+            kafka.lane = batch.partition;
+            if lane::inspect(&kafka).await?.offsets.contains(&batch.offset) {
+                return Ok(Some(reason.message));
+            }
+        }
+        Ok(None)
     }
 
     /// A replaced publisher, or WAL that the producer has reported it cannot get past.

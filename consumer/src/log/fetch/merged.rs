@@ -161,7 +161,8 @@ fn commit_with_rows(envelope: &Envelope) -> Option<Lsn> {
     let Body::Part(part) = &envelope.body else {
         return None;
     };
-    (part.kind != LinkKind::Transaction || !part.tables.is_empty()).then_some(part.commit_lsn)
+    let may_be_omitted = matches!(part.kind, LinkKind::Transaction | LinkKind::Message);
+    (!may_be_omitted || !part.tables.is_empty()).then_some(part.commit_lsn)
 }
 
 /// A link lies in WAL that heartbeats of the same timeline reported as empty. A single lane can
@@ -301,9 +302,21 @@ impl MergeSource {
                 break;
             }
             let mut record = {
-                let MergedLane { queue, filter, .. } = &mut self.inputs[number];
-                let Some(message) = queue.poll(Duration::ZERO).transpose()? else {
-                    break;
+                let MergedLane {
+                    queue,
+                    filter,
+                    lane,
+                    ..
+                } = &mut self.inputs[number];
+                let message = match queue.poll(Duration::ZERO) {
+                    None => break,
+                    Some(Err(error))
+                        if filter.is_unreadable(&error, &self.topic, lane.partition) =>
+                    {
+                        self.end = filter.error(|| None).map(stopped);
+                        break;
+                    }
+                    Some(polled) => polled?,
                 };
                 self.polled += 1;
                 if !filter.is_own(&message) {

@@ -8,7 +8,7 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::{Message, Offset, TopicPartitionList};
 use walbraid_kafka::client;
-use walbraid_kafka::topic::watermarks;
+use walbraid_kafka::topic::{UnreadableBatch, watermarks};
 use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Stop, StopKind, headers};
@@ -84,7 +84,7 @@ impl PartitionReader {
                 }
                 // The last offsets can be transaction markers of a mirror.
                 Some(Err(KafkaError::PartitionEOF(_))) => self.next = self.offsets.end,
-                Some(Err(error)) => match self.consumer.context().failure(error) {
+                Some(Err(error)) => match self.failure(error) {
                     Failure::Transient(transient) => _ = self.retry.failed(&transient),
                     definite => return Err(definite),
                 },
@@ -98,6 +98,13 @@ impl PartitionReader {
             }
         }
         Ok(None)
+    }
+
+    fn failure(&self, error: KafkaError) -> Failure {
+        match UnreadableBatch::stop(&error, &self.topic, self.number, self.next) {
+            Some(stop) => Failure::Definite(stop),
+            None => self.consumer.context().failure(error),
+        }
     }
 
     /// The last heartbeat or part of the newest writer among the last records.

@@ -15,7 +15,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "kafka/src",
-        "error http < auth < client registry < topic snapshot",
+        "error http < auth < client registry < topic < snapshot",
     ),
     (
         "producer/decode/src",
