@@ -161,8 +161,8 @@ pub(crate) async fn require_existing(
         list(&missing)
     );
     Err(Stop::new(StopKind::SubscriberShape, message).hint(
-        "Run \"walbraid setup --create-schema\", create the tables yourself, or list them in \
-         \"consumer.exclude_tables\".",
+        "Run \"walbraid schema apply\" or \"walbraid setup --create-schema\", or list the tables \
+         in \"consumer.exclude_tables\".",
     ))
 }
 

@@ -131,18 +131,16 @@ impl MappingError {
         let hint = match self {
             Self::SchemaUnavailable(stop) => return Stop::clone(stop),
             Self::RelationMissing { .. } => {
-                "If the table was renamed or moved to another schema on the publisher, do the \
-                 same on the subscriber. If you already did, undo that until the older changes \
-                 in the topic are applied. Otherwise create it on the subscriber, or list it in \
-                 consumer.exclude_tables."
+                "Run `walbraid schema apply` to create it, or list it in consumer.exclude_tables. \
+                 If the table was renamed or moved to another schema on the publisher, do the \
+                 same on the subscriber instead. If you already did, undo that until the older \
+                 changes in the topic are applied."
             }
             Self::NotATable { .. } => "Changes are applied to tables and partitioned tables only.",
             Self::ColumnsMissing { .. } => {
-                "If a column was renamed on the publisher, rename it on the subscriber. If you \
-                 already did, undo that until the older changes in the topic are applied. \
-                 Otherwise add the columns with the DEFAULT used on the publisher, because the \
-                 values of existing rows are not replicated. If that default was volatile, copy \
-                 the values."
+                "Run `walbraid schema apply` to add the columns. If a column was renamed on the \
+                 publisher, rename it on the subscriber instead. If you already did, undo that \
+                 until the older changes in the topic are applied."
             }
             Self::RuleFires { relation, rule } => {
                 let rule = quote::identifier(rule);
@@ -153,8 +151,9 @@ impl MappingError {
                 return Stop::new(StopKind::SubscriberShape, self.to_string()).hint(hint);
             }
             Self::NotNullWithoutDefault { .. } => {
-                "Give the columns a default on the subscriber, or drop their NOT NULL \
-                 constraint: changes already in the topic have no value for them."
+                "If the publisher was migrated first, run `walbraid schema apply`. Otherwise give \
+                 the columns a default on the subscriber, or drop their NOT NULL constraint: \
+                 changes already in the topic have no value for them."
             }
         };
         Stop::new(StopKind::SubscriberShape, self.to_string()).hint(hint)

@@ -21,28 +21,21 @@ pub(super) fn failure(published: &Published, error: &MappingError) -> Vec<Findin
             .columns
             .iter()
             .position(|one| one.name == *column)?;
-        let details = &published.columns[place];
-        let (quoted, type_sql) = (quote::identifier(column), &details.type_sql);
-        let finding = finding(
+        let type_sql = &published.columns[place].type_sql;
+        Some(finding(
             "published columns are missing",
             &format!("{name}.{column}"),
             format!("table \"{name}\" of the subscriber has no column \"{column}\" ({type_sql})"),
-            "If a column was renamed on the publisher, rename it. Otherwise add it with the \
-             DEFAULT that it was added with on the publisher: the values that this gave to \
-             existing rows are not replicated.",
-        );
-        Some(match details.filled {
-            true => finding,
-            false => finding.sql(format!(
-                "ALTER TABLE {table} ADD COLUMN {quoted} {type_sql}"
-            )),
-        })
+            "Run `walbraid schema apply`; `walbraid schema diff` shows what it changes. If a \
+             column was renamed on the publisher, rename it instead.",
+        ))
     };
     let required = |column: &String| {
         let quoted = quote::identifier(column);
         let message =
             format!("column \"{column}\" of the subscriber is NOT NULL and has no default");
-        let hint = "Every INSERT will fail. Set a default or drop the constraint.";
+        let hint = "Every INSERT will fail. If the publisher was migrated first, run `walbraid \
+                    schema apply`. Otherwise set a default or drop the constraint.";
         let summary = "unpublished columns are NOT NULL and have no default";
         Finding::warning(&subject, message, hint)
             .grouped(TABLES, summary, format!("{name}.{column}"))
@@ -55,8 +48,8 @@ pub(super) fn failure(published: &Published, error: &MappingError) -> Vec<Findin
             "published tables do not exist",
             &name,
             format!("table \"{name}\" does not exist on the subscriber"),
-            "If a table was renamed or moved on the publisher, do the same on the subscriber. \
-             Otherwise create it, or list it in consumer.exclude_tables.",
+            "Run `walbraid schema apply`, or list the table in consumer.exclude_tables. If a table \
+             was renamed or moved on the publisher, do the same on the subscriber instead.",
         )],
         MappingError::NotATable { .. } => vec![finding(
             "relations are not tables",
@@ -111,24 +104,19 @@ pub(super) fn columns(published: &Published, mapped: &Mapped, options: &Options)
             .iter()
             .any(|(narrow, _)| *narrow == place)
         {
-            let finding = warning(
+            findings.push(warning(
                 "columns are narrower than on the publisher",
                 format!("{}, so values can be rounded or truncated", differs()),
-                "Stop the consumer and widen the column. If the loss is intended, list the column \
-                 in consumer.allow_narrowing.",
-            );
-            let (table, column) = (published.sql(), quote::identifier(column));
-            findings.push(match sent == kept {
-                true => finding,
-                false => finding.sql(format!(
-                    "ALTER TABLE {table} ALTER COLUMN {column} TYPE {sent} USING {column}::{sent}"
-                )),
-            });
+                "Run `walbraid schema apply` to widen the column; `walbraid schema diff` shows \
+                 what it changes. If the loss is intended, list the column in \
+                 consumer.allow_narrowing.",
+            ));
         } else if sent != kept && !options.allows_narrowing(&table.schema, &table.name, column) {
             findings.push(warning(
                 "columns have a different type than on the publisher",
                 differs(),
-                "Replication stops at a value that the subscriber's type rejects.",
+                "Replication stops at a value that the subscriber's type rejects. If the \
+                 difference is not intended, run `walbraid schema apply`.",
             ));
         }
         if !target.writable {

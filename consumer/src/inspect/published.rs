@@ -58,7 +58,6 @@ SELECT t.schemaname, t.tablename, t.inserts, t.updates, t.deletes, t.truncates, 
        a.atttypmod, format_type(a.atttypid, a.atttypmod) AS type_sql,
        (SELECT y.typnamespace::regnamespace || '.' || y.typname FROM pg_type y
         WHERE y.oid = a.atttypid) AS type_name,
-       a.atthasdef OR a.atthasmissing OR a.attnotnull AS filled,
        c.relreplident = 'f' OR EXISTS (
            SELECT FROM pg_index i
            WHERE i.indrelid = c.oid AND a.attnum = ANY (i.indkey[0:i.indnkeyatts - 1])
@@ -93,8 +92,6 @@ pub struct Published {
 pub(super) struct PublishedColumn {
     pub(super) type_sql: String,
     pub(super) value_type: ValueType,
-    /// Adding the column may have given existing rows a value.
-    pub(super) filled: bool,
 }
 
 impl Published {
@@ -141,7 +138,6 @@ impl Published {
             let details = PublishedColumn {
                 type_sql: row.get("type_sql"),
                 value_type: types.resolve(row.get("atttypid"), column.type_modifier),
-                filled: row.get("filled"),
             };
             Some((column, details))
         };

@@ -64,7 +64,7 @@ async fn a_table_or_column_that_is_missing_stops_and_goes_on_when_it_is_there() 
         message.contains("\"public\".\"t\""),
         "the table is not named: {message}"
     );
-    let hint = "If the table was renamed or moved";
+    let hint = "Run `walbraid schema apply`";
     let told = pipeline.lane().await["hint"].to_string();
     assert!(told.contains(hint), "{told}");
     let status = pipeline.run(&["status"]).await.expect(0).stdout;
@@ -125,7 +125,7 @@ async fn what_was_renamed_on_the_publisher_is_to_be_renamed_and_not_made() {
             ))
             .await;
         let message = pipeline.consumer().stops(26).await;
-        assert!(message.contains(&format!("HINT:  {hint}")), "{message}");
+        assert!(message.contains(hint), "{message}");
         bed.subscriber().await.run(rename).await;
         pipeline.start_consumer();
         pipeline.consumer().expect_in_log("is out of sync");

@@ -312,7 +312,7 @@ fn build(
             StopKind::SubscriberShape,
             format!("{object} does not exist on the subscriber"),
         )
-        .hint("Run walbraid check.")
+        .hint("Run `walbraid schema apply`. `walbraid schema diff` lists the differences.")
     };
     let [Some(source), Some(target)] = catalogs.map(<[Row]>::first) else {
         return Err(absent(format!("table {name}")));

@@ -158,6 +158,16 @@ impl ServerFailure {
         )
     }
 
+    /// Whether a type, a constraint, a partition or a missing object refused the change. Encoding
+    /// errors are left out: no migration causes them.
+    fn may_be_schema_difference(&self) -> bool {
+        match self.sqlstate.as_str() {
+            "22P05" | "22021" => false,
+            "42P01" | "42703" | "42704" | "42804" | "428C9" => true,
+            state => state.starts_with("22") || state.starts_with("23"),
+        }
+    }
+
     /// That a numeric column is too narrow is told with its precision, and without the value.
     fn is_of_precision(&self, detail: &str) -> bool {
         self.sqlstate == "22003" && !detail.contains(QUOTES) && detail.contains("10^")
@@ -193,11 +203,18 @@ impl ServerFailure {
             Some(_) => RIGHT_MISSING,
             None => "The transaction was not applied. Fix the cause and restart the consumer.",
         });
+        let hint = match self.may_be_schema_difference() {
+            true => format!("{MIGRATED_FIRST} {hint}"),
+            false => hint.to_owned(),
+        };
         Stop::new(kind, self.words())
             .detail(details.join(" "))
             .hint(hint)
     }
 }
+
+/// The first remedy for an error that a difference between the schemas can cause.
+const MIGRATED_FIRST: &str = "If the publisher was migrated first, run `walbraid schema apply`.";
 
 /// What helps where a table of the subscriber's own references a truncated one.
 const TRUNCATE_REFERENCED: &str = "Drop the foreign key on the subscriber, or set \

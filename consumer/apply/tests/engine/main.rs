@@ -70,7 +70,8 @@ fn a_refused_row_stops_with_everything_named_and_no_values() {
         "ERROR:  stream \"shop\": transaction 120, committed at 0/73, finished at 0/78, cannot \
          be applied: new row for relation \"t\" violates check constraint \
          \"positive\"\nDETAIL:  Relation: \"public\".\"t\". Constraint: \"positive\". SQLSTATE: \
-         23514.\nHINT:  The transaction was not applied. Fix the cause and restart the consumer."
+         23514.\nHINT:  If the publisher was migrated first, run `walbraid schema apply`. \
+         The transaction was not applied. Fix the cause and restart the consumer."
     );
 }
 

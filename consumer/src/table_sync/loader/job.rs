@@ -60,10 +60,14 @@ impl LoadJob {
             }
             Self::Complete(loaded) => {
                 load::complete(session, context, row, &loaded).await?;
+                if !row.has_ddl {
+                    load::analyze(session, row).await;
+                }
                 LoadOutcome::Completed
             }
             Self::BuildIndexes => {
                 ddl::run(session, &context.stream.name, Some(&row.name)).await?;
+                load::analyze(session, row).await;
                 LoadOutcome::IndexesBuilt
             }
             Self::CatchUp(mut replay, reached) => {

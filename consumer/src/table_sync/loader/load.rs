@@ -10,7 +10,7 @@ use bytes::Bytes;
 use tokio_postgres::types::{PgLsn, ToSql};
 use uuid::Uuid;
 use walbraid_schemas::snapshot::{Chunk, Id, TableCopy};
-use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::{Stop, StopKind, quote};
 
 use super::context::LoaderContext;
 use super::plan::LoadPlan;
@@ -176,6 +176,21 @@ pub(super) async fn complete(
         load.plan.mark(session, context, narrowed).await?;
     }
     commit(session, COMPLETED, &[&row.id, &row.request]).await
+}
+
+/// Collects the planner's statistics, if the role may. A failure does not fail the copy.
+///
+/// ANALYZE's lock does not conflict with the lanes' row changes. The wait for it exceeds the
+/// default `deadlock_timeout`, after which PostgreSQL cancels a blocking autovacuum.
+pub(super) async fn analyze(session: &Session, row: &SyncRow) {
+    let name = quote::qualified(&row.name.schema, &row.name.name);
+    let analyze = format!(
+        "SET LOCAL client_min_messages = error; SET LOCAL lock_timeout = 1200; ANALYZE {name}"
+    );
+    if let Err(error) = session.batch_execute(&analyze).await {
+        let sqlstate = error.code().map(|state| state.code());
+        tracing::info!(sqlstate, "could not analyze table {}", row.name);
+    }
 }
 
 /// Fails if the table has rows that may be another writer's, unless a user asked for the copy.

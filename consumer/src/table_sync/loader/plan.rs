@@ -156,7 +156,8 @@ pub(super) async fn map(
             schema: table.schema.clone(),
             name: table.name.clone(),
         };
-        let hint = "Create it on the subscriber, or list it in consumer.exclude_tables.";
+        let hint =
+            "Run `walbraid schema apply` to create it, or list it in consumer.exclude_tables.";
         return Err(Failure::Definite(missing.stop().hint(hint)));
     };
     let types: Vec<_> = table.columns.iter().map(ValueType::published).collect();
@@ -168,7 +169,7 @@ pub(super) async fn map(
         Some(Arc::new(relation)),
     )
     .await?;
-    let hint = "Make the subscriber's table match the publisher's.";
+    let hint = "Run `walbraid schema apply` to make the subscriber's table match the publisher's.";
     target.map_err(|error| Failure::Definite(error.stop().hint(hint)))
 }
 

@@ -185,15 +185,20 @@ fn remedy(error: &DbError) -> Option<&'static str> {
     let is_in_function = error.where_().is_some();
     Some(match error.code().code() {
         "23514" if error.constraint().is_none() => {
-            "Create a partition for these rows on the subscriber."
+            "Run `walbraid schema apply`, or create a partition for these rows on the subscriber."
         }
         "23502" | "23514" => {
-            "The publisher can hold such rows if the constraint is NOT VALID there, or reads other \
-             rows. Drop the constraint from the subscriber's table or domain, run `walbraid wait`, \
-             and add it again as NOT VALID."
+            "If the publisher was migrated first, run `walbraid schema apply`. The publisher can \
+             also hold such rows if the constraint is NOT VALID there, or reads other rows. Drop \
+             the constraint from the subscriber's table or domain, run `walbraid wait`, and add it \
+             again as NOT VALID."
         }
         "23503" | "23505" | "23P01" => {
-            "Drop the constraint on the subscriber until the table is ready, or fix the rows."
+            "If the publisher was migrated first, run `walbraid schema apply`. Otherwise drop the \
+             constraint on the subscriber until the table is ready, or fix the rows."
+        }
+        state if state.starts_with("22") && !matches!(state, "22P05" | "22021") => {
+            "If the publisher was migrated first, run `walbraid schema apply`."
         }
         // A missing table, function, type or schema.
         "42P01" | "42883" | "42704" | "3F000" if is_in_function => SEARCH_PATH_HINT,
