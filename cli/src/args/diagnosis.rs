@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use walbraid_consumer::config::Pattern;
 use walbraid_schemas::{Lsn, Table};
 
@@ -98,12 +98,66 @@ pub(crate) struct CutoverArgs {
     /// Also compares all tables, as verify does
     #[arg(long)]
     pub(crate) verify: bool,
+    /// Lists the obstacles while the publisher still takes writes, and changes nothing
+    #[arg(long)]
+    pub(crate) check: bool,
+    /// Waives the obstacles of a kind, or one of them; may be repeated
+    #[arg(long = "accept", value_name = "KIND[:NAME]", value_parser = Acceptance::parse)]
+    pub(crate) accepted: Vec<Acceptance>,
     /// How long the publisher must be without writes
     #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds)]
     pub(crate) quiet_period: Duration,
     /// Exits with code 3 if the stream does not drain within this time
     #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = seconds)]
     pub(crate) timeout: Duration,
+}
+
+/// What keeps `cutover` from calling a switch safe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum ObstacleKind {
+    Schema,
+    Deferred,
+    Index,
+    Mark,
+    Rows,
+    LargeObjects,
+    Unlogged,
+    MaterializedView,
+    Sequence,
+    /// Cannot be waived.
+    #[value(skip)]
+    Writes,
+}
+
+impl ObstacleKind {
+    /// The name that `--accept` takes; `None` if the kind cannot be waived.
+    pub(crate) fn name(self) -> Option<String> {
+        Some(self.to_possible_value()?.get_name().to_owned())
+    }
+}
+
+/// One `--accept` option.
+#[derive(Clone, Debug)]
+pub(crate) struct Acceptance {
+    pub(crate) kind: ObstacleKind,
+    /// `None` waives the whole kind.
+    pub(crate) name: Option<String>,
+}
+
+impl Acceptance {
+    fn parse(text: &str) -> Result<Self, String> {
+        let (kind, name) = match text.split_once(':') {
+            Some((_, "")) => return Err("the name after the colon is empty".to_owned()),
+            Some((kind, name)) => (kind, Some(name.to_owned())),
+            None => (text, None),
+        };
+        let kind = ObstacleKind::from_str(kind, false).map_err(|_| {
+            let kinds = ObstacleKind::value_variants().iter();
+            let names = Vec::from_iter(kinds.filter_map(|kind| kind.name()));
+            format!("KIND must be one of {}", names.join(", "))
+        })?;
+        Ok(Self { kind, name })
+    }
 }
 
 /// Whether the `--table` options select the table. Without any, all tables are selected.

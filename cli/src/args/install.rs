@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 
 /// Options of `init`.
 #[derive(Debug, Args)]
@@ -40,6 +41,10 @@ pub(crate) struct InitArgs {
     /// A schema with tables to replicate; may be repeated
     #[arg(long = "schema", value_name = "NAME", default_value = "public")]
     pub(crate) schemas: Vec<String>,
+    /// A role that owns the application's objects; prints the grants for a full migration, and
+    /// may be repeated
+    #[arg(long = "owner", value_name = "ROLE", value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) owners: Vec<String>,
 }
 
 /// Options of `completions`.

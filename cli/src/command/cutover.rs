@@ -1,8 +1,15 @@
-//! `walbraid cutover`: drains the stream, sets the sequences, and says whether switching is safe.
+//! `walbraid cutover`: drains the stream, prepares the subscriber, and lists all obstacles.
 //!
-//! The command never changes the publisher. It checks for writes again after every slow step.
+//! The command never changes the publisher. It checks for writes again after the slow steps. If
+//! the stream cannot be drained, the remaining steps are only rehearsed.
 
+mod materialized_views;
+mod obstacle;
+mod relations;
+mod schema;
 mod sequences;
+mod unfinished;
+mod unreplicated;
 mod writes;
 
 use std::process::ExitCode;
@@ -10,16 +17,18 @@ use std::process::ExitCode;
 use tokio_postgres::error::SqlState;
 use walbraid_consumer::inspect::Published;
 use walbraid_producer::inspect;
-use walbraid_schemas::finding::{Finding, Standing};
-use walbraid_schemas::{Lsn, Stop, Table, quote};
+use walbraid_schemas::{Lsn, Stop, StopKind, Table, quote};
 
-use super::{verify, wait};
-use crate::args::diagnosis::{CutoverArgs, VerifyArgs};
+use self::obstacle::Obstacle;
+use self::relations::CutoverScope;
+use super::verify::{self, UnequalTable};
+use super::wait;
+use crate::args::diagnosis::{CutoverArgs, ObstacleKind, VerifyArgs};
 use crate::config::Config;
 use crate::report::output::line;
 use crate::report::verdict::NegativeVerdict;
 use crate::servers::session::{self, OrStop, Session};
-use crate::servers::{out_of_sync, unknown_stream};
+use crate::servers::unknown_stream;
 
 const STOP_WRITES: &str = "Stop the applications that write to the publisher, and try again.";
 const LOCKED: &str = "an open or prepared transaction holds an exclusive lock on a published \
@@ -42,7 +51,8 @@ pub(crate) async fn run(config: &Config, options: &CutoverArgs) -> Result<ExitCo
     let publications = &config.producer.publisher.publications;
     let tables = match Published::read(&publisher, publications).await {
         Err(error) if error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE) => {
-            return conclude(Ok(vec![LOCKED.to_owned()]));
+            let locked = Obstacle::new(ObstacleKind::Writes, "", LOCKED);
+            return conclude(options, &[locked], Ok(()));
         }
         tables => tables.or_stop("publisher")?,
     };
@@ -57,91 +67,133 @@ pub(crate) async fn run(config: &Config, options: &CutoverArgs) -> Result<ExitCo
         tables,
         start,
     };
-    conclude(procedure.run().await)
+    let mut obstacles = Vec::new();
+    let outcome = procedure.run(&mut obstacles).await;
+    conclude(options, &obstacles, outcome)
 }
 
 /// Prints the obstacles and the verdict.
-fn conclude(obstacles: Result<Vec<String>, Stop>) -> Result<ExitCode, Stop> {
-    for obstacle in obstacles.iter().flatten() {
-        line(format_args!("refused   {obstacle}"));
+fn conclude(
+    options: &CutoverArgs,
+    obstacles: &[Obstacle],
+    outcome: Result<(), Stop>,
+) -> Result<ExitCode, Stop> {
+    for obstacle in obstacles {
+        line(obstacle.describe(&options.accepted));
     }
-    if obstacles.as_ref().is_ok_and(Vec::is_empty) {
-        line("It is safe to switch to the subscriber. Do not write to the publisher again.");
-        return Ok(ExitCode::SUCCESS);
-    }
-    line("It is NOT safe to switch.");
-    obstacles.map(|_| NegativeVerdict::Unsafe.into())
+    let is_clear = outcome.is_ok() && obstacles.iter().all(|one| one.is_waived(&options.accepted));
+    line(match (options.check, is_clear) {
+        (true, true) => "The rehearsal passed. Stop the writes, and run cutover without --check.",
+        (true, false) => "The rehearsal failed. Nothing was changed.",
+        (false, true) => {
+            "It is safe to switch to the subscriber. Do not write to the publisher again."
+        }
+        (false, false) => "It is NOT safe to switch.",
+    });
+    outcome.map(|()| match is_clear {
+        true => ExitCode::SUCCESS,
+        false => NegativeVerdict::Unsafe.into(),
+    })
 }
 
 impl CutoverProcedure<'_> {
-    /// Returns the obstacles that the first unsuccessful step found.
-    async fn run(&self) -> Result<Vec<String>, Stop> {
-        let seconds = self.options.quiet_period.as_secs_f64();
-        line(format_args!(
-            "waiting   for {seconds} s without writes, and for the stream to drain"
-        ));
-        tokio::time::sleep(self.options.quiet_period).await;
-        let mut obstacles = self.drain().await?;
-        if obstacles.is_empty() {
+    /// Adds the obstacles to `found`, where they stay if a later step fails.
+    async fn run(&self, found: &mut Vec<Obstacle>) -> Result<(), Stop> {
+        let is_rehearsal = self.options.check;
+        if is_rehearsal {
+            line("waiting   for the stream to catch up");
+        } else {
+            let seconds = self.options.quiet_period.as_secs_f64();
+            line(format_args!(
+                "waiting   for {seconds} s without writes, and for the stream to drain"
+            ));
+            tokio::time::sleep(self.options.quiet_period).await;
+        }
+        let drained = self.drain(found).await;
+        if drained.is_err() || !found.is_empty() {
+            if let Err(stop) = self.prepare(found, true).await {
+                line(format_args!("skipped   further checks: {}", stop.message));
+            }
+            return drained;
+        }
+        if !is_rehearsal {
             line("drained   the subscriber has flushed every transaction");
-            obstacles = self.check_tables().await?;
         }
-        if obstacles.is_empty() {
-            obstacles =
-                sequences::advance(self.config, &self.publisher, &self.subscriber, &self.tables)
-                    .await?;
+        // This comes first, because it clears the marks of equal tables.
+        self.compare_rows(found).await?;
+        self.prepare(found, is_rehearsal).await?;
+        match is_rehearsal {
+            true => Ok(()),
+            false => self.drain(found).await,
         }
-        if obstacles.is_empty() {
-            obstacles = self.drain().await?;
-        }
-        Ok(obstacles)
     }
 
     /// Open transactions come first: one that commits after that check is found in the topic.
-    async fn drain(&self) -> Result<Vec<String>, Stop> {
-        let mut found = writes::uncommitted(&self.publisher, &self.tables).await?;
-        if found.is_empty() {
-            wait::wait(self.config, None, Some(self.options.timeout)).await?;
-            found.extend(writes::committed(self.config, &self.subscriber, self.start).await?);
+    async fn drain(&self, found: &mut Vec<Obstacle>) -> Result<(), Stop> {
+        let timeout = Some(self.options.timeout);
+        if self.options.check {
+            return wait::wait(self.config, None, timeout).await.map(drop);
         }
-        let describe = |what| format!("the publisher still takes writes: {what}. {STOP_WRITES}");
-        Ok(found.into_iter().map(describe).collect())
+        let mut writes = writes::uncommitted(&self.publisher, &self.tables).await?;
+        if writes.is_empty() {
+            wait::wait(self.config, None, timeout).await?;
+            writes.extend(writes::committed(self.config, &self.subscriber, self.start).await?);
+        }
+        found.extend(writes.into_iter().map(|what| {
+            let text = format!("the publisher still takes writes: {what}. {STOP_WRITES}");
+            Obstacle::new(ObstacleKind::Writes, "", text)
+        }));
+        Ok(())
     }
 
-    /// Describes the replicated tables that `verify` skips.
-    fn not_compared(&self) -> impl Iterator<Item = String> {
-        let partial = self.tables.iter().filter(|table| !table.is_mirrored());
-        partial
-            .map(Published::table)
-            .filter(|one| {
-                !self
-                    .config
-                    .consumer_options
-                    .excludes(&one.schema, &one.name)
-            })
-            .map(|Table { schema, name, .. }| {
-                format!(
-                    "table {} was not compared, because its publication omits INSERT, UPDATE or \
-                     DELETE. Check it with \"walbraid verify --table\", and omit --verify.",
-                    quote::readable(schema, name)
-                )
-            })
+    /// Examines both catalogs, sets the sequences and refreshes the materialized views.
+    async fn prepare(&self, found: &mut Vec<Obstacle>, is_rehearsal: bool) -> Result<(), Stop> {
+        let (config, publisher, subscriber) = (self.config, &self.publisher, &self.subscriber);
+        let sessions = (publisher, subscriber);
+        let scope = CutoverScope::read(config, publisher, subscriber).await?;
+        found.extend(schema::obstacles(config, is_rehearsal).await?);
+        found.extend(unfinished::obstacles(config, subscriber, &scope).await?);
+        let unreplicated = unreplicated::obstacles(publisher, &scope).await;
+        found.extend(unreplicated.or_stop("publisher")?);
+        let tables = (&self.tables[..], &scope);
+        found.extend(sequences::advance(config, sessions, tables, is_rehearsal).await?);
+        found.extend(materialized_views::refresh(config, sessions, &scope, is_rehearsal).await?);
+        Ok(())
     }
 
-    async fn check_tables(&self) -> Result<Vec<String>, Stop> {
-        if self.options.verify {
-            let options = VerifyArgs::with_timeout(self.options.timeout);
-            let is_equal = verify::is_equal(self.config, &options).await?;
-            let differ = (!is_equal).then(|| "tables differ".to_owned());
-            return Ok(differ.into_iter().chain(self.not_compared()).collect());
+    async fn compare_rows(&self, found: &mut Vec<Obstacle>) -> Result<(), Stop> {
+        if !self.options.verify {
+            line("skipped   the comparison of rows (--verify)");
+            return Ok(());
         }
-        line("skipped   the comparison of rows (--verify)");
-        let describe = |finding: &Finding| {
-            let (message, _, hint) = finding.parts();
-            let is_good = matches!(finding.standing, Standing::Good(_));
-            (!is_good).then(|| format!("{message}. {}", hint.unwrap_or_default()))
-        };
-        let findings = out_of_sync::findings(self.config, &self.subscriber).await;
-        Ok(findings.iter().filter_map(describe).collect())
+        let options = VerifyArgs::with_timeout(self.options.timeout);
+        let unequal = verify::unequal_tables(self.config, &options, !self.options.check).await?;
+        for UnequalTable { name, error } in unequal {
+            let text = match error {
+                None => format!(
+                    "the rows of table {name} differ. Run `walbraid verify --repair`, or resync \
+                     the table."
+                ),
+                Some(stop) if stop.kind == StopKind::SubscriberShape => format!(
+                    "table {name} was not compared: {}. {}",
+                    stop.message,
+                    stop.hint.unwrap_or_default()
+                ),
+                Some(stop) => return Err(stop),
+            };
+            found.push(Obstacle::new(ObstacleKind::Rows, name, text));
+        }
+        for published in self.tables.iter().filter(|table| !table.is_mirrored()) {
+            let Table { schema, name, .. } = published.table();
+            if !self.config.consumer_options.excludes(schema, name) {
+                let name = quote::readable(schema, name);
+                let text = format!(
+                    "table {name} was not compared, because its publication omits INSERT, UPDATE \
+                     or DELETE. Check it with `walbraid verify --table`."
+                );
+                found.push(Obstacle::new(ObstacleKind::Rows, name, text));
+            }
+        }
+        Ok(())
     }
 }

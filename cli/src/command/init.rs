@@ -40,16 +40,22 @@ pub(crate) fn run(path: &Path, options: &InitArgs) -> Result<(), Stop> {
     write(path, &text)?;
     let new_publication = options.publication.is_none().then_some(name.as_str());
     block(format_args!("-- Wrote {path:?}. Review its addresses.\n"));
-    block(grants::publisher(
-        &config.producer.publisher.connect,
-        &options.schemas,
-        new_publication,
-    ));
-    block(grants::subscriber(
-        &config.consumer.subscriber.connect,
-        &options.schemas,
-    ));
-    block("-- Next: walbraid setup --create-schema, then walbraid run");
+    let publisher = &config.producer.publisher.connect;
+    let subscriber = &config.consumer.subscriber.connect;
+    let (schemas, owners) = (&options.schemas, &options.owners);
+    if owners.is_empty() {
+        block(grants::publisher(publisher, schemas, new_publication));
+        block(grants::subscriber(subscriber, schemas));
+        block("-- Next: walbraid setup --create-schema, then walbraid run");
+    } else {
+        block(grants::migration_publisher(
+            publisher,
+            schemas,
+            new_publication,
+        ));
+        block(grants::migration_subscriber(subscriber, schemas, owners));
+        block("-- Next: walbraid setup --create-schema=all");
+    }
     Ok(())
 }
 

@@ -10,6 +10,7 @@
 //! one. Where the stream's own is gone, or was upgraded, a person says so, and nothing is asked of
 //! the publisher: a slot of that name may be another's.
 
+mod ownership;
 mod shared;
 mod unapplied;
 
@@ -83,6 +84,7 @@ async fn remove_from(
     on_loss: OnLoss,
 ) -> Result<Vec<String>, Stop> {
     let subscriber = session::writing_subscriber(config, "walbraid teardown").await?;
+    ownership::require(&subscriber, &config.stream).await?;
     let mut removed = Vec::new();
     let installed = schema::version(&subscriber)
         .await

@@ -37,14 +37,28 @@ use crate::report::verdict::NegativeVerdict;
 const ROUNDS_MAX: u32 = 10;
 
 pub(crate) async fn run(config: &Config, options: &VerifyArgs) -> Result<ExitCode, Stop> {
-    Ok(match is_equal(config, options).await? {
+    let tables = unequal_tables(config, options, true).await?;
+    if let Some(stop) = tables.iter().find_map(|table| table.error.clone()) {
+        return Err(stop);
+    }
+    Ok(match tables.is_empty() {
         true => ExitCode::SUCCESS,
         false => NegativeVerdict::Different.into(),
     })
 }
 
+/// A table that differs, or that could not be compared.
+pub(crate) struct UnequalTable {
+    pub(crate) name: String,
+    pub(crate) error: Option<Stop>,
+}
+
 /// Compares, repairs if asked to, and prints the result.
-pub(crate) async fn is_equal(config: &Config, options: &VerifyArgs) -> Result<bool, Stop> {
+pub(crate) async fn unequal_tables(
+    config: &Config,
+    options: &VerifyArgs,
+    clears_marks: bool,
+) -> Result<Vec<UnequalTable>, Stop> {
     if options.repair && config.consumer_options.require_origins {
         return Err(Stop::new(StopKind::Usage, "cannot repair a two-way stream")
             .detail("A difference can be a local change that has not reached the other node.")
@@ -85,16 +99,16 @@ pub(crate) async fn is_equal(config: &Config, options: &VerifyArgs) -> Result<bo
         if let Some(plan) = &table.plan
             && table.status == VerifyStatus::Equal
             && !options.ignore_extra
+            && clears_marks
         {
             let cleared = marks.clear(&pair.control, &plan.name).await;
             table.is_unmarked = cleared.map_err(Failure::into_stop)?;
         }
     }
     outcome::print(&pair, &tables, lsn);
-    match tables.iter().find_map(|table| table.error.clone()) {
-        Some(stop) => Err(stop),
-        None => Ok(!differs(&tables)),
-    }
+    tables.retain(|table| table.status == VerifyStatus::Different || table.error.is_some());
+    let unequal = |VerifyOutcome { name, error, .. }| UnequalTable { name, error };
+    Ok(tables.into_iter().map(unequal).collect())
 }
 
 /// Returns the LSN of the last comparison.

@@ -9,6 +9,7 @@
 //! sequence is the root's, and a partition that was a table before may not know it.
 
 use tokio_postgres::error::SqlState;
+use tokio_postgres::types::Oid;
 use tokio_postgres::{Client, Error};
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::quote;
@@ -27,7 +28,10 @@ SELECT DISTINCT ON (3, u.root, 2)
        pg_catalog.format('%I.%I', m.nspname, q.relname), s.seqincrement > 0,
        CASE WHEN pg_catalog.has_sequence_privilege(q.oid, 'SELECT, USAGE')
             THEN coalesce(pg_catalog.pg_sequence_last_value(q.oid)::numeric + s.seqincrement,
-                          s.seqstart)::text END
+                          s.seqstart)::text END,
+       q.oid, s.seqstart,
+       CASE WHEN s.seqincrement > 0 THEN least(s.seqmax, types.largest)
+            ELSE greatest(s.seqmin, -types.largest - 1) END
 FROM ROWS FROM (pg_catalog.unnest($1::text[]), pg_catalog.unnest($2::text[])) AS w (schema, name)
 JOIN pg_catalog.pg_namespace n ON n.nspname = w.schema
 JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = w.name
@@ -44,6 +48,8 @@ JOIN (SELECT refobjid, refobjsubid, objid FROM pg_catalog.pg_depend
       JOIN pg_catalog.pg_depend d ON d.classid = 'pg_attrdef'::regclass AND d.objid = f.oid
        AND d.refclassid = 'pg_class'::regclass) AS uses (relation, number, sequence)
   ON uses.relation = t.oid AND uses.number = a.attnum
+CROSS JOIN LATERAL (SELECT CASE a.attlen WHEN 2 THEN 32767 WHEN 4 THEN 2147483647
+                                         ELSE 9223372036854775807 END) AS types (largest)
 JOIN pg_catalog.pg_sequence s ON s.seqrelid = uses.sequence
 JOIN pg_catalog.pg_class q ON q.oid = s.seqrelid
 JOIN pg_catalog.pg_namespace m ON m.oid = q.relnamespace
@@ -57,6 +63,14 @@ struct SequenceColumn {
     ascending: bool,
     /// The number that the sequence gives next, where the role may know.
     next: Option<String>,
+    oid: Oid,
+    start: i64,
+    /// The last number that both the sequence and the column allow.
+    limit: i64,
+    /// Whether it lags; `None` if the table cannot be read.
+    lags: Option<bool>,
+    /// Values beyond this one are sentinels, which did not come from the sequence.
+    bound: i128,
 }
 
 /// A warning for each lagging sequence of the tables that are not excluded.
@@ -65,6 +79,30 @@ pub async fn check(
     options: &Options,
     tables: &[Published],
 ) -> Result<Vec<Finding>, Error> {
+    let mut columns = examine(subscriber, options, tables, None).await?;
+    columns.retain(|column| column.lags == Some(true));
+    Ok(columns.iter().map(finding).collect())
+}
+
+/// For each readable column that one of `sequences` fills: the sequence, and the statement that
+/// advances it past the column's values if it lags.
+pub async fn catch_up(
+    subscriber: &Client,
+    options: &Options,
+    tables: &[Published],
+    sequences: &[Oid],
+) -> Result<Vec<(Oid, Option<String>)>, Error> {
+    let columns = examine(subscriber, options, tables, Some(sequences)).await?;
+    let statement = |one: &SequenceColumn| Some((one.oid, one.lags?.then(|| one.remedy())));
+    Ok(columns.iter().filter_map(statement).collect())
+}
+
+async fn examine(
+    subscriber: &Client,
+    options: &Options,
+    tables: &[Published],
+    sequences: Option<&[Oid]>,
+) -> Result<Vec<SequenceColumn>, Error> {
     let tables = tables
         .iter()
         .map(|one| (&one.table.schema, &one.table.name));
@@ -73,51 +111,69 @@ pub async fn check(
         .unzip();
     let rows = subscriber.query(NUMBERED, &[&schemas, &names]).await?;
     subscriber.batch_execute(LOOK).await?;
-    let mut lagging = Vec::new();
+    let mut columns = Vec::new();
     for row in rows {
-        let numbered = SequenceColumn {
+        let mut column = SequenceColumn {
             table: row.get(0),
             column: row.get(1),
             sequence: row.get(2),
             ascending: row.get(3),
             next: row.get(4),
+            oid: row.get(5),
+            start: row.get(6),
+            limit: row.get(7),
+            lags: None,
+            bound: 0,
         };
-        if numbered.lags(subscriber).await? {
-            lagging.push(numbered);
+        if sequences.is_none_or(|wanted| wanted.contains(&column.oid)) {
+            column.measure(subscriber).await?;
+            columns.push(column);
         }
     }
     subscriber
         .batch_execute("SET statement_timeout = 0")
         .await?;
-    lagging.sort_by(|one, other| {
-        one.table
-            .cmp(&other.table)
-            .then(one.column.cmp(&other.column))
-    });
-    Ok(lagging.iter().map(finding).collect())
+    columns.sort_by(|one, other| (&one.table, &one.column).cmp(&(&other.table, &other.column)));
+    Ok(columns)
 }
 
 impl SequenceColumn {
-    /// Whether the next number is one that a row has, or has passed. What cannot be known is taken
-    /// for a lag: to move a sequence that is far enough changes nothing.
-    async fn lags(&self, subscriber: &Client) -> Result<bool, Error> {
-        let Self { table, column, .. } = self;
-        let (last, reaches) = match self.ascending {
-            true => ("max", ">="),
-            false => ("min", "<="),
+    /// Finds out whether a row has reached the next number. A timeout counts as a lag, because the
+    /// remedy does not change a sequence that is far enough.
+    ///
+    /// Values in the last hundredth of the range are sentinels, unless other rows have passed its
+    /// middle.
+    async fn measure(&mut self, subscriber: &Client) -> Result<(), Error> {
+        let (table, column) = (&self.table, &self.column);
+        let (last, reaches, within, direction) = match self.ascending {
+            true => ("max", ">=", "<=", 1),
+            false => ("min", "<=", ">=", -1),
         };
+        let limit = i128::from(self.limit);
+        let range = limit - i128::from(self.start);
+        let (middle, bound) = (limit - range / 2, limit - range / 100 - direction);
         let lags = match &self.next {
-            Some(next) => format!("{last}({column}) {reaches} {next}"),
-            None => format!("{last}({column}) IS NOT NULL"),
+            Some(next) => format!("{reaches} {next}"),
+            None => "IS NOT NULL".to_owned(),
         };
-        let sql = format!("SELECT coalesce({lags}, false) FROM {table}");
-        match subscriber.query_one(&sql, &[]).await {
-            Ok(row) => Ok(row.get(0)),
-            Err(error) if error.code() == Some(&SqlState::QUERY_CANCELED) => Ok(true),
-            // That the table may not be read is told of the table.
-            Err(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => Ok(false),
-            Err(error) => Err(error),
-        }
+        let last_within = |end: i128| {
+            format!("SELECT {last}({column}) FROM {table} WHERE {column} {within} {end}")
+        };
+        let sql = format!(
+            "SELECT coalesce(CASE WHEN value {reaches} {middle} THEN ({}) ELSE value END {lags},
+                             false), coalesce(value {reaches} {middle}, false)
+             FROM ({}) AS ordinary (value)",
+            last_within(limit),
+            last_within(bound)
+        );
+        (self.lags, self.bound) = match subscriber.query_one(&sql, &[]).await {
+            Ok(row) => (Some(row.get(0)), if row.get(1) { limit } else { bound }),
+            Err(error) if error.code() == Some(&SqlState::QUERY_CANCELED) => (Some(true), bound),
+            // The table's own check reports this.
+            Err(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => (None, bound),
+            Err(error) => return Err(error),
+        };
+        Ok(())
     }
 
     /// Moves the sequence to the last number of the table, and never back: several tables may have
@@ -127,16 +183,18 @@ impl SequenceColumn {
             table,
             column,
             sequence,
+            bound,
             ..
         } = self;
-        let (last, farther) = match self.ascending {
-            true => ("max", "greatest"),
-            false => ("min", "least"),
+        let (last, farther, within) = match self.ascending {
+            true => ("max", "greatest", "<="),
+            false => ("min", "least", ">="),
         };
         let literal = quote::literal(sequence);
         format!(
             "SELECT setval({literal}, {farther}({last}({column}), \
-             (SELECT last_value FROM {sequence}))::bigint) FROM {table};"
+             (SELECT last_value FROM {sequence}))::bigint) FROM {table} \
+             WHERE {column} {within} {bound};"
         )
     }
 }
@@ -166,6 +224,11 @@ mod tests {
             sequence: sequence.to_owned(),
             ascending,
             next: None,
+            oid: 0,
+            start: 1,
+            limit: 100,
+            lags: Some(true),
+            bound: 98,
         };
         let check = |sequence: &str, ascending, expected: &str| {
             assert_eq!(numbered(sequence, ascending).remedy(), expected);
@@ -174,13 +237,13 @@ mod tests {
             "shop.s",
             true,
             "SELECT setval('shop.s', greatest(max(id), (SELECT last_value FROM shop.s))::bigint) \
-             FROM shop.t;",
+             FROM shop.t WHERE id <= 98;",
         );
         check(
             "shop.\"it's\"",
             false,
             "SELECT setval('shop.\"it''s\"', least(min(id), \
-             (SELECT last_value FROM shop.\"it's\"))::bigint) FROM shop.t;",
+             (SELECT last_value FROM shop.\"it's\"))::bigint) FROM shop.t WHERE id >= 98;",
         );
     }
 }

@@ -1,6 +1,7 @@
 //! `cutover` says "safe" only for what it has checked.
 
 use walbraid_tests::bed::{Bed, PUBLICATION};
+use walbraid_tests::process::{Process, run};
 
 #[tokio::test]
 async fn uncompared_and_locked_tables_are_refused_and_sequences_follow_their_column() {
@@ -23,13 +24,173 @@ async fn uncompared_and_locked_tables_are_refused_and_sequences_follow_their_col
     let refusal = pipeline.run(&command).await.expect(8).stdout;
     assert!(refusal.contains("public.t was not compared"), "{refusal}");
 
-    let report = pipeline.run(&command[..3]).await.expect(0).stdout;
-    let warning = "only on the publisher: \"public\".\"invoice\"\n";
-    assert!(report.contains(warning), "{report}");
+    assert!(
+        refusal.contains("[--accept sequence:public.invoice]"),
+        "{refusal}"
+    );
+    assert!(!refusal.contains("sequence:public.unused"), "{refusal}");
+
+    let waivers = [
+        "--accept=rows:public.t",
+        "--accept=sequence",
+        "--accept=schema",
+    ];
+    pipeline
+        .run(&[&command[..], &waivers].concat())
+        .await
+        .expect(0);
     assert_eq!(subscriber.value("SELECT nextval('t_id_seq')").await, "11");
     pipeline.terminate().await;
 
     publisher.run("BEGIN; TRUNCATE t").await;
     let refusal = pipeline.run(&command).await.expect(8).stdout;
     assert!(refusal.contains("NOT safe"), "{refusal}");
+}
+
+#[tokio::test]
+async fn all_obstacles_are_listed_and_a_rehearsal_changes_nothing() {
+    let bed = Bed::new().await;
+    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    bed.both(
+        "CREATE TABLE t (id serial PRIMARY KEY); CREATE SEQUENCE pooled INCREMENT 50;
+         CREATE UNLOGGED TABLE basket (id int); CREATE UNLOGGED TABLE empty (id int);
+         CREATE VIEW between_them AS SELECT 0::bigint AS n;
+         CREATE MATERIALIZED VIEW a_outer AS TABLE between_them;
+         CREATE MATERIALIZED VIEW b_inner AS SELECT count(*) AS n FROM t;
+         CREATE OR REPLACE VIEW between_them AS TABLE b_inner",
+    )
+    .await;
+    let mut config = bed.config();
+    let mut pipeline = bed
+        .pipeline_with(config.text("publisher", "origin", "none"))
+        .await;
+    publisher
+        .run(
+            "INSERT INTO t VALUES (DEFAULT), (2147483647); INSERT INTO basket VALUES (1);
+             SELECT nextval('pooled'), nextval('pooled'), lo_create(0);
+             CREATE MATERIALIZED VIEW absent AS SELECT 1;
+             CREATE SCHEMA far; CREATE SEQUENCE far.code; SELECT nextval('far.code')",
+        )
+        .await;
+    subscriber
+        .run(
+            "CREATE INDEX broken ON t (id);
+             UPDATE pg_index SET indisvalid = false WHERE indexrelid = 'broken'::regclass",
+        )
+        .await;
+    pipeline
+        .run(&["cutover", "--accept=writes"])
+        .await
+        .expect(2);
+    let open = bed.publisher().await;
+    open.run("BEGIN; INSERT INTO t VALUES (-1)").await;
+    let rehearsal = pipeline.run(&["cutover", "--check"]).await.expect(8).stdout;
+    let mut command = vec!["cutover", "--quiet-period=0", "--accept", "schema"];
+    for obstacle in [
+        "index:public.broken",
+        "large-objects",
+        "unlogged:public.basket",
+        "sequence:far.code",
+        "materialized-view:public.absent",
+    ] {
+        assert!(
+            rehearsal.contains(&format!("[--accept {obstacle}]")),
+            "{rehearsal}"
+        );
+        command.extend(["--accept", obstacle]);
+    }
+    let waived = [&command[..], &["--check"]].concat();
+    let rehearsal = pipeline.run(&waived).await.expect(0).stdout;
+    assert!(!rehearsal.contains("safe to switch"), "{rehearsal}");
+    pipeline.run(&command).await.expect(8);
+    let untouched = "SELECT NOT is_called AND n = 0 FROM t_id_seq, b_inner";
+    assert!(subscriber.holds(untouched).await);
+    let check = pipeline.run(&["check"]).await.stdout;
+    let remedy = check.lines().find(|line| line.contains("SELECT setval"));
+    subscriber.run(remedy.unwrap()).await;
+
+    open.run("ROLLBACK").await;
+    let report = pipeline.run(&command).await.expect(0).stdout;
+    assert!(report.contains("accepted  large objects"), "{report}");
+    let next = "SELECT (nextval('t_id_seq'), nextval('pooled'), n) FROM a_outer";
+    assert_eq!(subscriber.value(next).await, "(2,101,2)");
+    pipeline.terminate().await;
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_migration_with_the_grants_of_init_can_be_reversed() {
+        let bed = Bed::new().await;
+        let (old, new) = (bed.publisher().await, bed.subscriber().await);
+        let (name, owner) = (&bed.name, format!("{}_owner", bed.name));
+        bed.both(&format!(
+            "CREATE USER {name} IN ROLE auth_trust; CREATE ROLE {owner}"
+        ))
+        .await;
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("walbraid.toml");
+        let as_role = |url: &str| url.replace("//postgres@", &format!("//{name}@"));
+        let init = format!(
+            "init --stream {name}_out --publisher {} --subscriber {} --kafka {} --registry {} \
+             --schema app --owner {owner}",
+            as_role(&bed.publisher_url),
+            as_role(&bed.subscriber_url),
+            bed.topic.kafka,
+            bed.stack.addresses.registry_url
+        );
+        let sql = run(&file, &Vec::from_iter(init.split(' ')))
+            .await
+            .expect(0)
+            .stdout;
+        let (first, second) = sql.split_at(sql.find("-- On the subscriber").unwrap());
+        old.run(&format!("CREATE SCHEMA app AUTHORIZATION {owner}"))
+            .await;
+        old.run(first).await;
+        new.run(second).await;
+        bed.both(&format!(
+            "SET ROLE {owner}; CREATE TABLE app.t (id serial PRIMARY KEY);
+             CREATE MATERIALIZED VIEW app.total AS SELECT count(*) FROM app.t"
+        ))
+        .await;
+        let insert = "INSERT INTO app.t DEFAULT VALUES";
+        old.run(insert).await;
+        let setup = ["setup", "--set", "publisher.slot_lock_timeout_ms=100000"];
+        run(&file, &setup).await.expect(0);
+        let mut process = Process::start(&file, &["run"]);
+        process.expect_in_log("");
+        let cutover = ["cutover", "--verify", "--quiet-period", "0"];
+        run(&file, &cutover).await.expect(0);
+        process.terminate().await;
+        let prepared = "SELECT count = 1 AND (SELECT reltuples = 1 FROM pg_class
+                        WHERE oid = 'app.t'::regclass) FROM app.total";
+        assert!(new.holds(prepared).await);
+
+        new.run(&format!(
+            "REASSIGN OWNED BY {name} TO {owner}; REVOKE {owner} FROM {name}"
+        ))
+        .await;
+        let refusal = run(&file, &["teardown", "--yes"]).await.stderr;
+        let remedy = format!("GRANT {owner} TO {name};");
+        assert!(refusal.contains(&remedy), "{refusal}");
+        new.run(&remedy).await;
+        let removed = run(&file, &["teardown", "--yes"]).await.expect(0).stdout;
+        assert!(removed.contains("removed slot"), "{removed}");
+
+        new.run(&format!("CREATE PUBLICATION {PUBLICATION} FOR ALL TABLES"))
+            .await;
+        let mut config = bed.config();
+        config.text("publisher", "url", &bed.subscriber_url).text(
+            "subscriber",
+            "url",
+            &bed.publisher_url,
+        );
+        let mut reverse = bed.pipeline_with(&config).await;
+        new.run(insert).await;
+        reverse.run(&cutover).await.expect(0);
+        reverse.terminate().await;
+        reverse.run(&["teardown", "--yes"]).await.expect(0);
+        assert_eq!(old.value(&format!("{insert} RETURNING id")).await, "3");
+    }
 }

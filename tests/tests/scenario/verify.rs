@@ -513,7 +513,6 @@ mod long {
                 .stdout
                 .contains("missing id=\"30\"")
         );
-        assert!(subscriber.holds("SELECT NOT is_called FROM ids").await);
         subscriber.run("INSERT INTO hot2 VALUES (30, 0)").await;
         let messages = async {
             loop {
@@ -528,7 +527,7 @@ mod long {
             () = messages => {}
         }
         let next = "SELECT (nextval('\"it''s\"'), nextval('ahead'), nextval('ids'))";
-        assert_eq!(subscriber.value(next).await, "(-41,100,31)");
+        assert_eq!(subscriber.value(next).await, "(-41,100,2)");
         pipeline.terminate().await;
     }
 }

@@ -1,187 +1,324 @@
-//! Advances the subscriber's sequences past the publisher's, and past the replicated rows.
+//! Sets the subscriber's sequences so that they continue as the publisher's would.
 //!
-//! Sequences correspond by their owning column, or else by name. A sequence never moves backwards
-//! unless it cycles, so the step is safe to repeat.
+//! Sequences correspond by their owning column, or else by name. Column values are used only where
+//! the publisher's sequence cannot be read. A sequence never moves backwards unless it cycles, so
+//! the step is safe to repeat.
 
 use std::collections::BTreeMap;
 
 use futures_util::future::try_join_all;
+use tokio_postgres::types::Oid;
 use tokio_postgres::{Error, Row};
 use walbraid_consumer::inspect::{self, Published};
-use walbraid_schemas::finding::Statement;
 use walbraid_schemas::names::OWN_SCHEMA;
-use walbraid_schemas::{Stop, Table, quote};
+use walbraid_schemas::{Stop, quote};
 
+use super::obstacle::Obstacle;
+use super::relations::CutoverScope;
+use crate::args::diagnosis::ObstacleKind;
 use crate::config::Config;
-use crate::report::output::{line, printable};
+use crate::report::output::line;
 use crate::servers::session::{OrStop, Session};
 
+/// `serves_scope` is NULL if no table owns the sequence or names it in a default.
 const SEQUENCES: &str = "
-SELECT n.nspname, c.relname, s.seqincrement, s.seqcycle,
-       has_sequence_privilege(s.seqrelid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE'),
-       t.relname, a.attname
+WITH uses AS (
+    SELECT sequence, bool_or(relation = ANY ($2)) AS serves_scope FROM (
+        SELECT objid, refobjid FROM pg_depend
+        WHERE classid = 'pg_class'::regclass AND refclassid = classid AND deptype IN ('a', 'i')
+        UNION ALL
+        SELECT d.refobjid, f.adrelid FROM pg_attrdef f
+        JOIN pg_depend d ON d.classid = 'pg_attrdef'::regclass AND d.objid = f.oid
+         AND d.refclassid = 'pg_class'::regclass) AS u (sequence, relation)
+    GROUP BY 1)
+SELECT n.nspname, c.relname, c.oid, s.seqincrement, s.seqcycle, s.seqstart, s.seqmin, s.seqmax,
+       has_sequence_privilege(c.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE') AS readable,
+       has_sequence_privilege(c.oid, 'UPDATE') AS writable, u.serves_scope,
+       t.relname AS owner_table, a.attname AS owner_column
 FROM pg_sequence s JOIN pg_class c ON c.oid = s.seqrelid
 JOIN pg_namespace n ON n.oid = c.relnamespace
+LEFT JOIN uses u ON u.sequence = c.oid
 LEFT JOIN (pg_depend d JOIN pg_class t ON t.oid = d.refobjid
            JOIN pg_attribute a ON (a.attrelid, a.attnum) = (d.refobjid, d.refobjsubid))
     ON d.classid = 'pg_class'::regclass AND d.refclassid = d.classid AND d.objid = c.oid
     AND d.deptype IN ('a', 'i')
-WHERE c.relpersistence <> 't' AND n.nspname <> $1";
+WHERE c.relpersistence <> 't' AND n.nspname <> $1 ORDER BY 1, 2";
 
-#[derive(Clone, Copy)]
-struct CutoverSequence {
+const NEEDS_PRIVILEGES: &str = "cannot be set. Grant SELECT and UPDATE on it, and USAGE on its \
+    schema, to walbraid's role on the subscriber.";
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct SequenceState {
     last_value: i64,
     is_called: bool,
+    start: i64,
     increment: i64,
     cycles: bool,
 }
 
-impl CutoverSequence {
-    /// Whether `other` has handed out numbers that this sequence has yet to pass.
-    fn lags(self, other: Self) -> bool {
+impl SequenceState {
+    fn is_used(self) -> bool {
+        self.is_called || self.last_value != self.start
+    }
+
+    /// The `last_value` and `is_called` with which this sequence continues after `source`. `None`
+    /// if it needs no change.
+    fn continuation(self, source: Self, is_two_way: bool) -> Option<(i128, bool)> {
         let direction = i128::from(self.increment.signum());
         let position = |one: Self| (i128::from(one.last_value) * direction, one.is_called);
-        position(self) < position(other) || other.cycles && position(self) != position(other)
+        let (own, other) = (position(self), position(source));
+        if own == other || own > other && !source.cycles {
+            return None;
+        }
+        // The nodes of a two-way pair can each own every n-th number. They then have different
+        // remainders, which a large increment alone does not imply.
+        let step = i128::from(self.increment).abs();
+        let offset = (own.0 - other.0).rem_euclid(step);
+        if is_two_way && offset != 0 {
+            if (i128::from(self.start) - i128::from(source.start)) % step != 0 {
+                return None;
+            } else if self.is_used() {
+                // RESTART may have set it apart. Keeping the remainder is safe either way.
+                return Some(((other.0 + offset) * direction, true));
+            }
+        }
+        Some((source.last_value.into(), source.is_called))
     }
 }
 
 /// A sequence in the catalog.
 struct CatalogSequence {
+    oid: Oid,
     schema: String,
+    name: String,
     /// The table and column that own it. They are in the same schema.
     owner: Option<(String, String)>,
+    /// Whether a table in scope uses it; `None` if the catalog shows no use.
+    serves_scope: Option<bool>,
+    limits: (i64, i64),
+    is_writable: bool,
     /// `None` if the role may not read it.
-    state: Option<CutoverSequence>,
+    state: Option<SequenceState>,
 }
 
 impl CatalogSequence {
-    /// Whether it has handed out numbers that applications of these tables may rely on.
-    fn serves(&self, tables: &[Published]) -> bool {
-        let is_related = |table: &Table| {
-            let is_owner = |(name, _): &(String, String)| *name == table.name;
-            table.schema == self.schema && self.owner.as_ref().is_none_or(is_owner)
+    /// Whether the application may rely on this sequence of the publisher. A function or a client
+    /// can use any sequence, whatever its schema.
+    fn is_needed(&self, scope: &CutoverScope) -> bool {
+        let mut tables = scope.published.tables.iter();
+        self.serves_scope.unwrap_or_else(|| {
+            self.state.is_some()
+                || scope.published.covers_schema(&self.schema)
+                || tables.any(|table| table.schema == self.schema)
+        })
+    }
+
+    fn obstacle(&self, problem: &str) -> Obstacle {
+        let name = quote::readable(&self.schema, &self.name);
+        Obstacle::new(
+            ObstacleKind::Sequence,
+            &name,
+            format!("sequence {name} {problem}"),
+        )
+    }
+
+    /// The statement that makes this sequence continue after `source`, or why there is none.
+    fn follow(&self, source: SequenceState, is_two_way: bool) -> Result<Option<String>, String> {
+        let Some(state) = self.state else {
+            return match source.is_used() {
+                true => Err(NEEDS_PRIVILEGES.to_owned()),
+                false => Ok(None),
+            };
         };
-        self.state.is_none_or(|state| state.is_called)
-            && tables.iter().map(Published::table).any(is_related)
+        let Some((value, is_called)) = state.continuation(source, is_two_way) else {
+            return Ok(None);
+        };
+        if !(self.limits.0.into()..=self.limits.1.into()).contains(&value) {
+            return Err(format!(
+                "cannot be set to {value}, which is outside its limits on the subscriber. Run \
+                 `walbraid schema apply`."
+            ));
+        }
+        let name = quote::literal(&quote::qualified(&self.schema, &self.name));
+        Ok(Some(format!(
+            "SELECT setval({name}, {value}, {is_called});"
+        )))
     }
 }
 
-/// All sequences by quoted name.
-async fn read(sql: &Session) -> Result<BTreeMap<String, CatalogSequence>, Error> {
-    let state = async |row: &Row| -> Result<_, Error> {
-        let name = quote::qualified(row.get(0), row.get(1));
-        let states = match row.get(4) {
-            true => {
-                sql.query_typed(&format!("SELECT last_value, is_called FROM {name}"), &[])
-                    .await?
-            }
+async fn read(sql: &Session, relations: &[Oid]) -> Result<Vec<CatalogSequence>, Error> {
+    let sequence = async |row: &Row| -> Result<_, Error> {
+        let name = quote::qualified(row.get("nspname"), row.get("relname"));
+        let select = format!("SELECT last_value, is_called FROM {name}");
+        let states = match row.get("readable") {
+            true => sql.query_typed(&select, &[]).await?,
             false => Vec::new(),
         };
-        let sequence = states.first().map(|state| CutoverSequence {
-            last_value: state.get(0),
-            is_called: state.get(1),
-            increment: row.get(2),
-            cycles: row.get(3),
-        });
-        let entry = CatalogSequence {
-            schema: row.get(0),
-            owner: Option::zip(row.get(5), row.get(6)),
-            state: sequence,
-        };
-        Ok((name, entry))
+        Ok(CatalogSequence {
+            oid: row.get("oid"),
+            schema: row.get("nspname"),
+            name: row.get("relname"),
+            owner: Option::zip(row.get("owner_table"), row.get("owner_column")),
+            serves_scope: row.get("serves_scope"),
+            limits: (row.get("seqmin"), row.get("seqmax")),
+            is_writable: row.get("writable"),
+            state: states.first().map(|state| SequenceState {
+                last_value: state.get(0),
+                is_called: state.get(1),
+                start: row.get("seqstart"),
+                increment: row.get("seqincrement"),
+                cycles: row.get("seqcycle"),
+            }),
+        })
     };
-    let rows = sql.query(SEQUENCES, &[&OWN_SCHEMA]).await?;
-    Ok(try_join_all(rows.iter().map(state))
-        .await?
-        .into_iter()
-        .collect())
+    let rows = sql.query(SEQUENCES, &[&OWN_SCHEMA, &relations]).await?;
+    try_join_all(rows.iter().map(sequence)).await
 }
 
-/// Returns what could not be set, and how to fix that.
+/// Sets sequences, or in a rehearsal only finds out whether it could.
+struct SequenceWriter<'a> {
+    subscriber: &'a Session,
+    is_rehearsal: bool,
+    statements: usize,
+}
+
+impl SequenceWriter<'_> {
+    /// Returns why the sequence cannot be set, if so.
+    async fn set(
+        &mut self,
+        target: &CatalogSequence,
+        statement: Option<&str>,
+    ) -> Result<Option<String>, Stop> {
+        // While the publisher takes writes, any sequence can still come to need a change.
+        let has_privileges = target.is_writable && target.state.is_some();
+        if !has_privileges && (self.is_rehearsal || statement.is_some()) {
+            return Ok(Some(NEEDS_PRIVILEGES.to_owned()));
+        }
+        let Some(statement) = statement.filter(|_| !self.is_rehearsal) else {
+            return Ok(None);
+        };
+        let batch = format!("SET synchronous_commit = on; {statement}");
+        let result = self.subscriber.batch_execute(&batch).await;
+        if let Some(error) = result.as_ref().err().and_then(Error::as_db_error) {
+            return Ok(Some(format!(
+                "could not be set: {}. Fix the cause, or run this on the subscriber: {statement}",
+                error.message()
+            )));
+        }
+        self.statements += 1;
+        result.or_stop("subscriber").map(|()| None)
+    }
+}
+
+/// Returns the sequences that are missing or cannot be set.
 pub(super) async fn advance(
     config: &Config,
-    publisher: &Session,
-    subscriber: &Session,
-    tables: &[Published],
-) -> Result<Vec<String>, Stop> {
-    let sources = read(publisher).await.or_stop("publisher")?;
-    let targets = read(subscriber).await.or_stop("subscriber")?;
-    let mut statements = Vec::new();
-    let mut unreadable = Vec::new();
-    let mut has_interleaved = false;
-    let mut unmatched = Vec::new();
+    (publisher, subscriber): (&Session, &Session),
+    (tables, scope): (&[Published], &CutoverScope),
+    is_rehearsal: bool,
+) -> Result<Vec<Obstacle>, Stop> {
+    let options = &config.consumer_options;
+    let sources = read(publisher, &scope.on_publisher).await;
+    let targets = read(subscriber, &scope.on_subscriber).await;
+    let (sources, targets) = (
+        sources.or_stop("publisher")?,
+        targets.or_stop("subscriber")?,
+    );
+    let by_name = BTreeMap::from_iter(targets.iter().map(|one| ((&one.schema, &one.name), one)));
     let by_owner: BTreeMap<_, _> = targets
         .iter()
-        .filter_map(|(name, one)| Some(((&one.schema, one.owner.as_ref()?), (name, one))))
+        .filter_map(|one| Some(((&one.schema, one.owner.as_ref()?), one)))
         .collect();
-    for (name, source) in &sources {
+    let mut writer = SequenceWriter {
+        subscriber,
+        is_rehearsal,
+        statements: 0,
+    };
+    let mut obstacles = Vec::new();
+    let mut without_source = BTreeMap::from_iter(targets.iter().map(|one| (one.oid, one)));
+    let mut unreadable = Vec::new();
+    for source in &sources {
         let owner = source.owner.as_ref();
-        let owned = owner.and_then(|owner| by_owner.get(&(&source.schema, owner)).copied());
-        let Some((name, target)) = owned.or_else(|| targets.get_key_value(name)) else {
-            unmatched.extend(source.serves(tables).then_some(name.as_str()));
-            continue;
+        let owned = owner.and_then(|owner| by_owner.get(&(&source.schema, owner)));
+        let target = owned.or_else(|| by_name.get(&(&source.schema, &source.name)));
+        let problem = match (source.state, target) {
+            (state, None) => state.is_none_or(SequenceState::is_used).then(|| {
+                "does not exist on the subscriber. Run `walbraid schema apply`, or create it."
+                    .to_owned()
+            }),
+            (None, Some(target)) => {
+                unreadable.extend(source.is_needed(scope).then_some((source, target.oid)));
+                None
+            }
+            (Some(state), Some(target)) => {
+                without_source.remove(&target.oid);
+                match target.follow(state, options.require_origins) {
+                    Ok(statement) => writer.set(target, statement.as_deref()).await?,
+                    Err(problem) => Some(problem),
+                }
+            }
         };
-        let (Some(source), Some(target)) = (source.state, target.state) else {
-            unreadable.push(name.as_str());
-            continue;
-        };
-        // The nodes of a two-way pair can each own every n-th number.
-        if config.consumer_options.require_origins && target.increment.unsigned_abs() > 1 {
-            has_interleaved = true;
-        } else if target.lags(source) {
-            let CutoverSequence {
-                last_value,
-                is_called,
-                ..
-            } = source;
-            statements.push(format!(
-                "SELECT setval({}, {last_value}, {is_called});",
-                quote::literal(name)
+        let problem = problem.filter(|_| source.is_needed(scope));
+        obstacles.extend(problem.map(|problem| source.obstacle(&problem)));
+    }
+    // Column values would cost an interleaved sequence its remainder.
+    without_source.retain(|_, one| {
+        !options.require_origins
+            || one
+                .state
+                .is_none_or(|state| state.increment.abs_diff(0) == 1)
+    });
+    let oids = Vec::from_iter(without_source.keys().copied());
+    let fallbacks = inspect::sequences::catch_up(subscriber, options, tables, &oids).await;
+    let fallbacks = fallbacks.or_stop("subscriber")?;
+    for (oid, statement) in &fallbacks {
+        if let Some(target) = without_source.get(oid) {
+            let problem = writer.set(target, statement.as_deref()).await?;
+            obstacles.extend(problem.map(|problem| target.obstacle(&problem)));
+        }
+    }
+    for (source, target) in unreadable {
+        if fallbacks.iter().any(|(oid, _)| *oid == target) {
+            line(format_args!(
+                "warning   sequence {} cannot be read on the publisher, so it is only advanced \
+                 past the rows that use it",
+                quote::readable(&source.schema, &source.name)
+            ));
+        } else {
+            obstacles.push(source.obstacle(
+                "cannot be read on the publisher. Grant SELECT on it, and USAGE on its schema, to \
+                 walbraid's role there.",
             ));
         }
     }
-    let mut obstacles = execute(subscriber, &statements).await?;
-    if obstacles.is_empty() && !has_interleaved {
-        let lagging = inspect::sequences::check(subscriber, &config.consumer_options, tables).await;
-        let lagging = lagging.or_stop("subscriber")?;
-        let more = Statement::merge(lagging.iter().flat_map(|finding| &finding.statements));
-        obstacles = execute(subscriber, &more).await?;
-        statements.extend(more);
+    if !is_rehearsal {
+        line(format_args!("sequences {} advanced", writer.statements));
     }
-    if !unreadable.is_empty() {
-        line(printable(&format!(
-            "warning   without SELECT on both servers, these sequences are only advanced past the \
-             rows that use them: {}",
-            unreadable.join(", ")
-        )));
-    }
-    if !unmatched.is_empty() {
-        line(printable(&format!(
-            "warning   these sequences exist only on the publisher: {}",
-            unmatched.join(", ")
-        )));
-    }
-    line(format_args!(
-        "sequences {} advanced",
-        statements.len() - obstacles.len()
-    ));
+    obstacles.dedup();
     Ok(obstacles)
 }
 
-/// Runs the statements, and describes those that the server refuses.
-async fn execute(subscriber: &Session, statements: &[String]) -> Result<Vec<String>, Stop> {
-    let mut refused = Vec::new();
-    for statement in statements {
-        let result = subscriber
-            .batch_execute(&format!("SET synchronous_commit = on; {statement}"))
-            .await;
-        match result.as_ref().err().and_then(Error::as_db_error) {
-            Some(error) => refused.push(format!(
-                "{}. Run this on the subscriber as the sequence's owner: {statement}",
-                error.message()
-            )),
-            None => result.or_stop("subscriber")?,
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_different_remainders_are_interleaving() {
+        let state = |start, last_value, is_called| SequenceState {
+            last_value,
+            is_called,
+            start,
+            increment: 50,
+            cycles: false,
+        };
+        for (target, source, expected) in [
+            (state(1, 1, false), state(1, 501, true), Some((501, true))),
+            (state(1, 1, false), state(1, 777, true), Some((777, true))),
+            (state(2, 52, true), state(1, 501, true), None),
+            (state(1, 2, false), state(1, 501, true), Some((502, true))),
+            (state(1, 551, true), state(1, 501, true), None),
+        ] {
+            assert_eq!(target.continuation(source, true), expected, "{target:?}");
         }
     }
-    Ok(refused)
 }

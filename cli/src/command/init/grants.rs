@@ -1,6 +1,6 @@
 //! The SQL that gives the configured roles their privileges. Names never appear in comments.
 
-use walbraid_schemas::quote::identifier;
+use walbraid_schemas::quote::{identifier, literal};
 use walbraid_wire::ConnectOptions;
 
 const FUTURE: &str = "-- For tables created later. If another role creates them, add FOR ROLE.\n";
@@ -12,14 +12,7 @@ pub(super) fn publisher(
     new_publication: Option<&str>,
 ) -> String {
     let (role, schemas) = (identifier(server.user()), list(schemas));
-    let publication = new_publication.map(|name| {
-        format!(
-            "-- UPDATE and DELETE fail on a published table without a primary key, unless it has\n\
-             -- REPLICA IDENTITY FULL. On PostgreSQL 14, list the tables with FOR TABLE.\n\
-             CREATE PUBLICATION {} FOR TABLES IN SCHEMA {schemas};\n",
-            identifier(name)
-        )
-    });
+    let publication = publication(new_publication, &schemas);
     format!(
         "-- On the publisher, as a superuser. Create the role first: CREATE USER ... PASSWORD ...\n\
          ALTER ROLE {role} REPLICATION;\n\
@@ -28,8 +21,8 @@ pub(super) fn publisher(
          GRANT SELECT ON ALL SEQUENCES IN SCHEMA {schemas} TO {role};\n\
          {FUTURE}\
          ALTER DEFAULT PRIVILEGES IN SCHEMA {schemas} GRANT SELECT ON TABLES TO {role};\n\
-         ALTER DEFAULT PRIVILEGES IN SCHEMA {schemas} GRANT SELECT ON SEQUENCES TO {role};\n{}",
-        publication.unwrap_or_default()
+         ALTER DEFAULT PRIVILEGES IN SCHEMA {schemas} GRANT SELECT ON SEQUENCES TO {role};\n\
+         {publication}"
     )
 }
 
@@ -69,6 +62,80 @@ pub(super) fn subscriber(server: &ConnectOptions, schemas: &[String]) -> String 
          ALTER DEFAULT PRIVILEGES IN SCHEMA {schemas} \
          GRANT SELECT, USAGE, UPDATE ON SEQUENCES TO {role};\n"
     )
+}
+
+/// The publisher's statements for a migration. Membership covers future tables, and changes no
+/// object's privileges.
+pub(super) fn migration_publisher(
+    server: &ConnectOptions,
+    schemas: &[String],
+    new_publication: Option<&str>,
+) -> String {
+    let role = identifier(server.user());
+    format!(
+        "-- On the publisher, as a superuser. Create the role first: CREATE USER ... PASSWORD ...\n\
+         -- If tables have row-level security, also give it BYPASSRLS, on both servers.\n\
+         ALTER ROLE {role} REPLICATION;\n\
+         GRANT pg_read_all_data TO {role};\n{}",
+        publication(new_publication, &list(schemas))
+    )
+}
+
+/// The subscriber's statements for a migration. The first owner gets the new schemas.
+///
+/// The replication origin functions are left out: they are optional, and `pg_dump` would list
+/// their privileges.
+pub(super) fn migration_subscriber(
+    server: &ConnectOptions,
+    schemas: &[String],
+    owners: &[String],
+) -> String {
+    let (role, database) = (identifier(server.user()), identifier(server.database()));
+    let mut sql = format!(
+        "-- On the subscriber, as a superuser. Create the roles first; on PostgreSQL 14,\n\
+         -- walbraid's role must be a superuser itself.\n\
+         GRANT SET ON PARAMETER session_replication_role TO {role};\n\
+         GRANT CREATE ON DATABASE {database} TO {role}, {};\n",
+        list(owners)
+    );
+    for owner in owners.iter().filter(|owner| *owner != server.user()) {
+        sql += &format!("GRANT {} TO {role};\n", identifier(owner));
+    }
+    for schema in schemas {
+        let (quoted, name) = (identifier(schema), literal(schema));
+        if let Some(owner) = owners.first().map(|owner| identifier(owner)) {
+            sql += &format!("CREATE SCHEMA IF NOT EXISTS {quoted} AUTHORIZATION {owner};\n");
+        }
+        for owner in owners {
+            let (grantee, owner) = (identifier(owner), literal(owner));
+            sql += &do_block(&format!(
+                "IF NOT pg_catalog.has_schema_privilege({owner}, {name}, 'CREATE') THEN\n    \
+                 GRANT USAGE, CREATE ON SCHEMA {quoted} TO {grantee};\nEND IF;"
+            ));
+        }
+    }
+    sql
+}
+
+/// A DO statement whose dollar quotes do not occur in `body`.
+fn do_block(body: &str) -> String {
+    let mut tag = String::new();
+    while body.contains(&format!("${tag}$")) {
+        tag.push('x');
+    }
+    format!("DO ${tag}$ BEGIN\n{body}\nEND ${tag}$;\n")
+}
+
+fn publication(name: Option<&str>, schemas: &str) -> String {
+    let create = |name| {
+        format!(
+            "-- UPDATE and DELETE fail on a published table without a primary key, unless it has\n\
+             -- REPLICA IDENTITY FULL. On PostgreSQL 14, list the tables with FOR TABLE.\n\
+             CREATE PUBLICATION {} FOR TABLES IN SCHEMA {schemas};\n",
+            identifier(name)
+        )
+    };
+    name.map(create).unwrap_or_default()
 }
 
 fn list(names: &[String]) -> String {
