@@ -6,6 +6,7 @@
 mod conflicts;
 pub(crate) mod diagnosis;
 pub(crate) mod install;
+pub(crate) mod schema;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -93,6 +94,9 @@ pub(crate) enum CliCommand {
     Doctor(diagnosis::DoctorArgs),
     /// Compares the tables of both servers at the same LSN, while writes continue
     Verify(diagnosis::VerifyArgs),
+    /// Compares the schemas of both servers, or changes the subscriber's to match
+    #[command(subcommand)]
+    Schema(schema::SchemaCommand),
     /// Prints the topic's transactions with table and column names
     Tail(diagnosis::Tail),
     /// Drains the stream, sets the sequences, and says whether it is safe to switch
@@ -153,9 +157,19 @@ pub(crate) struct SetupArgs {
     /// Runs COMMAND in a shell to copy existing rows; $SNAPSHOT names the slot's snapshot
     #[arg(long, value_name = "COMMAND")]
     pub(crate) copy: Option<String>,
-    /// Creates the published tables that the subscriber lacks, using pg_dump
-    #[arg(long)]
-    pub(crate) create_schema: bool,
+    /// Creates the published tables that the subscriber lacks; =all creates the whole schema
+    #[arg(long, value_enum, value_name = "WHAT", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "tables")]
+    pub(crate) create_schema: Option<SchemaExtent>,
+}
+
+/// What `setup --create-schema` creates.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum SchemaExtent {
+    /// The tables and what they depend on, using pg_dump
+    Tables,
+    /// Also views, functions, sequences, policies, comments, owners and grants
+    All,
 }
 
 /// Options of `resync`.

@@ -1,4 +1,4 @@
-//! The subcommands. Only `cutover`, which runs `wait` and `verify`, imports other commands.
+//! The subcommands. Only `cutover` and `schema`, which run `wait` or `verify`, import others.
 
 pub(crate) mod check;
 pub(crate) mod conflicts;
@@ -11,6 +11,7 @@ pub(crate) mod init;
 pub(crate) mod mark_synced;
 pub(crate) mod resync;
 pub(crate) mod run;
+pub(crate) mod schema;
 pub(crate) mod setup;
 pub(crate) mod skip;
 pub(crate) mod status;

@@ -114,7 +114,7 @@ fn needs(command: &CliCommand) -> ServerSides {
             ServerSides::EITHER
         }
         CliCommand::Run => ServerSides::BOTH,
-        CliCommand::Verify(_) | CliCommand::Cutover(_) => ServerSides::BOTH,
+        CliCommand::Verify(_) | CliCommand::Cutover(_) | CliCommand::Schema(_) => ServerSides::BOTH,
         CliCommand::Tail(_) => ServerSides::NEITHER,
         CliCommand::Doctor(_) => ServerSides::EITHER,
         CliCommand::Produce => ServerSides::PUBLISHER,
@@ -151,6 +151,7 @@ async fn run(command: CliCommand, config: config::Config) -> Result<ExitCode, St
         CliCommand::Dag(options) => dag::run(&config, &options).await,
         CliCommand::Verify(options) => return verify::run(&config, &options).await,
         CliCommand::Cutover(options) => return cutover::run(&config, &options).await,
+        CliCommand::Schema(schema) => return command::schema::run(&config, &schema).await,
         CliCommand::Tail(options) => tail::run(&config, &options).await,
         CliCommand::Doctor(options) => return doctor::run(&config, &options).await,
         CliCommand::Wait(options) => wait::run(&config, &options).await,

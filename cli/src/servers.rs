@@ -11,6 +11,8 @@ pub(crate) mod recovery;
 pub(crate) mod refusal;
 pub(crate) mod resume;
 pub(crate) mod same_database;
+pub(crate) mod schema;
+pub(crate) mod scope;
 pub(crate) mod session;
 pub(crate) mod subscriber;
 pub(crate) mod tables;

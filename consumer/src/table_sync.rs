@@ -12,7 +12,7 @@ mod request;
 pub(crate) mod restart;
 pub(crate) mod writers;
 
-pub use deferred::{Deferred, defer, deferred};
+pub use deferred::{Deferred, clear_deferred, defer, defer_until, deferred};
 pub use holders::settled_holders;
 pub(crate) use progress::table_name;
 pub use progress::{Progress, State, read};

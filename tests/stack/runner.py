@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 # The folders of the crates that have no I/O and no clock.
-PURE_CRATES = ("schemas", "producer/decode", "consumer/apply")
+PURE_CRATES = ("schemas", "catalog", "producer/decode", "consumer/apply")
 # These start first, in this order, so that the slots finish at about the same time.
 LONGEST = ("scenario", "fault", "consumer", "producer")
 LOW_PRIORITY = 10

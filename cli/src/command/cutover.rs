@@ -151,7 +151,7 @@ impl CutoverProcedure<'_> {
         let (config, publisher, subscriber) = (self.config, &self.publisher, &self.subscriber);
         let sessions = (publisher, subscriber);
         let scope = CutoverScope::read(config, publisher, subscriber).await?;
-        found.extend(schema::obstacles(config, is_rehearsal).await?);
+        found.extend(schema::obstacles(config).await?);
         found.extend(unfinished::obstacles(config, subscriber, &scope).await?);
         let unreplicated = unreplicated::obstacles(publisher, &scope).await;
         found.extend(unreplicated.or_stop("publisher")?);

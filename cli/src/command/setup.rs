@@ -40,7 +40,7 @@ use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 use walbraid_wire::replication::SystemIdentity;
 
-use self::create_schema::SchemaPlan;
+use self::create_schema::SchemaCreation;
 use crate::args;
 use crate::config::Config;
 use crate::report::output::line;
@@ -64,23 +64,23 @@ pub(crate) async fn run(config: &Config, options: &args::SetupArgs) -> Result<()
     let setup = SetupRun {
         config,
         copy: options.copy.as_deref(),
-        creates_schema: options.create_schema,
+        schema_extent: options.create_schema,
         publisher: &publisher,
         subscriber: &subscriber,
         identity,
     };
     let stream = setup.configured();
     let joinable = setup.look_before(&stream).await?;
-    let plan = setup.plan_schema().await?;
+    let mut plan = setup.plan_schema().await?;
 
     let mut made = SetupProgress::default();
     match joinable {
         Some(joinable) => {
             setup
-                .join(stream, &joinable, plan.as_ref(), &mut made)
+                .join(stream, &joinable, plan.as_mut(), &mut made)
                 .await?;
         }
-        None => setup.run(stream, plan.as_ref(), &mut made).await?,
+        None => setup.run(stream, plan.as_mut(), &mut made).await?,
     }
     if conflicts::track_deletes(config, &subscriber).await? {
         made.say(true, "triggers that track deletes on the subscriber");
@@ -125,7 +125,7 @@ struct SetupRun<'a> {
     config: &'a Config,
     /// The command that copies the rows that are there.
     copy: Option<&'a str>,
-    creates_schema: bool,
+    schema_extent: Option<args::SchemaExtent>,
     publisher: &'a Session,
     subscriber: &'a Session,
     identity: SystemIdentity,
@@ -149,7 +149,7 @@ impl SetupRun<'_> {
     async fn run(
         &self,
         stream: Stream,
-        plan: Option<&SchemaPlan>,
+        plan: Option<&mut SchemaCreation>,
         made: &mut SetupProgress,
     ) -> Result<(), Stop> {
         self.install(made).await?;

@@ -16,6 +16,22 @@ pub(crate) fn block(text: impl fmt::Display) {
     write(&printable_lines(&text.to_string()));
 }
 
+/// Prints an SQL statement. Tabs and carriage returns can be part of a function's body, so they
+/// stay, but no terminal gets a carriage return.
+pub(crate) fn statement(sql: &str) {
+    let escape = |piece: &str| match piece.strip_suffix(['\n', '\t', '\r']) {
+        Some(_) if piece.ends_with('\r') && io::stdout().is_terminal() => printable(piece),
+        Some(text) => printable(text) + &piece[text.len()..],
+        None => printable(piece),
+    };
+    let sql = if sql.contains(|one: char| one.is_control() && !one.is_whitespace()) {
+        printable_sql(sql)
+    } else {
+        sql.to_owned()
+    };
+    write(&(String::from_iter(sql.split_inclusive(['\n', '\t', '\r']).map(escape)) + ";"));
+}
+
 /// Prints a value as indented JSON.
 pub(crate) fn json(value: &serde_json::Value) {
     block(format_args!("{value:#}"));

@@ -61,6 +61,7 @@ pub const STEPS: [&str; VERSION as usize] = [
         include_str!("schema/version_5/definers.sql"),
         include_str!("schema/version_5/writer_views.sql"),
         include_str!("schema/version_5/missed_updates.sql"),
+        include_str!("schema/version_5/deferred_ddl.sql"),
         include_str!("schema/version_5/finish.sql"),
     ),
 ];

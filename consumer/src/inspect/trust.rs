@@ -29,7 +29,8 @@ WITH RECURSIVE used (class, oid) AS (
         WHERE (d.refclassid, d.refobjid) = (used.class, used.oid) AND d.deptype IN ('a', 'i')
           AND used.class IN ('pg_class'::regclass, 'pg_type'::regclass)
           AND CASE d.classid
-              WHEN 'pg_class'::regclass THEN (SELECT relkind <> 'S' FROM pg_class WHERE oid = d.objid)
+              WHEN 'pg_class'::regclass THEN (
+                  SELECT relkind <> 'S' FROM pg_class WHERE oid = d.objid)
               WHEN 'pg_trigger'::regclass THEN $3 AND EXISTS (
                   SELECT FROM pg_trigger WHERE oid = d.objid AND tgenabled IN ('R', 'A'))
               ELSE d.classid IN ('pg_attrdef'::regclass, 'pg_constraint'::regclass) END
@@ -87,7 +88,7 @@ impl UntrustedOwner {
         let (owner, role) = (&self.owner, &self.role);
         let message = format!("role {owner} can gain the privileges of role {role}");
         Finding::warning(subject, message, hint).detail(format!(
-            "It owns {objects}. An owner can attach code that runs as the role that uses the object."
+            "It owns {objects}. An owner can attach code that runs as the object's user."
         ))
     }
 }

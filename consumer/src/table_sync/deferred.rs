@@ -1,5 +1,7 @@
-//! Stores DDL that the consumer runs after the first copy.
+//! Stores DDL that the consumer runs after a copy, or once it has reached an LSN.
 
+use tokio_postgres::types::PgLsn;
+use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
 use walbraid_wire::Sql;
 
@@ -7,6 +9,13 @@ use super::progress::table_name;
 use crate::control::schema::{self, SchemaFeature};
 use crate::error::Failure;
 use crate::subscriber::encoding::escaped;
+
+/// Whether the lanes of stream `$1` have reached the LSN of statement `d`. Schema version 4 lacks
+/// the column.
+pub(super) const IS_REACHED: &str = "
+    coalesce((to_jsonb(d) ->> 'after_lsn')::pg_lsn <= (
+        SELECT min(greatest(l.flushed_lsn, l.quiet_until_lsn, s.start_lsn))
+        FROM walbraid.lanes l JOIN walbraid.streams s USING (stream) WHERE stream = $1), true)";
 
 /// A statement that has not succeeded yet.
 #[derive(Clone, Debug, PartialEq)]
@@ -36,6 +45,27 @@ pub async fn defer(
     let name = table.map(|table| escaped(sql.server_encoding(), &table.name));
     sql.execute(insert, &[&stream, &schema, &name, &statement])
         .await?;
+    Ok(())
+}
+
+/// Stores statements to run once all tables are ready and every lane has reached `lsn`.
+pub async fn defer_until(
+    sql: &Sql,
+    stream: &str,
+    lsn: Lsn,
+    statements: &[String],
+) -> Result<(), Failure> {
+    let insert = "INSERT INTO walbraid.deferred_ddl_writer (stream, after_lsn, statement)
+                  SELECT $1, $2, unnest($3::text[])";
+    sql.execute(insert, &[&stream, &PgLsn::from(lsn.0), &statements])
+        .await?;
+    Ok(())
+}
+
+/// Deletes the statements that remain.
+pub async fn clear_deferred(sql: &Sql, stream: &str) -> Result<(), Failure> {
+    let delete = "DELETE FROM walbraid.deferred_ddl_writer WHERE stream = $1";
+    sql.execute(delete, &[&stream]).await?;
     Ok(())
 }
 

@@ -24,6 +24,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Table, fingerprint};
 use walbraid_wire::Sql;
 
+use super::deferred::IS_REACHED;
 use super::progress::table_name;
 use super::request::due;
 use super::writers;
@@ -214,13 +215,15 @@ impl GateWatch {
             return Ok(false);
         }
         self.has_schema = true;
-        let select = "
+        let select = format!(
+            "
             SELECT bool_or(state = 'catching_up'),
-                   EXISTS (SELECT FROM walbraid.deferred_ddl_writer
-                           WHERE stream = $1 AND (error IS NULL OR $2)),
+                   EXISTS (SELECT FROM walbraid.deferred_ddl_writer d
+                           WHERE stream = $1 AND (error IS NULL OR $2) AND {IS_REACHED}),
                    EXISTS (SELECT FROM walbraid.out_of_sync_writer WHERE stream = $1)
-            FROM walbraid.table_sync_writer WHERE stream = $1 AND state <> 'ready'";
-        let row = sql.query_one(select, &[&stream, &is_first]).await?;
+            FROM walbraid.table_sync_writer WHERE stream = $1 AND state <> 'ready'"
+        );
+        let row = sql.query_one(&select, &[&stream, &is_first]).await?;
         let catches_up: Option<bool> = row.try_get(0)?;
         let (has_ddl, has_marks): (bool, bool) = (row.try_get(1)?, row.try_get(2)?);
         let may_repair = has_marks && self.options.snapshot.initial;

@@ -143,7 +143,7 @@ async fn a_row_that_is_missing_is_logged_and_skipped_or_stops() {
     let mut pipeline = bed.pipeline_with(&config).await;
     pipeline
         .consumer()
-        .expect_in_log("conflict=update_missing")
+        .expect_in_log("update_missing")
         .expect_in_log("conflict=delete_missing");
     let publisher = bed.publisher().await;
     publisher

@@ -76,6 +76,14 @@ mod long {
                 warnings.contains("unwanted_key") && warnings.contains("unwanted_trigger"),
                 "{warnings}"
             );
+            // Only the string body of lib.sort_key refers to these.
+            assert!(warnings.contains("lib.sort_key"), "{warnings}");
+            subscriber
+                .run(
+                    "CREATE EXTENSION fuzzystrmatch; CREATE FUNCTION lib.inner_key(text)
+                     RETURNS text IMMUTABLE RETURN public.soundex($1)",
+                )
+                .await;
             let is_minimal = "SELECT to_regclass('secondary') IS NULL
                 AND to_regclass('customers_pkey') IS NOT NULL
                 AND to_regnamespace('private') IS NULL AND to_regtype('hstore') IS NULL";
@@ -177,7 +185,7 @@ mod long {
             .await;
         let pipeline = bed.not_set_up(&bed.config());
         let warnings = create(&pg_dump, &pipeline).await.expect(0).stderr;
-        for text in ["SECURITY INVOKER", "public.stamp()", "public.definer()"] {
+        for text in ["SECURITY INVOKER", "public.stamp()"] {
             assert!(warnings.contains(text), "{warnings}");
         }
         let gains = "SELECT has_function_privilege('public', 'stamp()', 'EXECUTE')

@@ -39,6 +39,7 @@ mod recovery;
 mod refused;
 mod refused_input;
 mod routing;
+mod schema_changes;
 mod schemas;
 mod scripts;
 mod setup;

@@ -13,6 +13,7 @@ use walbraid_tests::workspace::root;
 /// Every arrow between crates of the workspace.
 const ARROWS: &[(&str, &[&str])] = &[
     ("walbraid-schemas", &[]),
+    ("walbraid-catalog", &["walbraid-schemas"]),
     ("walbraid-wire", &["walbraid-schemas"]),
     ("walbraid-kafka", &["walbraid-schemas"]),
     ("walbraid-decode", &["walbraid-schemas"]),
@@ -38,6 +39,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "walbraid",
         &[
+            "walbraid-catalog",
             "walbraid-consumer",
             "walbraid-kafka",
             "walbraid-producer",
@@ -49,7 +51,12 @@ const ARROWS: &[(&str, &[&str])] = &[
 ];
 
 /// No runtime, no sockets, no servers below these: events in, actions out.
-const PURE: &[&str] = &["walbraid-schemas", "walbraid-decode", "walbraid-apply"];
+const PURE: &[&str] = &[
+    "walbraid-schemas",
+    "walbraid-catalog",
+    "walbraid-decode",
+    "walbraid-apply",
+];
 const IMPURE: &[&str] = &[
     "tokio",
     "rdkafka",

@@ -5,20 +5,24 @@
 //!
 //! A table commits together with its constraints, its deferred statements and its copy request, so
 //! an interrupted run can be repeated. One transaction for all tables would overflow the server's
-//! lock table.
+//! lock table. [`whole`] creates the whole schema instead.
 
 mod archive;
 mod catalog;
 mod pg_dump;
 mod plan;
+mod whole;
 
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_schemas::Stop;
+use walbraid_schemas::inventory::TableName;
 
-pub(super) use self::plan::SchemaPlan;
-use self::plan::{CreationTiming, SchemaBatch};
+use self::archive::ObjectAddress;
+use self::plan::{CreationTiming, SchemaBatch, SchemaPlan};
+use self::whole::WholeSchemaPlan;
 use super::{SetupProgress, SetupRun};
+use crate::args::SchemaExtent;
 use crate::servers::copy_targets::{self, count, list};
 use crate::servers::session::OrStop;
 
@@ -27,38 +31,107 @@ const BEGIN: &str = "BEGIN; SET LOCAL check_function_bodies = off;
     SET LOCAL standard_conforming_strings = on; SET LOCAL xmloption = content;
     SET LOCAL IntervalStyle = postgres; SET LOCAL client_min_messages = error";
 
+/// What `--create-schema` is going to create.
+pub(super) struct SchemaCreation {
+    dumped: SchemaPlan,
+    whole: Option<WholeSchemaPlan>,
+}
+
 impl SetupRun<'_> {
     /// Decides what to create, if `--create-schema` was given. Changes nothing.
-    pub(super) async fn plan_schema(&self) -> Result<Option<SchemaPlan>, Stop> {
-        if !self.creates_schema {
+    pub(super) async fn plan_schema(&self) -> Result<Option<SchemaCreation>, Stop> {
+        let Some(extent) = self.schema_extent else {
             return Ok(None);
-        }
-        pg_dump::require(self.publisher).await?;
+        };
         let tables = copy_targets::replicated(self.config, self.publisher).await?;
-        let missing = copy_targets::missing(self.subscriber, &tables).await?;
-        if missing.is_empty() {
-            return Ok(Some(SchemaPlan::default()));
+        let mut creation = SchemaCreation {
+            dumped: SchemaPlan::default(),
+            whole: None,
+        };
+        if extent == SchemaExtent::All {
+            let whole = WholeSchemaPlan::read(self.config).await?;
+            if !whole.dumped.is_empty() {
+                pg_dump::require(self.publisher).await?;
+                creation.dumped = self.plan_dump(&tables, Some(&whole.dumped)).await?;
+            }
+            creation.whole = Some(whole);
+        } else {
+            pg_dump::require(self.publisher).await?;
+            if !copy_targets::missing(self.subscriber, &tables)
+                .await?
+                .is_empty()
+            {
+                creation.dumped = self.plan_dump(&tables, None).await?;
+            }
         }
+        Ok(Some(creation))
+    }
+
+    /// Plans the `wanted` objects, or else the missing tables, with what they need.
+    async fn plan_dump(
+        &self,
+        tables: &[TableName],
+        wanted: Option<&[ObjectAddress]>,
+    ) -> Result<SchemaPlan, Stop> {
         let settings = &self.config.producer.publisher;
         let entries = pg_dump::run(&settings.connect, self.publisher).await?;
         let catalog = catalog::read(
             self.publisher,
             self.subscriber,
             &settings.publications,
-            &tables,
+            tables,
         )
         .await?;
-        SchemaPlan::new(&entries, &catalog, self.copies_through_kafka()).map(Some)
+        match wanted {
+            Some(wanted) => Ok(SchemaPlan::for_objects(&entries, &catalog, wanted)),
+            None => SchemaPlan::new(&entries, &catalog, self.copies_through_kafka()),
+        }
+    }
+
+    async fn create_whole(
+        &self,
+        whole: &mut WholeSchemaPlan,
+        made: &mut SetupProgress,
+    ) -> Result<(), Stop> {
+        let outcome = whole
+            .create(self.config, self.copies_through_kafka())
+            .await?;
+        match (outcome.objects, outcome.tables.len()) {
+            (0, _) => made.say(false, "the schema on the subscriber"),
+            (objects, tables) => {
+                let (tables, names) = (count(tables), list(&outcome.tables));
+                let what = format!("{objects} objects on the subscriber, with {tables}: {names}");
+                made.say(true, what.trim_end_matches(": "));
+            }
+        }
+        if !outcome.differing.is_empty() {
+            tracing::warn!(
+                hint =
+                    "`walbraid schema diff` shows how, and `walbraid schema apply` changes them.",
+                "objects still differ from the publisher's: {}",
+                list(&outcome.differing)
+            );
+        }
+        Ok(())
     }
 
     pub(super) async fn create_schema(
         &self,
-        plan: Option<&SchemaPlan>,
+        creation: Option<&mut SchemaCreation>,
         made: &mut SetupProgress,
     ) -> Result<(), Stop> {
-        let Some(plan) = plan else { return Ok(()) };
+        let Some(SchemaCreation {
+            dumped: plan,
+            whole,
+        }) = creation
+        else {
+            return Ok(());
+        };
         for batch in &plan.batches {
             self.create_batch(batch).await?;
+        }
+        if let Some(whole) = whole {
+            return self.create_whole(whole, made).await;
         }
         let tables: Vec<_> = plan
             .batches
@@ -74,6 +147,13 @@ impl SetupRun<'_> {
         }
         for (what, objects) in &plan.omitted {
             tracing::warn!("did not create {what}: {}", list(objects));
+        }
+        if !plan.opaque.is_empty() {
+            tracing::warn!(
+                hint = "Use --create-schema=all, or create those objects yourself.",
+                "PostgreSQL does not record what these functions use, so that was not created: {}",
+                list(&plan.opaque)
+            );
         }
         if !plan.invokers.is_empty() {
             tracing::warn!(

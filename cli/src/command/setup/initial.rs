@@ -22,7 +22,7 @@ impl SetupRun<'_> {
         }
         let tables = copy_targets::replicated(self.config, self.publisher).await?;
         copy_targets::require_empty(self.subscriber, &tables).await?;
-        if !self.creates_schema {
+        if self.schema_extent.is_none() {
             copy_targets::require_existing(self.subscriber, &tables).await?;
         }
         copy_targets::require_readable(self.publisher, &tables).await

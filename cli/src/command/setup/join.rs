@@ -11,7 +11,7 @@ use walbraid_consumer::{fan_out as local, marks};
 use walbraid_producer::{join, slot};
 use walbraid_schemas::{Stop, StopKind};
 
-use super::create_schema::SchemaPlan;
+use super::create_schema::SchemaCreation;
 use super::{SetupProgress, SetupRun};
 use crate::report::output::line;
 use crate::servers::fan_out::{self, JoinableStream};
@@ -76,7 +76,7 @@ impl SetupRun<'_> {
         &self,
         mut stream: Stream,
         joinable: &JoinableStream,
-        schema: Option<&SchemaPlan>,
+        schema: Option<&mut SchemaCreation>,
         made: &mut SetupProgress,
     ) -> Result<(), Stop> {
         let (config, subscriber) = (self.config, self.subscriber);

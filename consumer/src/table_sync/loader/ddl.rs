@@ -7,6 +7,7 @@ use super::sessions::{SEARCH_PATH_HINT, redact};
 use super::store::error_text;
 use crate::error::{Cause, Failure};
 use crate::subscriber::encoding::escaped;
+use crate::table_sync::deferred::IS_REACHED;
 
 /// Lanes queue behind DDL that waits for a lock, so the wait is short. It exceeds the default
 /// `deadlock_timeout`, after which PostgreSQL cancels a blocking autovacuum.
@@ -30,15 +31,17 @@ pub(super) async fn retry_failed(sql: &Sql, stream: &str) -> Result<(), Failure>
 /// Runs the statements of `table`, or all. A statement that fails is kept with its error. All
 /// statements are run only as long as every table is ready.
 pub(super) async fn run(sql: &Sql, stream: &str, table: Option<&TableName>) -> Result<(), Failure> {
-    let next = "
-        SELECT id, statement FROM walbraid.deferred_ddl_writer
-        WHERE stream = $1 AND error IS NULL
+    let next = format!(
+        "
+        SELECT id, statement FROM walbraid.deferred_ddl_writer d
+        WHERE stream = $1 AND error IS NULL AND {IS_REACHED}
           AND ((table_schema, table_name) = ($2::text, $3::text) OR $2 IS NULL AND NOT EXISTS (
                SELECT FROM walbraid.table_sync_writer WHERE stream = $1 AND state <> 'ready'))
-        ORDER BY id LIMIT 1";
+        ORDER BY id LIMIT 1"
+    );
     let schema = table.map(|table| escaped(sql.server_encoding(), &table.schema));
     let name = table.map(|table| escaped(sql.server_encoding(), &table.name));
-    while let Some(row) = sql.query_opt(next, &[&stream, &schema, &name]).await? {
+    while let Some(row) = sql.query_opt(&next, &[&stream, &schema, &name]).await? {
         let (id, statement): (i32, &str) = (row.try_get(0)?, row.try_get(1)?);
         let is_attachment = statement.starts_with("ALTER INDEX ");
         let lock = if is_attachment { ATTACH_LOCK } else { "" };

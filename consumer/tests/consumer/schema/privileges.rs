@@ -17,7 +17,8 @@ const OWNERS: &str = "
     (SELECT count(DISTINCT owner) = 1 FROM (
         SELECT relowner FROM pg_class WHERE relnamespace = 'walbraid'::regnamespace
         UNION SELECT proowner FROM pg_proc WHERE pronamespace = 'walbraid'::regnamespace
-        UNION SELECT typowner FROM pg_type WHERE typnamespace = 'walbraid'::regnamespace) o (owner))";
+        UNION SELECT typowner FROM pg_type WHERE typnamespace = 'walbraid'::regnamespace
+    ) o (owner))";
 
 impl Place {
     /// A database with an ordinary role of the same name.

@@ -44,7 +44,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "cli/src/command",
         "check conflicts dag doctor explain generate init mark_synced resync run setup skip status \
-         tail teardown verify wait < cutover",
+         tail teardown verify wait < cutover schema",
     ),
 ];
 

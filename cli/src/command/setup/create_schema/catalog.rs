@@ -85,20 +85,12 @@ JOIN pg_depend d ON d.classid = 1259 AND d.objid = k.conindid AND d.deptype = 'n
 LEFT JOIN pg_depend e ON e.classid = d.refclassid AND e.objid = d.refobjid AND e.deptype = 'e'
 WHERE k.conexclop IS NOT NULL AND k.contype <> 'f'";
 
-/// The names by which a function body can refer to a function or type, or to their extension. The
-/// name is null if a built-in function has it too. The last column says whether the owner has the
-/// privileges of a replicated table's owner, whose code runs on the subscriber in any case.
-const NAMES: &str = "
-WITH owners AS MATERIALIZED (SELECT DISTINCT relowner FROM pg_class WHERE oid = ANY ($1))
-SELECT coalesce(d.refclassid, o.class), coalesce(d.refobjid, o.oid),
-       CASE WHEN NOT EXISTS (SELECT FROM pg_proc WHERE proname = o.name AND oid < 16384)
-            THEN lower(o.name) END,
-       o.owner, d.objid IS NOT NULL OR EXISTS (
-           SELECT FROM owners WHERE pg_has_role(o.owner, relowner, 'MEMBER'))
-FROM (SELECT tableoid, oid, proname, proowner FROM pg_proc
-      UNION ALL SELECT tableoid, oid, typname, typowner FROM pg_type) o (class, oid, name, owner)
-LEFT JOIN pg_depend d ON d.classid = o.class AND d.objid = o.oid AND d.deptype = 'e'
-WHERE o.oid >= 16384";
+/// The functions whose body is a string and that can run on replicated rows. A trigger function
+/// runs only for the subscriber's own writes.
+const OPAQUE: &str = "
+SELECT p.tableoid, p.oid FROM pg_proc p JOIN pg_language l ON l.oid = p.prolang
+WHERE p.oid >= 16384 AND p.prosqlbody IS NULL AND l.lanname NOT IN ('c', 'internal')
+  AND p.prorettype <> 'trigger'::regtype";
 
 /// The statements that take back what PUBLIC gets on a new object, but lacks on the publisher. An
 /// extension's member may be absent on the subscriber, or belong to a superuser; REVOKE then only
@@ -144,19 +136,12 @@ pub(super) struct SchemaCatalog {
     pub(super) parts: HashMap<ObjectAddress, DependentObject>,
     /// Dependencies that the dump omits.
     pub(super) needs: HashMap<ObjectAddress, Vec<ObjectAddress>>,
-    pub(super) names: HashMap<String, Vec<ObjectAddress>>,
-    /// The owners of functions and types.
-    pub(super) owners: HashMap<ObjectAddress, ObjectOwner>,
+    /// The functions whose dependencies are unknown.
+    pub(super) opaque: HashSet<ObjectAddress>,
     /// Statements to run after an object is created.
     pub(super) revocations: HashMap<ObjectAddress, Vec<String>>,
     /// The signatures of SECURITY DEFINER functions and procedures.
     pub(super) definers: HashMap<ObjectAddress, String>,
-}
-
-pub(super) struct ObjectOwner {
-    pub(super) role: u32,
-    /// Whether the object is an extension, or the role could alter a replicated table.
-    pub(super) is_trusted: bool,
 }
 
 pub(super) struct ReplicatedTable {
@@ -263,20 +248,17 @@ fn address(row: &Row) -> ObjectAddress {
     (row.get(0), row.get(1))
 }
 
-/// Reads the names, owners and privileges of functions and types.
+/// Reads the privileges of functions and types.
 async fn read_privileges(
     publisher: &Session,
     catalog: &mut SchemaCatalog,
 ) -> Result<(), tokio_postgres::Error> {
-    let tables = Vec::from_iter(catalog.targets.keys());
-    for row in publisher.query(NAMES, &[&tables]).await? {
-        let (role, is_trusted) = (row.get(3), row.get(4));
-        let owner = ObjectOwner { role, is_trusted };
-        catalog.owners.insert(address(&row), owner);
-        if let Some(name) = row.get(2) {
-            catalog.names.entry(name).or_default().push(address(&row));
-        }
-    }
+    catalog.opaque = publisher
+        .query(OPAQUE, &[])
+        .await?
+        .iter()
+        .map(address)
+        .collect();
     for row in publisher.query(REVOCATIONS, &[]).await? {
         let statements = catalog.revocations.entry(address(&row)).or_default();
         statements.push(row.get(2));

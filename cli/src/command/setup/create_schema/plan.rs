@@ -3,7 +3,7 @@
 //! Choosing an entry also chooses what it depends on, its parts and its replicated partitions,
 //! unless the subscriber has them. Within a batch the entries keep pg_dump's order.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind, quote};
@@ -14,15 +14,15 @@ use super::catalog::{DependentObject, RELATION, SchemaCatalog};
 /// A batch is closed once it has this many entries.
 const BATCH_ENTRIES: usize = 200;
 
-const DISTRUSTED: &str = "other roles' functions and types whose names occur in a function";
-
 #[derive(Default)]
-pub(in super::super) struct SchemaPlan {
+pub(super) struct SchemaPlan {
     pub(super) batches: Vec<SchemaBatch>,
     /// The parts of new tables that are not created, by kind.
     pub(super) omitted: BTreeMap<&'static str, Vec<String>>,
     /// The SECURITY DEFINER functions that are created as SECURITY INVOKER.
     pub(super) invokers: Vec<String>,
+    /// The created functions whose body is a string, which hides what they depend on.
+    pub(super) opaque: Vec<String>,
 }
 
 /// One transaction on the subscriber.
@@ -69,13 +69,23 @@ impl SchemaPlan {
             }
         }
         planner.close_batch(chosen);
-        for place in planner.distrusted {
-            if !planner.visited[place] {
-                let omitted = planner.plan.omitted.entry(DISTRUSTED).or_default();
-                omitted.push(qualified(&entries[place]));
+        Ok(planner.plan)
+    }
+
+    /// Creates these objects and what they need, at once.
+    pub(super) fn for_objects(
+        entries: &[ArchiveEntry],
+        catalog: &SchemaCatalog,
+        wanted: &[ObjectAddress],
+    ) -> SchemaPlan {
+        let (mut planner, mut chosen) = (SchemaPlanner::new(entries, catalog, false), Vec::new());
+        for address in wanted {
+            if let Some(&place) = planner.by_address.get(address) {
+                planner.choose(place, &mut chosen);
             }
         }
-        Ok(planner.plan)
+        planner.close_batch(chosen);
+        planner.plan
     }
 }
 
@@ -97,8 +107,6 @@ struct SchemaPlanner<'a> {
     /// For each entry, the entries that are created with it.
     companions: Vec<Vec<usize>>,
     visited: Vec<bool>,
-    /// The entries that [`Self::mentioned`] has left out.
-    distrusted: BTreeSet<usize>,
     plan: SchemaPlan,
 }
 
@@ -115,7 +123,6 @@ impl<'a> SchemaPlanner<'a> {
                 .collect(),
             companions: vec![Vec::new(); entries.len()],
             visited: vec![false; entries.len()],
-            distrusted: BTreeSet::new(),
             plan: SchemaPlan::default(),
         };
         for (entry, place) in places() {
@@ -184,8 +191,8 @@ impl<'a> SchemaPlanner<'a> {
             if !(self.defers && entry.kind == "FK CONSTRAINT") {
                 queue.extend(self.dependencies(entry));
             }
-            if entry.kind == "FUNCTION" {
-                queue.extend(self.mentioned(entry));
+            if self.catalog.opaque.contains(&entry.address) {
+                self.plan.opaque.push(qualified(entry));
             }
         }
     }
@@ -222,29 +229,6 @@ impl<'a> SchemaPlanner<'a> {
             }
             _ => None,
         }
-    }
-
-    /// PostgreSQL records no dependencies for a function body that is a string, so every function
-    /// and type whose name occurs in it counts as one. Any role could choose such a name to have
-    /// its code run on the subscriber, so the objects of unrelated roles are left out.
-    fn mentioned(&mut self, function: &ArchiveEntry) -> Vec<usize> {
-        let catalog = self.catalog;
-        let role = catalog.owners.get(&function.address).map(|one| one.role);
-        let sql = function.sql.to_lowercase();
-        let words = sql.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
-        let mut places = Vec::new();
-        for address in words.filter_map(|word| catalog.names.get(word)).flatten() {
-            let Some(&place) = self.by_address.get(address) else {
-                continue;
-            };
-            let owner = catalog.owners.get(address);
-            if owner.is_some_and(|owner| owner.is_trusted || Some(owner.role) == role) {
-                places.push(place);
-            } else if !catalog.existing.contains(address) {
-                self.distrusted.insert(place);
-            }
-        }
-        places
     }
 
     /// The statements that keep a new object from giving more privileges than on the publisher.

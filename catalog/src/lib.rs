@@ -1,0 +1,19 @@
+//! Describes the objects of a PostgreSQL database, compares two descriptions, and plans the
+//! statements that turn one into the other. The crate does no I/O.
+//!
+//! The publisher's description is the *source*, and the subscriber's the *target*. Objects match
+//! by kind and name, because OIDs mean nothing across servers.
+
+mod builder;
+mod difference;
+mod object;
+mod plan;
+mod scope;
+mod spelling;
+
+pub use builder::{CatalogAddress, SchemaBuilder};
+pub use difference::{Difference, DifferenceKind, compare};
+pub use object::{CatalogObject, CatalogSchema, Grant, ObjectId, ObjectKind};
+pub use plan::{CopyNeed, MigrationPlan, MigrationStep, StepTiming};
+pub use scope::{ReplicatedTable, SchemaScope};
+pub use spelling::{SpellingProbe, find_respellings};

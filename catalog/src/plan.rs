@@ -1,0 +1,81 @@
+//! Turns differences into statements.
+//!
+//! Rows in the old shape may still be on their way. The early steps therefore only let the target
+//! accept more, and the late steps restrict and drop once those rows have arrived. No statement
+//! uses CASCADE.
+//!
+//! A statement on a partitioned table also changes its partitions, and default privileges change
+//! new objects. A caller that needs an exact result describes the target and plans again.
+
+mod existing_rows;
+mod grants;
+mod planner;
+mod selection;
+mod statements;
+
+use std::collections::BTreeSet;
+
+use crate::object::{CatalogSchema, ObjectId};
+
+/// When a step may run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum StepTiming {
+    /// At once, and it must commit before the next step: an enum label cannot be used earlier.
+    First,
+    /// At once.
+    Early,
+    /// When the target has the source's rows.
+    Late,
+    /// When replication has ended, because a trigger or rule would fire on replicated rows.
+    Cutover,
+}
+
+/// Why a step leaves rows that only a copy of the table can make equal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CopyNeed {
+    /// The table is new, so it lacks any rows that the source has.
+    NewTable(ObjectId),
+    /// The values of a column are unknown.
+    UnknownValues(ObjectId),
+    /// The values of this quoted column are unknown, unless all are NULL on the source.
+    UnlessNull(ObjectId, String),
+}
+
+/// One statement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MigrationStep {
+    /// The object that it concerns.
+    pub object: ObjectId,
+    /// The SQL, without a final semicolon.
+    pub sql: String,
+    /// When it may run.
+    pub timing: StepTiming,
+    /// The copy that must be requested in the same transaction.
+    pub copy: Option<CopyNeed>,
+    /// If the values cannot be cast: the statement that works once the table is empty.
+    pub on_empty_table: Option<String>,
+}
+
+/// The statements that make the target like the source.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MigrationPlan {
+    /// The statements, in order.
+    pub steps: Vec<MigrationStep>,
+    /// The differences that no step removes, each with its remedy.
+    pub left: Vec<(ObjectId, String)>,
+    /// The quoted roles that the steps name.
+    pub roles: BTreeSet<String>,
+}
+
+impl MigrationPlan {
+    /// Plans the statements. Without `allows_drop`, no extra object is dropped, and no table or
+    /// column is created that may be a renamed one.
+    pub fn new(source: &CatalogSchema, target: &CatalogSchema, allows_drop: bool) -> Self {
+        let selection = selection::ObjectSelection::new(source, target, allows_drop);
+        planner::MigrationPlanner::new(source, target, selection).plan()
+    }
+}

@@ -1,0 +1,380 @@
+//! Puts the statements of the selected objects in order.
+
+mod drops;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use walbraid_schemas::quote::literal;
+
+use super::existing_rows::{fill_column, only_widens};
+use super::selection::ObjectSelection;
+use super::statements::{self, FactRemedy, SET_AFTERWARDS};
+use super::{CopyNeed, MigrationPlan, MigrationStep, StepTiming, grants};
+use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
+
+/// Steps run in this order, and within a phase in the order of their dependencies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum PlanPhase {
+    Labels,
+    Detach,
+    EarlyDrops,
+    Early,
+    Attach,
+    /// A default must let go of a function or sequence before that is dropped.
+    Defaults,
+    LateDrops,
+    Late,
+    Cutover,
+}
+
+impl PlanPhase {
+    fn timing(self) -> StepTiming {
+        match self {
+            Self::Labels => StepTiming::First,
+            Self::Detach | Self::EarlyDrops | Self::Early | Self::Attach => StepTiming::Early,
+            Self::Defaults | Self::LateDrops | Self::Late => StepTiming::Late,
+            Self::Cutover => StepTiming::Cutover,
+        }
+    }
+}
+
+pub(super) struct MigrationPlanner<'a> {
+    source: &'a CatalogSchema,
+    target: &'a CatalogSchema,
+    selection: ObjectSelection,
+    source_parts: BTreeMap<&'a ObjectId, Vec<&'a CatalogObject>>,
+    /// The phase in which each planned object is created.
+    planned: BTreeMap<&'a ObjectId, PlanPhase>,
+    steps: Vec<(PlanPhase, MigrationStep)>,
+    roles: BTreeSet<String>,
+}
+
+impl<'a> MigrationPlanner<'a> {
+    pub(super) fn new(
+        source: &'a CatalogSchema,
+        target: &'a CatalogSchema,
+        selection: ObjectSelection,
+    ) -> Self {
+        Self {
+            source,
+            target,
+            selection,
+            source_parts: source.parts(),
+            planned: BTreeMap::new(),
+            steps: Vec::new(),
+            roles: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn plan(mut self) -> MigrationPlan {
+        self.plan_drops();
+        let (source, selection) = (self.source, &self.selection);
+        let touched = selection.created.iter().chain(&selection.altered);
+        let mut touched = Vec::from_iter(touched.filter_map(|id| source.get(id)));
+        // The index of a partitioned table adopts those of its partitions, so they come first.
+        touched.sort_by_key(|object| match object.kind() {
+            ObjectKind::Column => (object.kind(), object.parent.clone(), object.position()),
+            kind => (kind, None, -object.position()),
+        });
+        for object in touched {
+            self.plan_object(object);
+        }
+        self.steps.sort_by_key(|(phase, _)| *phase);
+        MigrationPlan {
+            steps: self.steps.into_iter().map(|(_, step)| step).collect(),
+            left: self.selection.left.into_iter().collect(),
+            roles: self.roles,
+        }
+    }
+
+    fn push(&mut self, phase: PlanPhase, object: &ObjectId, sql: String) -> &mut MigrationStep {
+        let step = MigrationStep {
+            object: object.clone(),
+            sql,
+            timing: phase.timing(),
+            copy: None,
+            on_empty_table: None,
+        };
+        let place = self.steps.len();
+        self.steps.push((phase, step));
+        &mut self.steps[place].1
+    }
+
+    fn push_all(&mut self, phase: PlanPhase, object: &ObjectId, statements: Vec<String>) {
+        for sql in statements {
+            self.push(phase, object, sql);
+        }
+    }
+
+    /// Plans what the object needs and then the object itself. Returns the phase that creates it.
+    fn plan_object(&mut self, new: &'a CatalogObject) -> PlanPhase {
+        if let Some(phase) = self.planned.get(&new.id) {
+            return *phase;
+        }
+        let is_created = self.selection.created.contains(&new.id);
+        if !is_created && !self.selection.altered.contains(&new.id) {
+            return PlanPhase::Early;
+        }
+        self.planned.insert(&new.id, PlanPhase::Early);
+        let columns = self.columns(new);
+        let mut needs = Vec::from_iter(&new.needs);
+        if is_created {
+            let of_columns = columns.iter().flat_map(|column| &column.needs);
+            needs.extend(of_columns.filter(|id| id.kind != ObjectKind::Column));
+        }
+        needs.retain(|id| id.kind != new.kind() || !new.is_inherited());
+        let mut phase = self.first_phase(new);
+        for need in needs.into_iter().filter_map(|id| self.source.get(id)) {
+            phase = phase.max(self.plan_object(need));
+        }
+        let old = self.target.get(&new.id).filter(|_| !is_created);
+        match old {
+            Some(old) if old.is_inherited() && self.is_detached(new) => {
+                let mut detached = old.clone();
+                detached.notes.remove("inherited");
+                self.plan_facts(new, &detached, phase);
+            }
+            Some(old) => self.plan_facts(new, old, phase),
+            None => {
+                self.planned.insert(&new.id, phase);
+                self.plan_creation(new, &columns, phase);
+            }
+        }
+        self.planned[&new.id]
+    }
+
+    fn columns(&self, table: &CatalogObject) -> Vec<&'a CatalogObject> {
+        let parts = self
+            .source_parts
+            .get(&table.id)
+            .into_iter()
+            .flatten()
+            .copied();
+        let mut columns = Vec::from_iter(parts.filter(|one| one.kind() == ObjectKind::Column));
+        columns.sort_by_key(|column| column.position());
+        columns
+    }
+
+    /// The table, view or domain that the object belongs to.
+    fn whole(&self, part: &CatalogObject) -> Option<&'a CatalogObject> {
+        let parent = self.source.get(part.parent.as_ref()?)?;
+        Some(self.whole(parent).unwrap_or(parent))
+    }
+
+    /// Whether the object's table has no parent yet that would pass the object down.
+    fn is_detached(&self, part: &CatalogObject) -> bool {
+        self.whole(part).is_some_and(|table| {
+            let old = self.target.get(&table.id);
+            let facts = ["partition of", "partition bound", "inherits"];
+            let moves =
+                |old: &CatalogObject| facts.iter().any(|one| old.fact(one) != table.fact(one));
+            table.kind() == ObjectKind::Table && old.is_none_or(moves)
+        })
+    }
+
+    /// A constraint or default of an existing table waits for the rows that are on their way.
+    fn first_phase(&self, new: &CatalogObject) -> PlanPhase {
+        let is_new = |whole: &CatalogObject| self.selection.created.contains(&whole.id);
+        match new.kind() {
+            ObjectKind::ForeignKey => PlanPhase::Late,
+            // The source's rows may violate it.
+            _ if new.fact("not valid").is_some() && !new.is_inherited() => PlanPhase::Late,
+            _ if self.whole(new).is_some_and(is_new) => PlanPhase::Early,
+            _ if new.is_inherited() && self.is_detached(new) => PlanPhase::Early,
+            ObjectKind::Default => PlanPhase::Defaults,
+            ObjectKind::Identity
+            | ObjectKind::Constraint
+            | ObjectKind::DomainConstraint
+            | ObjectKind::Index => PlanPhase::Late,
+            _ => PlanPhase::Early,
+        }
+    }
+
+    fn plan_creation(
+        &mut self,
+        new: &'a CatalogObject,
+        columns: &[&CatalogObject],
+        phase: PlanPhase,
+    ) {
+        let is_passed_down =
+            new.is_inherited() && !new.notes.contains_key("index") && !self.is_detached(new);
+        let mut blank = new.clone();
+        blank
+            .facts
+            .retain(|fact, _| !SET_AFTERWARDS.contains(&fact.as_str()));
+        blank.grants = new.initial_grants();
+        match (new.kind(), &new.parent) {
+            (ObjectKind::Column, Some(table)) if self.selection.created.contains(table) => {
+                // CREATE TABLE has set these.
+                let facts = new
+                    .facts
+                    .iter()
+                    .filter(|(fact, _)| fact.starts_with("not null"));
+                blank
+                    .facts
+                    .extend(facts.map(|(fact, value)| (fact.clone(), value.clone())));
+            }
+            _ if is_passed_down => {}
+            (ObjectKind::Column, Some(table)) => self.plan_column(new, table, phase),
+            (kind, _) => {
+                if let Some(sql) = statements::create(new, columns) {
+                    let copy =
+                        (kind == ObjectKind::Table).then(|| CopyNeed::NewTable(new.id.clone()));
+                    self.push(phase, &new.id, sql).copy = copy;
+                }
+            }
+        }
+        let roles = serde_json::from_str::<Vec<String>>(new.note("roles"));
+        self.roles.extend(roles.unwrap_or_default());
+        self.plan_facts(new, &blank, phase);
+        self.add_doomed_columns(new, phase);
+    }
+
+    /// A new partition can be attached only with the columns that its parent has yet to lose.
+    fn add_doomed_columns(&mut self, new: &CatalogObject, phase: PlanPhase) {
+        let (source, target) = (self.source, self.target);
+        let Some(parent) = source
+            .ancestors(&new.id)
+            .find(|one| target.get(&one.id).is_some())
+        else {
+            return;
+        };
+        if parent.id == new.id {
+            return;
+        }
+        for old in target.of_kind(ObjectKind::Column) {
+            let is_extra = old.parent.as_ref() == Some(&parent.id) && source.get(&old.id).is_none();
+            let is_dropped = self.selection.dropped.contains(&old.id);
+            if is_extra && !(is_dropped && self.is_dropped_early(old)) {
+                let stays_required =
+                    old.fact("not null").is_some() && (!is_dropped || self.is_filled(old));
+                let (table, column) = (&new.id.name, statements::define_column(old));
+                let not_null = if stays_required { " NOT NULL" } else { "" };
+                self.push(
+                    phase,
+                    &new.id,
+                    format!("ALTER TABLE {table} ADD {column}{not_null}"),
+                );
+            }
+        }
+    }
+
+    /// Whether the target gives the column a value when a row has none.
+    fn is_filled(&self, old: &CatalogObject) -> bool {
+        let default = ObjectId::new(ObjectKind::Default, &old.id.name);
+        self.target.get(&default).is_some() || old.fact("generated").is_some()
+    }
+
+    fn plan_column(&mut self, new: &CatalogObject, table: &ObjectId, phase: PlanPhase) {
+        let add = format!(
+            "ALTER TABLE {} ADD {}",
+            table.name,
+            statements::define_column(new)
+        );
+        if new.fact("generated").is_some() {
+            self.push(phase, &new.id, add);
+            return;
+        }
+        let (value, mut copy) = fill_column(new, table, self.source);
+        // PostgreSQL appends a new column. One that precedes an existing column had another name.
+        let columns = self.source.get(table).map(|table| self.columns(table));
+        let was_renamed = columns
+            .into_iter()
+            .flatten()
+            .any(|other| other.position() > new.position() && self.target.get(&other.id).is_some());
+        if was_renamed || self.selection.suspects.contains(&new.id) {
+            copy = Some(CopyNeed::UnknownValues(table.clone()));
+        }
+        let Some(value) = value else {
+            self.push(phase, &new.id, add).copy = copy;
+            return;
+        };
+        // The default also fills the rows that were inserted in the old shape and are on their way.
+        let sql = format!("{add} DEFAULT {}", literal(value));
+        self.push(phase, &new.id, sql).copy = copy;
+        if self
+            .source
+            .get(&ObjectId::new(ObjectKind::Default, &new.id.name))
+            .is_none()
+        {
+            let sql = format!(
+                "ALTER TABLE {} ALTER {} DROP DEFAULT",
+                table.name,
+                new.note("local")
+            );
+            self.push(PlanPhase::Defaults, &new.id, sql);
+        }
+    }
+
+    fn plan_facts(&mut self, new: &CatalogObject, old: &CatalogObject, phase: PlanPhase) {
+        let id = &new.id;
+        if new.kind() == ObjectKind::Table {
+            self.push_all(PlanPhase::Detach, id, statements::detach(new, old));
+        }
+        let mut facts = Vec::from_iter(BTreeSet::from_iter(
+            new.facts.keys().chain(old.facts.keys()),
+        ));
+        facts.retain(|fact| new.fact(fact) != old.fact(fact));
+        facts.retain(|fact| *fact != "not null" || !self.inherits_nullability(new));
+        // A function gets its owner before it can become SECURITY DEFINER.
+        facts.sort_by_key(|fact| !["owner", "sequence", "type"].contains(&fact.as_str()));
+        for fact in facts.into_iter().map(String::as_str) {
+            let FactRemedy::Alter(statements) = statements::remedy(new, old, fact) else {
+                continue;
+            };
+            let phase = match (fact, new.fact(fact)) {
+                ("type", Some(_)) if !statements.is_empty() => {
+                    self.plan_type(new, old);
+                    continue;
+                }
+                ("labels", _) => PlanPhase::Labels,
+                ("owned by" | "partition of" | "partition bound" | "inherits", _) => {
+                    PlanPhase::Attach
+                }
+                ("not null", Some(_)) if new.is_inherited() && self.is_detached(new) => phase,
+                ("not null", Some(_)) if new.kind() == ObjectKind::Column => PlanPhase::Late,
+                ("not null", Some(_)) if self.target.get(id).is_some() => PlanPhase::Late,
+                ("enabled", Some("ENABLE ALWAYS" | "ENABLE REPLICA")) => PlanPhase::Cutover,
+                ("owner", Some(owner)) => {
+                    self.roles.insert(owner.to_owned());
+                    phase
+                }
+                _ => phase,
+            };
+            self.push_all(phase, id, statements);
+        }
+        let granted = new
+            .grants
+            .difference(&old.grants)
+            .map(|grant| grant.grantee.clone());
+        self.roles.extend(granted.filter(|role| role != "PUBLIC"));
+        self.push_all(phase, id, grants::change(new, &old.grants, &new.grants));
+    }
+
+    /// Whether the column's NOT NULL changes together with that of its parent table's column.
+    fn inherits_nullability(&self, column: &CatalogObject) -> bool {
+        let parent = self.whole(column).and_then(CatalogObject::partition_parent);
+        parent
+            .filter(|_| !self.is_detached(column))
+            .is_some_and(|parent| {
+                let name = format!("{}.{}", parent.name, column.note("local"));
+                let id = ObjectId::new(ObjectKind::Column, name);
+                let [new, old] =
+                    [self.source, self.target].map(|one| one.get(&id)?.fact("not null"));
+                new != old && new == column.fact("not null")
+            })
+    }
+
+    /// The source may have converted the values with any expression, so they are copied again.
+    fn plan_type(&mut self, new: &CatalogObject, old: &CatalogObject) {
+        let [wanted, present] = [new, old].map(|column| column.fact("type").unwrap_or_default());
+        if only_widens(present, wanted) || new.fact("generated").is_some() {
+            self.push(PlanPhase::Early, &new.id, statements::retype(new, None));
+            return;
+        }
+        let sql = statements::retype(new, Some(&format!("{}::text", new.note("local"))));
+        let step = self.push(PlanPhase::Early, &new.id, sql);
+        step.copy = new.parent.clone().map(CopyNeed::UnknownValues);
+        step.on_empty_table = Some(statements::retype(new, Some("NULL")));
+    }
+}

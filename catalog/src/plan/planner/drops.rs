@@ -1,0 +1,115 @@
+//! Plans the drops, each after those of the objects that need it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{MigrationPlanner, PlanPhase};
+use crate::object::{CatalogObject, ObjectId, ObjectKind};
+use crate::plan::{grants, statements};
+
+impl<'a> MigrationPlanner<'a> {
+    pub(super) fn plan_drops(&mut self) {
+        let (source, target) = (self.source, self.target);
+        for (new, old) in self.selection.renamed.clone() {
+            if let Some((new, old)) = source.get(&new).zip(target.get(&old)) {
+                self.push(PlanPhase::Early, &new.id, statements::rename(old, new));
+            }
+        }
+        // Rows in the new shape have no value for a column that the source has dropped.
+        for old in target.of_kind(ObjectKind::Column) {
+            let is_extra = source.get(&old.id).is_none() && !old.is_inherited();
+            let stays = |id: &ObjectId| source.get(id).is_some();
+            if is_extra
+                && old.parent.as_ref().is_some_and(stays)
+                && old.fact("not null").is_some()
+                && !self.is_filled(old)
+                && self.selection.dropped.contains(&old.id)
+            {
+                let (table, local) = (old.note("table"), old.note("local"));
+                let sql = format!("ALTER TABLE {table} ALTER {local} DROP NOT NULL");
+                self.push(PlanPhase::Early, &old.id, sql);
+            }
+        }
+        if self.selection.dropped.is_empty() {
+            return;
+        }
+        let (dependents, mut visited) = (target.dependents(), BTreeSet::new());
+        let dropped = Vec::from_iter(
+            self.selection
+                .dropped
+                .iter()
+                .filter_map(|id| target.get(id)),
+        );
+        for old in dropped.into_iter().rev() {
+            self.plan_drop(old, &dependents, &mut visited);
+        }
+    }
+
+    /// Whether the object can go while rows in the old shape still arrive.
+    pub(super) fn is_dropped_early(&self, old: &CatalogObject) -> bool {
+        use ObjectKind::{Column, Composite, Default, Domain, Enum, Extension, Other, Table};
+        let is_rebuilt = |id: &ObjectId| self.selection.created.contains(id);
+        let is_retyped = |id: &ObjectId| {
+            let [new, old] = [self.source, self.target].map(|one| one.get(id)?.fact("type"));
+            new.is_some() && new != old
+        };
+        match old.kind() {
+            _ if is_rebuilt(&old.id) => true,
+            Column => old.fact("generated").is_some(),
+            Default => old.needs.iter().any(|id| is_rebuilt(id) || is_retyped(id)),
+            ObjectKind::Routine => old.needs.iter().any(is_rebuilt),
+            Table | Enum | Domain | Composite | Extension | Other => false,
+            kind => kind != ObjectKind::Schema && kind != ObjectKind::Sequence,
+        }
+    }
+
+    fn plan_drop(
+        &mut self,
+        old: &'a CatalogObject,
+        dependents: &BTreeMap<&ObjectId, Vec<&'a CatalogObject>>,
+        visited: &mut BTreeSet<&'a ObjectId>,
+    ) {
+        if !self.selection.dropped.contains(&old.id) || !visited.insert(&old.id) {
+            return;
+        }
+        for dependent in dependents.get(&old.id).into_iter().flatten() {
+            self.plan_drop(dependent, dependents, visited);
+            // A column goes with its table, which must then go before the column's type.
+            let table = dependent.parent.as_ref().and_then(|id| self.target.get(id));
+            if let Some(table) = table.filter(|_| dependent.kind() == ObjectKind::Column) {
+                self.plan_drop(table, dependents, visited);
+            }
+        }
+        let whole = old.parent.as_ref().and_then(|id| self.target.get(id));
+        let goes_with_whole = whole.is_some_and(|whole| {
+            self.selection.dropped.contains(&whole.id)
+                && match old.kind() {
+                    ObjectKind::Column => old.fact("generated").is_none(),
+                    ObjectKind::Default => {
+                        !self.is_dropped_early(old) || whole.fact("type").is_none()
+                    }
+                    _ => false,
+                }
+        });
+        if old.kind() == ObjectKind::DefaultPrivileges {
+            let revocations = grants::change(old, &old.grants, &old.initial_grants());
+            self.push_all(PlanPhase::Early, &old.id, revocations);
+        }
+        if let Some(parent) = old.fact("partition of") {
+            let place =
+                |one: &'a CatalogObject| (one.fact("partition of"), one.fact("partition bound"));
+            let mut tables = self.source.of_kind(ObjectKind::Table);
+            if tables.any(|successor| place(successor) == place(old)) {
+                let sql = format!("ALTER TABLE {parent} DETACH PARTITION {}", old.id.name);
+                self.push(PlanPhase::Detach, &old.id, sql);
+            }
+        }
+        let phase = match old.kind() {
+            _ if self.is_dropped_early(old) => PlanPhase::EarlyDrops,
+            ObjectKind::Default => PlanPhase::Defaults,
+            _ => PlanPhase::LateDrops,
+        };
+        if !old.is_inherited() && !goes_with_whole {
+            self.push_all(phase, &old.id, Vec::from_iter(statements::drop(old)));
+        }
+    }
+}

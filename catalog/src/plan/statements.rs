@@ -1,0 +1,385 @@
+//! The SQL that creates, drops or alters one object.
+
+use walbraid_schemas::quote::literal;
+
+use crate::object::{CatalogObject, ObjectKind};
+
+/// How a fact is changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum FactRemedy {
+    /// By these statements, which are none if another step does it.
+    Alter(Vec<String>),
+    /// By dropping the object and creating it again.
+    Rebuild,
+}
+
+/// The facts that [`create`] leaves to [`remedy`].
+pub(super) const SET_AFTERWARDS: [&str; 15] = [
+    "owner",
+    "comment",
+    "enabled",
+    "replica identity",
+    "row security",
+    "forced row security",
+    "storage",
+    "compression",
+    "statistics target",
+    "not null",
+    "not null name",
+    "owned by",
+    "partition of",
+    "inherits",
+    "options",
+];
+
+/// The keyword and name by which ALTER, COMMENT and GRANT refer to the object.
+pub(super) fn reference(object: &CatalogObject) -> String {
+    match object.kind() {
+        ObjectKind::Other => object.id.name.clone(),
+        ObjectKind::Identity => format!("SEQUENCE {}", value(object, "sequence")),
+        kind => format!("{} {}", kind.keyword(), object.id.name),
+    }
+}
+
+fn value<'a>(object: &'a CatalogObject, fact: &str) -> &'a str {
+    object.fact(fact).unwrap_or_default()
+}
+
+/// `text` if the object has the fact, with the fact's value in place of `{}`.
+fn clause(object: &CatalogObject, fact: &str, text: &str) -> String {
+    let value = object.fact(fact);
+    value.map_or_else(String::new, |value| text.replace("{}", value))
+}
+
+fn list(object: &CatalogObject, fact: &str) -> Vec<String> {
+    serde_json::from_str(value(object, fact)).unwrap_or_default()
+}
+
+/// A column as CREATE TABLE and ADD COLUMN write it, without its default and NOT NULL.
+pub(super) fn define_column(column: &CatalogObject) -> String {
+    let generated = clause(column, "generated", " GENERATED ALWAYS AS {}");
+    format!(
+        "{} {}{generated}",
+        column.note("local"),
+        value(column, "type")
+    )
+}
+
+/// Creates an object that is not a column. `columns` are those of a table, in order.
+pub(super) fn create(object: &CatalogObject, columns: &[&CatalogObject]) -> Option<String> {
+    let (name, table, local) = (&object.id.name, object.note("table"), object.note("local"));
+    let (definition, query) = (value(object, "definition"), value(object, "query"));
+    let with = |fact: &str, text: &str| clause(object, fact, text);
+    let unlogged = with("unlogged", "UNLOGGED ");
+    let not_valid = with("not valid", " NOT VALID");
+    Some(match object.kind() {
+        ObjectKind::Schema => format!("CREATE SCHEMA {name}"),
+        ObjectKind::Extension => {
+            format!("CREATE EXTENSION {name} SCHEMA {}", value(object, "schema"))
+        }
+        ObjectKind::Other => format!("CREATE {name} {definition}"),
+        ObjectKind::Enum => {
+            let labels = Vec::from_iter(list(object, "labels").iter().map(|one| literal(one)));
+            format!("CREATE TYPE {name} AS ENUM ({})", labels.join(", "))
+        }
+        ObjectKind::Domain => format!(
+            "CREATE DOMAIN {name} AS {}{}",
+            value(object, "base type"),
+            with("default", " DEFAULT {}")
+        ),
+        ObjectKind::DomainConstraint => {
+            format!("ALTER DOMAIN {table} ADD CONSTRAINT {local} {definition}{not_valid}")
+        }
+        ObjectKind::Composite => {
+            format!(
+                "CREATE TYPE {name} AS ({})",
+                list(object, "attributes").join(", ")
+            )
+        }
+        ObjectKind::Routine | ObjectKind::Trigger | ObjectKind::Rule | ObjectKind::Statistics => {
+            definition.to_owned()
+        }
+        ObjectKind::Sequence => format!("CREATE {unlogged}SEQUENCE {name} {definition}"),
+        ObjectKind::Table => {
+            let column = |column: &&CatalogObject| {
+                let named = clause(column, "not null name", " CONSTRAINT {}");
+                let not_null = clause(column, "not null", " NOT NULL");
+                format!("\n    {}{named}{not_null}", define_column(column))
+            };
+            let columns = Vec::from_iter(columns.iter().map(column)).join(",");
+            let key = with("partition key", " PARTITION BY {}");
+            format!("CREATE {unlogged}TABLE {name} ({columns}\n){key}")
+        }
+        ObjectKind::Default => {
+            format!("ALTER TABLE ONLY {table} ALTER {local} SET DEFAULT {definition}")
+        }
+        ObjectKind::Identity => format!(
+            "ALTER TABLE {table} ALTER {local} ADD GENERATED {} AS IDENTITY \
+             (SEQUENCE NAME {} {definition})",
+            value(object, "mode"),
+            value(object, "sequence")
+        ),
+        ObjectKind::Constraint | ObjectKind::ForeignKey => {
+            format!("ALTER TABLE {table} ADD CONSTRAINT {local} {definition}{not_valid}")
+        }
+        ObjectKind::View => format!("CREATE VIEW {name} AS\n{query}"),
+        ObjectKind::MaterializedView => {
+            format!("CREATE MATERIALIZED VIEW {name} AS\n{query}\nWITH NO DATA")
+        }
+        ObjectKind::Index => {
+            let unique = with("unique", "UNIQUE ");
+            format!("CREATE {unique}INDEX {local} ON {table} {definition}")
+        }
+        ObjectKind::Policy => format!("CREATE POLICY {name} {definition}"),
+        ObjectKind::Column | ObjectKind::DefaultPrivileges => return None,
+    })
+}
+
+/// Drops an object. It may have gone with another one already.
+pub(super) fn drop(object: &CatalogObject) -> Option<String> {
+    let (name, table, local) = (&object.id.name, object.note("table"), object.note("local"));
+    Some(match object.kind() {
+        ObjectKind::DefaultPrivileges => return None,
+        ObjectKind::Other => format!("DROP {name}"),
+        ObjectKind::Column => format!("ALTER TABLE {table} DROP COLUMN {local}"),
+        ObjectKind::Default => format!("ALTER TABLE ONLY {table} ALTER {local} DROP DEFAULT"),
+        ObjectKind::Identity => format!("ALTER TABLE {table} ALTER {local} DROP IDENTITY"),
+        ObjectKind::Constraint | ObjectKind::ForeignKey => {
+            format!("ALTER TABLE {table} DROP CONSTRAINT IF EXISTS {local}")
+        }
+        ObjectKind::DomainConstraint => format!("ALTER DOMAIN {table} DROP CONSTRAINT {local}"),
+        kind => format!("DROP {} IF EXISTS {name}", kind.keyword()),
+    })
+}
+
+/// Gives a table, column, index or constraint the name of `new`.
+pub(super) fn rename(old: &CatalogObject, new: &CatalogObject) -> String {
+    let (from, to) = (old.note("local"), new.note("local"));
+    match old.kind() {
+        ObjectKind::Column | ObjectKind::Constraint => {
+            let (table, keyword) = (old.note("table"), old.kind().keyword());
+            format!("ALTER TABLE {table} RENAME {keyword} {from} TO {to}")
+        }
+        ObjectKind::Table if old.schema != new.schema => {
+            let schema = new.note("qualifier");
+            let moved = format!("ALTER {} SET SCHEMA {schema}", reference(old));
+            match from == to {
+                true => moved,
+                false => format!("{moved}; ALTER TABLE {schema}.{from} RENAME TO {to}"),
+            }
+        }
+        _ => format!("ALTER {} RENAME TO {to}", reference(old)),
+    }
+}
+
+/// How `fact` of `old` gets the value that it has in `new`.
+pub(super) fn remedy(new: &CatalogObject, old: &CatalogObject, fact: &str) -> FactRemedy {
+    let (object, wanted) = (reference(new), new.fact(fact));
+    let alter = |action: &str| vec![format!("ALTER {object} {action}")];
+    let choose =
+        |set: &str, unset: &str| wanted.map_or(unset.to_owned(), |one| set.replace("{}", one));
+    FactRemedy::Alter(match (new.kind(), fact) {
+        (_, fact) if fact.starts_with("the grant to ") => Vec::new(),
+        (_, "comment") => {
+            let comment = wanted.map_or("NULL".to_owned(), literal);
+            vec![format!("COMMENT ON {object} IS {comment}")]
+        }
+        // An owned sequence changes its owner with its table.
+        (ObjectKind::Sequence, "owner") if old.fact("owned by").is_some() => Vec::new(),
+        (_, "owner") => alter(&choose("OWNER TO {}", "OWNER TO CURRENT_USER")),
+        (_, "unlogged") => alter(&choose("SET UNLOGGED", "SET LOGGED")),
+        (_, "options") => {
+            let names = list(old, fact);
+            let names = Vec::from_iter(names.iter().filter_map(|one| one.split('=').next()));
+            let reset = format!("RESET ({})", names.join(", "));
+            let set = format!("SET ({})", list(new, fact).join(", "));
+            let actions = [old.fact(fact).map(|_| reset), wanted.map(|_| set)];
+            alter(&Vec::from_iter(actions.into_iter().flatten()).join(", "))
+        }
+        (ObjectKind::Extension, "schema") => alter(&choose("SET SCHEMA {}", "")),
+        (ObjectKind::Enum, "labels") => return add_labels(new, old),
+        (ObjectKind::Composite, "attributes") => {
+            let (wanted, present) = (list(new, fact), list(old, fact));
+            let Some(added) = wanted.strip_prefix(present.as_slice()) else {
+                return FactRemedy::Rebuild;
+            };
+            let actions = added.iter().map(|one| format!("ADD ATTRIBUTE {one}"));
+            alter(&Vec::from_iter(actions).join(", "))
+        }
+        (ObjectKind::Domain, "default") => alter(&choose("SET DEFAULT {}", "DROP DEFAULT")),
+        (ObjectKind::Domain, "not null") => alter(&choose("SET NOT NULL", "DROP NOT NULL")),
+        (ObjectKind::Routine | ObjectKind::Default, "definition") => {
+            Vec::from_iter(create(new, &[]))
+        }
+        (ObjectKind::Sequence | ObjectKind::Identity, "definition") => alter(value(new, fact)),
+        (ObjectKind::Sequence, "owned by") => alter(&choose("OWNED BY {}", "OWNED BY NONE")),
+        (ObjectKind::Table, _) => return alter_table(new, old, fact),
+        (ObjectKind::Column, _) => return alter_column(new, old, fact),
+        _ => return alter_part(new, old, fact),
+    })
+}
+
+fn add_labels(new: &CatalogObject, old: &CatalogObject) -> FactRemedy {
+    let (wanted, present) = (list(new, "labels"), list(old, "labels"));
+    if !wanted
+        .iter()
+        .filter(|label| present.contains(label))
+        .eq(&present)
+    {
+        return FactRemedy::Rebuild;
+    }
+    let added = wanted
+        .iter()
+        .enumerate()
+        .filter(|(_, label)| !present.contains(label));
+    let add = |(place, label): (usize, &String)| {
+        let next = wanted[place..].iter().find(|label| present.contains(label));
+        let before = next.map(|next| format!(" BEFORE {}", literal(next)));
+        let (name, label) = (&new.id.name, literal(label));
+        format!(
+            "ALTER TYPE {name} ADD VALUE {label}{}",
+            before.unwrap_or_default()
+        )
+    };
+    FactRemedy::Alter(added.map(add).collect())
+}
+
+/// The statements that take a table out of its parents, if those or its bound change.
+pub(super) fn detach(new: &CatalogObject, old: &CatalogObject) -> Vec<String> {
+    let name = &old.id.name;
+    let moves = ["partition of", "partition bound"].map(|fact| new.fact(fact) != old.fact(fact));
+    let parent = old.fact("partition of").filter(|_| moves.contains(&true));
+    let wanted = list(new, "inherits");
+    let former = list(old, "inherits")
+        .into_iter()
+        .filter(|one| !wanted.contains(one));
+    parent
+        .map(|parent| format!("ALTER TABLE {parent} DETACH PARTITION {name}"))
+        .into_iter()
+        .chain(former.map(|parent| format!("ALTER TABLE {name} NO INHERIT {parent}")))
+        .collect()
+}
+
+fn alter_table(new: &CatalogObject, old: &CatalogObject, fact: &str) -> FactRemedy {
+    let (name, wanted) = (&new.id.name, new.fact(fact));
+    let action = match (fact, wanted) {
+        ("partition bound", _) if new.fact("partition of") != old.fact("partition of") => None,
+        ("partition of" | "partition bound", Some(_)) => {
+            let (parent, bound) = (value(new, "partition of"), value(new, "partition bound"));
+            let attach = format!("ALTER TABLE {parent} ATTACH PARTITION {name} {bound}");
+            return FactRemedy::Alter(vec![attach]);
+        }
+        ("inherits", _) => {
+            let present = list(old, fact);
+            let added = list(new, fact)
+                .into_iter()
+                .filter(|one| !present.contains(one));
+            let inherit = |parent: String| format!("ALTER TABLE {name} INHERIT {parent}");
+            return FactRemedy::Alter(added.map(inherit).collect());
+        }
+        // The index sets this itself.
+        ("partition of", None) | ("replica identity", Some("USING INDEX")) => None,
+        ("replica identity", _) => {
+            Some(format!("REPLICA IDENTITY {}", wanted.unwrap_or("DEFAULT")))
+        }
+        ("row security", Some(_)) => Some("ENABLE ROW LEVEL SECURITY".to_owned()),
+        ("row security", None) => Some("DISABLE ROW LEVEL SECURITY".to_owned()),
+        ("forced row security", Some(_)) => Some("FORCE ROW LEVEL SECURITY".to_owned()),
+        ("forced row security", None) => Some("NO FORCE ROW LEVEL SECURITY".to_owned()),
+        _ => return FactRemedy::Rebuild,
+    };
+    FactRemedy::Alter(Vec::from_iter(
+        action.map(|action| format!("ALTER TABLE ONLY {name} {action}")),
+    ))
+}
+
+/// Changes the type of a column. `using` is the expression that is cast to it.
+pub(super) fn retype(column: &CatalogObject, using: Option<&str>) -> String {
+    let (table, local, sql) = (
+        column.note("table"),
+        column.note("local"),
+        value(column, "type"),
+    );
+    let uncollated = sql.split(" COLLATE ").next().unwrap_or(sql);
+    let using = using.map(|using| format!(" USING {using}::{uncollated}"));
+    format!(
+        "ALTER TABLE {table} ALTER {local} TYPE {sql}{}",
+        using.unwrap_or_default()
+    )
+}
+
+fn alter_column(new: &CatalogObject, old: &CatalogObject, fact: &str) -> FactRemedy {
+    let (table, local, wanted) = (new.note("table"), new.note("local"), new.fact(fact));
+    let (only, action) = match (fact, wanted) {
+        ("type" | "generated", _) if old.is_inherited() => return FactRemedy::Alter(Vec::new()),
+        ("type", _) => return FactRemedy::Alter(vec![retype(new, None)]),
+        ("generated", None) if value(old, fact).ends_with("STORED") => {
+            ("", "DROP EXPRESSION".to_owned())
+        }
+        ("not null", Some(_)) => {
+            let add = new
+                .fact("not null name")
+                .map(|name| format!("ALTER TABLE {table} ADD CONSTRAINT {name} NOT NULL {local}"));
+            match add {
+                Some(add) => return FactRemedy::Alter(vec![add]),
+                None => ("", "SET NOT NULL".to_owned()),
+            }
+        }
+        ("not null", None) => ("", "DROP NOT NULL".to_owned()),
+        ("not null name", _) => {
+            let rename = old
+                .fact(fact)
+                .zip(wanted)
+                .map(|(from, to)| format!("ALTER TABLE {table} RENAME CONSTRAINT {from} TO {to}"));
+            return FactRemedy::Alter(Vec::from_iter(rename));
+        }
+        ("storage", _) => {
+            let storage = wanted.unwrap_or_else(|| old.note("storage"));
+            ("ONLY ", format!("SET STORAGE {storage}"))
+        }
+        ("compression", _) => (
+            "ONLY ",
+            format!("SET COMPRESSION {}", wanted.unwrap_or("DEFAULT")),
+        ),
+        ("statistics target", _) => (
+            "ONLY ",
+            format!("SET STATISTICS {}", wanted.unwrap_or("-1")),
+        ),
+        _ => return FactRemedy::Rebuild,
+    };
+    FactRemedy::Alter(vec![format!(
+        "ALTER TABLE {only}{table} ALTER {local} {action}"
+    )])
+}
+
+/// Alters an identity, constraint, index, trigger or rule.
+fn alter_part(new: &CatalogObject, old: &CatalogObject, fact: &str) -> FactRemedy {
+    let (table, local, wanted) = (new.note("table"), new.note("local"), new.fact(fact));
+    let statement = match (new.kind(), fact, wanted) {
+        (ObjectKind::Identity, "mode", Some(mode)) => {
+            format!("ALTER TABLE {table} ALTER {local} SET GENERATED {mode}")
+        }
+        (ObjectKind::Identity, "sequence", _) => {
+            format!(
+                "ALTER {} RENAME TO {}",
+                reference(old),
+                new.note("sequence")
+            )
+        }
+        (ObjectKind::DomainConstraint, "not valid", None) => {
+            format!("ALTER DOMAIN {table} VALIDATE CONSTRAINT {local}")
+        }
+        (_, "not valid", None) => format!("ALTER TABLE {table} VALIDATE CONSTRAINT {local}"),
+        (_, "replica identity", Some(_)) => {
+            format!("ALTER TABLE ONLY {table} REPLICA IDENTITY USING INDEX {local}")
+        }
+        // The table, or the index that takes its place, sets this.
+        (_, "replica identity", None) => return FactRemedy::Alter(Vec::new()),
+        (kind, "enabled", _) => {
+            let state = wanted.unwrap_or("ENABLE");
+            format!("ALTER TABLE {table} {state} {} {local}", kind.keyword())
+        }
+        _ => return FactRemedy::Rebuild,
+    };
+    FactRemedy::Alter(vec![statement])
+}

@@ -1,0 +1,176 @@
+//! Reduces two descriptions to the objects that a stream stands for.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use walbraid_schemas::inventory::TableName;
+
+use crate::object::{CatalogObject, CatalogSchema, Grant, ObjectId, ObjectKind};
+
+/// How a table is published.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ReplicatedTable {
+    /// Whether a row filter applies.
+    pub is_filtered: bool,
+    /// The unquoted columns that a column list leaves out.
+    pub unpublished_columns: Vec<String>,
+}
+
+/// The replicated tables, what they need, and everything in the schemas that are published whole.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct SchemaScope {
+    /// The replicated tables.
+    pub tables: BTreeMap<TableName, ReplicatedTable>,
+    /// The schemas that are published whole. The empty name stands for objects without a schema.
+    pub whole_schemas: BTreeSet<String>,
+    /// The tables, on either server, that the consumer skips.
+    pub excluded: BTreeSet<TableName>,
+    /// walbraid's quoted role on the publisher. Its read privileges are not compared.
+    pub reader: String,
+    /// walbraid's quoted roles on the subscriber, which may have further privileges there.
+    pub writers: BTreeSet<String>,
+}
+
+impl SchemaScope {
+    /// Removes from both descriptions what is not compared.
+    pub fn restrict(&self, source: &mut CatalogSchema, target: &mut CatalogSchema) {
+        let wanted = self.wanted(source);
+        let skipped = self.skipped(target);
+        let is_extra = |object: &CatalogObject| {
+            source.get(&object.id).is_none() && !skipped.contains(&object.id)
+        };
+        let mut kept: HashSet<ObjectId> = HashSet::new();
+        // Kinds are ordered so that a parent comes before its parts, except a view's columns.
+        for _ in 0..2 {
+            for object in target.objects.values() {
+                let whole = object.parent.clone().or_else(|| object.partition_parent());
+                let is_covered = whole.is_some_and(|whole| kept.contains(&whole))
+                    || object.parent.is_none() && self.whole_schemas.contains(&object.schema);
+                if wanted.contains(&object.id) || is_covered && is_extra(object) {
+                    kept.insert(object.id.clone());
+                }
+            }
+        }
+        source.objects.retain(|id, _| wanted.contains(id));
+        target.objects.retain(|id, _| kept.contains(id));
+        self.ignore_own_grants(source, target);
+    }
+
+    /// The replicated table through which the rows of a table or partition arrive.
+    fn replicated(&self, schema: &CatalogSchema, id: &ObjectId) -> Option<&ReplicatedTable> {
+        let mut tables = schema.ancestors(id);
+        tables.find_map(|table| self.tables.get(&table.table_name()?))
+    }
+
+    /// The excluded tables and unpublished columns, and whatever needs them.
+    fn skipped(&self, schema: &CatalogSchema) -> HashSet<ObjectId> {
+        let is_skipped = |object: &&CatalogObject| match (object.kind(), &object.parent) {
+            (ObjectKind::Column, Some(table)) => {
+                self.replicated(schema, table).is_some_and(|one| {
+                    let mut unpublished = one.unpublished_columns.iter();
+                    unpublished.any(|name| name == object.note("unquoted"))
+                })
+            }
+            _ => object.table_name().is_some_and(|name| {
+                self.excluded.contains(&name) && self.replicated(schema, &object.id).is_none()
+            }),
+        };
+        let mut queue: Vec<&CatalogObject> = schema.objects.values().filter(is_skipped).collect();
+        let mut skipped = HashSet::new();
+        if queue.is_empty() {
+            return skipped;
+        }
+        let dependents = schema.dependents();
+        while let Some(object) = queue.pop() {
+            if skipped.insert(object.id.clone()) {
+                let all = dependents.get(&object.id).into_iter().flatten();
+                queue.extend(all.filter(|one| one.kind() != ObjectKind::Table));
+            }
+        }
+        for sequence in schema.of_kind(ObjectKind::Sequence) {
+            if owning_column(sequence).is_some_and(|column| skipped.contains(&column)) {
+                skipped.insert(sequence.id.clone());
+            }
+        }
+        skipped
+    }
+
+    fn wanted(&self, source: &CatalogSchema) -> HashSet<ObjectId> {
+        let (skipped, parts) = (self.skipped(source), source.parts());
+        let is_root = |object: &&CatalogObject| match object.kind() {
+            _ if object.parent.is_some() => false,
+            _ if self.whole_schemas.contains(&object.schema) => true,
+            ObjectKind::Table => self.replicated(source, &object.id).is_some(),
+            ObjectKind::Sequence => owning_column(object)
+                .and_then(|column| source.get(&column)?.parent.as_ref())
+                .is_some_and(|table| self.replicated(source, table).is_some()),
+            _ => false,
+        };
+        let mut queue: Vec<&CatalogObject> = source.objects.values().filter(is_root).collect();
+        let mut wanted = HashSet::new();
+        while let Some(object) = queue.pop() {
+            let is_dangling = object.kind() == ObjectKind::ForeignKey
+                && !self.has_referenced_rows(source, object);
+            if is_dangling || skipped.contains(&object.id) || !wanted.insert(object.id.clone()) {
+                continue;
+            }
+            let needs = object.needs.iter().filter(|id| !wanted.contains(id));
+            queue.extend(needs.filter_map(|id| source.get(id)));
+            queue.extend(parts.get(&object.id).into_iter().flatten());
+        }
+        wanted
+    }
+
+    /// Whether every row that a foreign key can reference is on the subscriber.
+    fn has_referenced_rows(&self, source: &CatalogSchema, key: &CatalogObject) -> bool {
+        let referenced = ObjectId::new(ObjectKind::Table, key.note("references"));
+        let Some(table) = source.get(&referenced) else {
+            return true;
+        };
+        let is_complete = |table: &CatalogObject| match self.replicated(source, &table.id) {
+            Some(replicated) => !replicated.is_filtered,
+            None => self.whole_schemas.contains(&table.schema) && table.fact("unlogged").is_some(),
+        };
+        if table.fact("partition key").is_none() {
+            return is_complete(table);
+        }
+        source
+            .of_kind(ObjectKind::Table)
+            .filter(|leaf| leaf.fact("partition key").is_none())
+            .filter(|leaf| source.ancestors(&leaf.id).any(|one| one.id == referenced))
+            .all(is_complete)
+    }
+
+    fn ignore_own_grants(&self, source: &mut CatalogSchema, target: &mut CatalogSchema) {
+        let is_readers = |grant: &Grant| grant.grantee == self.reader;
+        // A role with more than read privileges also serves an application.
+        let only_reads = source
+            .objects
+            .values()
+            .flat_map(|one| &one.grants)
+            .all(|grant| {
+                !is_readers(grant) || ["SELECT", "USAGE"].contains(&grant.privilege.as_str())
+            });
+        if only_reads {
+            for object in source.objects.values_mut() {
+                object.grants.retain(|grant| !is_readers(grant));
+            }
+        }
+        for object in target.objects.values_mut() {
+            let published = source.get(&object.id).map(|one| &one.grants);
+            object.grants.retain(|grant| {
+                let is_own =
+                    self.writers.contains(&grant.grantee) || only_reads && is_readers(grant);
+                !is_own || published.is_some_and(|grants| grants.contains(grant))
+            });
+        }
+    }
+}
+
+fn owning_column(sequence: &CatalogObject) -> Option<ObjectId> {
+    Some(ObjectId::new(
+        ObjectKind::Column,
+        sequence.fact("owned by")?,
+    ))
+}

@@ -1,0 +1,242 @@
+//! `walbraid schema apply`: runs the planned statements, each at its time.
+//!
+//! The early statements run at once. The late ones run when the subscriber has every row that the
+//! publisher had. If no consumer gets there in time, they are stored for the consumer to run.
+
+use std::collections::BTreeSet;
+use std::process::ExitCode;
+
+use walbraid_catalog::{MigrationPlan, MigrationStep, ObjectKind, StepTiming};
+use walbraid_consumer::policy::Failure;
+use walbraid_consumer::table_sync::{self, Reason};
+use walbraid_consumer::{marks, schema, stream};
+use walbraid_schemas::Stop;
+use walbraid_schemas::inventory::TableName;
+
+use super::backlog::StreamBacklog;
+use crate::args::schema::SchemaApplyArgs;
+use crate::config::Config;
+use crate::report::output::{line, statement};
+use crate::report::prompt;
+use crate::report::verdict::NegativeVerdict;
+use crate::servers::copy_targets::{self, count, list};
+use crate::servers::schema::{CopyPolicy, SchemaComparer, SchemaComparison, StepExecutor};
+use crate::servers::session::OrStop;
+
+/// Plans after which the remaining differences are reported. Two or three are usual.
+const ROUNDS_MAX: usize = 10;
+
+struct SchemaMigration<'a> {
+    config: &'a Config,
+    options: &'a SchemaApplyArgs,
+    servers: SchemaComparer,
+    /// `None` if the stream is not set up.
+    backlog: Option<StreamBacklog>,
+    copied: BTreeSet<TableName>,
+}
+
+pub(super) async fn run(config: &Config, options: &SchemaApplyArgs) -> Result<ExitCode, Stop> {
+    let mut servers = SchemaComparer::open(config, "walbraid schema apply").await?;
+    let comparison = servers.compare(config).await?;
+    let backlog = match find_stream(config, &servers)
+        .await
+        .map_err(Failure::into_stop)?
+    {
+        Some(stream) => Some(StreamBacklog::read(config, &servers, &stream).await?),
+        None => None,
+    };
+    let mut migration = SchemaMigration {
+        config,
+        options,
+        servers,
+        backlog,
+        copied: BTreeSet::new(),
+    };
+    migration.prepare(&comparison).await?;
+    migration.migrate(comparison).await
+}
+
+async fn find_stream(
+    config: &Config,
+    servers: &SchemaComparer,
+) -> Result<Option<stream::Stream>, Failure> {
+    match schema::version(&servers.subscriber).await? {
+        Some(_) => stream::find(&servers.subscriber, &config.stream).await,
+        None => Ok(None),
+    }
+}
+
+fn runnable(plan: &MigrationPlan) -> impl Iterator<Item = &MigrationStep> {
+    plan.steps
+        .iter()
+        .filter(|step| step.timing < StepTiming::Cutover)
+}
+
+impl SchemaMigration<'_> {
+    fn executor<'a>(&'a self, comparison: &'a SchemaComparison) -> StepExecutor<'a> {
+        StepExecutor {
+            config: self.config,
+            servers: &self.servers,
+            source: &comparison.source,
+            policy: match &self.backlog {
+                None => CopyPolicy::Never,
+                Some(backlog) if backlog.is_empty => CopyPolicy::IfRows,
+                Some(_) => CopyPolicy::Always,
+            },
+            may_empty: self.options.allow_drop,
+        }
+    }
+
+    /// Shows the plan, asks for confirmation, and makes the stream ready for the statements.
+    async fn prepare(&mut self, comparison: &SchemaComparison) -> Result<(), Stop> {
+        let plan = comparison.plan(self.options.allow_drop);
+        self.servers.require_roles(&plan.roles).await?;
+        let schemas = [&comparison.source, &comparison.target];
+        let misfits = self
+            .backlog
+            .as_ref()
+            .map(|backlog| backlog.misfits(schemas));
+        let misfits = misfits.unwrap_or_default();
+        let mut copied = BTreeSet::from_iter(misfits.iter().cloned());
+        for step in runnable(&plan) {
+            statement(&step.sql);
+            copied.extend(self.executor(comparison).tables_to_copy(step).await?);
+        }
+        let (statements, copied) = (runnable(&plan).count(), Vec::from_iter(copied));
+        copy_targets::require_readable(&self.servers.publisher, &copied).await?;
+        let mut consequence = format!("This runs {statements} statements on the subscriber.");
+        if !copied.is_empty() {
+            let (number, names) = (count(copied.len()), list(&copied));
+            consequence += &format!(" A new copy replaces all rows of {number}: {names}.");
+        }
+        if statements > 0 || !copied.is_empty() {
+            prompt::confirm("schema apply", &consequence, self.options.yes).await?;
+        }
+        if self.backlog.is_none() {
+            return Ok(());
+        }
+        let (subscriber, stream) = (&self.servers.subscriber, &self.config.stream);
+        let upgraded = schema::install(subscriber).await;
+        upgraded.map_err(|failure| failure.into_stop().hint(marks::UPGRADE_HINT))?;
+        if !copied.is_empty() {
+            copy_targets::create_side_topics(self.config).await?;
+        }
+        // The plan includes whatever these statements have yet to do.
+        let cleared = table_sync::clear_deferred(subscriber, stream).await;
+        cleared.map_err(Failure::into_stop)?;
+        self.copied.extend(misfits);
+        Ok(())
+    }
+
+    async fn migrate(&mut self, mut comparison: SchemaComparison) -> Result<ExitCode, Stop> {
+        let mut misfits = Vec::from_iter(self.copied.iter().cloned());
+        let (mut previous, mut has_waited) = (Vec::new(), false);
+        for _ in 0..ROUNDS_MAX {
+            let plan = comparison.plan(self.options.allow_drop);
+            let is_early = |step: &MigrationStep| step.timing < StepTiming::Late;
+            let (early, late): (Vec<_>, Vec<_>) = runnable(&plan).cloned().partition(is_early);
+            let steps = if early.is_empty() || early == previous {
+                self.request_copies(&std::mem::take(&mut misfits)).await?;
+                if late.is_empty() || late == previous {
+                    break;
+                } else if !std::mem::replace(&mut has_waited, true) && !self.await_rows().await? {
+                    self.defer(&late).await?;
+                    return Ok(self.conclude(&comparison, &late));
+                }
+                late
+            } else {
+                early
+            };
+            let copied = self.executor(&comparison).run(&steps).await?;
+            self.copied.extend(copied);
+            previous = steps;
+            comparison = self.servers.compare(self.config).await?;
+        }
+        Ok(self.conclude(&comparison, &[]))
+    }
+
+    async fn request_copies(&self, tables: &[TableName]) -> Result<(), Stop> {
+        if tables.is_empty() {
+            return Ok(());
+        }
+        let (subscriber, stream) = (&self.servers.subscriber, &self.config.stream);
+        let requested = table_sync::request(subscriber, stream, tables, Reason::Resync).await;
+        requested.map_err(Failure::into_stop)
+    }
+
+    /// Whether the subscriber has the publisher's rows, or gets them in time.
+    async fn await_rows(&self) -> Result<bool, Stop> {
+        match &self.backlog {
+            Some(backlog) if !backlog.is_empty || !self.copied.is_empty() => {
+                let timeout = self.options.timeout;
+                backlog.await_end(self.config, &self.servers, timeout).await
+            }
+            _ => Ok(true),
+        }
+    }
+
+    async fn defer(&self, steps: &[MigrationStep]) -> Result<(), Stop> {
+        let Some(backlog) = &self.backlog else {
+            return Ok(());
+        };
+        let sql = |step: &MigrationStep| match step.object.kind {
+            ObjectKind::Routine => format!("SET LOCAL check_function_bodies = off; {}", step.sql),
+            _ => step.sql.clone(),
+        };
+        let statements = Vec::from_iter(steps.iter().map(sql));
+        let (subscriber, stream) = (&self.servers.subscriber, &self.config.stream);
+        let durable = subscriber
+            .batch_execute("SET synchronous_commit = on")
+            .await;
+        durable.or_stop("subscriber")?;
+        let deferred = table_sync::defer_until(subscriber, stream, backlog.end, &statements).await;
+        deferred.map_err(Failure::into_stop)
+    }
+
+    /// Prints what is copied, deferred and left.
+    fn conclude(&self, comparison: &SchemaComparison, deferred: &[MigrationStep]) -> ExitCode {
+        let plan = comparison.plan(self.options.allow_drop);
+        let mut left = Vec::from_iter(
+            plan.left
+                .iter()
+                .map(|(object, why)| format!("{object}. {why}")),
+        );
+        let deferred_sql = BTreeSet::from_iter(deferred.iter().map(|step| &step.sql));
+        for step in plan
+            .steps
+            .iter()
+            .filter(|step| !deferred_sql.contains(&step.sql))
+        {
+            let why = match step.timing {
+                StepTiming::Cutover => "It would fire on replicated rows. At the cutover, run",
+                _ => "This had no effect; run it as the owner",
+            };
+            left.push(format!("{}. {why}: {};", step.object, step.sql));
+        }
+        if !self.copied.is_empty() {
+            let copied = Vec::from_iter(&self.copied);
+            line(format_args!(
+                "-- requested a copy of {}: {}",
+                count(copied.len()),
+                list(&copied)
+            ));
+        }
+        if !deferred.is_empty() {
+            line(format_args!(
+                "-- {} statements wait for the rows that are on their way, and the consumer runs \
+                 them. Start it if it has stopped; `walbraid wait` returns when it is done.",
+                deferred.len()
+            ));
+        }
+        for text in &left {
+            line(format_args!("-- left: {text}"));
+        }
+        if !left.is_empty() {
+            line("-- The schemas still differ.");
+            return NegativeVerdict::Different.into();
+        } else if deferred.is_empty() {
+            line("-- The schemas are equal.");
+        }
+        ExitCode::SUCCESS
+    }
+}

@@ -1,0 +1,250 @@
+//! Runs planned statements on the subscriber, together with the copy requests that they need.
+
+use std::collections::BTreeSet;
+
+use tokio_postgres::error::SqlState;
+use walbraid_catalog::{CatalogSchema, CopyNeed, MigrationStep, ObjectId, ObjectKind, StepTiming};
+use walbraid_consumer::policy::Failure;
+use walbraid_consumer::table_sync::{self, Reason};
+use walbraid_schemas::Stop;
+use walbraid_schemas::inventory::TableName;
+
+use super::SchemaComparer;
+use crate::config::Config;
+use crate::servers::session::OrStop;
+
+/// Statements after which a transaction ends. Far more would overflow the server's lock table.
+const BATCH_STEPS: usize = 1000;
+
+/// The lanes queue behind a statement that waits for a lock, so it gives up and is tried again.
+const BEGIN: &str = "BEGIN; SET LOCAL lock_timeout = '5s'; SET LOCAL synchronous_commit = on";
+const LOCK_ATTEMPTS: u32 = 6;
+
+/// Which of the copies that steps call for are requested.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CopyPolicy {
+    /// None: there is no stream, or the user copies the rows.
+    Never,
+    /// The first copy of each new table.
+    First,
+    /// All, but of a new table only if it has rows.
+    IfRows,
+    /// All. Changes that are on their way may have an earlier shape of a new table.
+    Always,
+}
+
+/// Runs steps for one stream.
+pub(crate) struct StepExecutor<'a> {
+    pub(crate) config: &'a Config,
+    pub(crate) servers: &'a SchemaComparer,
+    pub(crate) source: &'a CatalogSchema,
+    pub(crate) policy: CopyPolicy,
+    /// Whether a replicated table may be emptied because its values cannot be cast.
+    pub(crate) may_empty: bool,
+}
+
+impl StepExecutor<'_> {
+    /// Runs the steps in order, and returns the tables that it requested a copy of. Early steps
+    /// share a transaction. A late step can take long, so each object has its own.
+    pub(crate) async fn run(&self, steps: &[MigrationStep]) -> Result<BTreeSet<TableName>, Stop> {
+        let (mut copied, mut rest) = (BTreeSet::new(), steps);
+        while let Some(first) = rest.first() {
+            let ends_batch = |(place, pair): (usize, &[MigrationStep])| {
+                let is_full = place >= BATCH_STEPS || first.timing == StepTiming::Late;
+                pair[1].timing != first.timing || is_full && pair[0].object != pair[1].object
+            };
+            let length = rest.windows(2).enumerate().position(ends_batch);
+            let (batch, later) = rest.split_at(length.map_or(rest.len(), |place| place + 1));
+            copied.extend(self.run_batch(batch).await?);
+            rest = later;
+        }
+        Ok(copied)
+    }
+
+    async fn run_batch(&self, batch: &[MigrationStep]) -> Result<BTreeSet<TableName>, Stop> {
+        let subscriber = &self.servers.subscriber;
+        let mut copied = BTreeSet::new();
+        for step in batch {
+            copied.extend(self.tables_to_copy(step).await?);
+        }
+        for attempt in 1.. {
+            subscriber
+                .batch_execute(BEGIN)
+                .await
+                .or_stop("subscriber")?;
+            let Err((step, error)) = self.try_batch(batch).await else {
+                break;
+            };
+            let is_lock = [
+                SqlState::LOCK_NOT_AVAILABLE,
+                SqlState::T_R_DEADLOCK_DETECTED,
+            ];
+            let is_lock = error.code().is_some_and(|code| is_lock.contains(code));
+            if !is_lock || attempt == LOCK_ATTEMPTS {
+                return Err(self.describe_failure(step, error));
+            }
+            subscriber
+                .batch_execute("ROLLBACK")
+                .await
+                .or_stop("subscriber")?;
+        }
+        self.request(&copied).await.map_err(Failure::into_stop)?;
+        subscriber
+            .batch_execute("COMMIT")
+            .await
+            .or_stop("subscriber")?;
+        Ok(copied)
+    }
+
+    async fn try_batch<'s>(
+        &self,
+        batch: &'s [MigrationStep],
+    ) -> Result<(), (&'s MigrationStep, tokio_postgres::Error)> {
+        let subscriber = &self.servers.subscriber;
+        for step in batch {
+            let result = match self.on_empty_table(step) {
+                None => subscriber.batch_execute(&step.sql).await,
+                Some(fallback) => {
+                    let guarded = format!("SAVEPOINT cast_values; {}", step.sql);
+                    match subscriber.batch_execute(&guarded).await {
+                        Err(error) if is_value_error(&error) => {
+                            subscriber.batch_execute(&fallback).await
+                        }
+                        result => result,
+                    }
+                }
+            };
+            result.map_err(|error| (step, error))?;
+        }
+        Ok(())
+    }
+
+    /// The SQL that empties the step's table and changes the type. In replica mode, no foreign key
+    /// or trigger acts on the DELETE.
+    fn on_empty_table(&self, step: &MigrationStep) -> Option<String> {
+        let (Some(sql), Some(CopyNeed::UnknownValues(table))) = (&step.on_empty_table, &step.copy)
+        else {
+            return None;
+        };
+        let is_copied = self.policy != CopyPolicy::Never && !self.replicated(table).is_empty();
+        (self.may_empty && is_copied).then(|| {
+            format!(
+                "ROLLBACK TO cast_values; SET LOCAL session_replication_role = replica; \
+                 DELETE FROM {}; SET LOCAL session_replication_role = DEFAULT; {sql}",
+                table.name
+            )
+        })
+    }
+
+    fn describe_failure(&self, step: &MigrationStep, error: tokio_postgres::Error) -> Stop {
+        let is_value = is_value_error(&error);
+        let code = error
+            .code()
+            .map(|code| code.code().to_owned())
+            .unwrap_or_default();
+        let mut stop = crate::servers::session::stop("subscriber", &error.into());
+        let hint = match code.as_str() {
+            _ if is_value && step.on_empty_table.is_some() && !self.may_empty => {
+                "Add --allow-drop to empty the table and copy it again, or change the column \
+                 yourself."
+            }
+            _ if is_value => {
+                "Run `walbraid resync` for the table, or make the change yourself. Then repeat \
+                 the command."
+            }
+            "42501" => {
+                "Make the role in subscriber.url a member of the owners; `walbraid init --owner` \
+                 prints the grants. Then repeat the command."
+            }
+            _ => "Fix the cause or make the change yourself, and repeat the command.",
+        };
+        // The server's text can quote a row's value.
+        let cause = match is_value {
+            true => format!("the subscriber's rows do not allow it (SQLSTATE {code})"),
+            false => std::mem::take(&mut stop.message),
+        };
+        let detail = stop.detail.take().filter(|_| !is_value);
+        let detail = detail
+            .map(|detail| format!("{detail} "))
+            .unwrap_or_default();
+        Stop::new(stop.kind, format!("cannot change {}: {cause}", step.object))
+            .detail(format!("{detail}Statement: {};", step.sql))
+            .hint(hint)
+    }
+
+    /// The replicated tables that hold the rows of `table`.
+    pub(crate) fn replicated(&self, table: &ObjectId) -> Vec<TableName> {
+        let is_replicated = |name: &TableName| self.servers.tables.binary_search(name).is_ok();
+        let mut above = self
+            .source
+            .ancestors(table)
+            .filter_map(|one| one.table_name());
+        if let Some(name) = above.find(is_replicated) {
+            return vec![name];
+        }
+        let tables = self.source.of_kind(ObjectKind::Table);
+        let below = tables.filter(|one| self.source.ancestors(&one.id).any(|up| up.id == *table));
+        below
+            .filter_map(|one| one.table_name())
+            .filter(is_replicated)
+            .collect()
+    }
+
+    /// The tables that must be copied because of the step.
+    pub(crate) async fn tables_to_copy(
+        &self,
+        step: &MigrationStep,
+    ) -> Result<Vec<TableName>, Stop> {
+        let (table, condition) = match (&step.copy, self.policy) {
+            (Some(CopyNeed::NewTable(table)), CopyPolicy::First | CopyPolicy::Always) => {
+                // The rows of a new partition arrive through its replicated parent.
+                let name = self.source.get(table).and_then(|one| one.table_name());
+                let replicated = self.replicated(table).into_iter();
+                return Ok(replicated
+                    .filter(|one| Some(one) == name.as_ref())
+                    .collect());
+            }
+            (_, CopyPolicy::Never | CopyPolicy::First) => return Ok(Vec::new()),
+            (Some(CopyNeed::NewTable(table)), _) => (table, "true".to_owned()),
+            (Some(CopyNeed::UnlessNull(table, column)), _) => {
+                (table, format!("{column} IS DISTINCT FROM NULL"))
+            }
+            (Some(CopyNeed::UnknownValues(table)), _) => return Ok(self.replicated(table)),
+            _ => return Ok(Vec::new()),
+        };
+        let tables = self.replicated(table);
+        if tables.is_empty() {
+            return Ok(tables);
+        }
+        let select = format!("SELECT FROM {} WHERE {condition} LIMIT 1", table.name);
+        let rows = self
+            .servers
+            .publisher
+            .query(&select, &[])
+            .await
+            .or_stop("publisher")?;
+        Ok(if rows.is_empty() { Vec::new() } else { tables })
+    }
+
+    /// A table that was dropped and is created again has had its first copy.
+    async fn request(&self, tables: &BTreeSet<TableName>) -> Result<(), Failure> {
+        if tables.is_empty() {
+            return Ok(());
+        }
+        let (subscriber, stream) = (&self.servers.subscriber, &self.config.stream);
+        let known = table_sync::read(subscriber, stream).await?;
+        let known: BTreeSet<TableName> = known.into_iter().map(|one| one.table).collect();
+        let is_first =
+            |table: &TableName| self.policy == CopyPolicy::First && !known.contains(table);
+        let (first, again): (Vec<_>, Vec<_>) = tables.iter().cloned().partition(is_first);
+        table_sync::request(subscriber, stream, &again, Reason::Resync).await?;
+        table_sync::request(subscriber, stream, &first, Reason::Initial).await
+    }
+}
+
+/// Whether a statement failed on a value or a constraint.
+fn is_value_error(error: &tokio_postgres::Error) -> bool {
+    error
+        .code()
+        .is_some_and(|code| matches!(&code.code()[..2], "22" | "23"))
+}

@@ -1,0 +1,83 @@
+//! Reads the description of one database from its catalog.
+
+use std::collections::BTreeMap;
+
+use tokio_postgres::{Error, Row};
+use walbraid_catalog::{
+    CatalogAddress, CatalogObject, CatalogSchema, Grant, ObjectId, ObjectKind, SchemaBuilder,
+};
+
+use crate::servers::session::Session;
+
+const OBJECTS: &str = include_str!("objects.sql");
+
+const COMMENTS: &str = "
+SELECT classoid, objoid, objsubid, description FROM pg_description
+WHERE objoid >= 16384 OR classoid = 'pg_namespace'::regclass";
+
+const DEPENDENCIES: &str = "
+SELECT classid, objid, objsubid, refclassid, refobjid, refobjsubid, deptype FROM pg_depend
+WHERE objid >= 16384 AND refobjid >= 16384";
+
+/// The privileges of each object that does not have the initial ones. MAINTAIN is new in 17.
+const GRANTS: &str = "
+SELECT o.class, o.oid, o.number, coalesce(g.grantees, '{}'), coalesce(g.privileges, '{}'),
+       coalesce(g.options, '{}')
+FROM (SELECT tableoid, oid, 0, relacl FROM pg_class
+      UNION ALL SELECT 'pg_class'::regclass, attrelid, attnum, attacl FROM pg_attribute
+      UNION ALL SELECT tableoid, oid, 0, nspacl FROM pg_namespace
+      UNION ALL SELECT tableoid, oid, 0, proacl FROM pg_proc
+      UNION ALL SELECT tableoid, oid, 0, typacl FROM pg_type
+      UNION ALL SELECT tableoid, oid, 0, defaclacl FROM pg_default_acl) o (class, oid, number, acl),
+     LATERAL (
+    SELECT array_agg(CASE grantee WHEN 0 THEN 'PUBLIC'
+                     ELSE quote_ident(pg_get_userbyid(grantee)) END),
+           array_agg(privilege_type), array_agg(is_grantable)
+    FROM aclexplode(CASE WHEN cardinality(o.acl) > 0 THEN o.acl END)
+    WHERE privilege_type <> 'MAINTAIN' OR $1 >= 17) g (grantees, privileges, options)
+WHERE o.acl IS NOT NULL AND (o.oid >= 16384 OR o.class = 'pg_namespace'::regclass)";
+
+/// Describes the database at one moment. `lowest_major` is the lower version of both servers.
+pub(super) async fn describe(session: &Session, lowest_major: i32) -> Result<CatalogSchema, Error> {
+    session
+        .batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
+        .await?;
+    let mut builder = SchemaBuilder::default();
+    for row in session.query(OBJECTS, &[&lowest_major]).await? {
+        let Some(kind) = ObjectKind::named(row.try_get(0)?) else {
+            continue;
+        };
+        let id = ObjectId::new(kind, row.try_get::<_, &str>(5)?);
+        let mut object = CatalogObject::new(id, row.try_get::<_, &str>(4)?);
+        (object.facts, object.notes) = (pairs(&row, 9)?, pairs(&row, 10)?);
+        let has_parent = row.try_get::<_, Option<u32>>(6)?.is_some();
+        let parent = has_parent.then(|| address(&row, 6)).transpose()?;
+        builder.add_object(address(&row, 1)?, parent, object);
+    }
+    for row in session.query(COMMENTS, &[]).await? {
+        builder.set_comment(address(&row, 0)?, row.try_get(3)?);
+    }
+    for row in session.query(GRANTS, &[&lowest_major]).await? {
+        let (grantees, privileges): (Vec<&str>, Vec<&str>) = (row.try_get(3)?, row.try_get(4)?);
+        let options: Vec<bool> = row.try_get(5)?;
+        let grants = grantees.into_iter().zip(privileges).zip(options);
+        let grants = grants.map(|((role, privilege), option)| Grant::new(role, privilege, option));
+        builder.set_grants(address(&row, 0)?, grants);
+    }
+    for row in session.query(DEPENDENCIES, &[]).await? {
+        let kind = row.try_get::<_, i8>(6)?.cast_unsigned();
+        builder.add_dependency(address(&row, 0)?, address(&row, 3)?, kind);
+    }
+    session.batch_execute("COMMIT").await?;
+    Ok(builder.finish())
+}
+
+fn address(row: &Row, at: usize) -> Result<CatalogAddress, Error> {
+    Ok((row.try_get(at)?, row.try_get(at + 1)?, row.try_get(at + 2)?))
+}
+
+fn pairs(row: &Row, at: usize) -> Result<BTreeMap<String, String>, Error> {
+    let values: Vec<Option<&str>> = row.try_get(at)?;
+    let pair = |pair: &[Option<&str>]| Some((pair[0]?.to_owned(), pair[1]?.to_owned()));
+    Ok(values.chunks_exact(2).filter_map(pair).collect())
+}
