@@ -285,12 +285,14 @@ impl<'a> MigrationPlanner<'a> {
         if was_renamed || self.selection.suspects.contains(&new.id) {
             copy = Some(CopyNeed::UnknownValues(table.clone()));
         }
-        let Some(value) = value else {
+        // Without a default, the rows would get that of the column's domain.
+        let null = new.notes.get("domain").map(|_| "NULL".to_owned());
+        let Some(value) = value.map(literal).or(null) else {
             self.push(phase, &new.id, add).copy = copy;
             return;
         };
         // The default also fills the rows that were inserted in the old shape and are on their way.
-        let sql = format!("{add} DEFAULT {}", literal(value));
+        let sql = format!("{add} DEFAULT {value}");
         self.push(phase, &new.id, sql).copy = copy;
         if self
             .source

@@ -12,7 +12,7 @@ pub(super) struct ObjectSelection {
     pub(super) created: BTreeSet<ObjectId>,
     pub(super) altered: BTreeSet<ObjectId>,
     pub(super) dropped: BTreeSet<ObjectId>,
-    /// For a partition's index or constraint: the one that has only another name.
+    /// For an index or constraint: the one that has only another name.
     pub(super) renamed: BTreeMap<ObjectId, ObjectId>,
     /// Columns that replace one of another name, whose values may have been theirs.
     pub(super) suspects: BTreeSet<ObjectId>,
@@ -26,15 +26,19 @@ impl ObjectSelection {
         if differences.is_empty() {
             return selection;
         }
-        selection.match_partition_indexes(&differences, source, target);
+        selection.match_renamed(&differences, source, target);
         for difference in &differences {
             selection.select(difference, source, target, allows_drop);
         }
+        selection.rebuild_stale_indexes(source, target);
+        selection.hold_back_replacements(source, target);
         selection.add_dependents(source, target, allows_drop);
-        // An index goes with the one that it is a partition of, whatever its name.
+        // An object that goes with another one is created anew, whatever its name was.
         for (new, old) in std::mem::take(&mut selection.renamed) {
             let mut needs = target.get(&old).into_iter().flat_map(|one| &one.needs);
-            match needs.any(|id| selection.dropped.contains(id)) {
+            let has_gone =
+                selection.dropped.contains(&old) || needs.any(|id| selection.dropped.contains(id));
+            match has_gone {
                 true => drop(selection.created.insert(new)),
                 false => drop(selection.renamed.insert(new, old)),
             }
@@ -43,30 +47,85 @@ impl ObjectSelection {
         selection
     }
 
-    /// PostgreSQL names the index that a new partition inherits, and it cannot be dropped alone.
-    fn match_partition_indexes(
+    /// Renaming an index or constraint has the same result as dropping and creating it. One that a
+    /// partition inherits cannot be dropped alone.
+    fn match_renamed(
         &mut self,
         differences: &[Difference],
         source: &CatalogSchema,
         target: &CatalogSchema,
     ) {
-        let inherited = |kind: DifferenceKind, schema: &'_ CatalogSchema| -> Vec<CatalogObject> {
-            let objects = differences.iter().filter(|one| one.kind == kind);
-            objects
-                .filter_map(|one| schema.get(&one.object))
-                .filter(|one| one.is_inherited() && one.notes.contains_key("index"))
-                .cloned()
-                .collect()
+        use ObjectKind::{Constraint, ForeignKey, Index};
+        let is_renamable =
+            |one: &&Difference| matches!(one.object.kind, Constraint | Index | ForeignKey);
+        let of_kind = |kind: DifferenceKind| {
+            let all = differences.iter().filter(is_renamable);
+            all.filter(move |one| one.kind == kind)
+                .map(|one| &one.object)
         };
-        let mut extras = inherited(DifferenceKind::Extra, target);
-        for new in inherited(DifferenceKind::Missing, source) {
-            let is_same = |old: &CatalogObject| {
-                let above = |one: &CatalogObject| one.note("inherited").to_owned();
-                (old.kind(), &old.parent, above(old)) == (new.kind(), &new.parent, above(&new))
+        let mut extras =
+            Vec::from_iter(of_kind(DifferenceKind::Extra).filter_map(|id| target.get(id)));
+        for new in of_kind(DifferenceKind::Missing).filter_map(|id| source.get(id)) {
+            let is_same = |old: &&CatalogObject| {
+                (old.kind(), &old.parent) == (new.kind(), &new.parent)
+                    && old.note("inherited") == new.note("inherited")
+                    && match new.is_inherited() {
+                        true => new.notes.contains_key("index"),
+                        false => old.facts == new.facts,
+                    }
             };
             if let Some(place) = extras.iter().position(is_same) {
-                self.renamed.insert(new.id, extras.swap_remove(place).id);
+                self.renamed
+                    .insert(new.id.clone(), extras.swap_remove(place).id.clone());
             }
+        }
+    }
+
+    /// An index holds the results of a function's old body.
+    fn rebuild_stale_indexes(&mut self, source: &CatalogSchema, target: &CatalogSchema) {
+        let is_replaced = |id: &ObjectId| {
+            let [new, old] = [source, target].map(|schema| schema.get(id)?.fact("definition"));
+            id.kind == ObjectKind::Routine && new.is_some() && new != old
+        };
+        for old in target
+            .objects
+            .values()
+            .filter(|one| one.notes.contains_key("index"))
+        {
+            if source.get(&old.id).is_some() && old.needs.iter().any(is_replaced) {
+                self.rebuild(&old.id);
+            }
+        }
+    }
+
+    /// Holds back a primary key or identity whose place is taken by an object that is not dropped.
+    fn hold_back_replacements(&mut self, source: &CatalogSchema, target: &CatalogSchema) {
+        let is_key = |one: &CatalogObject| {
+            one.fact("definition")
+                .is_some_and(|sql| sql.starts_with("PRIMARY KEY"))
+        };
+        let kept = Vec::from_iter(self.left.keys().filter_map(|id| target.get(id)));
+        for old in kept {
+            let collides = |new: &&CatalogObject| {
+                is_key(old) && is_key(new) && old.parent == new.parent
+                    || old.kind() == ObjectKind::Sequence
+                        && new.fact("sequence") == Some(&old.id.name)
+            };
+            let Some(new) = self
+                .created
+                .iter()
+                .filter_map(|id| source.get(id))
+                .find(collides)
+            else {
+                continue;
+            };
+            self.created.remove(&new.id);
+            self.dropped
+                .remove(&ObjectId::new(ObjectKind::Default, &new.id.name));
+            self.leave(
+                &new.id,
+                &format!("It replaces {}. Add --allow-drop.", old.id),
+            );
         }
     }
 

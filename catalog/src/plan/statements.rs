@@ -102,7 +102,10 @@ pub(super) fn create(object: &CatalogObject, columns: &[&CatalogObject]) -> Opti
         ObjectKind::Sequence => format!("CREATE {unlogged}SEQUENCE {name} {definition}"),
         ObjectKind::Table => {
             let column = |column: &&CatalogObject| {
-                let named = clause(column, "not null name", " CONSTRAINT {}");
+                let name = column.notes.get("not null name");
+                let named = name
+                    .map(|name| format!(" CONSTRAINT {name}"))
+                    .unwrap_or_default();
                 let not_null = clause(column, "not null", " NOT NULL");
                 format!("\n    {}{named}{not_null}", define_column(column))
             };
@@ -156,7 +159,7 @@ pub(super) fn drop(object: &CatalogObject) -> Option<String> {
 pub(super) fn rename(old: &CatalogObject, new: &CatalogObject) -> String {
     let (from, to) = (old.note("local"), new.note("local"));
     match old.kind() {
-        ObjectKind::Column | ObjectKind::Constraint => {
+        ObjectKind::Column | ObjectKind::Constraint | ObjectKind::ForeignKey => {
             let (table, keyword) = (old.note("table"), old.kind().keyword());
             format!("ALTER TABLE {table} RENAME {keyword} {from} TO {to}")
         }

@@ -141,6 +141,42 @@ async fn only_the_scope_is_compared_and_no_rename_is_guessed() {
 }
 
 #[tokio::test]
+async fn existing_rows_and_indexes_follow_the_publisher() {
+    let bed = Bed::new().await;
+    let double = "FUNCTION scale(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN $1 *";
+    bed.both(&format!(
+        "CREATE {double} 2; END'; CREATE TABLE t (id serial PRIMARY KEY);
+         CREATE INDEX scaled ON t (scale(id)); INSERT INTO t VALUES (1)"
+    ))
+    .await;
+    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let migration = format!(
+        "CREATE OR REPLACE {double} 3; END'; REINDEX INDEX scaled;
+         CREATE DOMAIN level AS int; ALTER TABLE t ADD level level;
+         ALTER DOMAIN level SET DEFAULT 8; ALTER TABLE t RENAME CONSTRAINT t_pkey TO key;
+         ALTER TABLE t ALTER id DROP DEFAULT; DROP SEQUENCE t_id_seq;
+         ALTER TABLE t ALTER id ADD GENERATED ALWAYS AS IDENTITY"
+    );
+    publisher.run(&migration).await;
+    let pipeline = bed.not_set_up(&bed.config());
+    pipeline.run(&["schema", "apply", "--yes"]).await.expect(7);
+    let serial = [
+        "missing identity public.t.id",
+        "extra sequence public.t_id_seq",
+        "extra default public.t.id",
+    ];
+    assert_eq!(differences(&pipeline).await, serial);
+    subscriber.run("SET enable_seqscan = off").await;
+    let is_right = "SELECT count(*) = 1 FROM t WHERE scale(id) = 3 AND level IS NULL";
+    assert!(subscriber.holds(is_right).await);
+    pipeline
+        .run(&["schema", "apply", "--yes", "--allow-drop"])
+        .await
+        .expect(0);
+    assert_eq!(differences(&pipeline).await, NONE);
+}
+
+#[tokio::test]
 async fn the_whole_schema_is_created_with_its_owners_and_grants() {
     let bed = Bed::new().await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
@@ -182,10 +218,17 @@ async fn the_whole_schema_is_created_with_its_owners_and_grants() {
     pipeline.catch_up().await;
     assert_eq!(differences(&pipeline).await, NONE);
 
-    publisher.run("CREATE VIEW app.later AS SELECT 1").await;
+    let setting = format!("ALTER DATABASE {role} SET search_path = app, public");
+    publisher
+        .run(&format!("CREATE VIEW app.later AS SELECT 1; {setting}"))
+        .await;
     let cutover = ["cutover", "--quiet-period", "0"];
     let refused = pipeline.run(&cutover).await.expect(8).stdout;
-    assert!(refused.contains("schema:app.later"), "{refused}");
+    assert!(
+        refused.contains("schema:app.later") && refused.contains(&setting),
+        "{refused}"
+    );
+    subscriber.run(&setting).await;
     pipeline.run(&["schema", "apply", "--yes"]).await.expect(0);
     pipeline.run(&cutover).await.expect(0);
     let work = format!(

@@ -6,7 +6,27 @@ use walbraid_schemas::Stop;
 use super::obstacle::Obstacle;
 use crate::args::diagnosis::ObstacleKind;
 use crate::config::Config;
+use crate::report::output::line;
+use crate::servers::copy_targets::list;
 use crate::servers::schema::SchemaComparer;
+use crate::servers::session::OrStop;
+
+/// This database's settings that change what an application's SQL means, each with the statement
+/// that sets it. A list such as `search_path` is stored in SQL syntax.
+const SETTINGS: &str = "
+SELECT name, format('ALTER %s SET %s = %s',
+    CASE setrole WHEN 0 THEN format('DATABASE %I', $1::text)
+        ELSE format('ROLE %s IN DATABASE %I', setrole::regrole, $1::text) END,
+    name, CASE name WHEN 'search_path' THEN value ELSE quote_literal(value) END)
+FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase, unnest(setconfig) setting,
+     split_part(setting, '=', 1) name, substr(setting, length(name) + 2) value
+WHERE d.datname = current_database() AND name IN ('search_path', 'TimeZone') ORDER BY 2";
+
+/// The schemas that have tables, but no replicated one.
+const OTHER_SCHEMAS: &str = "
+SELECT DISTINCT n.nspname::text FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+WHERE c.oid >= 16384 AND c.relkind = 'r' AND c.relpersistence <> 't'
+  AND n.nspname <> 'walbraid' AND n.nspname <> ALL ($1) ORDER BY 1";
 
 /// One obstacle for each difference between the two schemas.
 pub(super) async fn obstacles(config: &Config) -> Result<Vec<Obstacle>, Stop> {
@@ -35,5 +55,48 @@ pub(super) async fn obstacles(config: &Config) -> Result<Vec<Obstacle>, Stop> {
             format!("{difference}. {remedy}"),
         )
     };
-    Ok(comparison.differences().iter().map(obstacle).collect())
+    let mut found = Vec::from_iter(comparison.differences().iter().map(obstacle));
+    found.extend(missing_settings(&servers).await?);
+    let schemas = Vec::from_iter(servers.tables.iter().map(|table| &table.schema));
+    let others = servers.publisher.query(OTHER_SCHEMAS, &[&schemas]).await;
+    let others: Vec<String> = others
+        .or_stop("publisher")?
+        .iter()
+        .map(|row| row.get(0))
+        .collect();
+    if !others.is_empty() {
+        line(format_args!(
+            "note      no table of these schemas is replicated: {}",
+            list(&others)
+        ));
+    }
+    Ok(found)
+}
+
+async fn missing_settings(servers: &SchemaComparer) -> Result<Vec<Obstacle>, Stop> {
+    let database = servers
+        .subscriber
+        .query_one("SELECT current_database()::text", &[])
+        .await;
+    let database: String = database.or_stop("subscriber")?.get(0);
+    let wanted = servers
+        .publisher
+        .query(SETTINGS, &[&database])
+        .await
+        .or_stop("publisher")?;
+    let present = servers
+        .subscriber
+        .query(SETTINGS, &[&database])
+        .await
+        .or_stop("subscriber")?;
+    let mut found = Vec::new();
+    for row in &wanted {
+        let (name, sql): (&str, &str) = (row.get(0), row.get(1));
+        if present.iter().all(|other| other.get::<_, &str>(1) != sql) {
+            let text =
+                format!("the publisher's database sets {name}. Run this on the subscriber: {sql};");
+            found.push(Obstacle::new(ObstacleKind::Schema, name, text));
+        }
+    }
+    Ok(found)
 }

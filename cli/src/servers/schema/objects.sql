@@ -153,7 +153,7 @@ SELECT 'column', 'pg_class'::regclass, r.oid, a.attnum, r.schema,
     CASE WHEN r.relkind IN ('v', 'm') THEN '{}' ELSE ARRAY[
         'type', concat(format_type(a.atttypid, a.atttypmod), l.clause),
         'not null', CASE WHEN a.attnotnull THEN 'true' END,
-        'not null name', quote_ident(k.conname),
+        'not null name', CASE WHEN a.attislocal AND k.coninhcount = 0 THEN quote_ident(k.conname) END,
         'generated', '(' || pg_get_expr(g.adbin, g.adrelid) || ') '
             || CASE a.attgenerated WHEN 's' THEN 'STORED' ELSE 'VIRTUAL' END,
         'storage', CASE WHEN a.attstorage <> t.typstorage THEN
@@ -162,7 +162,8 @@ SELECT 'column', 'pg_class'::regclass, r.oid, a.attnum, r.schema,
         'compression', CASE a.attcompression WHEN 'p' THEN 'pglz' WHEN 'l' THEN 'lz4' END,
         'statistics target', nullif(a.attstattarget, -1)::text] END,
     ARRAY['table', r.name, 'local', quote_ident(a.attname), 'unquoted', a.attname::text,
-        'owner', r.owner, 'position', a.attnum::text,
+        'owner', r.owner, 'position', a.attnum::text, 'not null name', quote_ident(k.conname),
+        'domain', CASE t.typtype WHEN 'd' THEN 'true' END,
         'inherited', CASE WHEN NOT a.attislocal OR r.relkind IN ('v', 'm') THEN 'true' END,
         'storage', CASE WHEN a.attstorage <> t.typstorage THEN
             '{"p": "PLAIN", "e": "EXTERNAL", "m": "MAIN", "x": "EXTENDED"}'::jsonb
@@ -178,7 +179,7 @@ JOIN pg_type row_type ON row_type.oid = r.reltype
 LEFT JOIN collations l ON l.oid = a.attcollation AND l.oid <> t.typcollation
 LEFT JOIN pg_attrdef g ON (g.adrelid, g.adnum) = (r.oid, a.attnum) AND a.attgenerated <> ''
 LEFT JOIN pg_constraint k ON (k.conrelid, k.conkey[1]) = (r.oid, a.attnum) AND k.contype = 'n'
-    AND $1 >= 18 AND a.attislocal AND k.coninhcount = 0
+    AND $1 >= 18
 WHERE r.relkind <> 'S'
 
 UNION ALL
