@@ -16,8 +16,9 @@ use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum PlanPhase {
     Labels,
-    Detach,
     EarlyDrops,
+    /// A partition keeps the constraints that its parent still has at this point.
+    Detach,
     Early,
     Attach,
     /// A default must let go of a function or sequence before that is dropped.
@@ -246,8 +247,7 @@ impl<'a> MigrationPlanner<'a> {
             let is_extra = old.parent.as_ref() == Some(&parent.id) && source.get(&old.id).is_none();
             let is_dropped = self.selection.dropped.contains(&old.id);
             if is_extra && !(is_dropped && self.is_dropped_early(old)) {
-                let stays_required =
-                    old.fact("not null").is_some() && (!is_dropped || self.is_filled(old));
+                let stays_required = old.fact("not null").is_some() && !self.loses_not_null(old);
                 let (table, column) = (&new.id.name, statements::define_column(old));
                 let not_null = if stays_required { " NOT NULL" } else { "" };
                 self.push(
@@ -257,12 +257,6 @@ impl<'a> MigrationPlanner<'a> {
                 );
             }
         }
-    }
-
-    /// Whether the target gives the column a value when a row has none.
-    fn is_filled(&self, old: &CatalogObject) -> bool {
-        let default = ObjectId::new(ObjectKind::Default, &old.id.name);
-        self.target.get(&default).is_some() || old.fact("generated").is_some()
     }
 
     fn plan_column(&mut self, new: &CatalogObject, table: &ObjectId, phase: PlanPhase) {
@@ -329,6 +323,8 @@ impl<'a> MigrationPlanner<'a> {
                     self.plan_type(new, old);
                     continue;
                 }
+                ("owned by", Some(column)) if !self.will_have_column(column) => continue,
+                ("partition of", Some(parent)) if !self.will_be_partitioned(parent) => continue,
                 ("labels", _) => PlanPhase::Labels,
                 ("owned by" | "partition of" | "partition bound" | "inherits", _) => {
                     PlanPhase::Attach
@@ -353,6 +349,16 @@ impl<'a> MigrationPlanner<'a> {
         self.push_all(phase, id, grants::change(new, &old.grants, &new.grants));
     }
 
+    fn will_be_partitioned(&self, name: &str) -> bool {
+        let old = self.target.get(&ObjectId::new(ObjectKind::Table, name));
+        old.is_none_or(|table| table.fact("partition key").is_some())
+    }
+
+    fn will_have_column(&self, name: &str) -> bool {
+        let id = ObjectId::new(ObjectKind::Column, name);
+        self.target.get(&id).is_some() || self.selection.created.contains(&id)
+    }
+
     /// Whether the column's NOT NULL changes together with that of its parent table's column.
     fn inherits_nullability(&self, column: &CatalogObject) -> bool {
         let parent = self.whole(column).and_then(CatalogObject::partition_parent);
@@ -373,6 +379,24 @@ impl<'a> MigrationPlanner<'a> {
         if only_widens(present, wanted) || new.fact("generated").is_some() {
             self.push(PlanPhase::Early, &new.id, statements::retype(new, None));
             return;
+        }
+        // A partition that is yet to be dropped changes its type too, and its default may not.
+        let (source, target) = (self.source, self.target);
+        for table in target.of_kind(ObjectKind::Table) {
+            let is_below = || {
+                target
+                    .ancestors(&table.id)
+                    .any(|one| Some(&one.id) == new.parent.as_ref())
+            };
+            if source.get(&table.id).is_none() && is_below() {
+                let name = format!("{}.{}", table.id.name, new.note("local"));
+                let default = target.get(&ObjectId::new(ObjectKind::Default, name));
+                self.push_all(
+                    PlanPhase::Early,
+                    &new.id,
+                    Vec::from_iter(default.and_then(statements::drop)),
+                );
+            }
         }
         let sql = statements::retype(new, Some(&format!("{}::text", new.note("local"))));
         let step = self.push(PlanPhase::Early, &new.id, sql);

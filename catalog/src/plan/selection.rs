@@ -168,6 +168,14 @@ impl ObjectSelection {
                 let mut remedies = remedies.map(|(fact, ..)| statements::remedy(new, old, fact));
                 if !remedies.any(|remedy| remedy == FactRemedy::Rebuild) {
                     self.altered.insert(id.clone());
+                } else if !allows_drop
+                    && old.kind() == ObjectKind::Column
+                    && old.fact("generated").is_none()
+                {
+                    self.leave(
+                        id,
+                        "Add --allow-drop to replace its values by generated ones.",
+                    );
                 } else if holds_data(new, target) {
                     self.leave(
                         id,

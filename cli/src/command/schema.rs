@@ -8,13 +8,14 @@ use std::process::ExitCode;
 
 use serde_json::{Value, json};
 use walbraid_catalog::{CopyNeed, Difference, MigrationPlan, ObjectId, StepTiming};
-use walbraid_schemas::Stop;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::{Stop, quote};
 
 use crate::args::schema::{SchemaCommand, SchemaDiffArgs};
 use crate::config::Config;
 use crate::report::output::{block, json as print_json, line, statement};
 use crate::report::verdict::NegativeVerdict;
-use crate::servers::schema::SchemaComparer;
+use crate::servers::schema::{CopyPolicy, SchemaComparer, StepExecutor};
 
 pub(crate) async fn run(config: &Config, command: &SchemaCommand) -> Result<ExitCode, Stop> {
     match command {
@@ -30,7 +31,15 @@ async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<ExitCode, Sto
     if options.sql {
         // A possible rename is never guessed, so then nothing is dropped.
         let may_be_rename = |one: &Difference| !one.possible_renames.is_empty();
-        print_sql(&comparison.plan(!differences.iter().any(may_be_rename)));
+        let plan = comparison.plan(!differences.iter().any(may_be_rename));
+        let executor = StepExecutor {
+            config,
+            servers: &comparer,
+            source: &comparison.source,
+            policy: CopyPolicy::IfRows,
+            may_empty: false,
+        };
+        print_sql(&plan, &executor).await?;
     } else if options.json {
         print_json(&to_json(&differences, &comparison.plan(true)));
     } else {
@@ -54,7 +63,23 @@ fn comment(text: &str) {
     line(format_args!("-- {text}"));
 }
 
-fn print_sql(plan: &MigrationPlan) {
+/// Marks a table whose rows a statement cannot make equal, if the stream is set up by then.
+fn mark_sql(stream: &str, table: &TableName) -> String {
+    let [stream, schema, name] = [stream, &table.schema, &table.name].map(quote::literal);
+    let body = format!(
+        "BEGIN IF to_regclass('walbraid.out_of_sync') IS NOT NULL THEN \
+         INSERT INTO walbraid.out_of_sync_writer \
+         (stream, table_schema, table_name, cause, subject, reason) \
+         SELECT stream, walbraid.stored_name({schema}), walbraid.stored_name({name}), 'migrated', \
+         '', 'a schema change left values that only a copy can make equal' \
+         FROM walbraid.streams WHERE stream = {stream} \
+         ON CONFLICT (stream, table_schema, table_name, cause, subject) \
+         DO UPDATE SET repairing = false; END IF; END"
+    );
+    format!("DO {}", quote::literal(&body))
+}
+
+async fn print_sql(plan: &MigrationPlan, executor: &StepExecutor<'_>) -> Result<(), Stop> {
     if plan
         .steps
         .iter()
@@ -78,16 +103,20 @@ fn print_sql(plan: &MigrationPlan) {
             _ => {}
         }
         statement(&step.sql);
-        if let Some(CopyNeed::UnknownValues(table) | CopyNeed::UnlessNull(table, _)) = &step.copy {
-            comment(&format!(
-                "The existing rows need `walbraid resync {}`.",
-                table.label()
-            ));
+        // The rows of a new table arrive through the stream.
+        if !matches!(step.copy, Some(CopyNeed::NewTable(_))) {
+            for table in executor.tables_to_copy(step).await? {
+                comment(&format!(
+                    "The existing rows need `walbraid resync {table}`."
+                ));
+                statement(&mark_sql(&executor.config.stream, &table));
+            }
         }
     }
     for (object, remedy) in &plan.left {
         comment(&format!("No statement for {object}. {remedy}"));
     }
+    Ok(())
 }
 
 fn to_json(differences: &[Difference], plan: &MigrationPlan) -> Value {

@@ -5,6 +5,7 @@ mod long {
     use std::os::unix::fs::FileExt;
 
     use walbraid_tests::bed::Bed;
+    use walbraid_tests::stack::Stack;
 
     fn crc32c(bytes: &[u8]) -> u32 {
         let bit = |crc: u32, _| (crc >> 1) ^ ((crc & 1) * 0x82f6_3b78);
@@ -38,7 +39,8 @@ mod long {
     }
 
     async fn recovers(lanes: u32, stops_producer: bool) {
-        let bed = Bed::new()
+        // Only a stack with its own broker has that broker's files.
+        let bed = Bed::on(Stack::exclusive().await)
             .await
             .unwatched("the topic is damaged and the table is copied again");
         bed.both("CREATE TABLE t (id int PRIMARY KEY, v text)")

@@ -89,6 +89,15 @@ async fn a_publisher_that_was_migrated_first_needs_one_command() {
         .await;
     pipeline.run(&["schema", "apply", "--yes"]).await.expect(0);
     assert_eq!(differences(&pipeline).await, NONE);
+
+    // Printed SQL cannot request a copy, so it marks the table.
+    publisher
+        .run("ALTER TABLE first ADD r float8 DEFAULT random()")
+        .await;
+    let sql = pipeline.run(&["schema", "diff", "--sql"]).await.expect(7);
+    subscriber.run(&sql.stdout).await;
+    let marked = "SELECT table_name FROM walbraid.out_of_sync WHERE cause = 'migrated'";
+    assert_eq!(subscriber.value(marked).await, "first");
     pipeline.terminate().await;
 }
 
@@ -146,7 +155,8 @@ async fn existing_rows_and_indexes_follow_the_publisher() {
     let double = "FUNCTION scale(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN $1 *";
     bed.both(&format!(
         "CREATE {double} 2; END'; CREATE TABLE t (id serial PRIMARY KEY);
-         CREATE INDEX scaled ON t (scale(id)); INSERT INTO t VALUES (1)"
+         CREATE INDEX scaled ON t (scale(id)); INSERT INTO t VALUES (1);
+         CREATE TABLE old (id serial PRIMARY KEY, v int); CREATE TABLE u (gone text NOT NULL)"
     ))
     .await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
@@ -155,17 +165,30 @@ async fn existing_rows_and_indexes_follow_the_publisher() {
          CREATE DOMAIN level AS int; ALTER TABLE t ADD level level;
          ALTER DOMAIN level SET DEFAULT 8; ALTER TABLE t RENAME CONSTRAINT t_pkey TO key;
          ALTER TABLE t ALTER id DROP DEFAULT; DROP SEQUENCE t_id_seq;
-         ALTER TABLE t ALTER id ADD GENERATED ALWAYS AS IDENTITY"
+         ALTER TABLE t ALTER id ADD GENERATED ALWAYS AS IDENTITY;
+         ALTER TABLE old RENAME TO new; ALTER TABLE u DROP gone"
     );
     publisher.run(&migration).await;
     let pipeline = bed.not_set_up(&bed.config());
-    pipeline.run(&["schema", "apply", "--yes"]).await.expect(7);
-    let serial = [
+    let applied = pipeline
+        .run(&["schema", "apply", "--yes"])
+        .await
+        .expect(7)
+        .stdout;
+    assert!(
+        applied.contains("ALTER TABLE public.old RENAME TO new"),
+        "{applied}"
+    );
+    subscriber
+        .run("ALTER TABLE old RENAME TO new; INSERT INTO u DEFAULT VALUES")
+        .await;
+    let left = [
         "missing identity public.t.id",
         "extra sequence public.t_id_seq",
+        "extra column public.u.gone",
         "extra default public.t.id",
     ];
-    assert_eq!(differences(&pipeline).await, serial);
+    assert_eq!(differences(&pipeline).await, left);
     subscriber.run("SET enable_seqscan = off").await;
     let is_right = "SELECT count(*) = 1 FROM t WHERE scale(id) = 3 AND level IS NULL";
     assert!(subscriber.holds(is_right).await);

@@ -16,14 +16,9 @@ impl<'a> MigrationPlanner<'a> {
         }
         // Rows in the new shape have no value for a column that the source has dropped.
         for old in target.of_kind(ObjectKind::Column) {
-            let is_extra = source.get(&old.id).is_none() && !old.is_inherited();
             let stays = |id: &ObjectId| source.get(id).is_some();
-            if is_extra
-                && old.parent.as_ref().is_some_and(stays)
-                && old.fact("not null").is_some()
-                && !self.is_filled(old)
-                && self.selection.dropped.contains(&old.id)
-            {
+            let is_extra = !stays(&old.id) && old.parent.as_ref().is_some_and(stays);
+            if is_extra && !old.is_inherited() && self.loses_not_null(old) {
                 let (table, local) = (old.note("table"), old.note("local"));
                 let sql = format!("ALTER TABLE {table} ALTER {local} DROP NOT NULL");
                 self.push(PlanPhase::Early, &old.id, sql);
@@ -42,6 +37,25 @@ impl<'a> MigrationPlanner<'a> {
         for old in dropped.into_iter().rev() {
             self.plan_drop(old, &dependents, &mut visited);
         }
+    }
+
+    /// Whether an extra column is required but has no value, and can stop being required.
+    pub(super) fn loses_not_null(&self, old: &CatalogObject) -> bool {
+        let has = |kind| {
+            self.target
+                .get(&ObjectId::new(kind, &old.id.name))
+                .is_some()
+        };
+        if old.fact("not null").is_none()
+            || old.fact("generated").is_some()
+            || has(ObjectKind::Default)
+        {
+            return false;
+        }
+        let is_key =
+            |one: &CatalogObject| one.note("index") == "key" && one.needs.contains(&old.id);
+        self.selection.dropped.contains(&old.id)
+            || !has(ObjectKind::Identity) && !self.target.objects.values().any(is_key)
     }
 
     /// Whether the object can go while rows in the old shape still arrive.

@@ -1,7 +1,10 @@
 //! Reports schema differences as obstacles.
 
-use walbraid_catalog::{Difference, StepTiming};
+use std::collections::HashSet;
+
+use walbraid_catalog::{Difference, ObjectKind, StepTiming};
 use walbraid_schemas::Stop;
+use walbraid_schemas::inventory::TableName;
 
 use super::obstacle::Obstacle;
 use crate::args::diagnosis::ObstacleKind;
@@ -22,11 +25,11 @@ FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase, unnest(setcon
      split_part(setting, '=', 1) name, substr(setting, length(name) + 2) value
 WHERE d.datname = current_database() AND name IN ('search_path', 'TimeZone') ORDER BY 2";
 
-/// The schemas that have tables, but no replicated one.
-const OTHER_SCHEMAS: &str = "
-SELECT DISTINCT n.nspname::text FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-WHERE c.oid >= 16384 AND c.relkind = 'r' AND c.relpersistence <> 't'
-  AND n.nspname <> 'walbraid' AND n.nspname <> ALL ($1) ORDER BY 1";
+const TABLES: &str = "
+SELECT n.nspname::text, c.relname::text
+FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+WHERE c.oid >= 16384 AND c.relkind = 'r' AND c.relpersistence <> 't' AND n.nspname <> 'walbraid'
+ORDER BY 1, 2";
 
 /// One obstacle for each difference between the two schemas.
 pub(super) async fn obstacles(config: &Config) -> Result<Vec<Obstacle>, Stop> {
@@ -57,16 +60,20 @@ pub(super) async fn obstacles(config: &Config) -> Result<Vec<Obstacle>, Stop> {
     };
     let mut found = Vec::from_iter(comparison.differences().iter().map(obstacle));
     found.extend(missing_settings(&servers).await?);
-    let schemas = Vec::from_iter(servers.tables.iter().map(|table| &table.schema));
-    let others = servers.publisher.query(OTHER_SCHEMAS, &[&schemas]).await;
-    let others: Vec<String> = others
-        .or_stop("publisher")?
+    let in_scope = comparison.source.of_kind(ObjectKind::Table);
+    let in_scope = HashSet::<TableName>::from_iter(in_scope.filter_map(|one| one.table_name()));
+    let rows = servers
+        .publisher
+        .query(TABLES, &[])
+        .await
+        .or_stop("publisher")?;
+    let names = rows
         .iter()
-        .map(|row| row.get(0))
-        .collect();
+        .map(|row| TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1)));
+    let others = Vec::from_iter(names.filter(|name| !in_scope.contains(name)));
     if !others.is_empty() {
         line(format_args!(
-            "note      no table of these schemas is replicated: {}",
+            "note      neither replicated nor compared: {}",
             list(&others)
         ));
     }

@@ -99,12 +99,12 @@ impl SchemaMigration<'_> {
         let misfits = misfits.unwrap_or_default();
         let mut copied = BTreeSet::from_iter(misfits.iter().cloned());
         for step in runnable(&plan) {
-            statement(&step.sql);
             copied.extend(self.executor(comparison).tables_to_copy(step).await?);
         }
         let (statements, copied) = (runnable(&plan).count(), Vec::from_iter(copied));
         copy_targets::require_readable(&self.servers.publisher, &copied).await?;
-        let mut consequence = format!("This runs {statements} statements on the subscriber.");
+        runnable(&plan).for_each(|step| statement(&step.sql));
+        let mut consequence = format!("This runs the statements above on the subscriber.");
         if !copied.is_empty() {
             let (number, names) = (count(copied.len()), list(&copied));
             consequence += &format!(" A new copy replaces all rows of {number}: {names}.");
@@ -223,8 +223,8 @@ impl SchemaMigration<'_> {
         }
         if !deferred.is_empty() {
             line(format_args!(
-                "-- {} statements wait for the rows that are on their way, and the consumer runs \
-                 them. Start it if it has stopped; `walbraid wait` returns when it is done.",
+                "-- statements left to the consumer, which runs them once the rows have arrived: \
+                 {}. Start it if it has stopped; `walbraid wait` returns when it is done.",
                 deferred.len()
             ));
         }

@@ -153,8 +153,8 @@ impl StepExecutor<'_> {
                  the command."
             }
             "42501" => {
-                "Make the role in subscriber.url a member of the owners; `walbraid init --owner` \
-                 prints the grants. Then repeat the command."
+                "Run the statement as the object's owner, and repeat the command. For an \
+                 application's role, `walbraid init --owner` prints the grants that avoid this."
             }
             _ => "Fix the cause or make the change yourself, and repeat the command.",
         };
@@ -217,13 +217,15 @@ impl StepExecutor<'_> {
             return Ok(tables);
         }
         let select = format!("SELECT FROM {} WHERE {condition} LIMIT 1", table.name);
-        let rows = self
-            .servers
-            .publisher
-            .query(&select, &[])
-            .await
-            .or_stop("publisher")?;
-        Ok(if rows.is_empty() { Vec::new() } else { tables })
+        match self.servers.publisher.query(&select, &[]).await {
+            // The check of the copy's privileges names the remedy.
+            Err(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => Ok(tables),
+            rows => Ok(if rows.or_stop("publisher")?.is_empty() {
+                Vec::new()
+            } else {
+                tables
+            }),
+        }
     }
 
     /// A table that was dropped and is created again has had its first copy.

@@ -50,6 +50,7 @@ pub(super) async fn describe(session: &Session, lowest_major: i32) -> Result<Cat
         let id = ObjectId::new(kind, row.try_get::<_, &str>(5)?);
         let mut object = CatalogObject::new(id, row.try_get::<_, &str>(4)?);
         (object.facts, object.notes) = (pairs(&row, 9)?, pairs(&row, 10)?);
+        unquote_json(&mut object);
         let has_parent = row.try_get::<_, Option<u32>>(6)?.is_some();
         let parent = has_parent.then(|| address(&row, 6)).transpose()?;
         builder.add_object(address(&row, 1)?, parent, object);
@@ -70,6 +71,35 @@ pub(super) async fn describe(session: &Session, lowest_major: i32) -> Result<Cat
     }
     session.batch_execute("COMMIT").await?;
     Ok(builder.finish())
+}
+
+/// With `quote_all_identifiers`, older versions quote the type `json` and newer ones do not.
+fn unquote_json(object: &mut CatalogObject) {
+    let unquote = |text: &str, quoted: &str| {
+        let mut pieces = text.split(quoted);
+        let mut result = pieces.next().unwrap_or_default().to_owned();
+        for rest in pieces {
+            // A key in a JSON literal, and a part of a qualified name, keep their quotes.
+            let is_type = !result.ends_with(['.', '{']) && !rest.starts_with(['.', ':']);
+            result.extend([if is_type { "json" } else { quoted }, rest]);
+        }
+        result
+    };
+    let is_routine = object.id.kind == ObjectKind::Routine;
+    if is_routine || object.id.kind == ObjectKind::Other {
+        object.id.name = unquote(&object.id.name, "\"json\"");
+    }
+    for (fact, value) in &mut object.facts {
+        match fact.as_str() {
+            "type" | "base type" | "signature" => *value = unquote(value, "\"json\""),
+            "attributes" => *value = unquote(value, "\\\"json\\\""),
+            "definition" if is_routine => {
+                let (head, body) = value.split_at(value.find("\n LANGUAGE ").unwrap_or(0));
+                *value = unquote(head, "\"json\"") + body;
+            }
+            _ => {}
+        }
+    }
 }
 
 fn address(row: &Row, at: usize) -> Result<CatalogAddress, Error> {

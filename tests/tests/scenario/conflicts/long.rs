@@ -84,6 +84,7 @@ async fn compare_with_native(version: u32) {
         config.text("conflicts", conflict, "skip");
     }
     let mut pipeline = bed.pipeline_with(&config).await;
+    pipeline.consumer().expect_in_log("is out of sync");
     let (name, url) = (&other.name, &bed.publisher_url);
     let retain = if version >= 19 {
         ", retain_dead_tuples"
@@ -311,6 +312,7 @@ async fn what_cannot_converge_fails_check_and_stops_the_stream() {
     subscriber.run("ALTER TABLE t ALTER v TYPE bigint").await;
     pipeline.start_producer();
     pipeline.start_consumer();
+    pipeline.consumer().expect_in_log("is out of sync");
     let message = pipeline.consumer().stops(40).await;
     assert!(message.contains("ALTER TABLE rewrote"), "{message}");
 }
@@ -462,6 +464,7 @@ async fn copied_rows_lose_and_any_role_leaves_tombstones() {
         .await;
     pipeline.start_producer();
     pipeline.start_consumer();
+    pipeline.consumer().expect_in_log("is out of sync");
     pipeline.catch_up().await;
     assert_eq!(rows(&subscriber, "t").await, "(1,2)");
     assert_eq!(

@@ -273,6 +273,7 @@ async fn a_conflict_in_a_lane_that_is_behind_can_be_skipped_in_either_order() {
     stream.until("SELECT count(*) = 4 FROM note").await;
     member.terminate().await;
     let mut member = stream.member(&[TOTAL]);
+    member.expect_in_log("is out of sync");
     assert_ne!(member.expect_in_log("ERROR").end().await, 0);
     skip(2).await;
     let mut member = stream.member(&[TOTAL]);
