@@ -149,7 +149,8 @@ async fn resume_dfd883b(bed: &Bed, subscriber: &Session, order: &str) {
     };
     let stored_conflicts = conflicts().await;
 
-    let consumer = Process::start(&config, &["consume", "--set", "stream=released"]);
+    let mut consumer = Process::start(&config, &["consume", "--set", "stream=released"]);
+    consumer.expect_in_log("public.note is out of sync");
     let end = DFD883B.read("end-lsn.txt");
     command(&["wait", "--lsn", end.trim_end(), "--timeout", "100"]).await;
     until("the copies are ready", PATIENCE, async || {

@@ -172,6 +172,7 @@ async fn a_row_that_is_missing_is_logged_and_skipped_or_stops() {
     pipeline.consumer.take().unwrap().terminate().await;
     pipeline.config = config;
     pipeline.start_consumer();
+    pipeline.consumer().expect_in_log("is out of sync");
     publisher
         .run("BEGIN; UPDATE t SET v = 9 WHERE id = 1; UPDATE t SET v = 9 WHERE id = 2; COMMIT")
         .await;
@@ -183,6 +184,7 @@ async fn a_row_that_is_missing_is_logged_and_skipped_or_stops() {
     assert_eq!(subscriber.value("SELECT v FROM t WHERE id = 1").await, "0");
     subscriber.run("INSERT INTO t VALUES (2, 0)").await;
     pipeline.start_consumer();
+    pipeline.consumer().expect_in_log("is out of sync");
     pipeline.consumer().wait_for_log("lane taken").await;
     pipeline.catch_up().await;
     bed.assert_equal().await;

@@ -118,7 +118,8 @@ async fn each_mismatch_is_reported_and_the_suggested_sql_fixes_it() {
     run_fixes(&subscriber, &found).await;
     assert_messages(
         &problems(&pipeline, 26).await,
-        &[&manual[..], &whole].concat(),
+        // These two are left to `walbraid schema apply`.
+        &[&manual[..], &[fixable[0], fixable[3]], &whole].concat(),
     );
 }
 

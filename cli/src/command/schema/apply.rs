@@ -104,7 +104,7 @@ impl SchemaMigration<'_> {
         let (statements, copied) = (runnable(&plan).count(), Vec::from_iter(copied));
         copy_targets::require_readable(&self.servers.publisher, &copied).await?;
         runnable(&plan).for_each(|step| statement(&step.sql));
-        let mut consequence = format!("This runs the statements above on the subscriber.");
+        let mut consequence = "This runs the statements above on the subscriber.".to_owned();
         if !copied.is_empty() {
             let (number, names) = (count(copied.len()), list(&copied));
             consequence += &format!(" A new copy replaces all rows of {number}: {names}.");

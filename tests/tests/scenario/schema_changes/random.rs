@@ -83,7 +83,7 @@ async fn check(bed: &Bed, rounds: u64) {
             subscriber.rows(DEFINITIONS).await,
         );
         if (applied.code, left.code) != (0, 0) || source != target {
-            println!(
+            eprintln!(
                 "seed {seed}\n{wanted}-- subscriber\n{present}-- plan\n{}",
                 applied.stdout
             );
