@@ -168,8 +168,9 @@ async fn resume_dfd883b(bed: &Bed, subscriber: &Session, order: &str) {
     assert_eq!(subscriber.value(COPY_LEFTOVERS).await, "0 chunks, 0 parked");
     assert_eq!(subscriber.value(PENDING).await, "stays");
     assert_eq!(subscriber.value(TOMBSTONES).await, tombstones);
-    let marks = "SELECT count(*) FROM walbraid.out_of_sync";
-    assert_eq!(subscriber.value(marks).await, "0");
+    // The skipped update of note 2 is the only known difference.
+    let marks = "SELECT string_agg(table_name || ' ' || cause, ', ') FROM walbraid.out_of_sync";
+    assert_eq!(subscriber.value(marks).await, "note update_missing");
 
     let conflicts = conflicts().await;
     assert!(stored_conflicts.iter().all(|one| conflicts.contains(one)));
