@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use crate::object::{CatalogObject, CatalogSchema, Grant, ObjectId, ObjectKind};
+use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant};
 
 /// The OID of a system catalog, the OID of an object in it, and a column number or 0.
 pub type CatalogAddress = (u32, u32, i32);
@@ -51,7 +51,11 @@ impl SchemaBuilder {
     }
 
     /// Replaces the initial privileges of an object.
-    pub fn set_grants(&mut self, address: CatalogAddress, grants: impl Iterator<Item = Grant>) {
+    pub fn set_grants(
+        &mut self,
+        address: CatalogAddress,
+        grants: impl Iterator<Item = PrivilegeGrant>,
+    ) {
         if let Some(&place) = self.places.get(&address) {
             let object = &mut self.objects[place];
             let owner = object.owner().to_owned();

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use crate::object::{CatalogObject, CatalogSchema, Grant, ObjectId, ObjectKind};
+use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant};
 
 /// A value is shortened to this many characters in a message.
 const SHOWN_CHARS_MAX: usize = 120;
@@ -34,7 +34,7 @@ impl DifferenceKind {
 /// One object that differs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Difference {
+pub struct SchemaDifference {
     /// The object.
     pub object: ObjectId,
     /// How it differs.
@@ -45,7 +45,7 @@ pub struct Difference {
     pub possible_renames: Vec<ObjectId>,
 }
 
-impl fmt::Display for Difference {
+impl fmt::Display for SchemaDifference {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let object = &self.object;
         match self.kind {
@@ -78,8 +78,8 @@ fn shorten(value: Option<&str>) -> String {
 }
 
 /// The differences, without the parts of objects that are missing or extra as a whole.
-pub fn compare(source: &CatalogSchema, target: &CatalogSchema) -> Vec<Difference> {
-    let difference = |object: &CatalogObject, kind: DifferenceKind| Difference {
+pub fn compare(source: &CatalogSchema, target: &CatalogSchema) -> Vec<SchemaDifference> {
+    let difference = |object: &CatalogObject, kind: DifferenceKind| SchemaDifference {
         object: object.id.clone(),
         kind,
         facts: Vec::new(),
@@ -101,7 +101,7 @@ pub fn compare(source: &CatalogSchema, target: &CatalogSchema) -> Vec<Difference
                 differences.push(difference(object, DifferenceKind::Missing));
             }
             Some(other) if object.facts != other.facts || object.grants != other.grants => {
-                differences.push(Difference {
+                differences.push(SchemaDifference {
                     facts: changed_facts(object, other),
                     ..difference(object, DifferenceKind::Changed)
                 });
@@ -152,7 +152,7 @@ fn changed_facts(
     facts
 }
 
-fn describe_grant(grant: &Grant) -> String {
+fn describe_grant(grant: &PrivilegeGrant) -> String {
     match grant.is_grantable {
         true => format!("{} WITH GRANT OPTION", grant.privilege),
         false => grant.privilege.clone(),
@@ -162,7 +162,7 @@ fn describe_grant(grant: &Grant) -> String {
 /// Any extra column of the same table is a candidate, and so is a table that shares at least half
 /// of its column names.
 fn add_possible_renames(
-    differences: &mut [Difference],
+    differences: &mut [SchemaDifference],
     extras: &[&CatalogObject],
     source: &CatalogSchema,
     target: &CatalogSchema,

@@ -12,8 +12,8 @@ mod scope;
 mod spelling;
 
 pub use builder::{CatalogAddress, SchemaBuilder};
-pub use difference::{Difference, DifferenceKind, compare};
-pub use object::{CatalogObject, CatalogSchema, Grant, ObjectId, ObjectKind};
+pub use difference::{DifferenceKind, SchemaDifference, compare};
+pub use object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant};
 pub use plan::{CopyNeed, MigrationPlan, MigrationStep, StepTiming};
 pub use scope::{ReplicatedTable, SchemaScope};
 pub use spelling::{SpellingProbe, find_respellings};

@@ -104,7 +104,7 @@ impl ObjectKind {
     }
 }
 
-/// What identifies an object on every server.
+/// The kind and name that identify an object on every server.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub struct ObjectId {
@@ -136,7 +136,7 @@ impl fmt::Display for ObjectId {
 /// One privilege of a role that does not own the object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
-pub struct Grant {
+pub struct PrivilegeGrant {
     /// The quoted role, or `PUBLIC`.
     pub grantee: String,
     /// Such as `SELECT`.
@@ -145,7 +145,7 @@ pub struct Grant {
     pub is_grantable: bool,
 }
 
-impl Grant {
+impl PrivilegeGrant {
     /// The privilege of this grantee.
     pub fn new(
         grantee: impl Into<String>,
@@ -170,12 +170,12 @@ pub struct CatalogObject {
     pub schema: String,
     /// The table, view, column or domain that it is part of.
     pub parent: Option<ObjectId>,
-    /// What is compared.
+    /// The properties that are compared.
     pub facts: BTreeMap<String, String>,
-    /// What only helps to plan.
+    /// The properties that the planner uses but that are not compared.
     pub notes: BTreeMap<String, String>,
     /// Its privileges.
-    pub grants: BTreeSet<Grant>,
+    pub grants: BTreeSet<PrivilegeGrant>,
     /// The objects that must exist before it, including its parent.
     pub needs: BTreeSet<ObjectId>,
 }
@@ -236,10 +236,10 @@ impl CatalogObject {
     }
 
     /// The privileges that PostgreSQL gives a new object of this kind.
-    pub(crate) fn initial_grants(&self) -> BTreeSet<Grant> {
+    pub(crate) fn initial_grants(&self) -> BTreeSet<PrivilegeGrant> {
         let privilege = self.notes.get("public").into_iter();
         privilege
-            .map(|privilege| Grant::new("PUBLIC", privilege, false))
+            .map(|privilege| PrivilegeGrant::new("PUBLIC", privilege, false))
             .collect()
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use walbraid_schemas::inventory::TableName;
 
-use crate::object::{CatalogObject, CatalogSchema, Grant, ObjectId, ObjectKind};
+use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant};
 
 /// How a table is published.
 #[derive(Clone, Debug, Default)]
@@ -143,7 +143,7 @@ impl SchemaScope {
     }
 
     fn ignore_own_grants(&self, source: &mut CatalogSchema, target: &mut CatalogSchema) {
-        let is_readers = |grant: &Grant| grant.grantee == self.reader;
+        let is_readers = |grant: &PrivilegeGrant| grant.grantee == self.reader;
         // A role with more than read privileges also serves an application.
         let only_reads = source
             .objects

@@ -163,7 +163,7 @@ pub(crate) struct SetupArgs {
     pub(crate) create_schema: Option<SchemaExtent>,
 }
 
-/// What `setup --create-schema` creates.
+/// The set of objects that `setup --create-schema` creates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum SchemaExtent {
     /// The tables and what they depend on, using pg_dump

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::object::{CatalogObject, Grant, ObjectKind};
+use crate::object::{CatalogObject, ObjectKind, PrivilegeGrant};
 
 /// The statements that change the object's privileges from `present` to `wanted`.
 pub(super) fn change(
     object: &CatalogObject,
-    present: &BTreeSet<Grant>,
-    wanted: &BTreeSet<Grant>,
+    present: &BTreeSet<PrivilegeGrant>,
+    wanted: &BTreeSet<PrivilegeGrant>,
 ) -> Vec<String> {
     let (name, table) = (&object.id.name, object.note("table"));
     let (prefix, columns, on) = match object.kind() {
@@ -30,7 +30,7 @@ pub(super) fn change(
             (String::new(), String::new(), on)
         }
     };
-    let grouped = |grants: &mut dyn Iterator<Item = &Grant>| {
+    let grouped = |grants: &mut dyn Iterator<Item = &PrivilegeGrant>| {
         let mut groups: BTreeMap<(String, bool), Vec<String>> = BTreeMap::new();
         for grant in grants {
             let group = groups.entry((grant.grantee.clone(), grant.is_grantable));

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::statements::{self, FactRemedy};
-use crate::difference::{Difference, DifferenceKind, compare, is_compared};
+use crate::difference::{DifferenceKind, SchemaDifference, compare, is_compared};
 use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
 
-/// What happens to each object. One that is both dropped and created is rebuilt.
+/// The objects to create, alter and drop. An object that is both dropped and created is rebuilt.
 #[derive(Default)]
 pub(super) struct ObjectSelection {
     pub(super) created: BTreeSet<ObjectId>,
@@ -33,7 +33,7 @@ impl ObjectSelection {
         selection.rebuild_stale_indexes(source, target);
         selection.hold_back_replacements(source, target);
         selection.add_dependents(source, target, allows_drop);
-        // An object that goes with another one is created anew, whatever its name was.
+        // If the old object is dropped with one that it needs, create it instead of renaming it.
         for (new, old) in std::mem::take(&mut selection.renamed) {
             let mut needs = target.get(&old).into_iter().flat_map(|one| &one.needs);
             let has_gone =
@@ -51,13 +51,13 @@ impl ObjectSelection {
     /// partition inherits cannot be dropped alone.
     fn match_renamed(
         &mut self,
-        differences: &[Difference],
+        differences: &[SchemaDifference],
         source: &CatalogSchema,
         target: &CatalogSchema,
     ) {
         use ObjectKind::{Constraint, ForeignKey, Index};
         let is_renamable =
-            |one: &&Difference| matches!(one.object.kind, Constraint | Index | ForeignKey);
+            |one: &&SchemaDifference| matches!(one.object.kind, Constraint | Index | ForeignKey);
         let of_kind = |kind: DifferenceKind| {
             let all = differences.iter().filter(is_renamable);
             all.filter(move |one| one.kind == kind)
@@ -131,7 +131,7 @@ impl ObjectSelection {
 
     fn select(
         &mut self,
-        difference: &Difference,
+        difference: &SchemaDifference,
         source: &CatalogSchema,
         target: &CatalogSchema,
         allows_drop: bool,

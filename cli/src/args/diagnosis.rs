@@ -102,8 +102,8 @@ pub(crate) struct CutoverArgs {
     #[arg(long)]
     pub(crate) check: bool,
     /// Waives the obstacles of a kind, or one of them; may be repeated
-    #[arg(long = "accept", value_name = "KIND[:NAME]", value_parser = Acceptance::parse)]
-    pub(crate) accepted: Vec<Acceptance>,
+    #[arg(long = "accept", value_name = "KIND[:NAME]", value_parser = ObstacleWaiver::parse)]
+    pub(crate) accepted: Vec<ObstacleWaiver>,
     /// How long the publisher must be without writes
     #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds)]
     pub(crate) quiet_period: Duration,
@@ -112,7 +112,7 @@ pub(crate) struct CutoverArgs {
     pub(crate) timeout: Duration,
 }
 
-/// What keeps `cutover` from calling a switch safe.
+/// A kind of reason for which `cutover` refuses to call a switch safe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum ObstacleKind {
     Schema,
@@ -138,13 +138,13 @@ impl ObstacleKind {
 
 /// One `--accept` option.
 #[derive(Clone, Debug)]
-pub(crate) struct Acceptance {
+pub(crate) struct ObstacleWaiver {
     pub(crate) kind: ObstacleKind,
     /// `None` waives the whole kind.
     pub(crate) name: Option<String>,
 }
 
-impl Acceptance {
+impl ObstacleWaiver {
     fn parse(text: &str) -> Result<Self, String> {
         let (kind, name) = match text.split_once(':') {
             Some((_, "")) => return Err("the name after the colon is empty".to_owned()),

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 
 use super::seconds;
 
-/// What to do with the subscriber's schema.
+/// The subcommands of `schema`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum SchemaCommand {
     /// Lists how the subscriber's schema differs from the publisher's, and exits with 7 if it does

@@ -19,7 +19,7 @@ use walbraid_consumer::inspect::Published;
 use walbraid_producer::inspect;
 use walbraid_schemas::{Lsn, Stop, StopKind, Table, quote};
 
-use self::obstacle::Obstacle;
+use self::obstacle::CutoverObstacle;
 use self::relations::CutoverScope;
 use super::verify::{self, UnequalTable};
 use super::wait;
@@ -51,7 +51,7 @@ pub(crate) async fn run(config: &Config, options: &CutoverArgs) -> Result<ExitCo
     let publications = &config.producer.publisher.publications;
     let tables = match Published::read(&publisher, publications).await {
         Err(error) if error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE) => {
-            let locked = Obstacle::new(ObstacleKind::Writes, "", LOCKED);
+            let locked = CutoverObstacle::new(ObstacleKind::Writes, "", LOCKED);
             return conclude(options, &[locked], Ok(()));
         }
         tables => tables.or_stop("publisher")?,
@@ -75,7 +75,7 @@ pub(crate) async fn run(config: &Config, options: &CutoverArgs) -> Result<ExitCo
 /// Prints the obstacles and the verdict.
 fn conclude(
     options: &CutoverArgs,
-    obstacles: &[Obstacle],
+    obstacles: &[CutoverObstacle],
     outcome: Result<(), Stop>,
 ) -> Result<ExitCode, Stop> {
     for obstacle in obstacles {
@@ -98,7 +98,7 @@ fn conclude(
 
 impl CutoverProcedure<'_> {
     /// Adds the obstacles to `found`, where they stay if a later step fails.
-    async fn run(&self, found: &mut Vec<Obstacle>) -> Result<(), Stop> {
+    async fn run(&self, found: &mut Vec<CutoverObstacle>) -> Result<(), Stop> {
         let is_rehearsal = self.options.check;
         if is_rehearsal {
             line("waiting   for the stream to catch up");
@@ -129,7 +129,7 @@ impl CutoverProcedure<'_> {
     }
 
     /// Open transactions come first: one that commits after that check is found in the topic.
-    async fn drain(&self, found: &mut Vec<Obstacle>) -> Result<(), Stop> {
+    async fn drain(&self, found: &mut Vec<CutoverObstacle>) -> Result<(), Stop> {
         let timeout = Some(self.options.timeout);
         if self.options.check {
             return wait::wait(self.config, None, timeout).await.map(drop);
@@ -141,13 +141,17 @@ impl CutoverProcedure<'_> {
         }
         found.extend(writes.into_iter().map(|what| {
             let text = format!("the publisher still takes writes: {what}. {STOP_WRITES}");
-            Obstacle::new(ObstacleKind::Writes, "", text)
+            CutoverObstacle::new(ObstacleKind::Writes, "", text)
         }));
         Ok(())
     }
 
     /// Examines both catalogs, sets the sequences and refreshes the materialized views.
-    async fn prepare(&self, found: &mut Vec<Obstacle>, is_rehearsal: bool) -> Result<(), Stop> {
+    async fn prepare(
+        &self,
+        found: &mut Vec<CutoverObstacle>,
+        is_rehearsal: bool,
+    ) -> Result<(), Stop> {
         let (config, publisher, subscriber) = (self.config, &self.publisher, &self.subscriber);
         let sessions = (publisher, subscriber);
         let scope = CutoverScope::read(config, publisher, subscriber).await?;
@@ -161,7 +165,7 @@ impl CutoverProcedure<'_> {
         Ok(())
     }
 
-    async fn compare_rows(&self, found: &mut Vec<Obstacle>) -> Result<(), Stop> {
+    async fn compare_rows(&self, found: &mut Vec<CutoverObstacle>) -> Result<(), Stop> {
         if !self.options.verify {
             line("skipped   the comparison of rows (--verify)");
             return Ok(());
@@ -181,7 +185,7 @@ impl CutoverProcedure<'_> {
                 ),
                 Some(stop) => return Err(stop),
             };
-            found.push(Obstacle::new(ObstacleKind::Rows, name, text));
+            found.push(CutoverObstacle::new(ObstacleKind::Rows, name, text));
         }
         for published in self.tables.iter().filter(|table| !table.is_mirrored()) {
             let Table { schema, name, .. } = published.table();
@@ -191,7 +195,7 @@ impl CutoverProcedure<'_> {
                     "table {name} was not compared, because its publication omits INSERT, UPDATE \
                      or DELETE. Check it with `walbraid verify --table`."
                 );
-                found.push(Obstacle::new(ObstacleKind::Rows, name, text));
+                found.push(CutoverObstacle::new(ObstacleKind::Rows, name, text));
             }
         }
         Ok(())

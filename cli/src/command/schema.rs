@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use serde_json::{Value, json};
-use walbraid_catalog::{CopyNeed, Difference, MigrationPlan, ObjectId, StepTiming};
+use walbraid_catalog::{CopyNeed, MigrationPlan, ObjectId, SchemaDifference, StepTiming};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, quote};
 
@@ -30,7 +30,7 @@ async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<ExitCode, Sto
     let differences = comparison.differences();
     if options.sql {
         // A possible rename is never guessed, so then nothing is dropped.
-        let may_be_rename = |one: &Difference| !one.possible_renames.is_empty();
+        let may_be_rename = |one: &SchemaDifference| !one.possible_renames.is_empty();
         let plan = comparison.plan(!differences.iter().any(may_be_rename));
         let executor = StepExecutor {
             config,
@@ -119,12 +119,12 @@ async fn print_sql(plan: &MigrationPlan, executor: &StepExecutor<'_>) -> Result<
     Ok(())
 }
 
-fn to_json(differences: &[Difference], plan: &MigrationPlan) -> Value {
+fn to_json(differences: &[SchemaDifference], plan: &MigrationPlan) -> Value {
     let mut statements: BTreeMap<&ObjectId, Vec<&str>> = BTreeMap::new();
     for step in &plan.steps {
         statements.entry(&step.object).or_default().push(&step.sql);
     }
-    let describe = |one: &Difference| {
+    let describe = |one: &SchemaDifference| {
         let facts = one.facts.iter().map(|(fact, publisher, subscriber)| {
             json!({"name": fact, "publisher": publisher, "subscriber": subscriber})
         });

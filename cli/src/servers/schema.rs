@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio_postgres::SimpleQueryMessage;
 use walbraid_catalog::{
-    CatalogSchema, Difference, MigrationPlan, ObjectId, ObjectKind, ReplicatedTable, SchemaScope,
-    compare, find_respellings,
+    CatalogSchema, MigrationPlan, ObjectId, ObjectKind, ReplicatedTable, SchemaDifference,
+    SchemaScope, compare, find_respellings,
 };
 use walbraid_consumer::config::is_work_table;
 use walbraid_schemas::inventory::{PUBLICATION_TABLES, TableName};
@@ -66,7 +66,7 @@ pub(crate) struct SchemaComparison {
 }
 
 impl SchemaComparison {
-    pub(crate) fn differences(&self) -> Vec<Difference> {
+    pub(crate) fn differences(&self) -> Vec<SchemaDifference> {
         compare(&self.source, &self.target)
     }
 

@@ -3,7 +3,7 @@
 use tokio_postgres::Row;
 use walbraid_schemas::{Stop, quote};
 
-use super::obstacle::Obstacle;
+use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
 use crate::args::diagnosis::ObstacleKind;
 use crate::config::Config;
@@ -49,7 +49,7 @@ pub(super) async fn refresh(
     (publisher, subscriber): (&Session, &Session),
     scope: &CutoverScope,
     is_rehearsal: bool,
-) -> Result<Vec<Obstacle>, Stop> {
+) -> Result<Vec<CutoverObstacle>, Stop> {
     let views = publisher.query(POPULATED, &[&scope.on_publisher]).await;
     let mut obstacles = Vec::new();
     for view in views.or_stop("publisher")? {
@@ -72,7 +72,7 @@ pub(super) async fn refresh(
         let name = quote::readable(schema, name);
         obstacles.extend(problem.map(|problem| {
             let text = format!("materialized view {name} {problem}");
-            Obstacle::new(ObstacleKind::MaterializedView, &name, text)
+            CutoverObstacle::new(ObstacleKind::MaterializedView, &name, text)
         }));
     }
     Ok(obstacles)

@@ -1,10 +1,10 @@
 //! Reasons why the application cannot run on the subscriber yet.
 
-use crate::args::diagnosis::{Acceptance, ObstacleKind};
+use crate::args::diagnosis::{ObstacleKind, ObstacleWaiver};
 
 /// One reason not to switch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Obstacle {
+pub(super) struct CutoverObstacle {
     pub(super) kind: ObstacleKind,
     /// The object, as `--accept KIND:NAME` selects it. Empty if only the kind selects it.
     pub(super) name: String,
@@ -12,7 +12,7 @@ pub(super) struct Obstacle {
     pub(super) text: String,
 }
 
-impl Obstacle {
+impl CutoverObstacle {
     pub(super) fn new(
         kind: ObstacleKind,
         name: impl Into<String>,
@@ -22,14 +22,14 @@ impl Obstacle {
         Self { kind, name, text }
     }
 
-    pub(super) fn is_waived(&self, accepted: &[Acceptance]) -> bool {
+    pub(super) fn is_waived(&self, accepted: &[ObstacleWaiver]) -> bool {
         accepted.iter().any(|one| {
             one.kind == self.kind && one.name.as_ref().is_none_or(|name| *name == self.name)
         })
     }
 
     /// The line of the report.
-    pub(super) fn describe(&self, accepted: &[Acceptance]) -> String {
+    pub(super) fn describe(&self, accepted: &[ObstacleWaiver]) -> String {
         let verb = match self.is_waived(accepted) {
             true => "accepted",
             false => "refused",
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn the_printed_option_can_be_pasted_into_a_shell() {
-        let obstacle = Obstacle::new(ObstacleKind::Sequence, "s.\"it's $x\"", "Missing.");
+        let obstacle = CutoverObstacle::new(ObstacleKind::Sequence, "s.\"it's $x\"", "Missing.");
         let expected = r#"refused   Missing. [--accept 'sequence:s."it'\''s $x"']"#;
         assert_eq!(obstacle.describe(&[]), expected);
     }

@@ -2,11 +2,11 @@
 
 use std::collections::HashSet;
 
-use walbraid_catalog::{Difference, ObjectKind, StepTiming};
+use walbraid_catalog::{ObjectKind, SchemaDifference, StepTiming};
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 
-use super::obstacle::Obstacle;
+use super::obstacle::CutoverObstacle;
 use crate::args::diagnosis::ObstacleKind;
 use crate::config::Config;
 use crate::report::output::line;
@@ -32,11 +32,11 @@ WHERE c.oid >= 16384 AND c.relkind = 'r' AND c.relpersistence <> 't' AND n.nspna
 ORDER BY 1, 2";
 
 /// One obstacle for each difference between the two schemas.
-pub(super) async fn obstacles(config: &Config) -> Result<Vec<Obstacle>, Stop> {
+pub(super) async fn obstacles(config: &Config) -> Result<Vec<CutoverObstacle>, Stop> {
     let mut servers = SchemaComparer::open(config, "walbraid cutover").await?;
     let comparison = servers.compare(config).await?;
     let plan = comparison.plan(false);
-    let obstacle = |difference: &Difference| {
+    let obstacle = |difference: &SchemaDifference| {
         let object = &difference.object;
         let left = plan.left.iter().find(|(id, _)| id == object);
         let mut steps = plan.steps.iter().filter(|step| step.object == *object);
@@ -52,7 +52,7 @@ pub(super) async fn obstacles(config: &Config) -> Result<Vec<Obstacle>, Stop> {
             }
             _ => "Run `walbraid schema apply`.".to_owned(),
         };
-        Obstacle::new(
+        CutoverObstacle::new(
             ObstacleKind::Schema,
             object.label(),
             format!("{difference}. {remedy}"),
@@ -80,7 +80,7 @@ pub(super) async fn obstacles(config: &Config) -> Result<Vec<Obstacle>, Stop> {
     Ok(found)
 }
 
-async fn missing_settings(servers: &SchemaComparer) -> Result<Vec<Obstacle>, Stop> {
+async fn missing_settings(servers: &SchemaComparer) -> Result<Vec<CutoverObstacle>, Stop> {
     let database = servers
         .subscriber
         .query_one("SELECT current_database()::text", &[])
@@ -102,7 +102,7 @@ async fn missing_settings(servers: &SchemaComparer) -> Result<Vec<Obstacle>, Sto
         if present.iter().all(|other| other.get::<_, &str>(1) != sql) {
             let text =
                 format!("the publisher's database sets {name}. Run this on the subscriber: {sql};");
-            found.push(Obstacle::new(ObstacleKind::Schema, name, text));
+            found.push(CutoverObstacle::new(ObstacleKind::Schema, name, text));
         }
     }
     Ok(found)

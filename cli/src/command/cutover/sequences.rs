@@ -13,7 +13,7 @@ use walbraid_consumer::inspect::{self, Published};
 use walbraid_schemas::names::OWN_SCHEMA;
 use walbraid_schemas::{Stop, quote};
 
-use super::obstacle::Obstacle;
+use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
 use crate::args::diagnosis::ObstacleKind;
 use crate::config::Config;
@@ -113,9 +113,9 @@ impl CatalogSequence {
         })
     }
 
-    fn obstacle(&self, problem: &str) -> Obstacle {
+    fn obstacle(&self, problem: &str) -> CutoverObstacle {
         let name = quote::readable(&self.schema, &self.name);
-        Obstacle::new(
+        CutoverObstacle::new(
             ObstacleKind::Sequence,
             &name,
             format!("sequence {name} {problem}"),
@@ -216,7 +216,7 @@ pub(super) async fn advance(
     (publisher, subscriber): (&Session, &Session),
     (tables, scope): (&[Published], &CutoverScope),
     is_rehearsal: bool,
-) -> Result<Vec<Obstacle>, Stop> {
+) -> Result<Vec<CutoverObstacle>, Stop> {
     let options = &config.consumer_options;
     let sources = read(publisher, &scope.on_publisher).await;
     let targets = read(subscriber, &scope.on_subscriber).await;

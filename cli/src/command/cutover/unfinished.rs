@@ -6,7 +6,7 @@ use walbraid_consumer::table_sync::{self, Deferred};
 use walbraid_schemas::finding::{Finding, Standing};
 use walbraid_schemas::{Stop, quote};
 
-use super::obstacle::Obstacle;
+use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
 use crate::args::diagnosis::ObstacleKind;
 use crate::config::Config;
@@ -23,7 +23,7 @@ pub(super) async fn obstacles(
     config: &Config,
     subscriber: &Session,
     scope: &CutoverScope,
-) -> Result<Vec<Obstacle>, Stop> {
+) -> Result<Vec<CutoverObstacle>, Stop> {
     let statements = table_sync::deferred(subscriber, &config.stream).await;
     let statements = statements.map_err(Failure::into_stop)?;
     let indexes = subscriber
@@ -36,7 +36,7 @@ pub(super) async fn obstacles(
     Ok(found)
 }
 
-fn deferred(deferred: &Deferred) -> Obstacle {
+fn deferred(deferred: &Deferred) -> CutoverObstacle {
     let statement = Vec::from_iter(deferred.statement.split_whitespace()).join(" ");
     let state = match &deferred.error {
         Some(error) => format!("failed ({error})"),
@@ -44,27 +44,27 @@ fn deferred(deferred: &Deferred) -> Obstacle {
     };
     let statement = statement.trim_end_matches(';');
     let text = format!("a deferred statement {state}: {statement}. Run `walbraid schema apply`.");
-    Obstacle::new(ObstacleKind::Deferred, deferred.id.to_string(), text)
+    CutoverObstacle::new(ObstacleKind::Deferred, deferred.id.to_string(), text)
 }
 
-fn invalid_index(row: &Row) -> Obstacle {
+fn invalid_index(row: &Row) -> CutoverObstacle {
     let name = quote::readable(row.get(0), row.get(1));
     let remedy = match row.get(2) {
         true => "Attach a valid index of every partition with ALTER INDEX ... ATTACH PARTITION.",
         false => "Rebuild it with REINDEX INDEX, or drop it.",
     };
     let text = format!("index {name} of the subscriber is invalid. {remedy}");
-    Obstacle::new(ObstacleKind::Index, name, text)
+    CutoverObstacle::new(ObstacleKind::Index, name, text)
 }
 
-fn mark(finding: &Finding) -> Option<Obstacle> {
+fn mark(finding: &Finding) -> Option<CutoverObstacle> {
     if matches!(finding.standing, Standing::Good(_)) {
         return None;
     }
     let (message, _, hint) = finding.parts();
     let table = finding.group.as_ref().map(|group| group.object.clone());
     let text = format!("{message}. {}", hint.unwrap_or_default());
-    Some(Obstacle::new(
+    Some(CutoverObstacle::new(
         ObstacleKind::Mark,
         table.unwrap_or_default(),
         text,

@@ -3,7 +3,7 @@
 use tokio_postgres::Error;
 use walbraid_schemas::quote;
 
-use super::obstacle::Obstacle;
+use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
 use crate::args::diagnosis::ObstacleKind;
 use crate::servers::session::Session;
@@ -28,7 +28,7 @@ WHERE c.oid = ANY ($1) AND c.relkind = 'r' AND c.relpersistence = 'u' ORDER BY 1
 pub(super) async fn obstacles(
     publisher: &Session,
     scope: &CutoverScope,
-) -> Result<Vec<Obstacle>, Error> {
+) -> Result<Vec<CutoverObstacle>, Error> {
     let mut found = Vec::from_iter(large_objects(publisher, scope).await?);
     for row in publisher.query(UNLOGGED, &[&scope.on_publisher]).await? {
         let (schema, name) = (row.get(0), row.get(1));
@@ -46,7 +46,7 @@ pub(super) async fn obstacles(
              --data-only once writes have stopped, or run ALTER TABLE ... SET LOGGED on the \
              publisher and resync the table."
         );
-        found.push(Obstacle::new(ObstacleKind::Unlogged, name, text));
+        found.push(CutoverObstacle::new(ObstacleKind::Unlogged, name, text));
     }
     Ok(found)
 }
@@ -56,7 +56,7 @@ pub(super) async fn obstacles(
 async fn large_objects(
     publisher: &Session,
     scope: &CutoverScope,
-) -> Result<Option<Obstacle>, Error> {
+) -> Result<Option<CutoverObstacle>, Error> {
     let row = publisher
         .query_one(LARGE_OBJECTS, &[&scope.on_publisher])
         .await?;
@@ -68,5 +68,5 @@ async fn large_objects(
          stopped, copy them with pg_dump --data-only --blobs --exclude-schema='*'."
     );
     let is_obstacle = count > 0 && (has_oid_column || has_whole_schema);
-    Ok(is_obstacle.then(|| Obstacle::new(ObstacleKind::LargeObjects, "", text)))
+    Ok(is_obstacle.then(|| CutoverObstacle::new(ObstacleKind::LargeObjects, "", text)))
 }

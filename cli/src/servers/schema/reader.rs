@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use tokio_postgres::{Error, Row};
 use walbraid_catalog::{
-    CatalogAddress, CatalogObject, CatalogSchema, Grant, ObjectId, ObjectKind, SchemaBuilder,
+    CatalogAddress, CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant,
+    SchemaBuilder,
 };
 
 use crate::servers::session::Session;
@@ -62,7 +63,8 @@ pub(super) async fn describe(session: &Session, lowest_major: i32) -> Result<Cat
         let (grantees, privileges): (Vec<&str>, Vec<&str>) = (row.try_get(3)?, row.try_get(4)?);
         let options: Vec<bool> = row.try_get(5)?;
         let grants = grantees.into_iter().zip(privileges).zip(options);
-        let grants = grants.map(|((role, privilege), option)| Grant::new(role, privilege, option));
+        let grants =
+            grants.map(|((role, privilege), option)| PrivilegeGrant::new(role, privilege, option));
         builder.set_grants(address(&row, 0)?, grants);
     }
     for row in session.query(DEPENDENCIES, &[]).await? {
