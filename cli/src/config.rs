@@ -321,6 +321,33 @@ url = "postgres://subscriber/shop"
         check("consumer.answer_timeout_ms=1999", "0 or at least 2000");
         check("producer.record_bytes_max=1024", "at least 16384");
         check("metrics.listen=9187", "key \"metrics.listen\"");
+        check("ddl.mode=replicate", "snapshot.mode");
+        check("sequences.mode=on", "off or replicate");
+    }
+
+    #[test]
+    fn the_modes_reach_the_producer_and_the_consumer() {
+        let modes = |config: &Config| {
+            let (producer, consumer) = (&config.producer_options, &config.consumer_options);
+            assert_eq!(producer.replicates_ddl, consumer.replicates_ddl);
+            assert_eq!(producer.replicates_sequences, consumer.replicates_sequences);
+            (consumer.replicates_ddl, consumer.replicates_sequences)
+        };
+        assert_eq!(modes(&with(&[]).expect("valid")), (false, false));
+        let sequences = with(&["sequences.mode=replicate"]).expect("valid");
+        assert_eq!(modes(&sequences), (false, true));
+        let roles = "ddl.trusted_roles=app,admin";
+        let ddl = with(&["ddl.mode=replicate", "snapshot.mode=initial", roles]).expect("valid");
+        assert_eq!(modes(&ddl), (true, false));
+        assert_eq!(ddl.consumer_options.trusted_roles, ["app", "admin"]);
+    }
+
+    #[test]
+    fn a_two_way_stream_cannot_replicate_sequences() {
+        for two_way in ["publisher.origin=none", "conflicts.feedback_slots=back"] {
+            let invalid = with(&["sequences.mode=replicate", two_way]).expect_err("refused");
+            assert!(invalid.to_string().contains("own range"), "{invalid}");
+        }
     }
 
     #[test]

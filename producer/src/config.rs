@@ -55,6 +55,10 @@ pub struct Options {
     pub resume: Option<Arc<dyn ResumeSource>>,
     /// Writes all of [`Kafka::partitions`] as lanes, instead of only [`Kafka::lane`].
     pub routing: Option<Routing>,
+    /// Writes the schema changes that the publisher's event triggers capture.
+    pub replicates_ddl: bool,
+    /// Polls the published sequences, and writes their values with heartbeats.
+    pub replicates_sequences: bool,
 }
 
 /// The publisher and what is read there.

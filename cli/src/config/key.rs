@@ -86,6 +86,8 @@ const GIB: i64 = 1 << 30;
 const HOUR_MS: i64 = 3_600_000;
 const DAY_MS: i64 = 86_400_000;
 
+const REPLICATION_MODE: ConfigKeyKind = Choice(&["off", "replicate"]);
+
 /// The resolutions that suit each kind of conflict.
 const EXISTING_ROW: ConfigKeyKind = Choice(&[
     "error",
@@ -112,6 +114,8 @@ pub(crate) const SECTIONS: &[&str] = &[
     "registry",
     "subscriber",
     "snapshot",
+    "ddl",
+    "sequences",
     "producer",
     "consumer",
     "lanes",
@@ -203,6 +207,9 @@ pub(crate) const KEYS: &[ConfigKey] = &[
         Default("604800000"),
         "ms",
     ),
+    key("ddl.mode", REPLICATION_MODE, Default("off"), ""),
+    key("ddl.trusted_roles", List, Optional, ""),
+    key("sequences.mode", REPLICATION_MODE, Default("off"), ""),
     key(
         "producer.record_bytes_max",
         int(1, GIB - MIB),

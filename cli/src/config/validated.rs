@@ -8,6 +8,7 @@
 
 mod conflicts;
 mod registry;
+mod replication;
 mod routing;
 mod snapshot;
 
@@ -94,9 +95,12 @@ pub(crate) fn validate(
     let apply = check.apply();
     let mut consumer_options = check.consumer_options();
     consumer_options.snapshot = snapshot::settings(&mut check);
+    replication::read_modes(&mut check, &mut consumer_options);
     let listen = check.listen();
     let mut producer_options = producer::Options::default();
     producer_options.snapshot = consumer_options.snapshot.clone();
+    producer_options.replicates_ddl = consumer_options.replicates_ddl;
+    producer_options.replicates_sequences = consumer_options.replicates_sequences;
     producer_options.routing = Some(routing::options(&mut check));
     producer_options.standby = check.flag("producer.standby");
     producer_options.registry = registry::options(&mut check);

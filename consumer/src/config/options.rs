@@ -28,6 +28,12 @@ pub struct Options {
     /// Stop if the role may not use replication origins, instead of applying without them. Set it
     /// for two-way replication, in which only origins prevent a loop.
     pub require_origins: bool,
+    /// Applies the publisher's schema changes. Needs `snapshot.initial`.
+    pub replicates_ddl: bool,
+    /// The publisher's roles, besides superusers, whose code may be created on the subscriber.
+    pub trusted_roles: Vec<String>,
+    /// Keeps the subscriber's sequences ahead of its rows. Not for two-way replication.
+    pub replicates_sequences: bool,
 }
 
 impl Options {
