@@ -8,6 +8,7 @@ pub mod conflicts;
 mod definition;
 mod indexes;
 mod published;
+pub mod replicated_sequences;
 pub mod sequences;
 pub mod server;
 pub mod tables;

@@ -8,4 +8,5 @@ pub(crate) mod mapper;
 mod mark_writer;
 pub(crate) mod prepared_reader;
 mod relation_cache;
+pub(crate) mod sequence_writer;
 mod skipped;

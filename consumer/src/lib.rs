@@ -20,6 +20,7 @@ pub mod metrics;
 mod out_of_sync;
 pub mod pipeline;
 mod prepared;
+mod sequences;
 mod subscriber;
 pub mod table_sync;
 mod worker;

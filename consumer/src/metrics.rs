@@ -7,6 +7,7 @@ mod conflicts;
 pub(crate) mod copies;
 mod dependence;
 mod label;
+mod sequences;
 
 use std::sync::atomic::{AtomicI64, AtomicU64};
 
@@ -23,6 +24,7 @@ use self::conflicts::ConflictFamilies;
 use self::copies::CopyMetrics;
 use self::dependence::DependenceFamilies;
 pub use self::dependence::DependenceMetrics;
+use self::sequences::SequenceFamilies;
 use crate::error::Cause;
 
 /// Labels of a lane.
@@ -69,6 +71,7 @@ pub struct Metrics {
     rows: Family<OperationLabels, Counter>,
     missing: Family<OperationLabels, Counter>,
     conflicts: ConflictFamilies,
+    sequences: SequenceFamilies,
     batched_rows: Family<LaneLabels, Counter>,
     retries: Family<CauseLabels, Counter>,
     lag_ms: Family<LaneLabels, Gauge>,
@@ -158,6 +161,7 @@ pub struct LaneMetrics {
     /// Connections that apply.
     pub workers: Gauge,
     pub(crate) copies: CopyMetrics,
+    sequences: SequenceFamilies,
     conflicts: ConflictFamilies,
     retries: Family<CauseLabels, Counter>,
     dependence: DependenceFamilies,
@@ -178,6 +182,7 @@ impl Metrics {
             rows: Family::default(),
             missing: Family::default(),
             conflicts: ConflictFamilies::default(),
+            sequences: SequenceFamilies::default(),
             batched_rows: Family::default(),
             retries: Family::default(),
             lag_ms: Family::default(),
@@ -205,6 +210,7 @@ impl Metrics {
         let registry = registry.sub_registry_with_prefix("walbraid_consumer");
         metrics.register(registry);
         metrics.conflicts.register(registry);
+        metrics.sequences.register(registry);
         metrics.register_old_values(registry);
         metrics.copies.register(registry);
         metrics.register_prepared(registry);
@@ -387,6 +393,7 @@ impl Metrics {
             running: self.running.get_or_create_owned(&labels),
             workers: self.workers.get_or_create_owned(&labels),
             conflicts: self.conflicts.clone(),
+            sequences: self.sequences.clone(),
             retries: self.retries.clone(),
             dependence: self.dependence.clone(),
             labels,

@@ -40,3 +40,4 @@ pub use finding::{Concern, Finding, Standing};
 pub use pipeline::{run, run_with_options};
 pub use source::failover::{enable_failover, failover_findings};
 pub use source::inventory::take_inventory;
+pub use source::sequences::{PublishedSequence, published_sequences};

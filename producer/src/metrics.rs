@@ -4,6 +4,7 @@
 
 pub(crate) mod lanes;
 pub(crate) mod latency;
+pub(crate) mod sequences;
 mod snapshot;
 
 use std::sync::atomic::AtomicU64;
@@ -102,6 +103,7 @@ pub(crate) struct ProducerMetrics {
     pub(crate) spool_memory_bytes: LsnGauge,
     pub(crate) spool_disk_bytes: LsnGauge,
     pub(crate) snapshot: snapshot::SnapshotMetrics,
+    pub(crate) sequences: sequences::SequenceMetrics,
     pub(crate) lanes: lanes::ProducerLaneMetrics,
     received_lsn: LsnGauge,
     published_lsn: LsnGauge,
@@ -202,6 +204,7 @@ impl ProducerMetrics {
         registry.register("state", "1 for the producer's current state", state);
         metrics.lanes.register(registry);
         metrics.snapshot.register(registry);
+        metrics.sequences.register(registry);
         metrics.set_state(ProducerState::Connecting);
         metrics
     }

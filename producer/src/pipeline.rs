@@ -507,6 +507,7 @@ impl Producer {
             confirmed: lane.confirmed(),
             until: is_temporary.then_some(session.timelines.wal_end),
             local_origin_only: publisher.local_origin_only,
+            replicates_sequences: self.options.replicates_sequences,
             silence: Duration::from_millis(silence_ms.max(intervals.receive_timeout_ms)),
             retry_backoff_max_ms: intervals.retry_backoff_max_ms,
             shutdown_timeout: Duration::from_millis(intervals.shutdown_timeout_ms),

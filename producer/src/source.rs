@@ -9,6 +9,7 @@ pub(crate) mod keys;
 pub(crate) mod message;
 pub(crate) mod publication;
 pub(crate) mod rolled_back;
+pub(crate) mod sequences;
 pub(crate) mod slot;
 pub(crate) mod standby;
 pub(crate) mod two_phase;

@@ -8,6 +8,7 @@ mod access;
 mod backlog;
 mod copies;
 mod routing;
+mod sequences;
 
 use std::process::ExitCode;
 
@@ -60,6 +61,7 @@ pub(crate) async fn run(config: &Config, options: &args::CheckArgs) -> Result<Ex
         false => set_up_by_producer_side(config).await,
     };
     findings.extend(owners(config, &findings).await);
+    findings.extend(sequences::findings(config, set_up == SetUp::Yes).await);
     findings.extend(config.sides.omitted().map(omitted));
     match set_up {
         SetUp::Yes if !config.sides.publisher => {}

@@ -1,8 +1,8 @@
 //! Sequences of the subscriber that lag behind the rows that were applied.
 //!
-//! Sequences are not replicated: rows come with their numbers. That harms nobody until the
-//! subscriber takes writes of its own; then its first INSERT would meet a number that is there. So
-//! they are named, each with a statement that moves it, as long as they lag.
+//! By default, sequences are not replicated: rows come with their numbers. Once the subscriber
+//! takes writes of its own, an INSERT would then find a duplicate key. Each lagging sequence is
+//! therefore reported, with a statement that advances it.
 //!
 //! Only columns of numbers are looked at: what else a default makes of a sequence is the user's. Of
 //! a partition the root is looked at too, under whose name rows are inserted as a rule: the
@@ -15,7 +15,9 @@ use walbraid_schemas::finding::Finding;
 use walbraid_schemas::quote;
 
 use super::published::Published;
+use super::replicated_sequences::applied_tables;
 use crate::config::Options;
+use crate::sequences::catalog::fed_columns;
 
 /// How long the largest number of a column is looked for: an index gives it at once.
 const LOOK: &str = "SET statement_timeout = '1s'";
@@ -79,9 +81,14 @@ pub async fn check(
     options: &Options,
     tables: &[Published],
 ) -> Result<Vec<Finding>, Error> {
-    let mut columns = examine(subscriber, options, tables, None).await?;
+    let mut replicated = None;
+    if options.replicates_sequences {
+        let fed = fed_columns(subscriber, &applied_tables(options, tables)).await?;
+        replicated = Some(Vec::from_iter(fed.iter().map(|one| one.sequence.oid)));
+    }
+    let mut columns = examine(subscriber, options, tables, replicated.as_deref()).await?;
     columns.retain(|column| column.lags == Some(true));
-    Ok(columns.iter().map(finding).collect())
+    Ok(columns.iter().map(|one| finding(one, options)).collect())
 }
 
 /// For each readable column that one of `sequences` fills: the sequence, and the statement that
@@ -153,7 +160,12 @@ impl SequenceColumn {
         let range = limit - i128::from(self.start);
         let (middle, bound) = (limit - range / 2, limit - range / 100 - direction);
         let lags = match &self.next {
-            Some(next) => format!("{reaches} {next}"),
+            // The consumer may have raised the sequence since, for rows that this query sees.
+            Some(next) => format!(
+                "{reaches} ALL (ARRAY[{next}, coalesce(pg_sequence_last_value({})::numeric \
+                 + {direction}, {next})])",
+                self.oid
+            ),
             None => "IS NOT NULL".to_owned(),
         };
         let last_within = |end: i128| {
@@ -199,16 +211,20 @@ impl SequenceColumn {
     }
 }
 
-fn finding(lagging: &SequenceColumn) -> Finding {
+fn finding(lagging: &SequenceColumn, options: &Options) -> Finding {
     const SUBJECT: &str = "subscriber: sequences";
-    const SUMMARY: &str = "sequences are not replicated and lag behind the rows";
+    let summary = if options.replicates_sequences {
+        "sequences lag behind the rows"
+    } else {
+        "sequences are not replicated and lag behind the rows"
+    };
     let name = format!(
         "{} of {}.{}",
         lagging.sequence, lagging.table, lagging.column
     );
     let hint = "Advance the sequences before the subscriber accepts writes.";
-    Finding::warning(SUBJECT, format!("{SUMMARY}: {name}"), hint)
-        .grouped(SUBJECT, SUMMARY, name)
+    Finding::warning(SUBJECT, format!("{summary}: {name}"), hint)
+        .grouped(SUBJECT, summary, name)
         .sql(lagging.remedy())
 }
 

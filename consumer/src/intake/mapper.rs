@@ -36,6 +36,7 @@ use crate::intake::admission::Admission;
 use crate::intake::catalog_watcher::CatalogWatcher;
 use crate::intake::mark_writer::MarkWriter;
 use crate::intake::prepared_reader::{PreparedItem, PreparedReader, PreparedRequest};
+use crate::intake::sequence_writer::SequenceWriter;
 use crate::log::fetch::Fetch;
 use crate::log::record::{FetchedBatch, FetchedRecord, undecodable};
 use crate::log::table_cache::Tables;
@@ -75,6 +76,8 @@ pub(crate) enum MapperOutput {
 pub(crate) struct RecordMapper {
     pub(crate) catalog: CatalogWatcher,
     pub(crate) admission: Admission,
+    /// Set if sequences are replicated.
+    pub(crate) sequences: Option<SequenceWriter>,
     tables: Tables,
     marks: MarkWriter,
     topic: String,
@@ -96,6 +99,7 @@ impl RecordMapper {
             tables: tables.seen(catalog.session.trouble.clone()),
             catalog,
             admission,
+            sequences: None,
             marks: MarkWriter::new(marks),
             topic: topic.to_owned(),
             position: None,
@@ -126,6 +130,7 @@ impl RecordMapper {
         self.position = Some(position);
         self.admission.restart(position.end_lsn);
         self.marks.tracker.restart();
+        self.sequences.iter_mut().for_each(SequenceWriter::restart);
         let mut fetch = Some(fetch);
         let mut outlet = MapperOutlet::new(output, changed, stop);
         // Any error has been reported, or the receiver is gone.
@@ -207,6 +212,10 @@ impl RecordMapper {
     ) -> Result<(), Failure> {
         for chunk in records.iter().flat_map(|record| &record.inventory_chunks) {
             self.marks.tracker.receive(chunk);
+        }
+        if let Some(sequences) = &mut self.sequences {
+            let session = &mut self.catalog.session;
+            Box::pin(sequences.serve_batch(&records, session, &outlet.stop)).await;
         }
         outlet.expect(records.len());
         for record in records {
@@ -293,6 +302,9 @@ impl RecordMapper {
                 outlet.tables_changed();
             }
             self.marks.refresh(&mut catalog.session, &outlet.stop).await;
+            if let Some(sequences) = &mut self.sequences {
+                Box::pin(sequences.refresh(&mut catalog.session, &outlet.stop)).await;
+            }
             catalog.schedule_check();
         }
         self.poll_at = self.admission.urgent_poll_at().unwrap_or(catalog.due_at);
@@ -319,6 +331,11 @@ impl RecordMapper {
                 self.flush(outlet).await?;
                 self.poll_subscriber(outlet).await?;
             }
+            if let Some(sequences) = &mut self.sequences
+                && sequences.holds_back(envelope, &targets)
+            {
+                Box::pin(self.raise_sequences((envelope, &targets), outlet)).await?;
+            }
             if self.catalog.change_count() == change_count {
                 if self.admission.admits(envelope) {
                     return Ok(targets);
@@ -326,6 +343,22 @@ impl RecordMapper {
                 Box::pin(self.withhold(envelope, outlet)).await?;
             }
         }
+    }
+
+    /// Passes on what is ready, and raises the sequences past the rows of a record.
+    async fn raise_sequences(
+        &mut self,
+        record: (&Envelope, &[Target]),
+        outlet: &mut MapperOutlet,
+    ) -> Result<(), Failure> {
+        self.flush(outlet).await?;
+        let Some(sequences) = &mut self.sequences else {
+            return Ok(());
+        };
+        let (tables, session) = (&mut self.tables, &mut self.catalog.session);
+        sequences
+            .serve_record(record, tables, session, &outlet.stop)
+            .await
     }
 
     /// Lets the engine finish what was admitted, and waits until the next poll is due.
@@ -442,12 +475,15 @@ impl RecordMapper {
     }
 
     fn build_input(
-        &self,
+        &mut self,
         fetched: FetchedRecord,
         targets: Vec<Target>,
     ) -> Result<InputRecord, Failure> {
         let (offset, payload, decoded) = (fetched.offset, fetched.payload, fetched.envelope);
-        let envelope = decoded.map_err(|error| self.undecodable(offset, &error))?;
+        let mut envelope = decoded.map_err(|error| self.undecodable(offset, &error))?;
+        if let Some(sequences) = &mut self.sequences {
+            sequences.release(&mut envelope);
+        }
         let part = self.applicable_part(offset, &envelope);
         let is_stored = part.is_some_and(|part| part.kind == LinkKind::Prepare);
         let mut input = InputRecord::from(Box::new(Record {

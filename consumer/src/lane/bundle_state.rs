@@ -11,6 +11,7 @@ use crate::intake::admission::Admission;
 use crate::intake::catalog_session::CatalogSession;
 use crate::intake::catalog_watcher::{CatalogWatcher, TableRules};
 use crate::intake::mapper::RecordMapper;
+use crate::intake::sequence_writer::SequenceWriter;
 use crate::lane::context::LaneContext;
 use crate::log::table_cache::Tables;
 use crate::metrics::DependenceMetrics;
@@ -72,10 +73,12 @@ impl BundleState {
             TableRules::new(&config.apply, &lane.options, lane.bundle.has_peers()),
         );
         let admission = Admission::new(&config.stream, &lane.bundle.lanes);
+        let mut mapper = RecordMapper::new(topic, tables, catalog, admission, marks);
+        mapper.sequences = SequenceWriter::new(&lane.options, &lane.metrics);
         Ok(Self {
             epoch: 0,
             engine: None,
-            mapper: Some(RecordMapper::new(topic, tables, catalog, admission, marks)),
+            mapper: Some(mapper),
             offset: None,
             uses_origins: true,
             origin_shortages: 0,

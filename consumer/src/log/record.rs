@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use rdkafka::message::{Headers, Message};
 use walbraid_schemas::lanes::{LaneInfo, Layout};
-use walbraid_schemas::{Envelope, Stop, StopKind, envelope, frame, inventory};
+use walbraid_schemas::{Envelope, Stop, StopKind, envelope, frame, inventory, sequences};
 
 use crate::error::Failure;
 
@@ -30,6 +30,8 @@ pub(crate) struct FetchedRecord {
     pub(crate) lane_info: Option<LaneInfo>,
     /// A heartbeat has at most one. A merge can attach those of several heartbeats to one record.
     pub(crate) inventory_chunks: Vec<Vec<u8>>,
+    /// Polled sequence values, which are attached in the same way.
+    pub(crate) sequence_headers: Vec<Vec<u8>>,
 }
 
 impl FetchedRecord {
@@ -38,9 +40,16 @@ impl FetchedRecord {
         let payload = Bytes::copy_from_slice(message.payload().unwrap_or_default());
         let mut record = Self::decode(message.offset(), payload);
         if record.payload.len() <= HEARTBEAT_BYTES_MAX
-            && let Some(chunk) = inventory_chunk(message)
+            && let Some(headers) = message.headers()
         {
-            record.inventory_chunks.push(chunk.to_vec());
+            for header in headers.iter() {
+                let list = match header.key {
+                    inventory::HEADER => &mut record.inventory_chunks,
+                    sequences::HEADER => &mut record.sequence_headers,
+                    _ => continue,
+                };
+                list.extend(header.value.map(<[u8]>::to_vec));
+            }
         }
         record
     }
@@ -59,6 +68,7 @@ impl FetchedRecord {
             envelope: Ok(envelope),
             lane_info: None,
             inventory_chunks: Vec::new(),
+            sequence_headers: Vec::new(),
         }
     }
 
@@ -80,18 +90,15 @@ impl FetchedRecord {
             envelope,
             lane_info,
             inventory_chunks: Vec::new(),
+            sequence_headers: Vec::new(),
         }
     }
 
     /// The bytes that count towards the size of a batch.
     pub(crate) fn size_bytes(&self) -> usize {
-        self.payload.len() + self.inventory_chunks.iter().map(Vec::len).sum::<usize>()
+        let headers = self.inventory_chunks.iter().chain(&self.sequence_headers);
+        self.payload.len() + headers.map(Vec::len).sum::<usize>()
     }
-}
-
-fn inventory_chunk(message: &impl Message) -> Option<&[u8]> {
-    let mut all = message.headers()?.iter();
-    all.find(|header| header.key == inventory::HEADER)?.value
 }
 
 /// A message from a fetch thread.

@@ -26,6 +26,7 @@ use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::{Assembler, Begin, Encoder, Event, LinkPart, Relation};
 use walbraid_schemas::inventory::{Inventory, TableName};
+use walbraid_schemas::sequences::SequenceBatch;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_wire::Error;
 use walbraid_wire::replication::{ReplicationMessage, ReplicationReceiver, XLogData};
@@ -37,6 +38,7 @@ use crate::metrics::{ProducerMetrics, RetryCause};
 use crate::retry;
 use crate::source::feedback::{FeedbackSender, FeedbackTask};
 use crate::source::inventory::InventoryWatcher;
+use crate::source::sequences::SequenceWatcher;
 use crate::source::{message, publication};
 use crate::stream::spool::SpoolSet;
 use crate::writer::lane_writer::ClaimedLanes;
@@ -60,6 +62,8 @@ pub(crate) struct LoopConfig {
     pub until: Option<Lsn>,
     /// Leave out what the publisher received from elsewhere (where the server cannot).
     pub local_origin_only: bool,
+    /// Poll the sequences, and write their values.
+    pub replicates_sequences: bool,
     /// Silence after which the connection counts as lost.
     pub silence: Duration,
     /// Longest pause between two requests to the registry.
@@ -124,6 +128,9 @@ pub(crate) struct ReplicationLoop<'a> {
     watcher: InventoryWatcher,
     /// An inventory that waits for the end of the open transaction.
     inventory: Option<Arc<Inventory>>,
+    sequence_watcher: Option<SequenceWatcher>,
+    /// Sequence values that wait for the end of the open transaction.
+    sequences: Option<SequenceBatch>,
 }
 
 impl<'a> ReplicationLoop<'a> {
@@ -145,6 +152,10 @@ impl<'a> ReplicationLoop<'a> {
         } = start;
         ReplicationLoop {
             received: loop_config.confirmed,
+            sequence_watcher: loop_config
+                .replicates_sequences
+                .then(|| SequenceWatcher::start(publisher, walsender, metrics.sequences.clone())),
+            sequences: None,
             loop_config,
             publisher,
             walsender,
@@ -198,6 +209,9 @@ impl<'a> ReplicationLoop<'a> {
             }
         };
         self.watcher.stop().await;
+        if let Some(watcher) = self.sequence_watcher {
+            watcher.stop().await;
+        }
         self.lane.close().await;
         ended
     }
@@ -223,6 +237,13 @@ impl<'a> ReplicationLoop<'a> {
                 self.lane
                     .inventory(&inventory, self.loop_config.record_bytes_max)
                     .await?;
+            }
+            if let Some(watcher) = &self.sequence_watcher {
+                watcher.received(self.received);
+            }
+            if let Some(batch) = self.sequences.take_if(|_| self.assembler.is_idle()) {
+                let record_bytes_max = self.loop_config.record_bytes_max;
+                self.lane.sequences(&batch, record_bytes_max).await?;
             }
             let idle = self.assembler.is_idle() && self.lane.is_settled();
             self.feedback.tell(self.received);
@@ -260,6 +281,8 @@ impl<'a> ReplicationLoop<'a> {
                 Some(inventory) = self.watcher.next(), if self.inventory.is_none() => {
                     self.inventory = Some(inventory);
                 }
+                Some(batch) = SequenceWatcher::next(&mut self.sequence_watcher),
+                    if self.sequences.is_none() => self.sequences = Some(batch),
                 message = receiver.next(), if reading => {
                     let message = message.map_err(|error| self.failure(&error))?;
                     self.messages(message, receiver).await?;
@@ -323,7 +346,8 @@ impl<'a> ReplicationLoop<'a> {
         for _ in 1..MESSAGES_PER_TURN {
             if !self.lane.has_room()
                 || self.is_drained()
-                || self.inventory.is_some() && self.assembler.is_idle()
+                || (self.inventory.is_some() || self.sequences.is_some())
+                    && self.assembler.is_idle()
             {
                 break;
             }

@@ -22,9 +22,7 @@ use rdkafka::message::Header;
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::LinkPart;
 use walbraid_schemas::lanes::LaneInfo;
-use walbraid_schemas::{
-    Body, Change, Envelope, Lsn, Stop, StopKind, Table, TableRef, headers, inventory,
-};
+use walbraid_schemas::{Body, Change, Envelope, Lsn, Stop, StopKind, Table, TableRef, headers};
 
 use crate::error::{self, ProducerFailure};
 use crate::log::properties::RECORD_OVERHEAD_BYTES;
@@ -486,17 +484,17 @@ impl ClaimedLanes {
         self.send_with(record, covers, None).await
     }
 
-    /// Sends a record, with a `chunk` of an inventory if there is one.
+    /// Sends a record, with one more `header` if there is one.
     async fn send_with(
         &mut self,
         addressed: &AddressedRecord,
         covers: Option<Lsn>,
-        chunk: Option<Vec<u8>>,
+        header: Option<(&str, Vec<u8>)>,
     ) -> Result<(), ProducerFailure> {
         let lane = addressed.lane as usize;
         record::fill(&mut self.buffer, self.config.envelope_schema_id, addressed)?;
-        let extra = match chunk {
-            Some(chunk) => vec![(inventory::HEADER.to_owned(), chunk)],
+        let extra = match header {
+            Some((key, value)) => vec![(key.to_owned(), value)],
             None => self.lanes[lane].copies.take(self.buffer.len()),
         };
         let extra_bytes: usize = extra.iter().map(|(_, value)| value.len()).sum();

@@ -16,6 +16,7 @@ mod publisher;
 mod registry;
 mod restored;
 mod secured_kafka;
+mod sequences;
 mod settings;
 mod standby;
 mod stops;

@@ -42,6 +42,7 @@ mod routing;
 mod schema_changes;
 mod schemas;
 mod scripts;
+mod sequences;
 mod setup;
 mod shape;
 mod split;

@@ -139,6 +139,7 @@ impl Reader {
             inputs: Vec::new(),
             ledger,
             inventory_chunks: Vec::new(),
+            sequence_headers: Vec::new(),
             polled: 0,
             end: None,
         };
@@ -201,6 +202,7 @@ struct MergeSource {
     ledger: LaneProgressMap,
     /// The chunks of heartbeats that the merge absorbed. They leave with the next record.
     inventory_chunks: Vec<Vec<u8>>,
+    sequence_headers: Vec<Vec<u8>>,
     /// Records taken from librdkafka so far.
     polled: u64,
     /// The last batch, once reading cannot continue.
@@ -283,6 +285,7 @@ impl MergeSource {
                 } = source.tag;
             }
             record.inventory_chunks = std::mem::take(&mut self.inventory_chunks);
+            record.sequence_headers = std::mem::take(&mut self.sequence_headers);
             bytes += record.size_bytes();
             records.push(record);
             if let Some(input) = emptied {
@@ -330,7 +333,8 @@ impl MergeSource {
                 }
                 FetchedRecord::from_message(&message)
             };
-            if !record.inventory_chunks.is_empty() {
+            if !record.inventory_chunks.is_empty() || !record.sequence_headers.is_empty() {
+                self.sequence_headers.append(&mut record.sequence_headers);
                 self.inventory_chunks.append(&mut record.inventory_chunks);
                 self.merge.repeat_heartbeat();
             }

@@ -208,7 +208,8 @@ impl<'a> LoadCoordinator<'a> {
                 row.other_writers = writers
                     .as_ref()
                     .and_then(|all| all.of(&row.name, &self.context.options));
-                self.tables.insert(request, SyncTable::new(row));
+                let table = SyncTable::new(row, self.context.options.replicates_sequences);
+                self.tables.insert(request, table);
             }
         }
         Ok(!current.is_empty() || !self.tables.is_empty())

@@ -13,6 +13,7 @@ use super::plan::LoadPlan;
 use super::replay::TableReplay;
 use super::store::SyncRow;
 use crate::error::Failure;
+use crate::sequences;
 use crate::subscriber::catalog::Session;
 
 /// A step. Only chunks of the same table run concurrently.
@@ -22,6 +23,7 @@ pub(super) enum LoadJob {
     Chunk(Arc<LoadPlan>, Chunk, Option<OwnedSemaphorePermit>),
     Complete(TableLoad),
     BuildIndexes,
+    RaiseSequences,
     CatchUp(TableReplay, Lsn),
 }
 
@@ -33,6 +35,7 @@ pub(super) enum LoadOutcome {
     },
     Completed,
     IndexesBuilt,
+    SequencesRaised,
     Replayed {
         replay: TableReplay,
         has_caught_up: bool,
@@ -69,6 +72,10 @@ impl LoadJob {
                 ddl::run(session, &context.stream.name, Some(&row.name)).await?;
                 load::analyze(session, row).await;
                 LoadOutcome::IndexesBuilt
+            }
+            Self::RaiseSequences => {
+                sequences::raise_past_rows(session, std::slice::from_ref(&row.name)).await?;
+                LoadOutcome::SequencesRaised
             }
             Self::CatchUp(mut replay, reached) => {
                 let has_caught_up = replay.catch_up(session, context, reached).await?;

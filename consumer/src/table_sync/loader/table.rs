@@ -33,13 +33,15 @@ pub(super) struct SyncTable {
     /// The producer's error that was last stored.
     pub(super) reported: Option<String>,
     pub(super) load: Option<TableLoad>,
+    /// Sequences must be raised past the copied rows. The lanes do it for parked changes.
+    needs_sequences: bool,
     replay: Option<TableReplay>,
     /// When a replay last ended with little left to do.
     pub(super) caught_up_at: Option<Instant>,
 }
 
 impl SyncTable {
-    pub(super) fn new(row: SyncRow) -> Self {
+    pub(super) fn new(row: SyncRow, needs_sequences: bool) -> Self {
         Self {
             row,
             seen_at: Instant::now(),
@@ -49,6 +51,7 @@ impl SyncTable {
             expected: None,
             reported: None,
             load: None,
+            needs_sequences,
             replay: None,
             caught_up_at: None,
         }
@@ -76,7 +79,9 @@ impl SyncTable {
 
     pub(super) fn can_hand_over(&self, reached: Lsn) -> bool {
         let row = &self.row;
-        let has_caught_up = !row.has_ddl && (!row.has_backlog || self.caught_up_at.is_some());
+        let has_caught_up = !row.has_ddl
+            && !self.needs_sequences
+            && (!row.has_backlog || self.caught_up_at.is_some());
         !self.is_obsolete
             && row.state == State::CatchingUp
             && self.is_passed(reached)
@@ -116,6 +121,9 @@ impl SyncTable {
         if self.row.has_ddl {
             return Some(LoadJob::BuildIndexes);
         }
+        if self.needs_sequences {
+            return Some(LoadJob::RaiseSequences);
+        }
         let is_due = self.row.has_backlog
             && self.is_passed(reached)
             && self
@@ -138,6 +146,7 @@ impl SyncTable {
             LoadOutcome::Chunk { .. } => {}
             LoadOutcome::Completed => self.row.state = State::CatchingUp,
             LoadOutcome::IndexesBuilt => self.row.has_ddl = false,
+            LoadOutcome::SequencesRaised => self.needs_sequences = false,
             LoadOutcome::Replayed {
                 replay,
                 has_caught_up,

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use walbraid_schemas::inventory::{self, Inventory};
 use walbraid_schemas::lanes::LaneInfo;
+use walbraid_schemas::sequences::{self, SequenceBatch};
 use walbraid_schemas::{Body, Heartbeat, Lsn};
 
 use super::ClaimedLanes;
@@ -86,20 +87,40 @@ impl ClaimedLanes {
         Ok(())
     }
 
-    /// Writes an inventory to lane 0, in the headers of heartbeats that cover no new WAL.
+    /// Writes an inventory to lane 0.
     pub(crate) async fn inventory(
         &mut self,
         inventory: &Inventory,
         record_bytes_max: usize,
     ) -> Result<(), ProducerFailure> {
-        self.align().await?;
         let incarnation = self.config.identity.incarnation;
-        for chunk in inventory::chunks(inventory, incarnation, record_bytes_max / 2) {
+        let chunks = inventory::chunks(inventory, incarnation, record_bytes_max / 2);
+        self.write_headers(inventory::HEADER, chunks).await
+    }
+
+    /// Writes sequence values to lane 0.
+    pub(crate) async fn sequences(
+        &mut self,
+        batch: &SequenceBatch,
+        record_bytes_max: usize,
+    ) -> Result<(), ProducerFailure> {
+        let values = batch.encode(record_bytes_max / 2);
+        self.write_headers(sequences::HEADER, values).await
+    }
+
+    /// Writes each value in the header `key` of a heartbeat that covers no new WAL.
+    async fn write_headers(
+        &mut self,
+        key: &str,
+        values: Vec<Vec<u8>>,
+    ) -> Result<(), ProducerFailure> {
+        self.align().await?;
+        for value in values {
             while !self.has_room() {
                 self.wait_for_reports().await?;
             }
             let record = self.beat(0, self.lanes[0].covered);
-            self.send_with(&record, None, Some(chunk)).await?;
+            self.send_with(&record, None, Some((key, value))).await?;
         }
         Ok(())
     }

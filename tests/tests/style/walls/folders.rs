@@ -34,7 +34,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "consumer/src",
         "config error < metrics < subscriber log < control \
-         < out_of_sync hold diagnostics prepared < conflicts table_sync \
+         < out_of_sync hold diagnostics prepared sequences < conflicts table_sync \
          < intake worker inspect < lane < pipeline",
     ),
     (

@@ -1,0 +1,239 @@
+//! Raises sequences on the catalog session, before the mapper passes on the rows that need it.
+//!
+//! Each batch of records is first served as a whole, which takes one round trip however its values
+//! are spread. That attempt may fail. The guarantee comes from the check of each record, which
+//! waits until it succeeds, or stops the lane.
+
+use std::sync::Arc;
+
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::gauge::Gauge;
+use tokio_postgres::Client;
+use tokio_util::sync::CancellationToken;
+use walbraid_apply::mapping::Target;
+use walbraid_schemas::sequences::SequenceBatch;
+use walbraid_schemas::{Body, Envelope, Part, Table, TableRef};
+
+use crate::config::Options;
+use crate::error::{Failure, in_time};
+use crate::intake::catalog_session::CatalogSession;
+use crate::log::record::FetchedRecord;
+use crate::log::table_cache::Tables;
+use crate::metrics::LaneMetrics;
+use crate::sequences::catalog;
+use crate::sequences::polls::PolledValues;
+use crate::sequences::rows::{RowTracker, RowUpdates};
+
+/// The attempt for a whole batch does not wait for a lock that an earlier record would release.
+const BATCH_LOCK_TIMEOUT: &str = "5ms";
+
+/// The sequences of the mapper's stream.
+pub(crate) struct SequenceWriter {
+    options: Arc<Options>,
+    rows: RowTracker,
+    polled: PolledValues,
+    /// The catalog version that `rows` is valid for.
+    version: String,
+    update_count: Counter,
+    pending_count: Gauge,
+}
+
+/// The tables of a part that are not excluded, each with the id of its mapping.
+fn mapped_tables(part: &Part, targets: &[Target]) -> impl Iterator<Item = (TableRef, u64)> {
+    part.tables
+        .iter()
+        .zip(targets)
+        .filter_map(|(table, target)| {
+            let mapped = target.as_ref().ok().filter(|one| !one.is_excluded())?;
+            Some((*table, mapped.id()))
+        })
+}
+
+impl SequenceWriter {
+    /// `None` unless the options ask for sequences.
+    pub(crate) fn new(options: &Arc<Options>, metrics: &LaneMetrics) -> Option<Self> {
+        options.replicates_sequences.then(|| Self {
+            options: Arc::clone(options),
+            rows: RowTracker::default(),
+            polled: PolledValues::default(),
+            version: String::new(),
+            update_count: metrics.sequence_updates(),
+            pending_count: metrics.sequences_pending(),
+        })
+    }
+
+    /// Forgets what was read from the subscriber, which may have crashed or been replaced.
+    pub(super) fn restart(&mut self) {
+        self.rows = RowTracker::default();
+    }
+
+    /// Applies the polled values in `records`, and tries to raise what their rows need.
+    pub(super) async fn serve_batch(
+        &mut self,
+        records: &[FetchedRecord],
+        session: &mut CatalogSession,
+        stop: &CancellationToken,
+    ) {
+        let (mut has_values, mut updates) = (false, RowUpdates::new());
+        for header in records.iter().flat_map(|record| &record.sequence_headers) {
+            let Some(batch) = SequenceBatch::decode(header) else {
+                tracing::warn!("ignoring a damaged header with sequence values");
+                continue;
+            };
+            if batch.starts_round {
+                self.rows.forget_values();
+            }
+            self.polled.receive(batch, &self.options);
+            has_values = true;
+        }
+        for envelope in records.iter().flat_map(|record| &record.envelope) {
+            if let Body::Part(part) = &envelope.body {
+                self.rows.scan(&part.tables, &part.changes, &mut updates);
+            }
+        }
+        if !has_values && updates.is_empty() {
+            return;
+        }
+        let limit = session.answer_limit;
+        let serve = async {
+            let open = session.take().await?;
+            // The check of the record reports an error.
+            let _ = self.raise(&open, &updates, Some(BATCH_LOCK_TIMEOUT)).await;
+            if has_values {
+                self.apply_polled(&open).await?;
+            }
+            session.put_back(open);
+            Ok(())
+        };
+        attempt(stop, in_time(limit, serve)).await;
+    }
+
+    /// Notices changed sequences and defaults, and tries the pending values again.
+    pub(super) async fn refresh(&mut self, session: &mut CatalogSession, stop: &CancellationToken) {
+        self.rows.trim();
+        let limit = session.answer_limit;
+        let refresh = async {
+            let open = session.take().await?;
+            let version: String = open.query_one(catalog::VERSION, &[]).await?.try_get(0)?;
+            if version != self.version {
+                self.rows.forget_tables();
+                self.version = version;
+            }
+            self.apply_polled(&open).await?;
+            session.put_back(open);
+            Ok(())
+        };
+        attempt(stop, in_time(limit, refresh)).await;
+    }
+
+    async fn apply_polled(&mut self, client: &Client) -> Result<(), Failure> {
+        if self.polled.count() > 0 {
+            let statements = self.polled.apply(client, &mut self.rows).await?;
+            self.update_count.inc_by(statements);
+        }
+        self.pending_count.set(self.polled.count() as i64);
+        Ok(())
+    }
+
+    async fn raise(
+        &mut self,
+        client: &Client,
+        updates: &RowUpdates,
+        lock_timeout: Option<&str>,
+    ) -> Result<(), Failure> {
+        self.update_count.inc_by(updates.len() as u64);
+        self.rows.raise(client, updates, lock_timeout).await
+    }
+
+    /// Whether the record needs [`Self::serve_record`] before it is passed on.
+    pub(super) fn holds_back(&mut self, envelope: &Envelope, targets: &[Target]) -> bool {
+        let Body::Part(part) = &envelope.body else {
+            return false;
+        };
+        self.rows.keep_fragment(envelope.claim_offset, part);
+        if targets.is_empty() {
+            return false;
+        }
+        let mut updates = RowUpdates::new();
+        self.rows.scan(&part.tables, &part.changes, &mut updates);
+        !updates.is_empty()
+            || part.fragment.as_ref().is_some_and(|fragment| fragment.last)
+            || mapped_tables(part, targets).any(|(table, id)| !self.rows.knows(&table, id))
+    }
+
+    /// Raises the sequences past the record's rows. Waits for a subscriber that is unreachable.
+    pub(super) async fn serve_record(
+        &mut self,
+        (envelope, targets): (&Envelope, &[Target]),
+        tables: &mut Tables,
+        session: &mut CatalogSession,
+        stop: &CancellationToken,
+    ) -> Result<(), Failure> {
+        let Body::Part(part) = &envelope.body else {
+            return Ok(());
+        };
+        // The mapping of a parked table does not have the table's definition.
+        let mut definitions = Vec::new();
+        for key in Vec::from_iter(mapped_tables(part, targets)) {
+            definitions.push((key, tables.get(&key.0, stop, &session.metrics).await?));
+        }
+        let mut retry = session.start_retry("advancing the subscriber's sequences");
+        let mut is_fresh = false;
+        loop {
+            let limit = session.answer_limit;
+            let serve = self.try_record(envelope.claim_offset, part, &definitions, session);
+            let outcome = stop.run_until_cancelled(in_time(limit, serve)).await;
+            match session.finish_attempt(outcome, &mut retry, stop).await {
+                Ok(Some(())) => return Ok(()),
+                Ok(None) => {}
+                // A sequence may have been altered, granted or dropped since it was read.
+                Err(Failure::Definite(_)) if !is_fresh => {
+                    is_fresh = true;
+                    self.rows.forget_tables();
+                }
+                Err(failure) => return Err(failure),
+            }
+        }
+    }
+
+    async fn try_record(
+        &mut self,
+        claim: i64,
+        part: &Part,
+        definitions: &[((TableRef, u64), Arc<Table>)],
+        session: &mut CatalogSession,
+    ) -> Result<(), Failure> {
+        let open = session.take().await?;
+        for (key, table) in definitions {
+            if !self.rows.knows(&key.0, key.1) {
+                self.rows.read_table(&open, *key, table).await?;
+            }
+        }
+        let mut updates = RowUpdates::new();
+        self.rows.scan_part(claim, part, &mut updates);
+        self.raise(&open, &updates, None).await?;
+        session.put_back(open);
+        Ok(())
+    }
+
+    /// Prepares a record for the engine.
+    pub(super) fn release(&mut self, envelope: &mut Envelope) {
+        if let Body::Part(part) = &mut envelope.body {
+            self.rows.release(envelope.claim_offset, part);
+        }
+    }
+}
+
+impl Drop for SequenceWriter {
+    fn drop(&mut self) {
+        self.pending_count.set(0);
+    }
+}
+
+/// Runs work that a later call repeats if it fails.
+async fn attempt(stop: &CancellationToken, work: impl Future<Output = Result<(), Failure>>) {
+    if let Some(Err(failure)) = stop.run_until_cancelled(work).await {
+        let error = failure.into_stop().message;
+        tracing::debug!(error, "could not update the subscriber's sequences");
+    }
+}
