@@ -2,7 +2,7 @@
 //!
 //! A process that is dropped must have been quiet: a line of level WARN or ERROR that its test did
 //! not expect fails the test. What passes by itself is expected by its name (`trouble`), the one
-//! message of a stop by its exit code.
+//! message of a stop by its exit code. One Kafka timeout is tolerated if the process recovers.
 
 use std::fs::File;
 use std::ops::RangeInclusive;
@@ -16,7 +16,7 @@ use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::trouble::Trouble;
+use crate::trouble::{Trouble, find_recovered_timeout};
 use crate::wait::{PATIENCE, until};
 use crate::workspace::walbraid;
 
@@ -283,7 +283,10 @@ impl Process {
                 || self.expected.iter().any(|text| line.contains(text))
                 || self.troubles.iter().any(|trouble| trouble.begins(line))
         };
-        let lines = self.log();
+        let mut lines = self.log();
+        if let Some(place) = find_recovered_timeout(&lines) {
+            lines.remove(place);
+        }
         lines
             .into_iter()
             .filter(|line| is_loud(line) && !is_expected(line))

@@ -19,8 +19,19 @@ pub struct SecuredKafka {
 impl SecuredKafka {
     /// Starts the brokers.
     pub async fn start(brokers: usize) -> Self {
+        Self::launch(brokers, 0).await
+    }
+
+    /// Starts one broker that demands a new login every four seconds. On a busy machine, a client
+    /// can miss that deadline and be disconnected.
+    pub async fn with_short_sessions() -> Self {
+        Self::launch(1, 4_000).await
+    }
+
+    async fn launch(brokers: usize, session_ms: u32) -> Self {
+        let arguments: [&str; 2] = [&brokers.to_string(), &session_ms.to_string()];
         Self {
-            service: Service::start("secured_kafka", &[&brokers.to_string()]).await,
+            service: Service::start("secured_kafka", &arguments).await,
         }
     }
 

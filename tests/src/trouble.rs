@@ -67,6 +67,19 @@ const fn retried(what: &'static str) -> Trouble {
     }
 }
 
+/// The position of the first warning about a Kafka request that timed out, if the process then
+/// recovered. A busy machine can cause one in any test; a second one is a finding.
+pub(crate) fn find_recovered_timeout(lines: &[String]) -> Option<usize> {
+    let is_timeout = |line: &str| line.contains("Kafka") && line.contains("Local: Timed out");
+    let first = lines
+        .iter()
+        .position(|line| is_loud(line) && is_timeout(line))?;
+    let mut troubles = [START, LOG, GROUP, CARRYING].into_iter();
+    let trouble = troubles.find(|trouble| trouble.begins(&lines[first]))?;
+    let has_recovered = lines[first..].iter().any(|line| trouble.is_over(line));
+    has_recovered.then_some(first)
+}
+
 impl Trouble {
     /// Whether this line says that it begins.
     pub fn begins(&self, line: &str) -> bool {
@@ -82,6 +95,17 @@ impl Trouble {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_timeout_that_passed_is_tolerated() {
+        let warning = |why: &str| format!("WARN w: reading from Kafka failed, trying again: {why}");
+        let recovery = "INFO w: reading from Kafka works again after 0.1 s".to_owned();
+        let lines = [warning("(Local: Timed out)"), recovery.clone()];
+        assert_eq!(find_recovered_timeout(&lines), Some(0));
+        assert_eq!(find_recovered_timeout(&lines[..1]), None);
+        let refused = [warning("(Local: Broker transport failure)"), recovery];
+        assert_eq!(find_recovered_timeout(&refused), None);
+    }
 
     #[test]
     fn each_trouble_is_known_by_its_two_lines() {

@@ -1,8 +1,11 @@
-"""A Kafka cluster with TLS, SASL and ACLs: python3 -m stack.secured_kafka DIRECTORY BROKERS.
+"""A Kafka cluster with TLS, SASL and ACLs.
+
+    python3 -m stack.secured_kafka DIRECTORY BROKERS SESSION_MS
 
 Clients log in by SCRAM-SHA-512, or by OAUTHBEARER with unsigned JWTs. `admin` is a superuser. A
-plaintext listener serves the brokers and the test itself. A single broker demands a new login every
-few seconds. Several brokers keep Kafka's default timeouts, so that a failover takes its real time.
+plaintext listener serves the brokers and the test itself. A broker demands a new login after
+SESSION_MS, unless that is 0. Kafka's timeouts keep their defaults, so that a failover takes its
+real time.
 """
 
 import hashlib
@@ -70,7 +73,8 @@ def compact(value: bytes) -> bytes:
 class Cluster:
     """Each node is a stack of its own, with its own ports and log."""
 
-    def __init__(self, directory: Path, brokers: int) -> None:
+    def __init__(self, directory: Path, brokers: int, session_ms: int) -> None:
+        self.session_ms = session_ms
         certificates.make(Stack(directory))
         tls = directory / "tls"
         self.keystore = tls / "server.pem"
@@ -89,7 +93,7 @@ class Cluster:
         properties = PROPERTIES.format(
             number=number, voters=voters, listeners=listeners, data=node.home / "kafka",
             controller=node.ports["kafka_controller"], keystore=self.keystore, brokers=brokers,
-            majority=brokers // 2 + 1, session_ms=4000 if brokers == 1 else 0)
+            majority=brokers // 2 + 1, session_ms=self.session_ms)
         process: subprocess.Popen[bytes] = kafka.launch(
             node, "kafka", properties, "walbraid-secured-testA")
         return process
@@ -140,7 +144,7 @@ class Cluster:
 
 def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    cluster = Cluster(Path(sys.argv[1]), int(sys.argv[2]))
+    cluster = Cluster(Path(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3]))
     try:
         cluster.start()
         for user in ("admin", "alice"):

@@ -49,9 +49,13 @@ const POLL_MS: u64 = 100;
 /// How long a look at one record waits for it.
 const LOOK_MS: u64 = 5_000;
 
-/// How long a question to Kafka waits in all, and in one piece.
+/// How long a request to Kafka is repeated, and the time limits of its first and longest attempts.
+///
+/// librdkafka closes a connection on which a request expires, even if the request is still waiting
+/// for the login to finish. A slow login would never succeed under a fixed short limit.
 const QUESTION_MS: u64 = 10_000;
 const PIECE_MS: u64 = 1_000;
+const PIECE_MAX_MS: u64 = 6_000;
 
 /// How long the client is listened to after it has said nothing.
 const LISTEN_MS: u64 = 10;
@@ -182,8 +186,9 @@ impl Reader {
         let asked = tokio::task::spawn_blocking(move || {
             let began = Instant::now();
             let mut unknown = UnknownTopicCount::default();
+            let mut piece_ms = PIECE_MS;
             loop {
-                let answer = question(&consumer, Duration::from_millis(PIECE_MS));
+                let answer = question(&consumer, Duration::from_millis(piece_ms));
                 if unknown.needs_recheck(&answer) && !given_up.is_cancelled() {
                     std::thread::sleep(RECHECK_DELAY);
                     continue;
@@ -195,6 +200,7 @@ impl Reader {
                 if !again {
                     return answer;
                 }
+                piece_ms = PIECE_MAX_MS.min(3 * piece_ms);
             }
         });
         let answer = asked.await.unwrap_or(Err(KafkaError::Canceled));
@@ -365,14 +371,13 @@ fn run<B: From<FetchedBatch>>(
     let send = |batch: FetchedBatch| sender.blocking_send(batch.into());
     let mut unknown = UnknownTopicCount::default();
     let mut in_trouble_since: Option<Instant> = None;
-    // librdkafka says that all brokers are down whenever its last connection closes, also where it
-    // opens another at once: it is told when Kafka was asked and did not answer.
-    let mut all_down: Option<KafkaError> = None;
+    // An error that may concern only one connection. It is reported if Kafka then does not answer.
+    let mut withheld: Option<KafkaError> = None;
     while !stop.is_cancelled() {
         let (batch, trouble) = source.poll();
         if !batch.is_empty() {
             in_trouble_since = None;
-            all_down = None;
+            withheld = None;
             unknown = UnknownTopicCount::default();
             if send(FetchedBatch::Records(batch)).is_err() {
                 return;
@@ -394,13 +399,13 @@ fn run<B: From<FetchedBatch>>(
                 let is_doubted = unknown.needs_recheck(&answer);
                 let told = match answer {
                     Ok(_) => {
-                        all_down = None;
+                        withheld = None;
                         FetchedBatch::Answered
                     }
                     Err(error) if is_unknown_topic(&error) && !is_doubted => {
                         FetchedBatch::Trouble(error.into())
                     }
-                    Err(_) => match all_down.take() {
+                    Err(_) => match withheld.take() {
                         Some(error) => FetchedBatch::Trouble(error.into()),
                         None => continue,
                     },
@@ -411,11 +416,16 @@ fn run<B: From<FetchedBatch>>(
             }
             continue;
         };
-        let is_new = in_trouble_since.replace(Instant::now()).is_none();
-        if is_new && error.rdkafka_error_code() == Some(RDKafkaErrorCode::AllBrokersDown) {
-            all_down = Some(error);
-            continue;
+        let is_doubtful = may_be_reconnection(&error) && !consumer.context().is_refused();
+        if is_doubtful && (in_trouble_since.is_none() || withheld.is_some()) {
+            let since = *in_trouble_since.get_or_insert_with(Instant::now);
+            if since.elapsed() < Duration::from_millis(ASK_AGAIN_MS) {
+                withheld.get_or_insert(error);
+                continue;
+            }
         }
+        in_trouble_since = Some(Instant::now());
+        withheld = None;
         let heard = Err::<(), _>(error.clone());
         if unknown.needs_recheck(&heard) {
             continue;
@@ -430,6 +440,16 @@ fn run<B: From<FetchedBatch>>(
             return;
         }
     }
+}
+
+/// Whether librdkafka also reports this error when it only replaces a connection. All brokers count
+/// as down whenever the last connection closes, and a login fails if that happens during it.
+fn may_be_reconnection(error: &KafkaError) -> bool {
+    use RDKafkaErrorCode as Code;
+    matches!(
+        error.rdkafka_error_code(),
+        Some(Code::AllBrokersDown | Code::Authentication)
+    )
 }
 
 /// Whether a question was not answered in its time, or nobody was there to be asked.

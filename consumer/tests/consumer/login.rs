@@ -59,3 +59,29 @@ async fn a_consumer_that_starts_with_a_wrong_password_says_so() {
     assert!(stop.hint.unwrap().contains("kafka.sasl.password"));
     reader.close().await;
 }
+
+mod long {
+    use std::time::Duration;
+
+    use rdkafka::mocking::MockCluster;
+
+    use super::*;
+
+    /// Every attempt with a time limit of one second would fail, and close its connection.
+    #[tokio::test]
+    async fn a_broker_that_is_slower_than_the_first_attempt_is_reached() {
+        let cluster = MockCluster::new(1).unwrap();
+        cluster.create_topic("t", 1, 1).unwrap();
+        let clients = Clients {
+            properties: [("bootstrap.servers".to_owned(), cluster.bootstrap_servers())].into(),
+            group_id: "login".to_owned(),
+            queue_bytes: 1 << 20,
+        };
+        let reader = Reader::open(&clients, "t", 0).unwrap();
+        reader.ends().await.unwrap();
+        let round_trip = Duration::from_millis(1_200);
+        cluster.broker_round_trip_time(1, round_trip).unwrap();
+        assert_eq!(reader.ends().await.unwrap(), (0, 0));
+        reader.close().await;
+    }
+}

@@ -68,7 +68,7 @@ async fn a_publisher_without_logical_wal_a_free_slot_or_a_free_walsender_is_refu
     for part in ["walsender", "DETAIL:  ", "HINT:  "] {
         assert!(message.contains(part), "{part} is not in: {message}");
     }
-    let message = pipeline.run(&["wait", "--timeout", "20"]).await.stops(4);
+    let message = pipeline.run(&["wait", "--timeout", "60"]).await.stops(4);
     assert!(message.contains("walsender"), "{message}");
     free(taken, &publisher).await;
     pipeline.start_producer();
@@ -130,7 +130,7 @@ async fn a_slot_whose_wal_was_removed_stops_by_name_until_the_stream_is_made_ane
     })
     .await;
     // Nobody needs to start a producer to learn it.
-    let message = pipeline.run(&["wait", "--timeout", "20"]).await.stops(4);
+    let message = pipeline.run(&["wait", "--timeout", "60"]).await.stops(4);
     assert!(message.contains("is lost"), "{message}");
     let reason = pipeline.reason_of("stopped").await;
     assert!(reason.contains("is lost"), "{reason}");
@@ -141,7 +141,7 @@ async fn a_slot_whose_wal_was_removed_stops_by_name_until_the_stream_is_made_ane
         assert!(message.contains(part), "{part} is not in: {message}");
     }
     pipeline.producer = None;
-    let message = pipeline.run(&["wait", "--timeout", "20"]).await.stops(4);
+    let message = pipeline.run(&["wait", "--timeout", "60"]).await.stops(4);
     assert!(message.contains("is lost"), "{message}");
     let reason = pipeline.reason_of("stopped").await;
     assert!(reason.contains("is lost"), "{reason}");

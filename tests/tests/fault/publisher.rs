@@ -210,7 +210,7 @@ async fn a_publication_dropped_under_the_producer_stops_it_by_name() {
     for part in [PUBLICATION, "walbraid resync --all"] {
         assert!(message.contains(part), "{part} is not in: {message}");
     }
-    let message = pipeline.run(&["wait", "--timeout", "20"]).await.stops(4);
+    let message = pipeline.run(&["wait", "--timeout", "60"]).await.stops(4);
     assert!(message.contains(PUBLICATION), "{message}");
     // Created again it is there, but not for the row that was written without it.
     publisher

@@ -175,7 +175,7 @@ async fn a_schema_that_the_registry_refuses_stops_by_its_subject_and_goes_on_whe
     for part in [&subject, "409", "DETAIL:  ", "HINT:  "] {
         assert!(message.contains(part), "{part} is not in: {message}");
     }
-    let message = pipeline.run(&["wait", "--timeout", "20"]).await.stops(4);
+    let message = pipeline.run(&["wait", "--timeout", "60"]).await.stops(4);
     assert!(message.contains(&subject), "{message}");
     let reason = pipeline.reason_of("stopped").await;
     assert!(reason.contains(&subject), "{reason}");

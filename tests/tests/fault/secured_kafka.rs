@@ -62,7 +62,7 @@ mod long {
 
     #[tokio::test]
     async fn running_processes_survive_a_password_rotation() {
-        let (kafka, bed) = (SecuredKafka::start(1).await, bed().await);
+        let (kafka, bed) = (SecuredKafka::with_short_sessions().await, bed().await);
         let mut config = bed.config();
         kafka.configure(&mut config, "admin");
         let mut pipeline = bed.set_up(&config).await;

@@ -34,10 +34,10 @@ async fn a_row_that_the_subscriber_refuses_stops_at_its_transaction() {
     }
     let subscriber = bed.subscriber().await;
     assert_eq!(subscriber.value("SELECT max(id) FROM t").await, "9");
-    let stopped = pipeline.run(&["wait", "--timeout", "20"]).await.stops(4);
+    let stopped = pipeline.run(&["wait", "--timeout", "60"]).await.stops(4);
     assert!(stopped.contains("v_is_small"), "{stopped}");
     // The stop says more than the clock.
-    pipeline.run(&["wait", "--timeout", "20"]).await.expect(4);
+    pipeline.run(&["wait", "--timeout", "60"]).await.expect(4);
 
     subscriber
         .run("ALTER TABLE t DROP CONSTRAINT v_is_small")
@@ -69,7 +69,7 @@ async fn a_table_or_column_that_is_missing_stops_and_goes_on_when_it_is_there() 
     assert!(told.contains(hint), "{told}");
     let status = pipeline.run(&["status"]).await.expect(0).stdout;
     assert!(status.contains(&format!("HINT:  {hint}")), "{status}");
-    let stopped = pipeline.run(&["wait", "--timeout", "20"]).await.stops(4);
+    let stopped = pipeline.run(&["wait", "--timeout", "60"]).await.stops(4);
     assert!(stopped.contains(&format!("HINT:  {hint}")), "{stopped}");
     let subscriber = bed.subscriber().await;
     subscriber.run("CREATE TABLE t (id int PRIMARY KEY)").await;

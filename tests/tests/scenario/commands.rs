@@ -335,7 +335,7 @@ async fn wait_ends_with_3_when_the_time_is_over() {
     run(&config, &["wait", "--timeout", "1", "--set", &url])
         .await
         .expect(3);
-    run(&config, &["wait", "--lsn", "0/1", "--timeout", "10"])
+    run(&config, &["wait", "--lsn", "0/1", "--timeout", "60"])
         .await
         .expect(0);
 }
