@@ -50,8 +50,8 @@ pub mod holder {
 pub mod marks {
     pub use crate::control::schema::UPGRADE_HINT;
     pub use crate::out_of_sync::{
-        Mark, MarkSnapshot, REPAIR_HINT, clear, is_available, pending, published_tables, read,
-        set_baseline,
+        Mark, MarkSnapshot, NARROWED, REPAIR_HINT, clear, is_available, pending, published_tables,
+        read, set_baseline,
     };
 }
 

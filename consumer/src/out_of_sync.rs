@@ -12,7 +12,7 @@ mod snapshot;
 mod store;
 
 pub use baseline::{pending, published_tables, set_baseline};
-pub use mark::{Mark, REPAIR_HINT};
+pub use mark::{Mark, NARROWED, REPAIR_HINT};
 pub(crate) use marker::MarkTracker;
 pub use snapshot::MarkSnapshot;
 pub use store::{clear, is_available, read};

@@ -6,6 +6,7 @@
 //! inventory is complete, so the producer keeps no state and a missed one loses nothing lasting.
 
 mod chunk;
+mod column;
 mod difference;
 
 use std::fmt;
@@ -13,6 +14,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 pub use chunk::{HEADER, Reassembler, chunks};
+pub use column::{ALTERED, COLUMN_KIND, ColumnHistory, MemberColumn};
 pub use difference::{Difference, Remedy, differences};
 
 /// A subquery: the rows of `pg_publication_tables` for the publications in `$1`, with the table's
@@ -136,6 +138,9 @@ pub struct Member {
     pub truncated_by: u32,
     /// What created that file.
     pub storage: Storage,
+    /// Its published columns, without generated ones.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub columns: Vec<MemberColumn>,
 }
 
 fn is_zero(hash: &i64) -> bool {

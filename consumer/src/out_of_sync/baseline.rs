@@ -1,13 +1,15 @@
 //! The last inventory that a subscriber has seen, and the marks that the next one causes.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use serde::{Deserialize, Serialize};
 use tokio_postgres::Client;
 use walbraid_schemas::Lsn;
-use walbraid_schemas::inventory::{self, Difference, Inventory, Member, Remedy, TableName};
+use walbraid_schemas::inventory::{
+    self, ColumnHistory, Difference, Inventory, Member, Remedy, TableName,
+};
 
-use super::local::LocalTables;
+use super::local::{self, LocalTables};
 use super::mark::{ClearCondition, Mark};
 use super::store;
 use crate::config::{Options, is_work_table};
@@ -25,6 +27,8 @@ pub(super) struct Baseline {
     /// Formerly published tables, oldest first. A restarted producer may report them as displaced
     /// again, which must not bring back a cleared mark.
     retired: Vec<u32>,
+    #[serde(default)]
+    columns: ColumnHistory,
 }
 
 /// Records the tables that a new stream starts with.
@@ -64,9 +68,10 @@ pub async fn pending(
     options: &Options,
 ) -> Result<Vec<Mark>, Failure> {
     if store::is_available(client).await?
-        && let Some(baseline) = Baseline::load(client, stream).await?
+        && let Some(mut baseline) = Baseline::load(client, stream).await?
         && baseline.inventory.taken < inventory.taken
     {
+        baseline.forget_columns(client).await?;
         return Ok(baseline.marks(inventory, &LocalTables::read(client).await?, options));
     }
     Ok(Vec::new())
@@ -99,7 +104,8 @@ impl Baseline {
         local: &LocalTables,
         options: &Options,
     ) -> Vec<Mark> {
-        let differences = inventory::differences(&self.inventory, next);
+        let mut differences = inventory::differences(&self.inventory, next);
+        differences.extend(self.columns.differences(&self.inventory, next));
         let mut marks: Vec<Mark> = differences
             .iter()
             .filter_map(|one| self.mark(one, local))
@@ -165,6 +171,7 @@ impl Baseline {
 
     /// Makes `next` the baseline.
     pub(super) fn advance(&mut self, next: Inventory, local: &LocalTables) {
+        self.columns.record(&self.inventory, &next);
         let previous = std::mem::replace(&mut self.inventory, next);
         let mut known: HashSet<u32> = self.oids().collect();
         self.copies.retain(|oid, _| known.contains(oid));
@@ -195,6 +202,21 @@ impl Baseline {
             }
         }
         changed
+    }
+
+    /// Forgets the earlier columns that the subscriber has changed too. Returns whether it did.
+    pub(super) async fn forget_columns(&mut self, client: &Client) -> Result<bool, Failure> {
+        let copies = &self.copies;
+        let members = self.columns.members();
+        let relations = Vec::from_iter(members.filter_map(|oid| copies.get(&oid).copied()));
+        let mut kinds = HashMap::new();
+        if !relations.is_empty() {
+            kinds = local::read_column_kinds(client, &relations).await?;
+        }
+        Ok(self.columns.forget_repeated(|oid, name| {
+            let kind = kinds.get(&(*copies.get(&oid)?, name.to_owned()));
+            kind.map(String::as_str)
+        }))
     }
 
     fn oids(&self) -> impl Iterator<Item = u32> {

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::iter::successors;
 
 use tokio_postgres::Client;
-use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::inventory::{COLUMN_KIND, TableName};
 
 use super::mark::Mark;
 use crate::error::Failure;
@@ -52,4 +52,21 @@ impl LocalTables {
         mark.until
             .is_some_and(|until| self.belongs(until.relation, &mark.table) == until.belongs)
     }
+}
+
+/// The kind of each column of these relations, by relation and name.
+pub(super) async fn read_column_kinds(
+    client: &Client,
+    relations: &[u32],
+) -> Result<HashMap<(u32, String), String>, Failure> {
+    let select = format!(
+        "SELECT a.attrelid, a.attname, {COLUMN_KIND}
+         FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid
+         WHERE a.attrelid = ANY ($1) AND a.attnum > 0"
+    );
+    let mut kinds = HashMap::new();
+    for row in client.query(&select, &[&relations]).await? {
+        kinds.insert((row.try_get(0)?, row.try_get(1)?), row.try_get(2)?);
+    }
+    Ok(kinds)
 }

@@ -11,6 +11,9 @@ pub const REPAIR_HINT: &str = "Run `walbraid resync SCHEMA.TABLE` to copy the ta
     repair it yourself (see docs/guides/copy-and-resync.md) and run \
     `walbraid mark-synced SCHEMA.TABLE`.";
 
+/// The cause of a mark for a column that changed a value. Its subject is the column.
+pub const NARROWED: &str = "narrowed";
+
 /// One reason why a table may differ from the publisher's.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Mark {

@@ -16,7 +16,7 @@ use walbraid_wire::Sql;
 
 use super::baseline::Baseline;
 use super::local::LocalTables;
-use super::mark::{Mark, REPAIR_HINT};
+use super::mark::{Mark, NARROWED, REPAIR_HINT};
 use super::store;
 use crate::config::Options;
 use crate::control::stream::Stream;
@@ -27,9 +27,6 @@ const LIST_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The same while DDL on the subscriber could clear a mark.
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(3);
-
-/// The cause of a mark for a column that changed a value.
-const NARROWED: &str = "narrowed";
 
 /// The marks of one stream.
 pub(crate) struct MarkTracker {
@@ -161,6 +158,9 @@ impl MarkTracker {
         if self.is_leader && (!self.inventories.is_empty() || self.listed_at.elapsed() >= interval)
         {
             let (marks, local) = (self.current(sql).await?, LocalTables::read(sql).await?);
+            if let Some(baseline) = &mut self.baseline {
+                self.baseline_changed |= baseline.forget_columns(sql).await?;
+            }
             self.compare(marks, &local);
         }
         match self.is_loaded {

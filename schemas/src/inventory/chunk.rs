@@ -14,7 +14,7 @@ pub const HEADER: &str = "walbraid.inventory";
 /// Incomplete inventories kept at one time.
 const PARTIAL_MAX: usize = 4;
 
-/// The size limit of an inventory, enough for several hundred thousand tables.
+/// The size limit of an inventory, enough for about a hundred thousand tables.
 const BYTES_MAX: usize = 128 << 20;
 
 /// The header values for `inventory`, each with at most `piece_bytes` of its text.

@@ -107,14 +107,17 @@ async fn a_mark_survives_restarts_until_the_narrowing_is_declared() {
         .unwrap()
         .local_addr()
         .unwrap();
+    let publisher = bed.publisher().await;
+    publisher
+        .run("ALTER TABLE quote ALTER price TYPE numeric(14, 6)")
+        .await;
     let mut pipeline = bed.pipeline().await;
     pipeline.consumer().expect_in_log(MARKED);
-    let publisher = bed.publisher().await;
     // The row is larger than a Kafka record.
     publisher
         .run(
             "INSERT INTO quote VALUES (1, 1.25, '2025-03-01');
-             ALTER TABLE quote ALTER price TYPE numeric(14, 6), ALTER due TYPE timestamp;
+             ALTER TABLE quote ALTER due TYPE timestamp;
              UPDATE quote SET price = 0.004321, note = repeat('x', 3000000)",
         )
         .await;

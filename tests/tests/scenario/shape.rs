@@ -164,6 +164,8 @@ async fn a_table_that_changes_in_the_middle_of_a_transaction() {
         .run("CREATE TABLE t (b text, id int PRIMARY KEY, a int, d int)")
         .await;
     let mut pipeline = bed.pipeline().await;
+    // The producer may see both columns that are named b.
+    pipeline.consumer().expect_in_log("had columns replaced");
     let publisher = bed.publisher().await;
     publisher
         .run(

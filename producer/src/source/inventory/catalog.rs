@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use tokio_postgres::Row;
 use walbraid_schemas::fingerprint;
-use walbraid_schemas::inventory::{self, TableName};
+use walbraid_schemas::inventory::{self, COLUMN_KIND, MemberColumn, TableName};
 use walbraid_wire::{Error, Sql};
 
 use crate::config::Publisher;
@@ -53,6 +53,8 @@ pub(super) struct CatalogTable {
     pub(super) altered: CommandStamp,
     pub(super) attached: CommandStamp,
     pub(super) entered_schema: CommandStamp,
+    /// Without generated columns. Only [`CatalogSnapshot::read`] fills it.
+    pub(super) columns: Vec<MemberColumn>,
 }
 
 /// A publication with its options.
@@ -102,7 +104,8 @@ impl CatalogSnapshot {
     pub(super) async fn read(sql: &Sql, settings: &Publisher) -> Result<Self, Error> {
         sql.batch_execute("begin isolation level repeatable read read only")
             .await?;
-        let catalog = Self::read_in_transaction(sql, settings).await?;
+        let mut catalog = Self::read_in_transaction(sql, settings).await?;
+        catalog.read_columns(sql).await?;
         sql.batch_execute("commit").await?;
         Ok(catalog)
     }
@@ -125,6 +128,32 @@ impl CatalogSnapshot {
             tables,
             horizon: row.try_get(3)?,
         })
+    }
+
+    /// A default that was written with the column shows that the command was not VACUUM FULL.
+    async fn read_columns(&mut self, sql: &Sql) -> Result<(), Error> {
+        let query = format!(
+            "select c.oid, a.attnum, a.attname, {COLUMN_KIND}, a.xmin::text::oid, a.atthasmissing,
+                    c.relfilenode <> c.oid and a.xmin = c.xmin
+                        and a.cmin::text::int8 > c.cmin::text::int8
+                        and d.xmin is distinct from a.xmin
+               from pg_class c
+               join pg_attribute a on a.attrelid = c.oid and a.attnum > 0 and a.attgenerated = ''
+               join pg_type t on t.oid = a.atttypid
+               left join pg_attrdef d on d.adrelid = c.oid and d.adnum = a.attnum
+              where c.relkind = 'r' and c.relpersistence = 'p' and c.oid >= 16384
+              order by 1, 2"
+        );
+        for row in sql.query(&query, &[]).await? {
+            if let Some(table) = self.tables.get_mut(&row.try_get(0)?) {
+                let mut column = MemberColumn::default();
+                (column.number, column.name) = (row.try_get(1)?, row.try_get(2)?);
+                (column.kind, column.xid) = (row.try_get(3)?, row.try_get(4)?);
+                (column.has_missing, column.follows_table) = (row.try_get(5)?, row.try_get(6)?);
+                table.columns.push(column);
+            }
+        }
+        Ok(())
     }
 
     /// Whether the slot may not have passed this command yet.
@@ -224,6 +253,7 @@ async fn tables(sql: &Sql) -> Result<BTreeMap<u32, CatalogTable>, Error> {
             altered: CommandStamp::read(row, "altered")?,
             attached: CommandStamp::read(row, "attached")?,
             entered_schema: CommandStamp::read(row, "entered_schema")?,
+            columns: Vec::new(),
         };
         Ok((table.oid, table))
     };
@@ -239,6 +269,9 @@ pub(super) async fn version(
 ) -> Result<Option<String>, Error> {
     let mut catalogs = vec![
         "pg_class where relkind in ('r', 'p') and relpersistence <> 't'",
+        // Renaming or dropping a column does not update the table's row.
+        "pg_attribute where attrelid >= 16384 and attnum > 0 and attrelid in (
+            select oid from pg_class where relkind = 'r' and relpersistence = 'p')",
         "pg_namespace",
         "pg_inherits",
         "pg_publication",

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::iter::successors;
 
 use walbraid_schemas::fingerprint;
-use walbraid_schemas::inventory::Member;
+use walbraid_schemas::inventory::{Member, MemberColumn};
 
 use super::catalog::{CatalogPublication, CatalogSnapshot, CatalogTable, CommandStamp};
 
@@ -41,6 +41,7 @@ pub(super) fn of(
     member.root = (target > 0).then(|| lineage[target].name.clone());
     member.file = table.file;
     member.definition = definition(&routes, target, lineage[target]);
+    member.columns = published_columns(&routes, target, table);
     let step =
         |pair: &[&CatalogTable]| format!("{} {:?}", pair[0].attached.xid, pair[1].name.to_string());
     if lineage.len() > 1 {
@@ -68,6 +69,26 @@ pub(super) fn of(
         );
     }
     Some((member, entries.into_iter().min()?))
+}
+
+/// A root's column list has the root's column numbers, so all columns of its partitions count.
+fn published_columns(
+    routes: &[MembershipPath<'_>],
+    target: usize,
+    table: &CatalogTable,
+) -> Vec<MemberColumn> {
+    let is_listed = |route: &MembershipPath<'_>, number: i16| {
+        let listing = route.publication.tables.get(&table.oid);
+        let list = listing.filter(|_| target == 0 && route.level == 0);
+        list.and_then(|one| one.columns.as_ref())
+            .is_none_or(|list| {
+                let mut numbers = list.split(|one: char| !one.is_ascii_digit());
+                numbers.any(|listed| listed.parse() == Ok(number))
+            })
+    };
+    let mut columns = table.columns.clone();
+    columns.retain(|column| routes.iter().any(|route| is_listed(route, column.number)));
+    columns
 }
 
 fn hash(stamps: impl Iterator<Item = CommandStamp>) -> i64 {

@@ -53,7 +53,7 @@ impl InventoryWatcher {
             session: None,
             version: None,
             latest: None,
-            sent: None,
+            previous: None,
             input,
             relations: BTreeSet::new(),
             postponements: 0,
@@ -96,7 +96,8 @@ struct InventoryPoller {
     /// The catalog version of `latest`.
     version: Option<String>,
     latest: Option<Arc<Inventory>>,
-    sent: Option<Arc<Inventory>>,
+    /// The last inventory that was sent, or a later one that was no news.
+    previous: Option<Arc<Inventory>>,
     input: mpsc::UnboundedReceiver<(u32, TableName)>,
     /// Tables seen in the stream that are not in `latest`.
     relations: BTreeSet<(u32, TableName)>,
@@ -192,12 +193,12 @@ impl InventoryPoller {
             .collect()
     }
 
-    /// Sends the latest inventory if it is news. The previous one is repeated first, for a consumer
-    /// that has no baseline because it was upgraded after the producer.
+    /// Sends the latest inventory if it is news. The previous one goes first. A consumer that was
+    /// upgraded after the producer has no baseline, and any other may have outdated file nodes.
     async fn send(&mut self, output: &mpsc::Sender<Arc<Inventory>>) {
         let Some(latest) = &self.latest else { return };
-        if self.sent.as_ref().is_none_or(|sent| is_news(sent, latest)) {
-            let previous = self.sent.replace(Arc::clone(latest));
+        let previous = self.previous.replace(Arc::clone(latest));
+        if previous.as_ref().is_none_or(|one| is_news(one, latest)) {
             for inventory in previous.into_iter().chain([Arc::clone(latest)]) {
                 let _ = output.send(inventory).await;
             }
@@ -206,7 +207,7 @@ impl InventoryPoller {
 }
 
 /// TRUNCATE and VACUUM FULL of an ordinary table are not worth an inventory.
-fn is_news(sent: &Inventory, latest: &Inventory) -> bool {
+fn is_news(previous: &Inventory, latest: &Inventory) -> bool {
     let significant = |member: &Member| {
         let mut member = member.clone();
         if member.root.is_none() && member.storage != Storage::Rewritten {
@@ -215,9 +216,9 @@ fn is_news(sent: &Inventory, latest: &Inventory) -> bool {
         }
         member
     };
-    let [before, after] = [sent, latest].map(|one| one.members.iter().map(significant));
-    sent.taken != latest.taken
-        && (sent.publications != latest.publications
+    let [before, after] = [previous, latest].map(|one| one.members.iter().map(significant));
+    previous.taken != latest.taken
+        && (previous.publications != latest.publications
             || !latest.displaced.is_empty()
             || before.ne(after))
 }

@@ -220,6 +220,60 @@ pub(super) const CASES: &[Case] = &[
         marks: "a:interrupted",
     },
     Case {
+        name: "columns_swapped",
+        before: "ALTER TABLE a ADD v int, ADD w int; ALTER PUBLICATION listed ADD TABLE a",
+        steps: &[
+            "ALTER TABLE a RENAME v TO x",
+            "ALTER TABLE a RENAME w TO v",
+            "ALTER TABLE a RENAME x TO w",
+        ],
+        marks: "a:altered",
+    },
+    Case {
+        name: "column_added_again",
+        before: "ALTER TABLE root ADD v int; ALTER PUBLICATION listed ADD TABLE root",
+        steps: &["ALTER TABLE root DROP v, ADD v int"],
+        marks: "root:altered",
+    },
+    Case {
+        name: "column_rewritten",
+        before: "ALTER TABLE a ADD v int DEFAULT 1; ALTER TABLE b ADD v varchar(5);
+         ALTER PUBLICATION listed ADD TABLE a, b",
+        steps: &[
+            "ALTER TABLE a ALTER v TYPE int USING v * 100; ALTER TABLE a ALTER v SET DEFAULT 100",
+            "ALTER TABLE b ALTER v TYPE text USING upper(v)",
+        ],
+        marks: "a:altered b:altered",
+    },
+    Case {
+        name: "enum_replaced",
+        before: "CREATE TYPE old AS ENUM ('on', 'off'); ALTER TABLE a ADD v old;
+         ALTER PUBLICATION listed ADD TABLE a",
+        steps: &[
+            "CREATE TYPE other AS ENUM ('on', 'off')",
+            "ALTER TABLE a ALTER v TYPE other USING 'on'",
+            "DROP TYPE old; ALTER TYPE other RENAME TO old",
+        ],
+        marks: "a:altered",
+    },
+    Case {
+        name: "columns_kept",
+        before: "ALTER TABLE a ADD v int DEFAULT 1; ALTER TABLE b ADD v varchar(5), ADD w int;
+         ALTER PUBLICATION listed ADD TABLE a, b",
+        steps: &[
+            "VACUUM FULL a",
+            "ALTER TABLE b ALTER v TYPE text, DROP w, ADD x int",
+            "ALTER TABLE b RENAME v TO y",
+        ],
+        marks: "",
+    },
+    Case {
+        name: "unlisted_column",
+        before: "ALTER TABLE a ADD v int; CREATE PUBLICATION @ FOR TABLE a (id)",
+        steps: &["ALTER TABLE a DROP v, ADD v int"],
+        marks: "",
+    },
+    Case {
         name: "new_table",
         before: "ALTER PUBLICATION schemas ADD TABLES IN SCHEMA @",
         steps: &[
