@@ -14,9 +14,9 @@ SELECT w.place - 1, quote_ident(current_user) AS role,
        has_schema_privilege(n.oid, 'USAGE') AS usage,
        ARRAY(SELECT p FROM unnest('{SELECT,INSERT,UPDATE,DELETE,TRUNCATE}'::text[]) p
              WHERE NOT has_table_privilege(c.oid, p)) AS lacking,
-       ARRAY(SELECT l.oid::regclass::text FROM pg_class l
-             WHERE l.oid = ANY (c.oid || ARRAY(SELECT relid::oid FROM pg_partition_tree(c.oid)))
-               AND l.relpersistence = 'u' ORDER BY 1) AS unlogged,
+       EXISTS (SELECT FROM pg_class l
+               WHERE l.oid = ANY (c.oid || ARRAY(SELECT relid::oid FROM pg_partition_tree(c.oid)))
+                 AND l.relpersistence = 'u') AS unlogged,
        above.oids AS closed_oids, above.names AS closed_names
 FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS w (schema, name, place)
 JOIN pg_namespace n ON n.nspname = w.schema
@@ -47,18 +47,14 @@ pub(super) fn check(published: &Published, access: &Row) -> Vec<Finding> {
         let finding = lacks(&subject, &format!("{lacking} on table"), &name);
         findings.push(finding.sql_list(&format!("GRANT {lacking} ON"), &published.sql(), &to_role));
     }
-    let unlogged: Vec<&str> = access.get("unlogged");
-    if !unlogged.is_empty() {
-        let finding = published.warning(
+    if access.get("unlogged") {
+        findings.push(published.warning(
             "tables are unlogged",
             format!("table \"{name}\" of the subscriber is unlogged"),
             "A crash of the subscriber empties an unlogged table, and its rows are not \
-             replicated again.",
-        );
-        let fixes = unlogged
-            .iter()
-            .map(|table| format!("ALTER TABLE {table} SET LOGGED"));
-        findings.push(fixes.fold(finding, Finding::sql));
+             replicated again. Run `walbraid schema apply`, or make the table and its partitions \
+             logged yourself.",
+        ));
     }
     if access.get("row_security") {
         let finding = published.warning(

@@ -31,17 +31,16 @@ pub(super) fn failure(published: &Published, error: &MappingError) -> Vec<Findin
         ))
     };
     let required = |column: &String| {
-        let quoted = quote::identifier(column);
         let message =
             format!("column \"{column}\" of the subscriber is NOT NULL and has no default");
         let hint = "Every INSERT will fail. If the publisher was migrated first, run `walbraid \
                     schema apply`. Otherwise set a default or drop the constraint.";
         let summary = "unpublished columns are NOT NULL and have no default";
-        Finding::warning(&subject, message, hint)
-            .grouped(TABLES, summary, format!("{name}.{column}"))
-            .sql(format!(
-                "ALTER TABLE {table} ALTER COLUMN {quoted} DROP NOT NULL"
-            ))
+        Finding::warning(&subject, message, hint).grouped(
+            TABLES,
+            summary,
+            format!("{name}.{column}"),
+        )
     };
     match error {
         MappingError::RelationMissing { .. } => vec![finding(

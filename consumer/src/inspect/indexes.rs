@@ -3,8 +3,8 @@
 use tokio_postgres::Row;
 use walbraid_apply::lookup::Lookup;
 use walbraid_apply::mapping::{LeafIdentity, Mapped};
+use walbraid_schemas::Identity;
 use walbraid_schemas::finding::Finding;
-use walbraid_schemas::{Identity, quote};
 
 use super::published::Published;
 
@@ -54,23 +54,22 @@ pub(super) fn full_scan(published: &Published, mapped: &Mapped, leading: &Row) -
         return None;
     }
     let name = published.name();
-    let warning = |by: &str| {
-        published.warning(
-            "tables have no index to find rows by",
-            format!("no index of table \"{name}\" serves to find rows by {by}"),
-            "Each UPDATE and DELETE scans the whole table. Create an index on the subscriber.",
-        )
+    let (by, remedy) = match mapped.table().identity {
+        Identity::Full => (
+            "all columns (REPLICA IDENTITY FULL)".to_owned(),
+            "Create an index on the subscriber.",
+        ),
+        _ => (
+            columns.join(", "),
+            "Run `walbraid schema apply` to create the publisher's key, or create an index on the \
+             subscriber.",
+        ),
     };
-    if mapped.table().identity == Identity::Full {
-        return Some(warning("all columns (REPLICA IDENTITY FULL)"));
-    }
-    let quoted: Vec<String> = columns.iter().map(|name| quote::identifier(name)).collect();
-    let fix = format!(
-        "CREATE INDEX ON {} ({})",
-        published.sql(),
-        quoted.join(", ")
-    );
-    Some(warning(&columns.join(", ")).sql(fix))
+    Some(published.warning(
+        "tables have no index to find rows by",
+        format!("no index of table \"{name}\" serves to find rows by {by}"),
+        &format!("Each UPDATE and DELETE scans the whole table. {remedy}"),
+    ))
 }
 
 /// A warning if the key inferred from the subscriber is not the one that the publisher's
@@ -85,7 +84,7 @@ pub(super) fn partition_key(published: &Published, mapped: &Mapped) -> Option<Fi
     Some(published.warning(
         "tables lack the key of the publisher's partitions",
         format!("table \"{name}\" lacks the key of the publisher's partitions ({key})"),
-        "UPDATE and DELETE can miss rows or stop replication. Give the subscriber's table, or \
-         its partitions, the same primary key or replica identity.",
+        "UPDATE and DELETE can miss rows or stop replication. Run `walbraid schema apply`, or give \
+         the subscriber's table, or its partitions, the same primary key or replica identity.",
     ))
 }

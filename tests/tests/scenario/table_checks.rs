@@ -104,23 +104,28 @@ async fn each_mismatch_is_reported_and_the_suggested_sql_fixes_it() {
         "\"public.c\" is generated",
         "\"V\" is numeric on the publisher and text",
     ];
-    let fixable = [
+    let rule = ["rule \"r\" of the subscriber's table \"public.f\" fires"];
+    // These are left to `walbraid schema apply`.
+    let planned = [
         "has no column \"V\"",
         "is unlogged",
-        "rule \"r\" of the subscriber's table \"public.f\" fires",
         "numeric(5,1) on the subscriber, so values can be rounded",
         "\"more\" of the subscriber is NOT NULL",
         "\"public.h\" serves to find rows by id",
     ];
     let whole = ["all columns (REPLICA IDENTITY FULL)"];
     let found = problems(&pipeline, 26).await;
-    assert_messages(&found, &[&manual[..], &fixable, &whole].concat());
+    let all = [&manual[..], &planned[..2], &rule, &planned[2..], &whole];
+    assert_messages(&found, &all.concat());
     run_fixes(&subscriber, &found).await;
     assert_messages(
         &problems(&pipeline, 26).await,
-        // These two are left to `walbraid schema apply`.
-        &[&manual[..], &[fixable[0], fixable[3]], &whole].concat(),
+        &[&manual[..], &planned, &whole].concat(),
     );
+    // The view has the name of a missing table.
+    subscriber.run("DROP VIEW b").await;
+    pipeline.run(&["schema", "apply", "--yes"]).await.expect(7);
+    assert_messages(&problems(&pipeline, 0).await, &whole);
 }
 
 #[tokio::test]
