@@ -77,6 +77,19 @@ impl VerifyOutcome {
             })
     }
 
+    /// A note on the generated columns that were left out.
+    fn unchecked_note(&self) -> Option<String> {
+        let columns = &self.plan.as_ref()?.unchecked_columns;
+        (!columns.is_empty()).then(|| {
+            format!(
+                "Generated columns of table {} were not compared: {}. They are not published, and \
+                 the subscriber does not compute them in the same way, or they cannot be read.",
+                self.name,
+                columns.join(", ")
+            )
+        })
+    }
+
     fn json(&self, options: &VerifyArgs) -> Value {
         let TableComparison {
             rows,
@@ -172,6 +185,8 @@ pub(super) fn print(pair: &ServerPair<'_>, tables: &[VerifyOutcome], lsn: Lsn) {
     let notes = notes.into_iter().flatten().filter(|_| different > 0);
     let mut notes = Vec::from_iter(notes.map(str::to_owned));
     notes.extend(tables.iter().flat_map(VerifyOutcome::narrowing_notes));
+    let has_remedy = !notes.is_empty();
+    notes.extend(tables.iter().filter_map(VerifyOutcome::unchecked_note));
     if options.json {
         return output::json(&json!({
             "equal": different + count(VerifyStatus::Error) == 0,
@@ -190,7 +205,7 @@ pub(super) fn print(pair: &ServerPair<'_>, tables: &[VerifyOutcome], lsn: Lsn) {
     for note in &notes {
         line(note);
     }
-    if different > 0 && !options.repair && notes.is_empty() {
+    if different > 0 && !options.repair && !has_remedy {
         line("Fix rows with \"walbraid verify --repair\", or a table with \"walbraid resync\".");
     } else if tables.iter().any(|one| {
         one.repaired > 0

@@ -26,6 +26,9 @@ SELECT c.oid, c.relkind = 'p' AS partitioned, a.attname, a.atttypid, t.typname, 
        b.arrays > 0 AS is_array, b.oid < 10000 AND b.arrays < 2 AS builtin,
        quote_ident(f.proname) AS input, f.pronargs > 1 AS takes_modifier,
        t.typcategory = 'N' AS is_number, a.attgenerated <> '' AS generated,
+       (SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef
+        WHERE adrelid = c.oid AND adnum = a.attnum AND a.attgenerated = 's') AS expression,
+       has_column_privilege(c.oid, a.attnum, 'SELECT') AS readable,
        (SELECT min(rulename::text) FROM pg_rewrite
         WHERE ev_class = c.oid AND ev_enabled IN ('A', 'R')) AS rule,
        a.attidentity = 'a' AS identity, (a.attnum = ANY (k.columns)) IS TRUE AS key,
@@ -91,6 +94,8 @@ pub(super) struct ComparisonPlan {
     pub(super) relations: [String; 2],
     filter: String,
     pub(super) columns: Vec<ComparedColumn>,
+    /// The publisher's stored generated columns that are neither published nor compared, quoted.
+    pub(super) unchecked_columns: Vec<String>,
     /// The subscriber's columns that are neither published nor generated, quoted.
     pub(super) own_columns: Vec<String>,
     /// A rule of the subscriber's table that fires in replica mode.
@@ -327,6 +332,7 @@ fn build(
         let narrows = options.allows_narrowing(&table.schema, &table.name, published);
         columns.push(column(published, source, target, narrows, &pair.zone));
     }
+    let unchecked_columns = add_generated(&mut columns, catalogs, &pair.zone);
     let key_width = catalogs[0].iter().filter(|row| row.get("key")).count();
     let pages = |row: &Row| {
         row.get::<_, Option<i64>>("pages")
@@ -340,6 +346,7 @@ fn build(
     });
     Ok(ComparisonPlan {
         own_columns: own_columns.collect(),
+        unchecked_columns,
         rule: target.get("rule"),
         oids: [source, target].map(|row| row.get("oid")),
         relations: [source, target].map(|row| {
@@ -353,6 +360,57 @@ fn build(
         columns,
         has_fast_hash,
     })
+}
+
+/// Adds the unpublished stored columns that both servers generate from the same values in the same
+/// way. They can still differ, as after a function was replaced. Returns the others, quoted.
+fn add_generated(
+    columns: &mut Vec<ComparedColumn>,
+    catalogs: [&[Row]; 2],
+    zone: &str,
+) -> Vec<String> {
+    fn text<'r>(row: &'r Row, field: &str) -> Option<&'r str> {
+        row.get(field)
+    }
+    let is_compared = |row: &Row| {
+        let name = text(row, "attname");
+        columns.iter().any(|one| Some(one.name.as_str()) == name)
+    };
+    let stored = catalogs[0].iter();
+    let stored = stored.filter(|row| text(row, "expression").is_some() && !is_compared(row));
+    let stored = Vec::from_iter(stored);
+    if stored.is_empty() {
+        return Vec::new();
+    }
+    let find_alike = |source: &Row| {
+        let mut targets = catalogs[1].iter();
+        let target = targets.find(|row| text(row, "attname") == text(source, "attname"))?;
+        ColumnType::of(source)
+            .is_like(&ColumnType::of(target))
+            .then_some(target)
+    };
+    let mut inputs = catalogs[0]
+        .iter()
+        .filter(|row| !row.get::<_, bool>("generated"));
+    let has_same_inputs = inputs.all(|row| is_compared(row) && find_alike(row).is_some());
+    let mut unchecked = Vec::new();
+    for source in stored {
+        let name = source.get("attname");
+        match find_alike(source) {
+            Some(target)
+                if has_same_inputs
+                    && text(target, "expression") == text(source, "expression")
+                    && source.get("readable")
+                    && target.get("readable") =>
+            {
+                let mut generated = column(name, source, target, false, zone);
+                generated.is_key = false;
+                columns.push(generated);
+            }
+            _ => unchecked.push(quote::identifier(name)),
+        }
+    }
+    unchecked
 }
 
 /// Different types are compared by value: a wider column is equal, and one that rounded is not.
