@@ -155,6 +155,12 @@ mod long {
         ))
         .await;
         let insert = "INSERT INTO app.t DEFAULT VALUES";
+        let has_origins = format!(
+            "SELECT has_function_privilege('{name}', 'pg_replication_origin_oid(text)', 'EXECUTE')"
+        );
+        assert!(new.holds(&has_origins).await && !old.holds(&has_origins).await);
+        let privileges = "SELECT proacl FROM pg_proc WHERE proname = 'pg_replication_origin_oid'";
+        assert_eq!(old.value(privileges).await, new.value(privileges).await);
         old.run(insert).await;
         let setup = ["setup", "--set", "publisher.slot_lock_timeout_ms=100000"];
         run(&file, &setup).await.expect(0);

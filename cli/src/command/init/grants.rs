@@ -5,6 +5,9 @@ use walbraid_wire::ConnectOptions;
 
 const FUTURE: &str = "-- For tables created later. If another role creates them, add FOR ROLE.\n";
 
+/// The role that holds the privileges on the replication origin functions in a migration.
+const ORIGINS_ROLE: &str = "walbraid_origins";
+
 /// The statements for the publisher.
 pub(super) fn publisher(
     server: &ConnectOptions,
@@ -26,25 +29,13 @@ pub(super) fn publisher(
     )
 }
 
-/// The statements for the subscriber. Functions are named without their arguments, which differ
-/// between PostgreSQL versions.
+/// The statements for the subscriber.
 pub(super) fn subscriber(server: &ConnectOptions, schemas: &[String]) -> String {
     let create = |name: &String| format!("CREATE SCHEMA IF NOT EXISTS {};\n", identifier(name));
     let create: String = schemas.iter().map(create).collect();
     let (role, schemas) = (identifier(server.user()), list(schemas));
     let database = identifier(server.database());
-    let functions = [
-        "create",
-        "drop",
-        "oid",
-        "progress",
-        "session_setup",
-        "session_reset",
-        "xact_setup",
-        "xact_reset",
-    ]
-    .map(|name| format!("    pg_catalog.pg_replication_origin_{name}"))
-    .join(",\n");
+    let functions = origin_functions();
     format!(
         "-- On the subscriber, as a superuser. Create the role first; on PostgreSQL 14 it must\n\
          -- be a superuser itself.\n\
@@ -76,15 +67,14 @@ pub(super) fn migration_publisher(
         "-- On the publisher, as a superuser. Create the role first: CREATE USER ... PASSWORD ...\n\
          -- If tables have row-level security, also give it BYPASSRLS, on both servers.\n\
          ALTER ROLE {role} REPLICATION;\n\
-         GRANT pg_read_all_data TO {role};\n{}",
+         GRANT pg_read_all_data TO {role};\n\
+         -- No role joins {ORIGINS_ROLE} here. It keeps the dumps of both servers equal.\n{}{}",
+        origins_role(""),
         publication(new_publication, &list(schemas))
     )
 }
 
 /// The subscriber's statements for a migration. The first owner gets the new schemas.
-///
-/// The replication origin functions are left out: they are optional, and `pg_dump` would list
-/// their privileges.
 pub(super) fn migration_subscriber(
     server: &ConnectOptions,
     schemas: &[String],
@@ -98,6 +88,7 @@ pub(super) fn migration_subscriber(
          GRANT CREATE ON DATABASE {database} TO {role}, {};\n",
         list(owners)
     );
+    sql += &origins_role(&format!("GRANT {ORIGINS_ROLE} TO {role};\n"));
     for owner in owners.iter().filter(|owner| *owner != server.user()) {
         sql += &format!("GRANT {} TO {role};\n", identifier(owner));
     }
@@ -115,6 +106,36 @@ pub(super) fn migration_subscriber(
         }
     }
     sql
+}
+
+/// Functions are named without their arguments, which differ between PostgreSQL versions.
+fn origin_functions() -> String {
+    let names = [
+        "create",
+        "drop",
+        "oid",
+        "progress",
+        "session_setup",
+        "session_reset",
+        "xact_setup",
+        "xact_reset",
+    ];
+    names
+        .map(|name| format!("    pg_catalog.pg_replication_origin_{name}"))
+        .join(",\n")
+}
+
+/// Creates [`ORIGINS_ROLE`] and then runs `membership`. `pg_dump` lists privileges on functions but
+/// not memberships. Origins are optional, so a server that allows no such grant only warns.
+fn origins_role(membership: &str) -> String {
+    do_block(&format!(
+        "IF pg_catalog.to_regrole('{ORIGINS_ROLE}') IS NULL THEN\n    \
+         CREATE ROLE {ORIGINS_ROLE};\nEND IF;\n\
+         GRANT EXECUTE ON FUNCTION\n{}\nTO {ORIGINS_ROLE};\n{membership}\
+         EXCEPTION WHEN insufficient_privilege THEN\n    \
+         RAISE WARNING 'replication origins are not granted: %', SQLERRM;",
+        origin_functions()
+    ))
 }
 
 /// A DO statement whose dollar quotes do not occur in `body`.
