@@ -27,6 +27,7 @@ use crate::args::diagnosis::{CutoverArgs, ObstacleKind, VerifyArgs};
 use crate::config::Config;
 use crate::report::output::line;
 use crate::report::verdict::NegativeVerdict;
+use crate::servers::schema::SchemaComparer;
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::unknown_stream;
 
@@ -154,8 +155,10 @@ impl CutoverProcedure<'_> {
     ) -> Result<(), Stop> {
         let (config, publisher, subscriber) = (self.config, &self.publisher, &self.subscriber);
         let sessions = (publisher, subscriber);
-        let scope = CutoverScope::read(config, publisher, subscriber).await?;
-        found.extend(schema::obstacles(config).await?);
+        let mut servers = SchemaComparer::open(config, "walbraid cutover").await?;
+        let comparison = servers.compare_once(config).await?;
+        let scope = CutoverScope::read(&servers, &comparison).await?;
+        found.extend(schema::obstacles(&servers, &comparison, &scope).await?);
         found.extend(unfinished::obstacles(config, subscriber, &scope).await?);
         let unreplicated = unreplicated::obstacles(publisher, &scope).await;
         found.extend(unreplicated.or_stop("publisher")?);

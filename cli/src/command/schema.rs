@@ -26,7 +26,7 @@ pub(crate) async fn run(config: &Config, command: &SchemaCommand) -> Result<Exit
 
 async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<ExitCode, Stop> {
     let mut comparer = SchemaComparer::open(config, "walbraid schema diff").await?;
-    let comparison = comparer.compare(config).await?;
+    let comparison = comparer.compare_once(config).await?;
     let differences = comparison.differences();
     if options.sql {
         // A possible rename is never guessed, so then nothing is dropped.

@@ -1,4 +1,4 @@
-//! Finds the tables that are out of sync, for `check` and `wait`.
+//! Finds the tables that are out of sync, for `check`, `wait`, `cutover` and `schema apply`.
 //!
 //! The producer polls the publisher's catalog, so a mark arrives a moment after the DDL, and not at
 //! all while a process is down. These commands therefore also compare the catalog themselves.
@@ -10,7 +10,7 @@ use walbraid_consumer::marks::{self, Mark, REPAIR_HINT, UPGRADE_HINT};
 use walbraid_consumer::policy::Failure;
 use walbraid_schemas::Stop;
 use walbraid_schemas::finding::Finding;
-use walbraid_schemas::inventory::Inventory;
+use walbraid_schemas::inventory::{ALTERED, Inventory};
 
 use crate::config::Config;
 use crate::servers::session::{self, OrStop, Session};
@@ -62,6 +62,13 @@ pub(crate) async fn findings(config: &Config, subscriber: &Session) -> Vec<Findi
     findings
 }
 
+/// The marks that are stored or on their way.
+pub(crate) async fn read(config: &Config, subscriber: &Session) -> Result<Vec<Mark>, Stop> {
+    let inventory = Some(inventory(config).await?);
+    let marks = collect(config, subscriber, inventory, Duration::ZERO).await;
+    Ok(marks.map_err(Failure::into_stop)?.unwrap_or_default())
+}
+
 /// Logs a warning for each mark, including those on their way if `ask_publisher` is set.
 pub(crate) async fn warn(config: &Config, ask_publisher: bool) {
     let unchecked = |why: &str| tracing::warn!("could not check that tables are in sync: {why}");
@@ -110,7 +117,11 @@ async fn collect(
             None => Vec::new(),
         };
         let stored = marks::read(subscriber, stream).await?;
-        pending.retain(|mark| stored.iter().all(|known| known.table != mark.table));
+        pending.retain(|mark| {
+            let mut same_table = stored.iter().filter(|known| known.table == mark.table);
+            // `schema apply` acts on this cause, so no other mark stands in for it.
+            !same_table.any(|known| mark.cause != ALTERED || known.cause == ALTERED)
+        });
         if pending.is_empty() || Instant::now() >= deadline {
             return Ok(Some([stored, pending].concat()));
         }

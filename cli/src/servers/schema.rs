@@ -2,6 +2,7 @@
 
 mod executor;
 mod reader;
+mod refused;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,10 +12,13 @@ use walbraid_catalog::{
     SchemaScope, compare, find_respellings,
 };
 use walbraid_consumer::config::is_work_table;
+use walbraid_producer::publication;
+use walbraid_producer::publisher::facts;
 use walbraid_schemas::inventory::{PUBLICATION_TABLES, TableName};
 use walbraid_schemas::{Stop, StopKind};
 
 pub(crate) use self::executor::{CopyPolicy, StepExecutor};
+pub(crate) use self::refused::RefusedObjects;
 use crate::config::Config;
 use crate::servers::copy_targets::list;
 use crate::servers::scope::PublishedScope;
@@ -51,11 +55,9 @@ WHERE n.nspname = 'walbraid' AND c.relname = 'lanes' AND a.privilege_type = 'UPD
 pub(crate) struct SchemaComparer {
     pub(crate) publisher: Session,
     pub(crate) subscriber: Session,
-    /// The replicated tables, sorted.
-    pub(crate) tables: Vec<TableName>,
+    pub(crate) published: PublishedScope,
     /// The publisher's description as it was first read.
     source: Option<CatalogSchema>,
-    published: PublishedScope,
     scope: SchemaScope,
 }
 
@@ -103,7 +105,6 @@ impl SchemaComparer {
         Ok(Self {
             publisher,
             subscriber,
-            tables: published.tables.clone(),
             source: None,
             published,
             scope,
@@ -112,18 +113,40 @@ impl SchemaComparer {
 
     /// Describes the subscriber as it is now, and the publisher as it was at the first call.
     pub(crate) async fn compare(&mut self, config: &Config) -> Result<SchemaComparison, Stop> {
-        let majors = [&self.publisher, &self.subscriber].map(|one| one.server_version().major);
-        let lowest = majors[0].min(majors[1]).cast_signed();
+        let (source, target) = self.describe().await?;
+        self.source = Some(source.clone());
+        self.reduce(config, source, target).await
+    }
+
+    /// Like [`Self::compare`], but keeps no copy of the publisher's description for a later call.
+    pub(crate) async fn compare_once(&mut self, config: &Config) -> Result<SchemaComparison, Stop> {
+        let (source, target) = self.describe().await?;
+        self.reduce(config, source, target).await
+    }
+
+    fn majors(&self) -> [i32; 2] {
+        [&self.publisher, &self.subscriber].map(|one| one.server_version().major.cast_signed())
+    }
+
+    async fn describe(&mut self) -> Result<(CatalogSchema, CatalogSchema), Stop> {
+        let (kept, [first, second]) = (self.source.take(), self.majors());
+        let lowest = first.min(second);
         let source = async {
-            match &self.source {
-                Some(source) => Ok(source.clone()),
+            match kept {
+                Some(source) => Ok(source),
                 None => reader::describe(&self.publisher, lowest).await,
             }
         };
         let (source, target) = tokio::join!(source, reader::describe(&self.subscriber, lowest));
-        let (mut source, mut target) =
-            (source.or_stop("publisher")?, target.or_stop("subscriber")?);
-        self.source.get_or_insert_with(|| source.clone());
+        Ok((source.or_stop("publisher")?, target.or_stop("subscriber")?))
+    }
+
+    async fn reduce(
+        &mut self,
+        config: &Config,
+        mut source: CatalogSchema,
+        mut target: CatalogSchema,
+    ) -> Result<SchemaComparison, Stop> {
         for schema in [&source, &target] {
             let names = schema
                 .of_kind(ObjectKind::Schema)
@@ -142,7 +165,8 @@ impl SchemaComparer {
                 }));
         }
         self.scope.restrict(&mut source, &mut target);
-        if lowest < 15 && majors.iter().any(|major| *major >= 15) {
+        let [first, second] = self.majors();
+        if (first < 15) != (second < 15) {
             ignore_public_defaults(&mut source, &mut target);
         }
         self.unify_spelling(&source, &mut target).await?;
@@ -219,16 +243,10 @@ impl SchemaComparer {
 
 /// Without its publications the scope would be empty, and the schemas would seem equal.
 async fn require_publications(config: &Config, publisher: &Session) -> Result<(), Stop> {
-    let select = "SELECT name FROM unnest($1::text[]) name
-                  WHERE name NOT IN (SELECT pubname FROM pg_publication) LIMIT 1";
-    let publications = &config.producer.publisher.publications;
-    let missing = publisher.query_opt(select, &[publications]).await;
-    let Some(row) = missing.or_stop("publisher")? else {
-        return Ok(());
-    };
-    let message = format!("publication \"{}\" does not exist", row.get::<_, &str>(0));
-    let hint = "Create it on the publisher, or correct \"publisher.publication\".";
-    Err(Stop::new(StopKind::Publication, message).hint(hint))
+    let names = &config.producer.publisher.publications;
+    let facts = facts(publisher).await.or_stop("publisher")?;
+    let found = publication::existing(publisher, &facts, names).await;
+    publication::unpublished(names, &found.or_stop("publisher")?).map_or(Ok(()), Err)
 }
 
 async fn read_tables(

@@ -83,6 +83,45 @@ mod long {
     }
 
     #[tokio::test]
+    async fn each_subscriber_is_migrated_and_cut_over_by_itself() {
+        let bed = Bed::new().await;
+        bed.both(TABLE).await;
+        let mut first = bed.pipeline().await;
+        let mut second = Further::of(&bed, |config| config).await;
+        second.join().await;
+        let publisher = bed.publisher().await;
+        publisher.run("INSERT INTO t VALUES (1)").await;
+        second.assert_equal(&bed).await;
+        publisher
+            .run(
+                "ALTER TABLE t ADD r float8 NOT NULL DEFAULT random(), ADD UNIQUE (r);
+                 CREATE TABLE added (id serial PRIMARY KEY); INSERT INTO added DEFAULT VALUES;
+                 INSERT INTO t VALUES (2);
+                 CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM t",
+            )
+            .await;
+        let cutover = ["cutover", "--verify", "--quiet-period", "0"];
+        for pipeline in [&mut first, &mut second.pipeline] {
+            pipeline.consumer().expect_in_log("out of sync");
+            pipeline.consumer().stops(26).await;
+            let refused = pipeline.run(&cutover).await.expect(4).stdout;
+            assert!(refused.contains("schema:public.added"), "{refused}");
+            pipeline.run(&["schema", "apply", "--yes"]).await.expect(0);
+            pipeline.start_consumer();
+            pipeline.consumer().expect_in_log("out of sync");
+            pipeline.catch_up().await;
+            pipeline.run(&cutover).await.expect(0);
+        }
+        second.assert_equal(&bed).await;
+        let work = "INSERT INTO added DEFAULT VALUES RETURNING concat(id, (TABLE total))";
+        for subscriber in [bed.subscriber().await, second.bed.subscriber().await] {
+            assert_eq!(subscriber.value(work).await, "22");
+        }
+        first.terminate().await;
+        second.pipeline.terminate().await;
+    }
+
+    #[tokio::test]
     async fn subscribers_have_their_own_group_tables_and_pace() {
         let bed = Bed::new().await;
         bed.both(&format!("{TABLE}; CREATE TABLE u (id int)")).await;

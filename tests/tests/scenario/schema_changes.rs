@@ -1,5 +1,6 @@
 //! `schema diff`, `schema apply` and `setup --create-schema=all`.
 
+mod long;
 mod random;
 
 use serde_json::Value;

@@ -47,7 +47,7 @@ const SETTINGS: &[(&str, &str)] = &[
 pub(super) async fn refresh(
     config: &Config,
     (publisher, subscriber): (&Session, &Session),
-    scope: &CutoverScope,
+    scope: &CutoverScope<'_>,
     is_rehearsal: bool,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
     let views = publisher.query(POPULATED, &[&scope.on_publisher]).await;

@@ -1,17 +1,16 @@
 //! Reports schema differences as obstacles.
 
-use std::collections::HashSet;
-
-use walbraid_catalog::{ObjectKind, SchemaDifference, StepTiming};
+use tokio_postgres::Row;
+use walbraid_catalog::{SchemaDifference, StepTiming};
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 
 use super::obstacle::CutoverObstacle;
+use super::relations::CutoverScope;
 use crate::args::diagnosis::ObstacleKind;
-use crate::config::Config;
 use crate::report::output::line;
 use crate::servers::copy_targets::list;
-use crate::servers::schema::SchemaComparer;
+use crate::servers::schema::{SchemaComparer, SchemaComparison};
 use crate::servers::session::OrStop;
 
 /// This database's settings that change what an application's SQL means, each with the statement
@@ -25,16 +24,18 @@ FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase, unnest(setcon
      split_part(setting, '=', 1) name, substr(setting, length(name) + 2) value
 WHERE d.datname = current_database() AND name IN ('search_path', 'TimeZone') ORDER BY 2";
 
-const TABLES: &str = "
+const OTHER_TABLES: &str = "
 SELECT n.nspname::text, c.relname::text
 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 WHERE c.oid >= 16384 AND c.relkind = 'r' AND c.relpersistence <> 't' AND n.nspname <> 'walbraid'
-ORDER BY 1, 2";
+  AND c.oid NOT IN (SELECT unnest($1::oid[])) ORDER BY 1, 2";
 
 /// One obstacle for each difference between the two schemas.
-pub(super) async fn obstacles(config: &Config) -> Result<Vec<CutoverObstacle>, Stop> {
-    let mut servers = SchemaComparer::open(config, "walbraid cutover").await?;
-    let comparison = servers.compare(config).await?;
+pub(super) async fn obstacles(
+    servers: &SchemaComparer,
+    comparison: &SchemaComparison,
+    scope: &CutoverScope<'_>,
+) -> Result<Vec<CutoverObstacle>, Stop> {
     let plan = comparison.plan(false);
     let obstacle = |difference: &SchemaDifference| {
         let object = &difference.object;
@@ -59,18 +60,14 @@ pub(super) async fn obstacles(config: &Config) -> Result<Vec<CutoverObstacle>, S
         )
     };
     let mut found = Vec::from_iter(comparison.differences().iter().map(obstacle));
-    found.extend(missing_settings(&servers).await?);
-    let in_scope = comparison.source.of_kind(ObjectKind::Table);
-    let in_scope = HashSet::<TableName>::from_iter(in_scope.filter_map(|one| one.table_name()));
+    found.extend(missing_settings(servers).await?);
     let rows = servers
         .publisher
-        .query(TABLES, &[])
+        .query(OTHER_TABLES, &[&scope.on_publisher])
         .await
         .or_stop("publisher")?;
-    let names = rows
-        .iter()
-        .map(|row| TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1)));
-    let others = Vec::from_iter(names.filter(|name| !in_scope.contains(name)));
+    let name = |row: &Row| TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1));
+    let others = Vec::from_iter(rows.iter().map(name));
     if !others.is_empty() {
         line(format_args!(
             "note      neither replicated nor compared: {}",

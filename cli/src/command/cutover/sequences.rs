@@ -104,7 +104,7 @@ struct CatalogSequence {
 impl CatalogSequence {
     /// Whether the application may rely on this sequence of the publisher. A function or a client
     /// can use any sequence, whatever its schema.
-    fn is_needed(&self, scope: &CutoverScope) -> bool {
+    fn is_needed(&self, scope: &CutoverScope<'_>) -> bool {
         let mut tables = scope.published.tables.iter();
         self.serves_scope.unwrap_or_else(|| {
             self.state.is_some()
@@ -214,7 +214,7 @@ impl SequenceWriter<'_> {
 pub(super) async fn advance(
     config: &Config,
     (publisher, subscriber): (&Session, &Session),
-    (tables, scope): (&[Published], &CutoverScope),
+    (tables, scope): (&[Published], &CutoverScope<'_>),
     is_rehearsal: bool,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
     let options = &config.consumer_options;

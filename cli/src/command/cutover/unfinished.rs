@@ -22,7 +22,7 @@ WHERE NOT i.indisvalid AND i.indrelid = ANY ($1) ORDER BY 1, 2";
 pub(super) async fn obstacles(
     config: &Config,
     subscriber: &Session,
-    scope: &CutoverScope,
+    scope: &CutoverScope<'_>,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
     let statements = table_sync::deferred(subscriber, &config.stream).await;
     let statements = statements.map_err(Failure::into_stop)?;

@@ -27,7 +27,7 @@ WHERE c.oid = ANY ($1) AND c.relkind = 'r' AND c.relpersistence = 'u' ORDER BY 1
 
 pub(super) async fn obstacles(
     publisher: &Session,
-    scope: &CutoverScope,
+    scope: &CutoverScope<'_>,
 ) -> Result<Vec<CutoverObstacle>, Error> {
     let mut found = Vec::from_iter(large_objects(publisher, scope).await?);
     for row in publisher.query(UNLOGGED, &[&scope.on_publisher]).await? {
@@ -55,7 +55,7 @@ pub(super) async fn obstacles(
 /// unless the publications only list tables, and none of those has an `oid` column.
 async fn large_objects(
     publisher: &Session,
-    scope: &CutoverScope,
+    scope: &CutoverScope<'_>,
 ) -> Result<Option<CutoverObstacle>, Error> {
     let row = publisher
         .query_one(LARGE_OBJECTS, &[&scope.on_publisher])

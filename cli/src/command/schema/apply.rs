@@ -2,6 +2,7 @@
 //!
 //! The early statements run at once. The late ones run when the subscriber has every row that the
 //! publisher had. If no consumer gets there in time, they are stored for the consumer to run.
+//! An object that the subscriber refuses is left out, with whatever needs it.
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -11,7 +12,7 @@ use walbraid_consumer::policy::Failure;
 use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_consumer::{marks, schema, stream};
 use walbraid_schemas::Stop;
-use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::inventory::{ALTERED, TableName};
 
 use super::backlog::StreamBacklog;
 use crate::args::schema::SchemaApplyArgs;
@@ -20,7 +21,10 @@ use crate::report::output::{line, statement};
 use crate::report::prompt;
 use crate::report::verdict::NegativeVerdict;
 use crate::servers::copy_targets::{self, count, list};
-use crate::servers::schema::{CopyPolicy, SchemaComparer, SchemaComparison, StepExecutor};
+use crate::servers::out_of_sync;
+use crate::servers::schema::{
+    CopyPolicy, RefusedObjects, SchemaComparer, SchemaComparison, StepExecutor,
+};
 use crate::servers::session::OrStop;
 
 /// Plans after which the remaining differences are reported. Two or three are usual.
@@ -33,6 +37,7 @@ struct SchemaMigration<'a> {
     /// `None` if the stream is not set up.
     backlog: Option<StreamBacklog>,
     copied: BTreeSet<TableName>,
+    refused: RefusedObjects,
 }
 
 pub(super) async fn run(config: &Config, options: &SchemaApplyArgs) -> Result<ExitCode, Stop> {
@@ -51,9 +56,12 @@ pub(super) async fn run(config: &Config, options: &SchemaApplyArgs) -> Result<Ex
         servers,
         backlog,
         copied: BTreeSet::new(),
+        refused: RefusedObjects::default(),
     };
     migration.prepare(&comparison).await?;
-    migration.migrate(comparison).await
+    let verdict = migration.migrate(comparison).await?;
+    let mut errors = migration.refused.errors.into_iter();
+    errors.next().map_or(Ok(verdict), Err)
 }
 
 async fn find_stream(
@@ -96,7 +104,8 @@ impl SchemaMigration<'_> {
             .backlog
             .as_ref()
             .map(|backlog| backlog.misfits(schemas));
-        let misfits = misfits.unwrap_or_default();
+        let mut misfits = misfits.unwrap_or_default();
+        misfits.extend(self.repairable(comparison, &plan).await?);
         let mut copied = BTreeSet::from_iter(misfits.iter().cloned());
         for step in runnable(&plan) {
             copied.extend(self.executor(comparison).tables_to_copy(step).await?);
@@ -128,13 +137,44 @@ impl SchemaMigration<'_> {
         Ok(())
     }
 
+    /// The marked tables that a copy makes equal once the plan has run: those whose values a
+    /// migration has changed, and those that lost digits in a column that the plan changes.
+    async fn repairable(
+        &self,
+        comparison: &SchemaComparison,
+        plan: &MigrationPlan,
+    ) -> Result<Vec<TableName>, Stop> {
+        if self.backlog.is_none() {
+            return Ok(Vec::new());
+        }
+        let (source, executor) = (&comparison.source, self.executor(comparison));
+        let retyped = runnable(plan).filter_map(|step| {
+            let column = source.get(&step.object)?;
+            let was = comparison.target.get(&step.object)?;
+            let is_retyped = column.fact("type") != was.fact("type");
+            let table = column.parent.as_ref().filter(|_| is_retyped)?;
+            Some((executor.replicated(table), column.note("unquoted")))
+        });
+        let retyped = Vec::from_iter(retyped);
+        let mut found = out_of_sync::read(self.config, &self.servers.subscriber).await?;
+        found.retain(|mark| match mark.cause.as_str() {
+            ALTERED => self.servers.published.tables.contains(&mark.table),
+            marks::NARROWED => retyped
+                .iter()
+                .any(|(tables, column)| *column == mark.subject && tables.contains(&mark.table)),
+            _ => false,
+        });
+        Ok(found.into_iter().map(|mark| mark.table).collect())
+    }
+
     async fn migrate(&mut self, mut comparison: SchemaComparison) -> Result<ExitCode, Stop> {
         let mut misfits = Vec::from_iter(self.copied.iter().cloned());
         let (mut previous, mut has_waited) = (Vec::new(), false);
         for _ in 0..ROUNDS_MAX {
             let plan = comparison.plan(self.options.allow_drop);
             let is_early = |step: &MigrationStep| step.timing < StepTiming::Late;
-            let (early, late): (Vec<_>, Vec<_>) = runnable(&plan).cloned().partition(is_early);
+            let permitted = runnable(&plan).filter(|step| !self.refused.blocks(&step.object));
+            let (early, late): (Vec<_>, Vec<_>) = permitted.cloned().partition(is_early);
             let steps = if early.is_empty() || early == previous {
                 self.request_copies(&std::mem::take(&mut misfits)).await?;
                 if late.is_empty() || late == previous {
@@ -147,7 +187,12 @@ impl SchemaMigration<'_> {
             } else {
                 early
             };
-            let copied = self.executor(&comparison).run(&steps).await?;
+            let mut refused = std::mem::take(&mut self.refused);
+            let executor = self.executor(&comparison);
+            let copied = executor
+                .run_permitted(&steps, &comparison.target, &mut refused)
+                .await?;
+            self.refused = refused;
             self.copied.extend(copied);
             previous = steps;
             comparison = self.servers.compare(self.config).await?;
@@ -207,6 +252,10 @@ impl SchemaMigration<'_> {
             .iter()
             .filter(|step| !deferred_sql.contains(&step.sql))
         {
+            if let Some(reason) = self.refused.reason(&step.object) {
+                left.push(format!("{}. {reason}", step.object));
+                continue;
+            }
             let why = match step.timing {
                 StepTiming::Cutover => "It would fire on replicated rows. At the cutover, run",
                 _ => "This had no effect; run it as the owner",
@@ -228,7 +277,8 @@ impl SchemaMigration<'_> {
                 deferred.len()
             ));
         }
-        for text in &left {
+        let mut printed = BTreeSet::new();
+        for text in left.iter().filter(|text| printed.insert(*text)) {
             line(format_args!("-- left: {text}"));
         }
         if !left.is_empty() {

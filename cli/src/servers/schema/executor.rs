@@ -9,7 +9,7 @@ use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 
-use super::SchemaComparer;
+use super::{RefusedObjects, SchemaComparer};
 use crate::config::Config;
 use crate::servers::session::OrStop;
 
@@ -19,6 +19,9 @@ const BATCH_STEPS: usize = 1000;
 /// The lanes queue behind a statement that waits for a lock, so it gives up and is tried again.
 const BEGIN: &str = "BEGIN; SET LOCAL lock_timeout = '5s'; SET LOCAL synchronous_commit = on";
 const LOCK_ATTEMPTS: u32 = 6;
+
+/// A step, and the subscriber's error.
+type StepFailure<'s> = (&'s MigrationStep, tokio_postgres::Error);
 
 /// Which of the copies that steps call for are requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,21 +50,45 @@ impl StepExecutor<'_> {
     /// Runs the steps in order, and returns the tables that it requested a copy of. Early steps
     /// share a transaction. A late step can take long, so each object has its own.
     pub(crate) async fn run(&self, steps: &[MigrationStep]) -> Result<BTreeSet<TableName>, Stop> {
-        let (mut copied, mut rest) = (BTreeSet::new(), steps);
-        while let Some(first) = rest.first() {
-            let ends_batch = |(place, pair): (usize, &[MigrationStep])| {
-                let is_full = place >= BATCH_STEPS || first.timing == StepTiming::Late;
-                pair[1].timing != first.timing || is_full && pair[0].object != pair[1].object
-            };
-            let length = rest.windows(2).enumerate().position(ends_batch);
-            let (batch, later) = rest.split_at(length.map_or(rest.len(), |place| place + 1));
-            copied.extend(self.run_batch(batch).await?);
-            rest = later;
+        let mut copied = BTreeSet::new();
+        for batch in split_batches(steps) {
+            let outcome = self.run_batch(&Vec::from_iter(batch)).await?;
+            copied.extend(outcome.map_err(|(step, error)| self.describe_failure(step, error))?);
         }
         Ok(copied)
     }
 
-    async fn run_batch(&self, batch: &[MigrationStep]) -> Result<BTreeSet<TableName>, Stop> {
+    /// Like [`Self::run`], but repeats a batch without an object that the subscriber refuses. No
+    /// step of that object remains, so a view is not dropped if it cannot be created again.
+    pub(crate) async fn run_permitted(
+        &self,
+        steps: &[MigrationStep],
+        target: &CatalogSchema,
+        refused: &mut RefusedObjects,
+    ) -> Result<BTreeSet<TableName>, Stop> {
+        let mut copied = BTreeSet::new();
+        for batch in split_batches(steps) {
+            let mut batch = Vec::from_iter(batch);
+            loop {
+                batch.retain(|step| !refused.blocks(&step.object));
+                match self.run_batch(&batch).await? {
+                    Ok(tables) => break copied.extend(tables),
+                    Err((step, error)) if concerns_one_object(&error) => {
+                        let stop = self.describe_failure(step, error);
+                        refused.add(&step.object, stop, self.source, target);
+                    }
+                    Err((step, error)) => return Err(self.describe_failure(step, error)),
+                }
+            }
+        }
+        Ok(copied)
+    }
+
+    /// Commits the steps together with their copy requests, or rolls back at the step that fails.
+    async fn run_batch<'s>(
+        &self,
+        batch: &[&'s MigrationStep],
+    ) -> Result<Result<BTreeSet<TableName>, StepFailure<'s>>, Stop> {
         let subscriber = &self.servers.subscriber;
         let mut copied = BTreeSet::new();
         for step in batch {
@@ -80,28 +107,22 @@ impl StepExecutor<'_> {
                 SqlState::T_R_DEADLOCK_DETECTED,
             ];
             let is_lock = error.code().is_some_and(|code| is_lock.contains(code));
-            if !is_lock || attempt == LOCK_ATTEMPTS {
-                return Err(self.describe_failure(step, error));
+            let is_lost = subscriber.batch_execute("ROLLBACK").await.is_err();
+            if is_lost || !is_lock || attempt == LOCK_ATTEMPTS {
+                return Ok(Err((step, error)));
             }
-            subscriber
-                .batch_execute("ROLLBACK")
-                .await
-                .or_stop("subscriber")?;
         }
         self.request(&copied).await.map_err(Failure::into_stop)?;
         subscriber
             .batch_execute("COMMIT")
             .await
             .or_stop("subscriber")?;
-        Ok(copied)
+        Ok(Ok(copied))
     }
 
-    async fn try_batch<'s>(
-        &self,
-        batch: &'s [MigrationStep],
-    ) -> Result<(), (&'s MigrationStep, tokio_postgres::Error)> {
+    async fn try_batch<'s>(&self, batch: &[&'s MigrationStep]) -> Result<(), StepFailure<'s>> {
         let subscriber = &self.servers.subscriber;
-        for step in batch {
+        for &step in batch {
             let result = match self.on_empty_table(step) {
                 None => subscriber.batch_execute(&step.sql).await,
                 Some(fallback) => {
@@ -174,7 +195,8 @@ impl StepExecutor<'_> {
 
     /// The replicated tables that hold the rows of `table`.
     pub(crate) fn replicated(&self, table: &ObjectId) -> Vec<TableName> {
-        let is_replicated = |name: &TableName| self.servers.tables.binary_search(name).is_ok();
+        let is_replicated =
+            |name: &TableName| self.servers.published.tables.binary_search(name).is_ok();
         let mut above = self
             .source
             .ancestors(table)
@@ -242,6 +264,30 @@ impl StepExecutor<'_> {
         table_sync::request(subscriber, stream, &again, Reason::Resync).await?;
         table_sync::request(subscriber, stream, &first, Reason::Initial).await
     }
+}
+
+fn split_batches(mut steps: &[MigrationStep]) -> impl Iterator<Item = &[MigrationStep]> {
+    std::iter::from_fn(move || {
+        let timing = steps.first()?.timing;
+        let ends_batch = |(place, pair): (usize, &[MigrationStep])| {
+            let is_full = place >= BATCH_STEPS || timing == StepTiming::Late;
+            pair[1].timing != timing || is_full && pair[0].object != pair[1].object
+        };
+        let length = steps.windows(2).enumerate().position(ends_batch);
+        steps.split_off(..length.map_or(steps.len(), |place| place + 1))
+    })
+}
+
+/// Whether the role, or this server, cannot make the change at all. An object that could not be
+/// dropped for such a reason also prevents changes to what it uses.
+fn concerns_one_object(error: &tokio_postgres::Error) -> bool {
+    let codes = [
+        SqlState::INSUFFICIENT_PRIVILEGE,
+        SqlState::FEATURE_NOT_SUPPORTED,
+        SqlState::UNDEFINED_FILE,
+        SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
+    ];
+    error.code().is_some_and(|code| codes.contains(code))
 }
 
 /// Whether a statement failed on a value or a constraint.

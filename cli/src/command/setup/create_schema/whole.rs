@@ -112,7 +112,7 @@ impl WholeSchemaPlan {
             previous = steps;
             comparison = self.servers.compare(config).await?;
         }
-        let comparison = self.servers.compare(config).await?;
+        let comparison = self.servers.compare_once(config).await?;
         let created = comparison
             .target
             .objects
@@ -152,7 +152,8 @@ impl WholeSchemaPlan {
             .fact("partition key")
             .or(table.fact("partition of"))
             .is_none();
-        let is_replicated = |name: &TableName| self.servers.tables.binary_search(name).is_ok();
+        let is_replicated =
+            |name: &TableName| self.servers.published.tables.binary_search(name).is_ok();
         table
             .table_name()
             .filter(|name| is_plain && is_replicated(name))

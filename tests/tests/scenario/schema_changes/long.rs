@@ -1,0 +1,144 @@
+//! `schema apply` and `verify` with changes that a comparison of definitions misses, and with
+//! missing privileges.
+
+use walbraid_tests::bed::Bed;
+use walbraid_tests::wait::{PATIENCE, until};
+
+use super::{NONE, differences};
+
+const CUTOVER: [&str; 3] = ["cutover", "--quiet-period", "0"];
+const APPLY: [&str; 3] = ["schema", "apply", "--yes"];
+
+#[tokio::test]
+async fn a_migration_that_only_changes_values_is_an_obstacle_until_the_table_is_copied() {
+    let bed = Bed::new().await;
+    bed.both(
+        "CREATE TABLE swapped (id int PRIMARY KEY, a int, b int);
+         CREATE TABLE readded (LIKE swapped INCLUDING ALL);
+         CREATE TABLE scaled (LIKE swapped INCLUDING ALL);
+         CREATE TABLE emptied (LIKE swapped INCLUDING ALL);
+         CREATE TABLE rounded (id int PRIMARY KEY, v numeric);
+         INSERT INTO swapped VALUES (1, 2, 3); INSERT INTO readded TABLE swapped;
+         INSERT INTO scaled TABLE swapped",
+    )
+    .await;
+    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    subscriber
+        .run("ALTER TABLE rounded ALTER v TYPE numeric(5, 1)")
+        .await;
+    let mut pipeline = bed.pipeline().await;
+    pipeline.consumer().expect_in_log("out of sync");
+    publisher
+        .run("INSERT INTO rounded VALUES (1, 1.25); TRUNCATE emptied")
+        .await;
+    publisher.run("INSERT INTO emptied VALUES (1, 2, 3)").await;
+    publisher.run("ALTER TABLE readded DROP a").await;
+    // The name is reused only after the consumer has seen an inventory without it.
+    let is_remembered = "SELECT convert_from(baseline, 'UTF8')::json #>> '{columns,gone}' <> '{}'
+                         FROM walbraid.inventories";
+    until("the drop is noticed", PATIENCE, async || {
+        subscriber.holds(is_remembered).await.then_some(())
+    })
+    .await;
+    publisher
+        .run(
+            "ALTER TABLE readded ADD a int; ALTER TABLE scaled ALTER a TYPE int USING a * 100;
+             ALTER TABLE swapped RENAME a TO c; ALTER TABLE swapped RENAME b TO a;
+             ALTER TABLE swapped RENAME c TO b; ALTER TABLE emptied ALTER a SET STATISTICS 5",
+        )
+        .await;
+    let refused = pipeline.run(&CUTOVER).await.expect(8).stdout;
+    for table in ["swapped", "readded", "scaled", "rounded"] {
+        let waiver = format!("--accept mark:public.{table}]");
+        assert!(refused.contains(&waiver), "{refused}");
+    }
+    pipeline.run(&APPLY).await.expect(0);
+    pipeline.catch_up().await;
+    bed.assert_equal().await;
+    pipeline.run(&CUTOVER).await.expect(0);
+    let copied = "SELECT string_agg(table_name, ' ' ORDER BY table_name) FROM walbraid.table_sync";
+    assert_eq!(
+        subscriber.value(copied).await,
+        "readded rounded scaled swapped"
+    );
+    pipeline.terminate().await;
+}
+
+#[tokio::test]
+async fn verify_compares_or_reports_generated_columns_that_are_not_published() {
+    let bed = Bed::new().await;
+    let function = "FUNCTION scale(int) RETURNS int IMMUTABLE LANGUAGE sql RETURN $1 *";
+    bed.both(&format!(
+        "CREATE {function} 2;
+         CREATE TABLE t (id int PRIMARY KEY, v int GENERATED ALWAYS AS (scale(id)) STORED);
+         CREATE TABLE u (id int PRIMARY KEY)"
+    ))
+    .await;
+    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    publisher
+        .run(&format!(
+            "CREATE OR REPLACE {function} 3;
+             ALTER TABLE u ADD twice int GENERATED ALWAYS AS (id * 2) STORED"
+        ))
+        .await;
+    let mut pipeline = bed.pipeline().await;
+    publisher.run("INSERT INTO t VALUES (1)").await;
+    pipeline.catch_up().await;
+    let report = pipeline.run(&["verify"]).await.expect(7).stdout;
+    let note = "Generated columns of table public.u were not compared: \"twice\"";
+    assert!(
+        report.contains("1 changed") && report.contains(note),
+        "{report}"
+    );
+    subscriber
+        .run(&format!("CREATE OR REPLACE {function} 3"))
+        .await;
+    pipeline
+        .run(&["verify", "--repair", "--yes"])
+        .await
+        .expect(0);
+    assert_eq!(subscriber.value("SELECT v FROM t").await, "3");
+    pipeline.terminate().await;
+}
+
+#[tokio::test]
+async fn an_object_that_the_role_cannot_create_holds_back_only_what_needs_it() {
+    let bed = Bed::new().await;
+    let role = &bed.name;
+    bed.both(&format!(
+        "CREATE USER {role} IN ROLE auth_trust; GRANT CREATE ON SCHEMA public TO {role};
+         CREATE TABLE foreign_owned (id int PRIMARY KEY); SET ROLE {role};
+         CREATE TABLE t (id int PRIMARY KEY)"
+    ))
+    .await;
+    bed.publisher()
+        .await
+        .run(&format!(
+            "CREATE FUNCTION magnitude(int) RETURNS int IMMUTABLE LANGUAGE internal AS 'int4abs';
+             ALTER TABLE foreign_owned ADD v int; SET ROLE {role};
+             CREATE TABLE blocked (id int, v int GENERATED ALWAYS AS (magnitude(id)) STORED);
+             CREATE INDEX by_magnitude ON t (magnitude(id));
+             ALTER TABLE t ADD v int; CREATE INDEX by_v ON t (v); CREATE TABLE added (id int)"
+        ))
+        .await;
+    let pipeline = bed.not_set_up(&bed.config());
+    let url = bed.subscriber_url.replace("postgres@", &format!("{role}@"));
+    let url = format!("subscriber.url={url}");
+    let limited = [&APPLY[..], &["--set", &url]].concat();
+    let report = pipeline.run(&limited).await.expect(12).stdout;
+    for text in [
+        "must be owner of table foreign_owned",
+        "index public.by_magnitude. It needs function public.magnitude(integer).",
+    ] {
+        assert!(report.contains(text), "{report}");
+    }
+    let left = [
+        "missing function public.magnitude(integer)",
+        "missing table public.blocked",
+        "missing column public.foreign_owned.v",
+        "missing index public.by_magnitude",
+    ];
+    assert_eq!(differences(&pipeline).await, left);
+    pipeline.run(&APPLY).await.expect(0);
+    assert_eq!(differences(&pipeline).await, NONE);
+}
