@@ -10,12 +10,16 @@ use crate::control::schema::{self, SchemaFeature};
 use crate::error::Failure;
 use crate::subscriber::encoding::escaped;
 
-/// Whether the lanes of stream `$1` have reached the LSN of statement `d`. Schema version 4 lacks
-/// the column.
-pub(super) const IS_REACHED: &str = "
-    coalesce((to_jsonb(d) ->> 'after_lsn')::pg_lsn <= (
-        SELECT min(greatest(l.flushed_lsn, l.quiet_until_lsn, s.start_lsn))
-        FROM walbraid.lanes l JOIN walbraid.streams s USING (stream) WHERE stream = $1), true)";
+/// A subquery: the LSN below which all lanes of stream `$1` have applied or parked everything.
+pub(super) const REACHED_LSN: &str = "(
+    SELECT min(greatest(l.flushed_lsn, l.quiet_until_lsn, s.start_lsn))
+    FROM walbraid.lanes l JOIN walbraid.streams s USING (stream) WHERE stream = $1)";
+
+/// A condition: the lanes of stream `$1` have reached the LSN of statement `d`. Schema version 4
+/// lacks the column.
+pub(super) fn is_reached_sql() -> String {
+    format!("coalesce((to_jsonb(d) ->> 'after_lsn')::pg_lsn <= {REACHED_LSN}, true)")
+}
 
 /// A statement that has not succeeded yet.
 #[derive(Clone, Debug, PartialEq)]

@@ -24,7 +24,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Table, fingerprint};
 use walbraid_wire::Sql;
 
-use super::deferred::IS_REACHED;
+use super::deferred::is_reached_sql;
 use super::progress::table_name;
 use super::request::due;
 use super::writers;
@@ -215,11 +215,12 @@ impl GateWatch {
             return Ok(false);
         }
         self.has_schema = true;
+        let is_reached = is_reached_sql();
         let select = format!(
             "
             SELECT bool_or(state = 'catching_up'),
                    EXISTS (SELECT FROM walbraid.deferred_ddl_writer d
-                           WHERE stream = $1 AND (error IS NULL OR $2) AND {IS_REACHED}),
+                           WHERE stream = $1 AND (error IS NULL OR $2) AND {is_reached}),
                    EXISTS (SELECT FROM walbraid.out_of_sync_writer WHERE stream = $1)
             FROM walbraid.table_sync_writer WHERE stream = $1 AND state <> 'ready'"
         );

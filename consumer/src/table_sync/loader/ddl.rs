@@ -7,7 +7,7 @@ use super::sessions::{SEARCH_PATH_HINT, redact};
 use super::store::error_text;
 use crate::error::{Cause, Failure};
 use crate::subscriber::encoding::escaped;
-use crate::table_sync::deferred::IS_REACHED;
+use crate::table_sync::deferred::is_reached_sql;
 
 /// Lanes queue behind DDL that waits for a lock, so the wait is short. It exceeds the default
 /// `deadlock_timeout`, after which PostgreSQL cancels a blocking autovacuum.
@@ -31,10 +31,11 @@ pub(super) async fn retry_failed(sql: &Sql, stream: &str) -> Result<(), Failure>
 /// Runs the statements of `table`, or all. A statement that fails is kept with its error. All
 /// statements are run only as long as every table is ready.
 pub(super) async fn run(sql: &Sql, stream: &str, table: Option<&TableName>) -> Result<(), Failure> {
+    let is_reached = is_reached_sql();
     let next = format!(
         "
         SELECT id, statement FROM walbraid.deferred_ddl_writer d
-        WHERE stream = $1 AND error IS NULL AND {IS_REACHED}
+        WHERE stream = $1 AND error IS NULL AND {is_reached}
           AND ((table_schema, table_name) = ($2::text, $3::text) OR $2 IS NULL AND NOT EXISTS (
                SELECT FROM walbraid.table_sync_writer WHERE stream = $1 AND state <> 'ready'))
         ORDER BY id LIMIT 1"

@@ -10,6 +10,7 @@ use super::context::LoaderContext;
 use crate::error::Failure;
 use crate::metrics::copies::CopySample;
 use crate::subscriber::encoding::legible;
+use crate::table_sync::deferred::REACHED_LSN;
 use crate::table_sync::{self, Reason, State, table_name};
 
 /// The stored state of a table that is not ready.
@@ -97,15 +98,16 @@ pub(super) struct LanePositions {
 
 /// Fails with [`Failure::Fenced`] if lane 0 has another owner or the stream another incarnation.
 pub(super) async fn lanes(sql: &Sql, context: &LoaderContext) -> Result<LanePositions, Failure> {
-    let select = "
-        SELECT min(greatest(l.flushed_lsn, l.quiet_until_lsn, s.start_lsn)),
-               bool_or(l.owner IS DISTINCT FROM $3)
+    let select = format!(
+        "
+        SELECT {REACHED_LSN}, bool_or(l.owner IS DISTINCT FROM $3)
         FROM walbraid.lanes l JOIN walbraid.streams s USING (stream)
-        WHERE stream = $1 AND s.incarnation = $2 HAVING bool_or(l.lane = 0 AND l.owner = $3)";
+        WHERE stream = $1 AND s.incarnation = $2 HAVING bool_or(l.lane = 0 AND l.owner = $3)"
+    );
     let incarnation = Uuid::from_bytes(context.stream.incarnation.0);
     let found = sql
         .query_opt(
-            select,
+            &select,
             &[&context.stream.name, &incarnation, &context.owner],
         )
         .await?;
