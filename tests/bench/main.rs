@@ -30,6 +30,7 @@ mod resolution;
 mod resolver;
 mod restarts;
 mod row;
+mod schema;
 mod shares;
 mod small;
 mod snapshot;
@@ -85,6 +86,7 @@ async fn main() -> ExitCode {
         Some("resolver") => resolver::run(number(1).unwrap_or(3)).await,
         Some("restarts") => restarts::run(number(1).unwrap_or(100)).await,
         Some("verify") => verify::run(number(1).unwrap_or(50)).await,
+        Some("schema") => schema::run(number(1).unwrap_or(3_000).max(1)).await,
         Some("shares") => shares::run().await,
         Some("snapshot") => {
             let part = arguments.get(1).map_or("both", String::as_str);
