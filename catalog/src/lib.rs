@@ -5,15 +5,22 @@
 //! by kind and name, because OIDs mean nothing across servers.
 
 mod builder;
+mod command;
 mod difference;
 mod object;
 mod plan;
+mod query;
 mod scope;
 mod spelling;
 
 pub use builder::{CatalogAddress, SchemaBuilder};
+pub use command::{
+    CommandPlan, CommandPlanner, CommandStep, StepFailure, SubscriberRules, former_name,
+    label_subject, omit_tables,
+};
 pub use difference::{DifferenceKind, SchemaDifference, compare};
 pub use object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant};
 pub use plan::{CopyNeed, MigrationPlan, MigrationStep, StepTiming};
+pub use query::{ALL_OBJECTS, listed_objects, pair_values};
 pub use scope::{ReplicatedTable, SchemaScope};
 pub use spelling::{SpellingProbe, find_respellings};

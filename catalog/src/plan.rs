@@ -11,7 +11,7 @@ mod existing_rows;
 mod grants;
 mod planner;
 mod selection;
-mod statements;
+pub(crate) mod statements;
 
 use std::collections::BTreeSet;
 

@@ -3,6 +3,7 @@
 pub(crate) mod admission;
 pub(crate) mod catalog_session;
 pub(crate) mod catalog_watcher;
+pub(crate) mod ddl_intake;
 mod index_watch;
 pub(crate) mod mapper;
 mod mark_writer;

@@ -9,6 +9,7 @@ mod compat;
 pub mod config;
 pub mod conflicts;
 mod control;
+pub mod ddl;
 mod diagnostics;
 mod error;
 pub mod hold;

@@ -5,6 +5,7 @@
 
 mod conflicts;
 pub(crate) mod copies;
+pub(crate) mod ddl;
 mod dependence;
 mod label;
 mod sequences;
@@ -22,6 +23,7 @@ use walbraid_apply::engine::Extent;
 
 use self::conflicts::ConflictFamilies;
 use self::copies::CopyMetrics;
+use self::ddl::DdlFamilies;
 use self::dependence::DependenceFamilies;
 pub use self::dependence::DependenceMetrics;
 use self::sequences::SequenceFamilies;
@@ -72,6 +74,7 @@ pub struct Metrics {
     missing: Family<OperationLabels, Counter>,
     conflicts: ConflictFamilies,
     sequences: SequenceFamilies,
+    ddl: DdlFamilies,
     batched_rows: Family<LaneLabels, Counter>,
     retries: Family<CauseLabels, Counter>,
     lag_ms: Family<LaneLabels, Gauge>,
@@ -162,6 +165,7 @@ pub struct LaneMetrics {
     pub workers: Gauge,
     pub(crate) copies: CopyMetrics,
     sequences: SequenceFamilies,
+    ddl: DdlFamilies,
     conflicts: ConflictFamilies,
     retries: Family<CauseLabels, Counter>,
     dependence: DependenceFamilies,
@@ -183,6 +187,7 @@ impl Metrics {
             missing: Family::default(),
             conflicts: ConflictFamilies::default(),
             sequences: SequenceFamilies::default(),
+            ddl: DdlFamilies::default(),
             batched_rows: Family::default(),
             retries: Family::default(),
             lag_ms: Family::default(),
@@ -211,6 +216,7 @@ impl Metrics {
         metrics.register(registry);
         metrics.conflicts.register(registry);
         metrics.sequences.register(registry);
+        metrics.ddl.register(registry);
         metrics.register_old_values(registry);
         metrics.copies.register(registry);
         metrics.register_prepared(registry);
@@ -394,6 +400,7 @@ impl Metrics {
             workers: self.workers.get_or_create_owned(&labels),
             conflicts: self.conflicts.clone(),
             sequences: self.sequences.clone(),
+            ddl: self.ddl.clone(),
             retries: self.retries.clone(),
             dependence: self.dependence.clone(),
             labels,

@@ -2,6 +2,7 @@
 //!
 //! The pipeline sets them as it works, and never reads them.
 
+mod ddl;
 pub(crate) mod lanes;
 pub(crate) mod latency;
 pub(crate) mod sequences;
@@ -103,6 +104,7 @@ pub(crate) struct ProducerMetrics {
     pub(crate) spool_memory_bytes: LsnGauge,
     pub(crate) spool_disk_bytes: LsnGauge,
     pub(crate) snapshot: snapshot::SnapshotMetrics,
+    pub(crate) ddl: ddl::DdlMetrics,
     pub(crate) sequences: sequences::SequenceMetrics,
     pub(crate) lanes: lanes::ProducerLaneMetrics,
     received_lsn: LsnGauge,
@@ -204,6 +206,7 @@ impl ProducerMetrics {
         registry.register("state", "1 for the producer's current state", state);
         metrics.lanes.register(registry);
         metrics.snapshot.register(registry);
+        metrics.ddl.register(registry);
         metrics.sequences.register(registry);
         metrics.set_state(ProducerState::Connecting);
         metrics

@@ -29,6 +29,7 @@ use crate::log::topic::Topic;
 use crate::metrics::{ProducerMetrics, ProducerState, RetryCause};
 use crate::retry;
 use crate::snapshot::TableCopier;
+use crate::source::ddl;
 use crate::source::facts;
 use crate::source::failover;
 use crate::source::message;
@@ -37,7 +38,8 @@ use crate::source::slot;
 use crate::source::standby;
 use crate::source::two_phase::{self, SettledClaim, TwoPhaseDecoding};
 use crate::stream::run::{
-    ClaimEnd, LoopConfig, ReplicationLoop, ReplicationLoopStart, RoutingState, SeenTableNames,
+    ClaimEnd, DdlState, LoopConfig, ReplicationLoop, ReplicationLoopStart, RoutingState,
+    SeenTableNames,
 };
 use crate::stream::spool::{self, SpoolSet};
 use crate::writer::confirm::Confirmer;
@@ -301,6 +303,7 @@ impl Producer {
     ) -> Result<ClaimEnd, ProducerFailure> {
         let is_draining = plan.as_ref().is_some_and(|plan| plan.is_draining);
         let rules = plan.as_ref().map(|plan| plan.rules.clone());
+        let ddl = self.steps().until_shutdown(self.start_ddl()).await?;
         let log = self.log(preflight, is_draining);
         let opening = session::open(config, &self.metrics, &self.shutdown, log);
         let mut session = self.steps().until_shutdown(opening).await?;
@@ -348,8 +351,13 @@ impl Producer {
                 }
                 let since = Instant::now();
                 let mut names = std::mem::take(&mut self.names);
-                let replication_loop =
-                    self.replication_loop(config, preflight, &session, lane, routing, &mut names);
+                let replication_loop = self.replication_loop(
+                    config,
+                    preflight,
+                    &session,
+                    (lane, routing, ddl),
+                    &mut names,
+                );
                 let ended = replication_loop
                     .run(&mut session.receiver, &mut session.status, drain)
                     .await;
@@ -380,6 +388,15 @@ impl Producer {
             }
         }
         ended
+    }
+
+    /// Reads the key with which the claim verifies schema changes.
+    async fn start_ddl(&self) -> Result<DdlState, ProducerFailure> {
+        if !self.options.replicates_ddl {
+            return Ok(DdlState::default());
+        }
+        let key = ddl::read_key(&self.config.publisher, self.omits_messages).await?;
+        Ok(DdlState::new(Some(key)))
     }
 
     /// What is known of the log before the slot is taken.
@@ -483,8 +500,7 @@ impl Producer {
         config: &'a Config,
         preflight: &ClaimPreflight,
         session: &WalsenderSession,
-        lane: ClaimedLanes,
-        routing: Option<RoutingState>,
+        (lane, routing, ddl): (ClaimedLanes, Option<RoutingState>, DdlState),
         names: &'a mut SeenTableNames,
     ) -> ReplicationLoop<'a> {
         let Config {
@@ -522,6 +538,7 @@ impl Producer {
                 None => Encoder::new(preflight.topic.record_bytes_max(limits)),
             },
             routing,
+            ddl,
             spools: SpoolSet::new(limits),
             registry: Arc::clone(&preflight.registry),
             names,

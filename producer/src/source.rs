@@ -1,6 +1,7 @@
 //! The publisher: server facts, publications, the slot and replication feedback.
 
 pub(crate) mod connect;
+pub(crate) mod ddl;
 pub(crate) mod facts;
 pub(crate) mod failover;
 pub(crate) mod feedback;

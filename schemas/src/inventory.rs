@@ -79,9 +79,17 @@ pub struct Inventory {
     pub members: Vec<Member>,
     /// Tables whose changes the producer has sent under a name that another table has now.
     pub displaced: Vec<(u32, TableName)>,
+    /// If DDL is replicated, a number that stays the same while every command is captured.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub capture: i64,
 }
 
 impl Inventory {
+    /// Whether the topic has a schema change for every command between this inventory and `next`.
+    pub fn is_captured_until(&self, next: &Self) -> bool {
+        self.capture != 0 && self.capture == next.capture && self.publications == next.publications
+    }
+
     /// Whether all these publications exist. If one was renamed or dropped, the producer stops and
     /// the inventory says nothing about its tables.
     pub fn has_publications(&self, names: &[String]) -> bool {

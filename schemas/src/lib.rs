@@ -9,6 +9,7 @@
 
 pub mod backoff;
 pub mod chain;
+pub mod ddl;
 pub mod envelope;
 pub mod finding;
 pub mod fingerprint;
@@ -26,6 +27,7 @@ pub mod quote;
 pub mod registry;
 pub mod row;
 pub mod schema_copy;
+pub mod sequences;
 pub mod snapshot;
 pub mod snapshot_settings;
 pub mod table;

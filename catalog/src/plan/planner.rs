@@ -210,12 +210,17 @@ impl<'a> MigrationPlanner<'a> {
                 let facts = new
                     .facts
                     .iter()
-                    .filter(|(fact, _)| fact.starts_with("not null"));
+                    .filter(|(fact, _)| fact.starts_with("not null"))
+                    .filter(|_| new.fact("not null") == Some("true"));
                 blank
                     .facts
                     .extend(facts.map(|(fact, value)| (fact.clone(), value.clone())));
             }
             _ if is_passed_down => {}
+            (ObjectKind::Column, Some(_)) if new.note("fill") == " GENERATED" => {
+                self.plan_identity_column(new, phase);
+                return;
+            }
             (ObjectKind::Column, Some(table)) => self.plan_column(new, table, phase),
             (kind, _) => {
                 if let Some(sql) = statements::create(new, columns) {
@@ -269,6 +274,14 @@ impl<'a> MigrationPlanner<'a> {
             self.push(phase, &new.id, add);
             return;
         }
+        // A replicated command knows what the existing rows got.
+        if let Some(fill) = new.notes.get("fill") {
+            self.push(phase, &new.id, format!("{add}{fill}"));
+            if !fill.is_empty() {
+                self.drop_filling_default(new, table);
+            }
+            return;
+        }
         let (value, mut copy) = fill_column(new, table, self.source);
         // PostgreSQL appends a new column. One that precedes an existing column had another name.
         let columns = self.source.get(table).map(|table| self.columns(table));
@@ -288,6 +301,28 @@ impl<'a> MigrationPlanner<'a> {
         // The default also fills the rows that were inserted in the old shape and are on their way.
         let sql = format!("{add} DEFAULT {value}");
         self.push(phase, &new.id, sql).copy = copy;
+        self.drop_filling_default(new, table);
+    }
+
+    /// Adds a column together with its identity, which numbers the existing rows.
+    fn plan_identity_column(&mut self, new: &CatalogObject, phase: PlanPhase) {
+        let id = ObjectId::new(ObjectKind::Identity, &new.id.name);
+        let Some(identity) = self.source.get(&id) else {
+            return;
+        };
+        self.planned.insert(&identity.id, phase);
+        let name = new.fact("not null name");
+        let sql = format!(
+            "ALTER TABLE {} ADD {}{} NOT NULL {}",
+            new.note("table"),
+            statements::define_column(new),
+            name.map_or_else(String::new, |name| format!(" CONSTRAINT {name}")),
+            statements::define_identity(identity)
+        );
+        self.push(phase, &new.id, sql);
+    }
+
+    fn drop_filling_default(&mut self, new: &CatalogObject, table: &ObjectId) {
         if self
             .source
             .get(&ObjectId::new(ObjectKind::Default, &new.id.name))

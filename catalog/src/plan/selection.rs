@@ -17,6 +17,8 @@ pub(super) struct ObjectSelection {
     /// Columns that replace one of another name, whose values may have been theirs.
     pub(super) suspects: BTreeSet<ObjectId>,
     pub(super) left: BTreeMap<ObjectId, String>,
+    /// Those that are left although the target has them, so that others can still be built on them.
+    unchanged: BTreeSet<ObjectId>,
 }
 
 impl ObjectSelection {
@@ -177,6 +179,7 @@ impl ObjectSelection {
                         "Add --allow-drop to replace its values by generated ones.",
                     );
                 } else if holds_data(new, target) {
+                    self.unchanged.insert(id.clone());
                     self.leave(
                         id,
                         "Change it on the subscriber yourself, as the migration did.",
@@ -262,8 +265,8 @@ impl ObjectSelection {
                 }
             }
         }
-        let is_absent = |(_, remedy): &(&ObjectId, &String)| !remedy.starts_with("Change it");
-        let mut queue = Vec::from_iter(self.left.iter().filter(is_absent).map(|one| one.0.clone()));
+        let absent = self.left.keys().filter(|id| !self.unchanged.contains(id));
+        let mut queue = Vec::from_iter(absent.cloned());
         if queue.is_empty() {
             return;
         }

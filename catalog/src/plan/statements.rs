@@ -33,7 +33,7 @@ pub(super) const SET_AFTERWARDS: [&str; 15] = [
 ];
 
 /// The keyword and name by which ALTER, COMMENT and GRANT refer to the object.
-pub(super) fn reference(object: &CatalogObject) -> String {
+pub(crate) fn reference(object: &CatalogObject) -> String {
     match object.kind() {
         ObjectKind::Other => object.id.name.clone(),
         ObjectKind::Identity => format!("SEQUENCE {}", value(object, "sequence")),
@@ -51,7 +51,8 @@ fn clause(object: &CatalogObject, fact: &str, text: &str) -> String {
     value.map_or_else(String::new, |value| text.replace("{}", value))
 }
 
-fn list(object: &CatalogObject, fact: &str) -> Vec<String> {
+/// The elements of a fact that is a JSON array.
+pub(crate) fn list(object: &CatalogObject, fact: &str) -> Vec<String> {
     serde_json::from_str(value(object, fact)).unwrap_or_default()
 }
 
@@ -65,8 +66,15 @@ pub(super) fn define_column(column: &CatalogObject) -> String {
     )
 }
 
+/// The clause that makes a column an identity column.
+pub(super) fn define_identity(identity: &CatalogObject) -> String {
+    let [mode, sequence, definition] =
+        ["mode", "sequence", "definition"].map(|fact| value(identity, fact));
+    format!("GENERATED {mode} AS IDENTITY (SEQUENCE NAME {sequence} {definition})")
+}
+
 /// Creates an object that is not a column. `columns` are those of a table, in order.
-pub(super) fn create(object: &CatalogObject, columns: &[&CatalogObject]) -> Option<String> {
+pub(crate) fn create(object: &CatalogObject, columns: &[&CatalogObject]) -> Option<String> {
     let (name, table, local) = (&object.id.name, object.note("table"), object.note("local"));
     let (definition, query) = (value(object, "definition"), value(object, "query"));
     let with = |fact: &str, text: &str| clause(object, fact, text);
@@ -106,8 +114,10 @@ pub(super) fn create(object: &CatalogObject, columns: &[&CatalogObject]) -> Opti
                 let named = name
                     .map(|name| format!(" CONSTRAINT {name}"))
                     .unwrap_or_default();
-                let not_null = clause(column, "not null", " NOT NULL");
-                format!("\n    {}{named}{not_null}", define_column(column))
+                match column.fact("not null") {
+                    Some("true") => format!("\n    {}{named} NOT NULL", define_column(column)),
+                    _ => format!("\n    {}", define_column(column)),
+                }
             };
             let columns = Vec::from_iter(columns.iter().map(column)).join(",");
             let key = with("partition key", " PARTITION BY {}");
@@ -116,12 +126,12 @@ pub(super) fn create(object: &CatalogObject, columns: &[&CatalogObject]) -> Opti
         ObjectKind::Default => {
             format!("ALTER TABLE ONLY {table} ALTER {local} SET DEFAULT {definition}")
         }
-        ObjectKind::Identity => format!(
-            "ALTER TABLE {table} ALTER {local} ADD GENERATED {} AS IDENTITY \
-             (SEQUENCE NAME {} {definition})",
-            value(object, "mode"),
-            value(object, "sequence")
-        ),
+        ObjectKind::Identity => {
+            format!(
+                "ALTER TABLE {table} ALTER {local} ADD {}",
+                define_identity(object)
+            )
+        }
         ObjectKind::Constraint | ObjectKind::ForeignKey => {
             format!("ALTER TABLE {table} ADD CONSTRAINT {local} {definition}{not_valid}")
         }
@@ -197,7 +207,13 @@ pub(super) fn remedy(new: &CatalogObject, old: &CatalogObject, fact: &str) -> Fa
             let reset = format!("RESET ({})", names.join(", "));
             let set = format!("SET ({})", list(new, fact).join(", "));
             let actions = [old.fact(fact).map(|_| reset), wanted.map(|_| set)];
-            alter(&Vec::from_iter(actions.into_iter().flatten()).join(", "))
+            let actions = Vec::from_iter(actions.into_iter().flatten()).join(", ");
+            if new.kind() == ObjectKind::Constraint {
+                let (schema, index) = (new.note("qualifier"), new.note("local"));
+                vec![format!("ALTER INDEX {schema}.{index} {actions}")]
+            } else {
+                alter(&actions)
+            }
         }
         (ObjectKind::Extension, "schema") => alter(&choose("SET SCHEMA {}", "")),
         (ObjectKind::Enum, "labels") => return add_labels(new, old),
@@ -248,7 +264,7 @@ fn add_labels(new: &CatalogObject, old: &CatalogObject) -> FactRemedy {
 }
 
 /// The statements that take a table out of its parents, if those or its bound change.
-pub(super) fn detach(new: &CatalogObject, old: &CatalogObject) -> Vec<String> {
+pub(crate) fn detach(new: &CatalogObject, old: &CatalogObject) -> Vec<String> {
     let name = &old.id.name;
     let moves = ["partition of", "partition bound"].map(|fact| new.fact(fact) != old.fact(fact));
     let parent = old.fact("partition of").filter(|_| moves.contains(&true));
@@ -297,7 +313,7 @@ fn alter_table(new: &CatalogObject, old: &CatalogObject, fact: &str) -> FactReme
 }
 
 /// Changes the type of a column. `using` is the expression that is cast to it.
-pub(super) fn retype(column: &CatalogObject, using: Option<&str>) -> String {
+pub(crate) fn retype(column: &CatalogObject, using: Option<&str>) -> String {
     let (table, local, sql) = (
         column.note("table"),
         column.note("local"),
@@ -319,10 +335,21 @@ fn alter_column(new: &CatalogObject, old: &CatalogObject, fact: &str) -> FactRem
         ("generated", None) if value(old, fact).ends_with("STORED") => {
             ("", "DROP EXPRESSION".to_owned())
         }
-        ("not null", Some(_)) => {
-            let add = new
+        ("not null", Some("NOT VALID")) if old.fact(fact).is_some() => {
+            return FactRemedy::Alter(Vec::new());
+        }
+        ("not null", Some(state)) => {
+            let state = if state == "NOT VALID" {
+                " NOT VALID"
+            } else {
+                ""
+            };
+            let name = new
                 .fact("not null name")
-                .map(|name| format!("ALTER TABLE {table} ADD CONSTRAINT {name} NOT NULL {local}"));
+                .filter(|_| old.fact(fact).is_none());
+            let add = name.map(|name| {
+                format!("ALTER TABLE {table} ADD CONSTRAINT {name} NOT NULL {local}{state}")
+            });
             match add {
                 Some(add) => return FactRemedy::Alter(vec![add]),
                 None => ("", "SET NOT NULL".to_owned()),

@@ -303,7 +303,7 @@ impl Resolved {
 }
 
 /// Adds the command that skips a transaction to the hint of the error that it caused.
-pub(crate) fn offer_skip(stop: Stop, xid: u32, commit_lsn: Lsn) -> Stop {
+pub fn offer_skip(stop: Stop, xid: u32, commit_lsn: Lsn) -> Stop {
     let (before, between) = SKIP_COMMAND;
     let remedy = stop.hint.as_deref().unwrap_or_default();
     let hint = format!("{remedy} {before}{xid}{between}{commit_lsn}");

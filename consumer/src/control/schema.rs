@@ -23,6 +23,7 @@ const OLDEST_USABLE: i32 = 3;
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum SchemaFeature {
     Conflicts,
+    Ddl,
     Holds,
     Lanes,
     OutOfSync,
@@ -34,6 +35,7 @@ impl SchemaFeature {
     fn required_version(self) -> i32 {
         match self {
             Self::Conflicts | Self::Holds | Self::Lanes | Self::OutOfSync | Self::TableSync => 4,
+            Self::Ddl => 5,
         }
     }
 }
@@ -59,6 +61,7 @@ pub const STEPS: [&str; VERSION as usize] = [
     concat!(
         include_str!("schema/version_5/start.sql"),
         include_str!("schema/version_5/definers.sql"),
+        include_str!("schema/version_5/ddl.sql"),
         include_str!("schema/version_5/writer_views.sql"),
         include_str!("schema/version_5/missed_updates.sql"),
         include_str!("schema/version_5/deferred_ddl.sql"),

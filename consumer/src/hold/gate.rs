@@ -147,7 +147,7 @@ fn hides(snapshot: &Request, xid: u32) -> bool {
 fn changes_rows(part: &Part) -> bool {
     match part.kind {
         LinkKind::Transaction => !part.tables.is_empty() || part.number > 0 || !part.last,
-        kind => kind == LinkKind::CommitPrepared,
+        kind => matches!(kind, LinkKind::CommitPrepared | LinkKind::Ddl),
     }
 }
 

@@ -97,6 +97,11 @@ impl CatalogWatcher {
         self.session.reset();
     }
 
+    /// Forgets the mappings, because a schema change is applied.
+    pub(super) fn forget_mappings(&mut self) {
+        self.relations.forget();
+    }
+
     /// The cached mapping of a table.
     pub(super) fn cached(&self, table: &TableRef) -> Option<&Target> {
         self.relations.get(table)

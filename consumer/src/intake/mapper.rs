@@ -14,6 +14,7 @@
 //! The engine can request a prepared transaction at any time: while a later record waits, and after
 //! the last usable record. The task therefore ends only when it is told to.
 
+mod ddl;
 mod outlet;
 
 use std::sync::Arc;
@@ -30,10 +31,12 @@ use walbraid_schemas::envelope::{Body, Envelope, LinkKind, Part, TableRef};
 use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::{Lsn, Stop};
 
+use self::ddl::RecordRoute;
 use self::outlet::MapperOutlet;
 use crate::error::{Failure, Trouble};
 use crate::intake::admission::Admission;
 use crate::intake::catalog_watcher::CatalogWatcher;
+use crate::intake::ddl_intake::{DdlIntake, SettleRequest};
 use crate::intake::mark_writer::MarkWriter;
 use crate::intake::prepared_reader::{PreparedItem, PreparedReader, PreparedRequest};
 use crate::intake::sequence_writer::SequenceWriter;
@@ -64,6 +67,10 @@ pub(crate) enum MapperOutput {
     TablesChanged,
     /// The next link, which commits at this LSN, is held back.
     Withheld(Lsn),
+    /// The mapper waits until everything before the next link is applied.
+    Settle(SettleRequest),
+    /// The epoch must end: with this temporary error, or in order to read a transaction again.
+    Interrupted(Option<Failure>),
     /// A reply to a [`PreparedRequest`].
     Stored {
         /// The number of the request.
@@ -76,6 +83,8 @@ pub(crate) enum MapperOutput {
 pub(crate) struct RecordMapper {
     pub(crate) catalog: CatalogWatcher,
     pub(crate) admission: Admission,
+    /// Set if DDL is replicated.
+    pub(crate) ddl: Option<DdlIntake>,
     /// Set if sequences are replicated.
     pub(crate) sequences: Option<SequenceWriter>,
     tables: Tables,
@@ -99,6 +108,7 @@ impl RecordMapper {
             tables: tables.seen(catalog.session.trouble.clone()),
             catalog,
             admission,
+            ddl: None,
             sequences: None,
             marks: MarkWriter::new(marks),
             topic: topic.to_owned(),
@@ -135,6 +145,7 @@ impl RecordMapper {
         let mut outlet = MapperOutlet::new(output, changed, stop);
         // Any error has been reported, or the receiver is gone.
         let _ = self.work(&mut fetch, &mut requests, &mut outlet).await;
+        self.ddl.iter_mut().for_each(DdlIntake::close);
         if let Some(fetch) = fetch {
             fetch.stop().await;
         }
@@ -218,8 +229,15 @@ impl RecordMapper {
             Box::pin(sequences.serve_batch(&records, session, &outlet.stop)).await;
         }
         outlet.expect(records.len());
-        for record in records {
+        for mut record in records {
+            let mut route = self.route(&mut record);
+            if let RecordRoute::Examine(position) = route {
+                route = Box::pin(self.intercept(&mut record, position, requests, outlet)).await?;
+            }
             let targets = loop {
+                if route == RecordRoute::Pass {
+                    break Vec::new();
+                }
                 tokio::select! {
                     biased;
                     Some(request) = requests.recv() => self.serve_request(&request, outlet).await?,
@@ -256,11 +274,13 @@ impl RecordMapper {
     ) -> Result<Option<Stored>, Failure> {
         let (mut reader, read) = (PreparedReader::new(request), request.wanted.read);
         loop {
-            let (record, last) = match reader.next(&mut self.catalog.session, &outlet.stop).await? {
-                PreparedItem::Record(record, last) => (record, last),
-                PreparedItem::Missing(missing) => return Ok(Some(missing)),
-                PreparedItem::End => return Ok(None),
-            };
+            let (mut record, last) =
+                match reader.next(&mut self.catalog.session, &outlet.stop).await? {
+                    PreparedItem::Record(record, last) => (record, last),
+                    PreparedItem::Missing(missing) => return Ok(Some(missing)),
+                    PreparedItem::End => return Ok(None),
+                };
+            self.examine_stored(&mut record, outlet).await?;
             self.wait_for_room(outlet).await?;
             let targets = self.admit_record(&record, outlet).await?;
             let record = self.build_input(*record, targets)?.record;
@@ -293,6 +313,7 @@ impl RecordMapper {
 
     /// Polls for a hold and, if that is due, for changed relations and cleared marks.
     async fn poll_subscriber(&mut self, outlet: &mut MapperOutlet) -> Result<(), Failure> {
+        self.ddl.iter_mut().for_each(DdlIntake::expire);
         let catalog = &mut self.catalog;
         self.admission
             .poll(&mut catalog.session, &outlet.stop)

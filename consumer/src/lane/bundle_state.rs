@@ -10,6 +10,7 @@ use crate::error::{Failure, Retry};
 use crate::intake::admission::Admission;
 use crate::intake::catalog_session::CatalogSession;
 use crate::intake::catalog_watcher::{CatalogWatcher, TableRules};
+use crate::intake::ddl_intake::DdlIntake;
 use crate::intake::mapper::RecordMapper;
 use crate::intake::sequence_writer::SequenceWriter;
 use crate::lane::context::LaneContext;
@@ -74,6 +75,7 @@ impl BundleState {
         );
         let admission = Admission::new(&config.stream, &lane.bundle.lanes);
         let mut mapper = RecordMapper::new(topic, tables, catalog, admission, marks);
+        mapper.ddl = (lane.options.replicates_ddl).then(|| DdlIntake::new(lane.ddl()));
         mapper.sequences = SequenceWriter::new(&lane.options, &lane.metrics);
         Ok(Self {
             epoch: 0,

@@ -9,7 +9,8 @@ use uuid::Uuid;
 use walbraid_schemas::notice::Stop;
 
 use crate::config::{Bundle, Config, Options, Workers};
-use crate::control::stream::Stream;
+use crate::control::stream::{self, Stream};
+use crate::ddl::DdlContext;
 use crate::lane::peers::SharedExchange;
 use crate::log::client::Clients;
 use crate::log::group::Group;
@@ -123,6 +124,18 @@ impl LaneContext {
             database_oid: self.database_oid,
             owner: self.owner,
             metrics: self.metrics.copies.clone(),
+        }
+    }
+
+    /// The context in which this bundle applies schema changes.
+    pub(crate) fn ddl(&self) -> DdlContext {
+        let origins = stream::origins(self.database_oid, &self.stream, 0);
+        DdlContext {
+            config: Arc::clone(&self.config),
+            options: Arc::clone(&self.options),
+            lane: self.number,
+            origin: (self.options.needs_origins()).then(|| origins.schema_changes()),
+            metrics: self.metrics.ddl(),
         }
     }
 

@@ -21,6 +21,7 @@ mod start;
 mod takeover;
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::sync::mpsc;
@@ -40,6 +41,7 @@ use self::reporting::{EpochReporter, STATUS_MS};
 use crate::config::application_name;
 use crate::control::fan_out::waive_earlier_prepare;
 use crate::error::{Failure, in_time};
+use crate::intake::ddl_intake::{SettleRequest, SettledGuard};
 use crate::intake::mapper::MapperOutput;
 use crate::intake::prepared_reader::PreparedRequest;
 use crate::lane::bundle_state::BundleState;
@@ -168,6 +170,10 @@ struct Epoch<'a> {
     pause: CancellationToken,
     /// The layout that the reader met before it asked for a new merge.
     wider: Option<Layout>,
+    /// The mapper's wait for the engine and its peers.
+    settling: Option<SettleRequest>,
+    /// The mapper holds a clone while it applies schema changes.
+    settled: SettledGuard,
     seek_back: bool,
     forget_relations: bool,
     end: Option<EpochEnd>,
@@ -211,7 +217,7 @@ impl Epoch<'_> {
         );
         self.retained.offset.get_or_insert(offset);
         self.step(Event::ReadFrom(start.in_chain()));
-        self.reader.start(offset)
+        self.reader.start(start)
     }
 
     async fn work(&mut self, stop: &CancellationToken) -> Result<EpochEnd, Failure> {
@@ -247,8 +253,21 @@ impl Epoch<'_> {
                     }
                 }
             }
+            self.answer_settle();
             self.peers.publish(&self.engine);
             self.report();
+        }
+    }
+
+    /// Lets the mapper go on once everything before its next link is applied.
+    fn answer_settle(&mut self) {
+        let is_settled = |request: &mut SettleRequest| {
+            let (lanes, lsn, timeline) = request.peers;
+            self.end.is_none() && self.engine.settle(lanes, lsn, timeline)
+        };
+        if let Some(request) = self.settling.take_if(is_settled) {
+            // The mapper is gone if the log is being read again.
+            let _ = request.reply.send(Arc::clone(&self.settled));
         }
     }
 
@@ -260,7 +279,7 @@ impl Epoch<'_> {
         tokio::select! {
             biased;
             () = stop.cancelled() => EpochWakeup::Stop,
-            () = self.pause.cancelled() => EpochWakeup::Pause,
+            () = self.pause.cancelled(), if Arc::strong_count(&self.settled) == 1 => EpochWakeup::Pause,
             Some(event) = self.events.recv() => EpochWakeup::Event(event),
             () = self.peers.advanced() => EpochWakeup::Event(Event::Tick),
             joined = self.pool.joined() => EpochWakeup::Joined(joined),
@@ -293,6 +312,13 @@ impl Epoch<'_> {
             }
             MapperOutput::Stored { read, stored } => self.step(Event::Stored { read, stored }),
             MapperOutput::Answered => {}
+            MapperOutput::Settle(request) => self.settling = Some(request),
+            MapperOutput::Interrupted(Some(failure)) => return Err(failure),
+            MapperOutput::Interrupted(None) => {
+                self.end = Some(EpochEnd::Again(
+                    "a transaction with schema changes is read again",
+                ));
+            }
             MapperOutput::Withheld(commit_lsn) => self.handle(Input::Withheld(commit_lsn)),
             MapperOutput::Remerge(wider) => {
                 self.wider = wider;

@@ -134,6 +134,13 @@ impl LaneProgressMap {
         rows
     }
 
+    /// The lane id and the position of the link whose last record has this offset.
+    pub(crate) fn link_position(&self, merged_offset: i64) -> Option<(i32, Position)> {
+        let entries = self.lock();
+        let link = (entries.links.iter()).find(|link| link.merged_offset == merged_offset)?;
+        Some((entries.lanes[link.input].lane_id, link.position))
+    }
+
     /// Retires the links that end at or below `lsn`, which the subscriber has flushed.
     pub(crate) fn flushed(&self, lsn: Lsn) {
         let entries = &mut *self.lock();

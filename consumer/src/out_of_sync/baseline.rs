@@ -106,6 +106,9 @@ impl Baseline {
     ) -> Vec<Mark> {
         let mut differences = inventory::differences(&self.inventory, next);
         differences.extend(self.columns.differences(&self.inventory, next));
+        // Applying the schema changes repeats the others, or marks their tables.
+        let is_carried = options.replicates_ddl && self.inventory.is_captured_until(next);
+        differences.retain(|one| !is_carried || matches!(one.cause, "redefined" | "truncated"));
         let mut marks: Vec<Mark> = differences
             .iter()
             .filter_map(|one| self.mark(one, local))
@@ -114,7 +117,7 @@ impl Baseline {
         for (_, table) in next
             .displaced
             .iter()
-            .filter(|(oid, _)| !known.contains(oid))
+            .filter(|(oid, _)| !is_carried && !known.contains(oid))
         {
             let reason = "on the publisher, it was replaced by another table";
             marks.push(Mark::new(table.clone(), "replaced", reason));

@@ -74,6 +74,21 @@ impl Mark {
         self
     }
 
+    /// The same mark, whose cause had occurred at this LSN of the publisher.
+    pub(crate) fn seen_at(mut self, lsn: Lsn) -> Self {
+        self.seen_lsn = Some(lsn);
+        self
+    }
+
+    /// The same mark, which ends when the subscriber's `relation` is no longer part of the table.
+    pub(crate) fn until_removed(mut self, relation: u32) -> Self {
+        self.until = Some(ClearCondition {
+            relation,
+            belongs: false,
+        });
+        self
+    }
+
     /// Whether DDL on the subscriber can clear the mark.
     pub(crate) fn awaits_ddl(&self) -> bool {
         self.until.is_some()

@@ -220,7 +220,11 @@ impl MarkTracker {
         local: &LocalTables,
     ) -> Vec<Mark> {
         let mut renames: HashSet<(TableName, TableName)> = HashSet::new();
-        for was in self.baseline.iter().flat_map(|one| &one.inventory.members) {
+        // A replicated rename moves the marks itself.
+        let replicates_ddl = self.options.replicates_ddl;
+        let earlier = self.baseline.iter().map(|one| &one.inventory);
+        let earlier = earlier.filter(|one| !(replicates_ddl && one.is_captured_until(next)));
+        for was in earlier.flat_map(|one| &one.members) {
             if let Ok(at) = next.members.binary_search_by_key(&was.oid, |now| now.oid)
                 && next.members[at].target() != was.target()
             {

@@ -4,6 +4,7 @@ pub(crate) mod watch;
 
 use bytes::Bytes;
 use walbraid_apply::prepared::Wanted;
+use walbraid_apply::unit::Ending;
 use walbraid_wire::Sql;
 
 use crate::error::Failure;
@@ -55,4 +56,16 @@ pub(crate) async fn read(
     rows.iter()
         .map(|row| Ok(Bytes::from(row.try_get::<_, Vec<u8>>(0)?)))
         .collect()
+}
+
+/// Replaces a transaction's records by its applied marker, in the caller's transaction.
+pub(crate) async fn mark_applied(
+    sql: &Sql,
+    lane_id: i32,
+    wanted: &Wanted,
+    ending: &Ending,
+) -> Result<(), Failure> {
+    let statements = StoreStatements::new(lane_id, sql.server_encoding());
+    let commit = statements.commit(&wanted.gid, wanted.xid, Some(ending));
+    Ok(commit.run(sql).await.map(drop)?)
 }

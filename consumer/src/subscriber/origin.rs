@@ -82,6 +82,11 @@ impl LaneOrigins {
         format!("{}copy", self.prefix())
     }
 
+    /// The name of the origin under which schema changes are applied.
+    pub(crate) fn schema_changes(&self) -> String {
+        format!("{}ddl", self.prefix())
+    }
+
     /// Reserves the lowest-numbered free origin until the session ends. All engines of a stream use
     /// the origins of lane 0, so a rebalance leaves none behind.
     pub(crate) async fn reserve(

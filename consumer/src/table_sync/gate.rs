@@ -125,7 +125,8 @@ pub(crate) async fn enter(
     in_time(limit, read_parked(sql, stream, options)).await
 }
 
-async fn read_parked(sql: &Sql, stream: &str, options: &Options) -> Result<ParkedTables, Failure> {
+/// The tables that are not ready.
+pub(crate) async fn read_parked(sql: &Sql, stream: &str, options: &Options) -> Result<ParkedTables, Failure> {
     let mut tables = ParkedTables::default();
     if schema::supports(sql, SchemaFeature::TableSync).await? {
         let select = "SELECT table_schema, table_name, id FROM walbraid.table_sync_writer

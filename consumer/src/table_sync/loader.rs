@@ -22,6 +22,7 @@ mod handover;
 mod job;
 mod load;
 mod parameter;
+mod pipeline;
 mod plan;
 mod repair;
 mod replay;
@@ -37,6 +38,9 @@ use tokio::sync::Notify;
 
 pub(crate) use self::context::LoaderContext;
 use self::coordinator::LoadCoordinator;
+pub(crate) use self::pipeline::ChangePipeline;
+pub(crate) use self::plan::mark_narrowed;
+pub(crate) use self::sessions::redact;
 use crate::error::{Failure, Retry, in_time};
 
 /// The pause after a permanent error that affects all tables, such as a missing Kafka ACL.

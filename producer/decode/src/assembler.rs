@@ -29,6 +29,7 @@
 
 pub(crate) mod event;
 pub(crate) mod kept;
+mod message;
 mod sealed;
 mod streamed;
 pub(crate) mod streams;

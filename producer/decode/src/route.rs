@@ -13,7 +13,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use walbraid_schemas::lanes::{Dependency, LaneInfo, Layout, Rules, TRACKED_MAX, TrackedKey};
-use walbraid_schemas::{LinkKind, Lsn, TableRef};
+use walbraid_schemas::{LinkKind, Lsn, TableRef, ddl};
 
 pub use self::catalog::{ForeignKey, TableKeys, UniqueKey};
 use self::history::{KeyAccess, WriteHistory};
@@ -173,6 +173,7 @@ impl Router {
             // The publisher may or may not send the messages of a rolled-back subtransaction, so
             // they must not choose the lane.
             ChangeKind::Message(message) => {
+                self.link.is_barrier |= message.prefix == ddl::PREFIX;
                 self.link.message_bytes +=
                     message.prefix.len() + message.content.len() + MESSAGE_OVERHEAD_BYTES;
                 if self.link.message_bytes > LEADING_MESSAGE_BYTES_MAX {

@@ -15,6 +15,7 @@
 //!
 //! While there is no room the walsender is not read; its own back-pressure stops the decoding.
 
+mod ddl;
 mod kept;
 mod names;
 mod routing;
@@ -42,6 +43,7 @@ use crate::source::sequences::SequenceWatcher;
 use crate::source::{message, publication};
 use crate::stream::spool::SpoolSet;
 use crate::writer::lane_writer::ClaimedLanes;
+pub(crate) use ddl::DdlState;
 pub(crate) use names::SeenTableNames;
 pub(crate) use routing::RoutingState;
 
@@ -94,6 +96,7 @@ pub(crate) struct ReplicationLoopStart<'a> {
     pub names: &'a mut SeenTableNames,
     pub lane: ClaimedLanes,
     pub routing: Option<RoutingState>,
+    pub ddl: DdlState,
     pub feedback: FeedbackSender,
     pub metrics: ProducerMetrics,
     pub shutdown: CancellationToken,
@@ -111,6 +114,7 @@ pub(crate) struct ReplicationLoop<'a> {
     lane: ClaimedLanes,
     /// `None` for a single lane.
     routing: Option<RoutingState>,
+    ddl: DdlState,
     /// The claim ends as soon as its lanes can be closed.
     is_draining: bool,
     feedback: FeedbackSender,
@@ -146,6 +150,7 @@ impl<'a> ReplicationLoop<'a> {
             names,
             lane,
             routing,
+            ddl,
             feedback,
             metrics,
             shutdown,
@@ -175,7 +180,8 @@ impl<'a> ReplicationLoop<'a> {
             heard: Instant::now(),
             commit_time_us: i64::MAX,
             sent_time_us: 0,
-            watcher: InventoryWatcher::start(publisher, walsender),
+            watcher: InventoryWatcher::start(publisher, walsender, ddl.is_on()),
+            ddl,
             inventory: None,
         }
     }
@@ -383,13 +389,19 @@ impl<'a> ReplicationLoop<'a> {
         }
     }
 
-    async fn data(&mut self, message: XLogData) -> Result<(), ProducerFailure> {
+    async fn data(&mut self, mut message: XLogData) -> Result<(), ProducerFailure> {
         self.received = self.received.max(message.start);
         self.sent_time_us = message.server_time_us.saturating_add(POSTGRES_EPOCH_US);
         if let Some(routing) = &mut self.routing
             && message.data.starts_with(b"R")
         {
             routing.described();
+        }
+        if message.data.starts_with(b"M") {
+            match Box::pin(self.authenticate(&message.data)).await? {
+                Some(data) => message.data = data,
+                None => return Ok(()),
+            }
         }
         self.hold(&message.data);
         let events = self.assembler.push(message.start, &message.data);
@@ -446,7 +458,13 @@ impl<'a> ReplicationLoop<'a> {
         if self.left_out {
             return Ok(());
         }
-        self.write(event).await
+        match event {
+            Event::Change(change) if self.ddl.concerns(&change) => {
+                Box::pin(self.write_with_ddl(change)).await
+            }
+            Event::Commit(_) => self.write(event).await.map(|()| self.ddl.end_link()),
+            event => self.write(event).await,
+        }
     }
 
     /// Whether a transaction is not carried: it is in the log already, or of foreign origin.

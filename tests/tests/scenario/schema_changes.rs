@@ -1,7 +1,7 @@
 //! `schema diff`, `schema apply` and `setup --create-schema=all`.
 
 mod long;
-mod random;
+pub(crate) mod random;
 
 use serde_json::Value;
 use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};

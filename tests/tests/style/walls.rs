@@ -20,6 +20,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "walbraid-producer",
         &[
+            "walbraid-catalog",
             "walbraid-decode",
             "walbraid-kafka",
             "walbraid-schemas",
@@ -31,6 +32,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "walbraid-consumer",
         &[
             "walbraid-apply",
+            "walbraid-catalog",
             "walbraid-kafka",
             "walbraid-schemas",
             "walbraid-wire",

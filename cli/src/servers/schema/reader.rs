@@ -4,13 +4,11 @@ use std::collections::BTreeMap;
 
 use tokio_postgres::{Error, Row};
 use walbraid_catalog::{
-    CatalogAddress, CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant,
-    SchemaBuilder,
+    ALL_OBJECTS, CatalogAddress, CatalogObject, CatalogSchema, PrivilegeGrant, SchemaBuilder,
+    pair_values,
 };
 
 use crate::servers::session::Session;
-
-const OBJECTS: &str = include_str!("objects.sql");
 
 const COMMENTS: &str = "
 SELECT classoid, objoid, objsubid, description FROM pg_description
@@ -44,14 +42,11 @@ pub(super) async fn describe(session: &Session, lowest_major: i32) -> Result<Cat
         .batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
         .await?;
     let mut builder = SchemaBuilder::default();
-    for row in session.query(OBJECTS, &[&lowest_major]).await? {
-        let Some(kind) = ObjectKind::named(row.try_get(0)?) else {
+    for row in session.query(ALL_OBJECTS, &[&lowest_major]).await? {
+        let names = (row.try_get(0)?, row.try_get(4)?, row.try_get(5)?);
+        let Some(object) = CatalogObject::from_row(names, pairs(&row, 9)?, pairs(&row, 10)?) else {
             continue;
         };
-        let id = ObjectId::new(kind, row.try_get::<_, &str>(5)?);
-        let mut object = CatalogObject::new(id, row.try_get::<_, &str>(4)?);
-        (object.facts, object.notes) = (pairs(&row, 9)?, pairs(&row, 10)?);
-        unquote_json(&mut object);
         let has_parent = row.try_get::<_, Option<u32>>(6)?.is_some();
         let parent = has_parent.then(|| address(&row, 6)).transpose()?;
         builder.add_object(address(&row, 1)?, parent, object);
@@ -75,41 +70,11 @@ pub(super) async fn describe(session: &Session, lowest_major: i32) -> Result<Cat
     Ok(builder.finish())
 }
 
-/// With `quote_all_identifiers`, older versions quote the type `json` and newer ones do not.
-fn unquote_json(object: &mut CatalogObject) {
-    let unquote = |text: &str, quoted: &str| {
-        let mut pieces = text.split(quoted);
-        let mut result = pieces.next().unwrap_or_default().to_owned();
-        for rest in pieces {
-            // A key in a JSON literal, and a part of a qualified name, keep their quotes.
-            let is_type = !result.ends_with(['.', '{']) && !rest.starts_with(['.', ':']);
-            result.extend([if is_type { "json" } else { quoted }, rest]);
-        }
-        result
-    };
-    let is_routine = object.id.kind == ObjectKind::Routine;
-    if is_routine || object.id.kind == ObjectKind::Other {
-        object.id.name = unquote(&object.id.name, "\"json\"");
-    }
-    for (fact, value) in &mut object.facts {
-        match fact.as_str() {
-            "type" | "base type" | "signature" => *value = unquote(value, "\"json\""),
-            "attributes" => *value = unquote(value, "\\\"json\\\""),
-            "definition" if is_routine => {
-                let (head, body) = value.split_at(value.find("\n LANGUAGE ").unwrap_or(0));
-                *value = unquote(head, "\"json\"") + body;
-            }
-            _ => {}
-        }
-    }
-}
-
 fn address(row: &Row, at: usize) -> Result<CatalogAddress, Error> {
     Ok((row.try_get(at)?, row.try_get(at + 1)?, row.try_get(at + 2)?))
 }
 
 fn pairs(row: &Row, at: usize) -> Result<BTreeMap<String, String>, Error> {
     let values: Vec<Option<&str>> = row.try_get(at)?;
-    let pair = |pair: &[Option<&str>]| Some((pair[0]?.to_owned(), pair[1]?.to_owned()));
-    Ok(values.chunks_exact(2).filter_map(pair).collect())
+    Ok(pair_values(&values))
 }

@@ -80,10 +80,24 @@ impl Engine {
         self.pending.lanes.watermark(applied, read)
     }
 
+    /// Whether every link that the engine has received is committed, and each peer among the first
+    /// `lanes` has reached `lsn` on `timeline`. Until then, the engine counts as waiting for them.
+    pub fn settle(&mut self, lanes: u32, lsn: Lsn, timeline: u32) -> bool {
+        let is_drained = self.phase == EnginePhase::Applying
+            && self.log_end.is_none()
+            && self.window.is_empty()
+            && self.pending.units.is_empty()
+            && !self.buffer.awaits();
+        let peers = &mut self.pending.lanes;
+        peers.is_awaited = !peers.have_reached(lanes, lsn, timeline);
+        is_drained && !peers.is_awaited
+    }
+
     /// How urgently this engine needs its peers' progress.
     pub fn activity(&self) -> Activity {
         let lanes = &self.pending.lanes;
         match self.window.get(0) {
+            _ if lanes.is_empty() && lanes.is_awaited => Activity::Waiting,
             _ if lanes.is_empty() => Activity::Idle,
             _ if !lanes.has_work() => Activity::Waiting,
             Some(next) if lanes.holds(next.commit_lsn) => Activity::NearWait,

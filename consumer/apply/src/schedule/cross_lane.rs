@@ -111,6 +111,8 @@ pub(crate) struct CrossLane {
     deferred: Option<(Lsn, WaitReason)>,
     /// The commit LSN of a link that the shell holds back.
     pub(crate) withheld: Lsn,
+    /// The shell waits for the peers.
+    pub(crate) is_awaited: bool,
     coverage: KeyCoverage,
     /// The first table of the link that is being announced.
     routed_by: Option<Arc<str>>,
@@ -350,6 +352,15 @@ impl CrossLane {
     pub(crate) fn is_settled(&self, commit_lsn: Lsn) -> bool {
         self.link(commit_lsn)
             .is_none_or(|link| self.peer_behind(link, link.settled_at).is_none())
+    }
+
+    /// Whether each peer among the first `lanes` has reached `lsn`.
+    pub(crate) fn have_reached(&self, lanes: u32, lsn: Lsn, timeline: u32) -> bool {
+        let mut peers = (0..lanes).filter(|lane| self.has_peers() && self.own & bit(*lane) == 0);
+        peers.all(|lane| {
+            let watermark = self.watermarks.get(lane as usize).copied();
+            watermark.unwrap_or_default().covers(lsn, timeline)
+        })
     }
 
     /// Whether some link is released and not committed.

@@ -8,6 +8,12 @@ pub(super) fn unusable(part: &Part) -> Option<Stop> {
     let at = part.commit_lsn;
     let (what, is_prepared) = match part.kind {
         LinkKind::Transaction | LinkKind::Message => return None,
+        // The caller has applied it, and passes on only its place in the chain.
+        LinkKind::Ddl
+            if part.changes.is_empty() && part.fragment.is_none() && part.gid.is_none() =>
+        {
+            return None;
+        }
         LinkKind::Prepare => ("a PREPARE TRANSACTION", true),
         LinkKind::CommitPrepared => ("a COMMIT PREPARED", true),
         LinkKind::RollbackPrepared => ("a ROLLBACK PREPARED", true),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
-use walbraid_schemas::chain::Position;
+use walbraid_schemas::chain::{self, Position};
 use walbraid_schemas::notice::{Stop, StopKind};
 
 use super::log_end::LogEnd;
@@ -89,10 +89,10 @@ impl LogReader {
         topic::truncated(self.position.end_lsn)
     }
 
-    /// Starts the mapper task at `offset`.
-    pub(super) fn start(&mut self, offset: i64) -> Result<(), Failure> {
-        let fetch = self.reader.fetch(self.position.incarnation, offset)?;
-        self.map(fetch)
+    /// Starts the mapper task.
+    pub(super) fn start(&mut self, start: Start) -> Result<(), Failure> {
+        let fetch = self.reader.fetch(self.position.incarnation, start.offset)?;
+        self.map(fetch, start.in_chain())
     }
 
     /// Seeks in each lane, and starts merging and mapping. Returns the first lane's offset.
@@ -105,11 +105,14 @@ impl LogReader {
         let starts = self.reader.seek_merged(&ledger, hints).await?;
         let offset = starts.first().map(|lane| lane.start.offset);
         let fetch = self.reader.fetch_merged(starts, ledger, lane_count);
-        self.map(fetch).map(|()| offset)
+        self.map(fetch, chain::Start::Offset).map(|()| offset)
     }
 
-    fn map(&mut self, fetch: Fetch) -> Result<(), Failure> {
-        let mapper = self.mapper.take().ok_or_else(lost_mapper)?;
+    fn map(&mut self, fetch: Fetch, start: chain::Start) -> Result<(), Failure> {
+        let mut mapper = self.mapper.take().ok_or_else(lost_mapper)?;
+        if let Some(ddl) = &mut mapper.ddl {
+            ddl.restart(self.position, start);
+        }
         let (sender, resolved) = mpsc::channel(BATCHES_MAX);
         let changed = Arc::new(Notify::new());
         let (questions, asked) = mpsc::unbounded_channel();

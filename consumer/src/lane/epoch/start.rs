@@ -25,6 +25,7 @@ use crate::control::stream;
 use crate::diagnostics::explain::{ExplainWriter, Statistics};
 use crate::diagnostics::recording;
 use crate::error::{Failure, in_time};
+use crate::intake::ddl_intake::{OwnedLanes, SettledGuard};
 use crate::lane::bundle_state::BundleState;
 use crate::lane::context::LaneContext;
 use crate::lane::flusher::{AppliedCommit, Flusher};
@@ -138,6 +139,14 @@ impl<'a> Epoch<'a> {
             explained,
             recorder,
         };
+        if let Some(ddl) = retained.mapper.as_mut().and_then(|one| one.ddl.as_mut()) {
+            ddl.lanes = OwnedLanes {
+                ownerships: [&[taken.ownership][..], &owned.others].concat(),
+                leader_id: owned.leader_id,
+                ledger: ledger.clone(),
+                has_peers: lane.bundle.has_peers(),
+            };
+        }
         let reader = LogReader::new(reader, position, ledger.clone(), retained.mapper.take());
         Ok(Self {
             lane,
@@ -148,6 +157,8 @@ impl<'a> Epoch<'a> {
             engine,
             outputs: Vec::new(),
             wider: None,
+            settling: None,
+            settled: SettledGuard::default(),
             wake_at_ms: None,
             pool,
             peers,

@@ -52,6 +52,9 @@ const COPY_BACK_OFF: BackOff = BackOff {
     max_ms: 300_000,
 };
 
+/// How long a table that is not published under its name waits for a replicated schema change.
+const SCHEMA_CHANGE_WAIT: Duration = Duration::from_secs(600);
+
 /// The loader from its fence until it has no work or meets a temporary error.
 pub(super) struct LoadCoordinator<'a> {
     context: &'a Arc<LoaderContext>,
@@ -229,6 +232,11 @@ impl<'a> LoadCoordinator<'a> {
         for (&request, table) in &mut self.tables {
             match feed.failure(request, table).cloned() {
                 _ if !table.needs_copy() || table.running > 0 => {}
+                // A schema change on its way renames the table or ends its copy.
+                Some(failure)
+                    if failure.kind == FailureKind::NotPublished
+                        && self.context.options.replicates_ddl
+                        && table.seen_at.elapsed() < SCHEMA_CHANGE_WAIT => {}
                 Some(failure) if failure.kind == FailureKind::NotPublished => {
                     abandon(&self.sql, &mut table.row, "it is not published").await?;
                 }
@@ -396,13 +404,14 @@ impl<'a> LoadCoordinator<'a> {
         };
         table.is_obsolete = true;
         let (next, delay) = (Uuid::new_v4(), COPY_BACK_OFF.pause(table.row.failures + 1));
-        tracing::warn!(
-            hint = stop.hint,
-            retry_in_s = delay.as_secs(),
-            "cannot copy table {}: {}",
-            table.row.name,
-            stop.message
-        );
+        let (hint, retry_in_s) = (&stop.hint, delay.as_secs());
+        let message = format!("cannot copy table {}: {}", table.row.name, stop.message);
+        // A snapshot can be ahead of the schema changes that the lanes have applied.
+        if self.context.options.replicates_ddl && table.row.failures < 3 {
+            tracing::info!(hint, retry_in_s, "{message}");
+        } else {
+            tracing::warn!(hint, retry_in_s, "{message}");
+        }
         self.delayed.insert(next, Instant::now() + delay);
         store::restart(&self.sql, &table.row, next, stop).await
     }

@@ -139,7 +139,9 @@ impl LoadPlan {
         narrowed: BTreeSet<usize>,
     ) -> Result<(), Failure> {
         match &self.filter {
-            Some(filter) => mark_narrowed(session, context, filter.mapped(), narrowed).await,
+            Some(filter) => {
+                mark_narrowed(session, &context.stream.name, filter.mapped(), narrowed).await
+            }
             None => Ok(()),
         }
     }
@@ -174,9 +176,9 @@ pub(super) async fn map(
 }
 
 /// Marks the table out of sync for each of these published columns.
-pub(super) async fn mark_narrowed(
+pub(crate) async fn mark_narrowed(
     session: &Session,
-    context: &LoaderContext,
+    stream: &str,
     mapped: &Mapped,
     places: BTreeSet<usize>,
 ) -> Result<(), Failure> {
@@ -184,7 +186,7 @@ pub(super) async fn mark_narrowed(
         let narrowed = NarrowedColumn::new(mapped, place);
         let name = TableName::new(&*mapped.table().schema, &*mapped.table().name);
         let mark = Mark::new(name, "narrowed", narrowed.reason()).about(narrowed.column());
-        out_of_sync::insert(session, &context.stream.name, &mark).await?;
+        out_of_sync::insert(session, stream, &mark).await?;
     }
     Ok(())
 }

@@ -8,23 +8,18 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
 use tokio_postgres::types::PgLsn;
 use walbraid_apply::binding::Builder;
 use walbraid_apply::mapping::Mapped;
-use walbraid_apply::statement::{Expect, Statement};
-use walbraid_apply::{ReplayStatements, unpack_parked};
-use walbraid_schemas::inventory::TableName;
+use walbraid_apply::unpack_parked;
 use walbraid_schemas::{Change, Lsn, StopKind, Table};
 
 use super::context::LoaderContext;
-use super::parameter::{EncodedParameter, prepare};
+use super::pipeline::ChangePipeline;
 use super::plan;
 use super::sessions::redact;
 use crate::config::OnMissing;
 use crate::error::Failure;
-use crate::out_of_sync::{self, Mark};
 use crate::subscriber::catalog::Session;
 use crate::subscriber::target::set_handling;
 use crate::table_sync::writers::has_conflict_rules;
@@ -34,9 +29,6 @@ pub(super) const BEGIN: &str = "BEGIN; SET LOCAL enable_seqscan = off";
 
 /// How long one table may keep a session before others get their turn.
 const TURN: Duration = Duration::from_millis(700);
-
-/// Statements sent before their replies are read.
-const PIPELINE_MAX: usize = 256;
 
 /// The end of the next batch of whole transactions.
 const BATCH_END: &str = "
@@ -115,14 +107,7 @@ impl TableReplay {
     ) -> Result<(), Failure> {
         let (mut lsn, mut position, end) = (self.start(), -1_i64, PgLsn::from(end.0));
         let mut builder = Builder::new(false).for_version(session.server_version().major);
-        let mut pipeline = ReplayPipeline {
-            session,
-            prepared: HashMap::new(),
-            replies: Vec::new(),
-            statements: ReplayStatements::default(),
-            missing_rows: 0,
-            missed_update: false,
-        };
+        let mut pipeline = ChangePipeline::new(session);
         let mut narrowed: HashMap<i64, BTreeSet<usize>> = HashMap::new();
         loop {
             let page = session
@@ -141,7 +126,7 @@ impl TableReplay {
                         new.insert(map(session, context, self.table_id, definition).await?)
                     }
                 };
-                if mapped.relation().hindrances.many_partitions && pipeline.prepared.is_empty() {
+                if mapped.relation().hindrances.many_partitions && pipeline.is_unused() {
                     session
                         .batch_execute("SET LOCAL plan_cache_mode = force_custom_plan")
                         .await?;
@@ -165,11 +150,17 @@ impl TableReplay {
         }
         if let Some(mapped) = self.mappings.values().next() {
             pipeline
-                .report_missing(context, mapped.table(), Lsn(lsn.into()))
+                .report_missing(&context.stream.name, mapped.table(), Lsn(lsn.into()))
                 .await?;
         }
         for (definition, places) in narrowed {
-            plan::mark_narrowed(session, context, &self.mappings[&definition], places).await?;
+            plan::mark_narrowed(
+                session,
+                &context.stream.name,
+                &self.mappings[&definition],
+                places,
+            )
+            .await?;
         }
         session
             .query(
@@ -207,103 +198,4 @@ fn damaged() -> Failure {
         StopKind::Undecodable,
         "a parked change is damaged".to_owned(),
     )
-}
-
-/// Sends statements in order without waiting for each reply.
-struct ReplayPipeline<'a> {
-    session: &'a Session,
-    prepared: HashMap<u64, tokio_postgres::Statement>,
-    /// Each reply is the kind of row that the change did not find, if any.
-    replies: Vec<BoxFuture<'a, Result<Option<Expect>, tokio_postgres::Error>>>,
-    statements: ReplayStatements,
-    missing_rows: u64,
-    missed_update: bool,
-}
-
-impl ReplayPipeline<'_> {
-    async fn change(
-        &mut self,
-        builder: &mut Builder,
-        change: &Change,
-        mapped: &Arc<Mapped>,
-        source: (u32, Lsn, i64),
-    ) -> Result<(), Failure> {
-        let built = self.statements.build(builder, change, mapped, source);
-        let Some(statement) = built.map_err(|error| Failure::Definite(error.stop()))? else {
-            return Ok(());
-        };
-        let all = builder.parameters();
-        if let Some(locator) = statement.locator() {
-            let values = EncodedParameter::all(locator.statement(), locator.parameters(all));
-            self.send(locator.statement(), values).await?;
-        }
-        let values = EncodedParameter::all(&statement, statement.parameters(all));
-        self.send(&statement, values).await
-    }
-
-    async fn send(
-        &mut self,
-        statement: &Statement,
-        values: Vec<EncodedParameter>,
-    ) -> Result<(), Failure> {
-        let known = self.prepared.get(&statement.id()).cloned();
-        if known.is_none() || self.replies.len() >= PIPELINE_MAX {
-            self.finish().await?;
-        }
-        let session = self.session;
-        let prepared = match known {
-            Some(prepared) => prepared,
-            None => {
-                let prepared = prepare(session, statement).await?;
-                self.prepared.insert(statement.id(), prepared.clone());
-                prepared
-            }
-        };
-        let needed = Some(statement.expect()).filter(|expect| *expect != Expect::Anything);
-        let mut reply = async move {
-            let rows = session.execute_raw(&prepared, values).await;
-            rows.map(|rows| needed.filter(|_| rows == 0))
-        }
-        .boxed();
-        // The first poll queues the statement, which fixes its place in the order.
-        if let Some(result) = (&mut reply).now_or_never() {
-            reply = std::future::ready(result).boxed();
-        }
-        self.replies.push(reply);
-        Ok(())
-    }
-
-    /// Reads all replies. It must precede any other statement on the session.
-    async fn finish(&mut self) -> Result<(), Failure> {
-        for reply in std::mem::take(&mut self.replies) {
-            let missing = reply.await.map_err(redact)?;
-            self.missing_rows += u64::from(missing.is_some());
-            self.missed_update |= missing == Some(Expect::UpdatedRow);
-        }
-        Ok(())
-    }
-
-    /// Logs the rows that were not found, and marks the table if an UPDATE was among them.
-    async fn report_missing(
-        self,
-        context: &LoaderContext,
-        table: &Table,
-        last_lsn: Lsn,
-    ) -> Result<(), Failure> {
-        let name = TableName::new(table.schema.as_str(), table.name.as_str());
-        if self.missing_rows > 0 {
-            tracing::warn!(
-                changes = self.missing_rows,
-                "skipped parked changes of table {name} because their rows are missing"
-            );
-        }
-        // A statement with conflict handling reports no count, but leaves this note.
-        let is_noted = "SELECT FROM current_setting('walbraid.missed_updates', true) AS noted
-                        WHERE noted <> ''";
-        if self.missed_update || !self.session.query(is_noted, &[]).await?.is_empty() {
-            let mark = Mark::missed_update(name, last_lsn);
-            out_of_sync::insert(self.session, &context.stream.name, &mark).await?;
-        }
-        Ok(())
-    }
 }

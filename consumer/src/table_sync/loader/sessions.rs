@@ -156,7 +156,7 @@ async fn open(context: &LoaderContext, origin: Option<&str>) -> Result<Session, 
 }
 
 /// Converts the error of a statement on the user's rows, leaving out their values.
-pub(super) fn redact(error: tokio_postgres::Error) -> Failure {
+pub(crate) fn redact(error: tokio_postgres::Error) -> Failure {
     let message = error.as_db_error().map(|error| {
         let error = Some(ServerFailure {
             sqlstate: error.code().code().to_owned(),

@@ -139,7 +139,9 @@ pub(super) async fn restart(
                        THEN 'out_of_sync' ELSE reason END",
     );
     let error = error_text(sql, &stop.message, stop.hint.as_deref());
-    sql.execute(&update, &[&request, &error]).await?;
+    if sql.execute(&update, &[&request, &error]).await? == 0 {
+        return Ok(());
+    }
     // The next snapshot will hold these changes. They would pile up while the copy keeps failing.
     let delete = "DELETE FROM walbraid.parked_writer WHERE table_id = $1";
     sql.execute(delete, &[&row.id]).await?;

@@ -9,6 +9,7 @@ use walbraid_schemas::inventory::{self, COLUMN_KIND, MemberColumn, TableName};
 use walbraid_wire::{Error, Sql};
 
 use crate::config::Publisher;
+use crate::source::ddl;
 
 /// The command that wrote a catalog row. Later commands compare greater.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -82,6 +83,7 @@ pub(super) struct CatalogSnapshot {
     pub(super) taken: (u32, u64, i64),
     pub(super) publications: Vec<CatalogPublication>,
     pub(super) tables: BTreeMap<u32, CatalogTable>,
+    pub(super) capture: i64,
     /// The age of the slot's `catalog_xmin`.
     horizon: Option<i32>,
 }
@@ -106,6 +108,7 @@ impl CatalogSnapshot {
             .await?;
         let mut catalog = Self::read_in_transaction(sql, settings).await?;
         catalog.read_columns(sql).await?;
+        catalog.capture = ddl::read_state(sql).await?;
         sql.batch_execute("commit").await?;
         Ok(catalog)
     }
@@ -126,6 +129,7 @@ impl CatalogSnapshot {
             taken: (timeline as u32, lsn as u64, row.try_get(2)?),
             publications,
             tables,
+            capture: 0,
             horizon: row.try_get(3)?,
         })
     }
@@ -273,6 +277,7 @@ pub(super) async fn version(
         "pg_attribute where attrelid >= 16384 and attnum > 0 and attrelid in (
             select oid from pg_class where relkind = 'r' and relpersistence = 'p')",
         "pg_namespace",
+        "pg_event_trigger",
         "pg_inherits",
         "pg_publication",
         "pg_publication_rel",

@@ -46,6 +46,7 @@ pub(super) async fn take(
     let known: HashMap<u32, &Member> = known.map(|member| (member.oid, member)).collect();
     let mut inventory = Inventory::default();
     inventory.taken = catalog.taken;
+    inventory.capture = catalog.capture;
     inventory.last_oid = catalog.tables.last_key_value().map_or(0, |(oid, _)| *oid);
     inventory
         .publications

@@ -43,13 +43,14 @@ pub(crate) struct InventoryWatcher {
 
 impl InventoryWatcher {
     /// Watches the server on which process `walsender` holds the slot.
-    pub(crate) fn start(settings: &Publisher, walsender: i32) -> Self {
+    pub(crate) fn start(settings: &Publisher, walsender: i32, replicates_ddl: bool) -> Self {
         let (output, inventories) = mpsc::channel(2);
         let (relations, input) = mpsc::unbounded_channel();
         let received = Arc::default();
         let poller = InventoryPoller {
             settings: settings.clone(),
             walsender,
+            replicates_ddl,
             session: None,
             version: None,
             latest: None,
@@ -92,6 +93,7 @@ impl InventoryWatcher {
 struct InventoryPoller {
     settings: Publisher,
     walsender: i32,
+    replicates_ddl: bool,
     session: Option<Sql>,
     /// The catalog version of `latest`.
     version: Option<String>,
@@ -173,6 +175,9 @@ impl InventoryPoller {
                 self.postponements += 1;
                 self.version = None;
             } else {
+                if !self.replicates_ddl {
+                    survey.inventory.capture = 0;
+                }
                 survey.inventory.displaced = self.displaced(&survey.inventory);
                 self.latest = Some(Arc::new(survey.inventory));
                 (self.version, self.postponements) = (version, 0);
@@ -219,6 +224,7 @@ fn is_news(previous: &Inventory, latest: &Inventory) -> bool {
     let [before, after] = [previous, latest].map(|one| one.members.iter().map(significant));
     previous.taken != latest.taken
         && (previous.publications != latest.publications
+            || previous.capture != latest.capture
             || !latest.displaced.is_empty()
             || before.ne(after))
 }

@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use walbraid_decode::route::{KEYS_MAX_DEFAULT, Router};
 use walbraid_decode::{Event, Relation};
 use walbraid_schemas::lanes::{Layout, Rules};
-use walbraid_schemas::{Lsn, TableRef};
+use walbraid_schemas::{LinkKind, Lsn, TableRef};
 
 use super::ReplicationLoop;
 use crate::error::{self, ProducerFailure};
@@ -64,7 +64,10 @@ impl ReplicationLoop<'_> {
     pub(super) async fn write(&mut self, event: Event<'_>) -> Result<(), ProducerFailure> {
         let Some(routing) = &mut self.routing else {
             self.encoder.push(event, &mut self.parts)?;
-            for part in self.parts.drain(..) {
+            for mut part in self.parts.drain(..) {
+                if self.ddl.is_in_link {
+                    part.part.kind = LinkKind::Ddl;
+                }
                 self.lane.part(part, None).await?;
             }
             return Ok(());
@@ -90,8 +93,11 @@ impl ReplicationLoop<'_> {
         routing.router.push(&event);
         self.encoder.push(event, &mut self.parts)?;
         if routing.router.lane().is_some() {
-            for part in self.parts.drain(..) {
+            for mut part in self.parts.drain(..) {
                 let info = routing.router.describe(&part);
+                if self.ddl.is_in_link {
+                    part.part.kind = LinkKind::Ddl;
+                }
                 self.lane.part(part, Some(info)).await?;
             }
         }

@@ -35,7 +35,8 @@ SELECT line FROM (
     FROM information_schema.routines WHERE routine_name IN ('twice', 'stamp')
 ) d (schema, line) WHERE schema IN ('public', 'lib') ORDER BY line COLLATE \"C\"";
 
-fn choose(line: &str, random: &mut StdRng) -> String {
+/// Replaces each `{a|b}` by one of its options.
+pub(crate) fn choose(line: &str, random: &mut StdRng) -> String {
     let mut pieces = line.split(['{', '}']);
     let mut statement = String::new();
     while let Some(text) = pieces.next() {

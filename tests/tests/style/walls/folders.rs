@@ -35,7 +35,7 @@ const LAYERS: &[(&str, &str)] = &[
         "consumer/src",
         "config error < metrics < subscriber log < control \
          < out_of_sync hold diagnostics prepared sequences < conflicts table_sync \
-         < intake worker inspect < lane < pipeline",
+         < ddl < intake worker inspect < lane < pipeline",
     ),
     (
         "cli/src",

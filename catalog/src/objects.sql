@@ -1,14 +1,18 @@
 -- One row for each object that is compared: its kind, address, schema, name, parent's address,
 -- facts and notes. The last two alternate names and values, and a NULL value is the default.
 -- $1 is the lower version of the two servers; facts that it lacks are left out.
+-- The comments with a plus sign restrict the query to the objects in $2, an array of OIDs.
 WITH member AS MATERIALIZED (
     SELECT classid, objid FROM pg_depend
     WHERE objid >= 16384 AND objsubid = 0 AND (deptype = 'e' OR deptype = 'i'
         AND classid IN ('pg_proc'::regclass, 'pg_cast'::regclass, 'pg_type'::regclass))
+        /*+ AND classid = ANY ('{pg_class,pg_type,pg_proc,pg_namespace,pg_collation}'::regclass[])
+            AND objid = ANY ($2) +*/
 ), space AS MATERIALIZED (
     SELECT oid, nspname::text AS schema, quote_ident(nspname) AS qualifier, nspowner
     FROM pg_namespace
-    WHERE nspname NOT IN ('walbraid', 'information_schema') AND NOT starts_with(nspname, 'pg_')
+    WHERE nspname NOT IN ('walbraid', 'walbraid_ddl', 'information_schema')
+        AND NOT starts_with(nspname, 'pg_')
 ), rel AS MATERIALIZED (
     SELECT c.oid, s.schema, s.qualifier, c.oid::regclass::text AS name, c.relname::text, c.relkind,
         quote_ident(c.relname) AS local, quote_ident(pg_get_userbyid(c.relowner)) AS owner,
@@ -25,24 +29,28 @@ WITH member AS MATERIALIZED (
     FROM pg_class c JOIN space s ON s.oid = c.relnamespace
     WHERE c.relkind IN ('r', 'p', 'v', 'm', 'S')
         AND (c.tableoid, c.oid) NOT IN (SELECT * FROM member)
+        /*+ AND c.oid = ANY ($2 || ARRAY(
+            SELECT objid FROM pg_depend
+            WHERE refclassid = 'pg_class'::regclass AND refobjid = ANY ($2) AND deptype = 'i')) +*/
 ), typ AS MATERIALIZED (
     SELECT t.*, s.schema, format_type(t.oid, NULL) AS name,
         quote_ident(pg_get_userbyid(t.typowner)) AS owner
     FROM pg_type t JOIN space s ON s.oid = t.typnamespace
-    WHERE (t.tableoid, t.oid) NOT IN (SELECT * FROM member)
-), collations AS MATERIALIZED (
+    WHERE (t.tableoid, t.oid) NOT IN (SELECT * FROM member) /*+ AND t.oid = ANY ($2) +*/
+), collations AS NOT MATERIALIZED (
     SELECT oid, ' COLLATE ' || oid::regcollation::text AS clause FROM pg_collation
-    WHERE oid IN (SELECT attcollation FROM pg_attribute UNION SELECT typcollation FROM pg_type)
 )
 SELECT 'schema', 'pg_namespace'::regclass::oid, oid, 0, schema, qualifier, NULL::oid, NULL::oid, 0,
     ARRAY['owner', quote_ident(pg_get_userbyid(nspowner))],
     ARRAY['initial owner', CASE WHEN nspowner < 16384 THEN 'true' END]
 FROM space WHERE ('pg_namespace'::regclass::oid, oid) NOT IN (SELECT * FROM member)
+    /*+ AND oid = ANY ($2) +*/
 
 UNION ALL
 SELECT 'extension', e.tableoid, e.oid, 0, coalesce(s.schema, ''), quote_ident(e.extname), NULL, NULL,
-    0, ARRAY['schema', e.extnamespace::regnamespace::text], '{}'
+    0, ARRAY['schema', e.extnamespace::regnamespace::text], ARRAY['version', e.extversion]
 FROM pg_extension e LEFT JOIN space s ON s.oid = e.extnamespace WHERE e.oid >= 16384
+    /*+ AND e.oid = ANY ($2) +*/
 
 UNION ALL
 SELECT 'object', c.tableoid, c.oid, 0, s.schema, 'COLLATION ' || c.oid::regcollation::text, NULL,
@@ -57,7 +65,7 @@ SELECT 'object', c.tableoid, c.oid, 0, s.schema, 'COLLATION ' || c.oid::regcolla
         CASE WHEN NOT c.collisdeterministic THEN 'deterministic = false' END) || ')'],
     '{}'
 FROM pg_collation c JOIN space s ON s.oid = c.collnamespace, to_jsonb(c) j
-WHERE (c.tableoid, c.oid) NOT IN (SELECT * FROM member)
+WHERE (c.tableoid, c.oid) NOT IN (SELECT * FROM member) /*+ AND c.oid = ANY ($2) +*/
 
 -- Of these kinds, only the existence is compared.
 UNION ALL
@@ -78,7 +86,7 @@ FROM (
         JOIN pg_type t ON t.oid = greatest(k.castsource, k.casttarget)
 ) o (class, oid, namespace, owner) JOIN space s ON s.oid = o.namespace,
     pg_identify_object(o.class, o.oid, 0) i
-WHERE o.oid >= 16384 AND (o.class, o.oid) NOT IN (SELECT * FROM member)
+WHERE o.oid >= 16384 AND (o.class, o.oid) NOT IN (SELECT * FROM member) /*+ AND false +*/
 
 UNION ALL
 SELECT 'enum', 'pg_type'::regclass, t.oid, 0, t.schema, t.name, NULL, NULL, 0,
@@ -119,6 +127,7 @@ SELECT 'function', p.tableoid, p.oid, 0, s.schema, p.oid::regprocedure::text, NU
         CASE WHEN p.prosqlbody IS NOT NULL OR p.pronargdefaults > 0 THEN quote_ident(p.proname) END]
 FROM pg_proc p JOIN space s ON s.oid = p.pronamespace
 WHERE p.prokind <> 'a' AND (p.tableoid, p.oid) NOT IN (SELECT * FROM member)
+    /*+ AND p.oid = ANY ($2) +*/
 
 UNION ALL
 SELECT 'table', 'pg_class'::regclass, r.oid, 0, r.schema, r.name, NULL, NULL, 0,
@@ -152,7 +161,7 @@ SELECT 'column', 'pg_class'::regclass, r.oid, a.attnum, r.schema,
     r.name || '.' || quote_ident(a.attname), 'pg_class'::regclass, r.oid, 0,
     CASE WHEN r.relkind IN ('v', 'm') THEN '{}' ELSE ARRAY[
         'type', concat(format_type(a.atttypid, a.atttypmod), l.clause),
-        'not null', CASE WHEN a.attnotnull THEN 'true' END,
+        'not null', CASE WHEN NOT k.convalidated THEN 'NOT VALID' WHEN a.attnotnull THEN 'true' END,
         'not null name', CASE WHEN a.attislocal AND k.coninhcount = 0 THEN quote_ident(k.conname) END,
         'generated', '(' || pg_get_expr(g.adbin, g.adrelid) || ') '
             || CASE a.attgenerated WHEN 's' THEN 'STORED' ELSE 'VIRTUAL' END,
@@ -220,8 +229,12 @@ SELECT CASE WHEN k.contypid <> 0 THEN 'domain constraint'
     ARRAY['definition', CASE WHEN right(e, 10) = ' NOT VALID' THEN left(e, -10) ELSE e END,
         'not valid', CASE WHEN right(e, 10) = ' NOT VALID' THEN 'true' END,
         'replica identity', CASE WHEN i.indisreplident THEN 'true' END,
-        'invalid', CASE WHEN NOT i.indisvalid THEN 'true' END],
-    ARRAY['table', coalesce(r.name, t.name), 'local', quote_ident(k.conname), 'position', r.depth,
+        'invalid', CASE WHEN NOT i.indisvalid THEN 'true' END,
+        'options', (SELECT to_json(ARRAY(SELECT unnest(reloptions) ORDER BY 1))::text FROM pg_class
+                    WHERE oid = i.indexrelid AND relkind = 'i' AND reloptions IS NOT NULL
+                        AND k.contype <> 'x')],
+    ARRAY['qualifier', r.qualifier,
+        'table', coalesce(r.name, t.name), 'local', quote_ident(k.conname), 'position', r.depth,
         'references', nullif(k.confrelid, 0)::regclass::text,
         'index', CASE WHEN i.indisprimary OR i.indisreplident THEN 'key'
                       WHEN i.indexrelid IS NOT NULL THEN 'secondary' END,
@@ -236,6 +249,9 @@ LEFT JOIN pg_index i ON i.indexrelid = k.conindid AND k.contype <> 'f',
     pg_get_constraintdef(k.oid) e
 WHERE k.oid >= 16384 AND (r.oid IS NOT NULL OR t.oid IS NOT NULL)
     AND (k.contype IN ('p', 'u', 'x', 'c') OR k.contype = 'f' AND k.conparentid = 0)
+    /*+ AND k.oid = ANY (ARRAY(
+        SELECT oid FROM pg_constraint WHERE conrelid = ANY ($2)
+        UNION ALL SELECT oid FROM pg_constraint WHERE contypid = ANY ($2))) +*/
 
 UNION ALL
 SELECT 'index', c.tableoid, c.oid, 0, r.schema, c.oid::regclass::text, c.tableoid, r.oid, 0,
@@ -252,7 +268,10 @@ SELECT 'index', c.tableoid, c.oid, 0, r.schema, c.oid::regclass::text, c.tableoi
             SELECT pg_get_indexdef(c.oid, n, false) FROM generate_series(1, i.indnatts) n
             WHERE i.indkey[n - 1] = 0) || pg_get_expr(i.indpred, i.indrelid))::text END]
 FROM rel r JOIN pg_index i ON i.indrelid = r.oid JOIN pg_class c ON c.oid = i.indexrelid
-WHERE c.oid NOT IN (SELECT conindid FROM pg_constraint WHERE contype IN ('p', 'u', 'x'))
+WHERE NOT EXISTS (
+    SELECT FROM pg_constraint
+    WHERE (conrelid, conindid) = (r.oid, c.oid) AND contype IN ('p', 'u', 'x'))
+    /*+ AND i.indrelid = ANY ($2) +*/
 
 UNION ALL
 SELECT o.kind, o.class, o.oid, 0, r.schema, quote_ident(o.name) || ' ON ' || r.name,
@@ -266,9 +285,10 @@ FROM rel r JOIN (
     SELECT 'trigger', tableoid, oid, tgrelid, tgname, tgenabled, pg_get_triggerdef(oid)
     FROM pg_trigger
     WHERE NOT tgisinternal AND tgparentid = 0 AND NOT starts_with(tgname, 'walbraid_track_')
+        /*+ AND tgrelid = ANY ($2) +*/
     UNION ALL
     SELECT 'rule', tableoid, oid, ev_class, rulename, ev_enabled, rtrim(pg_get_ruledef(oid), ';')
-    FROM pg_rewrite WHERE ev_type <> '1' AND oid >= 16384
+    FROM pg_rewrite WHERE ev_type <> '1' AND oid >= 16384 /*+ AND false +*/
 ) o (kind, class, oid, relation, name, enabled, definition) ON o.relation = r.oid
 
 UNION ALL
@@ -286,6 +306,7 @@ SELECT 'policy', p.tableoid, p.oid, 0, r.schema, quote_ident(p.polname) || ' ON 
 FROM rel r JOIN pg_policy p ON p.polrelid = r.oid, LATERAL (
     SELECT array_agg(quote_ident(rolname) ORDER BY rolname) FROM pg_roles
     WHERE oid = ANY (p.polroles)) roles (names)
+/*+ WHERE false +*/
 
 UNION ALL
 SELECT 'statistics', x.tableoid, x.oid, 0, s.schema, s.qualifier || '.' || quote_ident(x.stxname),
@@ -295,6 +316,7 @@ SELECT 'statistics', x.tableoid, x.oid, 0, s.schema, s.qualifier || '.' || quote
     ARRAY['from', r.name,
         'expressions', to_json(pg_get_statisticsobjdef_expressions(x.oid))::text]
 FROM rel r JOIN pg_statistic_ext x ON x.stxrelid = r.oid JOIN space s ON s.oid = x.stxnamespace
+/*+ WHERE false +*/
 
 UNION ALL
 SELECT 'default privileges', d.tableoid, d.oid, 0, coalesce(s.schema, ''),
@@ -307,4 +329,4 @@ FROM pg_default_acl d LEFT JOIN space s ON s.oid = d.defaclnamespace,
     concat('FOR ROLE ', owner, ' IN SCHEMA ' || s.qualifier) clause,
     jsonb_extract_path_text('{"r": "TABLES", "S": "SEQUENCES", "f": "FUNCTIONS", "T": "TYPES",
         "n": "SCHEMAS", "L": "LARGE OBJECTS"}', d.defaclobjtype::text) objects
-WHERE d.defaclnamespace = 0 OR s.oid IS NOT NULL
+WHERE (d.defaclnamespace = 0 OR s.oid IS NOT NULL) /*+ AND false +*/

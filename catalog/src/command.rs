@@ -1,0 +1,235 @@
+//! Plans the statements that repeat one of the publisher's DDL commands on the subscriber.
+//!
+//! A command is repeated in two stages. [`CommandPlanner::plan_names`] drops and renames. The caller
+//! then describes the subscriber's subjects, and [`CommandPlanner::plan_objects`] plans the way from
+//! there to the publisher's descriptions. What is already done therefore needs no step.
+//!
+//! The steps run as the apply role. Code is created only for a trusted owner, and nothing may name
+//! walbraid's own schemas.
+
+mod admission;
+mod names;
+mod overlay;
+mod steps;
+
+use std::collections::BTreeSet;
+
+use walbraid_schemas::Stop;
+use walbraid_schemas::ddl::{CAPTURE_SCHEMA, ChangeSubject, SchemaChange};
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::quote::{identifier, qualified, readable};
+
+use crate::object::{ObjectId, ObjectKind};
+
+/// What the subscriber is and allows.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct SubscriberRules {
+    /// Its major version.
+    pub major: u32,
+    /// The unquoted apply role.
+    pub role: String,
+    /// The publisher's roles whose code may run as the apply role.
+    pub trusted_roles: Vec<String>,
+    /// Its own writes are replicated back, so it has its own ranges of sequence values.
+    pub is_two_way: bool,
+}
+
+/// What the failure of a step means.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub enum StepFailure {
+    /// The stream stops.
+    Stop,
+    /// The stream stops, unless the object does not exist.
+    StopIfPresent,
+    /// It is reported.
+    Report,
+    /// It is reported, unless the object does not exist.
+    ReportIfPresent,
+    /// Nothing.
+    Ignore,
+}
+
+/// One statement.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct CommandStep {
+    /// The object, for people.
+    pub object: String,
+    /// The statement, followed by those to try if it fails.
+    pub statements: Vec<String>,
+    /// The statement that works once the table is empty, if that is another one.
+    pub on_empty_table: Option<String>,
+    /// The table whose rows can make it fail.
+    pub table: Option<TableName>,
+    /// For a step that checks a foreign key: its quoted name.
+    pub foreign_key: Option<String>,
+    /// A query that must return a row, or the step is skipped.
+    pub condition: Option<String>,
+    /// The quoted role that runs it, so that the server checks that role's privileges.
+    pub role: Option<String>,
+    /// What its failure means.
+    pub failure: StepFailure,
+}
+
+impl CommandStep {
+    fn new(object: impl ToString, sql: String, failure: StepFailure) -> Self {
+        Self {
+            object: object.to_string(),
+            statements: vec![sql],
+            on_empty_table: None,
+            table: None,
+            foreign_key: None,
+            condition: None,
+            role: None,
+            failure,
+        }
+    }
+}
+
+/// The outcome of one stage.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct CommandPlan {
+    /// Queries that must return no row before the steps run, each with its error.
+    pub guards: Vec<(String, Stop)>,
+    /// The statements, in order.
+    pub steps: Vec<CommandStep>,
+    /// The objects that are not carried, each with the reason.
+    pub reports: Vec<(String, String)>,
+    /// The tables whose existing rows have unknown values afterwards.
+    pub copies: BTreeSet<TableName>,
+    /// The tables that the steps create.
+    pub created: BTreeSet<TableName>,
+    /// The subscriber must be described again after the steps, for a further plan.
+    pub has_more: bool,
+}
+
+/// Plans one schema change.
+#[derive(Debug)]
+pub struct CommandPlanner<'a> {
+    change: &'a SchemaChange,
+    rules: &'a SubscriberRules,
+}
+
+impl<'a> CommandPlanner<'a> {
+    /// A planner for `change`, from which [`omit_tables`] has removed what the consumer skips.
+    pub fn new(change: &'a SchemaChange, rules: &'a SubscriberRules) -> Self {
+        Self { change, rules }
+    }
+
+    /// The quoted tables, other than the subjects, that the subscriber's description must include.
+    pub fn related_tables(&self) -> Vec<String> {
+        let mut tables = BTreeSet::new();
+        for object in self.subjects().flat_map(|subject| &subject.objects) {
+            tables.extend(object.facts.get("partition of").cloned());
+            if object.facts.contains_key("owned by") {
+                tables.extend(object.notes.get("table").cloned());
+            }
+        }
+        tables.into_iter().collect()
+    }
+
+    fn subjects(&self) -> impl Iterator<Item = &'a ChangeSubject> + use<'a> {
+        self.change.subjects.iter().filter(|subject| {
+            let is_system = subject.schema.starts_with("pg_") && subject.kind != "EXTENSION";
+            let mut former = subject.renames.iter().filter_map(|one| one.schema.as_ref());
+            !(is_system || is_own_schema(&subject.schema) || former.any(|one| is_own_schema(one)))
+        })
+    }
+
+    fn trusts(&self, subject: &ChangeSubject) -> bool {
+        subject.is_superuser || self.rules.trusted_roles.contains(&subject.owner)
+    }
+}
+
+/// Removes the tables that `is_skipped` names, and the foreign keys that reference them. A table
+/// that is renamed from or to such a name stays.
+pub fn omit_tables(change: &mut SchemaChange, is_skipped: impl Fn(&TableName) -> bool) {
+    change.subjects.retain_mut(|subject| {
+        subject.objects.retain(|object| {
+            let referenced = object.notes.get("references");
+            !referenced
+                .and_then(|name| unquote_table(name))
+                .is_some_and(|table| is_skipped(&table))
+        });
+        let name = subject.target.clone().unwrap_or(subject.table_name());
+        let was_skipped = former_name(subject).is_none_or(|former| is_skipped(&former));
+        !(subject.is_table() && is_skipped(&name) && was_skipped)
+    });
+}
+
+/// The name that the subject had before the command, if it was renamed or moved.
+pub fn former_name(subject: &ChangeSubject) -> Option<TableName> {
+    let mut renames = subject.renames.iter();
+    renames.find_map(|one| Some(TableName::new(one.schema.as_deref()?, one.from.as_str())))
+}
+
+/// The subject as a message names it.
+pub fn label_subject(subject: &ChangeSubject) -> String {
+    let kind = match subject.kind.as_str() {
+        "ROUTINE" => "function".to_owned(),
+        kind => kind.to_lowercase(),
+    };
+    match subject.kind.as_str() {
+        "SCHEMA" | "EXTENSION" => format!("{kind} {}", subject.name),
+        _ => format!("{kind} {}", readable(&subject.schema, &subject.name)),
+    }
+}
+
+fn is_own_schema(name: &str) -> bool {
+    ["walbraid", CAPTURE_SCHEMA, "information_schema"].contains(&name)
+}
+
+/// The subject as SQL writes it after its keyword, under this schema and name.
+fn reference(subject: &ChangeSubject, schema: &str, name: &str) -> String {
+    match (subject.kind.as_str(), &subject.arguments) {
+        ("SCHEMA" | "EXTENSION", _) => identifier(name),
+        (_, Some(arguments)) => format!("{}({arguments})", qualified(schema, name)),
+        _ => qualified(schema, name),
+    }
+}
+
+/// The identity of a subject that can have parts.
+fn whole_id(subject: &ChangeSubject) -> ObjectId {
+    let kind = match subject.kind.as_str() {
+        "DOMAIN" => ObjectKind::Domain,
+        "VIEW" => ObjectKind::View,
+        "MATERIALIZED VIEW" => ObjectKind::MaterializedView,
+        _ => ObjectKind::Table,
+    };
+    ObjectId::new(kind, qualified(&subject.schema, &subject.name))
+}
+
+/// Splits a quoted identifier off the start of `text`.
+fn split_identifier(text: &str) -> Option<(&str, &str)> {
+    let mut end = 0;
+    while text.get(end..)?.starts_with('"') {
+        end += text[end + 1..].find('"')? + 2;
+    }
+    (end > 0).then(|| text.split_at(end))
+}
+
+fn unquote_table(text: &str) -> Option<TableName> {
+    let (schema, rest) = split_identifier(text)?;
+    let (name, _) = split_identifier(rest.strip_prefix('.')?)?;
+    let unquote = |one: &str| one[1..one.len() - 1].replace("\"\"", "\"");
+    Some(TableName::new(unquote(schema), unquote(name)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quoted_names_are_read_back() {
+        for (schema, name) in [("a", "b"), ("a\".\"b", "\"\""), ("é.", " ")] {
+            let table = unquote_table(&qualified(schema, name));
+            assert_eq!(table, Some(TableName::new(schema, name)));
+        }
+        for damaged in ["", "\"", "\"a\"", "\"a\".", "\"a\".\"b", "a.b"] {
+            assert_eq!(unquote_table(damaged), None, "{damaged}");
+        }
+    }
+}

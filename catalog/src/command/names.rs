@@ -1,0 +1,153 @@
+//! The drops and renames of a command. They need no description of the subscriber.
+
+use walbraid_schemas::ddl::{ChangeSubject, ObjectDrop, ObjectRename};
+use walbraid_schemas::quote::{identifier, literal, qualified};
+
+use super::{CommandPlan, CommandPlanner, CommandStep, StepFailure, label_subject, reference};
+
+/// Kinds that any owner's command creates on the subscriber.
+const STRUCTURE: [&str; 14] = [
+    "ATTRIBUTE",
+    "COLLATION",
+    "COLUMN",
+    "CONSTRAINT",
+    "DEFAULT",
+    "DOMAIN",
+    "INDEX",
+    "PRIMARY KEY",
+    "SCHEMA",
+    "SEQUENCE",
+    "TABLE",
+    "TYPE",
+    "UNIQUE",
+    "VALUE",
+];
+
+impl CommandPlanner<'_> {
+    /// The drops, never with CASCADE, and then the renames.
+    pub fn plan_names(&self) -> CommandPlan {
+        let (mut drops, mut renames) = (Vec::new(), Vec::new());
+        for subject in self.subjects() {
+            for one in &subject.drops {
+                drops.push((one.is_implied, self.plan_drop(subject, one)));
+            }
+            for one in &subject.renames {
+                // A sequence moves with the table that owns it.
+                let is_implied = one.is_implied || one.kind == "SEQUENCE";
+                renames.push((is_implied, self.plan_rename(subject, one)));
+            }
+        }
+        drops.sort_by_key(|(is_implied, step)| *is_implied && step.table.is_some());
+        renames.sort_by_key(|(is_implied, _)| *is_implied);
+        let steps = drops.into_iter().chain(renames);
+        CommandPlan {
+            steps: steps.map(|(_, step)| step).collect(),
+            ..CommandPlan::default()
+        }
+    }
+
+    fn plan_drop(&self, subject: &ChangeSubject, dropped: &ObjectDrop) -> CommandStep {
+        let whole = reference(subject, &subject.schema, &subject.name);
+        let (kind, owning) = (dropped.kind.as_str(), subject.kind.as_str());
+        let part = dropped.part.as_deref();
+        let sql = match (kind, part.map(identifier), &dropped.identity) {
+            ("DEFAULT", Some(part), _) => format!("ALTER TABLE {whole} ALTER {part} DROP DEFAULT"),
+            (_, _, Some(identity)) => format!("DROP {kind} IF EXISTS {identity}"),
+            (_, None, _) => format!("DROP {kind} IF EXISTS {whole}"),
+            ("INDEX", Some(part), _) => {
+                format!("DROP INDEX {}.{part}", identifier(&subject.schema))
+            }
+            ("TRIGGER", Some(part), _) => format!("DROP TRIGGER IF EXISTS {part} ON {whole}"),
+            (_, Some(part), _) => format!("ALTER {owning} {whole} DROP {kind} IF EXISTS {part}"),
+        };
+        let holds_rows = matches!(kind, "TABLE" | "COLUMN" | "CONSTRAINT" | "ATTRIBUTE");
+        let failure = match kind {
+            _ if dropped.is_implied => StepFailure::Ignore,
+            _ if holds_rows => StepFailure::StopIfPresent,
+            _ => StepFailure::ReportIfPresent,
+        };
+        let mut step = CommandStep::new(label(subject, kind, part), sql, failure);
+        step.table = holds_rows.then(|| subject.table_name());
+        step.condition = part.and_then(|index| owns_index(subject, kind, index));
+        let is_carried = kind == "DEFAULT" || dropped.identity.is_none();
+        step.role = self.acting_role(subject, is_carried && STRUCTURE.contains(&kind));
+        step
+    }
+
+    fn plan_rename(&self, subject: &ChangeSubject, renamed: &ObjectRename) -> CommandStep {
+        let whole = reference(subject, &subject.schema, &subject.name);
+        let (kind, owning) = (renamed.kind.as_str(), subject.kind.as_str());
+        let (from, to) = (identifier(&renamed.from), identifier(&renamed.to));
+        let sql = match (kind, &renamed.schema) {
+            (_, Some(schema)) => {
+                let former = reference(subject, schema, &renamed.from);
+                if renamed.from == renamed.to {
+                    let schema = identifier(&subject.schema);
+                    format!("ALTER {kind} {former} SET SCHEMA {schema}")
+                } else {
+                    format!("ALTER {kind} {former} RENAME TO {to}")
+                }
+            }
+            ("VALUE", _) => {
+                let (from, to) = (literal(&renamed.from), literal(&renamed.to));
+                format!("ALTER TYPE {whole} RENAME VALUE {from} TO {to}")
+            }
+            ("INDEX", _) => {
+                let index = qualified(&subject.schema, &renamed.from);
+                format!("ALTER INDEX {index} RENAME TO {to}")
+            }
+            ("PRIMARY KEY" | "UNIQUE", _) => {
+                format!("ALTER TABLE {whole} ADD CONSTRAINT {to} {kind} USING INDEX {from}")
+            }
+            ("TRIGGER", _) => format!("ALTER TRIGGER {from} ON {whole} RENAME TO {to}"),
+            _ => format!("ALTER {owning} {whole} RENAME {kind} {from} TO {to}"),
+        };
+        let is_structure = STRUCTURE.contains(&kind) && STRUCTURE.contains(&owning);
+        let failure = match kind {
+            // The constraint is created with its own index instead.
+            "PRIMARY KEY" | "UNIQUE" => StepFailure::Ignore,
+            _ if is_structure && kind != "INDEX" => StepFailure::StopIfPresent,
+            _ => StepFailure::ReportIfPresent,
+        };
+        let part = renamed.schema.is_none().then_some(renamed.from.as_str());
+        let mut step = CommandStep::new(label(subject, kind, part), sql, failure);
+        step.condition = match kind {
+            "VALUE" => Some(format!(
+                "SELECT FROM pg_enum WHERE enumtypid = to_regtype({}) AND enumlabel = {}",
+                literal(&whole),
+                literal(&renamed.from)
+            )),
+            _ => owns_index(subject, kind, &renamed.from),
+        };
+        step.role = self.acting_role(subject, is_structure || kind == "INDEX");
+        step
+    }
+
+    /// The subscriber's namesake of an object that was not carried may be someone else's.
+    fn acting_role(&self, subject: &ChangeSubject, is_carried: bool) -> Option<String> {
+        (!is_carried && !self.trusts(subject)).then(|| identifier(&subject.owner))
+    }
+}
+
+/// An index's name does not say which table it belongs to.
+fn owns_index(subject: &ChangeSubject, kind: &str, index: &str) -> Option<String> {
+    let [index, table] =
+        [index, &subject.name].map(|name| literal(&qualified(&subject.schema, name)));
+    (kind == "INDEX").then(|| {
+        format!(
+            "SELECT FROM pg_index \
+             WHERE (indexrelid, indrelid) = (to_regclass({index}), to_regclass({table}))"
+        )
+    })
+}
+
+fn label(subject: &ChangeSubject, kind: &str, part: Option<&str>) -> String {
+    match part {
+        Some(part) => format!(
+            "{} {part} of {}",
+            kind.to_lowercase(),
+            label_subject(subject)
+        ),
+        None => label_subject(subject),
+    }
+}

@@ -1,0 +1,23 @@
+//! Applies transactions that hold schema changes, and keeps the reports of what was not carried.
+//!
+//! Such a transaction runs alone, on one session, after every lane has applied what precedes it.
+//! Its rows are mapped on that session, because no other can see its uncommitted DDL. It commits
+//! together with its progress row, its reports, and the copies that it calls for.
+
+mod context;
+mod copies;
+mod describe;
+mod foreign_keys;
+mod reports;
+mod rows;
+mod schema_change;
+mod steps;
+mod transaction;
+
+pub(crate) use self::context::{DdlContext, DdlSession};
+pub use self::reports::{DdlReport, clear_reports, read_reports};
+pub(crate) use self::reports::{last_applied, report_skipped};
+pub(crate) use self::transaction::{DdlTransaction, LinkEnd};
+
+/// The end of the `application_name` of the session that applies schema changes.
+pub const SESSION_PURPOSE: &str = "ddl";

@@ -1,0 +1,98 @@
+//! The settings of DDL replication in one bundle, and its fenced session.
+
+use std::sync::Arc;
+
+use walbraid_catalog::SubscriberRules;
+use walbraid_schemas::{Stop, StopKind, quote};
+
+use super::SESSION_PURPOSE;
+use crate::config::{Config, Options, application_name};
+use crate::control::schema::{self, SchemaFeature, UPGRADE_HINT};
+use crate::error::{Failure, in_time};
+use crate::metrics::ddl::DdlMetrics;
+use crate::subscriber::catalog::Session;
+use crate::subscriber::fence::{LOCK_CLASS, Ownership, owned_sql, share_sql};
+use crate::subscriber::origin::create_sql;
+use crate::subscriber::session::{APPLY_SETTINGS, TEXT_SETTINGS};
+use crate::subscriber::side_session;
+use crate::table_sync::gate::lock_requests;
+use crate::table_sync::writers::is_two_way;
+
+/// What stays the same while a bundle is assigned.
+pub(crate) struct DdlContext {
+    pub(crate) config: Arc<Config>,
+    pub(crate) options: Arc<Options>,
+    pub(crate) lane: u32,
+    /// The replication origin, if changes must be applied under one.
+    pub(crate) origin: Option<String>,
+    pub(crate) metrics: DdlMetrics,
+}
+
+/// A session that may write to the lanes of one epoch.
+pub(crate) struct DdlSession {
+    pub(crate) sql: Session,
+    pub(super) rules: SubscriberRules,
+}
+
+impl DdlSession {
+    /// Opens the session. No timeout ends a statement, because an index build can take hours.
+    pub(crate) async fn open(context: &DdlContext, lanes: &[Ownership]) -> Result<Self, Failure> {
+        let subscriber = &context.config.subscriber;
+        let name = application_name(&context.config.stream, context.lane, SESSION_PURPOSE);
+        let lock_timeout = subscriber.lock_timeout_ms.to_string();
+        let mut settings = [TEXT_SETTINGS, APPLY_SETTINGS].concat();
+        settings.extend([
+            ("application_name", name.as_str()),
+            ("statement_timeout", "0"),
+            ("lock_timeout", lock_timeout.as_str()),
+            ("standard_conforming_strings", "on"),
+            ("check_function_bodies", "off"),
+            ("client_min_messages", "error"),
+        ]);
+        let open = async {
+            let sql = side_session::open_with(&subscriber.worker(), &settings).await?;
+            // Ends a long statement when this process dies. Some platforms refuse the setting.
+            let _ = (sql.batch_execute("SET client_connection_check_interval = 1000")).await;
+            let session = Session::new(sql).await?;
+            fence(&session, lanes).await?;
+            if !schema::supports(&session, SchemaFeature::Ddl).await? {
+                let message = "schema \"walbraid\" on the subscriber is too old to replicate DDL";
+                let stop = Stop::new(StopKind::SubscriberShape, message).hint(UPGRADE_HINT);
+                return Err(Failure::Definite(stop));
+            }
+            if let Some(origin) = &context.origin {
+                session.batch_execute(&create_sql(origin)).await?;
+                let origin = quote::literal(origin);
+                let setup = format!("SELECT pg_replication_origin_session_setup({origin})");
+                session.batch_execute(&setup).await?;
+            }
+            let mut rules = SubscriberRules::default();
+            rules.major = session.server_version().major;
+            let role = session.query_one("SELECT current_user::text", &[]).await?;
+            rules.role = role.try_get(0)?;
+            rules
+                .trusted_roles
+                .clone_from(&context.options.trusted_roles);
+            rules.is_two_way = is_two_way(&context.options);
+            Ok(Self {
+                sql: session,
+                rules,
+            })
+        };
+        in_time(subscriber.answer_limit(), open).await
+    }
+}
+
+/// Takes the lanes' locks. The epoch's other sessions must still hold them: after a crash, the
+/// subscriber may have lost commits that this session's progress row would cover.
+async fn fence(session: &Session, lanes: &[Ownership]) -> Result<(), Failure> {
+    for lane in lanes {
+        session.batch_execute(&share_sql(lane)).await?;
+        let others = lock_requests(LOCK_CLASS, lane.lane_id);
+        let owned = format!("{} AND EXISTS (SELECT FROM {others})", owned_sql(lane));
+        if session.query_typed(&owned, &[]).await?.is_empty() {
+            return Err(Failure::Fenced);
+        }
+    }
+    Ok(())
+}

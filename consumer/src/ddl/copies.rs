@@ -1,0 +1,237 @@
+//! Keeps the table copies and the marks in step with a transaction's schema changes.
+//!
+//! The loader locks a table before its row in `walbraid.table_sync`. These rows are therefore
+//! written last, just before the commit.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use walbraid_schemas::Lsn;
+use walbraid_schemas::inventory::TableName;
+
+use super::context::DdlContext;
+use super::describe::quote_table;
+use crate::error::Failure;
+use crate::out_of_sync::{self, Mark};
+use crate::subscriber::catalog::Session;
+use crate::subscriber::encoding::escaped;
+use crate::table_sync::writers::OtherWriters;
+use crate::table_sync::{self, Reason, table_name};
+
+/// The cause of the mark on a table whose rows a schema change left unknown.
+const MIGRATED: &str = "migrated";
+
+/// Foreign keys do not cascade in replica mode.
+const FORGET: &str = "
+WITH gone AS (
+    DELETE FROM walbraid.table_sync_writer
+    WHERE (stream, table_schema, table_name) = ($1, $2, $3) RETURNING id),
+parked AS (DELETE FROM walbraid.parked_writer WHERE table_id IN (TABLE gone)),
+shapes AS (DELETE FROM walbraid.parked_definitions_writer WHERE table_id IN (TABLE gone)),
+chunks AS (DELETE FROM walbraid.copy_chunks_writer WHERE table_id IN (TABLE gone))
+DELETE FROM walbraid.out_of_sync_writer WHERE (stream, table_schema, table_name) = ($1, $2, $3)";
+
+/// A NULL name stands for every table of the schema.
+const RENAME: &str = "
+WITH copies AS (
+    UPDATE walbraid.table_sync_writer SET table_schema = $4, table_name = coalesce($5, table_name)
+    WHERE (stream, table_schema, table_name) = ($1, $2, coalesce($3, table_name)))
+UPDATE walbraid.out_of_sync_writer SET table_schema = $4, table_name = coalesce($5, table_name)
+WHERE (stream, table_schema, table_name) = ($1, $2, coalesce($3, table_name))";
+
+/// The next snapshot will hold the parked changes.
+const RESTART: &str = "
+WITH restarted AS (
+    UPDATE walbraid.table_sync_writer
+    SET request = gen_random_uuid(), state = 'pending', copy = NULL, snapshot_lsn = NULL, rows = 0,
+        bytes = 0, error = NULL, failures = 0
+    WHERE (stream, table_schema, table_name) = ($1, $2, $3) AND state <> 'ready' RETURNING id)
+DELETE FROM walbraid.parked_writer WHERE table_id IN (TABLE restarted)";
+
+/// A change to the names under which copies and marks are stored.
+enum NameChange {
+    Forget(TableName),
+    Table(TableName, TableName),
+    Schema(String, String),
+}
+
+/// The copies of one transaction. Tables are named as their rows are published.
+pub(super) struct CopyLedger {
+    /// The tables whose copy was in progress.
+    unready: BTreeSet<TableName>,
+    /// The tables that are copied after the commit, each with the reason. Their rows in this
+    /// transaction are left out.
+    stale: BTreeMap<TableName, &'static str>,
+    marks: Vec<Mark>,
+    names: Vec<NameChange>,
+    writers: Option<OtherWriters>,
+}
+
+impl CopyLedger {
+    pub(super) async fn read(session: &Session, stream: &str) -> Result<Self, Failure> {
+        let select = "SELECT table_schema, table_name FROM walbraid.table_sync_writer
+                      WHERE stream = $1 AND state <> 'ready'";
+        let rows = session.query(select, &[&stream]).await?;
+        let unready = rows.iter().map(|row| table_name(session, row));
+        Ok(Self {
+            unready: unready.collect::<Result<_, _>>()?,
+            stale: BTreeMap::new(),
+            marks: Vec::new(),
+            names: Vec::new(),
+            writers: None,
+        })
+    }
+
+    /// Whether the table's rows are not the publisher's, and a copy will replace them.
+    pub(super) fn is_unready(&self, table: &TableName) -> bool {
+        self.unready.contains(table) || self.stale.contains_key(table)
+    }
+
+    pub(super) fn has_unready(&self) -> bool {
+        !(self.unready.is_empty() && self.stale.is_empty())
+    }
+
+    /// Starts the table's copy again if one is in progress. Returns whether one is.
+    pub(super) fn restart(&mut self, table: &TableName) -> bool {
+        if self.unready.contains(table) {
+            self.stale.entry(table.clone()).or_default();
+        }
+        self.is_unready(table)
+    }
+
+    pub(super) fn restart_all(&mut self) {
+        for table in self.unready.clone() {
+            self.restart(&table);
+        }
+    }
+
+    /// Why the table's rows must not be replaced without a user's request.
+    pub(super) async fn find_other_writers(
+        &mut self,
+        session: &Session,
+        context: &DdlContext,
+        table: &TableName,
+    ) -> Result<Option<&'static str>, Failure> {
+        if self.writers.is_none() {
+            self.writers = Some(OtherWriters::read(session, &context.config.stream).await?);
+        }
+        let writers = self.writers.as_ref();
+        Ok(writers.and_then(|all| all.of(table, &context.options)))
+    }
+
+    /// Has the table copied. One that others write to is only marked.
+    pub(super) async fn request(
+        &mut self,
+        session: &Session,
+        context: &DdlContext,
+        table: &TableName,
+        reason: &'static str,
+    ) -> Result<(), Failure> {
+        if self.restart(table) {
+            return Ok(());
+        }
+        match self.find_other_writers(session, context, table).await? {
+            Some(_) => self.mark(Mark::new(table.clone(), MIGRATED, reason)),
+            None => drop(self.stale.insert(table.clone(), reason)),
+        }
+        Ok(())
+    }
+
+    pub(super) fn mark(&mut self, mark: Mark) {
+        self.marks.push(mark);
+    }
+
+    /// The table was dropped, or is no longer published under this name.
+    pub(super) fn forget(&mut self, table: &TableName) {
+        self.unready.remove(table);
+        self.stale.remove(table);
+        self.marks.retain(|mark| mark.table != *table);
+        self.names.push(NameChange::Forget(table.clone()));
+    }
+
+    pub(super) fn rename_table(&mut self, from: &TableName, to: &TableName) {
+        self.forget(to);
+        self.rename(|table| (table == from).then(|| to.clone()));
+        self.names.push(NameChange::Table(from.clone(), to.clone()));
+    }
+
+    pub(super) fn rename_schema(&mut self, from: &str, to: &str) {
+        self.rename(|table| (table.schema == from).then(|| TableName::new(to, &*table.name)));
+        self.names
+            .push(NameChange::Schema(from.to_owned(), to.to_owned()));
+    }
+
+    /// The producer knows a request by its table's name, so a copy starts again.
+    fn rename(&mut self, new_name: impl Fn(&TableName) -> Option<TableName>) {
+        for table in self.unready.clone() {
+            if new_name(&table).is_some() {
+                self.restart(&table);
+            }
+        }
+        let rename = |table: TableName| new_name(&table).unwrap_or(table);
+        self.unready = std::mem::take(&mut self.unready)
+            .into_iter()
+            .map(rename)
+            .collect();
+        let stale = std::mem::take(&mut self.stale).into_iter();
+        self.stale = stale.map(|(table, why)| (rename(table), why)).collect();
+        for mark in &mut self.marks {
+            mark.table = rename(std::mem::take(&mut mark.table));
+        }
+    }
+
+    /// Writes the requests and marks. Returns how many copies it requested or restarted.
+    pub(super) async fn store(
+        self,
+        session: &Session,
+        stream: &str,
+        commit_lsn: Lsn,
+    ) -> Result<u64, Failure> {
+        let stored = |name: &str| escaped(session.server_encoding(), name).into_owned();
+        let key = |table: &TableName| (stored(&table.schema), stored(&table.name));
+        for change in &self.names {
+            let (from, to) = match change {
+                NameChange::Forget(table) => {
+                    let (schema, name) = key(table);
+                    session.query(FORGET, &[&stream, &schema, &name]).await?;
+                    continue;
+                }
+                NameChange::Table(from, to) => {
+                    let [from, to] = [from, to].map(key);
+                    ((from.0, Some(from.1)), (to.0, Some(to.1)))
+                }
+                NameChange::Schema(from, to) => ((stored(from), None), (stored(to), None)),
+            };
+            session
+                .query(RENAME, &[&stream, &from.0, &from.1, &to.0, &to.1])
+                .await?;
+        }
+        for mark in self.marks {
+            out_of_sync::insert(session, stream, &mark.seen_at(commit_lsn)).await?;
+        }
+        for (table, reason) in &self.stale {
+            let (schema, name) = key(table);
+            session.query(RESTART, &[&stream, &schema, &name]).await?;
+            if !self.unready.contains(table) {
+                tracing::info!("table {table} is copied again: {reason}");
+                let tables = std::slice::from_ref(table);
+                table_sync::request(session, stream, tables, Reason::OutOfSync).await?;
+            }
+        }
+        Ok(self.stale.len() as u64)
+    }
+}
+
+/// Records that the stream is the first to write to a table, so that a copy may replace its rows.
+pub(super) async fn note_created(
+    session: &Session,
+    stream: &str,
+    table: &TableName,
+) -> Result<(), Failure> {
+    let insert = "INSERT INTO walbraid.found_empty_writer
+                  SELECT $1, to_regclass($2) WHERE to_regclass($2) IS NOT NULL
+                  ON CONFLICT DO NOTHING";
+    session
+        .query(insert, &[&stream, &quote_table(table)])
+        .await?;
+    Ok(())
+}

@@ -1,0 +1,306 @@
+//! Applies one schema change within its transaction, and finds the tables that need a copy.
+
+use std::collections::BTreeSet;
+
+use walbraid_catalog::{CommandPlanner, SubscriberRules, former_name};
+use walbraid_schemas::ddl::{
+    ChangeSubject, DescriptionReason, PublicationMove, RewriteChecksum, SchemaChange,
+};
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::{Lsn, StopKind, quote};
+
+use super::context::DdlContext;
+use super::copies::{CopyLedger, note_created};
+use super::describe::{describe_subjects, find_table, has_rows, is_partition, quote_table};
+use super::foreign_keys;
+use super::reports::DdlReport;
+use super::steps::attempt;
+use crate::error::Failure;
+use crate::out_of_sync::{self, Mark};
+use crate::subscriber::catalog::Session;
+
+/// Both servers describe objects and sum rows with these settings.
+const DDL_SETTINGS: &str =
+    "SET LOCAL quote_all_identifiers = on; SET LOCAL TimeZone = UTC; SET LOCAL enable_seqscan = on";
+
+const ROW_SETTINGS: &str = "SET LOCAL quote_all_identifiers = off; \
+    SET LOCAL TimeZone TO DEFAULT; SET LOCAL enable_seqscan = off";
+
+/// A command needs one plan for its hierarchy, and one for the rest.
+const PLANS_MAX: usize = 4;
+
+/// The work on one schema change.
+pub(super) struct ChangeApplier<'a> {
+    pub(super) session: &'a Session,
+    pub(super) context: &'a DdlContext,
+    pub(super) change: &'a SchemaChange,
+    pub(super) commit_lsn: Lsn,
+    pub(super) copies: &'a mut CopyLedger,
+    pub(super) reports: &'a mut Vec<DdlReport>,
+    /// The tables that were created before their description came.
+    pub(super) provisional: &'a mut BTreeSet<TableName>,
+}
+
+impl ChangeApplier<'_> {
+    pub(super) async fn apply(mut self, rules: &SubscriberRules) -> Result<(), Failure> {
+        let (session, change) = (self.session, self.change);
+        for command in &change.reports {
+            self.report(&command.object, "this kind of command is not carried");
+            if let Some(report) = self.reports.last_mut() {
+                report.is_compared = command.is_compared;
+            }
+        }
+        if let Some(cause) = &change.loss {
+            self.mark_all(cause).await?;
+        }
+        if change.subjects.is_empty() {
+            return Ok(());
+        }
+        session.batch_execute(DDL_SETTINGS).await?;
+        self.run_deferred().await?;
+        let planner = CommandPlanner::new(change, rules);
+        let mut unknown = BTreeSet::new();
+        for subject in &change.subjects {
+            unknown.extend(self.follow_names(subject).await?);
+        }
+        self.run_plan(&planner.plan_names()).await?;
+        let mut created = BTreeSet::new();
+        if change.subjects.iter().any(|one| !one.objects.is_empty()) {
+            created = self.apply_objects(&planner).await?;
+        }
+        for root in unknown {
+            self.copy(&root, "one of its partitions left it").await?;
+        }
+        for subject in change.subjects.iter().filter(|one| one.is_table()) {
+            let is_created = created.contains(&subject.table_name());
+            if is_created {
+                note_created(session, &self.context.config.stream, &subject.table_name()).await?;
+            }
+            self.provisional.remove(&subject.table_name());
+            self.check_rows(subject, is_created).await?;
+        }
+        Ok(session.batch_execute(ROW_SETTINGS).await?)
+    }
+
+    pub(super) fn report(&mut self, object: &str, reason: &str) {
+        let report = DdlReport::new(&self.change.tag, object, reason, self.commit_lsn);
+        self.reports.push(report);
+    }
+
+    /// Any table may have missed a rewrite or a swap.
+    async fn mark_all(&mut self, cause: &str) -> Result<(), Failure> {
+        self.report("unknown objects", cause);
+        let stream = &self.context.config.stream;
+        let tables = out_of_sync::published_tables(self.session, stream).await?;
+        for table in BTreeSet::from_iter(tables.unwrap_or_default()) {
+            if !self.context.options.excludes(&table.schema, &table.name) {
+                let reason = format!("it may have missed a schema change, because {cause}");
+                self.copies.mark(Mark::new(table, "interrupted", reason));
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs the statements that wait for the copy of a changed table, while their names still hold.
+    /// One that fails keeps waiting.
+    async fn run_deferred(&mut self) -> Result<(), Failure> {
+        let (session, stream) = (self.session, &self.context.config.stream);
+        let changed = self.change.subjects.iter();
+        let changed = changed.filter(|one| !one.is_new && !one.is_needed);
+        let names = Vec::from_iter(changed.map(|one| former_name(one).unwrap_or(one.table_name())));
+        let select = "SELECT id, statement FROM walbraid.deferred_ddl_writer
+                      WHERE stream = $1 AND after_lsn IS NULL ORDER BY id";
+        let pending = session.query(select, &[stream]).await?;
+        for row in pending {
+            let (id, statement): (i32, &str) = (row.try_get(0)?, row.try_get(1)?);
+            let is_named = |name: &TableName| statement.contains(&name.name.replace('"', "\"\""));
+            if statement.starts_with("DO ") || !names.iter().any(is_named) {
+                continue;
+            }
+            let statement = statement.trim_end().trim_end_matches(';');
+            let key = foreign_keys::parse_added_key(statement);
+            match key.filter(|_| !statement.ends_with(" NOT VALID")) {
+                Some(key) => foreign_keys::postpone_check(session, stream, key, statement).await?,
+                None if attempt(session, statement).await?.is_some() => continue,
+                None => {}
+            }
+            let delete = "DELETE FROM walbraid.deferred_ddl_writer WHERE id = $1";
+            session.query(delete, &[&id]).await?;
+        }
+        Ok(())
+    }
+
+    /// Moves the copies and marks of a renamed or dropped subject. Returns the table that loses a
+    /// partition whose rows the subscriber does not keep in a partition of that name.
+    async fn follow_names(
+        &mut self,
+        subject: &ChangeSubject,
+    ) -> Result<Option<TableName>, Failure> {
+        let (name, former) = (subject.table_name(), former_name(subject));
+        match (subject.kind.as_str(), &former) {
+            ("SCHEMA", Some(former)) => self.copies.rename_schema(&former.name, &subject.name),
+            ("TABLE", Some(former)) => self.copies.rename_table(former, &name),
+            // Values that were copied or parked have the former labels or attributes.
+            ("TYPE", None) if !subject.is_new && !subject.is_needed && !subject.is_dropped() => {
+                let is_enum = subject.objects.iter().any(|one| one.kind == "enum");
+                if !is_enum {
+                    self.copies.restart_all();
+                }
+            }
+            _ => {}
+        }
+        if !subject.is_table() {
+            return Ok(None);
+        }
+        let was_unready = (subject.former_target.iter()).any(|one| self.copies.is_unready(one));
+        if subject.is_dropped() {
+            self.copies.forget(&name);
+        } else if subject.former_target == subject.target {
+            return Ok(None);
+        } else if let Some(target) = subject.target.as_ref().filter(|_| was_unready) {
+            self.copy(target, "it took over rows that were still being copied")
+                .await?;
+        }
+        let Some(root) = subject.former_target.clone().filter(|one| *one != name) else {
+            if subject.former_target.is_some() && !subject.is_dropped() {
+                self.copies.forget(&name);
+            }
+            return Ok(None);
+        };
+        let local = former.as_ref().unwrap_or(&name);
+        let is_repeated = is_partition(self.session, local, &root).await?;
+        let needs_copy = was_unready || !is_repeated && !subject.is_partitioned;
+        Ok(needs_copy.then_some(root))
+    }
+
+    /// Creates and alters the described objects. Returns the tables that it created.
+    async fn apply_objects(
+        &mut self,
+        planner: &CommandPlanner<'_>,
+    ) -> Result<BTreeSet<TableName>, Failure> {
+        let (session, change, related) = (self.session, self.change, planner.related_tables());
+        for _ in 0..PLANS_MAX {
+            let target = describe_subjects(session, change, &related).await?;
+            let plan = planner.plan_objects(target, self.provisional);
+            let plan = plan.map_err(Failure::Definite)?;
+            let has_zone = change.zone != "UTC" && !plan.steps.is_empty();
+            if has_zone {
+                // If the subscriber lacks the zone, a checksum shows the difference.
+                let zone = quote::literal(&change.zone);
+                attempt(session, &format!("SET LOCAL TimeZone = {zone}")).await?;
+            }
+            self.run_plan(&plan).await?;
+            if has_zone {
+                session.batch_execute(DDL_SETTINGS).await?;
+            }
+            self.provisional.extend(plan.created);
+            for subject in &change.subjects {
+                let (name, mut steps) = (subject.table_name(), plan.steps.iter());
+                let is_retyped = steps
+                    .any(|one| one.on_empty_table.is_some() && one.table.as_ref() == Some(&name));
+                match &subject.target {
+                    Some(target) if plan.copies.contains(&name) => {
+                        self.copy(target, "the values of a column are unknown")
+                            .await?;
+                    }
+                    Some(target) if is_retyped => drop(self.copies.restart(target)),
+                    _ => {}
+                }
+            }
+            if !plan.has_more {
+                return Ok(self.provisional.clone());
+            }
+        }
+        let message = format!("{} does not change the subscriber as planned", change.tag);
+        Err(Failure::definite(StopKind::SubscriberShape, message))
+    }
+
+    /// Has a table copied whose rows may not be the publisher's after the command.
+    async fn check_rows(
+        &mut self,
+        subject: &ChangeSubject,
+        is_created: bool,
+    ) -> Result<(), Failure> {
+        let (session, name) = (self.session, subject.table_name());
+        let Some(target) = subject.target.as_ref().filter(|_| !subject.is_dropped()) else {
+            return self.mark_unpublished(subject).await;
+        };
+        if changes_columns(subject) {
+            self.copies.restart(target);
+        }
+        let was_skipped = former_name(subject)
+            .is_some_and(|former| self.context.options.excludes(&former.schema, &former.name));
+        if subject.moves == Some(PublicationMove::Joins) || was_skipped {
+            if *target != name || !has_rows(session, target).await? {
+                return self.copy(target, "it became published").await;
+            }
+            // The loader finds out whether the subscriber's rows may be replaced.
+            let reason = "on the publisher, it may have had rows when it became published";
+            self.copies.mark(Mark::new(name, "added", reason));
+        } else if !subject.is_new && subject.former_target != subject.target {
+            let has_moved = *target == name || is_partition(session, &name, target).await?;
+            if self.copies.restart(target) || is_created || !has_moved && !subject.is_partitioned {
+                self.copy(target, "its partitions changed").await?;
+            }
+        } else if let Some(checksum) = &subject.checksum
+            && !self.copies.restart(target)
+            && (checksum.sum.is_none() || self.sum_rows(&name, checksum).await? != checksum.sum)
+        {
+            self.copy(target, "no cast reproduces its rewrite").await?;
+        }
+        Ok(())
+    }
+
+    /// Marks a table that the subscriber keeps, although its changes no longer arrive.
+    async fn mark_unpublished(&mut self, subject: &ChangeSubject) -> Result<(), Failure> {
+        let is_delisted = self.change.tag.ends_with("PUBLICATION") || !subject.renames.is_empty();
+        let name = subject.table_name();
+        if subject.moves == Some(PublicationMove::Leaves)
+            && is_delisted
+            && subject.former_target.as_ref() == Some(&name)
+            && let Some((relation, _)) = find_table(self.session, &name).await?
+        {
+            let reason = "on the publisher, it was removed from the publication";
+            self.copies
+                .mark(Mark::new(name, "removed", reason).until_removed(relation));
+        }
+        Ok(())
+    }
+
+    /// The subscriber's counterpart of the checksum; `None` if it lacks the table.
+    async fn sum_rows(
+        &self,
+        table: &TableName,
+        checksum: &RewriteChecksum,
+    ) -> Result<Option<String>, Failure> {
+        let Some((_, is_partitioned)) = find_table(self.session, table).await? else {
+            return Ok(None);
+        };
+        let columns = Vec::from_iter(checksum.columns.iter().map(|one| quote::identifier(one)));
+        let select = format!(
+            "SELECT concat(count(*), ' ', sum(hashtextextended(row({})::text, 0))) FROM {}{}",
+            columns.join(", "),
+            if is_partitioned { "" } else { "ONLY " },
+            quote_table(table)
+        );
+        let rows = self.session.query_typed(&select, &[]).await?;
+        Ok(rows.first().map(|row| row.try_get(0)).transpose()?)
+    }
+
+    async fn copy(&mut self, table: &TableName, reason: &'static str) -> Result<(), Failure> {
+        if find_table(self.session, table).await?.is_none() {
+            return Ok(());
+        }
+        self.copies
+            .request(self.session, self.context, table, reason)
+            .await
+    }
+}
+
+/// Whether rows from before the command have other columns than those after it.
+fn changes_columns(subject: &ChangeSubject) -> bool {
+    let mut objects = subject.objects.iter();
+    objects.any(|one| one.kind == "column" && one.reason == DescriptionReason::New)
+        || subject.drops.iter().any(|one| one.kind == "COLUMN")
+        || subject.renames.iter().any(|one| one.kind == "COLUMN")
+}

@@ -1,0 +1,252 @@
+//! Runs the steps of a plan, and decides what each failure means.
+//!
+//! A step can fail on rows that are not the publisher's: those of a table that is being copied, or
+//! whose rewrite a cast does not reproduce. That table is then emptied, and copied afterwards.
+
+use std::collections::BTreeSet;
+
+use tokio_postgres::error::DbError;
+use walbraid_catalog::{CommandPlan, CommandStep, StepFailure};
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::{Stop, StopKind};
+
+use super::describe::{quote_table, read_leaves};
+use super::foreign_keys;
+use super::schema_change::ChangeApplier;
+use crate::error::Failure;
+use crate::subscriber::catalog::Session;
+
+/// A missing table, column, object, function or schema.
+const MISSING: [&str; 5] = ["42P01", "42703", "42704", "42883", "3F000"];
+
+/// No cast exists between two types.
+const NO_CAST: [&str; 2] = ["42804", "42846"];
+
+const FOREIGN_KEY_VIOLATION: &str = "23503";
+
+/// Runs a statement in a savepoint, and returns the server's refusal. A temporary error fails.
+pub(super) async fn attempt(session: &Session, sql: &str) -> Result<Option<DbError>, Failure> {
+    // The server parses a whole batch first, so a syntax error would come before its savepoint.
+    let batch = format!("{sql}\n; RELEASE step");
+    let (saved, result) = tokio::join!(
+        biased;
+        session.batch_execute("SAVEPOINT step"),
+        session.batch_execute(&batch)
+    );
+    saved?;
+    let Err(error) = result else {
+        return Ok(None);
+    };
+    let refusal = error.as_db_error().cloned();
+    match (Failure::from(error), refusal) {
+        (Failure::Definite(_), Some(refusal)) => {
+            session
+                .batch_execute("ROLLBACK TO step; RELEASE step")
+                .await?;
+            Ok(Some(refusal))
+        }
+        (failure, _) => Err(failure),
+    }
+}
+
+impl ChangeApplier<'_> {
+    /// Runs the plan's guards and steps, and keeps its reports.
+    pub(super) async fn run_plan(&mut self, plan: &CommandPlan) -> Result<(), Failure> {
+        for (query, stop) in &plan.guards {
+            if !self.session.query_typed(query, &[]).await?.is_empty() {
+                return Err(Failure::Definite(stop.clone()));
+            }
+        }
+        for (object, reason) in &plan.reports {
+            self.report(object, reason);
+        }
+        for step in &plan.steps {
+            if let Some(condition) = &step.condition
+                && self.session.query_typed(condition, &[]).await?.is_empty()
+            {
+                continue;
+            }
+            self.run_step(step).await?;
+        }
+        Ok(())
+    }
+
+    async fn run_step(&mut self, step: &CommandStep) -> Result<(), Failure> {
+        let (session, stream) = (self.session, &self.context.config.stream);
+        let first = step.statements.first().map_or("", String::as_str);
+        tracing::debug!(statement = first, "repeating a schema change");
+        if step.failure == StepFailure::Stop && step.table.is_none() && step.statements.len() == 1 {
+            // A savepoint would keep a new enum's later labels from being used in this transaction.
+            return session.batch_execute(first).await.map_err(|error| {
+                let stop = error
+                    .as_db_error()
+                    .map(|one| refuse(&step.object, first, one));
+                match (Failure::from(error), stop) {
+                    (Failure::Definite(_), Some(stop)) => Failure::Definite(stop),
+                    (failure, _) => failure,
+                }
+            });
+        }
+        let mut emptied = BTreeSet::new();
+        let refusal = loop {
+            let Some(refusal) = self.try_statements(step, !emptied.is_empty()).await? else {
+                return Ok(());
+            };
+            let code = refusal.code().code();
+            let Some(table) = step.table.as_ref().filter(|_| is_about_rows(step, code)) else {
+                break refusal;
+            };
+            if code == FOREIGN_KEY_VIOLATION && self.has_unknown_rows() {
+                if let Some(key) = &step.foreign_key {
+                    let table = quote_table(table);
+                    return foreign_keys::postpone_check(session, stream, (&table, key), first)
+                        .await;
+                }
+                if foreign_keys::postpone_checks(session, stream, table).await? {
+                    continue;
+                }
+            }
+            let named = refusal.schema().zip(refusal.table());
+            let failing =
+                named.map_or(table.clone(), |(schema, name)| TableName::new(schema, name));
+            if !(emptied.insert(failing.clone()) && self.empty_table(&failing, table).await?) {
+                break refusal;
+            }
+        };
+        let is_missing = MISSING.contains(&refusal.code().code());
+        match step.failure {
+            StepFailure::Ignore => {}
+            StepFailure::StopIfPresent | StepFailure::ReportIfPresent if is_missing => {}
+            StepFailure::Report | StepFailure::ReportIfPresent => {
+                self.report(
+                    &step.object,
+                    &format!("it failed: {}", describe_refusal(&refusal)),
+                );
+            }
+            _ => return Err(Failure::Definite(refuse(&step.object, first, &refusal))),
+        }
+        Ok(())
+    }
+
+    /// Tries the step's statements until one works. Returns the most telling refusal otherwise.
+    async fn try_statements(
+        &self,
+        step: &CommandStep,
+        is_emptied: bool,
+    ) -> Result<Option<DbError>, Failure> {
+        let last = step.on_empty_table.iter().filter(|_| is_emptied);
+        let mut telling: Option<DbError> = None;
+        for sql in step.statements.iter().chain(last) {
+            let sql = match &step.role {
+                Some(role) => format!("SET LOCAL ROLE {role}; {sql}; SET LOCAL role TO DEFAULT"),
+                None => sql.clone(),
+            };
+            let Some(refusal) = attempt(self.session, &sql).await? else {
+                return Ok(None);
+            };
+            telling = telling
+                .filter(|one| !NO_CAST.contains(&one.code().code()))
+                .or(Some(refusal));
+        }
+        Ok(telling)
+    }
+
+    fn has_unknown_rows(&self) -> bool {
+        self.copies.has_unready()
+            || self
+                .change
+                .subjects
+                .iter()
+                .any(|one| one.checksum.is_some())
+    }
+
+    /// Empties `table` and has it copied, if its rows need not be the publisher's. `stepped` is the
+    /// table that the step names.
+    async fn empty_table(
+        &mut self,
+        table: &TableName,
+        stepped: &TableName,
+    ) -> Result<bool, Failure> {
+        let (session, context, change) = (self.session, self.context, self.change);
+        let subject = |name: &TableName| {
+            let mut tables = change.subjects.iter().filter(|one| one.is_table());
+            tables.find(|one| one.table_name() == *name)
+        };
+        let root = subject(stepped).and_then(|one| {
+            (one.target.clone()).filter(|target| one.is_partitioned || target != stepped)
+        });
+        let (mut published, mut may_differ) = (BTreeSet::new(), false);
+        for leaf in read_leaves(session, table).await? {
+            let found = subject(&leaf);
+            may_differ |= found.is_some_and(|one| one.checksum.is_some() || one.is_unlogged);
+            published.extend(match found {
+                Some(subject) => subject.target.clone(),
+                None => root.clone().or(Some(leaf)),
+            });
+        }
+        may_differ |= subject(stepped).is_some_and(|one| one.checksum.is_some());
+        for name in &published {
+            may_differ |= self.copies.is_unready(name);
+            if self
+                .copies
+                .find_other_writers(session, context, name)
+                .await?
+                .is_some()
+            {
+                return Ok(false);
+            }
+        }
+        if !may_differ {
+            return Ok(false);
+        }
+        for name in &published {
+            let reason = "its rows did not allow a schema change";
+            self.copies.request(session, context, name, reason).await?;
+        }
+        // An index build would still evaluate its expressions on deleted rows.
+        let name = quote_table(table);
+        if attempt(session, &format!("TRUNCATE {name}"))
+            .await?
+            .is_some()
+        {
+            session
+                .batch_execute(&format!("DELETE FROM {name}"))
+                .await?;
+        }
+        Ok(true)
+    }
+}
+
+fn is_about_rows(step: &CommandStep, code: &str) -> bool {
+    code.starts_with("22")
+        || code.starts_with("23")
+        || step.on_empty_table.is_some() && NO_CAST.contains(&code)
+}
+
+/// The server's message, unless it can quote a row's value.
+fn describe_refusal(refusal: &DbError) -> String {
+    let code = refusal.code().code();
+    let is_safe = ["0A", "2B", "3F", "42", "55", "58"].contains(&&code[..2]);
+    if is_safe && refusal.where_().is_none() || code.starts_with("23") && code != "23000" {
+        format!("{} (SQLSTATE {code})", refusal.message())
+    } else {
+        format!("the subscriber refused it with SQLSTATE {code}")
+    }
+}
+
+fn refuse(object: &str, statement: &str, refusal: &DbError) -> Stop {
+    let remedy = match refusal.code().code() {
+        "42501" => "The apply role must own the object, and may need CREATE on its schema.",
+        code if code.starts_with("22") || code.starts_with("23") => {
+            "The subscriber's rows do not allow it. Repair them, or run `walbraid resync`."
+        }
+        _ => "`walbraid schema diff` shows what else differs.",
+    };
+    let message = format!("cannot change {object}: {}", describe_refusal(refusal));
+    Stop::new(StopKind::SubscriberShape, message)
+        .detail(format!("Statement: {statement};"))
+        .hint(format!(
+            "Fix the cause or make the change on the subscriber yourself, and restart the \
+             consumer. {remedy}"
+        ))
+}

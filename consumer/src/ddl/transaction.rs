@@ -1,0 +1,213 @@
+//! One publisher transaction with schema changes, applied part by part as it arrives.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio_postgres::types::PgLsn;
+use walbraid_apply::prepared::Wanted;
+use walbraid_apply::unit::Ending;
+use walbraid_catalog::{former_name, label_subject, omit_tables};
+use walbraid_schemas::ddl::{EarlyRows, SchemaChange};
+use walbraid_schemas::envelope::decode_change;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::{Change, Lsn, Part, StopKind, Table};
+
+use super::context::{DdlContext, DdlSession};
+use super::copies::CopyLedger;
+use super::reports::{DdlReport, set_last_applied};
+use super::rows::{RowBatch, RowWriter};
+use super::schema_change::ChangeApplier;
+use crate::config::is_work_table;
+use crate::error::Failure;
+use crate::prepared::store;
+use crate::sequences;
+use crate::table_sync::loader::redact;
+
+/// The schemas in which pg_repack and pg_reorg keep their work objects.
+const WORK_SCHEMAS: [&str; 2] = ["repack", "reorg"];
+
+/// Where a transaction ends, for its progress row.
+pub(crate) struct LinkEnd {
+    /// The id of its lane's row.
+    pub(crate) lane_id: i32,
+    pub(crate) ending: Ending,
+    /// For a prepared transaction: the row id of lane 0, and its entry in the store.
+    pub(crate) prepared: Option<(i32, Wanted)>,
+}
+
+/// An open transaction. Dropping it closes the session, which rolls it back.
+pub(crate) struct DdlTransaction {
+    pub(crate) session: DdlSession,
+    /// The xid, commit LSN and commit time.
+    source: (u32, Lsn, i64),
+    copies: CopyLedger,
+    rows: RowWriter,
+    reports: Vec<DdlReport>,
+    /// The running commands that write rows before their description.
+    open_commands: Vec<EarlyRows>,
+    /// The beginning of a change that is larger than a record.
+    fragment: Vec<u8>,
+    /// The first change, for the log, and the number of changes.
+    summary: (String, u64),
+}
+
+impl DdlTransaction {
+    /// Begins the transaction that `part` commits or belongs to.
+    pub(crate) async fn begin(
+        session: DdlSession,
+        context: &DdlContext,
+        part: &Part,
+    ) -> Result<Self, Failure> {
+        session.sql.batch_execute("BEGIN").await?;
+        Ok(Self {
+            copies: CopyLedger::read(&session.sql, &context.config.stream).await?,
+            session,
+            source: (part.xid, part.commit_lsn, part.commit_time_us),
+            rows: RowWriter::default(),
+            reports: Vec::new(),
+            open_commands: Vec::new(),
+            fragment: Vec::new(),
+            summary: Default::default(),
+        })
+    }
+
+    /// Applies the changes of the next part. `tables` are the definitions that it refers to.
+    pub(crate) async fn apply(
+        &mut self,
+        context: &DdlContext,
+        part: &Part,
+        tables: &[Arc<Table>],
+    ) -> Result<(), Failure> {
+        let joined = self.join_fragment(part)?;
+        let mut rest = joined
+            .as_ref()
+            .map_or(&part.changes[..], std::slice::from_ref);
+        while !rest.is_empty() {
+            let mut places = rest.iter().enumerate();
+            let next = places.find_map(|(at, one)| Some((at, SchemaChange::of(part, one)?)));
+            let end = next.as_ref().map_or(rest.len(), |(at, _)| *at);
+            if end > 0 && !self.open_commands.contains(&EarlyRows::Script) {
+                let batch = RowBatch {
+                    changes: &rest[..end],
+                    tables,
+                    source: self.source,
+                    creates_tables: !self.open_commands.is_empty(),
+                };
+                let (session, copies) = (&self.session.sql, &mut self.copies);
+                self.rows.write(session, context, copies, batch).await?;
+            }
+            let Some((_, change)) = next else { break };
+            let change = change.map_err(Failure::Definite)?;
+            self.apply_schema_change(context, change).await?;
+            rest = &rest[end + 1..];
+        }
+        Ok(())
+    }
+
+    fn join_fragment(&mut self, part: &Part) -> Result<Option<Change>, Failure> {
+        let Some(fragment) = &part.fragment else {
+            return Ok(None);
+        };
+        self.fragment.extend_from_slice(&fragment.bytes);
+        let datum = fragment
+            .last
+            .then(|| Bytes::from(std::mem::take(&mut self.fragment)));
+        let change = datum.map(|datum| decode_change(&datum)).transpose();
+        change.map_err(|error| {
+            let message = format!("a change at {} cannot be decoded: {error}", part.commit_lsn);
+            Failure::definite(StopKind::Undecodable, message)
+        })
+    }
+
+    async fn apply_schema_change(
+        &mut self,
+        context: &DdlContext,
+        mut change: SchemaChange,
+    ) -> Result<(), Failure> {
+        self.rows.forget_mappings();
+        if let Some(command) = change.opens {
+            self.open_commands.push(command);
+            return Ok(());
+        }
+        if change.closes {
+            self.open_commands.pop();
+        }
+        omit_tables(&mut change, |TableName { schema, name, .. }| {
+            context.options.excludes(schema, name) || is_work_table(schema, name)
+        });
+        change.subjects.retain(|subject| {
+            subject.is_table() || !WORK_SCHEMAS.contains(&subject.schema.as_str())
+        });
+        for subject in &change.subjects {
+            let is_written =
+                former_name(subject).is_some_and(|one| self.rows.written.contains(&one));
+            if is_written || subject.checksum.is_some() {
+                self.rows.written.insert(subject.table_name());
+            }
+        }
+        if self.summary.1 == 0 {
+            let subject = change.subjects.last().map(label_subject);
+            self.summary.0 = format!("{} {}", change.tag, subject.unwrap_or_default());
+        }
+        self.summary.1 += 1;
+        let applier = ChangeApplier {
+            session: &self.session.sql,
+            context,
+            change: &change,
+            commit_lsn: self.source.1,
+            copies: &mut self.copies,
+            reports: &mut self.reports,
+            provisional: &mut self.rows.provisional,
+        };
+        applier.apply(&self.session.rules).await
+    }
+
+    /// Commits with the progress row, and returns the session.
+    pub(crate) async fn commit(
+        self,
+        context: &DdlContext,
+        end: &LinkEnd,
+    ) -> Result<DdlSession, Failure> {
+        let (sql, stream) = (&self.session.sql, &context.config.stream);
+        let (xid, commit_lsn, commit_time_us) = self.source;
+        if context.options.replicates_sequences {
+            sequences::raise_past_rows(sql, &Vec::from_iter(self.rows.written)).await?;
+        }
+        for report in &self.reports {
+            report.store(sql, stream).await?;
+        }
+        let copies = self.copies.store(sql, stream, commit_lsn).await?;
+        set_last_applied(sql, stream, commit_lsn).await?;
+        if let Some((lane_id, wanted)) = &end.prepared {
+            store::mark_applied(sql, *lane_id, wanted, &end.ending).await?;
+        }
+        let position = &end.ending.position;
+        let end_lsn = PgLsn::from(position.end_lsn.0);
+        if context.origin.is_some() {
+            let setup = "SELECT FROM pg_replication_origin_xact_setup(
+                             $1, 'epoch'::timestamptz + $2::int8 * interval '1 microsecond')";
+            sql.query(setup, &[&end_lsn, &commit_time_us]).await?;
+        }
+        let progress =
+            "INSERT INTO walbraid.progress (lane_id, end_lsn, claim_offset, options_hash)
+                        VALUES ($1, $2, $3, $4)";
+        let (claim, options) = (position.claim_offset, position.options_hash);
+        sql.query(progress, &[&end.lane_id, &end_lsn, &claim, &options])
+            .await?;
+        sql.batch_execute("COMMIT").await.map_err(redact)?;
+        let (first, changes) = self.summary;
+        context.metrics.changes.inc_by(changes);
+        context.metrics.reports.inc_by(self.reports.len() as u64);
+        context.metrics.copies.inc_by(copies);
+        tracing::info!(
+            xid,
+            changes,
+            first = first.trim_end(),
+            "applied schema changes"
+        );
+        for report in &self.reports {
+            tracing::info!("{report}");
+        }
+        Ok(self.session)
+    }
+}

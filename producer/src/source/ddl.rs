@@ -1,0 +1,158 @@
+//! The DDL capture: event triggers on the publisher that emit each schema change as a message.
+//!
+//! One capture serves all streams of a database. It keeps a *shadow* of the catalog, compares the
+//! objects that a command touched with it, and describes those that changed. Every role can emit a
+//! logical message, so the capture signs its own.
+
+pub(crate) mod signature;
+
+use walbraid_schemas::ddl::CAPTURE_SCHEMA;
+use walbraid_schemas::{Stop, StopKind, fingerprint, quote};
+use walbraid_wire::{Error, Sql, SqlState};
+
+use self::signature::SigningKey;
+use crate::config::Publisher;
+use crate::error::{self, ProducerFailure};
+use crate::source::connect;
+
+const SCRIPT: &str = concat!(
+    include_str!("ddl/start.sql"),
+    include_str!("ddl/coverage.sql"),
+    include_str!("ddl/shadow.sql"),
+    include_str!("ddl/describe.sql"),
+    include_str!("ddl/capture.sql"),
+    include_str!("ddl/finish.sql"),
+);
+
+/// Removes the capture, for all streams of the database.
+pub const REMOVE_CAPTURE: &str = "\
+DROP EVENT TRIGGER IF EXISTS walbraid_ddl_start;
+DROP EVENT TRIGGER IF EXISTS walbraid_ddl_rewrite;
+DROP EVENT TRIGGER IF EXISTS walbraid_ddl_drop;
+DROP EVENT TRIGGER IF EXISTS walbraid_ddl_end;
+DROP SCHEMA IF EXISTS walbraid_ddl CASCADE;";
+
+/// It needs no privilege on the capture's schema.
+const STATUS: &str = "
+SELECT obj_description(n.oid, 'pg_namespace'),
+    (SELECT count(*) FROM pg_event_trigger
+     WHERE starts_with(evtname, 'walbraid_ddl_') AND evtenabled = 'A') = 4,
+    has_schema_privilege(n.oid, 'USAGE') AND (
+        SELECT count(*) FROM pg_proc
+        WHERE pronamespace = n.oid AND proname IN ('connect_producer', 'read_state')
+            AND has_function_privilege(oid, 'EXECUTE')) = 2,
+    ARRAY(SELECT rolname::text FROM pg_roles r, pg_class c
+          WHERE (c.relnamespace, c.relname) = (n.oid, 'secret') AND rolcanlogin AND NOT rolsuper
+              AND rolname <> current_user AND has_table_privilege(r.oid, c.oid, 'SELECT')
+          ORDER BY 1)
+FROM pg_namespace n WHERE nspname = $1";
+
+/// The state of an installed capture.
+#[derive(Clone, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct CaptureStatus {
+    /// Whether this build's script installed it.
+    pub is_current: bool,
+    /// Whether all its event triggers fire.
+    pub is_enabled: bool,
+    /// Whether the session's role may run a producer with it.
+    pub is_granted: bool,
+    /// Other roles that can log in and read the signing key, and so could forge schema changes.
+    pub key_readers: Vec<String>,
+}
+
+fn script() -> String {
+    SCRIPT.replace("{objects}", &walbraid_catalog::listed_objects())
+}
+
+fn version() -> String {
+    format!(
+        "walbraid's DDL capture, {:016x}",
+        fingerprint::of(&script())
+    )
+}
+
+/// The script that installs or updates the capture, and lets the unquoted `role` run a producer.
+/// A superuser must run it, in one transaction.
+pub fn capture_script(role: &str) -> String {
+    script()
+        .replace("{version}", &quote::literal(&version()))
+        .replace("{role}", &quote::identifier(role))
+}
+
+/// The capture of the session's database, if it has one.
+pub async fn capture_status(sql: &Sql) -> Result<Option<CaptureStatus>, Error> {
+    let Some(row) = sql.query_opt(STATUS, &[&CAPTURE_SCHEMA]).await? else {
+        return Ok(None);
+    };
+    Ok(Some(CaptureStatus {
+        is_current: row.try_get::<_, Option<String>>(0)? == Some(version()),
+        is_enabled: row.try_get(1)?,
+        is_granted: row.try_get(2)?,
+        key_readers: row.try_get(3)?,
+    }))
+}
+
+/// The value of [`walbraid_schemas::inventory::Inventory::capture`] in the session's snapshot.
+pub(crate) async fn read_state(sql: &Sql) -> Result<i64, Error> {
+    // A schema of this name that a superuser did not make could hold anybody's function.
+    let select = "
+        SELECT FROM pg_event_trigger t JOIN pg_proc p ON p.oid = t.evtfoid
+        WHERE evtname = 'walbraid_ddl_end' AND pronamespace = to_regnamespace('walbraid_ddl')
+            AND has_schema_privilege(pronamespace, 'USAGE') AND EXISTS (
+                SELECT FROM pg_proc WHERE pronamespace = p.pronamespace AND proname = 'read_state'
+                    AND has_function_privilege(oid, 'EXECUTE'))";
+    if sql.query_typed(select, &[]).await?.is_empty() {
+        return Ok(0);
+    }
+    let row = sql
+        .query_one("SELECT walbraid_ddl.read_state()", &[])
+        .await?;
+    Ok(row.try_get(0)?)
+}
+
+/// Reads the signing key. `skips_messages` says that the claim reads no logical messages.
+pub(crate) async fn read_key(
+    settings: &Publisher,
+    skips_messages: bool,
+) -> Result<SigningKey, ProducerFailure> {
+    let read = async {
+        let sql = connect::sql(settings).await?;
+        let select = "
+            SELECT FROM pg_event_trigger t JOIN pg_proc p ON p.oid = t.evtfoid
+            WHERE evtname = 'walbraid_ddl_end' AND pronamespace = to_regnamespace('walbraid_ddl')";
+        if sql.query_typed(select, &[]).await?.is_empty() {
+            return Ok(None);
+        }
+        if capture_status(&sql)
+            .await?
+            .is_some_and(|one| !one.is_enabled)
+        {
+            tracing::warn!(
+                hint = "Run `walbraid setup` to enable them, and then `walbraid schema diff`.",
+                "the event triggers of the DDL capture are disabled; schema changes are missed"
+            );
+        }
+        let select = "SELECT walbraid_ddl.connect_producer($1, $2),
+                             (pg_current_wal_insert_lsn() - '0/0')::int8";
+        let row = sql
+            .query_one(select, &[&settings.slot, &skips_messages])
+            .await?;
+        let key = SigningKey::new(row.try_get(0)?, row.try_get(1)?);
+        sql.close().await?;
+        Ok::<_, Error>(Some(key))
+    };
+    let hint = "Run `walbraid setup`, or set \"ddl.mode\" to \"off\".";
+    match read.await {
+        Ok(Some(key)) => Ok(key),
+        Ok(None) => {
+            let message = "the DDL capture is not installed on the publisher";
+            Err(Stop::new(StopKind::Publication, message).hint(hint).into())
+        }
+        Err(error) if error.sqlstate() == Some(SqlState::INSUFFICIENT_PRIVILEGE) => {
+            let message = "the publisher's role may not use the DDL capture";
+            Err(Stop::new(StopKind::MissingRight, message).hint(hint).into())
+        }
+        Err(error) => Err(error::publisher(&error)),
+    }
+}

@@ -1,0 +1,272 @@
+-- The event triggers: they compare the catalog with the shadow, and emit the differences.
+
+-- Removes the dropped objects from the shadow, and returns a subject for each one that needs a
+-- statement. Objects that the shadow does not hold belong to the role that drops them.
+CREATE OR REPLACE FUNCTION walbraid_ddl.capture_drops(was_rebuilt boolean) RETURNS jsonb
+LANGUAGE plpgsql AS $$
+DECLARE
+    actor jsonb := (
+        SELECT jsonb_build_object('owner', rolname, 'is_superuser', rolsuper) FROM pg_roles
+        WHERE rolname = coalesce(nullif(current_setting('role'), 'none'), session_user));
+    subjects jsonb;
+BEGIN
+    WITH dropped AS MATERIALIZED (
+        SELECT d.*, coalesce(d.schema_name, d.address_names[1]) AS schema, s.*
+        FROM pg_event_trigger_dropped_objects() WITH ORDINALITY d LEFT JOIN LATERAL (
+            SELECT * FROM walbraid_ddl.shadow WHERE (class, id, sub) = (classid, objid, objsubid)
+            -- REINDEX CONCURRENTLY gives an index another OID.
+            UNION ALL SELECT * FROM walbraid_ddl.shadow
+            WHERE object_type = 'index' AND original AND facts ->> 'kind' = 'INDEX'
+                AND facts ->> 'name' = object_name AND top IN (
+                    SELECT oid FROM pg_class WHERE relnamespace = to_regnamespace(quote_ident(schema_name)))
+            LIMIT 1) s ON true
+        WHERE NOT is_temporary
+    ), removed AS (
+        DELETE FROM walbraid_ddl.shadow WHERE ctid = ANY (ARRAY(
+            SELECT s.ctid FROM dropped d JOIN walbraid_ddl.shadow s USING (class, id, sub)
+            UNION SELECT s.ctid FROM dropped d JOIN walbraid_ddl.shadow s USING (top)
+            WHERE d.top = d.id AND d.sub = 0))
+    )
+    SELECT jsonb_agg(CASE WHEN t.facts IS NULL THEN
+            actor || jsonb_build_object('kind', upper(object_type), 'schema', d.schema,
+                'name', object_name, 'coverage', walbraid_ddl.name_coverage(
+                    CASE WHEN object_type <> 'index' THEN walbraid_ddl.object_coverage(
+                        0, to_regnamespace(quote_ident(d.schema))) END))
+        ELSE walbraid_ddl.name_subject(t.id, t.facts) || jsonb_build_object('schema', d.schema)
+            || CASE WHEN t.facts ->> 'kind' IN ('TYPE', 'DOMAIN') THEN
+                jsonb_build_object('coverage', walbraid_ddl.name_coverage(NULL)) ELSE '{}' END
+        END || jsonb_build_object('drops', jsonb_build_array(jsonb_build_object(
+            'kind', coalesce(d.facts ->> 'kind', CASE object_type WHEN 'default value' THEN 'DEFAULT'
+                WHEN 'statistics object' THEN 'STATISTICS' ELSE upper(object_type) END),
+            'part', CASE WHEN d.top <> d.id OR d.sub > 0 THEN d.facts ->> 'name'
+                WHEN d.top IS NULL AND t.facts IS NOT NULL THEN d.address_names[3] END,
+            'identity', CASE WHEN d.facts ->> 'kind' = 'ROUTINE' OR d.facts IS NULL
+                THEN object_identity END,
+            'is_implied', CASE WHEN d.facts IS NULL THEN NOT original
+                ELSE NOT (original OR normal) OR d.facts -> 'is_inherited' = 'true' IS TRUE END)))
+        ORDER BY ordinality DESC)
+    INTO subjects
+    FROM dropped d LEFT JOIN LATERAL (
+        SELECT * FROM walbraid_ddl.shadow s
+        WHERE s.id = s.top AND s.sub = 0 AND s.top = coalesce(d.top,
+            CASE WHEN object_type IN ('default value', 'policy', 'rule') THEN
+                to_regclass(format('%I.%I', address_names[1], address_names[2])) END)
+        OFFSET 0) t ON true
+    WHERE CASE
+        WHEN d.facts IS NOT NULL THEN (original OR normal OR d.facts ->> 'kind' = 'TABLE')
+            AND object_type NOT IN ('view column', 'materialized view column')
+        WHEN object_type = 'default value' THEN normal AND NOT original AND t.facts IS NOT NULL
+        WHEN object_type IN ('policy', 'rule') THEN
+            (original OR normal) AND t.facts IS NOT NULL AND address_names[3] <> '_RETURN'
+        WHEN object_type = 'index' THEN was_rebuilt AND original
+        ELSE (original OR normal) AND (starts_with(object_type, 'text search') OR object_type IN (
+            'aggregate', 'cast', 'foreign table', 'operator', 'operator class', 'operator family',
+            'statistics object', 'type')) END;
+    RETURN (SELECT jsonb_agg(one || jsonb_build_object('former_coverage', one -> 'coverage') ORDER BY place)
+            FROM jsonb_array_elements(subjects) WITH ORDINALITY u (one, place));
+END
+$$;
+
+-- Adds what a command on these objects can also change.
+CREATE OR REPLACE FUNCTION walbraid_ddl.widen(tops oid[], tag text) RETURNS oid[]
+LANGUAGE plpgsql STABLE
+SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off AS $$
+BEGIN
+    IF tag LIKE '% PUBLICATION' THEN
+        RETURN ARRAY(SELECT oid FROM pg_class WHERE relkind IN ('r', 'p'));
+    ELSIF tag LIKE '% EXTENSION' THEN
+        RETURN tops || ARRAY(SELECT unnest(ARRAY[oid, extnamespace]) FROM pg_extension);
+    ELSIF tag = 'ALTER TABLE' THEN
+        -- A partition that was detached, and the foreign keys that a type change rebuilt.
+        tops := tops || ARRAY(
+            SELECT id FROM walbraid_ddl.shadow
+            WHERE facts ? 'parents' AND facts -> 'parents' ?| tops::text[]
+        ) || ARRAY(
+            SELECT k.conrelid FROM pg_depend d JOIN pg_constraint k ON k.oid = d.objid
+            WHERE d.refclassid = 'pg_class'::regclass AND d.refobjid = ANY (tops)
+                AND d.classid = 'pg_constraint'::regclass AND k.contype = 'f' AND k.conparentid = 0
+                AND NOT EXISTS (
+                    SELECT FROM walbraid_ddl.shadow WHERE (class, id, sub) = (d.classid, k.oid, 0)));
+    END IF;
+    tops := ARRAY(
+        WITH RECURSIVE tree (id) AS (
+            SELECT unnest(tops) UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = id)
+        SELECT id FROM tree);
+    RETURN tops || ARRAY(
+        SELECT objid FROM pg_depend JOIN pg_sequence ON seqrelid = objid
+        WHERE refclassid = 'pg_class'::regclass AND refobjid = ANY (tops) AND deptype = 'a');
+END
+$$;
+
+-- Updates the shadow of these objects, and returns a subject for each one that changed.
+CREATE OR REPLACE FUNCTION walbraid_ddl.capture_changes(tops oid[], describes boolean) RETURNS jsonb
+LANGUAGE plpgsql AS $$
+DECLARE
+    changes jsonb;
+    wanted jsonb;
+    subjects jsonb;
+BEGIN
+    -- Catalog queries see the transaction's snapshot, which can lack another session's command.
+    IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
+        PERFORM FROM walbraid_ddl.shadow WHERE top = ANY (tops) FOR SHARE SKIP LOCKED;
+        IF EXISTS (SELECT FROM unnest(tops) u WHERE u::regclass::text <> u::text
+                       AND (SELECT count(*) FROM pg_class WHERE oid = u) <> 1) THEN
+            RAISE serialization_failure USING
+                message = 'the table was changed after this transaction began';
+        END IF;
+    END IF;
+    WITH pair AS MATERIALIZED (
+        SELECT top, class, id, sub, (array_agg(facts) FILTER (WHERE NOT is_now))[1] AS was,
+            (array_agg(facts) FILTER (WHERE is_now))[1] AS now
+        FROM (SELECT *, true AS is_now FROM walbraid_ddl.read_facts(tops)
+              UNION ALL SELECT *, false FROM walbraid_ddl.shadow WHERE top = ANY (tops)) u
+        GROUP BY 1, 2, 3, 4
+    ), differing AS MATERIALIZED (
+        SELECT * FROM pair WHERE was IS DISTINCT FROM now
+    ), removed AS (
+        DELETE FROM walbraid_ddl.shadow WHERE ctid = ANY (ARRAY(
+            SELECT (SELECT ctid FROM walbraid_ddl.shadow s
+                    WHERE (s.class, s.id, s.sub) = (d.class, d.id, d.sub))
+            FROM differing d WHERE now IS NULL))
+    ), stored AS (
+        INSERT INTO walbraid_ddl.shadow
+        SELECT top, class, id, sub, now FROM differing WHERE now IS NOT NULL
+        ON CONFLICT (class, id, sub) DO UPDATE SET facts = excluded.facts
+    ), matched AS (
+        -- An index or constraint that was rebuilt under its name is the same one.
+        SELECT top, class, id, sub, now, coalesce(was, first_value(was) OVER namesakes) AS was,
+            now IS NULL AND count(now) OVER namesakes > 0 AS is_replaced
+        FROM differing WINDOW namesakes AS (
+            PARTITION BY top, coalesce(now, was) ->> 'kind', coalesce(now, was) ->> 'name'
+            ORDER BY now IS NOT NULL ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING)
+    )
+    SELECT (SELECT jsonb_agg(m) FROM matched m WHERE NOT is_replaced), (
+        SELECT jsonb_agg(jsonb_build_object('top', top, 'class', class, 'id', id, 'sub', sub,
+            'reason', reason))
+        FROM (
+            SELECT DISTINCT ON (class, id, sub) * FROM (
+                SELECT top, class, id, sub, CASE WHEN was IS NULL THEN 'new' ELSE 'changed' END
+                FROM matched WHERE now IS NOT NULL AND was -> 'state' IS DISTINCT FROM now -> 'state'
+                UNION ALL
+                SELECT p.top, p.class, p.id, p.sub, NULL FROM pair p JOIN differing d USING (top)
+                WHERE p.now IS NOT NULL AND d.now ->> 'kind' = 'TABLE'
+                    AND NOT d.was -> 'coverage' @> (d.now -> 'coverage')
+            ) u (top, class, id, sub, reason) ORDER BY class, id, sub, reason) u)
+    INTO changes, wanted;
+    IF changes IS NULL OR NOT describes THEN
+        RETURN NULL;
+    END IF;
+    WITH change AS (
+        SELECT *, top = id AND sub = 0 AS is_whole, CASE WHEN now IS NULL THEN (
+            SELECT jsonb_build_object('to', conname, 'kind', CASE contype WHEN 'p' THEN 'PRIMARY KEY' ELSE 'UNIQUE' END)
+            FROM pg_constraint WHERE (conrelid, conindid) = (top, id) AND contype IN ('p', 'u')
+        ) END AS adoption
+        FROM jsonb_to_recordset(changes) AS c (top oid, id oid, sub integer, was jsonb, now jsonb)
+    ), subject AS (
+        SELECT top, bool_or(is_whole AND was IS NULL) AS is_new,
+            (array_agg(was) FILTER (WHERE is_whole))[1] AS was,
+            jsonb_agg(jsonb_build_object('kind', was -> 'kind', 'from', was -> 'name',
+                    'to', now -> 'name', 'is_implied', was -> 'is_inherited', 'schema', (
+                        SELECT nspname FROM pg_namespace WHERE oid = (was ->> 'space')::oid)
+                ) || coalesce(adoption, '{}') ORDER BY is_whole DESC)
+                FILTER (WHERE was -> 'name' <> now -> 'name' OR adoption IS NOT NULL
+                    OR was -> 'space' <> now -> 'space' AND was ->> 'kind' <> 'EXTENSION') AS renames,
+            jsonb_agg(jsonb_build_object('kind', 'INDEX', 'part', was -> 'name'))
+                FILTER (WHERE now IS NULL AND was ->> 'kind' = 'INDEX' AND adoption IS NULL) AS drops
+        FROM change GROUP BY top
+    )
+    SELECT jsonb_agg(walbraid_ddl.name_subject(s.top, t.facts) || jsonb_build_object(
+        'is_new', is_new, 'renames', renames, 'drops', drops, 'objects', objects,
+        'former_coverage', CASE WHEN NOT is_new THEN walbraid_ddl.name_coverage(
+            -- A type keeps its place on the subscriber after the last table has stopped using it.
+            CASE WHEN t.facts ->> 'kind' NOT IN ('TYPE', 'DOMAIN') OR objects IS NOT NULL
+                THEN coalesce(s.was, t.facts) -> 'coverage' END) END,
+        'checksum', CASE WHEN s.was ? 'rewritten' AND t.facts ->> 'kind' = 'TABLE'
+                AND NOT t.facts ? 'is_unlogged' AND t.facts -> 'coverage' <> '[]'
+            THEN walbraid_ddl.sum_rows(s.top, s.was ? 'is_unlogged') END) ORDER BY s.top)
+    INTO subjects
+    FROM subject s LEFT JOIN walbraid_ddl.describe(wanted) ON owning = s.top, LATERAL (
+        SELECT facts FROM walbraid_ddl.shadow WHERE top = s.top AND id = top AND sub = 0 OFFSET 0) t;
+    RETURN subjects || coalesce(walbraid_ddl.describe_needed(wanted), '[]');
+END
+$$;
+
+-- With these settings, every server prints a definition or a value alike.
+CREATE OR REPLACE FUNCTION walbraid_ddl.handle_event(event text, tag text, zone text) RETURNS void
+LANGUAGE plpgsql
+SET DateStyle = ISO SET IntervalStyle = postgres SET TimeZone = UTC SET extra_float_digits = 3
+SET bytea_output = hex SET lc_monetary = 'C' SET standard_conforming_strings = on
+SET quote_all_identifiers = on SET row_security = off SET jit = off
+SET max_parallel_workers_per_gather = 0 SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+    early text := CASE WHEN tag IN ('CREATE TABLE AS', 'SELECT INTO') THEN 'query'
+        WHEN tag IN ('CREATE EXTENSION', 'ALTER EXTENSION') THEN 'script' END;
+    tops oid[];
+    subjects jsonb;
+    reports jsonb;
+BEGIN
+    IF event = 'ddl_command_start' THEN
+        -- DROP INDEX CONCURRENTLY refuses a transaction that has written.
+        IF tag <> 'DROP INDEX' THEN
+            PERFORM walbraid_ddl.refresh_shadow();
+        END IF;
+        IF early IS NOT NULL THEN
+            PERFORM walbraid_ddl.emit(jsonb_build_object('tag', tag, 'opens', early));
+        END IF;
+        RETURN;
+    ELSIF event = 'table_rewrite' THEN
+        tops := ARRAY[pg_event_trigger_table_rewrite_oid()];
+        UPDATE walbraid_ddl.shadow SET facts = facts || '{"rewritten": true}'
+        WHERE (class, id, sub) = ('pg_class'::regclass::oid, tops[1], 0);
+        RETURN;
+    ELSIF event = 'sql_drop' THEN
+        subjects := walbraid_ddl.capture_drops(tag = 'DROP INDEX' AND walbraid_ddl.refresh_shadow());
+    ELSE
+        SELECT array_agg(top) FILTER (WHERE is_carried), jsonb_agg(DISTINCT jsonb_build_object(
+                'object', concat_ws(' ', lower(object_type), replace(object_identity, '"', '')),
+                'coverage', CASE WHEN schema_name IS NOT NULL OR top <> objid THEN
+                    walbraid_ddl.name_coverage(walbraid_ddl.coverage_of(
+                        top, to_regnamespace(quote_ident(schema_name)))) END,
+                'is_compared', command_tag IN ('COMMENT', 'GRANT', 'REVOKE',
+                        'ALTER DEFAULT PRIVILEGES', 'REFRESH MATERIALIZED VIEW')
+                    OR object_type IN ('policy', 'rule', 'statistics object')
+                    OR starts_with(command_tag, 'CREATE ') AND object_type IN ('aggregate', 'cast',
+                        'foreign table', 'operator', 'operator class', 'type',
+                        'text search configuration', 'text search dictionary')))
+            FILTER (WHERE NOT is_carried)
+        INTO tops, reports
+        FROM pg_event_trigger_ddl_commands(), walbraid_ddl.top_of(classid, objid) top, LATERAL (
+            SELECT command_tag NOT IN ('COMMENT', 'SECURITY LABEL', 'REFRESH MATERIALIZED VIEW')
+                AND object_type NOT IN ('aggregate', 'foreign table', 'foreign table column')
+                AND classid = ANY ('{pg_class,pg_constraint,pg_trigger,pg_type,pg_proc,pg_namespace,
+                    pg_extension,pg_collation}'::regclass[]) IS TRUE
+                AND NOT EXISTS (
+                    SELECT FROM pg_type WHERE (tableoid, oid) = (classid, objid)
+                        AND typtype NOT IN ('e', 'd', 'c'))) c (is_carried)
+        WHERE NOT in_extension AND tag NOT LIKE '% PUBLICATION' AND tag NOT LIKE '% SUBSCRIPTION'
+            AND coalesce(schema_name, '') NOT IN ('pg_temp', 'walbraid', 'walbraid_ddl');
+        IF tops IS NOT NULL OR tag LIKE '% PUBLICATION' OR early = 'script' THEN
+            subjects := walbraid_ddl.capture_changes(walbraid_ddl.widen(tops, tag),
+                tag NOT IN ('CREATE PUBLICATION', 'DROP PUBLICATION'));
+        END IF;
+    END IF;
+    IF coalesce(subjects, reports) IS NOT NULL OR early IS NOT NULL AND event <> 'sql_drop' THEN
+        PERFORM walbraid_ddl.emit(jsonb_build_object('tag', tag, 'zone', zone, 'subjects', subjects,
+            'reports', reports, 'closes', early IS NOT NULL AND event <> 'sql_drop'));
+    END IF;
+END
+$$;
+
+-- An error here must not fail the application's command, so it becomes a loss that subscribers mark.
+CREATE OR REPLACE FUNCTION walbraid_ddl.capture() RETURNS event_trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    PERFORM walbraid_ddl.handle_event(tg_event, tg_tag, current_setting('TimeZone'));
+EXCEPTION
+    WHEN serialization_failure OR lock_not_available OR deadlock_detected THEN RAISE;
+    WHEN OTHERS THEN
+        RAISE WARNING 'walbraid could not capture this command: %', SQLERRM;
+        PERFORM walbraid_ddl.emit(jsonb_build_object('tag', tg_tag,
+            'loss', format('the capture failed with SQLSTATE %s', SQLSTATE)));
+END
+$$;

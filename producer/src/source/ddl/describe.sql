@@ -1,0 +1,175 @@
+-- Descriptions of changed objects, in the server's own text.
+
+CREATE OR REPLACE FUNCTION walbraid_ddl.read_objects(integer, oid[])
+RETURNS TABLE (o_kind text, o_class oid, o_id oid, o_sub integer, o_schema text, o_name text,
+    o_parent_class oid, o_parent_id oid, o_parent_sub integer, o_facts text[], o_notes text[])
+LANGUAGE plpgsql STABLE
+SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off AS $objects$
+BEGIN
+    RETURN QUERY
+    SELECT a::text, b::oid, c::oid, d::integer, e::text, f::text, g::oid, h::oid, i::integer,
+        j::text[], k::text[]
+    FROM ({objects}) described (a, b, c, d, e, f, g, h, i, j, k);
+END
+$objects$;
+
+-- The functions that an object's expressions call, and that only a trusted owner may use.
+CREATE OR REPLACE FUNCTION walbraid_ddl.find_calls(class oid, id oid, sub integer) RETURNS jsonb
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    tree text;
+BEGIN
+    CASE class
+    WHEN 'pg_attrdef'::regclass THEN tree := (SELECT adbin FROM pg_attrdef WHERE oid = id);
+    WHEN 'pg_type'::regclass THEN tree := (SELECT typdefaultbin FROM pg_type WHERE oid = id);
+    WHEN 'pg_constraint'::regclass THEN tree := (
+        SELECT concat(conbin, indexprs, indpred) FROM pg_constraint k
+        LEFT JOIN pg_index ON indexrelid = conindid AND contype <> 'f' WHERE k.oid = id);
+    WHEN 'pg_class'::regclass THEN tree := concat(
+        (SELECT adbin FROM pg_attrdef WHERE (adrelid, adnum) = (id, sub)),
+        (SELECT concat(indexprs, indpred) FROM pg_index WHERE indexrelid = id),
+        (SELECT partexprs FROM pg_partitioned_table WHERE partrelid = id AND sub = 0));
+    ELSE NULL;
+    END CASE;
+    IF tree IS NULL OR tree = '' THEN
+        RETURN NULL;
+    END IF;
+    RETURN (
+        SELECT jsonb_agg(DISTINCT p.proname)
+        FROM regexp_matches(tree, ':(?:funcid|opfuncid) (\d+)', 'g') call
+        JOIN pg_proc p ON p.oid = call[1]::oid JOIN pg_language l ON l.oid = p.prolang
+        WHERE NOT (
+            lanname IN ('internal', 'c') AND (provolatile = 'i' OR proname IN (
+                'gen_random_uuid', 'uuid_generate_v1', 'uuid_generate_v1mc', 'uuid_generate_v4'))
+            OR p.oid < 16384 AND (provolatile = 'i'
+                OR proname IN ('now', 'clock_timestamp', 'statement_timestamp',
+                    'transaction_timestamp', 'nextval', 'random', 'uuidv4', 'uuidv7', 'timezone',
+                    'date_part', 'date_trunc', 'extract', 'to_char', 'concat', 'concat_ws',
+                    'array_to_string', 'to_tsvector', 'json_build_array', 'json_build_object',
+                    'jsonb_build_array', 'jsonb_build_object')
+                OR EXISTS (SELECT FROM pg_cast WHERE castfunc = p.oid)
+                OR EXISTS (SELECT FROM pg_operator WHERE oprcode = p.oid))));
+END
+$$;
+
+-- Describes the objects in `wanted`, an array of {top, class, id, sub, reason}. A column's default
+-- and identity come with the column. Returns one array for each top.
+CREATE OR REPLACE FUNCTION walbraid_ddl.describe(wanted jsonb)
+RETURNS TABLE (owning oid, objects jsonb) LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    IF wanted IS NULL THEN
+        RETURN;
+    END IF;
+    RETURN QUERY
+    WITH w AS MATERIALIZED (
+        SELECT * FROM jsonb_to_recordset(wanted)
+            AS w (top oid, class oid, id oid, sub integer, reason text))
+    SELECT w.top, jsonb_agg(jsonb_build_object(
+        'reason', w.reason, 'kind', o_kind, 'schema', o_schema, 'name', o_name,
+        'address', jsonb_build_array(o_class::int8, o_id::int8, o_sub),
+        'parent', CASE WHEN o_parent_class IS NOT NULL THEN
+            jsonb_build_array(o_parent_class::int8, o_parent_id::int8, o_parent_sub) END,
+        'facts', jsonb_object(o_facts), 'notes', jsonb_object(o_notes), 'needs', used.needs,
+        'columns', (
+            SELECT jsonb_agg(attname) FROM pg_attribute
+            WHERE attrelid = w.top AND attnum > 0 AND attnum = ANY (used.columns || w.sub)),
+        'calls', walbraid_ddl.find_calls(o_class, o_id, o_sub),
+        'references', CASE o_kind WHEN 'foreign key' THEN (
+            SELECT walbraid_ddl.name_coverage(walbraid_ddl.coverage_of(confrelid, 0))
+            FROM pg_constraint WHERE oid = o_id) END))
+    FROM walbraid_ddl.read_objects(current_setting('server_version_num')::integer / 10000,
+        ARRAY(SELECT DISTINCT top FROM w))
+    JOIN w ON w.class = CASE WHEN o_parent_sub > 0 THEN 1259::oid ELSE o_class END
+            AND w.id = CASE WHEN o_parent_sub > 0 AND o_kind <> 'sequence' THEN o_parent_id ELSE o_id END
+            AND w.sub = CASE WHEN o_kind = 'sequence' THEN 0 ELSE greatest(o_sub, o_parent_sub) END,
+        LATERAL (
+            SELECT jsonb_agg(jsonb_build_array(refclassid::int8, refobjid::int8, refobjsubid))
+                    FILTER (WHERE deptype = 'n' AND refobjid >= 16384),
+                array_agg(refobjsubid) FILTER (WHERE refobjid = w.top)
+            FROM pg_depend WHERE (classid, objid, objsubid) = (o_class, o_id, o_sub)
+        ) used (needs, columns)
+    GROUP BY w.top;
+END
+$$;
+
+-- The members of a subject that say which object it is. `facts` is its row of the shadow.
+CREATE OR REPLACE FUNCTION walbraid_ddl.name_subject(id oid, facts jsonb) RETURNS jsonb
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN facts - '{space,state,coverage,parents,rewritten}'::text[] || jsonb_build_object(
+        'schema', (SELECT nspname FROM pg_namespace WHERE oid = (facts ->> 'space')::oid),
+        'arguments', CASE facts ->> 'kind' WHEN 'ROUTINE' THEN
+            (SELECT oidvectortypes(proargtypes) FROM pg_proc WHERE oid = id) END,
+        'owner', pg_get_userbyid((facts ->> 'owner')::oid),
+        'is_superuser', (SELECT rolsuper FROM pg_roles WHERE oid = (facts ->> 'owner')::oid),
+        'coverage', walbraid_ddl.name_coverage(facts -> 'coverage'));
+END
+$$;
+
+-- Subjects for the types, functions and other objects that those in `wanted` need. A subscriber of
+-- a publication that lists its tables may lack them.
+CREATE OR REPLACE FUNCTION walbraid_ddl.describe_needed(wanted jsonb) RETURNS jsonb
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    needed oid[];
+BEGIN
+    IF wanted IS NULL OR NOT EXISTS (SELECT FROM pg_publication WHERE NOT puballtables) THEN
+        RETURN NULL;
+    END IF;
+    needed := ARRAY(
+        WITH RECURSIVE w AS (
+            SELECT * FROM jsonb_to_recordset(wanted) AS w (top oid, class oid, id oid, sub integer)
+        ), node (class, id, sub) AS (
+            SELECT class, id, sub FROM w
+            UNION
+            SELECT next.* FROM node, LATERAL (
+                SELECT refclassid, refobjid, refobjsubid FROM pg_depend
+                WHERE (classid, objid, objsubid) = (node.class, node.id, node.sub)
+                    AND refobjid >= 16384 AND NOT EXISTS (
+                        SELECT FROM pg_class WHERE oid = walbraid_ddl.top_of(refclassid, refobjid)
+                            AND relkind <> 'S')
+                UNION ALL SELECT tableoid, oid, 0 FROM pg_attrdef
+                WHERE (adrelid, adnum) = (node.id, node.sub)
+                UNION ALL SELECT s.class, s.id, s.sub FROM walbraid_ddl.shadow s
+                WHERE s.top = node.id AND node.class = 'pg_type'::regclass) next)
+        SELECT id FROM node EXCEPT SELECT top FROM w);
+    RETURN (
+        WITH found AS MATERIALIZED (SELECT * FROM walbraid_ddl.read_facts(needed))
+        SELECT jsonb_agg(walbraid_ddl.name_subject(f.id, f.facts || jsonb_build_object('coverage', (
+                SELECT coalesce(jsonb_agg(one), '[]') FROM jsonb_array_elements(f.facts -> 'coverage') one
+                JOIN pg_publication p ON p.oid = (one ->> 'publication')::oid AND NOT puballtables)))
+            || jsonb_build_object('is_needed', true, 'objects', objects))
+        FROM found f JOIN walbraid_ddl.describe((
+            SELECT jsonb_agg(jsonb_build_object('top', top, 'class', class, 'id', id, 'sub', sub))
+            FROM found)) ON owning = f.id AND f.top = f.id AND f.sub = 0);
+END
+$$;
+
+-- Sums the key and the changed columns of a rewritten table.
+CREATE OR REPLACE FUNCTION walbraid_ddl.sum_rows(tab oid, was_unlogged boolean) RETURNS jsonb
+LANGUAGE plpgsql AS $$
+DECLARE
+    changed text[];
+    summed text[];
+    total text;
+BEGIN
+    WITH a AS (
+        SELECT attname::text, attnum, age(xmin) <= 0 AS is_changed FROM pg_attribute
+        WHERE attrelid = tab AND attnum > 0 AND NOT attisdropped AND attgenerated <> 'v')
+    SELECT array_agg(attname ORDER BY attnum) FILTER (WHERE is_changed OR is_whole),
+        array_agg(attname ORDER BY attnum)
+            FILTER (WHERE is_changed OR is_whole OR conkey IS NULL OR attnum = ANY (conkey))
+    INTO changed, summed
+    FROM a LEFT JOIN pg_constraint ON conrelid = tab AND contype = 'p',
+        (SELECT was_unlogged OR NOT bool_or(is_changed) FROM a) extent (is_whole);
+    BEGIN
+        EXECUTE format(
+            'SELECT concat(count(*), '' '', sum(hashtextextended(row(%s)::text, 0))) FROM ONLY %s',
+            (SELECT string_agg(quote_ident(name), ', ') FROM unnest(summed) name), tab::regclass)
+        INTO total;
+    EXCEPTION WHEN insufficient_privilege OR data_exception THEN
+        total := NULL;
+    END;
+    RETURN jsonb_build_object('columns', summed, 'changed', changed, 'sum', total);
+END
+$$;

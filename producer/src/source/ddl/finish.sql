@@ -1,0 +1,102 @@
+-- The functions that a producer calls, the privileges, and the event triggers.
+
+-- Returns the signing key. A producer that must skip logical messages says so first. Its next call
+-- then reports the loss, if a command can have been among them.
+CREATE OR REPLACE FUNCTION walbraid_ddl.connect_producer(slot text, skips_messages boolean)
+RETURNS bytea LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+DECLARE
+    since int8;
+BEGIN
+    BEGIN
+        PERFORM walbraid_ddl.refresh_shadow();
+    EXCEPTION WHEN lock_not_available THEN
+        -- Another session is rebuilding it.
+    END;
+    IF skips_messages THEN
+        INSERT INTO walbraid_ddl.shadow
+        SELECT 0, 0, hashtext(slot), -2, to_jsonb((restart_lsn - '0/0')::int8)
+        FROM pg_replication_slots WHERE slot_name = slot
+        ON CONFLICT DO NOTHING;
+    ELSE
+        DELETE FROM walbraid_ddl.shadow WHERE (class, id, sub) = (0, hashtext(slot)::oid, -2)
+        RETURNING facts::int8 INTO since;
+        IF since <= (SELECT last_value FROM walbraid_ddl.last_change) THEN
+            PERFORM walbraid_ddl.emit(jsonb_build_object('tag', 'DDL', 'slot', slot,
+                'loss', 'the producer had to skip logical messages'));
+        END IF;
+    END IF;
+    RETURN (SELECT key FROM walbraid_ddl.secret);
+END
+$$;
+
+-- A number that stays the same while every command on tables is captured, and is 0 if one was not.
+CREATE OR REPLACE FUNCTION walbraid_ddl.read_state() RETURNS int8
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    IF (SELECT count(*) FROM pg_event_trigger
+        WHERE starts_with(evtname, 'walbraid_ddl_') AND evtenabled = 'A') <> 4
+    OR EXISTS (
+        SELECT FROM (
+            SELECT id, facts FROM walbraid_ddl.shadow
+            WHERE top = id AND sub = 0 AND facts ->> 'kind' = 'TABLE') s
+        FULL JOIN (
+            SELECT c.oid, relname, relnamespace FROM pg_class c
+            JOIN pg_namespace n ON n.oid = relnamespace
+            WHERE relkind IN ('r', 'p') AND NOT starts_with(nspname, 'pg_')
+                AND nspname NOT IN ('walbraid', 'walbraid_ddl', 'information_schema')
+                AND NOT EXISTS (
+                    SELECT FROM pg_depend
+                    WHERE (classid, objid) = (c.tableoid, c.oid) AND deptype = 'e')) c ON c.oid = s.id
+        WHERE (facts ->> 'name', (facts ->> 'space')::oid)
+            IS DISTINCT FROM (relname::text, relnamespace))
+    THEN
+        RETURN 0;
+    END IF;
+    RETURN hashtextextended(walbraid_ddl.read_identity()::text, 0) | 1;
+END
+$$;
+
+-- Default privileges may have granted more. A producer's role keeps its two functions.
+DO $$
+DECLARE
+    item text;
+BEGIN
+    REVOKE ALL ON ALL FUNCTIONS IN SCHEMA walbraid_ddl FROM PUBLIC;
+    FOR item IN
+        SELECT format('ALL ON TABLE %s FROM %s', c.oid::regclass,
+            CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END)
+        FROM pg_class c, aclexplode(relacl)
+        WHERE relnamespace = 'walbraid_ddl'::regnamespace AND grantee <> relowner
+        UNION
+        SELECT format('ALL ON FUNCTION %s FROM %s', p.oid::regprocedure, grantee::regrole)
+        FROM pg_proc p, aclexplode(proacl)
+        WHERE pronamespace = 'walbraid_ddl'::regnamespace AND grantee <> proowner
+            AND (proname NOT IN ('connect_producer', 'read_state')
+                OR obj_description(pronamespace, 'pg_namespace') IS NULL)
+        UNION
+        SELECT format('CREATE ON SCHEMA walbraid_ddl FROM %s',
+            CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END)
+        FROM pg_namespace, aclexplode(nspacl)
+        WHERE nspname = 'walbraid_ddl' AND grantee <> nspowner
+    LOOP
+        EXECUTE 'REVOKE ' || item;
+    END LOOP;
+END
+$$;
+
+GRANT USAGE ON SCHEMA walbraid_ddl TO {role};
+GRANT EXECUTE ON FUNCTION walbraid_ddl.connect_producer, walbraid_ddl.read_state TO {role};
+COMMENT ON SCHEMA walbraid_ddl IS {version};
+
+CREATE EVENT TRIGGER walbraid_ddl_start ON ddl_command_start EXECUTE FUNCTION walbraid_ddl.capture();
+CREATE EVENT TRIGGER walbraid_ddl_rewrite ON table_rewrite EXECUTE FUNCTION walbraid_ddl.capture();
+CREATE EVENT TRIGGER walbraid_ddl_drop ON sql_drop EXECUTE FUNCTION walbraid_ddl.capture();
+CREATE EVENT TRIGGER walbraid_ddl_end ON ddl_command_end EXECUTE FUNCTION walbraid_ddl.capture();
+ALTER EVENT TRIGGER walbraid_ddl_start ENABLE ALWAYS;
+ALTER EVENT TRIGGER walbraid_ddl_rewrite ENABLE ALWAYS;
+ALTER EVENT TRIGGER walbraid_ddl_drop ENABLE ALWAYS;
+ALTER EVENT TRIGGER walbraid_ddl_end ENABLE ALWAYS;
+
+DELETE FROM walbraid_ddl.shadow WHERE (class, id, sub) = (0, 0, 0);
+DO $$ BEGIN PERFORM walbraid_ddl.refresh_shadow(); END $$;

@@ -1,0 +1,195 @@
+-- The shadow's rows: a name, and a hash of everything else. Nothing is deparsed here, because that
+-- would lock tables and would change with every rename.
+CREATE OR REPLACE FUNCTION walbraid_ddl.read_facts(tops oid[])
+RETURNS SETOF walbraid_ddl.shadow LANGUAGE plpgsql STABLE
+SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off AS $$
+DECLARE
+    hidden oid[] := ARRAY(
+        SELECT oid FROM pg_namespace
+        WHERE nspname IN ('walbraid', 'walbraid_ddl', 'information_schema')
+            OR starts_with(nspname, 'pg_'));
+BEGIN
+    tops := ARRAY(
+        SELECT DISTINCT u FROM unnest(tops) u
+        WHERE (u >= 16384 OR u = 2200) AND NOT EXISTS (
+            SELECT FROM pg_depend
+            WHERE classid = ANY ('{pg_class,pg_type,pg_proc,pg_namespace,pg_collation}'::regclass[])
+                AND objid = u AND objsubid = 0
+                AND (deptype = 'e' OR deptype = 'i' AND classid <> 'pg_class'::regclass)
+            OFFSET 0));
+    RETURN QUERY
+    WITH rel AS MATERIALIZED (
+        SELECT * FROM pg_class c
+        WHERE oid = ANY (tops) AND relkind IN ('r', 'p', 'v', 'm', 'S')
+            AND relnamespace <> ALL (hidden)
+            AND (relkind <> 'S' OR walbraid_ddl.top_of(c.tableoid, c.oid) = c.oid)
+    ), typ AS MATERIALIZED (
+        SELECT * FROM pg_type
+        WHERE oid = ANY (tops) AND typtype IN ('e', 'd', 'c') AND typnamespace <> ALL (hidden)
+    ), whole (class, id, kind, name, space, owner, state, more) AS (
+        SELECT tableoid, oid, 'SCHEMA', nspname, oid, nspowner, '', '{}'::jsonb
+        FROM pg_namespace WHERE oid = ANY (tops) AND oid <> ALL (hidden)
+        UNION ALL
+        SELECT tableoid, oid, 'EXTENSION', extname, extnamespace, extowner,
+            row(extversion, extnamespace)::text, '{}'
+        FROM pg_extension WHERE oid = ANY (tops)
+        UNION ALL
+        SELECT tableoid, oid, 'COLLATION', collname, collnamespace, collowner, '', '{}'
+        FROM pg_collation WHERE oid = ANY (tops) AND collnamespace <> ALL (hidden)
+        UNION ALL
+        SELECT tableoid, oid, 'ROUTINE', proname, pronamespace, proowner,
+            (to_jsonb(p) - '{proname,pronamespace,proacl}'::text[])::text, '{}'
+        FROM pg_proc p WHERE oid = ANY (tops) AND prokind <> 'a' AND pronamespace <> ALL (hidden)
+        UNION ALL
+        SELECT 'pg_type'::regclass, t.oid, CASE typtype WHEN 'd' THEN 'DOMAIN' ELSE 'TYPE' END,
+            typname, typnamespace, typowner, row(typnotnull, typdefaultbin,
+                ARRAY(SELECT oid FROM pg_enum WHERE enumtypid = t.oid ORDER BY 1),
+                ARRAY(SELECT row(attnum, atttypid, atttypmod, attcollation) FROM pg_attribute
+                      WHERE attrelid = typrelid AND NOT attisdropped ORDER BY attnum))::text, '{}'
+        FROM typ t
+        UNION ALL
+        SELECT 'pg_class'::regclass, r.oid,
+            CASE relkind WHEN 'S' THEN 'SEQUENCE' WHEN 'v' THEN 'VIEW'
+                WHEN 'm' THEN 'MATERIALIZED VIEW' ELSE 'TABLE' END,
+            relname, relnamespace, relowner,
+            row(reloptions, relpersistence, relreplident, relrowsecurity, relforcerowsecurity,
+                relpartbound, parents, (SELECT reloptions FROM pg_class WHERE oid = r.reltoastrelid),
+                CASE WHEN relkind IN ('v', 'm') THEN (
+                    SELECT ev_action::text FROM pg_rewrite
+                    WHERE ev_class = r.oid AND rulename = '_RETURN')
+                WHEN relkind = 'S' THEN (
+                    SELECT row(s, ARRAY(
+                        SELECT row(refobjid, refobjsubid) FROM pg_depend
+                        WHERE (classid, objid) = ('pg_class'::regclass, r.oid) AND deptype = 'a'
+                    ))::text FROM pg_sequence s WHERE seqrelid = r.oid) END)::text,
+            jsonb_strip_nulls(jsonb_build_object('parents', parents,
+                'is_partitioned', nullif(relkind = 'p', false),
+                'is_unlogged', nullif(relpersistence = 'u', false)))
+        FROM rel r, LATERAL (
+            SELECT jsonb_agg(inhparent::text ORDER BY inhseqno) FROM pg_inherits
+            WHERE inhrelid = r.oid) i (parents)
+    ), part (top, class, id, sub, kind, name, is_inherited, state) AS (
+        SELECT t.oid, e.tableoid, e.oid, 0, 'VALUE', enumlabel, false, ''
+        FROM typ t JOIN pg_enum e ON enumtypid = t.oid
+        UNION ALL
+        SELECT t.oid, 'pg_class'::regclass, typrelid, attnum, 'ATTRIBUTE', attname, false, ''
+        FROM typ t JOIN pg_attribute ON attrelid = typrelid AND attnum > 0 AND NOT attisdropped
+        UNION ALL
+        SELECT r.oid, 'pg_class'::regclass, r.oid, attnum, 'COLUMN', attname, attinhcount > 0,
+            row(atttypid, atttypmod, attcollation, attnotnull, attidentity, attgenerated,
+                attstorage, attcompression, attstattarget,
+                CASE WHEN atthasdef THEN (
+                    SELECT adbin FROM pg_attrdef WHERE (adrelid, adnum) = (r.oid, attnum)) END,
+                CASE WHEN attnotnull THEN (
+                    SELECT row(conname, convalidated) FROM pg_constraint
+                    WHERE conrelid = r.oid AND contype = 'n' AND conkey[1] = attnum) END,
+                CASE WHEN attidentity <> '' THEN ARRAY(
+                    SELECT row(s, (SELECT relname FROM pg_class WHERE oid = objid))
+                    FROM pg_depend JOIN pg_sequence s ON seqrelid = objid
+                    WHERE (refclassid, refobjid, refobjsubid) = ('pg_class'::regclass, r.oid, attnum)
+                        AND deptype = 'i') END)::text
+        FROM rel r, LATERAL (
+            SELECT * FROM pg_attribute WHERE attrelid = r.oid AND attnum > 0 AND NOT attisdropped
+            OFFSET 0) a
+        WHERE relkind <> 'S'
+        UNION ALL
+        SELECT greatest(conrelid, contypid), 'pg_constraint'::regclass, k.oid, 0, 'CONSTRAINT',
+            conname, coninhcount > 0,
+            row(convalidated, condeferrable, condeferred, to_jsonb(k) -> 'conenforced', (
+                SELECT row(indisvalid, indisreplident, reloptions)
+                FROM pg_index JOIN pg_class c ON c.oid = indexrelid
+                WHERE indexrelid = conindid AND contype <> 'f'))::text
+        FROM (SELECT * FROM pg_constraint WHERE conrelid = ANY (ARRAY(SELECT oid FROM rel))
+              UNION ALL
+              SELECT * FROM pg_constraint WHERE contypid = ANY (ARRAY(SELECT oid FROM typ))) k
+        WHERE contype IN ('p', 'u', 'x', 'c') OR contype = 'f' AND conparentid = 0
+        UNION ALL
+        SELECT indrelid, 'pg_class'::regclass, indexrelid, 0, 'INDEX', relname, false,
+            row(indisvalid, indisreplident, reloptions)::text
+        FROM pg_index, LATERAL (SELECT * FROM pg_class WHERE oid = indexrelid OFFSET 0) c
+        WHERE indrelid = ANY (ARRAY(SELECT oid FROM rel)) AND (indisvalid OR relkind = 'I')
+            AND NOT EXISTS (
+                SELECT FROM pg_constraint
+                WHERE (conrelid, conindid) = (indrelid, indexrelid) AND contype <> 'f')
+        UNION ALL
+        SELECT tgrelid, tableoid, oid, 0, 'TRIGGER', tgname, false,
+            row(tgfoid, tgtype, tgenabled, tgargs, tgqual, tgattr, tgoldtable, tgnewtable)::text
+        FROM pg_trigger
+        WHERE tgrelid = ANY (ARRAY(SELECT oid FROM rel)) AND NOT tgisinternal AND tgparentid = 0
+            AND NOT starts_with(tgname, 'walbraid_track_')
+    )
+    SELECT w.id, w.class::oid, w.id, 0, w.more || jsonb_build_object(
+        'kind', w.kind, 'name', w.name, 'space', w.space::int8, 'owner', w.owner::int8,
+        'state', hashtextextended(w.state, w.owner::int8),
+        'coverage', walbraid_ddl.coverage_of(w.id, w.space))
+    FROM whole w
+    UNION ALL
+    SELECT p.top, p.class::oid, p.id, p.sub::integer, jsonb_build_object(
+        'kind', p.kind, 'name', p.name, 'is_inherited', p.is_inherited,
+        'state', hashtextextended(p.state, 0))
+    FROM part p;
+END
+$$;
+
+-- Changes with a restore, an upgrade, and whenever the event triggers are altered.
+CREATE OR REPLACE FUNCTION walbraid_ddl.read_identity() RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        SELECT jsonb_build_array((SELECT system_identifier FROM pg_control_system()),
+            'walbraid_ddl.shadow'::regclass::oid, array_agg(xmin::text ORDER BY evtname))
+        FROM pg_event_trigger WHERE starts_with(evtname, 'walbraid_ddl_'));
+END
+$$;
+
+-- Signs and emits a document. A streamed message does not name its subtransaction, so the signed
+-- bytes do.
+CREATE OR REPLACE FUNCTION walbraid_ddl.emit(document jsonb) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    own oid := pg_current_xact_id()::xid::text::oid;
+    subtransaction int8;
+    signed bytea;
+BEGIN
+    INSERT INTO walbraid_ddl.shadow VALUES (0, 0, own, -1, '{}')
+    RETURNING xmin::text::int8 INTO subtransaction;
+    DELETE FROM walbraid_ddl.shadow WHERE (class, id, sub) = (0, own, -1);
+    document := document || jsonb_build_object(
+        'format', 1, 'major', current_setting('server_version_num')::integer / 10000);
+    signed := int8send(own::int8) || int8send(subtransaction)
+        || convert_to(jsonb_strip_nulls(document)::text, 'UTF8');
+    PERFORM pg_logical_emit_message(true, 'walbraid.ddl',
+        sha256(substr(key, 65) || sha256(substr(key, 1, 64) || signed)) || signed)
+    FROM walbraid_ddl.secret;
+    IF document -> 'subjects' <> 'null' THEN
+        PERFORM setval('walbraid_ddl.last_change', (pg_current_wal_insert_lsn() - '0/0')::int8);
+    END IF;
+END
+$$;
+
+-- Rebuilds a shadow that a crash has emptied or that is outdated. Returns whether it did.
+CREATE OR REPLACE FUNCTION walbraid_ddl.refresh_shadow() RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    present jsonb := walbraid_ddl.read_identity();
+    stored jsonb := (SELECT facts FROM walbraid_ddl.shadow WHERE (class, id, sub) = (0, 0, 0));
+BEGIN
+    IF stored = present THEN
+        RETURN false;
+    END IF;
+    INSERT INTO walbraid_ddl.shadow AS s VALUES (0, 0, 0, 0, present)
+    ON CONFLICT (class, id, sub) DO UPDATE SET facts = present WHERE s.facts <> present;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+    DELETE FROM walbraid_ddl.shadow WHERE top <> 0;
+    INSERT INTO walbraid_ddl.shadow SELECT * FROM walbraid_ddl.read_facts(ARRAY(
+        SELECT oid FROM pg_class WHERE relkind IN ('r', 'p', 'v', 'm', 'S')
+        UNION ALL SELECT oid FROM pg_type WHERE typtype IN ('e', 'd', 'c')
+        UNION ALL SELECT oid FROM pg_proc UNION ALL SELECT oid FROM pg_namespace
+        UNION ALL SELECT oid FROM pg_extension UNION ALL SELECT oid FROM pg_collation));
+    IF stored IS NOT NULL THEN
+        PERFORM walbraid_ddl.emit(jsonb_build_object('tag', 'DDL', 'reports', '[{
+            "object": "commands while the capture was disabled or being restored",
+            "is_compared": true}]'::jsonb));
+    END IF;
+    RETURN true;
+END
+$$;

@@ -1,0 +1,42 @@
+-- The capture's schema and its state. The script can be run again, and then keeps the key.
+SET LOCAL search_path = pg_catalog, pg_temp;
+SET LOCAL client_min_messages = warning;
+
+DO $$
+BEGIN
+    IF EXISTS (SELECT FROM pg_namespace n JOIN pg_roles r ON r.oid = nspowner
+               WHERE nspname = 'walbraid_ddl' AND NOT rolsuper AND rolname <> current_user) THEN
+        RAISE insufficient_privilege USING
+            message = 'schema walbraid_ddl belongs to another role, which is not a superuser',
+            hint = 'Rename or drop that schema.';
+    END IF;
+END
+$$;
+
+DROP EVENT TRIGGER IF EXISTS walbraid_ddl_start;
+DROP EVENT TRIGGER IF EXISTS walbraid_ddl_rewrite;
+DROP EVENT TRIGGER IF EXISTS walbraid_ddl_drop;
+DROP EVENT TRIGGER IF EXISTS walbraid_ddl_end;
+
+CREATE SCHEMA IF NOT EXISTS walbraid_ddl;
+
+-- A logged table would stop other subscriptions to FOR ALL TABLES.
+CREATE MATERIALIZED VIEW IF NOT EXISTS walbraid_ddl.secret AS
+    SELECT string_agg(uuid_send(gen_random_uuid()), '') AS key FROM generate_series(1, 8);
+
+-- The WAL position of the last command that was captured.
+CREATE SEQUENCE IF NOT EXISTS walbraid_ddl.last_change MINVALUE 0 START 0;
+
+-- One row for each object, as the last command left it. `top` is the object that it is part of, or
+-- itself. Rows with `top` 0 hold the capture's own state.
+CREATE UNLOGGED TABLE IF NOT EXISTS walbraid_ddl.shadow (
+    top   oid     NOT NULL,
+    class oid     NOT NULL,
+    id    oid     NOT NULL,
+    sub   integer NOT NULL,
+    facts jsonb   NOT NULL,
+    PRIMARY KEY (class, id, sub)
+);
+CREATE INDEX IF NOT EXISTS shadow_top ON walbraid_ddl.shadow (top);
+CREATE INDEX IF NOT EXISTS shadow_parents ON walbraid_ddl.shadow USING gin ((facts -> 'parents'))
+    WITH (fastupdate = off) WHERE facts ? 'parents';

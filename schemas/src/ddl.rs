@@ -1,0 +1,342 @@
+//! A schema change: what one DDL command did to the publisher's catalog.
+//!
+//! The capture on the publisher emits it as a signed logical message. The producer verifies it,
+//! reduces it to the stream's publications ([`SchemaChange::restrict`]), and writes it as a
+//! [`Change::Message`] with the prefix [`PREFIX`]. From that part on, the parts of the link have
+//! the kind [`LinkKind::Ddl`]. Any role can emit a message, so only one in such a part is genuine.
+
+mod coverage;
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::coverage::{PublicationCoverage, PublicationMove};
+use crate::inventory::TableName;
+use crate::{Change, LinkKind, Part, Stop, StopKind};
+
+/// The prefix of the logical message.
+pub const PREFIX: &str = "walbraid.ddl";
+
+/// The publisher's schema that holds the capture.
+pub const CAPTURE_SCHEMA: &str = "walbraid_ddl";
+
+/// The version of the document that this build reads.
+pub const FORMAT: u32 = 1;
+
+/// The OID of a system catalog, the OID of an object in it, and a column number or 0.
+pub type ObjectAddress = (u32, u32, i32);
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// The effect of one command, or the objects that it dropped.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct SchemaChange {
+    /// The version of this document.
+    pub format: u32,
+    /// The command tag, such as `ALTER TABLE`.
+    pub tag: String,
+    /// The publisher's major version.
+    pub major: u32,
+    /// The time zone of the session that ran the command. Casts depend on it.
+    pub zone: String,
+    /// The command writes rows before it is described.
+    #[serde(skip_serializing_if = "is_default")]
+    pub opens: Option<EarlyRows>,
+    /// This ends the innermost open command.
+    #[serde(skip_serializing_if = "is_default")]
+    pub closes: bool,
+    /// Why changes before this point may be missing.
+    #[serde(skip_serializing_if = "is_default")]
+    pub loss: Option<String>,
+    /// The only slot whose stream the loss concerns.
+    #[serde(skip_serializing_if = "is_default")]
+    pub slot: Option<String>,
+    /// The changed objects. Dropped ones are in the order in which they can be dropped.
+    #[serde(skip_serializing_if = "is_default")]
+    pub subjects: Vec<ChangeSubject>,
+    /// Commands whose effect is not carried.
+    #[serde(skip_serializing_if = "is_default")]
+    pub reports: Vec<CommandReport>,
+}
+
+/// The source of rows that precede the description of their table.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum EarlyRows {
+    /// CREATE TABLE AS or SELECT INTO.
+    Query,
+    /// An extension's script, which the subscriber runs itself.
+    Script,
+}
+
+/// An object that is not part of another, with the changes to it and to its parts.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ChangeSubject {
+    /// Its keyword in SQL, such as `TABLE`.
+    pub kind: String,
+    /// Its unquoted schema; empty if it has none.
+    pub schema: String,
+    /// Its unquoted name.
+    pub name: String,
+    /// The argument types of a routine.
+    #[serde(skip_serializing_if = "is_default")]
+    pub arguments: Option<String>,
+    /// Its unquoted owner.
+    pub owner: String,
+    /// Whether the owner is a superuser.
+    pub is_superuser: bool,
+    /// The command created it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_new: bool,
+    /// It did not change, but another subject needs it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_needed: bool,
+    /// It is a partitioned table.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_partitioned: bool,
+    /// It is an unlogged table.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_unlogged: bool,
+    /// The publications that cover it. The producer removes them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub coverage: Vec<PublicationCoverage>,
+    /// Those that covered it before the command. The producer removes them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub former_coverage: Vec<PublicationCoverage>,
+    /// The table under whose name its rows are published.
+    #[serde(skip_serializing_if = "is_default")]
+    pub target: Option<TableName>,
+    /// The same before the command.
+    #[serde(skip_serializing_if = "is_default")]
+    pub former_target: Option<TableName>,
+    /// Whether an existing table entered or left the stream.
+    #[serde(skip_serializing_if = "is_default")]
+    pub moves: Option<PublicationMove>,
+    /// It was dropped, or one of its parts was.
+    #[serde(skip_serializing_if = "is_default")]
+    pub drops: Vec<ObjectDrop>,
+    /// It or its parts got other names.
+    #[serde(skip_serializing_if = "is_default")]
+    pub renames: Vec<ObjectRename>,
+    /// Descriptions of it and its parts.
+    #[serde(skip_serializing_if = "is_default")]
+    pub objects: Vec<ObjectDescription>,
+    /// Present if the command rewrote the table.
+    #[serde(skip_serializing_if = "is_default")]
+    pub checksum: Option<RewriteChecksum>,
+}
+
+/// A dropped object.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ObjectDrop {
+    /// Its keyword in SQL, or `DEFAULT`.
+    pub kind: String,
+    /// The unquoted name of a part; `None` for the subject itself.
+    pub part: Option<String>,
+    /// The name as SQL writes it, if a schema and a name do not identify the object.
+    pub identity: Option<String>,
+    /// It normally goes with another object, so a failure to drop it means nothing.
+    pub is_implied: bool,
+}
+
+/// A renamed or moved object.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ObjectRename {
+    /// Its keyword in SQL, `VALUE` for an enum label, or `PRIMARY KEY` or `UNIQUE` for an index
+    /// that became a constraint.
+    pub kind: String,
+    /// The former schema, if this is the subject itself.
+    pub schema: Option<String>,
+    /// The former name.
+    pub from: String,
+    /// The new name.
+    pub to: String,
+    /// It is renamed together with its counterpart in a parent table.
+    pub is_implied: bool,
+}
+
+/// Why an object is described.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum DescriptionReason {
+    /// The command created it.
+    New,
+    /// The command changed it.
+    Changed,
+    /// The subscriber may lack it.
+    #[default]
+    Needed,
+}
+
+/// One row of the catalog query of `walbraid-catalog`.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ObjectDescription {
+    /// Why it is here.
+    pub reason: DescriptionReason,
+    /// The name of its kind.
+    pub kind: String,
+    /// Its address on the publisher.
+    pub address: ObjectAddress,
+    /// The address of the object that it is part of.
+    #[serde(skip_serializing_if = "is_default")]
+    pub parent: Option<ObjectAddress>,
+    /// Its unquoted schema.
+    pub schema: String,
+    /// Its name as SQL writes it.
+    pub name: String,
+    /// The properties that are compared.
+    pub facts: BTreeMap<String, String>,
+    /// The other properties.
+    pub notes: BTreeMap<String, String>,
+    /// The objects that it depends on.
+    #[serde(skip_serializing_if = "is_default")]
+    pub needs: Vec<ObjectAddress>,
+    /// The unquoted columns of its table that it is or uses.
+    #[serde(skip_serializing_if = "is_default")]
+    pub columns: Vec<String>,
+    /// The functions that it calls and that only a trusted owner may use.
+    #[serde(skip_serializing_if = "is_default")]
+    pub calls: Vec<String>,
+    /// For a foreign key, the publications of the referenced table. The producer removes them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub references: Option<Vec<PublicationCoverage>>,
+}
+
+/// The content of a table after a rewrite.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct RewriteChecksum {
+    /// The unquoted columns that were summed: the key and the changed ones.
+    pub columns: Vec<String>,
+    /// Those of them that may have changed.
+    pub changed: Vec<String>,
+    /// The row count and the sum of the rows' hashes; `None` if they are unknown.
+    pub sum: Option<String>,
+}
+
+/// A command whose effect is not carried.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct CommandReport {
+    /// The object, or its type if the publisher names none.
+    pub object: String,
+    /// Whether `walbraid schema diff` shows the effect.
+    pub is_compared: bool,
+    /// The publications that it concerns; `None` for all. The producer removes them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub coverage: Option<Vec<PublicationCoverage>>,
+}
+
+impl SchemaChange {
+    /// Reads the document.
+    pub fn parse(content: &[u8]) -> Result<Self, Stop> {
+        let unreadable = |detail: String| {
+            Stop::new(StopKind::Undecodable, "a schema change cannot be decoded")
+                .detail(detail)
+                .hint("Upgrade to the release that installed the capture, then restart.")
+        };
+        // The parser's own message can quote a value.
+        let change: Self = serde_json::from_slice(content)
+            .map_err(|error| unreadable(format!("It is invalid at column {}.", error.column())))?;
+        if change.format != FORMAT {
+            let found = change.format;
+            return Err(unreadable(format!("Its format is {found}, not {FORMAT}.")));
+        }
+        Ok(change)
+    }
+
+    /// The schema change that `change` holds, if it is one. `part` is the part that it ends in.
+    pub fn of(part: &Part, change: &Change) -> Option<Result<Self, Stop>> {
+        match change {
+            Change::Message {
+                prefix, content, ..
+            } if part.kind == LinkKind::Ddl && prefix == PREFIX => Some(Self::parse(content)),
+            _ => None,
+        }
+    }
+
+    /// The document.
+    pub fn to_json(&self) -> Vec<u8> {
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    /// Whether a subscriber has nothing to do for it.
+    pub fn is_empty(&self) -> bool {
+        self.subjects.is_empty()
+            && self.reports.is_empty()
+            && self.loss.is_none()
+            && self.opens.is_none()
+            && !self.closes
+    }
+}
+
+impl ChangeSubject {
+    /// Its schema and name.
+    pub fn table_name(&self) -> TableName {
+        TableName::new(self.schema.as_str(), self.name.as_str())
+    }
+
+    /// Whether it is an ordinary or partitioned table.
+    pub fn is_table(&self) -> bool {
+        self.kind == "TABLE"
+    }
+
+    /// Whether the subject itself was dropped.
+    pub fn is_dropped(&self) -> bool {
+        self.drops.iter().any(|one| one.part.is_none())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SAMPLE: &str = r#"{"format": 1, "tag": "ALTER TABLE", "major": 18, "zone": "UTC",
+        "subjects": [{"kind": "TABLE", "schema": "public", "name": "t", "owner": "app",
+            "objects": [{"reason": "new", "kind": "column", "address": [1259, 16400, 2],
+                "facts": {"type": "integer"}, "columns": ["a"]}]}]}"#;
+
+    #[test]
+    fn a_document_survives_a_round_trip() {
+        let change = SchemaChange::parse(SAMPLE.as_bytes()).unwrap();
+        assert_eq!(change.subjects[0].objects[0].address, (1259, 16400, 2));
+        assert_eq!(SchemaChange::parse(&change.to_json()).unwrap(), change);
+    }
+
+    #[test]
+    fn a_later_format_is_refused() {
+        let stop = SchemaChange::parse(br#"{"format": 2}"#).unwrap_err();
+        assert_eq!(stop.detail.as_deref(), Some("Its format is 2, not 1."));
+    }
+
+    #[test]
+    fn a_damaged_document_never_panics() {
+        for place in 0..SAMPLE.len() {
+            assert!(SchemaChange::parse(&SAMPLE.as_bytes()[..place]).is_err());
+            for byte in [0, b'"', b'9', b'[', b'}', 0xff] {
+                let mut damaged = SAMPLE.as_bytes().to_vec();
+                damaged[place] = byte;
+                if let Ok(mut change) = SchemaChange::parse(&damaged) {
+                    change.restrict(&["p".to_owned()], "slot");
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! `ddl.mode = "replicate"`: a migration of the publisher alone reaches the subscriber.
+
+mod copies;
+mod publications;
+mod random;
+mod transactions;
+mod trust;
+
+use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::config::Config;
+use walbraid_tests::session::Session;
+
+const SUBSCRIBER_SHAPE: i32 = 26;
+
+fn replicating(bed: &Bed) -> Config {
+    let mut config = bed.config();
+    config
+        .text("ddl", "mode", "replicate")
+        .text("snapshot", "mode", "initial");
+    config
+}
+
+fn with_lanes(mut config: Config, order: &str) -> Config {
+    config
+        .set("kafka", "partitions", 4)
+        .text("lanes", "order", order);
+    config
+}
+
+/// Runs each line by itself.
+async fn migrate(session: &Session, script: &str) {
+    for line in script.lines().map(str::trim).filter(|one| !one.is_empty()) {
+        session.run(line).await;
+    }
+}
+
+/// The rows and the schemas are equal, and no table is marked.
+async fn assert_same(bed: &Bed, pipeline: &Pipeline) {
+    pipeline.catch_up().await;
+    bed.assert_equal().await;
+    pipeline.run(&["schema", "diff"]).await.expect(0);
+    let marks = "SELECT table_name, cause FROM walbraid.out_of_sync";
+    assert_eq!(
+        bed.subscriber().await.rows(marks).await,
+        Vec::<Vec<_>>::new()
+    );
+}
+
+/// The tables that were copied for another reason than `setup`.
+async fn copied_again(bed: &Bed) -> String {
+    let select = "SELECT coalesce(string_agg(table_name, ' ' ORDER BY table_name), '')
+                  FROM walbraid.table_sync WHERE reason <> 'initial'";
+    bed.subscriber().await.value(select).await
+}
+
+async fn reports(bed: &Bed) -> String {
+    let select = "SELECT coalesce(string_agg(command || ': ' || object, E'\\n' ORDER BY 1), '')
+                  FROM walbraid.ddl_reports";
+    bed.subscriber().await.value(select).await
+}
+
+const MIGRATIONS: &str = include_str!("ddl/migrations.sql");
+
+#[tokio::test]
+async fn migrations_arrive_and_only_an_irreproducible_rewrite_is_copied() {
+    let bed = Bed::new().await;
+    let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
+    migrate(&bed.publisher().await, MIGRATIONS).await;
+    assert_same(&bed, &pipeline).await;
+    assert_eq!(copied_again(&bed).await, "computed volatile");
+    assert_eq!(reports(&bed).await, "");
+    pipeline.terminate().await;
+}
+
+mod long {
+    use walbraid_tests::stack::Stack;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn migrations_arrive_through_lanes_in_both_orders() {
+        for order in ["total", "dependency"] {
+            let bed = Bed::new().await;
+            let mut pipeline = bed
+                .pipeline_with(&with_lanes(replicating(&bed), order))
+                .await;
+            migrate(&bed.publisher().await, MIGRATIONS).await;
+            assert_same(&bed, &pipeline).await;
+            assert_eq!(copied_again(&bed).await, "computed volatile");
+            pipeline.terminate().await;
+        }
+    }
+
+    #[tokio::test]
+    async fn a_failed_statement_stops_until_someone_has_made_the_change() {
+        let bed = Bed::new().await;
+        bed.both("CREATE TABLE t (id int PRIMARY KEY, a int)").await;
+        let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
+        pipeline.catch_up().await;
+        let subscriber = bed.subscriber().await;
+        subscriber.run("CREATE VIEW local AS SELECT a FROM t").await;
+        let migration =
+            "INSERT INTO t VALUES (1, 1); ALTER TABLE t ADD b int; ALTER TABLE t DROP a";
+        bed.publisher().await.run(migration).await;
+        let message = pipeline.consumer().stops(SUBSCRIBER_SHAPE).await;
+        let statement = r#"ALTER TABLE "public"."t" DROP COLUMN IF EXISTS "a""#;
+        assert!(message.contains(statement), "{message}");
+        assert_eq!(subscriber.value("SELECT count(*) FROM t").await, "0");
+        subscriber.run("DROP VIEW local").await;
+        pipeline.start_consumer();
+        assert_same(&bed, &pipeline).await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_kind_that_is_not_carried_is_reported() {
+        let bed = Bed::new().await;
+        let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
+        let script = "CREATE TABLE t (id int PRIMARY KEY)
+            CREATE POLICY p ON t USING (id > 0)
+            ALTER TABLE t ENABLE ROW LEVEL SECURITY";
+        migrate(&bed.publisher().await, script).await;
+        pipeline.catch_up().await;
+        let expected = "ALTER TABLE: table public.t\nCREATE POLICY: policy p on public.t";
+        let found = reports(&bed).await;
+        let mut lines = Vec::from_iter(found.lines());
+        lines.sort_unstable();
+        assert_eq!(lines.join("\n"), expected);
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_command_while_the_capture_is_disabled_is_reported_and_marked() {
+        let bed = Bed::new().await;
+        bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+        let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
+        pipeline.consumer().expect_in_log("is out of sync");
+        pipeline.catch_up().await;
+        let script = "ALTER EVENT TRIGGER walbraid_ddl_drop DISABLE
+            DROP TABLE t
+            ALTER EVENT TRIGGER walbraid_ddl_drop ENABLE ALWAYS
+            CREATE TABLE u (id int PRIMARY KEY)";
+        migrate(&bed.publisher().await, script).await;
+        pipeline
+            .consumer()
+            .wait_for_log("table public.t is out of sync")
+            .await;
+        pipeline
+            .consumer()
+            .wait_for_log("the capture was disabled")
+            .await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn the_capture_survives_a_crash_of_the_publisher() {
+        use walbraid_tests::stack::Server;
+        let bed = Bed::on(Stack::own(18, 18).await).await;
+        bed.both("CREATE TABLE t (id int PRIMARY KEY, a int); CREATE INDEX i ON t (a)")
+            .await;
+        let mut pipeline = bed.set_up(&replicating(&bed)).await;
+        bed.stack.kill(Server::Publisher).await;
+        bed.stack.start(Server::Publisher).await;
+        let script = "DROP INDEX CONCURRENTLY i
+            ALTER TABLE t RENAME a TO b
+            INSERT INTO t VALUES (1, 2)";
+        migrate(&bed.publisher().await, script).await;
+        pipeline.start_producer();
+        pipeline.start_consumer();
+        assert_same(&bed, &pipeline).await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_command_with_an_outdated_snapshot_fails_instead_of_being_lost() {
+        let bed = Bed::new().await;
+        bed.both("CREATE TABLE t (id int PRIMARY KEY, a int)").await;
+        let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
+        let (early, other) = (bed.publisher().await, bed.publisher().await);
+        early
+            .run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+            .await;
+        other.run("ALTER TABLE t ADD b int").await;
+        let error = early
+            .try_rows("ALTER TABLE t ALTER b SET DEFAULT 1")
+            .await
+            .unwrap_err();
+        assert_eq!(error.code().unwrap().code(), "40001");
+        early.run("ROLLBACK").await;
+        assert_same(&bed, &pipeline).await;
+        pipeline.terminate().await;
+    }
+}

@@ -1,0 +1,127 @@
+//! Schema changes under partial publications and with excluded tables.
+
+mod long {
+    use walbraid_tests::bed::{Bed, PUBLICATION};
+
+    use crate::ddl::{assert_same, copied_again, migrate, replicating};
+
+    async fn publish(bed: &Bed, tables: &str) {
+        let name = PUBLICATION;
+        let replace = format!("DROP PUBLICATION {name}; CREATE PUBLICATION {name} {tables}");
+        bed.publisher().await.run(&replace).await;
+    }
+
+    #[tokio::test]
+    async fn only_published_tables_and_columns_arrive_with_what_they_need() {
+        let bed = Bed::new().await;
+        bed.both("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE listed (id int PRIMARY KEY)")
+            .await;
+        publish(&bed, "FOR TABLE t, listed (id)").await;
+        let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
+        pipeline.catch_up().await;
+        let script = format!(
+            "CREATE TABLE secret (id int PRIMARY KEY); CREATE TYPE unused AS ENUM ('a')
+             ALTER TABLE listed ADD secret int; CREATE INDEX secret_index ON listed (secret)
+             CREATE SCHEMA lib; CREATE TYPE lib.mood AS ENUM ('sad')
+             ALTER TABLE t ADD moods lib.mood[], ADD s int REFERENCES secret
+             ALTER TYPE lib.mood ADD VALUE 'glad'
+             INSERT INTO t VALUES (1, '{{glad}}'); INSERT INTO listed VALUES (1, 2)
+             CREATE TABLE lib.joins (id serial PRIMARY KEY, m lib.mood); CREATE INDEX ON lib.joins (m)
+             INSERT INTO lib.joins (m) VALUES ('sad')
+             ALTER PUBLICATION {PUBLICATION} ADD TABLE lib.joins; INSERT INTO lib.joins DEFAULT VALUES"
+        );
+        migrate(&bed.publisher().await, &script).await;
+        pipeline.run(&["verify"]).await.expect(0);
+        pipeline.catch_up().await;
+        pipeline.run(&["schema", "diff"]).await.expect(0);
+        let subscriber = bed.subscriber().await;
+        assert_eq!(
+            subscriber.value("SELECT count(*) FROM lib.joins").await,
+            "2"
+        );
+        let leaked = "SELECT count(*) FROM (SELECT relname FROM pg_class UNION ALL SELECT typname
+            FROM pg_type UNION ALL SELECT attname FROM pg_attribute WHERE attrelid >= 16384) n (name)
+            WHERE name IN ('secret', 'secret_index', 'unused')";
+        assert_eq!(subscriber.value(leaked).await, "0");
+        pipeline.consumer().expect_in_log("is out of sync");
+        let leave = format!("ALTER PUBLICATION {PUBLICATION} DROP TABLE t; DROP TABLE t");
+        bed.publisher().await.run(&leave).await;
+        pipeline
+            .consumer()
+            .wait_for_log("table public.t is out of sync")
+            .await;
+        assert_eq!(subscriber.value("SELECT count(*) FROM t").await, "1");
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn an_excluded_table_is_left_alone() {
+        let bed = Bed::new().await;
+        let mut config = replicating(&bed);
+        config.set("consumer", "exclude_tables", "[\"public.audit\"]");
+        let mut pipeline = bed.pipeline_with(&config).await;
+        let script = "CREATE TABLE audit (id serial PRIMARY KEY); INSERT INTO audit DEFAULT VALUES
+            CREATE TABLE t (id int PRIMARY KEY REFERENCES audit); INSERT INTO t VALUES (1)
+            ALTER TABLE audit ADD a int";
+        migrate(&bed.publisher().await, script).await;
+        pipeline.catch_up().await;
+        let subscriber = bed.subscriber().await;
+        assert!(
+            subscriber
+                .holds("SELECT to_regclass('audit') IS NULL")
+                .await
+        );
+        assert_eq!(subscriber.value("SELECT id FROM t").await, "1");
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn partitions_of_a_published_root_are_copied_only_where_the_subscriber_has_none() {
+        let bed = Bed::new().await;
+        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let root = |name| format!("CREATE TABLE {name} (id int PRIMARY KEY)");
+        bed.both(&format!("{} PARTITION BY RANGE (id)", root("same")))
+            .await;
+        publisher
+            .run(&format!("{} PARTITION BY RANGE (id)", root("flat")))
+            .await;
+        subscriber.run(&root("flat")).await;
+        publish(
+            &bed,
+            "FOR TABLE same, flat WITH (publish_via_partition_root)",
+        )
+        .await;
+        let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
+        pipeline.catch_up().await;
+        for name in ["same", "flat"] {
+            let script = format!(
+                "CREATE TABLE {name}_1 PARTITION OF {name} FOR VALUES FROM (0) TO (10)
+                 CREATE TABLE {name}_2 PARTITION OF {name} FOR VALUES FROM (10) TO (20)
+                 INSERT INTO {name} VALUES (1), (11); ALTER TABLE {name} ADD a int DEFAULT 3
+                 DROP TABLE {name}_1"
+            );
+            migrate(&publisher, &script).await;
+        }
+        pipeline.catch_up().await;
+        for name in ["same", "flat"] {
+            let select = format!("SELECT string_agg(t::text, ' ') FROM {name} t");
+            assert_eq!(subscriber.value(&select).await, "(11,3)");
+        }
+        assert_eq!(copied_again(&bed).await, "flat");
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_table_that_moves_into_a_published_schema_is_created_and_copied() {
+        let bed = Bed::new().await;
+        publish(&bed, "FOR TABLES IN SCHEMA public").await;
+        let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
+        let script = "CREATE SCHEMA stage; CREATE TABLE stage.t (id serial PRIMARY KEY)
+            INSERT INTO stage.t DEFAULT VALUES
+            ALTER TABLE stage.t SET SCHEMA public
+            INSERT INTO t DEFAULT VALUES";
+        migrate(&bed.publisher().await, script).await;
+        assert_same(&bed, &pipeline).await;
+        pipeline.terminate().await;
+    }
+}

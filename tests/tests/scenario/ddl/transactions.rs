@@ -1,0 +1,127 @@
+//! Schema changes in large, streamed and prepared transactions, and with other subscribers.
+
+mod long {
+    use walbraid_tests::bed::Bed;
+
+    use crate::ddl::{assert_same, migrate, replicating, with_lanes};
+
+    const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, body text)";
+
+    fn insert(from: u32, rows: u32) -> String {
+        format!(
+            "INSERT INTO t (id, body) SELECT i, repeat(md5(i::text), 8) \
+             FROM generate_series({from}, {}) i",
+            from + rows - 1
+        )
+    }
+
+    #[tokio::test]
+    async fn a_streamed_transaction_keeps_only_the_ddl_that_was_not_rolled_back() {
+        let bed = Bed::new().await;
+        bed.both(TABLE).await;
+        let publisher = bed.publisher().await;
+        let small = format!(
+            "ALTER DATABASE {} SET logical_decoding_work_mem = '64kB'",
+            bed.name
+        );
+        publisher.run(&small).await;
+        let mut config = replicating(&bed);
+        config.text("publisher", "streaming", "on");
+        let mut pipeline = bed.pipeline_with(&config).await;
+        pipeline.catch_up().await;
+        let script = format!(
+            "BEGIN; {}
+             SAVEPOINT s; ALTER TABLE t ADD undone int; {}
+             ROLLBACK TO s; ALTER TABLE t ADD kept int DEFAULT 7; {}; COMMIT",
+            insert(1, 20_000),
+            insert(100_000, 2_000),
+            insert(200_000, 5_000)
+        );
+        migrate(&publisher, &script).await;
+        assert_same(&bed, &pipeline).await;
+        assert_eq!(
+            pipeline
+                .consumer()
+                .count_in_log("schema changes is read again"),
+            1
+        );
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_prepared_schema_change_takes_effect_at_its_commit() {
+        for order in [None, Some("dependency")] {
+            let bed = Bed::new().await;
+            bed.both(TABLE).await;
+            let mut config = replicating(&bed);
+            config.set("publisher", "two_phase", true);
+            let config = order.map_or(config.clone(), |order| with_lanes(config, order));
+            let mut pipeline = bed.pipeline_with(&config).await;
+            pipeline.catch_up().await;
+            let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+            for (column, end) in [("a", "COMMIT"), ("b", "ROLLBACK"), ("restarted", "COMMIT")] {
+                let gid = format!("'{}{column}'", bed.name);
+                let prepare = format!(
+                    "BEGIN; DELETE FROM t; {}; ALTER TABLE t ADD {column} int DEFAULT 1; \
+                     UPDATE t SET {column} = 2 WHERE id < 5; PREPARE TRANSACTION {gid}",
+                    insert(1, 6_000)
+                );
+                publisher.run(&prepare).await;
+                pipeline.catch_up().await;
+                let select = format!("SELECT {column} FROM t");
+                assert!(subscriber.try_rows(&select).await.is_err());
+                if column == "restarted" {
+                    pipeline.restart_consumer().await;
+                }
+                publisher.run(&format!("{end} PREPARED {gid}")).await;
+                publisher
+                    .run("UPDATE t SET body = 'later' WHERE id < 9")
+                    .await;
+                assert_same(&bed, &pipeline).await;
+            }
+            let stored = "SELECT count(*) FROM walbraid.prepared_pieces";
+            assert_eq!(subscriber.value(stored).await, "0");
+            pipeline.terminate().await;
+        }
+    }
+
+    #[tokio::test]
+    async fn a_change_larger_than_a_record_arrives() {
+        let bed = Bed::new().await;
+        let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
+        let body = "x".repeat(3 << 20);
+        let create =
+            format!("CREATE FUNCTION f() RETURNS text LANGUAGE sql AS $$SELECT '{body}'$$");
+        bed.publisher().await.run(&create).await;
+        assert_same(&bed, &pipeline).await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn with_the_mode_off_a_stream_carries_rows_only() {
+        for section in ["produce", "consume"] {
+            let bed = Bed::new().await;
+            bed.both(TABLE).await;
+            let mut pipeline = bed.set_up(&replicating(&bed)).await;
+            let off = [section, "--set", "ddl.mode=off"];
+            let process = Some(walbraid_tests::process::Process::start(
+                &pipeline.config,
+                &off,
+            ));
+            if section == "produce" {
+                pipeline.producer = process;
+                pipeline.start_consumer();
+            } else {
+                pipeline.consumer = process;
+                pipeline.start_producer();
+            }
+            let script = format!("CREATE INDEX i ON t (body); {}", insert(1, 3));
+            bed.publisher().await.run(&script).await;
+            pipeline.catch_up().await;
+            bed.assert_equal().await;
+            let subscriber = bed.subscriber().await;
+            assert!(subscriber.holds("SELECT to_regclass('i') IS NULL").await);
+            pipeline.terminate().await;
+        }
+    }
+}
