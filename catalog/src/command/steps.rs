@@ -8,7 +8,7 @@ use walbraid_schemas::{Stop, StopKind};
 use super::admission::is_code;
 use super::overlay::SchemaOverlay;
 use super::{CommandPlan, CommandPlanner, CommandStep, StepFailure, unquote_table};
-use crate::object::{CatalogObject, CatalogSchema, ObjectKind};
+use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
 use crate::plan::{MigrationPlan, MigrationStep, StepTiming, statements};
 
 impl CommandPlanner<'_> {
@@ -50,10 +50,27 @@ impl CommandPlanner<'_> {
             if target.get(&object.id).is_none() {
                 plan.created.extend(object.table_name());
             }
-            plan.steps.push(convert_step(step, object));
+            let mut step = convert_step(step, object);
+            self.spare_children(&mut step, object);
+            plan.steps.push(step);
         }
         plan.steps.extend(last);
         Ok(plan)
+    }
+
+    /// If no other table's column changed, the publisher's NOT NULL statement had ONLY.
+    fn spare_children(&self, step: &mut CommandStep, object: &CatalogObject) {
+        let described = self.subjects().flat_map(|subject| &subject.objects);
+        let columns = described.filter(|one| one.kind == ObjectKind::Column.name());
+        let namesakes = columns.filter(|one| one.notes.get("local") == object.notes.get("local"));
+        if let [sql] = step.statements.as_slice()
+            && object.kind() == ObjectKind::Column
+            && sql.ends_with(" NOT NULL")
+            && namesakes.count() == 1
+        {
+            let only = sql.replacen("ALTER TABLE ", "ALTER TABLE ONLY ", 1);
+            step.statements.insert(0, only);
+        }
     }
 }
 
@@ -72,7 +89,17 @@ fn plan_hierarchy(source: &CatalogSchema, target: &CatalogSchema) -> CommandPlan
                     all.filter(|one| one.kind() == ObjectKind::Column && !one.is_inherited()),
                 );
                 columns.sort_by_key(|column| column.position());
-                let create = statements::create(new, &columns).unwrap_or_default();
+                let mut create = statements::create(new, &columns).unwrap_or_default();
+                // Parents with different defaults need one here. The right one follows.
+                for column in columns.iter().filter(|_| parents.len() > 1) {
+                    if source
+                        .get(&ObjectId::new(ObjectKind::Default, &column.id.name))
+                        .is_some()
+                    {
+                        let sql = format!("\n    {}", statements::define_column(column));
+                        create = create.replacen(&sql, &format!("{sql} DEFAULT NULL"), 1);
+                    }
+                }
                 plan.created.extend(new.table_name());
                 vec![format!("{create} INHERITS ({})", parents.join(", "))]
             }

@@ -164,13 +164,24 @@ impl<'a> MigrationPlanner<'a> {
 
     /// Whether the object's table has no parent yet that would pass the object down.
     fn is_detached(&self, part: &CatalogObject) -> bool {
-        self.whole(part).is_some_and(|table| {
-            let old = self.target.get(&table.id);
-            let facts = ["partition of", "partition bound", "inherits"];
-            let moves =
-                |old: &CatalogObject| facts.iter().any(|one| old.fact(one) != table.fact(one));
-            table.kind() == ObjectKind::Table && old.is_none_or(moves)
-        })
+        self.whole(part)
+            .is_some_and(|table| self.changes_parent(table))
+    }
+
+    fn changes_parent(&self, table: &CatalogObject) -> bool {
+        let old = self.target.get(&table.id);
+        let facts = ["partition of", "partition bound", "inherits"];
+        let moves = |old: &CatalogObject| facts.iter().any(|one| old.fact(one) != table.fact(one));
+        table.kind() == ObjectKind::Table && old.is_none_or(moves)
+    }
+
+    /// Whether the object's table, or a partitioned table above it, is yet to be attached.
+    fn is_below_detached(&self, part: &CatalogObject) -> bool {
+        let mut tables = self
+            .whole(part)
+            .into_iter()
+            .flat_map(|one| self.source.ancestors(&one.id));
+        tables.any(|table| self.changes_parent(table))
     }
 
     /// A constraint or default of an existing table waits for the rows that are on their way.
@@ -181,7 +192,7 @@ impl<'a> MigrationPlanner<'a> {
             // The source's rows may violate it.
             _ if new.fact("not valid").is_some() && !new.is_inherited() => PlanPhase::Late,
             _ if self.whole(new).is_some_and(is_new) => PlanPhase::Early,
-            _ if new.is_inherited() && self.is_detached(new) => PlanPhase::Early,
+            _ if new.is_inherited() && self.is_below_detached(new) => PlanPhase::Early,
             ObjectKind::Default => PlanPhase::Defaults,
             ObjectKind::Identity
             | ObjectKind::Constraint
@@ -396,16 +407,21 @@ impl<'a> MigrationPlanner<'a> {
 
     /// Whether the column's NOT NULL changes together with that of its parent table's column.
     fn inherits_nullability(&self, column: &CatalogObject) -> bool {
-        let parent = self.whole(column).and_then(CatalogObject::partition_parent);
-        parent
-            .filter(|_| !self.is_detached(column))
-            .is_some_and(|parent| {
-                let name = format!("{}.{}", parent.name, column.note("local"));
-                let id = ObjectId::new(ObjectKind::Column, name);
-                let [new, old] =
-                    [self.source, self.target].map(|one| one.get(&id)?.fact("not null"));
-                new != old && new == column.fact("not null")
-            })
+        let Some(table) = self.whole(column).filter(|_| !self.is_detached(column)) else {
+            return false;
+        };
+        let partitioned = table.fact("partition of").map(str::to_owned);
+        let mut parents = partitioned
+            .into_iter()
+            .chain(statements::list(table, "inherits"));
+        parents.any(|parent| {
+            let id = ObjectId::new(
+                ObjectKind::Column,
+                format!("{parent}.{}", column.note("local")),
+            );
+            let [new, old] = [self.source, self.target].map(|one| one.get(&id)?.fact("not null"));
+            new != old && new == column.fact("not null")
+        })
     }
 
     /// The source may have converted the values with any expression, so they are copied again.

@@ -57,7 +57,7 @@ pub(crate) fn list(object: &CatalogObject, fact: &str) -> Vec<String> {
 }
 
 /// A column as CREATE TABLE and ADD COLUMN write it, without its default and NOT NULL.
-pub(super) fn define_column(column: &CatalogObject) -> String {
+pub(crate) fn define_column(column: &CatalogObject) -> String {
     let generated = clause(column, "generated", " GENERATED ALWAYS AS {}");
     format!(
         "{} {}{generated}",

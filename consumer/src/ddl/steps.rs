@@ -117,6 +117,11 @@ impl ChangeApplier<'_> {
         match step.failure {
             StepFailure::Ignore => {}
             StepFailure::StopIfPresent | StepFailure::ReportIfPresent if is_missing => {}
+            StepFailure::ReportIfPresent if step.role.is_some() => {
+                let reason = "its owner is not in ddl.trusted_roles, and cannot do that on the \
+                              subscriber";
+                self.report(&step.object, reason);
+            }
             StepFailure::Report | StepFailure::ReportIfPresent => {
                 self.report(
                     &step.object,

@@ -147,7 +147,8 @@ impl DdlTransaction {
         }
         if self.summary.1 == 0 {
             let subject = change.subjects.last().map(label_subject);
-            self.summary.0 = format!("{} {}", change.tag, subject.unwrap_or_default());
+            let subject = subject.map(|label| format!(" ({label})"));
+            self.summary.0 = format!("{}{}", change.tag, subject.unwrap_or_default());
         }
         self.summary.1 += 1;
         let applier = ChangeApplier {
@@ -199,12 +200,7 @@ impl DdlTransaction {
         context.metrics.changes.inc_by(changes);
         context.metrics.reports.inc_by(self.reports.len() as u64);
         context.metrics.copies.inc_by(copies);
-        tracing::info!(
-            xid,
-            changes,
-            first = first.trim_end(),
-            "applied schema changes"
-        );
+        tracing::info!(xid, changes, first, "applied schema changes");
         for report in &self.reports {
             tracing::info!("{report}");
         }

@@ -477,7 +477,7 @@ impl<'a> ReplicationLoop<'a> {
     async fn register(&mut self, relation: &Relation) -> Result<(), ProducerFailure> {
         let name = TableName::new(&relation.table.schema, &relation.table.name);
         self.watcher.relation(relation.oid, name);
-        if self.names.is_taken_over(relation) {
+        if self.names.is_taken_over(relation) && !self.ddl.is_on() {
             tracing::warn!(
                 "table {} was replaced on the publisher (dropped and recreated, or renamed); \
                  the subscriber's table keeps the rows of both",

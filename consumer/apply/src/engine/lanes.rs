@@ -89,6 +89,8 @@ impl Engine {
             && self.pending.units.is_empty()
             && !self.buffer.awaits();
         let peers = &mut self.pending.lanes;
+        // The withheld link can be the first record, and peers trust progress only on its timeline.
+        peers.timeline = peers.timeline.max(timeline);
         peers.is_awaited = !peers.have_reached(lanes, lsn, timeline);
         is_drained && !peers.is_awaited
     }

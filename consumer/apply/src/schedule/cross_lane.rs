@@ -106,7 +106,7 @@ pub(crate) struct CrossLane {
     released: usize,
     /// The end and the `settled_at` of the newest whole link.
     previous: Option<(Lsn, Lsn)>,
-    timeline: u32,
+    pub(crate) timeline: u32,
     /// A link that waits for all peers if it is read again. Kept across take-overs.
     deferred: Option<(Lsn, WaitReason)>,
     /// The commit LSN of a link that the shell holds back.

@@ -42,7 +42,7 @@ BEGIN
                 WHEN d.top IS NULL AND t.facts IS NOT NULL THEN d.address_names[3] END,
             'identity', CASE WHEN d.facts ->> 'kind' = 'ROUTINE' OR d.facts IS NULL
                 THEN object_identity END,
-            'is_implied', CASE WHEN d.facts IS NULL THEN NOT original
+            'is_implied', CASE WHEN d.facts IS NULL OR object_type = 'sequence' THEN NOT original
                 ELSE NOT (original OR normal) OR d.facts -> 'is_inherited' = 'true' IS TRUE END)))
         ORDER BY ordinality DESC)
     INTO subjects

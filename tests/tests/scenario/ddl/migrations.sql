@@ -2,7 +2,7 @@ CREATE SCHEMA shop; CREATE TYPE shop.state AS ENUM ('new', 'paid'); CREATE DOMAI
 CREATE TABLE shop.customers (id serial PRIMARY KEY, name varchar(10) NOT NULL, born timestamp); INSERT INTO shop.customers (name, born) VALUES ('1', '2001-01-01 12:00'), ('2', NULL)
 CREATE TABLE orders (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, customer int REFERENCES shop.customers, state shop.state DEFAULT 'new', total int)
 INSERT INTO orders (customer, total) SELECT 1 + i % 2, i FROM generate_series(1, 50) i
-ALTER TABLE orders ADD placed timestamptz NOT NULL DEFAULT now(), ADD code shop.code; UPDATE orders SET code = 'c' || id; ALTER TABLE orders ALTER code SET NOT NULL
+ALTER TABLE orders ADD placed timestamptz NOT NULL DEFAULT now(); ALTER TABLE orders ADD code shop.code; UPDATE orders SET code = 'c' || id; ALTER TABLE orders ALTER code SET NOT NULL
 ALTER TYPE shop.state ADD VALUE 'packed' BEFORE 'paid'
 ALTER TYPE shop.state RENAME VALUE 'new' TO 'open'; UPDATE orders SET state = 'packed' WHERE id = 1
 ALTER TABLE orders ALTER total TYPE numeric(10, 2), ADD doubled numeric GENERATED ALWAYS AS (id * 2) STORED

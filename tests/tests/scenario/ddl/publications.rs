@@ -31,8 +31,8 @@ mod long {
              ALTER PUBLICATION {PUBLICATION} ADD TABLE lib.joins; INSERT INTO lib.joins DEFAULT VALUES"
         );
         migrate(&bed.publisher().await, &script).await;
-        pipeline.run(&["verify"]).await.expect(0);
         pipeline.catch_up().await;
+        pipeline.run(&["verify"]).await.expect(0);
         pipeline.run(&["schema", "diff"]).await.expect(0);
         let subscriber = bed.subscriber().await;
         assert_eq!(

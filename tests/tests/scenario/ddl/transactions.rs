@@ -88,6 +88,7 @@ mod long {
     #[tokio::test]
     async fn a_change_larger_than_a_record_arrives() {
         let bed = Bed::new().await;
+        bed.both(TABLE).await;
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
         let body = "x".repeat(3 << 20);
         let create =
