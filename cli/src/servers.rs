@@ -1,9 +1,11 @@
 //! Connections and checks that several commands share.
 
+pub(crate) mod capture;
 pub(crate) mod conflicts;
 pub(crate) mod copied;
 pub(crate) mod copy_progress;
 pub(crate) mod copy_targets;
+pub(crate) mod ddl;
 pub(crate) mod fan_out;
 pub(crate) mod out_of_sync;
 pub(crate) mod progress;

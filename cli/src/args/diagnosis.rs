@@ -124,6 +124,7 @@ pub(crate) enum ObstacleKind {
     Unlogged,
     MaterializedView,
     Sequence,
+    Report,
     /// Cannot be waived.
     #[value(skip)]
     Writes,

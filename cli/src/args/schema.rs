@@ -35,6 +35,9 @@ pub(crate) struct SchemaApplyArgs {
     /// Also drops what only the subscriber has, and treats a possible rename as a drop
     #[arg(long)]
     pub(crate) allow_drop: bool,
+    /// Deletes all reports of unreplicated commands, even those that no comparison settles
+    #[arg(long)]
+    pub(crate) forget_reports: bool,
     /// How long to wait for a running consumer before leaving the last statements to it
     #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = seconds)]
     pub(crate) timeout: Duration,

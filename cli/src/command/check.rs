@@ -7,6 +7,7 @@
 mod access;
 mod backlog;
 mod copies;
+mod ddl;
 mod routing;
 mod sequences;
 
@@ -62,6 +63,7 @@ pub(crate) async fn run(config: &Config, options: &args::CheckArgs) -> Result<Ex
     };
     findings.extend(owners(config, &findings).await);
     findings.extend(sequences::findings(config, set_up == SetUp::Yes).await);
+    findings.extend(ddl::findings(config, set_up == SetUp::Yes).await);
     findings.extend(config.sides.omitted().map(omitted));
     match set_up {
         SetUp::Yes if !config.sides.publisher => {}

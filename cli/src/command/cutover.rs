@@ -27,6 +27,7 @@ use crate::args::diagnosis::{CutoverArgs, ObstacleKind, VerifyArgs};
 use crate::config::Config;
 use crate::report::output::line;
 use crate::report::verdict::NegativeVerdict;
+use crate::servers::ddl::reports;
 use crate::servers::schema::SchemaComparer;
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::unknown_stream;
@@ -135,7 +136,7 @@ impl CutoverProcedure<'_> {
         if self.options.check {
             return wait::wait(self.config, None, timeout).await.map(drop);
         }
-        let mut writes = writes::uncommitted(&self.publisher, &self.tables).await?;
+        let mut writes = writes::uncommitted(self.config, &self.publisher, &self.tables).await?;
         if writes.is_empty() {
             wait::wait(self.config, None, timeout).await?;
             writes.extend(writes::committed(self.config, &self.subscriber, self.start).await?);
@@ -156,9 +157,10 @@ impl CutoverProcedure<'_> {
         let (config, publisher, subscriber) = (self.config, &self.publisher, &self.subscriber);
         let sessions = (publisher, subscriber);
         let mut servers = SchemaComparer::open(config, "walbraid cutover").await?;
+        let reports = reports::read(config, subscriber).await?;
         let comparison = servers.compare_once(config).await?;
         let scope = CutoverScope::read(&servers, &comparison).await?;
-        found.extend(schema::obstacles(&servers, &comparison, &scope).await?);
+        found.extend(schema::obstacles(&servers, &comparison, &scope, reports).await?);
         found.extend(unfinished::obstacles(config, subscriber, &scope).await?);
         let unreplicated = unreplicated::obstacles(publisher, &scope).await;
         found.extend(unreplicated.or_stop("publisher")?);

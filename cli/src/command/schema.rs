@@ -2,12 +2,14 @@
 
 mod apply;
 mod backlog;
+mod replicated;
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use serde_json::{Value, json};
 use walbraid_catalog::{CopyNeed, MigrationPlan, ObjectId, SchemaDifference, StepTiming};
+use walbraid_consumer::ddl::DdlReport;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, quote};
 
@@ -15,6 +17,7 @@ use crate::args::schema::{SchemaCommand, SchemaDiffArgs};
 use crate::config::Config;
 use crate::report::output::{block, json as print_json, line, statement};
 use crate::report::verdict::NegativeVerdict;
+use crate::servers::ddl::reports;
 use crate::servers::schema::{CopyPolicy, SchemaComparer, StepExecutor};
 
 pub(crate) async fn run(config: &Config, command: &SchemaCommand) -> Result<ExitCode, Stop> {
@@ -26,8 +29,10 @@ pub(crate) async fn run(config: &Config, command: &SchemaCommand) -> Result<Exit
 
 async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<ExitCode, Stop> {
     let mut comparer = SchemaComparer::open(config, "walbraid schema diff").await?;
+    let mut reports = reports::read(config, &comparer.subscriber).await?;
     let comparison = comparer.compare_once(config).await?;
     let differences = comparison.differences();
+    reports.retain(|report| !reports::is_settled(report, differences.is_empty()));
     if options.sql {
         // A possible rename is never guessed, so then nothing is dropped.
         let may_be_rename = |one: &SchemaDifference| !one.possible_renames.is_empty();
@@ -40,12 +45,15 @@ async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<ExitCode, Sto
             may_empty: false,
         };
         print_sql(&plan, &executor).await?;
+        reports.retain(|report| !report.is_compared);
+        reports::print(&reports, "-- ");
     } else if options.json {
-        print_json(&to_json(&differences, &comparison.plan(true)));
+        print_json(&to_json(&differences, &comparison.plan(true), &reports));
     } else {
         differences.iter().for_each(line);
+        reports::print(&reports, "");
         match differences.len() {
-            0 => line("The schemas are equal."),
+            0 => line(describe_equality(&reports)),
             count => line(format_args!(
                 "The subscriber differs in {count} object{}. `walbraid schema apply` changes it, \
                  and --sql prints the statements.",
@@ -57,6 +65,15 @@ async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<ExitCode, Sto
         true => ExitCode::SUCCESS,
         false => NegativeVerdict::Different.into(),
     })
+}
+
+/// The verdict of a comparison that found no difference, given the reports that remain.
+fn describe_equality(reports: &[DdlReport]) -> &'static str {
+    if reports.is_empty() {
+        "The schemas are equal."
+    } else {
+        "The compared objects are equal, but the commands above were not replicated."
+    }
 }
 
 fn comment(text: &str) {
@@ -119,7 +136,7 @@ async fn print_sql(plan: &MigrationPlan, executor: &StepExecutor<'_>) -> Result<
     Ok(())
 }
 
-fn to_json(differences: &[SchemaDifference], plan: &MigrationPlan) -> Value {
+fn to_json(differences: &[SchemaDifference], plan: &MigrationPlan, reports: &[DdlReport]) -> Value {
     let mut statements: BTreeMap<&ObjectId, Vec<&str>> = BTreeMap::new();
     for step in &plan.steps {
         statements.entry(&step.object).or_default().push(&step.sql);
@@ -141,5 +158,6 @@ fn to_json(differences: &[SchemaDifference], plan: &MigrationPlan) -> Value {
     json!({
         "equal": differences.is_empty(),
         "differences": Vec::from_iter(differences.iter().map(describe)),
+        "ddl_reports": reports::to_json(reports),
     })
 }

@@ -15,6 +15,8 @@
 //! (`initial`) or from a command of the user's (`copy`). With neither, setup warns about tables
 //! whose row counts differ. If the slot is another subscriber's, `join` replaces steps 2 to 6.
 //!
+//! The DDL capture (`ddl`) belongs to the publisher's database, and is installed before step 1.
+//!
 //! Before any of it, all servers are looked at (`before`): what can be known to refuse does so
 //! while nothing is made. What is made stays when something fails later, because another run may be
 //! going on from it, and a heartbeat whose acknowledgement is lost may be in the log; the HINT says
@@ -25,6 +27,7 @@
 mod before;
 mod copy;
 mod create_schema;
+mod ddl;
 mod initial;
 mod join;
 
@@ -74,6 +77,7 @@ pub(crate) async fn run(config: &Config, options: &args::SetupArgs) -> Result<()
     let mut plan = setup.plan_schema().await?;
 
     let mut made = SetupProgress::default();
+    setup.install_capture(&mut made).await?;
     match joinable {
         Some(joinable) => {
             setup

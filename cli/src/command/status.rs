@@ -19,6 +19,7 @@ use std::time::SystemTime;
 
 use serde_json::{Value, json};
 use walbraid_consumer::config::LaneOrder;
+use walbraid_consumer::ddl::DdlReport;
 use walbraid_consumer::holder::Holder;
 use walbraid_consumer::marks::{self, Mark};
 use walbraid_consumer::policy::Failure;
@@ -34,6 +35,8 @@ use crate::args::StatusArgs;
 use crate::config::Config;
 use crate::report::output::{json as print_json, line};
 use crate::servers::copy_progress::CopyProgress;
+use crate::servers::ddl::reports;
+use crate::servers::ddl::running::RunningSchemaChange;
 use crate::servers::progress;
 use crate::servers::refusal;
 use crate::servers::session::{self, OrStop};
@@ -65,6 +68,8 @@ struct SubscriberStatus {
     holders: Vec<Holder>,
     marks: Vec<Mark>,
     copies: CopyProgress,
+    reports: Vec<DdlReport>,
+    schema_change: Option<RunningSchemaChange>,
     lanes: Vec<(LaneStatus, PreparedStatus)>,
 }
 
@@ -90,6 +95,8 @@ async fn report(config: &Config, options: &StatusArgs) -> Result<(), Stop> {
     let omitted = config.sides.omitted();
     let marks = answers.subscriber.as_ref().map(|one| &one.marks[..]);
     let copies = answers.subscriber.as_ref().map(|one| &one.copies);
+    let reports = answers.subscriber.as_ref().map(|one| &one.reports[..]);
+    let schema_change = (answers.subscriber.as_ref()).and_then(|one| one.schema_change.as_ref());
     monitor::begin_report(options);
     if options.json {
         let lanes: Vec<Value> = lanes.iter().map(|lane| lane.json(&config.stream)).collect();
@@ -101,6 +108,8 @@ async fn report(config: &Config, options: &StatusArgs) -> Result<(), Stop> {
             "out_of_sync": marks.map(out_of_sync::json),
             "tables": copies.map(copies::tables_json),
             "deferred_statements": copies.map(copies::statements_json),
+            "ddl_reports": reports.map(reports::to_json),
+            "schema_change": schema_change.map(RunningSchemaChange::to_json),
             "away": away,
             "not_configured": omitted.as_slice(),
         }));
@@ -109,10 +118,12 @@ async fn report(config: &Config, options: &StatusArgs) -> Result<(), Stop> {
         if lanes.len() > 1 {
             line(format_args!("{}", summary(&lanes, order)));
         }
+        schema_change.into_iter().for_each(line);
         if let Some(progress) = copies {
             copies::print(progress);
         }
         out_of_sync::print(marks.unwrap_or_default());
+        print_reports(reports.unwrap_or_default());
         for stop in &answers.away {
             line(format_args!("unavailable: {}", stop.message));
         }
@@ -124,6 +135,13 @@ async fn report(config: &Config, options: &StatusArgs) -> Result<(), Stop> {
     }
     answers.away.into_iter().next().map_or(Ok(()), Err)?;
     monitor::check(options, &lanes)
+}
+
+fn print_reports(reports: &[DdlReport]) {
+    reports::print(reports, "");
+    if reports.iter().any(|report| report.is_compared) {
+        line("HINT:  `walbraid schema apply` makes the schemas equal, and clears those reports.");
+    }
 }
 
 /// For example "4 lanes in total order: 3 running, 1 stopped".
@@ -327,6 +345,8 @@ async fn ask_subscriber(config: &Config) -> Result<SubscriberStatus, Stop> {
     Ok(SubscriberStatus {
         order: order.map_err(Failure::into_stop)?,
         copies: CopyProgress::read(&session, &stream.name).await?,
+        reports: reports::read(config, &session).await?,
+        schema_change: RunningSchemaChange::read(&session, &stream.name).await?,
         marks: marks.map_err(Failure::into_stop)?,
         stream,
         holders: holders.map_err(Failure::into_stop)?,

@@ -1,6 +1,7 @@
 //! `walbraid tail`: prints the topic's transactions with their table and column names.
 
 mod change;
+mod ddl;
 mod printer;
 
 use std::io::{self, ErrorKind, Write};

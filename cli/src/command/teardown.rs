@@ -10,6 +10,7 @@
 //! one. Where the stream's own is gone, or was upgraded, a person says so, and nothing is asked of
 //! the publisher: a slot of that name may be another's.
 
+mod capture;
 mod ownership;
 mod shared;
 mod unapplied;
@@ -163,7 +164,7 @@ async fn idle_publisher(config: &Config, stream: &Stream) -> Result<Session, Sto
     Ok(publisher)
 }
 
-/// Removes the slot, the subjects and the topics.
+/// Removes the slot, the DDL capture, the subjects and the topics.
 async fn remove_shared(
     config: &Config,
     publisher: Option<&Session>,
@@ -180,6 +181,7 @@ async fn remove_shared(
             {
                 removed.push(format!("slot \"{}\"", stream.slot));
             }
+            removed.extend(capture::remove(publisher).await?);
         }
         None => warn_of_slot(stream),
     }

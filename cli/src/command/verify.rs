@@ -65,6 +65,11 @@ pub(crate) async fn unequal_tables(
             .hint("Stop writes, run walbraid verify, and update the rows that it lists."));
     }
     let pair = ServerPair::connect(config, options).await?;
+    if config.producer_options.replicates_ddl {
+        // The plans need the tables of a migration that is still on its way.
+        pair.align(None).await?;
+        pair.end().await?;
+    }
     // Read first, so that the plans and the snapshots are newer than the cause of each mark.
     let marks = MarkSnapshot::read(&pair.control, &config.stream).await;
     let marks = marks.map_err(Failure::into_stop)?;

@@ -27,6 +27,7 @@ use walbraid_schemas::{Body, Lsn, Stop, StopKind};
 use crate::args;
 use crate::config::Config;
 use crate::report::output::line;
+use crate::servers::ddl::running::RunningSchemaChange;
 use crate::servers::out_of_sync;
 use crate::servers::progress;
 use crate::servers::refusal;
@@ -289,6 +290,15 @@ impl<'a> CatchUpWait<'a> {
         looked.ok()?.ok()
     }
 
+    async fn describe_schema_change(&self) -> Option<String> {
+        let read = async {
+            let subscriber = session::subscriber(self.config, "walbraid wait").await?;
+            RunningSchemaChange::read(&subscriber, &self.stream.name).await
+        };
+        let running = tokio::time::timeout(refusal::PATIENCE, read).await;
+        Some(format!("The stream waits while {}.", running.ok()?.ok()??))
+    }
+
     /// The time is over: a pipeline that stopped says more than the clock.
     async fn timed_out(&self, timeout: Duration) -> Stop {
         let name = &self.stream.name;
@@ -308,6 +318,7 @@ impl<'a> CatchUpWait<'a> {
             .iter()
             .map(|(row, reached)| format!("Lane {} is at {reached}.", row.lane))
             .collect();
+        detail.extend(self.describe_schema_change().await);
         detail.extend(copies::unfinished(self.config).await);
         match self.last_words().await {
             Err(stop) => return stop,

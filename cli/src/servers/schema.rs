@@ -93,15 +93,7 @@ impl SchemaComparer {
             .await
             .or_stop("subscriber")?;
         require_publications(config, &publisher).await?;
-        let published = PublishedScope::read(config, &publisher).await?;
-        let mut scope = SchemaScope::default();
-        scope.tables = read_tables(config, &publisher, &published.tables).await?;
-        let reader = publisher
-            .query_one("SELECT quote_ident(current_user)", &[])
-            .await;
-        scope.reader = reader.or_stop("publisher")?.get(0);
-        let writers = subscriber.query(WRITERS, &[]).await.or_stop("subscriber")?;
-        scope.writers = writers.iter().map(|row| row.get(0)).collect();
+        let (published, scope) = read_scope(config, &publisher, &subscriber).await?;
         Ok(Self {
             publisher,
             subscriber,
@@ -109,6 +101,14 @@ impl SchemaComparer {
             published,
             scope,
         })
+    }
+
+    /// Forgets the publisher's description, and reads again what is published.
+    pub(crate) async fn refresh(&mut self, config: &Config) -> Result<(), Stop> {
+        self.source = None;
+        (self.published, self.scope) =
+            read_scope(config, &self.publisher, &self.subscriber).await?;
+        Ok(())
     }
 
     /// Describes the subscriber as it is now, and the publisher as it was at the first call.
@@ -247,6 +247,23 @@ async fn require_publications(config: &Config, publisher: &Session) -> Result<()
     let facts = facts(publisher).await.or_stop("publisher")?;
     let found = publication::existing(publisher, &facts, names).await;
     publication::unpublished(names, &found.or_stop("publisher")?).map_or(Ok(()), Err)
+}
+
+async fn read_scope(
+    config: &Config,
+    publisher: &Session,
+    subscriber: &Session,
+) -> Result<(PublishedScope, SchemaScope), Stop> {
+    let published = PublishedScope::read(config, publisher).await?;
+    let mut scope = SchemaScope::default();
+    scope.tables = read_tables(config, publisher, &published.tables).await?;
+    let reader = publisher
+        .query_one("SELECT quote_ident(current_user)", &[])
+        .await;
+    scope.reader = reader.or_stop("publisher")?.get(0);
+    let writers = subscriber.query(WRITERS, &[]).await.or_stop("subscriber")?;
+    scope.writers = writers.iter().map(|row| row.get(0)).collect();
+    Ok((published, scope))
 }
 
 async fn read_tables(

@@ -1,6 +1,7 @@
 //! The part of the publisher's database that a stream stands for.
 
 use walbraid_schemas::Stop;
+use walbraid_schemas::ddl::CAPTURE_SCHEMA;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::names::OWN_SCHEMA;
 
@@ -44,8 +45,8 @@ impl PublishedScope {
 
     /// Whether FOR ALL TABLES or TABLES IN SCHEMA publishes the schema.
     pub(crate) fn covers_schema(&self, schema: &str) -> bool {
-        let is_system =
-            schema.starts_with("pg_") || ["information_schema", OWN_SCHEMA].contains(&schema);
+        let is_system = schema.starts_with("pg_")
+            || ["information_schema", OWN_SCHEMA, CAPTURE_SCHEMA].contains(&schema);
         !is_system && (self.has_all_tables || self.schemas.iter().any(|name| name == schema))
     }
 }

@@ -15,6 +15,8 @@ mod copy;
 mod copy_commands;
 mod create_schema;
 mod cutover;
+mod ddl;
+mod ddl_commands;
 mod demo;
 mod dependence;
 mod dependency_order;

@@ -2,6 +2,7 @@
 
 use tokio_postgres::Row;
 use walbraid_catalog::{SchemaDifference, StepTiming};
+use walbraid_consumer::ddl::DdlReport;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 
@@ -10,6 +11,7 @@ use super::relations::CutoverScope;
 use crate::args::diagnosis::ObstacleKind;
 use crate::report::output::line;
 use crate::servers::copy_targets::list;
+use crate::servers::ddl::reports;
 use crate::servers::schema::{SchemaComparer, SchemaComparison};
 use crate::servers::session::OrStop;
 
@@ -27,14 +29,17 @@ WHERE d.datname = current_database() AND name IN ('search_path', 'TimeZone') ORD
 const OTHER_TABLES: &str = "
 SELECT n.nspname::text, c.relname::text
 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-WHERE c.oid >= 16384 AND c.relkind = 'r' AND c.relpersistence <> 't' AND n.nspname <> 'walbraid'
-  AND c.oid NOT IN (SELECT unnest($1::oid[])) ORDER BY 1, 2";
+WHERE c.oid >= 16384 AND c.relkind = 'r' AND c.relpersistence <> 't'
+  AND n.nspname NOT IN ('walbraid', 'walbraid_ddl') AND c.oid NOT IN (SELECT unnest($1::oid[]))
+ORDER BY 1, 2";
 
-/// One obstacle for each difference between the two schemas.
+/// One obstacle for each difference between the two schemas, and for each unreplicated command that
+/// the comparison cannot see.
 pub(super) async fn obstacles(
     servers: &SchemaComparer,
     comparison: &SchemaComparison,
     scope: &CutoverScope<'_>,
+    reports: Vec<DdlReport>,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
     let plan = comparison.plan(false);
     let obstacle = |difference: &SchemaDifference| {
@@ -60,6 +65,14 @@ pub(super) async fn obstacles(
         )
     };
     let mut found = Vec::from_iter(comparison.differences().iter().map(obstacle));
+    let (compared, others): (Vec<_>, Vec<_>) = reports.into_iter().partition(|one| one.is_compared);
+    if !found.is_empty() {
+        reports::print(&compared, "note      ");
+    }
+    found.extend(others.iter().map(|report| {
+        let text = format!("{report}. {}", reports::MANUAL_REMEDY);
+        CutoverObstacle::new(ObstacleKind::Report, &report.object, text)
+    }));
     found.extend(missing_settings(servers).await?);
     let rows = servers
         .publisher

@@ -42,7 +42,7 @@ LEFT JOIN (pg_depend d JOIN pg_class t ON t.oid = d.refobjid
            JOIN pg_attribute a ON (a.attrelid, a.attnum) = (d.refobjid, d.refobjsubid))
     ON d.classid = 'pg_class'::regclass AND d.refclassid = d.classid AND d.objid = c.oid
     AND d.deptype IN ('a', 'i')
-WHERE c.relpersistence <> 't' AND n.nspname <> $1 ORDER BY 1, 2";
+WHERE c.relpersistence <> 't' AND n.nspname NOT IN ($1, 'walbraid_ddl') ORDER BY 1, 2";
 
 const NEEDS_PRIVILEGES: &str = "cannot be set. Grant SELECT and UPDATE on it, and USAGE on its \
     schema, to walbraid's role on the subscriber.";

@@ -4,6 +4,7 @@ use walbraid_consumer::hold;
 use walbraid_consumer::inspect::Published;
 use walbraid_consumer::inspect::tail::{Start, Tail};
 use walbraid_consumer::policy::Failure;
+use walbraid_schemas::ddl::CAPTURE_SCHEMA;
 use walbraid_schemas::names::OWN_SCHEMA;
 use walbraid_schemas::{LinkKind, Lsn, Stop, quote};
 
@@ -18,7 +19,8 @@ published AS (
     WHERE (n.nspname::text, c.relname::text) IN (SELECT * FROM unnest($1::text[], $2::text[])))
 SELECT format('%s has uncommitted changes to %s',
               coalesce('pid ' || l.pid, 'prepared transaction ' || quote_literal(min(p.gid))),
-              min(l.relation::regclass::text))
+              coalesce(min(nullif(l.relation::regclass::text, 'walbraid_ddl.shadow')),
+                       'the schema'))
 FROM locks l
 JOIN pg_database d ON d.oid = l.database AND d.datname = current_database()
 JOIN locks x ON x.virtualtransaction = l.virtualtransaction AND x.locktype = 'transactionid'
@@ -30,11 +32,15 @@ GROUP BY l.pid, l.virtualtransaction ORDER BY 1 LIMIT 10";
 
 /// Describes the open and prepared transactions that could still commit changes.
 pub(super) async fn uncommitted(
+    config: &Config,
     publisher: &Session,
     tables: &[Published],
 ) -> Result<Vec<String>, Stop> {
     let tables = tables.iter().map(Published::table);
-    let (schemas, names): (Vec<_>, Vec<_>) = tables.map(|one| (&one.schema, &one.name)).unzip();
+    // Every captured command writes to the capture's shadow.
+    let shadow = (config.producer_options.replicates_ddl).then_some((CAPTURE_SCHEMA, "shadow"));
+    let tables = tables.map(|one| (&*one.schema, &*one.name)).chain(shadow);
+    let (schemas, names): (Vec<_>, Vec<_>) = tables.unzip();
     let rows = publisher
         .query(UNCOMMITTED, &[&schemas, &names])
         .await
@@ -42,8 +48,9 @@ pub(super) async fn uncommitted(
     Ok(rows.iter().map(|row| row.get(0)).collect())
 }
 
-/// Describes the first transaction after `start` that changed a replicated table. The stream must
-/// be drained. Logical messages and excluded tables also move its progress, so the topic decides.
+/// Describes the first transaction after `start` that changed a replicated table or the schema. The
+/// stream must be drained. Logical messages and excluded tables also move its progress, so the
+/// topic decides.
 pub(super) async fn committed(
     config: &Config,
     subscriber: &Session,
@@ -73,6 +80,9 @@ pub(super) async fn committed(
         if let Some((schema, name)) = changed {
             let (table, lsn) = (quote::readable(schema, name), piece.part.commit_lsn);
             return Ok(Some(format!("a transaction changed {table} at {lsn}")));
+        } else if piece.part.kind == LinkKind::Ddl {
+            let lsn = piece.part.commit_lsn;
+            return Ok(Some(format!("a transaction changed the schema at {lsn}")));
         } else if piece.part.kind == LinkKind::CommitPrepared {
             break;
         } else if piece.end_lsn >= applied {

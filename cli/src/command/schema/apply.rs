@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use walbraid_catalog::{MigrationPlan, MigrationStep, ObjectKind, StepTiming};
+use walbraid_consumer::ddl::{DdlReport, clear_reports};
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_consumer::{marks, schema, stream};
@@ -15,12 +16,14 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::{ALTERED, TableName};
 
 use super::backlog::StreamBacklog;
+use super::replicated::ReplicatedDdl;
 use crate::args::schema::SchemaApplyArgs;
 use crate::config::Config;
 use crate::report::output::{line, statement};
 use crate::report::prompt;
 use crate::report::verdict::NegativeVerdict;
 use crate::servers::copy_targets::{self, count, list};
+use crate::servers::ddl::reports;
 use crate::servers::out_of_sync;
 use crate::servers::schema::{
     CopyPolicy, RefusedObjects, SchemaComparer, SchemaComparison, StepExecutor,
@@ -36,17 +39,18 @@ struct SchemaMigration<'a> {
     servers: SchemaComparer,
     /// `None` if the stream is not set up.
     backlog: Option<StreamBacklog>,
+    replicated: ReplicatedDdl,
     copied: BTreeSet<TableName>,
     refused: RefusedObjects,
 }
 
 pub(super) async fn run(config: &Config, options: &SchemaApplyArgs) -> Result<ExitCode, Stop> {
     let mut servers = SchemaComparer::open(config, "walbraid schema apply").await?;
-    let comparison = servers.compare(config).await?;
-    let backlog = match find_stream(config, &servers)
-        .await
-        .map_err(Failure::into_stop)?
-    {
+    let stream = find_stream(config, &servers).await;
+    let stream = stream.map_err(Failure::into_stop)?;
+    let (comparison, replicated) =
+        ReplicatedDdl::compare(config, &mut servers, stream.is_some(), options.timeout).await?;
+    let backlog = match stream {
         Some(stream) => Some(StreamBacklog::read(config, &servers, &stream).await?),
         None => None,
     };
@@ -55,6 +59,7 @@ pub(super) async fn run(config: &Config, options: &SchemaApplyArgs) -> Result<Ex
         options,
         servers,
         backlog,
+        replicated,
         copied: BTreeSet::new(),
         refused: RefusedObjects::default(),
     };
@@ -119,7 +124,9 @@ impl SchemaMigration<'_> {
             consequence += &format!(" A new copy replaces all rows of {number}: {names}.");
         }
         if statements > 0 || !copied.is_empty() {
+            self.replicated.warn_of_pending();
             prompt::confirm("schema apply", &consequence, self.options.yes).await?;
+            self.refuse_overtaken().await?;
         }
         if self.backlog.is_none() {
             return Ok(());
@@ -135,6 +142,11 @@ impl SchemaMigration<'_> {
         cleared.map_err(Failure::into_stop)?;
         self.copied.extend(misfits);
         Ok(())
+    }
+
+    async fn refuse_overtaken(&self) -> Result<(), Stop> {
+        let subscriber = &self.servers.subscriber;
+        (self.replicated.refuse_overtaken(self.config, subscriber)).await
     }
 
     /// The marked tables that a copy makes equal once the plan has run: those whose values a
@@ -180,13 +192,15 @@ impl SchemaMigration<'_> {
                 if late.is_empty() || late == previous {
                     break;
                 } else if !std::mem::replace(&mut has_waited, true) && !self.await_rows().await? {
+                    self.refuse_overtaken().await?;
                     self.defer(&late).await?;
-                    return Ok(self.conclude(&comparison, &late));
+                    return self.conclude(&comparison, &late).await;
                 }
                 late
             } else {
                 early
             };
+            self.refuse_overtaken().await?;
             let mut refused = std::mem::take(&mut self.refused);
             let executor = self.executor(&comparison);
             let copied = executor
@@ -197,7 +211,7 @@ impl SchemaMigration<'_> {
             previous = steps;
             comparison = self.servers.compare(self.config).await?;
         }
-        Ok(self.conclude(&comparison, &[]))
+        self.conclude(&comparison, &[]).await
     }
 
     async fn request_copies(&self, tables: &[TableName]) -> Result<(), Stop> {
@@ -238,8 +252,12 @@ impl SchemaMigration<'_> {
         deferred.map_err(Failure::into_stop)
     }
 
-    /// Prints what is copied, deferred and left.
-    fn conclude(&self, comparison: &SchemaComparison, deferred: &[MigrationStep]) -> ExitCode {
+    /// Prints what is copied, deferred and left, and deletes the reports that are settled.
+    async fn conclude(
+        &self,
+        comparison: &SchemaComparison,
+        deferred: &[MigrationStep],
+    ) -> Result<ExitCode, Stop> {
         let plan = comparison.plan(self.options.allow_drop);
         let mut left = Vec::from_iter(
             plan.left
@@ -281,12 +299,25 @@ impl SchemaMigration<'_> {
         for text in left.iter().filter(|text| printed.insert(*text)) {
             line(format_args!("-- left: {text}"));
         }
+        let is_equal = left.is_empty() && deferred.is_empty();
+        let is_obsolete = |report: &DdlReport| {
+            reports::is_settled(report, is_equal) || self.options.forget_reports
+        };
+        let (obsolete, mut open): (Vec<_>, Vec<_>) =
+            (self.replicated.reports.iter().cloned()).partition(is_obsolete);
+        let cleared = clear_reports(&self.servers.subscriber, &self.config.stream, &obsolete).await;
+        cleared.map_err(Failure::into_stop)?;
+        if !obsolete.is_empty() {
+            line(format_args!("-- reports deleted: {}", obsolete.len()));
+        }
+        open.retain(|report| !report.is_compared);
+        reports::print(&open, "-- ");
         if !left.is_empty() {
             line("-- The schemas still differ.");
-            return NegativeVerdict::Different.into();
-        } else if deferred.is_empty() {
-            line("-- The schemas are equal.");
+            return Ok(NegativeVerdict::Different.into());
+        } else if is_equal {
+            line(format_args!("-- {}", super::describe_equality(&open)));
         }
-        ExitCode::SUCCESS
+        Ok(ExitCode::SUCCESS)
     }
 }

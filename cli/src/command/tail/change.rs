@@ -4,6 +4,7 @@ use std::fmt::{Display, Write};
 
 use serde_json::json;
 use walbraid_consumer::transactions::Piece;
+use walbraid_schemas::ddl::SchemaChange;
 use walbraid_schemas::{Change, Stop, StopKind, Value, quote, row};
 
 use crate::args::diagnosis::{Tail, selects};
@@ -15,6 +16,9 @@ pub(super) fn render(piece: &Piece, change: &Change, options: &Tail) -> Result<V
         let message = format!("cannot decode a change at {}: {why}", piece.part.commit_lsn);
         Stop::new(StopKind::Undecodable, message)
     };
+    if let Some(schema_change) = SchemaChange::of(&piece.part, change) {
+        return Ok(Vec::from_iter(super::ddl::render(&schema_change?, options)));
+    }
     let one = std::slice::from_ref;
     let mut flags = Vec::new();
     let (operation, tables, old, new) = match change {

@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use serde_json::json;
 use walbraid_consumer::transactions::Piece;
-use walbraid_schemas::{LinkKind, Stop};
+use walbraid_schemas::{LinkKind, Part, Stop};
 
 use super::change;
 use crate::args::diagnosis::Tail;
@@ -72,7 +72,7 @@ impl<'a> Printer<'a> {
                 return Ok(output);
             }
             self.prepared
-                .extend((part.kind == LinkKind::Prepare).then_some(part.xid));
+                .extend((name_kind(part) == "prepare").then_some(part.xid));
             self.buffer.push_str(&match json {
                 true => format!("],\"end_lsn\":\"{}\"}}\n", piece.end_lsn),
                 false => format!("end {}\n", piece.end_lsn),
@@ -87,15 +87,20 @@ impl<'a> Printer<'a> {
     }
 }
 
-fn header(Piece { part, lane, .. }: &Piece, json: bool) -> String {
-    let kind = match part.kind {
-        LinkKind::Transaction => "transaction",
+/// A part with schema changes belongs to an ordinary or a prepared transaction.
+fn name_kind(part: &Part) -> &'static str {
+    match part.kind {
+        LinkKind::Ddl if part.gid.is_some() => "prepare",
+        LinkKind::Transaction | LinkKind::Ddl => "transaction",
         LinkKind::Prepare => "prepare",
         LinkKind::CommitPrepared => "commit_prepared",
         LinkKind::RollbackPrepared => "rollback_prepared",
         LinkKind::Message => "message",
-        LinkKind::Ddl => "ddl",
-    };
+    }
+}
+
+fn header(Piece { part, lane, .. }: &Piece, json: bool) -> String {
+    let kind = name_kind(part);
     let micros = u64::try_from(part.commit_time_us)
         .ok()
         .filter(|micros| *micros > 0);

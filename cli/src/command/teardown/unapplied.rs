@@ -13,7 +13,7 @@ use walbraid_schemas::{Lsn, Stop, StopKind};
 use crate::config::Config;
 use crate::report::prompt;
 use crate::servers::session::{OrStop, Session};
-use crate::servers::{progress, refusal};
+use crate::servers::{capture, progress, refusal};
 
 /// Describes each place that holds, or may hold, unapplied transactions.
 pub(super) async fn find(
@@ -101,13 +101,20 @@ async fn in_slot(
     let limit = format!("SET statement_timeout = {}", refusal::PATIENCE.as_millis());
     publisher.batch_execute(&limit).await.or_stop("publisher")?;
     let has_changes = inspect::slot_has_changes(publisher, &settings, accounted).await;
+    let mut has_ddl = Ok(false);
+    if config.producer_options.replicates_ddl && matches!(has_changes, Ok(Some(false))) {
+        has_ddl = capture::slot_has_schema_changes(publisher, &settings, accounted).await;
+    }
     publisher
         .batch_execute("SET statement_timeout = 0")
         .await
         .or_stop("publisher")?;
     let maybe = |why: &str| format!("slot \"{name}\" may hold unapplied transactions ({why})");
     Ok(match has_changes.or_stop("publisher") {
-        Ok(Some(false)) => None,
+        Ok(Some(false)) => match has_ddl.or_stop("publisher") {
+            Ok(has_ddl) => has_ddl.then(|| maybe("it holds schema changes")),
+            Err(stop) => Some(maybe(&stop.message)),
+        },
         Ok(Some(true)) => Some(format!("slot \"{name}\" holds unapplied transactions")),
         Ok(None) => Some(maybe("its backlog is too long to inspect")),
         Err(stop) => Some(maybe(&stop.message)),

@@ -9,6 +9,7 @@ use walbraid_producer::{inspect, lane, slot};
 use walbraid_schemas::Stop;
 
 use crate::config::Config;
+use crate::servers::capture::slot_has_schema_changes;
 use crate::servers::refusal::PATIENCE;
 use crate::servers::session::{OrStop, Session};
 
@@ -50,9 +51,16 @@ pub(super) async fn is_drained(
                     .or_stop("subscriber")?;
                 // This fails if a producer has just taken the slot.
                 match inspect::slot_has_changes(publisher, settings, applied).await {
-                    Ok(Some(false)) if !has_prepared => break,
+                    Ok(Some(false)) if !has_prepared => {}
                     _ => return Ok(false),
                 }
+                if config.producer_options.replicates_ddl {
+                    let pending = slot_has_schema_changes(publisher, settings, applied).await;
+                    if pending.unwrap_or(true) {
+                        return Ok(false);
+                    }
+                }
+                break;
             }
             _ if Instant::now() >= deadline => return Ok(false),
             _ => tokio::time::sleep(POLL).await,

@@ -9,8 +9,9 @@ use walbraid_wire::ConnectOptions;
 use super::archive::{self, ArchiveEntry};
 use crate::servers::session::{OrStop, Session};
 
-const ARGUMENTS: [&str; 11] = [
+const ARGUMENTS: [&str; 12] = [
     "--schema-only",
+    "--exclude-schema=walbraid_ddl",
     "--format=custom",
     "--encoding=UTF8",
     "--no-password",
