@@ -1,14 +1,14 @@
 //! `walbraid demo`: replicates a small shop between real servers, and kills the consumer midway.
 //!
 //! [`show`] lists the steps: create the tables on both servers, run `setup`, start the producer and
-//! the consumer as separate processes, apply a load, kill and restart the consumer, wait until it
-//! catches up, and compare every table. Meanwhile, [`audit`] checks the shop's balances on the
-//! subscriber, and [`probe`] measures how long a commit takes to become visible. With `--only`, one
-//! part of the demo runs against an existing pipeline.
+//! the consumer as separate processes, apply a load, run a [`migration`], kill and restart the
+//! consumer, wait until it catches up, and compare every table. Meanwhile, [`audit`] checks the
+//! shop's balances on the subscriber, and [`probe`] measures how long a commit takes to become
+//! visible. With `--only`, one part of the demo runs against an existing pipeline.
 //!
-//! Everything that the demo creates is named `walbraid_demo`. It is removed at the end, unless
-//! `--keep` is given or the servers differ. If a schema of that name exists and the demo did not
-//! create it, the demo reports an error and leaves it unchanged.
+//! Everything that the demo creates is named `walbraid_demo`, apart from what `setup` installs. It
+//! is removed at the end, unless `--keep` is given or the servers differ. If a schema of that name
+//! exists and the demo did not create it, the demo reports an error and leaves it unchanged.
 
 mod audit;
 mod board;
@@ -16,6 +16,7 @@ mod compare;
 mod farewell;
 mod kill;
 mod load;
+mod migration;
 mod outcome;
 mod probe;
 mod process;
@@ -58,8 +59,12 @@ pub(crate) async fn run(options: &DemoArgs) -> Result<(), Stop> {
     if options.two_way {
         return two_way::run(options, &servers, &directory, &mut interrupts).await;
     }
-    let config =
-        servers.write_configuration(&directory, &DemoDirection::shop(options.partitions))?;
+    let mut direction = DemoDirection::shop(options.partitions);
+    let mut config = servers.write_configuration(&directory, &direction)?;
+    if migration::is_possible(&config).await? {
+        direction.replicates_ddl = true;
+        config = servers.write_configuration(&directory, &direction)?;
+    }
     let mut pipeline = DemoPipeline::new(&directory, options.consumers);
     let shown = tokio::select! {
         shown = show(options, &config, &mut pipeline) => shown,
@@ -152,11 +157,17 @@ async fn under_load(
     let mut workload = DemoWorkload::enter(options, config).await?;
     let duration = Duration::from_secs(options.seconds);
     let mut kill = KillState::at(workload.began + duration / 2);
+    let migrates = pipeline.is_some() && config.producer_options.replicates_ddl;
+    let mut is_migration_pending = migrates;
     let mut second = tokio::time::interval(Duration::from_secs(1));
     second.tick().await;
     while workload.began.elapsed() < duration {
         second.tick().await;
         line(board.show(&workload.load).await?);
+        if is_migration_pending && workload.began.elapsed() >= duration / 4 {
+            is_migration_pending = false;
+            migration::run(config).await?;
+        }
         if let Some(pipeline) = pipeline.as_deref_mut() {
             pipeline.check()?;
             kill.step(&mut pipeline.consumers[0]).await?;
@@ -181,6 +192,9 @@ async fn under_load(
         found: workload.found().await?,
     };
     outcome.tell();
+    if migrates && !is_migration_pending {
+        migration::confirm(config).await?;
+    }
     board.print_lanes().await?;
     let publisher = session::publisher(config, "walbraid demo").await?;
     let subscriber = session::subscriber(config, "walbraid demo").await?;

@@ -23,6 +23,7 @@ pub(super) struct DemoDirection {
     /// Whether it reads the server given as the subscriber.
     pub(super) is_reversed: bool,
     pub(super) partitions: u64,
+    pub(super) replicates_ddl: bool,
 }
 
 impl DemoDirection {
@@ -33,6 +34,7 @@ impl DemoDirection {
             opposite: None,
             is_reversed: false,
             partitions,
+            replicates_ddl: false,
         }
     }
 }
@@ -146,6 +148,9 @@ impl DemoServers {
                 "origin = \"none\"\n\n[conflicts]\npolicy = \"last_update_wins\"\n\
                  feedback_slots = [\"walbraid_{opposite}\"]\n"
             )),
+        }
+        if flow.replicates_ddl {
+            text.push_str("\n[ddl]\nmode = \"replicate\"\n");
         }
         if *partitions > 1 {
             text.push_str("\n[lanes]\norder = \"dependency\"\nkey = \"id\"\n");

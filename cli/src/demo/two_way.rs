@@ -60,6 +60,7 @@ pub(super) async fn run(
             name: incoming,
             opposite: Some(outgoing),
             is_reversed: name == "A",
+            replicates_ddl: false,
             partitions: options.partitions,
         };
         let directory = directory.join(incoming);
