@@ -16,6 +16,7 @@ mod bulk;
 mod canary;
 mod conflicts;
 mod database;
+mod ddl;
 mod distance;
 mod drain;
 mod end_to_end;
@@ -58,6 +59,13 @@ async fn main() -> ExitCode {
             bulk::run(part, number(2).unwrap_or(1), streamed).await
         }
         Some("conflicts") => conflicts::run(number(1).unwrap_or(3)).await,
+        Some("ddl") => {
+            ddl::run(
+                number(1).unwrap_or(5).max(1),
+                number(2).unwrap_or(100).max(1),
+            )
+            .await
+        }
         Some("distance") => distance::run(number(1).unwrap_or(3)).await,
         Some("drain") => drain::run(number(1).unwrap_or(3)).await,
         Some("end-to-end") => {

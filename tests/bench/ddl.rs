@@ -1,0 +1,180 @@
+//! `ddl`: what replicated DDL and sequences cost the stream and the publisher, and how soon a new
+//! column is on the subscriber.
+
+use std::time::{Duration, Instant};
+
+use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::config::Config;
+use walbraid_tests::session::Session;
+use walbraid_tests::wait::until;
+
+use crate::backlog::watch;
+use crate::small;
+use crate::summary::Samples;
+
+const TRANSACTIONS: u64 = 60_000;
+const TABLES: u32 = 1_000;
+/// Tables per transaction. Many more would overflow the server's lock table.
+const BATCH_TABLES: usize = 100;
+/// How often each command runs. The first run warms the session, and does not count.
+const REPEATS: u32 = 16;
+const LONGEST: Duration = Duration::from_secs(120);
+
+const THROUGHPUT_FLOOR: f64 = 0.9;
+const COMMAND_CEILING_MS: f64 = 10.0;
+const VISIBLE_CEILING_MS: f64 = 1_000.0;
+
+/// `#` stands for the number of the repeat.
+const COMMANDS: [&str; 8] = [
+    "ALTER TABLE t# ADD added int NOT NULL DEFAULT 0",
+    "CREATE INDEX ON t# (added)",
+    "ALTER TABLE t# ADD CHECK (added >= 0)",
+    "ALTER TABLE t# RENAME name TO title",
+    "ALTER TABLE t# ALTER added TYPE bigint",
+    "ALTER TABLE t# DROP added",
+    "CREATE TABLE new# (id bigserial PRIMARY KEY, name text NOT NULL)",
+    "DROP TABLE new#",
+];
+
+/// Returns whether all three figures are within their limits.
+pub(crate) async fn run(rounds: u32, percent: u32) -> bool {
+    let ratio = compare_throughput(rounds, TRANSACTIONS * u64::from(percent) / 100).await;
+    let tables = (TABLES * percent / 100).max(REPEATS);
+    let (plain, captured) = (create_tables(tables).await, create_tables(tables).await);
+    let mut pipeline = captured
+        .pipeline_with(&configure(&captured, "replicate"))
+        .await;
+    pipeline.catch_up().await;
+    pipeline.terminate().await;
+    let extra_ms = compare_commands(&plain, &captured).await;
+    let visible_ms = time_new_columns(&captured, &mut pipeline).await;
+    println!(
+        "ddl: throughput {ratio:.2}× (floor {THROUGHPUT_FLOOR}×); with {tables} tables, a command \
+         takes {extra_ms:.1} ms more (ceiling {COMMAND_CEILING_MS} ms), and a new column is \
+         visible within {visible_ms:.0} ms (ceiling {VISIBLE_CEILING_MS} ms)"
+    );
+    ratio >= THROUGHPUT_FLOOR && extra_ms <= COMMAND_CEILING_MS && visible_ms <= VISIBLE_CEILING_MS
+}
+
+fn configure(bed: &Bed, mode: &str) -> Config {
+    let mut config = bed.config();
+    config
+        .text("snapshot", "mode", "initial")
+        .text("ddl", "mode", mode)
+        .text("sequences", "mode", mode);
+    config
+}
+
+/// The median rate of a backlog with both modes on, relative to both off.
+async fn compare_throughput(rounds: u32, transactions: u64) -> f64 {
+    let bed = Bed::new().await;
+    small::prepare(&bed).await;
+    bed.both("ALTER TABLE sold ADD id bigserial").await;
+    bed.subscriber().await.run("TRUNCATE stock").await;
+    let mut pipeline = bed.pipeline_with(&configure(&bed, "replicate")).await;
+    pipeline.catch_up().await;
+    pipeline.terminate().await;
+    bed.both("VACUUM ANALYZE stock").await;
+    let (publisher, mut written) = (bed.publisher().await, 0);
+    let mut rates: [Samples; 2] = Default::default();
+    for round in 1..=rounds {
+        // Each mode goes first in every other round.
+        for place in [round as usize % 2, (round as usize + 1) % 2] {
+            let mode = ["off", "replicate"][place];
+            let range = (written + 1, written + transactions);
+            small::sell(&publisher, range.0, range.1).await;
+            publisher.until_free(&bed.name).await;
+            let mut pipeline = bed.not_set_up(&configure(&bed, mode));
+            pipeline.start_consumer();
+            pipeline.start_producer();
+            let processes = [
+                ("producer", pipeline.producer().pid()),
+                ("consumer", pipeline.consumer().pid()),
+            ];
+            let rate = watch(&bed, range, &processes).await;
+            println!("round {round}: {mode} {rate:.0} transactions/s");
+            pipeline.terminate().await;
+            rates[place].push(rate);
+            written = range.1;
+        }
+    }
+    bed.assert_equal().await;
+    let [off, on] = &rates;
+    println!("transactions/s: off {off}, replicate {on}");
+    on.over(off).median()
+}
+
+async fn create_tables(tables: u32) -> Bed {
+    let bed = Bed::new().await;
+    let create = |number| {
+        format!(
+            "CREATE TABLE t{number} (id bigserial PRIMARY KEY, code varchar(20) UNIQUE, name text,
+                 price numeric(10, 2) CHECK (price >= 0), created timestamptz DEFAULT now());"
+        )
+    };
+    let statements = Vec::from_iter((0..tables).map(create));
+    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    for batch in statements.chunks(BATCH_TABLES).map(<[String]>::concat) {
+        tokio::join!(publisher.run(&batch), subscriber.run(&batch));
+    }
+    bed.both("ANALYZE").await;
+    bed
+}
+
+async fn time_ms(session: &Session, sql: &str) -> f64 {
+    let began = Instant::now();
+    session.run(sql).await;
+    began.elapsed().as_secs_f64() * 1_000.0
+}
+
+/// The capture's extra time for the median kind of command. No pipeline competes for the cores.
+async fn compare_commands(plain: &Bed, captured: &Bed) -> f64 {
+    let sessions = [plain.publisher().await, captured.publisher().await];
+    let mut times: [[Samples; 2]; COMMANDS.len()] = Default::default();
+    for repeat in 0..REPEATS {
+        for (command, samples) in COMMANDS.iter().zip(&mut times) {
+            let sql = command.replace('#', &repeat.to_string());
+            for (session, samples) in sessions.iter().zip(samples) {
+                let taken_ms = time_ms(session, &sql).await;
+                if repeat > 0 {
+                    samples.push(taken_ms);
+                }
+            }
+        }
+    }
+    let mut extras = Samples::default();
+    for (command, [without, with]) in COMMANDS.iter().zip(&times) {
+        let (without, with) = (without.median(), with.median());
+        println!("{without:5.1} ms without, {with:5.1} ms with the capture: {command}");
+        extras.push(with - without);
+    }
+    extras.median()
+}
+
+/// The longest time from the COMMIT of an ADD COLUMN until the subscriber has the column.
+async fn time_new_columns(bed: &Bed, pipeline: &mut Pipeline) -> f64 {
+    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    pipeline.start_producer();
+    pipeline.start_consumer();
+    pipeline.catch_up().await;
+    let mut times = Samples::default();
+    for number in 0..REPEATS {
+        let add = format!("BEGIN; ALTER TABLE t{number} ADD later int DEFAULT 1");
+        publisher.run(&add).await;
+        let is_visible = format!(
+            "SELECT count(*) = 1 FROM pg_attribute
+             WHERE attrelid = 't{number}'::regclass AND attname = 'later'"
+        );
+        let began = Instant::now();
+        publisher.run("COMMIT").await;
+        until("the column is visible", LONGEST, async || {
+            subscriber.holds(&is_visible).await.then_some(())
+        })
+        .await;
+        times.push(began.elapsed().as_secs_f64() * 1_000.0);
+    }
+    println!("ADD COLUMN is visible after {times} ms");
+    pipeline.run(&["schema", "diff"]).await.expect(0);
+    pipeline.terminate().await;
+    times.quantile(1.0)
+}
