@@ -3,7 +3,7 @@
 -- Removes the dropped objects from the shadow, and returns a subject for each one that needs a
 -- statement. Objects that the shadow does not hold belong to the role that drops them.
 CREATE OR REPLACE FUNCTION walbraid_ddl.capture_drops(was_rebuilt boolean) RETURNS jsonb
-LANGUAGE plpgsql AS $$
+LANGUAGE plpgsql SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
     actor jsonb := (
         SELECT jsonb_build_object('owner', rolname, 'is_superuser', rolsuper) FROM pg_roles
@@ -69,8 +69,7 @@ $$;
 
 -- Adds what a command on these objects can also change.
 CREATE OR REPLACE FUNCTION walbraid_ddl.widen(tops oid[], tag text) RETURNS oid[]
-LANGUAGE plpgsql STABLE
-SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off AS $$
+LANGUAGE plpgsql STABLE SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 BEGIN
     IF tag LIKE '% PUBLICATION' THEN
         RETURN ARRAY(SELECT oid FROM pg_class WHERE relkind IN ('r', 'p'));
@@ -82,19 +81,24 @@ BEGIN
             SELECT id FROM walbraid_ddl.shadow
             WHERE facts ? 'parents' AND facts -> 'parents' ?| tops::text[]
         ) || ARRAY(
-            SELECT k.conrelid FROM pg_depend d JOIN pg_constraint k ON k.oid = d.objid
-            WHERE d.refclassid = 'pg_class'::regclass AND d.refobjid = ANY (tops)
-                AND d.classid = 'pg_constraint'::regclass AND k.contype = 'f' AND k.conparentid = 0
-                AND NOT EXISTS (
-                    SELECT FROM walbraid_ddl.shadow WHERE (class, id, sub) = (d.classid, k.oid, 0)));
+            SELECT (SELECT conrelid FROM pg_constraint
+                    WHERE oid = d.objid AND contype = 'f' AND conparentid = 0)
+            FROM (SELECT classid, objid FROM pg_depend
+                  WHERE refclassid = 'pg_class'::regclass AND refobjid = ANY (tops)
+                      AND deptype = 'n' OFFSET 0) d
+            WHERE d.classid = 'pg_constraint'::regclass AND NOT EXISTS (
+                SELECT FROM walbraid_ddl.shadow WHERE (class, id, sub) = (d.classid, d.objid, 0)));
     END IF;
     tops := ARRAY(
         WITH RECURSIVE tree (id) AS (
-            SELECT unnest(tops) UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = id)
-        SELECT id FROM tree);
+            SELECT unnest(tops)
+            UNION SELECT inhrelid
+            FROM tree, LATERAL (SELECT inhrelid FROM pg_inherits WHERE inhparent = id OFFSET 0) i)
+        SELECT id FROM tree WHERE id IS NOT NULL);
     RETURN tops || ARRAY(
-        SELECT objid FROM pg_depend JOIN pg_sequence ON seqrelid = objid
-        WHERE refclassid = 'pg_class'::regclass AND refobjid = ANY (tops) AND deptype = 'a');
+        SELECT objid FROM pg_depend
+        WHERE refclassid = 'pg_class'::regclass AND refobjid = ANY (tops) AND deptype = 'a'
+            AND EXISTS (SELECT FROM pg_sequence WHERE seqrelid = objid OFFSET 0));
 END
 $$;
 
@@ -191,13 +195,15 @@ BEGIN
 END
 $$;
 
--- With these settings, every server prints a definition or a value alike.
+-- With these settings, every server prints a definition or a value alike. The statistics of the
+-- catalog lag behind a migration, so the planner is kept from scanning it.
 CREATE OR REPLACE FUNCTION walbraid_ddl.handle_event(event text, tag text, zone text) RETURNS void
 LANGUAGE plpgsql
 SET DateStyle = ISO SET IntervalStyle = postgres SET TimeZone = UTC SET extra_float_digits = 3
 SET bytea_output = hex SET lc_monetary = 'C' SET standard_conforming_strings = on
 SET quote_all_identifiers = on SET row_security = off SET jit = off
-SET max_parallel_workers_per_gather = 0 SET plan_cache_mode = force_generic_plan AS $$
+SET max_parallel_workers_per_gather = 0 SET plan_cache_mode = force_generic_plan
+SET enable_seqscan = off AS $$
 DECLARE
     early text := CASE WHEN tag IN ('CREATE TABLE AS', 'SELECT INTO') THEN 'query'
         WHEN tag IN ('CREATE EXTENSION', 'ALTER EXTENSION') THEN 'script' END;
@@ -244,7 +250,10 @@ BEGIN
                     SELECT FROM pg_type WHERE (tableoid, oid) = (classid, objid)
                         AND typtype NOT IN ('e', 'd', 'c'))) c (is_carried)
         WHERE NOT in_extension AND tag NOT LIKE '% PUBLICATION' AND tag NOT LIKE '% SUBSCRIPTION'
-            AND coalesce(schema_name, '') NOT IN ('pg_temp', 'walbraid', 'walbraid_ddl');
+            AND coalesce(schema_name, '') NOT IN ('pg_temp', 'walbraid', 'walbraid_ddl')
+            -- Any role can make this setting, so it hides only what `schema diff` compares.
+            AND NOT (command_tag IN ('COMMENT', 'GRANT', 'REVOKE')
+                AND current_setting('walbraid.installs', true) IS NOT DISTINCT FROM 'on');
         IF tops IS NOT NULL OR tag LIKE '% PUBLICATION' OR early = 'script' THEN
             subjects := walbraid_ddl.capture_changes(walbraid_ddl.widen(tops, tag),
                 tag NOT IN ('CREATE PUBLICATION', 'DROP PUBLICATION'));

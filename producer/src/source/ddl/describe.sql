@@ -145,9 +145,11 @@ BEGIN
 END
 $$;
 
--- Sums the key and the changed columns of a rewritten table.
+-- Sums the key and the changed columns of a rewritten table. Planning a query evaluates constant
+-- calls in the table's indexes and statistics, and would run an ordinary owner's functions as the
+-- capture's owner. Such a table gets no sum.
 CREATE OR REPLACE FUNCTION walbraid_ddl.sum_rows(tab oid, was_unlogged boolean) RETURNS jsonb
-LANGUAGE plpgsql AS $$
+LANGUAGE plpgsql SET constraint_exclusion = off SET enable_seqscan = on AS $$
 DECLARE
     changed text[];
     summed text[];
@@ -162,6 +164,14 @@ BEGIN
     INTO changed, summed
     FROM a LEFT JOIN pg_constraint ON conrelid = tab AND contype = 'p',
         (SELECT was_unlogged OR NOT bool_or(is_changed) FROM a) extent (is_whole);
+    IF NOT (SELECT rolsuper FROM pg_class c JOIN pg_roles r ON r.oid = relowner WHERE c.oid = tab)
+        AND (EXISTS (SELECT FROM pg_statistic_ext WHERE stxrelid = tab AND stxexprs IS NOT NULL)
+            OR EXISTS (
+                SELECT FROM pg_index WHERE indrelid = tab
+                    AND walbraid_ddl.find_calls('pg_class'::regclass, indexrelid, 0) IS NOT NULL))
+    THEN
+        RETURN jsonb_build_object('columns', summed, 'changed', changed);
+    END IF;
     BEGIN
         EXECUTE format(
             'SELECT concat(count(*), '' '', sum(hashtextextended(row(%s)::text, 0))) FROM ONLY %s',

@@ -187,8 +187,8 @@ BEGIN
         UNION ALL SELECT oid FROM pg_extension UNION ALL SELECT oid FROM pg_collation));
     IF stored IS NOT NULL THEN
         PERFORM walbraid_ddl.emit(jsonb_build_object('tag', 'DDL', 'reports', '[{
-            "object": "commands while the capture was disabled or being restored",
-            "is_compared": true}]'::jsonb));
+            "object": "unknown objects", "is_compared": true,
+            "reason": "the capture was disabled or restored, and may have missed commands"}]'::jsonb));
     END IF;
     RETURN true;
 END
