@@ -1,8 +1,8 @@
 //! Plans the statements that repeat one of the publisher's DDL commands on the subscriber.
 //!
-//! A command is repeated in two stages. [`CommandPlanner::plan_names`] drops and renames. The caller
-//! then describes the subscriber's subjects, and [`CommandPlanner::plan_objects`] plans the way from
-//! there to the publisher's descriptions. What is already done therefore needs no step.
+//! A command is repeated in two stages. [`CommandPlanner::plan_names`] drops and renames. The
+//! caller then describes the subscriber's subjects, and [`CommandPlanner::plan_objects`] plans the
+//! way from there to the publisher's descriptions. What is already done therefore needs no step.
 //!
 //! The steps run as the apply role. Code is created only for a trusted owner, and nothing may name
 //! walbraid's own schemas.

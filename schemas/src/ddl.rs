@@ -239,6 +239,9 @@ pub struct CommandReport {
     pub object: String,
     /// Whether `walbraid schema diff` shows the effect.
     pub is_compared: bool,
+    /// Why it is not carried, if that is not because of its kind.
+    #[serde(skip_serializing_if = "is_default")]
+    pub reason: Option<String>,
     /// The publications that it concerns; `None` for all. The producer removes them.
     #[serde(skip_serializing_if = "is_default")]
     pub coverage: Option<Vec<PublicationCoverage>>,

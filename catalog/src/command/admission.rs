@@ -8,6 +8,7 @@ use walbraid_schemas::{Stop, StopKind};
 
 use super::{CommandPlan, CommandPlanner, is_own_schema, label_subject};
 use crate::object::{CatalogObject, CatalogSchema, ObjectKind};
+use crate::plan::statements;
 
 /// Whether the object is code, which would run with the privileges of the apply role.
 pub(super) fn is_code(kind: ObjectKind) -> bool {
@@ -49,8 +50,13 @@ impl CommandPlanner<'_> {
         use ObjectKind::{Column, Default, Domain, Table};
         if matches!(new.kind(), Column | Default | Domain | Table) {
             let message = format!("{id} is not replicated, because {reason}");
+            let mut detail =
+                "Its expressions would run with the privileges of the apply role.".to_owned();
+            if let Some(sql) = show_definition(subject, new) {
+                detail += &format!(" It is defined as: {sql};");
+            }
             return Err(Stop::new(StopKind::SubscriberShape, message)
-                .detail("Its expressions would run with the privileges of the apply role.")
+                .detail(detail)
                 .hint(
                     "Make the change on the subscriber yourself, or add the owner to \
                      \"ddl.trusted_roles\". Then restart the consumer.",
@@ -99,6 +105,22 @@ impl CommandPlanner<'_> {
             return Err(occupied(subject, "has another definition"));
         }
         Ok(!is_other)
+    }
+}
+
+/// The SQL that someone needs to create the object by hand.
+fn show_definition(subject: &ChangeSubject, object: &CatalogObject) -> Option<String> {
+    match object.kind() {
+        ObjectKind::Column => {
+            let mut parts = subject.objects.iter();
+            let default = parts
+                .find(|one| one.kind == ObjectKind::Default.name() && one.name == object.id.name)
+                .and_then(|one| one.facts.get("definition"));
+            let default = default.map_or(String::new(), |sql| format!(" DEFAULT {sql}"));
+            Some(statements::define_column(object) + &default)
+        }
+        ObjectKind::Table => None,
+        _ => statements::create(object, &[]),
     }
 }
 

@@ -165,6 +165,13 @@ impl<'a> SchemaOverlay<'a> {
             Some(old) => self.alter_in_place(subject, description, &mut new, old),
             None if new.kind() == ObjectKind::Column => self.fill(subject, description, &mut new),
             None if new.kind() == ObjectKind::Routine => self.protect_definer(&new),
+            None if self.planner.rules.is_two_way
+                && matches!(new.kind(), ObjectKind::Sequence | ObjectKind::Identity) =>
+            {
+                let reason = "it has the same values on both nodes; give each node its own range";
+                let object = format!("a range for {}", new.id);
+                self.plan.reports.push((object, reason.to_owned()));
+            }
             None => {}
         }
         self.source.objects.insert(new.id.clone(), new);
@@ -339,7 +346,7 @@ impl<'a> SchemaOverlay<'a> {
         column.notes.insert("fill".to_owned(), clause);
     }
 
-    /// The publisher's REVOKE would only be reported, and anybody could call the function until then.
+    /// The publisher's REVOKE is only reported, so anybody could otherwise call the function.
     fn protect_definer(&mut self, new: &CatalogObject) {
         let definition = new.fact("definition").unwrap_or_default();
         let head = definition.split("\nAS ").next().unwrap_or_default();

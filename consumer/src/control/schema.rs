@@ -105,10 +105,10 @@ async fn install_in_transaction(client: &Client) -> Result<Installed, Failure> {
         Some(older @ 1..VERSION) => (older.unsigned_abs(), Installed::Upgraded),
         Some(other) => return Err(Failure::Definite(unknown_version(other))),
     };
-    // The steps name built-in objects without their schema.
-    client
-        .batch_execute("SET LOCAL search_path = pg_catalog, pg_temp")
-        .await?;
+    // The steps name built-in objects without their schema. If this database is also a publisher,
+    // its DDL capture must not report their grants.
+    let settings = "SET LOCAL search_path = pg_catalog, pg_temp; SET LOCAL walbraid.installs = on";
+    client.batch_execute(settings).await?;
     for step in STEPS.iter().skip(from as usize) {
         client.batch_execute(step).await?;
     }

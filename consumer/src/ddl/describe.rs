@@ -29,14 +29,17 @@ SELECT ARRAY(
         UNION ALL SELECT oid FROM pg_extension WHERE extname = name::name
         UNION ALL SELECT n.oid WHERE schema = name) f (found)
     WHERE found IS NOT NULL
-    UNION SELECT to_regclass(name) FROM unnest($3::text[]) name WHERE to_regclass(name) IS NOT NULL)";
+    UNION SELECT to_regclass(name) FROM unnest($3::text[]) name
+    WHERE to_regclass(name) IS NOT NULL)";
 
 /// The table itself, its partitions and its inheritance children, without the partitioned ones.
 const LEAVES: &str = "
 WITH RECURSIVE tree (oid) AS (
-    SELECT to_regclass($1)::oid UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = tree.oid)
+    SELECT to_regclass($1)::oid
+    UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = tree.oid)
 SELECT nspname::text, relname::text
-FROM tree JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind = 'r'";
+FROM tree JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = relnamespace
+WHERE relkind = 'r'";
 
 /// Describes the subjects and the `related` tables, which are quoted.
 pub(super) async fn describe_subjects(

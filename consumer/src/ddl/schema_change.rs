@@ -45,7 +45,11 @@ impl ChangeApplier<'_> {
     pub(super) async fn apply(mut self, rules: &SubscriberRules) -> Result<(), Failure> {
         let (session, change) = (self.session, self.change);
         for command in &change.reports {
-            self.report(&command.object, "this kind of command is not carried");
+            let reason = command.reason.as_deref();
+            self.report(
+                &command.object,
+                reason.unwrap_or("this kind of command is not carried"),
+            );
             if let Some(report) = self.reports.last_mut() {
                 report.is_compared = command.is_compared;
             }

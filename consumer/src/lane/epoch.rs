@@ -279,7 +279,9 @@ impl Epoch<'_> {
         tokio::select! {
             biased;
             () = stop.cancelled() => EpochWakeup::Stop,
-            () = self.pause.cancelled(), if Arc::strong_count(&self.settled) == 1 => EpochWakeup::Pause,
+            () = self.pause.cancelled(), if Arc::strong_count(&self.settled) == 1 => {
+                EpochWakeup::Pause
+            }
             Some(event) = self.events.recv() => EpochWakeup::Event(event),
             () = self.peers.advanced() => EpochWakeup::Event(Event::Tick),
             joined = self.pool.joined() => EpochWakeup::Joined(joined),

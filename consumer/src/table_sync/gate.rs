@@ -126,7 +126,11 @@ pub(crate) async fn enter(
 }
 
 /// The tables that are not ready.
-pub(crate) async fn read_parked(sql: &Sql, stream: &str, options: &Options) -> Result<ParkedTables, Failure> {
+pub(crate) async fn read_parked(
+    sql: &Sql,
+    stream: &str,
+    options: &Options,
+) -> Result<ParkedTables, Failure> {
     let mut tables = ParkedTables::default();
     if schema::supports(sql, SchemaFeature::TableSync).await? {
         let select = "SELECT table_schema, table_name, id FROM walbraid.table_sync_writer

@@ -113,6 +113,21 @@ mod long {
     }
 
     #[tokio::test]
+    async fn an_extension_arrives_and_the_capture_publishes_no_table() {
+        let bed = Bed::new().await;
+        let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
+        let publisher = bed.publisher().await;
+        let script = "CREATE EXTENSION citext
+            CREATE TABLE t (name citext PRIMARY KEY)
+            INSERT INTO t VALUES ('A')";
+        migrate(&publisher, script).await;
+        assert_same(&bed, &pipeline).await;
+        let published = "SELECT string_agg(tablename, ' ') FROM pg_publication_tables";
+        assert_eq!(publisher.value(published).await, "t");
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
     async fn a_kind_that_is_not_carried_is_reported() {
         let bed = Bed::new().await;
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;

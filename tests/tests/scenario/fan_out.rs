@@ -122,6 +122,40 @@ mod long {
     }
 
     #[tokio::test]
+    async fn a_migration_reaches_each_subscriber_except_for_excluded_tables() {
+        fn replicating(config: &mut Config) -> &mut Config {
+            copying(config).text("ddl", "mode", "replicate")
+        }
+        let bed = Bed::new().await;
+        bed.both(TABLE).await;
+        let mut first = bed.pipeline_with(replicating(&mut bed.config())).await;
+        let mut second = Further::of(&bed, |config| {
+            replicating(config).text("consumer", "exclude_tables", "u")
+        })
+        .await;
+        second.join().await;
+        let publisher = bed.publisher().await;
+        publisher
+            .run(
+                "INSERT INTO t VALUES (1); ALTER TABLE t ADD r float8 DEFAULT random();
+                 CREATE TABLE u (id int PRIMARY KEY); INSERT INTO u VALUES (1)",
+            )
+            .await;
+        first.run(&["verify"]).await.expect(0);
+        leave(&mut first, &[]).await;
+        publisher
+            .run("ALTER TABLE u ADD a int; ALTER TABLE t RENAME r TO s; INSERT INTO t VALUES (2)")
+            .await;
+        second.pipeline.catch_up().await;
+        let subscriber = second.bed.subscriber().await;
+        let rows = "SELECT id, s FROM t ORDER BY 1";
+        assert_eq!(subscriber.rows(rows).await, publisher.rows(rows).await);
+        assert!(subscriber.holds("SELECT to_regclass('u') IS NULL").await);
+        first.terminate().await;
+        second.pipeline.terminate().await;
+    }
+
+    #[tokio::test]
     async fn subscribers_have_their_own_group_tables_and_pace() {
         let bed = Bed::new().await;
         bed.both(&format!("{TABLE}; CREATE TABLE u (id int)")).await;

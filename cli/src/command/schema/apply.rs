@@ -192,6 +192,10 @@ impl SchemaMigration<'_> {
                 if late.is_empty() || late == previous {
                     break;
                 } else if !std::mem::replace(&mut has_waited, true) && !self.await_rows().await? {
+                    // The stream may bring the same statements, or have stopped at one of them.
+                    if self.replicated.may_be_pending() {
+                        break;
+                    }
                     self.refuse_overtaken().await?;
                     self.defer(&late).await?;
                     return self.conclude(&comparison, &late).await;
@@ -276,6 +280,9 @@ impl SchemaMigration<'_> {
             }
             let why = match step.timing {
                 StepTiming::Cutover => "It would fire on replicated rows. At the cutover, run",
+                StepTiming::Late if self.replicated.may_be_pending() => {
+                    "The stream may still bring it. If the consumer has stopped at it, run"
+                }
                 _ => "This had no effect; run it as the owner",
             };
             left.push(format!("{}. {why}: {};", step.object, step.sql));

@@ -56,8 +56,13 @@ impl ReplicatedDdl {
         Ok((settled.comparison, Self { reports, stream }))
     }
 
+    /// Whether schema changes may still be on their way.
+    pub(super) fn may_be_pending(&self) -> bool {
+        matches!(self.stream, Some((false, _)))
+    }
+
     pub(super) fn warn_of_pending(&self) {
-        if matches!(self.stream, Some((false, _))) {
+        if self.may_be_pending() {
             tracing::warn!(
                 hint = "If you can, start the stream first. If it stops at one of them later, \
                         pass over that transaction with `walbraid skip`.",

@@ -9,12 +9,13 @@ pub(super) fn read_modes(check: &mut ConfigValidator, options: &mut Options) {
     options.replicates_ddl = check.text("ddl.mode") == "replicate";
     options.trusted_roles = check.list("ddl.trusted_roles");
     options.replicates_sequences = check.text("sequences.mode") == "replicate";
-    if options.replicates_ddl && !options.snapshot.initial {
+    let is_two_way = options.require_origins || !options.conflicts.feedback_slots.is_empty();
+    // A two-way stream marks a table instead of copying it.
+    if options.replicates_ddl && !options.snapshot.initial && !is_two_way {
         let message = "\"ddl.mode\" = \"replicate\" needs \"snapshot.mode\" = \"initial\"";
         let hint = "Some schema changes need a new copy of the table.";
         check.refuse(Some("ddl.mode"), message.to_owned(), Some(hint));
     }
-    let is_two_way = options.require_origins || !options.conflicts.feedback_slots.is_empty();
     if options.replicates_sequences && is_two_way {
         let message = "\"sequences.mode\" = \"replicate\" cannot be used with \
                        \"publisher.origin\" = \"none\" or \"conflicts.feedback_slots\"";

@@ -220,7 +220,7 @@ impl RecordMapper {
         Ok(())
     }
 
-    /// Waits for the peers to pass the barrier before a link, which may be a schema change (race 2).
+    /// Waits for the peers to pass the barrier before a link, which may be DDL (race 2).
     async fn follow_peers(
         &mut self,
         record: &FetchedRecord,
@@ -391,7 +391,8 @@ impl RecordMapper {
         ddl.close();
         ddl.xids.remove(&part.xid);
         // Only one session can use an origin, and the next transaction may be another lane's.
-        ddl.phase = DdlPhase::Idle(Some(Box::new(session)).filter(|_| ddl.context.origin.is_none()));
+        let is_reusable = ddl.context.origin.is_none();
+        ddl.phase = DdlPhase::Idle(is_reusable.then(|| Box::new(session)));
         self.reload_mappings(outlet).await
     }
 

@@ -20,6 +20,37 @@ mod long {
         Mesh::new(Stack::shared().await, nodes, schema, |_| ()).await
     }
 
+    #[tokio::test]
+    async fn a_migration_of_one_node_arrives_and_is_not_sent_back() {
+        let mut mesh = Mesh::new(Stack::shared().await, 2, ONE_ROW, |config| {
+            config.text("ddl", "mode", "replicate");
+        })
+        .await;
+        let (a, b) = (mesh.node(A).await, mesh.node(B).await);
+        mesh.drain().await;
+        a.run("ALTER TABLE t ADD w int DEFAULT 7; CREATE TABLE u (id int PRIMARY KEY)")
+            .await;
+        mesh.drain().await;
+        b.run("ALTER TABLE t RENAME v TO x; UPDATE t SET w = 8; INSERT INTO u VALUES (1), (2)")
+            .await;
+        mesh.drain().await;
+        a.run("DELETE FROM u WHERE id = 1").await;
+        mesh.drain().await;
+        assert_eq!(mesh.agreed("t").await, "(1,1,8)");
+        assert_eq!(mesh.agreed("u").await, "(2)");
+        for node in [&a, &b] {
+            let is_clean = "SELECT NOT EXISTS (TABLE walbraid.ddl_reports)
+                AND NOT EXISTS (TABLE walbraid.out_of_sync)
+                AND EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'u'::regclass)";
+            assert!(node.holds(is_clean).await);
+        }
+        a.run("CREATE TABLE numbered (id serial PRIMARY KEY)").await;
+        mesh.drain().await;
+        let reported = b.value("SELECT object FROM walbraid.ddl_reports").await;
+        assert_eq!(reported, "a range for sequence public.numbered_id_seq");
+        mesh.finish().await;
+    }
+
     /// Fails if pruning, which the consumer does every second, removes the node's one tombstone.
     async fn assert_kept(node: &Session) {
         let pruned = "SELECT walbraid.prune_tombstones(100) = 0

@@ -26,9 +26,11 @@ mod long {
              ALTER TABLE t ADD moods lib.mood[], ADD s int REFERENCES secret
              ALTER TYPE lib.mood ADD VALUE 'glad'
              INSERT INTO t VALUES (1, '{{glad}}'); INSERT INTO listed VALUES (1, 2)
-             CREATE TABLE lib.joins (id serial PRIMARY KEY, m lib.mood); CREATE INDEX ON lib.joins (m)
+             CREATE TABLE lib.joins (id serial PRIMARY KEY, m lib.mood)
+             CREATE INDEX ON lib.joins (m)
              INSERT INTO lib.joins (m) VALUES ('sad')
-             ALTER PUBLICATION {PUBLICATION} ADD TABLE lib.joins; INSERT INTO lib.joins DEFAULT VALUES"
+             ALTER PUBLICATION {PUBLICATION} ADD TABLE lib.joins; \
+             INSERT INTO lib.joins DEFAULT VALUES"
         );
         migrate(&bed.publisher().await, &script).await;
         pipeline.catch_up().await;
@@ -40,7 +42,8 @@ mod long {
             "2"
         );
         let leaked = "SELECT count(*) FROM (SELECT relname FROM pg_class UNION ALL SELECT typname
-            FROM pg_type UNION ALL SELECT attname FROM pg_attribute WHERE attrelid >= 16384) n (name)
+            FROM pg_type UNION ALL SELECT attname FROM pg_attribute WHERE attrelid >= 16384
+            ) n (name)
             WHERE name IN ('secret', 'secret_index', 'unused')";
         assert_eq!(subscriber.value(leaked).await, "0");
         pipeline.consumer().expect_in_log("is out of sync");

@@ -21,7 +21,8 @@ mod long {
 
     const START: &str = "
         CREATE TYPE mood AS ENUM ('m0'); CREATE DOMAIN positive AS int CHECK (VALUE > 0);
-        CREATE TABLE parted (id bigserial, part int, PRIMARY KEY (id, part)) PARTITION BY LIST (part);
+        CREATE TABLE parted (id bigserial, part int, PRIMARY KEY (id, part))
+            PARTITION BY LIST (part);
         CREATE FUNCTION add_keys() RETURNS void LANGUAGE plpgsql AS $$ DECLARE t regclass; BEGIN
             FOR t IN SELECT oid FROM pg_class WHERE relname ~ '^t[0-3]$' AND NOT relhasindex LOOP
                 EXECUTE format('ALTER TABLE %s ADD PRIMARY KEY (id)', t);

@@ -26,7 +26,8 @@ mod long {
         let script = format!(
             "CREATE SCHEMA own; {FUNCTION}
              CREATE TABLE own.t (id serial PRIMARY KEY, at timestamptz DEFAULT now())
-             ALTER TABLE own.t ADD CONSTRAINT c CHECK (query_to_xml('SELECT 1', true, true, '') IS NOT NULL)
+             ALTER TABLE own.t ADD CONSTRAINT c \
+             CHECK (query_to_xml('SELECT 1', true, true, '') IS NOT NULL)
              CREATE INDEX i ON own.t (own.f(id)); CREATE VIEW own.v AS SELECT 1
              INSERT INTO own.t DEFAULT VALUES"
         );
@@ -51,6 +52,32 @@ mod long {
             .await;
         let message = pipeline.consumer().stops(SUBSCRIBER_SHAPE).await;
         assert!(message.contains("ddl.trusted_roles"), "{message}");
+    }
+
+    #[tokio::test]
+    async fn the_stop_at_an_untrusted_default_shows_its_definition() {
+        let bed = Bed::new().await;
+        let session = application(&bed).await;
+        let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
+        let script = format!(
+            "CREATE SCHEMA own; {FUNCTION}; CREATE TABLE own.t (id int PRIMARY KEY)
+             ALTER TABLE own.t ADD y int DEFAULT own.f(1); INSERT INTO own.t VALUES (1)"
+        );
+        migrate(&session, &script).await;
+        let message = pipeline.consumer().stops(SUBSCRIBER_SHAPE).await;
+        let definition = r#""y" integer DEFAULT "own"."f"(1)"#;
+        assert!(message.contains(definition), "{message}");
+        let printed = pipeline.run(&["schema", "apply", "--yes"]).await.stdout;
+        let statement = r#"ALTER TABLE ONLY "own"."t" ALTER "y" SET DEFAULT "own"."f"(1)"#;
+        assert!(printed.contains("If the consumer has stopped"), "{printed}");
+        let subscriber = bed.subscriber().await;
+        let deferred = "SELECT count(*) FROM walbraid.deferred_ddl";
+        assert_eq!(subscriber.value(deferred).await, "0");
+        subscriber.run(statement).await;
+        pipeline.start_consumer();
+        pipeline.catch_up().await;
+        bed.assert_equal().await;
+        pipeline.terminate().await;
     }
 
     #[tokio::test]
@@ -98,6 +125,24 @@ mod long {
             "{message}"
         );
         assert_eq!(subscriber.value("SELECT id FROM own.local").await, "1");
+    }
+
+    #[tokio::test]
+    async fn the_checksum_of_a_rewrite_runs_no_function_of_the_owner() {
+        let bed = Bed::new().await;
+        let session = application(&bed).await;
+        let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
+        let script = "CREATE SCHEMA own; CREATE TABLE own.t (id int PRIMARY KEY, a int)
+            CREATE FUNCTION own.f(int) RETURNS bool IMMUTABLE LANGUAGE plpgsql AS 'BEGIN \
+                IF current_setting(''role'') NOT IN (current_user, ''none'') \
+                THEN RAISE query_canceled; END IF; RETURN true; END'
+            CREATE INDEX ON own.t (a) WHERE own.f(1); INSERT INTO own.t VALUES (1, 1)
+            CREATE STATISTICS own.s ON (own.f(2) AND a > 0) FROM own.t
+            ALTER TABLE own.t ALTER a TYPE bigint USING a + 1";
+        migrate(&session, script).await;
+        pipeline.catch_up().await;
+        bed.assert_equal().await;
+        pipeline.terminate().await;
     }
 
     #[tokio::test]
