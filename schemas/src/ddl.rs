@@ -308,6 +308,7 @@ impl ChangeSubject {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 
