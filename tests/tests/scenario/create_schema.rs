@@ -1,6 +1,6 @@
 //! `setup --create-schema` with a real pg_dump.
 
-mod long {
+pub(crate) mod long {
     use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::clients::Client;
     use walbraid_tests::process::{Outcome, run_under};
@@ -25,7 +25,7 @@ mod long {
         WHERE line !~ '^(pg_|walbraid|private)' ORDER BY 1";
 
     /// A place on servers that the available pg_dump can dump.
-    async fn bed(pg_dump: &Client) -> Bed {
+    pub(crate) async fn bed(pg_dump: &Client) -> Bed {
         let bed = Bed::new().await;
         let fits = format!(
             "SELECT current_setting('server_version_num')::int / 10000 <= {}",
@@ -38,7 +38,7 @@ mod long {
         }
     }
 
-    async fn create(pg_dump: &Client, pipeline: &Pipeline) -> Outcome {
+    pub(crate) async fn create(pg_dump: &Client, pipeline: &Pipeline) -> Outcome {
         let path = pg_dump.search_path();
         run_under(
             &[("PATH", &path)],

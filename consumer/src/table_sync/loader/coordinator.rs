@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use uuid::Uuid;
 use walbraid_schemas::backoff::BackOff;
 use walbraid_schemas::snapshot::{FailureKind, Id};
-use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
@@ -52,6 +52,10 @@ const COPY_BACK_OFF: BackOff = BackOff {
     max_ms: 300_000,
 };
 
+/// The delay after a copy whose snapshot was ahead of the lanes' schema changes. The change that it
+/// lacked requests another copy at once.
+const EARLY_COPY_DELAY: Duration = Duration::from_secs(10);
+
 /// How long a table that is not published under its name waits for a replicated schema change.
 const SCHEMA_CHANGE_WAIT: Duration = Duration::from_secs(600);
 
@@ -69,6 +73,9 @@ pub(super) struct LoadCoordinator<'a> {
     chunks_first: bool,
     /// Requests that follow a failure, and when they may be sent.
     delayed: HashMap<Uuid, Instant>,
+    /// For the same requests, the snapshot of the first attempt that failed. Until the lanes reach
+    /// it, a replicated schema change on its way can be the cause.
+    first_failed: HashMap<Uuid, Lsn>,
     paused_at: Instant,
     failed_pauses: u32,
 }
@@ -97,6 +104,7 @@ impl<'a> LoadCoordinator<'a> {
             turn: Id::default(),
             chunks_first: false,
             delayed: HashMap::new(),
+            first_failed: HashMap::new(),
             paused_at: Instant::now(),
             failed_pauses: 0,
         })
@@ -190,6 +198,7 @@ impl<'a> LoadCoordinator<'a> {
             !table.is_obsolete || table.running > 0
         });
         self.delayed.retain(|_, until| *until > Instant::now());
+        self.first_failed.retain(|one, _| current.contains(one));
         let busy: HashSet<i32> = self.tables.values().map(|table| table.row.id).collect();
         let mut writers: Option<OtherWriters> = None;
         for mut row in rows {
@@ -403,17 +412,27 @@ impl<'a> LoadCoordinator<'a> {
             return Ok(());
         };
         table.is_obsolete = true;
-        let (next, delay) = (Uuid::new_v4(), COPY_BACK_OFF.pause(table.row.failures + 1));
-        let (hint, retry_in_s) = (&stop.hint, delay.as_secs());
-        let message = format!("cannot copy table {}: {}", table.row.name, stop.message);
-        // A snapshot can be ahead of the schema changes that the lanes have applied.
-        if self.context.options.replicates_ddl && table.row.failures < 3 {
-            tracing::info!(hint, retry_in_s, "{message}");
-        } else {
-            tracing::warn!(hint, retry_in_s, "{message}");
+        let (next, name) = (Uuid::new_v4(), &table.row.name);
+        let snapshot = self.first_failed.remove(&table.row.request);
+        let snapshot = snapshot.or(table.offered.as_ref().map(|copy| copy.lsn));
+        let snapshot = snapshot.filter(|_| self.context.options.replicates_ddl);
+        self.first_failed.extend(snapshot.map(|lsn| (next, lsn)));
+        if snapshot.is_some_and(|lsn| lsn > self.lanes.reached) {
+            let reason = &stop.message;
+            tracing::info!(reason, "the copy of table {name} waits for schema changes");
+            self.delayed.insert(next, Instant::now() + EARLY_COPY_DELAY);
+            return store::restart(&self.sql, &table.row, next, None).await;
         }
+        let delay = COPY_BACK_OFF.pause(table.row.failures + 1);
+        let (hint, retry_in_s) = (&stop.hint, delay.as_secs());
+        tracing::warn!(
+            hint,
+            retry_in_s,
+            "cannot copy table {name}: {}",
+            stop.message
+        );
         self.delayed.insert(next, Instant::now() + delay);
-        store::restart(&self.sql, &table.row, next, stop).await
+        store::restart(&self.sql, &table.row, next, Some(stop)).await
     }
 }
 

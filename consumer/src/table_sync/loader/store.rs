@@ -125,20 +125,21 @@ pub(super) fn error_text(sql: &Sql, message: &str, hint: Option<&str>) -> String
 }
 
 /// Discards the table's copy and stores `request` for the next attempt. A user's resync permits one
-/// replacement of the rows, so a copy after that one counts as automatic.
+/// replacement of the rows, so a copy after that one counts as automatic. Without `stop`, the
+/// attempt does not count as a failure.
 pub(super) async fn restart(
     sql: &Sql,
     row: &SyncRow,
     request: Uuid,
-    stop: &Stop,
+    stop: Option<&Stop>,
 ) -> Result<(), Failure> {
     let update = row.update(
         "request = $1, state = 'pending', copy = NULL, snapshot_lsn = NULL, rows = 0, bytes = 0, \
-         error = $2, failures = failures + 1, \
+         error = $2::text, failures = failures + ($2 IS NOT NULL)::int, \
          reason = CASE WHEN state = 'catching_up' AND reason = 'resync' \
                        THEN 'out_of_sync' ELSE reason END",
     );
-    let error = error_text(sql, &stop.message, stop.hint.as_deref());
+    let error = stop.map(|stop| error_text(sql, &stop.message, stop.hint.as_deref()));
     if sql.execute(&update, &[&request, &error]).await? == 0 {
         return Ok(());
     }

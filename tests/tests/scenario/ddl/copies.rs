@@ -2,7 +2,10 @@
 
 mod long {
     use walbraid_tests::bed::Bed;
+    use walbraid_tests::clients::Client;
+    use walbraid_tests::wait::{PATIENCE, until};
 
+    use crate::create_schema::long::{bed, create};
     use crate::ddl::{assert_same, migrate, replicating};
 
     const SCHEMA: &str = "
@@ -22,11 +25,12 @@ mod long {
 
     #[tokio::test]
     async fn a_migration_before_the_first_copy_ends_with_equal_tables() {
-        let bed = Bed::new().await;
+        let pg_dump = Client::find("pg_dump").await;
+        let bed = bed(&pg_dump).await;
         let publisher = bed.publisher().await;
         publisher.run(SCHEMA).await;
         let mut pipeline = bed.not_set_up(&replicating(&bed));
-        pipeline.run(&["setup", "--create-schema"]).await.expect(0);
+        create(&pg_dump, &pipeline).await.expect(0);
         migrate(&publisher, MIGRATION).await;
         pipeline.start_producer();
         pipeline.start_consumer();
@@ -35,12 +39,43 @@ mod long {
     }
 
     #[tokio::test]
-    async fn a_migration_during_a_resync_ends_with_equal_tables() {
+    async fn a_copy_that_is_ahead_of_a_schema_change_does_not_count_as_failed() {
         let bed = Bed::new().await;
+        bed.both("CREATE TABLE slow (id int PRIMARY KEY); CREATE TABLE t (id int PRIMARY KEY)")
+            .await;
+        let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
+        pipeline.catch_up().await;
+        pipeline.producer.take().unwrap().terminate().await;
+        let resync = ["resync", "--yes", "public.t"];
+        pipeline.run(&resync).await.expect(0);
+        let (blocker, subscriber) = (bed.subscriber().await, bed.subscriber().await);
+        let is_parked = "SELECT bool_and(parked) FROM walbraid.table_sync WHERE table_name = 't'";
+        until("the table is parked", PATIENCE, async || {
+            subscriber.holds(is_parked).await.then_some(())
+        })
+        .await;
+        blocker.run("BEGIN; INSERT INTO slow VALUES (1)").await;
+        let script = "INSERT INTO slow VALUES (1)
+            ALTER TABLE t ADD a int; INSERT INTO t VALUES (1, 1)";
+        migrate(&bed.publisher().await, script).await;
+        pipeline.start_producer();
+        let consumer = pipeline.consumer();
+        consumer.wait_for_log("waits for schema changes").await;
+        let failures = "SELECT sum(failures) FROM walbraid.table_sync";
+        assert_eq!(subscriber.value(failures).await, "0");
+        blocker.run("ROLLBACK").await;
+        assert_same(&bed, &pipeline).await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_migration_during_a_resync_ends_with_equal_tables() {
+        let pg_dump = Client::find("pg_dump").await;
+        let bed = bed(&pg_dump).await;
         let publisher = bed.publisher().await;
         publisher.run(SCHEMA).await;
         let mut pipeline = bed.not_set_up(&replicating(&bed));
-        pipeline.run(&["setup", "--create-schema"]).await.expect(0);
+        create(&pg_dump, &pipeline).await.expect(0);
         pipeline.start_producer();
         pipeline.start_consumer();
         pipeline.catch_up().await;
