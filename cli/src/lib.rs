@@ -50,6 +50,8 @@ pub fn main() -> ExitCode {
     log::start(format);
     let runtime = match tokio::runtime::Builder::new_multi_thread()
         .enable_all()
+        // As large as the main thread's. A debug build comes close to the default of 2 MiB.
+        .thread_stack_size(8 << 20)
         .build()
     {
         Ok(runtime) => runtime,

@@ -132,7 +132,7 @@ impl WriterSession {
             parameters: &name,
             ..Startup::default()
         };
-        let mut connection = Connection::connect(&config.options, &startup).await?;
+        let mut connection = Box::pin(Connection::connect(&config.options, &startup)).await?;
         let role = pin(&mut connection, config).await?;
         let others = config.other_lanes.as_deref().unwrap_or_default();
         let for_all = |sql: fn(&Ownership) -> String| {

@@ -32,7 +32,8 @@ pub(crate) async fn open_with(
     options: &ConnectOptions,
     settings: &[(&str, &str)],
 ) -> Result<Sql, Failure> {
-    let session = sql(options, settings).await?;
+    // The future is large, and each caller's frame would hold copies of it.
+    let session = Box::pin(sql(options, settings)).await?;
     // It may not have what the workers have committed on the primary, such as what is prepared.
     let is_stand_by = "SELECT pg_catalog.pg_is_in_recovery()";
     if session.query_one(is_stand_by, &[]).await?.try_get(0)? {

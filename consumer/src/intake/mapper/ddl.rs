@@ -331,7 +331,7 @@ impl RecordMapper {
             (DdlPhase::Idle(session), Some(guard)) => {
                 let session = match session {
                     Some(session) => *session,
-                    None => DdlSession::open(context, &lanes.ownerships).await?,
+                    None => Box::pin(DdlSession::open(context, &lanes.ownerships)).await?,
                 };
                 context.metrics.running.set(1);
                 (
