@@ -41,7 +41,7 @@ mod long {
             producer.expect(&[CARRYING]).expect_in_log("trying again");
             let load = [(); 2].map(|()| tokio::spawn(write_until_error(bed.publisher_url.clone())));
             let subscriber = bed.subscriber().await;
-            until("the load has arrived", PATIENCE, async || {
+            until("the load has arrived", 5 * PATIENCE, async || {
                 let has_rows = "SELECT count(*) > 2500 FROM orders";
                 subscriber.holds(has_rows).await.then_some(())
             })

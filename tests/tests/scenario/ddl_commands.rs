@@ -110,7 +110,8 @@ mod long {
 
     #[tokio::test]
     async fn the_capture_is_invisible_to_the_other_commands() {
-        let bed = Bed::new().await;
+        let pg_dump = walbraid_tests::clients::Client::find("pg_dump").await;
+        let bed = crate::create_schema::long::bed(&pg_dump).await;
         let schema = format!(
             "{TABLE}; INSERT INTO t (name) VALUES ('a'); CREATE AGGREGATE total (int)
              (sfunc = int4pl, stype = int)"
@@ -122,8 +123,10 @@ mod long {
         // The capture precedes the dump.
         bed.subscriber().await.run(TABLE).await;
         pipeline.run(&["setup"]).await.expect(0);
-        let setup = ["setup", "--create-schema=all"];
-        pipeline.run(&setup).await.expect(0);
+        let (setup, path) = (["setup", "--create-schema=all"], pg_dump.search_path());
+        walbraid_tests::process::run_under(&[("PATH", &path)], &pipeline.config, &setup)
+            .await
+            .expect(0);
         pipeline.start_producer();
         pipeline.start_consumer();
         pipeline.catch_up().await;

@@ -141,6 +141,10 @@ mod long {
                  CREATE TABLE u (id int PRIMARY KEY); INSERT INTO u VALUES (1)",
             )
             .await;
+        first.catch_up().await;
+        publisher
+            .run("CREATE TABLE v (id int PRIMARY KEY); INSERT INTO v VALUES (1)")
+            .await;
         first.run(&["verify"]).await.expect(0);
         leave(&mut first, &[]).await;
         publisher

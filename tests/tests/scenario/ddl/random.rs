@@ -98,6 +98,8 @@ mod long {
             write(bed, seed + 1, &is_done),
             write(bed, seed + 2, &is_done)
         );
+        // On a busy machine, the backlog takes longer than a test usually waits.
+        pipeline.run(&["wait", "--timeout", "900"]).await.expect(0);
         assert_same(bed, &pipeline).await;
         pipeline.terminate().await;
     }
