@@ -72,6 +72,23 @@ async fn migrations_arrive_and_only_an_irreproducible_rewrite_is_copied() {
     pipeline.terminate().await;
 }
 
+#[tokio::test]
+async fn a_kind_that_is_not_carried_is_reported() {
+    let bed = Bed::new().await;
+    let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
+    let script = "CREATE TABLE t (id int PRIMARY KEY)
+        CREATE POLICY p ON t USING (id > 0)
+        ALTER TABLE t ENABLE ROW LEVEL SECURITY";
+    migrate(&bed.publisher().await, script).await;
+    pipeline.catch_up().await;
+    let expected = "ALTER TABLE: table public.t\nCREATE POLICY: policy p on public.t";
+    let found = reports(&bed).await;
+    let mut lines = Vec::from_iter(found.lines());
+    lines.sort_unstable();
+    assert_eq!(lines.join("\n"), expected);
+    pipeline.terminate().await;
+}
+
 mod long {
     use walbraid_tests::stack::Stack;
 
@@ -124,23 +141,6 @@ mod long {
         assert_same(&bed, &pipeline).await;
         let published = "SELECT string_agg(tablename, ' ') FROM pg_publication_tables";
         assert_eq!(publisher.value(published).await, "t");
-        pipeline.terminate().await;
-    }
-
-    #[tokio::test]
-    async fn a_kind_that_is_not_carried_is_reported() {
-        let bed = Bed::new().await;
-        let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
-        let script = "CREATE TABLE t (id int PRIMARY KEY)
-            CREATE POLICY p ON t USING (id > 0)
-            ALTER TABLE t ENABLE ROW LEVEL SECURITY";
-        migrate(&bed.publisher().await, script).await;
-        pipeline.catch_up().await;
-        let expected = "ALTER TABLE: table public.t\nCREATE POLICY: policy p on public.t";
-        let found = reports(&bed).await;
-        let mut lines = Vec::from_iter(found.lines());
-        lines.sort_unstable();
-        assert_eq!(lines.join("\n"), expected);
         pipeline.terminate().await;
     }
 
