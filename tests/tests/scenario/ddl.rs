@@ -12,7 +12,7 @@ use walbraid_tests::session::Session;
 
 const SUBSCRIBER_SHAPE: i32 = 26;
 
-fn replicating(bed: &Bed) -> Config {
+pub(crate) fn replicating(bed: &Bed) -> Config {
     let mut config = bed.config();
     config
         .text("ddl", "mode", "replicate")

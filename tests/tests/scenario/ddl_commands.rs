@@ -2,19 +2,12 @@
 
 use serde_json::{Value, json};
 use walbraid_tests::bed::{Bed, Pipeline};
-use walbraid_tests::config::Config;
 use walbraid_tests::wait::{PATIENCE, until};
+
+use crate::ddl::replicating;
 
 const HAS_CAPTURE: &str = "SELECT to_regnamespace('walbraid_ddl') IS NOT NULL";
 const TABLE: &str = "CREATE TABLE t (id serial PRIMARY KEY, name text)";
-
-fn replicating(bed: &Bed) -> Config {
-    let mut config = bed.config();
-    config
-        .text("snapshot", "mode", "initial")
-        .text("ddl", "mode", "replicate");
-    config
-}
 
 fn as_role(url: &str, role: &str) -> String {
     let (scheme, rest) = url.split_once("://").unwrap();

@@ -1,7 +1,7 @@
 //! Schema changes of tables that are being copied.
 
 mod long {
-    use walbraid_tests::bed::Bed;
+    use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::clients::Client;
     use walbraid_tests::wait::{PATIENCE, until};
 
@@ -23,15 +23,20 @@ mod long {
         ALTER TABLE children RENAME parent TO mother
         ALTER TABLE children RENAME TO kids; DELETE FROM kids WHERE id < 10";
 
-    #[tokio::test]
-    async fn a_migration_before_the_first_copy_ends_with_equal_tables() {
+    /// A stream after `setup --create-schema`, whose processes have not started.
+    async fn set_up_with_schema() -> (Bed, Pipeline) {
         let pg_dump = Client::find("pg_dump").await;
         let bed = bed(&pg_dump).await;
-        let publisher = bed.publisher().await;
-        publisher.run(SCHEMA).await;
-        let mut pipeline = bed.not_set_up(&replicating(&bed));
+        bed.publisher().await.run(SCHEMA).await;
+        let pipeline = bed.not_set_up(&replicating(&bed));
         create(&pg_dump, &pipeline).await.expect(0);
-        migrate(&publisher, MIGRATION).await;
+        (bed, pipeline)
+    }
+
+    #[tokio::test]
+    async fn a_migration_before_the_first_copy_ends_with_equal_tables() {
+        let (bed, mut pipeline) = set_up_with_schema().await;
+        migrate(&bed.publisher().await, MIGRATION).await;
         pipeline.start_producer();
         pipeline.start_consumer();
         assert_same(&bed, &pipeline).await;
@@ -70,19 +75,14 @@ mod long {
 
     #[tokio::test]
     async fn a_migration_during_a_resync_ends_with_equal_tables() {
-        let pg_dump = Client::find("pg_dump").await;
-        let bed = bed(&pg_dump).await;
-        let publisher = bed.publisher().await;
-        publisher.run(SCHEMA).await;
-        let mut pipeline = bed.not_set_up(&replicating(&bed));
-        create(&pg_dump, &pipeline).await.expect(0);
+        let (bed, mut pipeline) = set_up_with_schema().await;
         pipeline.start_producer();
         pipeline.start_consumer();
         pipeline.catch_up().await;
         pipeline.producer.take().unwrap().terminate().await;
         let resync = ["resync", "--yes", "public.parents", "public.children"];
         pipeline.run(&resync).await.expect(0);
-        migrate(&publisher, MIGRATION).await;
+        migrate(&bed.publisher().await, MIGRATION).await;
         pipeline.start_producer();
         assert_same(&bed, &pipeline).await;
         pipeline.terminate().await;
