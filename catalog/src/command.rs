@@ -21,7 +21,7 @@ use walbraid_schemas::quote::{identifier, qualified, readable};
 
 use crate::object::{ObjectId, ObjectKind};
 
-/// What the subscriber is and allows.
+/// The subscriber's version, apply role and trust settings.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct SubscriberRules {
@@ -35,7 +35,7 @@ pub struct SubscriberRules {
     pub is_two_way: bool,
 }
 
-/// What the failure of a step means.
+/// The consequence of a failed step.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub enum StepFailure {
@@ -69,7 +69,7 @@ pub struct CommandStep {
     pub condition: Option<String>,
     /// The quoted role that runs it, so that the server checks that role's privileges.
     pub role: Option<String>,
-    /// What its failure means.
+    /// The consequence if it fails.
     pub failure: StepFailure,
 }
 

@@ -9,7 +9,7 @@ use walbraid_schemas::{Lsn, Stop, quote};
 
 use super::session::{OrStop, Session};
 
-/// What keeps a producer from relying on the capture, as the predicate of "the capture".
+/// The reason why a producer cannot use the capture. The text completes "the capture ...".
 pub(crate) fn find_defect(status: Option<&CaptureStatus>) -> Option<&'static str> {
     match status {
         None => Some("is not installed"),

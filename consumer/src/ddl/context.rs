@@ -18,7 +18,7 @@ use crate::subscriber::side_session;
 use crate::table_sync::gate::lock_requests;
 use crate::table_sync::writers::is_two_way;
 
-/// What stays the same while a bundle is assigned.
+/// The settings and metrics of DDL replication. They are fixed while a bundle is assigned.
 pub(crate) struct DdlContext {
     pub(crate) config: Arc<Config>,
     pub(crate) options: Arc<Options>,

@@ -1,7 +1,7 @@
 //! Finds the rows whose values the subscriber's sequences have not reached, and raises those.
 //!
-//! What is known about a sequence is a lower bound of its value, so a row at or below that bound
-//! needs no statement. Forgetting is always safe, and costs one statement for each sequence.
+//! The consumer caches a lower bound of each sequence's value. A row at or below that bound needs
+//! no statement. Clearing the cache is always safe, and costs one statement for each sequence.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;

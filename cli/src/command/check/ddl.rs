@@ -28,8 +28,8 @@ const CATCH_UP: Duration = Duration::from_secs(5);
 const UNKNOWN_ROLES: &str = "
 SELECT name FROM unnest($1::text[]) name WHERE name NOT IN (SELECT rolname::text FROM pg_roles)";
 
-/// What the role lacks, on which object, and the statement that grants it. No role is advised to
-/// become a member of a superuser.
+/// Lists each missing privilege, its object, and the statement that grants it. No role is advised
+/// to become a member of a superuser.
 const MISSING_PRIVILEGES: &str = "
 WITH tables AS (
     SELECT c.oid, relowner, relnamespace FROM unnest($1::text[], $2::text[]) AS t (schema, name)

@@ -36,7 +36,7 @@ use crate::table_sync::gate;
 
 type Requests = mpsc::UnboundedReceiver<PreparedRequest>;
 
-/// What the mapper does with a record.
+/// The mapper's handling of a record.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum RecordRoute {
     /// It is mapped and admitted as usual.
