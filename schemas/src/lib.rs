@@ -23,6 +23,7 @@ pub mod lsn;
 pub mod merge;
 pub mod names;
 pub mod notice;
+pub mod pattern;
 pub mod quote;
 pub mod registry;
 pub mod row;

@@ -1,0 +1,128 @@
+//! Patterns that select tables and columns by name.
+
+use std::fmt;
+
+/// `table`, `schema.table` or `schema.table.column`.
+///
+/// `*` matches any number of characters and `?` one. Matching is case-sensitive. Inside double
+/// quotes every character is literal, and `""` is a quote. An omitted part matches everything.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pattern {
+    text: String,
+    schema: GlobPattern,
+    table: GlobPattern,
+    column: GlobPattern,
+}
+
+/// Why a text is not a valid [`Pattern`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum PatternError {
+    /// A double quote has no partner.
+    #[error("a double quote is not closed")]
+    OpenQuote,
+    /// Nothing stands before or after a dot.
+    #[error("a name is empty")]
+    EmptyName,
+    /// There are more names than the setting accepts.
+    #[error("it has too many dots")]
+    TooManyNames,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct GlobPattern(Vec<GlobToken>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum GlobToken {
+    Literal(char),
+    One,
+    Any,
+}
+
+impl Pattern {
+    /// Parses a pattern that selects tables.
+    pub fn of_tables(text: &str) -> Result<Self, PatternError> {
+        Self::parse(text, 2)
+    }
+
+    /// Parses a pattern that selects columns, or all columns of tables.
+    pub fn of_columns(text: &str) -> Result<Self, PatternError> {
+        Self::parse(text, 3)
+    }
+
+    fn parse(text: &str, names_max: usize) -> Result<Self, PatternError> {
+        let (mut names, mut name, mut quoted) = (Vec::new(), Vec::new(), false);
+        let mut characters = text.chars().peekable();
+        while let Some(character) = characters.next() {
+            match (character, quoted) {
+                ('"', true) if characters.next_if_eq(&'"').is_some() => {
+                    name.push(GlobToken::Literal('"'));
+                }
+                ('"', _) => quoted = !quoted,
+                ('.', false) => names.push(std::mem::take(&mut name)),
+                ('*', false) => name.push(GlobToken::Any),
+                ('?', false) => name.push(GlobToken::One),
+                _ => name.push(GlobToken::Literal(character)),
+            }
+        }
+        names.push(name);
+        if quoted {
+            return Err(PatternError::OpenQuote);
+        }
+        if names.iter().any(Vec::is_empty) {
+            return Err(PatternError::EmptyName);
+        }
+        if names.len() > names_max {
+            return Err(PatternError::TooManyNames);
+        }
+        if names.len() == 1 {
+            names.insert(0, vec![GlobToken::Any]);
+        }
+        let mut names = names.into_iter();
+        let mut next = || GlobPattern(names.next().unwrap_or_else(|| vec![GlobToken::Any]));
+        Ok(Self {
+            text: text.to_owned(),
+            schema: next(),
+            table: next(),
+            column: next(),
+        })
+    }
+
+    /// Whether the schema and table parts match.
+    pub fn matches_table(&self, schema: &str, table: &str) -> bool {
+        self.schema.matches(schema) && self.table.matches(table)
+    }
+
+    /// Whether all three parts match.
+    pub fn matches_column(&self, schema: &str, table: &str, column: &str) -> bool {
+        self.matches_table(schema, table) && self.column.matches(column)
+    }
+}
+
+impl fmt::Display for Pattern {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl GlobPattern {
+    fn matches(&self, name: &str) -> bool {
+        // matched[n]: the first n tokens match the characters read so far.
+        let mut matched = vec![true; self.0.len() + 1];
+        for (place, token) in self.0.iter().enumerate() {
+            matched[place + 1] = matched[place] && *token == GlobToken::Any;
+        }
+        for character in name.chars() {
+            let mut before = std::mem::replace(&mut matched[0], false);
+            for (place, token) in self.0.iter().enumerate() {
+                let now = match token {
+                    GlobToken::Literal(literal) => before && *literal == character,
+                    GlobToken::One => before,
+                    GlobToken::Any => matched[place] || matched[place + 1],
+                };
+                before = std::mem::replace(&mut matched[place + 1], now);
+            }
+        }
+        matched[self.0.len()]
+    }
+}
