@@ -18,6 +18,7 @@ pub mod bed;
 mod bytes;
 pub mod clients;
 pub mod config;
+pub mod connect;
 pub mod disk;
 pub mod front;
 pub mod gateway;

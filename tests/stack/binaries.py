@@ -20,6 +20,8 @@ DEFAULT_POSTGRES = 18
 KAFKA = "4.4.0"
 LOG4J = "2.25.2"
 REGISTRY = "2.6.13.Final"
+# Debezium 3.6 does not run on Kafka Connect 4.4.
+CONNECT = {"worker": "4.3.0", "source": "3.6.1.Final", "sink": "3.5.0.Final", "avro": REGISTRY}
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64v8"}
 
 
@@ -35,8 +37,13 @@ def registry():
     return _once(f"registry-{REGISTRY}", _fetch_registry)
 
 
+def connect():
+    """Kafka Connect in `libs`, and Debezium's connectors and an Avro converter in `plugins`."""
+    return _once(f"connect-{'-'.join(CONNECT.values())}", _fetch_connect)
+
+
 def everything():
-    """Fetches all of it before it is asked for, the servers of most tests first."""
+    """Fetches what the quick suite needs before it is asked for, the most used servers first."""
     postgres(DEFAULT_POSTGRES)
     kafka()
     registry()
@@ -96,6 +103,20 @@ def _fetch_kafka(folder):
         "-f", str(pom), "dependency:copy-dependencies", f"-Dkafka.version={KAFKA}",
         f"-Dlog4j.version={LOG4J}", "-DincludeScope=runtime", f"-DoutputDirectory={folder}/libs",
     )
+
+
+def _fetch_connect(folder):
+    pom = Path(__file__).with_name("connect-pom.xml")
+    for part, version in CONNECT.items():
+        target = folder / "libs" if part == "worker" else folder / "plugins" / part
+        _maven(
+            "-f", str(pom), f"-P{part}", "dependency:copy-dependencies", "-DincludeScope=runtime",
+            f"-Dpart.version={version}", f"-Dlog4j.version={LOG4J}", f"-DoutputDirectory={target}",
+        )
+    # A plugin must use the worker's copy of these libraries.
+    for prefix in ("connect", "kafka", "slf4j", "jackson"):
+        for jar in folder.glob(f"plugins/*/{prefix}-*.jar"):
+            jar.unlink()
 
 
 def _fetch_registry(folder):
