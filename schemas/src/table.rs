@@ -9,6 +9,7 @@
 //! column's PostgreSQL type name, type modifier, key flag and position.
 
 mod avro;
+pub mod facts;
 
 pub use avro::SchemaError;
 

@@ -1,1 +1,34 @@
 //! Turns a table's changes into the keys and values of Debezium's events.
+//!
+//! The crate is pure: no I/O, clock, randomness or async. The output of Debezium's PostgreSQL
+//! connector is its specification, and `docs/guides/coming-from-debezium.md` lists the differences.
+//!
+//! A [`TableEncoder`] derives a table's Kafka Connect schemas once, and then writes each change
+//! directly as Avro or JSON into an [`EventBuffer`]. A value that its field cannot hold is refused.
+//! It is never replaced by NULL or by a default.
+
+mod buffer;
+mod change;
+mod convert;
+mod default;
+mod envelope;
+mod field_type;
+mod key;
+mod names;
+mod parse;
+mod refusal;
+mod row;
+mod schema;
+mod settings;
+mod table;
+#[cfg(test)]
+mod tests;
+mod transaction;
+mod writer;
+
+pub use buffer::{Event, EventBuffer, EventHeader};
+pub use change::{EncodeError, EventSource, OldRow, RowChange, SnapshotMark};
+pub use names::topic_name;
+pub use settings::{DecimalMode, EventFormat, EventSettings, UnknownTypeMode};
+pub use table::TableEncoder;
+pub use transaction::TransactionEncoder;

@@ -1,0 +1,96 @@
+//! A reusable buffer of encoded events.
+
+use std::ops::Range;
+
+use crate::convert::ScratchBuffers;
+
+/// Encoded events, in the order in which they must be written.
+///
+/// All keys, values and headers share one allocation, which [`EventBuffer::clear`] keeps.
+#[derive(Debug, Default)]
+pub struct EventBuffer {
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) entries: Vec<EventEntry>,
+    /// All encoders use these buffers, so that none keeps its own.
+    pub(crate) scratch: ScratchBuffers,
+    /// A copied row in the encoding of a change's row.
+    pub(crate) copied_row: Vec<u8>,
+}
+
+/// The places of one event's parts in [`EventBuffer::bytes`].
+#[derive(Clone, Debug, Default)]
+pub(crate) struct EventEntry {
+    pub(crate) key: Option<Range<usize>>,
+    pub(crate) value: Option<Range<usize>>,
+    pub(crate) header: Option<(&'static str, Range<usize>)>,
+}
+
+/// One Kafka record.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Event<'a> {
+    /// The key. A table without a key, and a TRUNCATE, have none.
+    pub key: Option<&'a [u8]>,
+    /// The value. A tombstone has none.
+    pub value: Option<&'a [u8]>,
+    /// The only header. The events of a key change have one, which holds the other key.
+    pub header: Option<EventHeader<'a>>,
+}
+
+/// A header of a Kafka record.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct EventHeader<'a> {
+    /// The header's name.
+    pub name: &'static str,
+    /// The header's value.
+    pub value: &'a [u8],
+}
+
+/// The capacity that [`EventBuffer::clear`] keeps, so that one large row does not hold memory.
+const KEPT_CAPACITY_BYTES: usize = 1 << 20;
+
+impl EventBuffer {
+    /// Removes all events.
+    pub fn clear(&mut self) {
+        let ScratchBuffers {
+            converted,
+            element,
+            hstore,
+        } = &mut self.scratch;
+        for buffer in [
+            &mut self.bytes,
+            &mut self.copied_row,
+            converted,
+            element,
+            hstore,
+        ] {
+            buffer.clear();
+            buffer.shrink_to(KEPT_CAPACITY_BYTES);
+        }
+        self.entries.clear();
+    }
+
+    /// The number of events.
+    pub fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Whether there is no event.
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// The events, oldest first.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = Event<'_>> {
+        let slice = |range: &Range<usize>| &self.bytes[range.clone()];
+        self.entries.iter().map(move |entry| Event {
+            key: entry.key.as_ref().map(slice),
+            value: entry.value.as_ref().map(slice),
+            header: entry.header.as_ref().map(|(name, range)| EventHeader {
+                name,
+                value: slice(range),
+            }),
+        })
+    }
+}

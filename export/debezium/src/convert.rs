@@ -1,0 +1,332 @@
+//! Converts one value of a column to the value of its field. This is the export's innermost loop.
+
+use std::io::Write;
+
+use walbraid_schemas::Value;
+
+use crate::DecimalMode;
+use crate::field_type::{ArrayPlaceholder, ArrayType, FieldType, MONEY_SCALE, TimeUnit};
+use crate::parse::array::{ArrayReader, push_hstore_json};
+use crate::parse::binary::{push_bits, push_hex, read_srid};
+use crate::parse::decimal::{DecimalText, strip_currency};
+use crate::parse::{ValueProblem, parse_number, temporal};
+use crate::writer::{Presence, Syntax, ValueWriter, name_non_finite, push_integer};
+
+/// What Debezium writes in place of an unchanged TOAST value.
+const PLACEHOLDER: &[u8] = b"__debezium_unavailable_value";
+/// The version 3 UUID of [`PLACEHOLDER`].
+const UUID_PLACEHOLDER: &[u8] = b"b68a35a7-17ad-35b3-af2a-ae46edb4545a";
+const HSTORE_PLACEHOLDER: &[u8] =
+    br#"{"__debezium_unavailable_value":"__debezium_unavailable_value"}"#;
+
+/// Reusable buffers. Their content has no meaning between calls.
+#[derive(Debug, Default)]
+pub(crate) struct ScratchBuffers {
+    /// A converted value, before it is written with its length or its escapes.
+    pub(crate) converted: Vec<u8>,
+    /// An unescaped element of an array.
+    pub(crate) element: Vec<u8>,
+    /// An unescaped key or value of an `hstore`, which can itself be an element.
+    pub(crate) hstore: Vec<u8>,
+}
+
+/// Writes a value that is not NULL.
+pub(crate) fn write_value(
+    field_type: &FieldType,
+    value: Value<'_>,
+    writer: &mut ValueWriter<'_>,
+    scratch: &mut ScratchBuffers,
+) -> Result<(), ValueProblem> {
+    match (field_type, value) {
+        (_, Value::Text(text)) => write_text(field_type, text.as_bytes(), writer, scratch)?,
+        (FieldType::Int, Value::Int(value)) => writer.write_int(value),
+        (FieldType::Bool, Value::Bool(value)) => writer.write_bool(value),
+        (FieldType::Float, Value::Float4(value)) => writer.write_float(value),
+        (FieldType::Double, Value::Float8(value)) => writer.write_double(value),
+        (FieldType::Bytea, Value::Bytes(bytes)) => writer.write_bytes(bytes),
+        (_, Value::Unchanged) => write_placeholder(field_type, writer)?,
+        (FieldType::Text, _) => {
+            scratch.converted.clear();
+            push_text_form(value, &mut scratch.converted)?;
+            writer.write_string(&scratch.converted);
+        }
+        _ => return Err(ValueProblem::Malformed),
+    }
+    Ok(())
+}
+
+/// Writes a value that is given in PostgreSQL's text form.
+pub(crate) fn write_text(
+    field_type: &FieldType,
+    text: &[u8],
+    writer: &mut ValueWriter<'_>,
+    scratch: &mut ScratchBuffers,
+) -> Result<(), ValueProblem> {
+    let converted = &mut scratch.converted;
+    converted.clear();
+    match field_type {
+        FieldType::Text => writer.write_string(text),
+        FieldType::TextBytes => writer.write_bytes(text),
+        FieldType::Bool | FieldType::Bit => writer.write_bool(match text {
+            b"t" | b"1" => true,
+            b"f" | b"0" => false,
+            _ => return Err(ValueProblem::OutOfRange),
+        }),
+        FieldType::Int => writer.write_int(parse_number(text)?),
+        FieldType::Float => writer.write_float(parse_number(text)?),
+        FieldType::Double => writer.write_double(parse_number(text)?),
+        FieldType::Bytea => {
+            push_hex(
+                text.strip_prefix(b"\\x").ok_or(ValueProblem::Malformed)?,
+                converted,
+            )?;
+            writer.write_bytes(converted);
+        }
+        FieldType::Bits => {
+            push_bits(text, converted)?;
+            writer.write_bytes(converted);
+        }
+        FieldType::Numeric(mode, scale) => write_decimal(text, *mode, *scale, writer, converted)?,
+        FieldType::Money(mode) => {
+            let mut digits = [0; 32];
+            let number = strip_currency(text, &mut digits)?;
+            write_decimal(number, *mode, Some(MONEY_SCALE), writer, converted)?;
+        }
+        FieldType::Date => writer.write_int(temporal::parse_date(text)?),
+        FieldType::Time(unit) => writer.write_int(to_unit(temporal::parse_time(text)?, *unit)?),
+        FieldType::Timestamp(unit) => {
+            writer.write_int(to_unit(temporal::parse_timestamp(text)?, *unit)?);
+        }
+        FieldType::Interval => writer.write_int(temporal::parse_interval(text)?),
+        FieldType::ZonedTime => {
+            temporal::push_zoned_time(text, converted)?;
+            writer.write_string(converted);
+        }
+        FieldType::ZonedTimestamp(precision) => {
+            temporal::push_zoned_timestamp(text, *precision, converted)?;
+            writer.write_string(converted);
+        }
+        FieldType::Hstore => {
+            push_hstore_json(text, &mut scratch.hstore, converted)?;
+            writer.write_string(converted);
+        }
+        FieldType::Point => write_point(text, writer, converted)?,
+        FieldType::Geometry => {
+            push_hex(text, converted)?;
+            writer.begin_struct();
+            writer.begin_field("wkb").write_bytes(converted);
+            writer
+                .begin_field("srid")
+                .write_optional_int(read_srid(converted)?.map(i64::from));
+            writer.end_struct();
+        }
+        FieldType::Vector(element) => {
+            let [b'[', list @ .., b']'] = text else {
+                return Err(ValueProblem::Malformed);
+            };
+            let mut array = writer.begin_array();
+            for number in list
+                .split(|byte| *byte == b',')
+                .filter(|_| !list.is_empty())
+            {
+                write_text(element, number, writer.begin_item(&mut array), scratch)?;
+            }
+            writer.end_array(array);
+        }
+        FieldType::Array(array) => {
+            let mut buffer = std::mem::take(&mut scratch.element);
+            write_array(array, text, writer, &mut buffer, scratch)?;
+            scratch.element = buffer;
+        }
+    }
+    Ok(())
+}
+
+fn to_unit(value_us: i64, unit: TimeUnit) -> Result<i64, ValueProblem> {
+    match unit {
+        TimeUnit::Microsecond => Ok(value_us),
+        TimeUnit::Millisecond if value_us % 1000 == 0 => Ok(value_us / 1000),
+        TimeUnit::Millisecond => Err(ValueProblem::OutOfRange),
+    }
+}
+
+fn write_decimal(
+    text: &[u8],
+    mode: DecimalMode,
+    scale: Option<i32>,
+    writer: &mut ValueWriter<'_>,
+    converted: &mut Vec<u8>,
+) -> Result<(), ValueProblem> {
+    match (mode, DecimalText::parse(text), scale) {
+        (DecimalMode::Double, Err(ValueProblem::NonFiniteDecimal), _) => {
+            writer.write_double(parse_number(text)?);
+        }
+        (DecimalMode::String, Err(ValueProblem::NonFiniteDecimal), _) => {
+            writer.write_string(match text {
+                b"NaN" => b"NAN",
+                b"Infinity" => b"POSITIVE_INFINITY",
+                _ => b"NEGATIVE_INFINITY",
+            });
+        }
+        (_, Err(problem), _) => return Err(problem),
+        (DecimalMode::Double, Ok(_), _) => {
+            let nearest = Some(parse_number::<f64>(text)?).filter(|value| value.is_finite());
+            writer.write_double(nearest.ok_or(ValueProblem::OutOfRange)?);
+        }
+        (DecimalMode::String, Ok(_), None) => writer.write_string(text),
+        (DecimalMode::String, Ok(decimal), Some(scale)) => {
+            decimal.push_text(scale, converted)?;
+            writer.write_string(converted);
+        }
+        (DecimalMode::Precise, Ok(decimal), Some(scale)) if writer.syntax == Syntax::Header => {
+            decimal.push_text(scale, writer.out)?;
+        }
+        (DecimalMode::Precise, Ok(decimal), Some(scale)) => {
+            decimal.write_unscaled(scale, converted)?;
+            writer.write_bytes(converted);
+        }
+        (DecimalMode::Precise, Ok(decimal), None) => {
+            let scale = decimal.minimal_scale();
+            decimal.write_unscaled(scale, converted)?;
+            writer.begin_struct();
+            writer.begin_field("scale").write_int(scale.into());
+            writer.begin_field("value").write_bytes(converted);
+            writer.end_struct();
+        }
+    }
+    Ok(())
+}
+
+fn write_point(
+    text: &[u8],
+    writer: &mut ValueWriter<'_>,
+    wkb: &mut Vec<u8>,
+) -> Result<(), ValueProblem> {
+    let [b'(', pair @ .., b')'] = text else {
+        return Err(ValueProblem::Malformed);
+    };
+    // Little-endian, and geometry type 1.
+    wkb.extend_from_slice(&[1, 1, 0, 0, 0]);
+    writer.begin_struct();
+    let mut numbers = pair.splitn(2, |byte| *byte == b',');
+    for name in ["x", "y"] {
+        let coordinate: f64 = parse_number(numbers.next().unwrap_or_default())?;
+        writer.begin_field(name).write_double(coordinate);
+        wkb.extend_from_slice(&coordinate.to_le_bytes());
+    }
+    writer
+        .begin_field("wkb")
+        .mark_present(Presence::Optional)
+        .write_bytes(wkb);
+    writer.begin_field("srid").write_null(Presence::Optional);
+    writer.end_struct();
+    Ok(())
+}
+
+fn write_array(
+    array_type: &ArrayType,
+    text: &[u8],
+    writer: &mut ValueWriter<'_>,
+    buffer: &mut Vec<u8>,
+    scratch: &mut ScratchBuffers,
+) -> Result<(), ValueProblem> {
+    let mut reader = ArrayReader::new(text, array_type.delimiters)?;
+    let mut array = writer.begin_array();
+    while reader.has_more() {
+        writer.begin_item(&mut array);
+        match (reader.read_element(buffer)?, array_type.presence) {
+            (Some(element), presence) => {
+                write_text(
+                    &array_type.element,
+                    element,
+                    writer.mark_present(presence),
+                    scratch,
+                )?;
+            }
+            (None, Presence::Required) => return Err(ValueProblem::NullElement),
+            (None, presence) => writer.write_null(presence),
+        }
+    }
+    writer.end_array(array);
+    Ok(())
+}
+
+fn write_placeholder(
+    field_type: &FieldType,
+    writer: &mut ValueWriter<'_>,
+) -> Result<(), ValueProblem> {
+    match field_type {
+        FieldType::Text | FieldType::Numeric(DecimalMode::String, _) => {
+            writer.write_string(PLACEHOLDER);
+        }
+        FieldType::Bytea | FieldType::TextBytes => writer.write_bytes(PLACEHOLDER),
+        FieldType::Hstore => writer.write_string(HSTORE_PLACEHOLDER),
+        FieldType::Array(array_type) => {
+            let placeholder = array_type.placeholder.ok_or(ValueProblem::NoPlaceholder)?;
+            let mut array = writer.begin_array();
+            let is_numbers = placeholder == ArrayPlaceholder::Numbers;
+            for &byte in if is_numbers {
+                PLACEHOLDER
+            } else {
+                &PLACEHOLDER[..1]
+            } {
+                writer
+                    .begin_item(&mut array)
+                    .mark_present(array_type.presence);
+                match placeholder {
+                    ArrayPlaceholder::Element => write_placeholder(&array_type.element, writer)?,
+                    ArrayPlaceholder::Numbers => writer.write_int(byte.into()),
+                    ArrayPlaceholder::Uuid => writer.write_string(UUID_PLACEHOLDER),
+                }
+            }
+            writer.end_array(array);
+        }
+        _ => return Err(ValueProblem::NoPlaceholder),
+    }
+    Ok(())
+}
+
+/// Appends PostgreSQL's text form of a value that the topic holds in binary form.
+fn push_text_form(value: Value<'_>, out: &mut Vec<u8>) -> Result<(), ValueProblem> {
+    match value {
+        Value::Bool(value) => out.push(if value { b't' } else { b'f' }),
+        Value::Int(value) => push_integer(out, value),
+        Value::Float4(value) => push_float_text(value, value.into(), 6, out),
+        Value::Float8(value) => push_float_text(value, value, 15, out),
+        Value::Bytes(bytes) => {
+            out.extend_from_slice(b"\\x");
+            let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+            out.extend(digits.map(|digit| b"0123456789abcdef"[usize::from(digit)]));
+        }
+        _ => return Err(ValueProblem::Malformed),
+    }
+    Ok(())
+}
+
+/// PostgreSQL writes a float without an exponent if that is from -4 to below `exponent_limit`.
+fn push_float_text(
+    value: impl std::fmt::Display + std::fmt::LowerExp,
+    wide: f64,
+    exponent_limit: i32,
+    out: &mut Vec<u8>,
+) {
+    if !wide.is_finite() {
+        return out.extend_from_slice(name_non_finite(wide).as_bytes());
+    }
+    // Writing to a vector cannot fail.
+    let start = out.len();
+    let _ = write!(out, "{value:e}");
+    let mark = start
+        + out[start..]
+            .iter()
+            .take_while(|byte| **byte != b'e')
+            .count();
+    let exponent: i32 = parse_number(&out[mark + 1..]).unwrap_or(0);
+    let _ = if (-4..exponent_limit).contains(&exponent) {
+        out.truncate(start);
+        write!(out, "{value}")
+    } else {
+        out.truncate(mark);
+        write!(out, "e{exponent:+03}")
+    };
+}

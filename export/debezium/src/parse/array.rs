@@ -1,0 +1,111 @@
+//! Arrays and `hstore` values, which quote their elements in the same way.
+
+use super::ValueProblem;
+use crate::writer::push_json_string;
+
+/// The elements of a one-dimensional array. The lower bound is ignored.
+pub(crate) struct ArrayReader<'a> {
+    rest: &'a [u8],
+    delimiters: &'static [u8],
+}
+
+impl<'a> ArrayReader<'a> {
+    pub(crate) fn new(text: &'a [u8], delimiters: &'static [u8]) -> Result<Self, ValueProblem> {
+        let bounds = match text.first() {
+            Some(b'[') => text.iter().take_while(|byte| **byte != b'{').count(),
+            _ => 0,
+        };
+        match &text[bounds..] {
+            [b'{', b'{', ..] => Err(ValueProblem::Multidimensional),
+            [b'{', rest @ .., b'}'] => Ok(Self { rest, delimiters }),
+            _ => Err(ValueProblem::Malformed),
+        }
+    }
+
+    pub(crate) fn has_more(&self) -> bool {
+        !self.rest.is_empty()
+    }
+
+    /// The next element, or `None` for a NULL. A quoted element is unescaped into `buffer`.
+    pub(crate) fn read_element<'b>(
+        &mut self,
+        buffer: &'b mut Vec<u8>,
+    ) -> Result<Option<&'b [u8]>, ValueProblem>
+    where
+        'a: 'b,
+    {
+        let element = if self.rest.first() == Some(&b'"') {
+            Some(take_quoted(&mut self.rest, buffer)?)
+        } else {
+            let length = self
+                .rest
+                .iter()
+                .take_while(|byte| !self.delimiters.contains(byte));
+            let (element, rest) = self.rest.split_at(length.count());
+            self.rest = rest;
+            (element != b"NULL").then_some(element)
+        };
+        match self.rest {
+            [] => {}
+            [first, rest @ ..] if self.delimiters.contains(first) && !rest.is_empty() => {
+                self.rest = rest;
+            }
+            _ => return Err(ValueProblem::Malformed),
+        }
+        Ok(element)
+    }
+}
+
+/// Appends an `hstore` value as a JSON object, with the keys in PostgreSQL's order.
+pub(crate) fn push_hstore_json(
+    mut rest: &[u8],
+    buffer: &mut Vec<u8>,
+    out: &mut Vec<u8>,
+) -> Result<(), ValueProblem> {
+    out.push(b'{');
+    while !rest.is_empty() {
+        push_json_string(out, take_quoted(&mut rest, buffer)?);
+        out.push(b':');
+        rest = rest.strip_prefix(b"=>").ok_or(ValueProblem::Malformed)?;
+        if let Some(after) = rest.strip_prefix(b"NULL") {
+            out.extend_from_slice(b"null");
+            rest = after;
+        } else {
+            push_json_string(out, take_quoted(&mut rest, buffer)?);
+        }
+        match rest {
+            [] => {}
+            [b',', b' ', _, ..] => {
+                out.push(b',');
+                rest = &rest[2..];
+            }
+            _ => return Err(ValueProblem::Malformed),
+        }
+    }
+    out.push(b'}');
+    Ok(())
+}
+
+/// Takes a double-quoted string from the front of `rest`, and unescapes it into `buffer`.
+fn take_quoted<'b>(rest: &mut &[u8], buffer: &'b mut Vec<u8>) -> Result<&'b [u8], ValueProblem> {
+    buffer.clear();
+    let mut inside = rest.strip_prefix(b"\"").ok_or(ValueProblem::Malformed)?;
+    loop {
+        let plain = inside
+            .iter()
+            .take_while(|byte| !matches!(byte, b'"' | b'\\'))
+            .count();
+        buffer.extend_from_slice(&inside[..plain]);
+        match &inside[plain..] {
+            [b'"', after @ ..] => {
+                *rest = after;
+                return Ok(buffer);
+            }
+            [b'\\', escaped, after @ ..] => {
+                buffer.push(*escaped);
+                inside = after;
+            }
+            _ => return Err(ValueProblem::Malformed),
+        }
+    }
+}

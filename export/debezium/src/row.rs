@@ -1,0 +1,182 @@
+//! Writes chosen columns of a row as a struct: the key, or the `before` or `after` of an event.
+
+use walbraid_schemas::table::facts::TableFacts;
+use walbraid_schemas::{Identity, Stop, Table, Value};
+
+use crate::convert::{ScratchBuffers, write_text, write_value};
+use crate::default::{choose_zero, find_default};
+use crate::field_type::{FieldType, map_as_text, map_column};
+use crate::names::field_name;
+use crate::parse::ValueProblem;
+use crate::schema::{ConnectSchema, ConnectType};
+use crate::writer::{Presence, Syntax, ValueWriter};
+use crate::{EncodeError, EventFormat, EventSettings, UnknownTypeMode, refusal};
+
+/// The encoder of one struct.
+#[derive(Debug)]
+pub(crate) struct RowEncoder {
+    fields: Box<[FieldEncoder]>,
+}
+
+#[derive(Debug)]
+struct FieldEncoder {
+    /// The index of the column in the table.
+    column: usize,
+    name: Box<str>,
+    field_type: FieldType,
+    presence: Presence,
+    /// The encoded value of a required field in an old key, which lacks the other columns.
+    filler: Box<[u8]>,
+}
+
+/// The struct that a [`RowEncoder`] writes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RowPart {
+    Key,
+    Value,
+}
+
+impl RowEncoder {
+    /// Returns the encoder of `columns`, which are indexes into the table's, and the struct's type.
+    pub(crate) fn new(
+        table: &Table,
+        facts: &TableFacts,
+        settings: &EventSettings,
+        part: RowPart,
+        columns: &[usize],
+    ) -> Result<(Self, ConnectType), Stop> {
+        let (mut fields, mut schemas) = (Vec::new(), Vec::<(String, ConnectSchema)>::new());
+        for &index in columns {
+            let column = &table.columns[index];
+            let Some((field, schema)) = FieldEncoder::new(table, index, facts, settings) else {
+                if part == RowPart::Value && settings.unknown_types == UnknownTypeMode::Omit {
+                    continue;
+                }
+                return Err(refusal::refuse_type(table, column));
+            };
+            if schemas.iter().any(|(name, _)| **name == *field.name) {
+                return Err(refusal::refuse_field_name(table, column, &field.name));
+            }
+            schemas.push((field.name.to_string(), schema));
+            fields.push(field);
+        }
+        Ok((
+            Self {
+                fields: fields.into(),
+            },
+            ConnectType::Struct(schemas),
+        ))
+    }
+
+    /// The indexes of its columns in the table.
+    pub(crate) fn list_columns(&self) -> impl Iterator<Item = usize> {
+        self.fields.iter().map(|field| field.column)
+    }
+
+    /// Writes the struct. `row` has one value for each column of `table`.
+    pub(crate) fn write_row(
+        &self,
+        table: &Table,
+        row: &[Value<'_>],
+        writer: &mut ValueWriter<'_>,
+        scratch: &mut ScratchBuffers,
+    ) -> Result<(), EncodeError> {
+        writer.begin_struct();
+        for field in &self.fields {
+            let column = &table.columns[field.column];
+            let refuse = |problem| refusal::refuse_value(table, column, problem);
+            writer.begin_field(&field.name);
+            match (row[field.column], field.presence) {
+                (Value::NotSent, Presence::Required) => writer.out.extend_from_slice(&field.filler),
+                (Value::Null, Presence::Required) if is_identity_key(table, field.column) => {
+                    return Err(refuse(ValueProblem::Malformed).into());
+                }
+                (Value::Null, Presence::Required) => {
+                    return Err(EncodeError::NullInRequired {
+                        column: column.name.clone(),
+                    });
+                }
+                (Value::Null | Value::NotSent, presence) => writer.write_null(presence),
+                (value, presence) => {
+                    write_value(
+                        &field.field_type,
+                        value,
+                        writer.mark_present(presence),
+                        scratch,
+                    )
+                    .map_err(refuse)?;
+                }
+            }
+        }
+        writer.end_struct();
+        Ok(())
+    }
+}
+
+/// Whether the column belongs to a replica identity's index, and so is NOT NULL.
+fn is_identity_key(table: &Table, index: usize) -> bool {
+    table.columns[index].key && table.identity != Identity::Full
+}
+
+impl FieldEncoder {
+    /// Returns `None` if the settings give the column's type no field.
+    fn new(
+        table: &Table,
+        index: usize,
+        facts: &TableFacts,
+        settings: &EventSettings,
+    ) -> Option<(Self, ConnectSchema)> {
+        let column = &table.columns[index];
+        let facts = facts.find_column(&column.name);
+        let is_required =
+            is_identity_key(table, index) || facts.is_some_and(|facts| facts.is_required);
+        let facts = facts.filter(|facts| facts.column_type.name == column.type_name);
+        let mut text_columns = settings.text_columns.iter();
+        let is_text = text_columns
+            .any(|pattern| pattern.matches_column(&table.schema, &table.name, &column.name));
+        let (field_type, mut schema) = if is_text {
+            map_as_text()
+        } else {
+            map_column(column, facts, settings)?
+        };
+        let can_have_default = !is_text && !matches!(schema.base, ConnectType::Struct(_));
+        let default = facts.filter(|_| can_have_default).and_then(find_default);
+        let encode_default = |syntax| encode_constant(&field_type, default.as_deref()?, syntax);
+        schema.is_optional = !is_required;
+        schema.default = encode_default(match settings.format {
+            EventFormat::Avro => Syntax::AvroDefault,
+            EventFormat::Json => Syntax::Json,
+        });
+        let filler = if is_required {
+            let (zero_type, zero) = choose_zero(&field_type);
+            let syntax = settings.format.into();
+            encode_default(syntax).or_else(|| encode_constant(zero_type, zero, syntax))?
+        } else {
+            Vec::new()
+        };
+        let field = Self {
+            column: index,
+            name: field_name(settings.format, &column.name).into(),
+            field_type,
+            presence: schema.presence(),
+            filler: filler.into(),
+        };
+        Some((field, schema))
+    }
+}
+
+fn encode_constant(field_type: &FieldType, text: &str, syntax: Syntax) -> Option<Vec<u8>> {
+    let mut out = Vec::new();
+    let mut writer = ValueWriter {
+        syntax,
+        out: &mut out,
+    };
+    write_text(
+        field_type,
+        text.as_bytes(),
+        &mut writer,
+        &mut ScratchBuffers::default(),
+    )
+    .ok()?;
+    Some(out)
+}

@@ -1,0 +1,193 @@
+//! Kafka Connect schemas, and the frame that announces one in a key or value.
+//!
+//! A schema exists only while an encoder is built. The encoder keeps its text, from `avro` or
+//! `json`. Both texts have the same members in the same order as the Java converters write them,
+//! because a registry identifies a schema by its text, and Kafka partitions by a key's bytes.
+
+mod avro;
+mod json;
+
+use std::ops::Range;
+
+use crate::EventFormat;
+use crate::writer::{Presence, Syntax, ValueWriter};
+
+/// The type of a [`ConnectSchema`].
+#[derive(Clone, Debug)]
+pub(crate) enum ConnectType {
+    Boolean,
+    Int16,
+    Int32,
+    Int64,
+    Float,
+    Double,
+    String,
+    Bytes,
+    Array(Box<ConnectSchema>),
+    Struct(Vec<(String, ConnectSchema)>),
+}
+
+/// A schema of Kafka Connect.
+#[derive(Clone, Debug)]
+pub(crate) struct ConnectSchema {
+    pub(crate) base: ConnectType,
+    pub(crate) is_optional: bool,
+    pub(crate) name: Option<String>,
+    pub(crate) version: Option<i64>,
+    pub(crate) doc: Option<&'static str>,
+    pub(crate) parameters: Vec<(&'static str, String)>,
+    /// The default, as JSON in the syntax of the format's schemas.
+    pub(crate) default: Option<Vec<u8>>,
+}
+
+/// The name of Kafka Connect's decimal type.
+pub(crate) const DECIMAL: &str = "org.apache.kafka.connect.data.Decimal";
+/// The parameter of [`DECIMAL`] that holds the precision.
+pub(crate) const PRECISION: &str = "connect.decimal.precision";
+
+impl ConnectType {
+    pub(crate) fn required(self) -> ConnectSchema {
+        ConnectSchema {
+            base: self,
+            is_optional: false,
+            name: None,
+            version: None,
+            doc: None,
+            parameters: Vec::new(),
+            default: None,
+        }
+    }
+
+    pub(crate) fn optional(self) -> ConnectSchema {
+        self.required().into_optional()
+    }
+
+    /// A required schema in version 1 of a logical type.
+    pub(crate) fn named(self, name: &str) -> ConnectSchema {
+        ConnectSchema {
+            name: Some(name.to_owned()),
+            version: Some(1),
+            ..self.required()
+        }
+    }
+
+    pub(crate) fn of_fields<const N: usize>(fields: [(&str, ConnectSchema); N]) -> Self {
+        Self::Struct(
+            fields
+                .map(|(name, schema)| (name.to_owned(), schema))
+                .into(),
+        )
+    }
+}
+
+impl ConnectSchema {
+    pub(crate) fn into_optional(self) -> Self {
+        Self {
+            is_optional: true,
+            ..self
+        }
+    }
+
+    pub(crate) fn with_doc(self, doc: &'static str) -> Self {
+        Self {
+            doc: Some(doc),
+            ..self
+        }
+    }
+
+    pub(crate) fn with_parameter(mut self, name: &'static str, value: impl ToString) -> Self {
+        self.parameters.push((name, value.to_string()));
+        self
+    }
+
+    pub(crate) fn presence(&self) -> Presence {
+        match (self.is_optional, &self.default) {
+            (false, _) => Presence::Required,
+            (true, None) => Presence::Optional,
+            (true, Some(_)) => Presence::OptionalWithDefault,
+        }
+    }
+
+    fn write_parameters(&self, writer: &mut ValueWriter<'_>) {
+        writer.begin_struct();
+        for (name, value) in &self.parameters {
+            writer.begin_field(name).write_string(value.as_bytes());
+        }
+        writer.end_struct();
+    }
+}
+
+/// What surrounds each key or each value of a topic.
+#[derive(Debug)]
+pub(crate) enum RecordFrame {
+    /// A zero byte and the registry's id for `schema` precede the data.
+    Avro { schema: Box<str>, id: u32 },
+    /// An object holds the schema and then the payload. `head` is its text up to the payload.
+    Json { head: Box<[u8]> },
+}
+
+impl RecordFrame {
+    pub(crate) fn new(schema: &ConnectSchema, format: EventFormat) -> Self {
+        let mut text = Vec::new();
+        let mut writer = ValueWriter {
+            syntax: Syntax::Json,
+            out: &mut text,
+        };
+        match format {
+            EventFormat::Avro => {
+                avro::write_schema(schema, &mut writer);
+                Self::Avro {
+                    schema: String::from_utf8_lossy(&text).into(),
+                    id: 0,
+                }
+            }
+            EventFormat::Json => {
+                writer.begin_struct();
+                json::write_schema(schema, None, writer.begin_field("schema"));
+                writer.begin_field("payload");
+                Self::Json { head: text.into() }
+            }
+        }
+    }
+
+    pub(crate) fn avro_schema(&self) -> Option<&str> {
+        match self {
+            Self::Avro { schema, .. } => Some(schema),
+            Self::Json { .. } => None,
+        }
+    }
+
+    pub(crate) fn set_schema_id(&mut self, schema_id: u32) {
+        if let Self::Avro { id, .. } = self {
+            *id = schema_id;
+        }
+    }
+
+    /// Appends the frame around what `write_payload` writes, and returns the place of the whole.
+    pub(crate) fn write_record<E>(
+        &self,
+        out: &mut Vec<u8>,
+        write_payload: impl FnOnce(&mut ValueWriter<'_>) -> Result<(), E>,
+    ) -> Result<Range<usize>, E> {
+        let start = out.len();
+        match self {
+            Self::Avro { id, .. } => {
+                out.push(0);
+                out.extend_from_slice(&id.to_be_bytes());
+                write_payload(&mut ValueWriter {
+                    syntax: Syntax::Avro,
+                    out,
+                })?;
+            }
+            Self::Json { head } => {
+                out.extend_from_slice(head);
+                write_payload(&mut ValueWriter {
+                    syntax: Syntax::Json,
+                    out,
+                })?;
+                out.push(b'}');
+            }
+        }
+        Ok(start..out.len())
+    }
+}

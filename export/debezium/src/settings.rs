@@ -1,0 +1,98 @@
+//! The settings that shape events. Each field is one key of the `[export]` section.
+
+use walbraid_schemas::pattern::Pattern;
+
+/// The settings that shape events. The defaults are Debezium's, except for `unknown_types`.
+///
+/// Parse the column patterns with [`Pattern::of_columns`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct EventSettings {
+    /// `export.topic_prefix`: the first part of each topic's name, and `source.name`.
+    pub topic_prefix: String,
+    /// `export.format`: the encoding of keys and values.
+    pub format: EventFormat,
+    /// `export.decimals`: the representation of `numeric` and `money`.
+    pub decimals: DecimalMode,
+    /// `export.unknown_types`: what to do with a column whose type Debezium does not support.
+    pub unknown_types: UnknownTypeMode,
+    /// `export.transaction_metadata`: whether to fill each event's `transaction` block, and to
+    /// write BEGIN and END events to `<prefix>.transaction`. Default: false.
+    pub has_transaction_metadata: bool,
+    /// `export.truncates`: whether TRUNCATE gives an event. Default: false.
+    pub has_truncates: bool,
+    /// `export.tombstones`: whether a tombstone follows each delete. Default: true.
+    pub has_tombstones: bool,
+    /// `export.flatten`: whether a value is the new row alone, and a delete only a tombstone, as
+    /// with Debezium's `ExtractNewRecordState`. Default: false.
+    pub is_flattened: bool,
+    /// `export.include_columns`: a table that one of these patterns matches keeps only the matching
+    /// columns in its values. Other tables keep all columns. Keys are not affected.
+    pub include_columns: Vec<Pattern>,
+    /// `export.exclude_columns`: columns to leave out of values. Keys are not affected.
+    pub exclude_columns: Vec<Pattern>,
+    /// `export.key_columns`: a table with matching columns has them as its key, in the order of
+    /// the patterns, instead of its primary key.
+    pub key_columns: Vec<Pattern>,
+    /// `export.text_columns`: columns to export as strings in PostgreSQL's text form, which can
+    /// hold every value of every type.
+    pub text_columns: Vec<Pattern>,
+}
+
+impl Default for EventSettings {
+    fn default() -> Self {
+        Self {
+            topic_prefix: String::new(),
+            format: EventFormat::default(),
+            decimals: DecimalMode::default(),
+            unknown_types: UnknownTypeMode::default(),
+            has_transaction_metadata: false,
+            has_truncates: false,
+            has_tombstones: true,
+            is_flattened: false,
+            include_columns: Vec::new(),
+            exclude_columns: Vec::new(),
+            key_columns: Vec::new(),
+            text_columns: Vec::new(),
+        }
+    }
+}
+
+/// The encoding of keys and values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum EventFormat {
+    /// `"avro"`: as Confluent's `AvroConverter` writes it, after a zero byte and the schema id.
+    #[default]
+    Avro,
+    /// `"json"`: as Kafka's `JsonConverter` writes it, with `schema` and `payload`.
+    Json,
+}
+
+/// The representation of `numeric` and `money`, as Debezium's `decimal.handling.mode`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DecimalMode {
+    /// `"precise"`: the unscaled value as bytes. It cannot hold NaN or an infinity.
+    #[default]
+    Precise,
+    /// `"double"`: the nearest 64-bit float.
+    Double,
+    /// `"string"`: decimal digits.
+    String,
+}
+
+/// What to do with a column whose type Debezium does not support.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum UnknownTypeMode {
+    /// `"stop"`: refuse the table.
+    #[default]
+    Stop,
+    /// `"omit"`: leave the column out, as Debezium does by default.
+    Omit,
+    /// `"bytes"`: PostgreSQL's text form as bytes, as with Debezium's `include.unknown.datatypes`.
+    Bytes,
+    /// `"text"`: PostgreSQL's text form as a string.
+    Text,
+}

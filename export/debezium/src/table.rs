@@ -1,0 +1,416 @@
+//! The encoder of one table: its names and schemas, and the events that each change gives.
+
+use std::ops::Range;
+
+use walbraid_schemas::table::facts::TableFacts;
+use walbraid_schemas::{OldKind, Stop, Table, Value, row};
+
+use crate::buffer::EventEntry;
+use crate::envelope::{SourceEncoder, envelope_schema, write_fine_times};
+use crate::key::choose_key;
+use crate::names::{schema_namespace, topic_name};
+use crate::parse::copy::convert_line;
+use crate::row::{RowEncoder, RowPart};
+use crate::schema::{ConnectSchema, ConnectType, RecordFrame};
+use crate::transaction::EventOrder;
+use crate::writer::Presence::Optional;
+use crate::writer::{Syntax, ValueWriter};
+use crate::{
+    EncodeError, EventBuffer, EventSettings, EventSource, OldRow, RowChange, TransactionEncoder,
+    refusal,
+};
+
+/// Kafka's limit on the name of a topic.
+const TOPIC_NAME_MAX_BYTES: usize = 249;
+const NEW_KEY_HEADER: &str = "__debezium.newkey";
+const OLD_KEY_HEADER: &str = "__debezium.oldkey";
+
+/// Encodes the changes of one definition of a table.
+#[derive(Debug)]
+pub struct TableEncoder {
+    table: Table,
+    topic: String,
+    namespace: String,
+    /// `schema.table`, as the END event lists it.
+    collection: String,
+    key: Option<(RowEncoder, RecordFrame)>,
+    row: RowEncoder,
+    value_frame: RecordFrame,
+    source: SourceEncoder,
+    has_truncates: bool,
+    has_tombstones: bool,
+    is_flattened: bool,
+}
+
+impl TableEncoder {
+    /// Derives the table's topic, key and schemas.
+    ///
+    /// Fails if its key is not known, or if a column has no field in the format.
+    pub fn new(table: &Table, facts: &TableFacts, settings: &EventSettings) -> Result<Self, Stop> {
+        let topic = topic_name(settings, &table.schema, &table.name);
+        if topic.len() > TOPIC_NAME_MAX_BYTES {
+            return Err(refusal::refuse_topic_name(table, TOPIC_NAME_MAX_BYTES));
+        }
+        let namespace = schema_namespace(settings.format, &topic);
+        let name_struct = |fields: ConnectType, name| ConnectSchema {
+            name: Some(format!("{namespace}.{name}")),
+            ..fields.required()
+        };
+        let build_frame = |schema: &ConnectSchema| {
+            let frame = RecordFrame::new(schema, settings.format);
+            match frame.avro_schema().map(apache_avro::Schema::parse_str) {
+                Some(Err(error)) => Err(refusal::refuse_avro_schema(table, &error)),
+                _ => Ok(frame),
+            }
+        };
+        let key_columns = choose_key(table, facts, settings)?;
+        let key = if key_columns.is_empty() {
+            None
+        } else {
+            let (key, fields) =
+                RowEncoder::new(table, facts, settings, RowPart::Key, &key_columns)?;
+            Some((key, build_frame(&name_struct(fields, "Key"))?))
+        };
+        let columns = choose_value_columns(table, settings);
+        let (row, fields) = RowEncoder::new(table, facts, settings, RowPart::Value, &columns)?;
+        let mut value_schema = name_struct(fields, "Value");
+        if !settings.is_flattened {
+            value_schema = envelope_schema(&namespace, value_schema);
+        }
+        Ok(Self {
+            table: table.clone(),
+            collection: format!("{}.{}", table.schema, table.name),
+            value_frame: build_frame(&value_schema)?,
+            source: SourceEncoder {
+                topic_prefix: settings.topic_prefix.as_str().into(),
+                database: facts.database.as_str().into(),
+            },
+            has_truncates: settings.has_truncates,
+            has_tombstones: settings.has_tombstones,
+            is_flattened: settings.is_flattened,
+            topic,
+            namespace,
+            key,
+            row,
+        })
+    }
+
+    /// The table's topic. Different tables can have the same one.
+    pub fn topic(&self) -> &str {
+        &self.topic
+    }
+
+    /// The namespace of the table's schemas. In Avro, different topics can have the same one.
+    pub fn avro_name(&self) -> &str {
+        &self.namespace
+    }
+
+    /// Whether the table's events have a key.
+    pub fn has_key(&self) -> bool {
+        self.key.is_some()
+    }
+
+    /// The Avro schema of the keys, or `None` for JSON or a table without a key.
+    pub fn key_schema(&self) -> Option<&str> {
+        self.key.as_ref().and_then(|(_, frame)| frame.avro_schema())
+    }
+
+    /// The Avro schema of the values, or `None` for JSON.
+    pub fn value_schema(&self) -> Option<&str> {
+        self.value_frame.avro_schema()
+    }
+
+    /// Sets the registry's ids of the two schemas. Call it before the first Avro event.
+    pub fn set_schema_ids(&mut self, key: u32, value: u32) {
+        if let Some((_, frame)) = &mut self.key {
+            frame.set_schema_id(key);
+        }
+        self.value_frame.set_schema_id(value);
+    }
+
+    /// Appends the events of one change, of which there are up to three.
+    ///
+    /// With `transaction`, they are counted there and get a `transaction` block, unless the change
+    /// is a copied row. After an error, nothing is appended or counted.
+    pub fn encode(
+        &mut self,
+        change: RowChange<'_>,
+        source: &EventSource,
+        transaction: Option<&mut TransactionEncoder>,
+        out: &mut EventBuffer,
+    ) -> Result<(), EncodeError> {
+        let transaction = transaction.filter(|_| !matches!(change, RowChange::Read { .. }));
+        let order = transaction
+            .as_ref()
+            .map(|counts| counts.read_order(&self.collection));
+        let (bytes, entries) = (out.bytes.len(), out.entries.len());
+        let mut writer = ChangeWriter {
+            encoder: self,
+            source,
+            order,
+            out,
+        };
+        if let Err(error) = writer.write_change(change) {
+            out.bytes.truncate(bytes);
+            out.entries.truncate(entries);
+            return Err(error);
+        }
+        if let Some((transaction, order)) = transaction.zip(writer.order) {
+            transaction.store_order(&self.collection, order);
+        }
+        Ok(())
+    }
+
+    fn read_row<'a>(&self, bytes: &'a [u8]) -> Result<Vec<Value<'a>>, Stop> {
+        let mut values = Vec::with_capacity(self.table.columns.len());
+        for value in row::Reader::new(&self.table, bytes) {
+            values.push(value.map_err(|error| refusal::refuse_row(&self.table, &error))?);
+        }
+        Ok(values)
+    }
+
+    /// Fails if `is_missing` holds for a column of the key.
+    fn require_key(&self, is_missing: impl Fn(usize) -> bool) -> Result<(), Stop> {
+        let Some((key, _)) = &self.key else {
+            return Ok(());
+        };
+        match key.list_columns().find(|index| is_missing(*index)) {
+            Some(index) => Err(refusal::refuse_key_outside_identity(
+                &self.table,
+                &self.table.columns[index],
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+fn choose_value_columns(table: &Table, settings: &EventSettings) -> Vec<usize> {
+    let (schema, name) = (&table.schema, &table.name);
+    let is_filtered = settings
+        .include_columns
+        .iter()
+        .any(|pattern| pattern.matches_table(schema, name));
+    let is_chosen = |index: &usize| {
+        let [is_included, is_excluded] = [&settings.include_columns, &settings.exclude_columns]
+            .map(|patterns| {
+                let column = &table.columns[*index].name;
+                patterns
+                    .iter()
+                    .any(|pattern| pattern.matches_column(schema, name, column))
+            });
+        (is_included || !is_filtered) && !is_excluded
+    };
+    (0..table.columns.len()).filter(is_chosen).collect()
+}
+
+/// Appends the events of one change.
+struct ChangeWriter<'a> {
+    encoder: &'a TableEncoder,
+    source: &'a EventSource,
+    /// The place of the last event, if events are counted.
+    order: Option<EventOrder>,
+    out: &'a mut EventBuffer,
+}
+
+type RowValues<'r> = &'r [Value<'r>];
+
+impl ChangeWriter<'_> {
+    fn write_change(&mut self, change: RowChange<'_>) -> Result<(), EncodeError> {
+        let encoder = self.encoder;
+        match change {
+            RowChange::Read { line } => {
+                let mut row = std::mem::take(&mut self.out.copied_row);
+                convert_line(
+                    &encoder.table,
+                    line,
+                    &mut self.out.scratch.element,
+                    &mut row,
+                )?;
+                self.write_new_row("r", &encoder.read_row(&row)?)?;
+                self.out.copied_row = row;
+                Ok(())
+            }
+            RowChange::Insert { new } => self.write_new_row("c", &encoder.read_row(new)?),
+            RowChange::Update { old, new } => self.write_update(old, encoder.read_row(new)?),
+            RowChange::Delete { old } => {
+                let old = encoder.read_row(&old.row)?;
+                let key = self.write_key(&old)?;
+                self.write_delete(
+                    &old,
+                    EventEntry {
+                        key,
+                        ..EventEntry::default()
+                    },
+                )
+            }
+            RowChange::Truncate if !encoder.has_truncates => Ok(()),
+            RowChange::Truncate if encoder.is_flattened => {
+                Err(refusal::refuse_flat_truncate(&encoder.table).into())
+            }
+            RowChange::Truncate => self.write_event("t", None, None, EventEntry::default()),
+        }
+    }
+
+    fn write_new_row(&mut self, op: &str, new: RowValues<'_>) -> Result<(), EncodeError> {
+        let key = self.write_key(new)?;
+        self.write_event(
+            op,
+            None,
+            Some(new),
+            EventEntry {
+                key,
+                ..EventEntry::default()
+            },
+        )
+    }
+
+    fn write_update<'r>(
+        &mut self,
+        old: Option<OldRow<'r>>,
+        mut new: Vec<Value<'r>>,
+    ) -> Result<(), EncodeError> {
+        let encoder = self.encoder;
+        if old.is_none_or(|old| old.kind == OldKind::Key) {
+            // Only a change of the replica identity is visible, so the key must lie within it.
+            encoder.require_key(|index| !encoder.table.columns[index].key)?;
+        }
+        let Some(old) = old else {
+            return self.write_new_row("u", &new);
+        };
+        let old = encoder.read_row(&old.row)?;
+        for (new, old) in new.iter_mut().zip(&old) {
+            if *new == Value::Unchanged && !matches!(old, Value::Null | Value::NotSent) {
+                *new = *old;
+            }
+        }
+        let (old_key, new_key) = (self.write_key(&old)?, self.write_key(&new)?);
+        let [old_bytes, new_bytes] =
+            [&old_key, &new_key].map(|key| key.clone().map(|key| &self.out.bytes[key]));
+        if old_bytes == new_bytes {
+            let entry = EventEntry {
+                key: new_key,
+                ..EventEntry::default()
+            };
+            return self.write_event("u", Some(&old), Some(&new), entry);
+        }
+        let header = self.write_header(NEW_KEY_HEADER, &new)?;
+        self.write_delete(
+            &old,
+            EventEntry {
+                key: old_key,
+                value: None,
+                header,
+            },
+        )?;
+        let header = self.write_header(OLD_KEY_HEADER, &old)?;
+        self.write_event(
+            "c",
+            None,
+            Some(&new),
+            EventEntry {
+                key: new_key,
+                value: None,
+                header,
+            },
+        )
+    }
+
+    fn write_delete(&mut self, old: RowValues<'_>, entry: EventEntry) -> Result<(), EncodeError> {
+        let encoder = self.encoder;
+        if encoder.is_flattened && entry.key.is_none() {
+            return Err(refusal::refuse_flat_delete(&encoder.table).into());
+        }
+        self.write_event("d", Some(old), None, entry.clone())?;
+        if encoder.has_tombstones && !encoder.is_flattened && entry.key.is_some() {
+            self.out.entries.push(entry);
+        }
+        Ok(())
+    }
+
+    fn write_key(&mut self, row: RowValues<'_>) -> Result<Option<Range<usize>>, EncodeError> {
+        let Some((key, frame)) = &self.encoder.key else {
+            return Ok(None);
+        };
+        self.encoder
+            .require_key(|index| matches!(row[index], Value::NotSent | Value::Unchanged))?;
+        let (table, scratch) = (&self.encoder.table, &mut self.out.scratch);
+        frame
+            .write_record(&mut self.out.bytes, |writer| {
+                key.write_row(table, row, writer, scratch)
+            })
+            .map(Some)
+    }
+
+    fn write_header(
+        &mut self,
+        name: &'static str,
+        row: RowValues<'_>,
+    ) -> Result<Option<(&'static str, Range<usize>)>, EncodeError> {
+        let Some((key, _)) = &self.encoder.key else {
+            return Ok(None);
+        };
+        let start = self.out.bytes.len();
+        let mut writer = ValueWriter {
+            syntax: Syntax::Header,
+            out: &mut self.out.bytes,
+        };
+        key.write_row(&self.encoder.table, row, &mut writer, &mut self.out.scratch)?;
+        Ok(Some((name, start..self.out.bytes.len())))
+    }
+
+    /// Writes the value of an event whose key and header are in `entry`, and appends the event.
+    fn write_event(
+        &mut self,
+        op: &str,
+        before: Option<RowValues<'_>>,
+        after: Option<RowValues<'_>>,
+        mut entry: EventEntry,
+    ) -> Result<(), EncodeError> {
+        let (encoder, source) = (self.encoder, self.source);
+        let (table, frame) = (&encoder.table, &encoder.value_frame);
+        let (bytes, scratch) = (&mut self.out.bytes, &mut self.out.scratch);
+        if let Some(order) = &mut self.order {
+            order.advance();
+        }
+        let order = self.order;
+        entry.value = match (encoder.is_flattened, after) {
+            (true, None) => None,
+            (true, Some(row)) => Some(frame.write_record(bytes, |writer| {
+                encoder.row.write_row(table, row, writer, scratch)
+            })?),
+            (false, _) => Some(frame.write_record::<EncodeError>(bytes, |writer| {
+                writer.begin_struct();
+                for (name, row) in [("before", before), ("after", after)] {
+                    writer.begin_field(name);
+                    match row {
+                        Some(row) => encoder.row.write_row(
+                            table,
+                            row,
+                            writer.mark_present(Optional),
+                            scratch,
+                        )?,
+                        None => writer.write_null(Optional),
+                    }
+                }
+                let buffer = &mut scratch.converted;
+                encoder
+                    .source
+                    .write_source(table, source, writer.begin_field("source"), buffer);
+                writer.begin_field("transaction");
+                match order {
+                    Some(order) => order.write_block(source, writer.mark_present(Optional), buffer),
+                    None => writer.write_null(Optional),
+                }
+                writer.begin_field("op").write_string(op.as_bytes());
+                writer
+                    .begin_field("ts_ms")
+                    .write_optional_int(Some(source.now_us.div_euclid(1000)));
+                write_fine_times(source.now_us, writer);
+                writer.end_struct();
+                Ok(())
+            })?),
+        };
+        self.out.entries.push(entry);
+        Ok(())
+    }
+}

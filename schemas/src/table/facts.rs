@@ -1,0 +1,91 @@
+//! What the publisher's catalog knows about a table and pgoutput does not send.
+//!
+//! The export needs these facts to derive Debezium's schemas. The producer reads them with
+//! [`QUERY`] and writes them to the topic as JSON, in which unknown members are ignored.
+//!
+//! The catalog can be ahead of the stream, so the facts can lack a column or give it another type.
+//! In both cases the [`Table`](super::Table) is authoritative.
+
+use serde::{Deserialize, Serialize};
+
+/// Reads the facts of the tables whose OIDs are in `$1`, as rows of an `oid` and a JSON `text`.
+///
+/// It returns one row for each OID, also if the table no longer exists. It reads only catalogs that
+/// every role can read, and calls no function of a user. Run it under `search_path = pg_catalog`
+/// and the stream's `DateStyle`, `IntervalStyle` and `TimeZone`, which shape the defaults.
+pub const QUERY: &str = include_str!("facts.sql");
+
+/// The facts of one table.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct TableFacts {
+    /// The publisher's database.
+    pub database: String,
+    /// False if the table was no longer in the catalog. The members below are then empty.
+    pub is_known: bool,
+    /// The columns of the primary key, in the key's order.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub primary_key: Vec<String>,
+    /// The columns of a unique index that can stand in for a missing primary key: the replica
+    /// identity's index, or else the first by name that has no predicate or expression.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unique_key: Vec<String>,
+    /// All columns, published or not.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub columns: Vec<ColumnFacts>,
+}
+
+/// The facts of one column.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ColumnFacts {
+    /// The column's name.
+    pub name: String,
+    /// Whether the column or its domain is NOT NULL.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_required: bool,
+    /// The default expression, as PostgreSQL prints it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub default: Option<String>,
+    /// The column's type.
+    #[serde(rename = "type")]
+    pub column_type: TypeFacts,
+    /// The type of the elements, if the column is an array or a domain over one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub element_type: Option<TypeFacts>,
+}
+
+/// The facts of one type. Names are qualified and unquoted, as in [`Column`](super::Column).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct TypeFacts {
+    /// The type's name. For a domain, it is the name of the type below all domains.
+    pub name: String,
+    /// The domain's own name, if the type is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub domain: Option<String>,
+    /// The type modifier that a domain sets.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub modifier: Option<i32>,
+    /// An enum's labels, in their sort order.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub labels: Option<Vec<String>>,
+}
+
+impl TableFacts {
+    /// The facts of the column with this name.
+    pub fn find_column(&self, name: &str) -> Option<&ColumnFacts> {
+        self.columns.iter().find(|column| column.name == name)
+    }
+
+    /// Records that the column can hold NULL, because the stream has a row from before the column
+    /// became NOT NULL.
+    pub fn allow_null(&mut self, column: &str) {
+        for facts in self.columns.iter_mut().filter(|facts| facts.name == column) {
+            facts.is_required = false;
+        }
+    }
+}

@@ -1,0 +1,71 @@
+WITH RECURSIVE columns AS (
+    SELECT attrelid, attnum, attname, atttypid, attnotnull
+    FROM pg_attribute
+    WHERE attrelid = ANY ($1::oid[]) AND attnum > 0 AND NOT attisdropped
+), steps AS (
+    -- Walks from each column's type through its domains, and then from an array to its element.
+    SELECT DISTINCT atttypid AS start, false AS is_element, atttypid AS top, atttypid AS current,
+        -1 AS modifier
+    FROM columns
+    UNION ALL
+    SELECT s.start, s.is_element OR t.typtype <> 'd',
+        CASE WHEN t.typtype = 'd' THEN s.top ELSE t.typelem END,
+        CASE WHEN t.typtype = 'd' THEN t.typbasetype ELSE t.typelem END,
+        CASE WHEN t.typtype = 'd' THEN t.typtypmod ELSE -1 END
+    FROM steps s
+    JOIN pg_type t ON t.oid = s.current
+    WHERE t.typtype = 'd'
+        OR NOT s.is_element AND t.oid = (SELECT e.typarray FROM pg_type e WHERE e.oid = t.typelem)
+), types AS MATERIALIZED (
+    SELECT s.start, s.is_element, d.typnotnull, json_build_object(
+        'name', tn.nspname || '.' || t.typname,
+        'domain', CASE WHEN d.typtype = 'd' THEN dn.nspname || '.' || d.typname END,
+        'modifier', nullif(s.modifier, -1),
+        'labels', CASE WHEN t.typtype = 'e' THEN ARRAY(
+            SELECT enumlabel FROM pg_enum WHERE enumtypid = t.oid ORDER BY enumsortorder) END
+    ) AS facts
+    FROM steps s
+    JOIN pg_type t ON t.oid = s.current AND t.typtype <> 'd'
+    JOIN pg_namespace tn ON tn.oid = t.typnamespace
+    JOIN pg_type d ON d.oid = s.top
+    JOIN pg_namespace dn ON dn.oid = d.typnamespace
+), described AS (
+    SELECT c.attrelid, json_agg(json_build_object(
+        'name', c.attname,
+        'is_required', nullif(c.attnotnull OR t.typnotnull, false),
+        -- A default cannot name a column, so the table need not be given, and is then not locked.
+        'default', (
+            SELECT pg_get_expr(d.adbin, 0)
+            FROM pg_attrdef d
+            JOIN pg_attribute a ON (a.attrelid, a.attnum) = (d.adrelid, d.adnum)
+            WHERE (d.adrelid, d.adnum) = (c.attrelid, c.attnum) AND a.attgenerated = ''),
+        'type', t.facts,
+        'element_type', e.facts
+    ) ORDER BY c.attnum) AS facts
+    FROM columns c
+    JOIN types t ON t.start = c.atttypid AND NOT t.is_element
+    LEFT JOIN types e ON e.start = c.atttypid AND e.is_element
+    GROUP BY c.attrelid
+)
+SELECT wanted.oid, json_strip_nulls(json_build_object(
+    'database', current_database(),
+    'is_known', EXISTS (SELECT FROM pg_class WHERE oid = wanted.oid),
+    CASE WHEN best.indisprimary THEN 'primary_key' ELSE 'unique_key' END, best.names,
+    'columns', described.facts
+))::text
+FROM unnest($1::oid[]) AS wanted (oid)
+LEFT JOIN described ON described.attrelid = wanted.oid
+LEFT JOIN LATERAL (
+    SELECT i.indisprimary, ARRAY(
+        SELECT a.attname
+        FROM unnest(i.indkey) WITH ORDINALITY AS k (attnum, place)
+        JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.attnum
+        WHERE k.place <= i.indnkeyatts
+        ORDER BY k.place) AS names
+    FROM pg_index i
+    JOIN pg_class c ON c.oid = i.indexrelid
+    WHERE i.indrelid = wanted.oid AND i.indisunique AND (i.indisvalid OR i.indisprimary)
+        AND i.indpred IS NULL AND i.indexprs IS NULL
+    ORDER BY i.indisprimary DESC, i.indisreplident DESC, c.relname
+    LIMIT 1
+) best ON true
