@@ -5,6 +5,7 @@
 
 mod conflicts;
 pub(crate) mod diagnosis;
+mod export;
 pub(crate) mod install;
 pub(crate) mod schema;
 
@@ -17,6 +18,7 @@ use walbraid_consumer::recording::TRANSACTIONS_MAX;
 use walbraid_schemas::Lsn;
 
 pub(crate) use self::conflicts::{ConflictsArgs, SkipArgs};
+pub(crate) use self::export::ExportArgs;
 
 /// Replicates PostgreSQL to PostgreSQL through Kafka: each transaction whole, exactly once and in
 /// commit order.
@@ -78,7 +80,9 @@ pub(crate) enum CliCommand {
     Produce,
     /// Applies transactions from Kafka to the subscriber until stopped
     Consume,
-    /// Runs the producer and the consumer in one process
+    /// Writes the changes to one topic per table, in Debezium's format, until stopped
+    Export(ExportArgs),
+    /// Runs the producer, the consumer and the export in one process
     Run,
     /// Shows the stream's state, positions and lag
     Status(StatusArgs),
@@ -135,7 +139,7 @@ pub(crate) struct StatusArgs {
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "2")]
     #[arg(value_parser = seconds)]
     pub(crate) watch: Option<Duration>,
-    /// Exits with code 4 if a lane is stopped or down
+    /// Exits with code 4 if a lane or the export is stopped or down
     #[arg(long)]
     pub(crate) check: bool,
 }
@@ -235,6 +239,9 @@ pub(crate) struct TeardownArgs {
     /// Removes the slot and the topics even if other subscribers still use them
     #[arg(long)]
     pub(crate) all_subscribers: bool,
+    /// Removes only the export's position. Its table topics are kept
+    #[arg(long, conflicts_with_all = ["without_slot", "all_subscribers"])]
+    pub(crate) export_only: bool,
     /// Deletes transactions that have not been applied without asking for confirmation
     #[arg(long, short)]
     pub(crate) yes: bool,

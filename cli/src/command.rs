@@ -6,6 +6,7 @@ pub(crate) mod cutover;
 pub(crate) mod dag;
 pub(crate) mod doctor;
 pub(crate) mod explain;
+pub(crate) mod export;
 pub(crate) mod generate;
 pub(crate) mod init;
 pub(crate) mod mark_synced;

@@ -115,9 +115,9 @@ fn needs(command: &CliCommand) -> ServerSides {
         CliCommand::Init(_) | CliCommand::Completions(_) | CliCommand::Man(_) => {
             ServerSides::EITHER
         }
-        CliCommand::Run => ServerSides::BOTH,
+        CliCommand::Run => ServerSides::BOTH.or_export(),
         CliCommand::Verify(_) | CliCommand::Cutover(_) | CliCommand::Schema(_) => ServerSides::BOTH,
-        CliCommand::Tail(_) => ServerSides::NEITHER,
+        CliCommand::Tail(_) | CliCommand::Export(_) => ServerSides::NEITHER,
         CliCommand::Doctor(_) => ServerSides::EITHER,
         CliCommand::Produce => ServerSides::PUBLISHER,
         CliCommand::Consume
@@ -126,12 +126,15 @@ fn needs(command: &CliCommand) -> ServerSides {
         | CliCommand::MarkSynced(_) => ServerSides::SUBSCRIBER,
         CliCommand::Resync(_) => ServerSides::SUBSCRIBER,
         CliCommand::Conflicts(_) | CliCommand::Skip(_) => ServerSides::SUBSCRIBER,
-        CliCommand::Wait(options) if options.lsn.is_some() => ServerSides::SUBSCRIBER,
-        CliCommand::Teardown(options) if options.without_slot => ServerSides::SUBSCRIBER,
-        CliCommand::Setup(_)
-        | CliCommand::Wait(_)
-        | CliCommand::Teardown(_)
-        | CliCommand::Demo(_) => ServerSides::BOTH,
+        CliCommand::Wait(options) if options.lsn.is_some() => ServerSides::SUBSCRIBER.or_export(),
+        CliCommand::Teardown(options) if options.export_only => ServerSides::NEITHER,
+        CliCommand::Teardown(options) if options.without_slot => {
+            ServerSides::SUBSCRIBER.or_export()
+        }
+        CliCommand::Setup(_) | CliCommand::Wait(_) | CliCommand::Teardown(_) => {
+            ServerSides::BOTH.or_export()
+        }
+        CliCommand::Demo(_) => ServerSides::BOTH,
     }
 }
 
@@ -143,7 +146,9 @@ async fn run(command: CliCommand, config: config::Config) -> Result<ExitCode, St
         CliCommand::Init(_) | CliCommand::Completions(_) | CliCommand::Man(_) => {
             unreachable!("these commands read no configuration")
         }
-        CliCommand::Run => run::both(config).await,
+        CliCommand::Run => run::run_all(config).await,
+        CliCommand::Export(options) if options.runs_exporter() => run::export(config).await,
+        CliCommand::Export(options) => command::export::run(&config, &options).await,
         CliCommand::Produce => run::produce(config).await,
         CliCommand::Consume => run::consume(config).await,
         CliCommand::Status(options) => status::run(&config, &options).await,

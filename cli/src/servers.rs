@@ -6,6 +6,7 @@ pub(crate) mod copied;
 pub(crate) mod copy_progress;
 pub(crate) mod copy_targets;
 pub(crate) mod ddl;
+pub(crate) mod export;
 pub(crate) mod fan_out;
 pub(crate) mod out_of_sync;
 pub(crate) mod progress;

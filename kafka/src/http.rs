@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
-use reqwest::{Certificate, Client, Identity, StatusCode};
+use reqwest::{Certificate, Client, ClientBuilder, Identity, StatusCode};
 use walbraid_schemas::Registry;
 
 /// Everything but the unreserved characters of RFC 3986.
@@ -42,6 +42,17 @@ pub(crate) fn read_pem(path: Option<&Path>) -> Result<Vec<u8>, String> {
 
 /// Builds a client for `urls`.
 pub(crate) fn client(urls: &[String], tls: &HttpTls, timeout: Duration) -> Result<Client, String> {
+    configure_client(urls, tls, timeout)?
+        .build()
+        .map_err(describe)
+}
+
+/// The settings of a client for `urls`.
+pub(crate) fn configure_client(
+    urls: &[String],
+    tls: &HttpTls,
+    timeout: Duration,
+) -> Result<ClientBuilder, String> {
     let mut builder = Client::builder().user_agent("walbraid").timeout(timeout);
     let servers = Registry {
         urls: urls.to_vec(),
@@ -64,7 +75,7 @@ pub(crate) fn client(urls: &[String], tls: &HttpTls, timeout: Duration) -> Resul
             .map_err(|_| "a client certificate and its unencrypted key, both in PEM, are needed")?;
         builder = builder.identity(identity);
     }
-    builder.build().map_err(describe)
+    Ok(builder)
 }
 
 /// The error with its root cause, and without the URL, which may contain a password.

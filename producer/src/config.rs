@@ -59,6 +59,8 @@ pub struct Options {
     pub replicates_ddl: bool,
     /// Polls the published sequences, and writes their values with heartbeats.
     pub replicates_sequences: bool,
+    /// Adds the facts that an export needs, such as keys and defaults, to schemas and copies.
+    pub serves_export: bool,
 }
 
 /// The publisher and what is read there.

@@ -11,7 +11,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::{Assembler, Decoder, Encoder, Protocol};
@@ -72,6 +72,7 @@ pub fn run_with_options(
         backoff,
         copier: TableCopier::default(),
         confirmed: watch::Sender::new(Lsn::INVALID),
+        inventory_request: Arc::default(),
         trouble: None,
         has_logged_in: false,
         settled: None,
@@ -116,6 +117,8 @@ struct Producer {
     copier: TableCopier,
     /// The confirmed LSN, from each claim's [`Confirmer`] to the copier, which outlives claims.
     confirmed: watch::Sender<Lsn>,
+    /// From the copier, which reads the control topic, to each claim's inventory task.
+    inventory_request: Arc<Notify>,
     /// What was warned of and is not over.
     trouble: Option<String>,
     /// Kafka and the registry have accepted this process, so a refused login is retried.
@@ -346,8 +349,11 @@ impl Producer {
                 self.is_well();
                 if !is_draining {
                     let copier = std::mem::take(&mut self.copier);
-                    let confirmed = self.confirmed.subscribe();
-                    self.copier = copier.serving(&self.steps(), preflight, &session, confirmed);
+                    let links = (
+                        self.confirmed.subscribe(),
+                        Arc::clone(&self.inventory_request),
+                    );
+                    self.copier = copier.serving(&self.steps(), preflight, &session, links);
                 }
                 let since = Instant::now();
                 let mut names = std::mem::take(&mut self.names);
@@ -524,6 +530,8 @@ impl Producer {
             until: is_temporary.then_some(session.timelines.wal_end),
             local_origin_only: publisher.local_origin_only,
             replicates_sequences: self.options.replicates_sequences,
+            serves_export: self.options.serves_export,
+            inventory_request: Arc::clone(&self.inventory_request),
             silence: Duration::from_millis(silence_ms.max(intervals.receive_timeout_ms)),
             retry_backoff_max_ms: intervals.retry_backoff_max_ms,
             shutdown_timeout: Duration::from_millis(intervals.shutdown_timeout_ms),

@@ -16,11 +16,12 @@ mod throttle;
 
 use std::sync::Arc;
 
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use walbraid_kafka::snapshot::{SideTopics, VALUE_BYTES_MAX};
 use walbraid_schemas::{Incarnation, Lsn};
 
+pub use self::plan::describe_tables;
 use self::throttle::CopyThrottle;
 use crate::claim::session::WalsenderSession;
 use crate::claim::steps::{ClaimPreflight, ClaimSteps};
@@ -45,6 +46,8 @@ struct CopierContext {
     throttle: CopyThrottle,
     /// The LSN up to which all lanes are in Kafka.
     confirmed: watch::Receiver<Lsn>,
+    inventory_request: Arc<Notify>,
+    serves_export: bool,
     metrics: ProducerMetrics,
 }
 
@@ -59,7 +62,7 @@ impl TableCopier {
         steps: &ClaimSteps<'_>,
         preflight: &ClaimPreflight,
         session: &WalsenderSession,
-        confirmed: watch::Receiver<Lsn>,
+        (confirmed, inventory_request): (watch::Receiver<Lsn>, Arc<Notify>),
     ) -> Self {
         let history = WalHistory {
             incarnation: preflight.before.incarnation,
@@ -86,6 +89,8 @@ impl TableCopier {
                 .min(VALUE_BYTES_MAX),
             throttle: CopyThrottle::new(settings.max_bytes_per_second),
             confirmed,
+            inventory_request,
+            serves_export: steps.options.serves_export,
             metrics: steps.metrics.clone(),
         })));
         Self(Some((history, task)))

@@ -20,6 +20,7 @@ mod ddl;
 mod distance;
 mod drain;
 mod end_to_end;
+mod export;
 mod identity;
 mod lanes;
 mod latency;
@@ -73,6 +74,15 @@ async fn main() -> ExitCode {
             let (rounds, percent) = (number(2).unwrap_or(3), number(3).unwrap_or(100));
             let Some(passed) = end_to_end::run(parts, rounds.max(1), percent.max(1)).await else {
                 eprintln!("unknown part in \"{parts}\"; bin/bench without arguments lists them");
+                return ExitCode::from(2);
+            };
+            passed
+        }
+        Some("export") => {
+            let part = arguments.get(1).map_or("all", String::as_str);
+            let (rounds, percent) = (number(2).unwrap_or(3), number(3).unwrap_or(100));
+            let Some(passed) = export::run(part, rounds.max(1), percent.max(1).into()).await else {
+                eprintln!("the part must be all, throughput, latency, large or tables");
                 return ExitCode::from(2);
             };
             passed

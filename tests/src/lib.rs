@@ -17,6 +17,7 @@ pub mod bank;
 pub mod bed;
 mod bytes;
 pub mod clients;
+pub mod committed;
 pub mod config;
 pub mod connect;
 pub mod disk;

@@ -15,6 +15,7 @@ from typing import NoReturn
 ROOT = Path(__file__).resolve().parents[2]
 ENVIRONMENTS = {
     "avro": ["fastavro==1.13.1"],
+    "kafka": ["confluent-kafka[avro]==2.16.2"],
     "lint": ["ruff==0.17.8", "mypy==2.5.0"],
 }
 

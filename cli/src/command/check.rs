@@ -8,6 +8,7 @@ mod access;
 mod backlog;
 mod copies;
 mod ddl;
+mod export;
 mod routing;
 mod sequences;
 
@@ -64,7 +65,8 @@ pub(crate) async fn run(config: &Config, options: &args::CheckArgs) -> Result<Ex
     findings.extend(owners(config, &findings).await);
     findings.extend(sequences::findings(config, set_up == SetUp::Yes).await);
     findings.extend(ddl::findings(config, set_up == SetUp::Yes).await);
-    findings.extend(config.sides.omitted().map(omitted));
+    let side = config.sides.omitted();
+    findings.extend(side.filter(|_| config.lone_export().is_none()).map(omitted));
     match set_up {
         SetUp::Yes if !config.sides.publisher => {}
         SetUp::Yes => match lost_slot(config).await {
@@ -109,6 +111,7 @@ async fn try_kafka(config: &Config, set_up: SetUp, findings: &mut Vec<Finding>) 
         findings.push(access::group(config).await);
     }
     copies::check(config, set_up, has_kafka, findings).await;
+    Box::pin(export::check(config, has_kafka, findings)).await;
     if has_topic && set_up == SetUp::Yes {
         findings.extend(backlog::check(config, has_registry).await);
     }

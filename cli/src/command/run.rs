@@ -1,6 +1,6 @@
-//! `walbraid produce`, `consume` and `run`: the pipelines, until told to stop.
+//! `walbraid produce`, `consume`, `export` and `run`: the pipelines, until told to stop.
 //!
-//! Owns what both need around them: the registry of metrics and its listener, and SIGTERM and
+//! Owns what all need around them: the registry of metrics and its listener, and SIGTERM and
 //! SIGINT, which ask the pipeline to finish what is in flight and end with exit code 0. A second
 //! signal ends the process at once; what was in flight is then done again at the next start.
 
@@ -12,6 +12,7 @@ use std::future::Future;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
+use futures_util::future::join_all;
 use prometheus_client::registry::Registry;
 use tokio::signal::unix::SignalKind;
 use tokio_util::sync::CancellationToken;
@@ -19,6 +20,7 @@ use walbraid_schemas::{Stop, StopKind};
 
 use crate::command::run::listener::HttpListener;
 use crate::config::Config;
+use crate::servers::export::require_export;
 use crate::servers::resume;
 use crate::servers::session::as_producer;
 use crate::signals::listen;
@@ -37,26 +39,34 @@ pub(crate) async fn consume(config: Config) -> Result<(), Stop> {
     run("consumer", &config, registry, shutdown, pipeline).await
 }
 
-/// Runs both. When one stops, the other finishes its work in progress and stops too.
-pub(crate) async fn both(config: Config) -> Result<(), Stop> {
+/// Runs the exporter.
+pub(crate) async fn export(config: Config) -> Result<(), Stop> {
     let (mut registry, shutdown) = (Registry::default(), CancellationToken::new());
-    let producer = producer(config.clone(), &mut registry, shutdown.clone());
-    let consumer = consumer(config.clone(), &mut registry, shutdown.clone());
-    let pipeline = async {
-        let (produced, consumed) = tokio::join!(
-            Box::pin(producer).inspect(|_| shutdown.cancel()),
-            Box::pin(consumer).inspect(|_| shutdown.cancel()),
-        );
-        produced.and(consumed)
+    let export = require_export(&config)?.clone();
+    let pipeline = walbraid_export::run(export, &mut registry, shutdown.clone());
+    run("exporter", &config, registry, shutdown, pipeline).await
+}
+
+/// Runs every configured part. When one stops, the others finish their work and stop too.
+pub(crate) async fn run_all(config: Config) -> Result<(), Stop> {
+    let (mut registry, shutdown) = (Registry::default(), CancellationToken::new());
+    let mut parts = vec![producer(config.clone(), &mut registry, shutdown.clone()).boxed_local()];
+    if config.sides.subscriber {
+        parts.push(consumer(config.clone(), &mut registry, shutdown.clone()).boxed_local());
+    }
+    if let Some(export) = config.export.clone() {
+        parts.push(walbraid_export::run(export, &mut registry, shutdown.clone()).boxed_local());
+    }
+    let role = match (config.sides.subscriber, &config.export) {
+        (true, None) => "producer and consumer",
+        (true, Some(_)) => "producer, consumer and exporter",
+        (false, _) => "producer and exporter",
     };
-    run(
-        "producer and consumer",
-        &config,
-        registry,
-        shutdown.clone(),
-        pipeline,
-    )
-    .await
+    let parts = parts
+        .into_iter()
+        .map(|part| part.inspect(|_| shutdown.cancel()));
+    let pipeline = join_all(parts).map(Result::from_iter);
+    run(role, &config, registry, shutdown.clone(), pipeline).await
 }
 
 fn producer(

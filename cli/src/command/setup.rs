@@ -15,6 +15,8 @@
 //! (`initial`) or from a command of the user's (`copy`). With neither, setup warns about tables
 //! whose row counts differ. If the slot is another subscriber's, `join` replaces steps 2 to 6.
 //!
+//! A stream with an export and no subscriber is set up by `export`.
+//!
 //! The DDL capture (`ddl`) belongs to the publisher's database, and is installed before step 1.
 //!
 //! Before any of it, all servers are looked at (`before`): what can be known to refuse does so
@@ -28,12 +30,11 @@ mod before;
 mod copy;
 mod create_schema;
 mod ddl;
+mod export;
 mod initial;
 mod join;
+mod source;
 
-use std::time::Duration;
-
-use tokio::time::Instant;
 use uuid::Uuid;
 use walbraid_consumer::marks;
 use walbraid_consumer::stream::{self, Announced, Stream};
@@ -44,6 +45,7 @@ use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 use walbraid_wire::replication::SystemIdentity;
 
 use self::create_schema::SchemaCreation;
+use self::source::SourceSetup;
 use crate::args;
 use crate::config::Config;
 use crate::report::output::line;
@@ -55,13 +57,19 @@ use crate::servers::resume;
 use crate::servers::session::{self, OrStop, Session};
 use crate::signals::Interrupts;
 
-/// How often a slot that another session holds is looked at.
-const SLOT_POLL_MS: u64 = 200;
-
 /// Runs setup.
 pub(crate) async fn run(config: &Config, options: &args::SetupArgs) -> Result<(), Stop> {
     let publisher = session::publisher(config, "walbraid setup").await?;
     let identity = fit(config, &publisher).await?;
+    export::check_tables(config, &publisher).await?;
+    if let Some(export) = config.lone_export() {
+        let source = SourceSetup {
+            config,
+            publisher: &publisher,
+            identity: &identity,
+        };
+        return Box::pin(source.set_up_lone_export(export, options)).await;
+    }
     let subscriber = session::writing_subscriber(config, "walbraid setup").await?;
     conflicts::refuse_before_setup(config, &subscriber).await?;
     let setup = SetupRun {
@@ -77,7 +85,7 @@ pub(crate) async fn run(config: &Config, options: &args::SetupArgs) -> Result<()
     let mut plan = setup.plan_schema().await?;
 
     let mut made = SetupProgress::default();
-    setup.install_capture(&mut made).await?;
+    setup.source().install_capture(&mut made).await?;
     match joinable {
         Some(joinable) => {
             setup
@@ -89,9 +97,8 @@ pub(crate) async fn run(config: &Config, options: &args::SetupArgs) -> Result<()
     if conflicts::track_deletes(config, &subscriber).await? {
         made.say(true, "triggers that track deletes on the subscriber");
     }
-    if made.nothing {
-        line("the stream is already set up");
-    }
+    export::create_topics(config, &mut made).await?;
+    made.conclude();
     Ok(())
 }
 
@@ -136,6 +143,14 @@ struct SetupRun<'a> {
 }
 
 impl SetupRun<'_> {
+    fn source(&self) -> SourceSetup<'_> {
+        SourceSetup {
+            config: self.config,
+            publisher: self.publisher,
+            identity: &self.identity,
+        }
+    }
+
     /// The stream as it is configured, with an incarnation of its own.
     fn configured(&self) -> Stream {
         let producer = &self.config.producer;
@@ -205,7 +220,11 @@ impl SetupRun<'_> {
     }
 
     async fn make(&self, mut stream: Stream, made: &mut SetupProgress) -> Result<(), Stop> {
-        self.topic(&stream, made).await?;
+        let claim = async {
+            let claimed = stream::claim_topic(self.subscriber, &stream.name).await;
+            claimed.map_err(Failure::into_stop)
+        };
+        self.source().create_topic(claim, made).await?;
         self.side_topics(made).await?;
         // Taken before the slot exists, so that DDL during the copy is noticed.
         let inventory = out_of_sync::inventory(self.config).await?;
@@ -227,7 +246,10 @@ impl SetupRun<'_> {
         made: &mut SetupProgress,
     ) -> Result<(), Stop> {
         let config = &self.config.producer;
-        stream.start_lsn = self.first_heartbeat(&stream, made).await?;
+        stream.start_lsn = self
+            .source()
+            .first_heartbeat(stream.incarnation, stream.start_lsn, made)
+            .await?;
         self.request_copies(&inventory, made).await?;
         if self.copy.is_some() {
             let marked = walbraid_consumer::conflicts::mark_copied(self.subscriber, &stream.name);
@@ -252,37 +274,13 @@ impl SetupRun<'_> {
         Ok(())
     }
 
-    async fn topic(&self, stream: &Stream, made: &mut SetupProgress) -> Result<(), Stop> {
-        let (kafka, limits) = (&self.config.producer.kafka, &self.config.producer.limits);
-        let mut found = topic::inspect(kafka).await?;
-        let missing = found.is_none();
-        if missing {
-            let claimed = stream::claim_topic(self.subscriber, &stream.name).await;
-            claimed.map_err(Failure::into_stop)?;
-            topic::create(kafka).await?;
-            found = topic::inspect(kafka).await?;
-        }
-        if let Some(stop) = topic::unfit_for_new(found.as_ref(), kafka, limits) {
-            return Err(stop);
-        }
-        let partitions = match kafka.partitions {
-            1 => "1 partition".to_owned(),
-            many => format!("{many} partitions"),
-        };
-        made.say(
-            missing,
-            &format!("topic \"{}\" with {partitions}", kafka.topic),
-        );
-        Ok(())
-    }
-
     /// The slot's consistent point, and the signals if a copy has begun to listen for them.
     async fn slot(
         &self,
         name: &str,
         made: &mut SetupProgress,
     ) -> Result<(Lsn, Option<Interrupts>), Stop> {
-        let found = self.settled_slot(name).await?;
+        let found = self.source().settled_slot(name).await?;
         let (start, interrupts) = match (found, self.copy) {
             (None, None) => (slot::create(&self.config.producer.publisher).await?, None),
             (None, Some(command)) => {
@@ -296,81 +294,6 @@ impl SetupRun<'_> {
         made.slot_stands = true;
         made.say(found.is_none(), &format!("slot \"{name}\" at {start}"));
         Ok((start, interrupts))
-    }
-
-    /// Where the slot stands, if there is one, once nobody holds it: a run that was ended while it
-    /// made the slot leaves a walsender behind, which notices it a second later. Until then the
-    /// slot has no consistent point, and it goes with that walsender.
-    async fn settled_slot(&self, name: &str) -> Result<Option<Lsn>, Stop> {
-        let patience_ms = u64::from(self.config.producer.publisher.slot_lock_timeout_ms);
-        let began = Instant::now();
-        let mut told = false;
-        loop {
-            let found = slot::inspect(self.publisher, name).await;
-            let Some(slot) = found.or_stop("publisher")? else {
-                return Ok(None);
-            };
-            self.usable(Some(&slot), name)?;
-            if let (None, Some(start)) = (slot.active_pid, slot.confirmed_flush_lsn) {
-                return Ok(Some(start));
-            }
-            if patience_ms > 0 && began.elapsed() >= Duration::from_millis(patience_ms) {
-                let holder = slot::holder(self.publisher, name).await;
-                return Err(slot::in_use(name, holder.or_stop("publisher")?.as_ref()));
-            }
-            if !told {
-                tracing::warn!(
-                    "slot \"{name}\" is held by another session; waiting for it to be \
-                                released"
-                );
-                told = true;
-            }
-            tokio::time::sleep(Duration::from_millis(SLOT_POLL_MS)).await;
-        }
-    }
-
-    fn usable(&self, slot: Option<&slot::Slot>, name: &str) -> Result<(), Stop> {
-        let database = self.identity.database.as_deref().unwrap_or_default();
-        slot::unfit(slot, name, database).map_or(Ok(()), Err)
-    }
-
-    /// Where the log starts.
-    async fn first_heartbeat(
-        &self,
-        stream: &Stream,
-        made: &mut SetupProgress,
-    ) -> Result<Lsn, Stop> {
-        let config = &self.config.producer;
-        let newest = lane::inspect(&config.kafka).await?.newest;
-        let there = match newest {
-            None => false,
-            Some(found) if found.envelope.incarnation == stream.incarnation => true,
-            Some(found) => {
-                return Err(before::foreign_log(
-                    &config.kafka.topic,
-                    found.envelope.incarnation,
-                ));
-            }
-        };
-        let (incarnation, timeline) = (stream.incarnation, self.identity.timeline);
-        let start = match there {
-            true => walbraid_producer::log_start(config, incarnation).await?,
-            false => {
-                let start = stream.start_lsn;
-                let options = &self.config.producer_options;
-                walbraid_producer::first_heartbeat_with_options(
-                    config,
-                    options,
-                    incarnation,
-                    timeline,
-                    start,
-                )
-                .await?;
-                start
-            }
-        };
-        made.say(!there, &format!("first record of the topic at {start}"));
-        Ok(start)
     }
 
     /// Looks whether everything of a stream that is ready is there.
@@ -403,7 +326,8 @@ impl SetupRun<'_> {
         let slot = slot::inspect(self.publisher, &stream.slot)
             .await
             .or_stop("publisher")?;
-        self.usable(slot.as_ref(), &stream.slot)
+        self.source()
+            .usable(slot.as_ref(), &stream.slot)
             .map_err(|stop| stop.hint(slot::BEGIN_ANEW))?;
         made.say(false, &format!("slot \"{}\"", stream.slot));
         let options = resume::producer_options(self.config);
@@ -459,6 +383,12 @@ impl SetupProgress {
             if made { "created" } else { "found" }
         ));
         self.nothing &= !made;
+    }
+
+    fn conclude(&self) {
+        if self.nothing {
+            line("the stream is already set up");
+        }
     }
 
     /// A stop while the stream is being made says what stays, and how it is taken away.

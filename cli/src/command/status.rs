@@ -8,6 +8,7 @@
 //! What is read here is judged in `lane`.
 
 mod copies;
+mod export;
 mod lane;
 mod monitor;
 mod out_of_sync;
@@ -41,6 +42,7 @@ use crate::servers::progress;
 use crate::servers::refusal;
 use crate::servers::session::{self, OrStop};
 use crate::servers::unknown_stream;
+use export::ExportReport;
 use lane::{LaneReport, SideLiveness};
 use prepared::{OnPublisher, PreparedSummary};
 
@@ -93,6 +95,10 @@ async fn report(config: &Config, options: &StatusArgs) -> Result<(), Stop> {
     }
     let order = answers.subscriber.as_ref().map(|one| one.order.name());
     let omitted = config.sides.omitted();
+    let (export, link_lsn) = (
+        answers.export.as_ref(),
+        lanes.iter().filter_map(|one| one.link_lsn).max(),
+    );
     let marks = answers.subscriber.as_ref().map(|one| &one.marks[..]);
     let copies = answers.subscriber.as_ref().map(|one| &one.copies);
     let reports = answers.subscriber.as_ref().map(|one| &one.reports[..]);
@@ -110,6 +116,7 @@ async fn report(config: &Config, options: &StatusArgs) -> Result<(), Stop> {
             "deferred_statements": copies.map(copies::statements_json),
             "ddl_reports": reports.map(reports::to_json),
             "schema_change": schema_change.map(RunningSchemaChange::to_json),
+            "export": export.map(|export| export.to_json(link_lsn)),
             "away": away,
             "not_configured": omitted.as_slice(),
         }));
@@ -124,17 +131,20 @@ async fn report(config: &Config, options: &StatusArgs) -> Result<(), Stop> {
         }
         out_of_sync::print(marks.unwrap_or_default());
         print_reports(reports.unwrap_or_default());
+        if let Some(export) = export {
+            export.print(link_lsn);
+        }
         for stop in &answers.away {
             line(format_args!("unavailable: {}", stop.message));
         }
-        if let Some(side) = omitted {
+        if let Some(side) = omitted.filter(|_| config.lone_export().is_none()) {
             line(format_args!(
                 "the {side} was not queried: \"{side}.url\" is not set"
             ));
         }
     }
-    answers.away.into_iter().next().map_or(Ok(()), Err)?;
-    monitor::check(options, &lanes)
+    answers.away.first().cloned().map_or(Ok(()), Err)?;
+    monitor::check(options, &lanes, export)
 }
 
 fn print_reports(reports: &[DdlReport]) {
@@ -164,6 +174,7 @@ struct ServerAnswers<'a> {
     config: &'a Config,
     subscriber: Option<SubscriberStatus>,
     publisher: Option<PublisherStatus>,
+    export: Option<ExportReport>,
     /// The stream's slot.
     slot: String,
     /// The end of each lane.
@@ -181,9 +192,10 @@ impl<'a> ServerAnswers<'a> {
         let mut slot = config.producer.publisher.slot.clone();
         // Creating the Kafka and HTTP clients blocks. They come first, so that this time does not
         // count against the databases' timeouts.
-        let (ends, registry_away, subscriber, mut publisher) = tokio::join!(
+        let (ends, registry_away, export, subscriber, mut publisher) = tokio::join!(
             inspect_all(&config.producer.kafka, refusal::PATIENCE),
             unreachable_registry(config),
+            Box::pin(ask_export(config)),
             promptly("subscriber", sides.subscriber, ask_subscriber(config)),
             promptly("publisher", sides.publisher, ask_publisher(config, &slot)),
         );
@@ -201,10 +213,13 @@ impl<'a> ServerAnswers<'a> {
         let publisher = publisher.map_err(|stop| away.push(stop)).ok().flatten();
         away.extend(ends.as_ref().err().cloned());
         away.extend(registry_away.clone());
+        // If Kafka is unreachable, that is reported once.
+        away.extend(export.as_ref().err().filter(|_| ends.is_ok()).cloned());
         Ok(Self {
             config,
             subscriber,
             publisher,
+            export: export.ok().flatten(),
             slot,
             ends,
             registry_away,
@@ -232,8 +247,7 @@ impl<'a> ServerAnswers<'a> {
         let silent = match (producer, publisher, end) {
             _ if first.is_some() => first.and_then(|first| first.silent),
             (SideLiveness::Yes, Some(publisher), Some(end)) => {
-                silence::of_producer((&self.config.producer.kafka, intervals), publisher.lsn, end)
-                    .await
+                silence::of_producer(self.config, publisher.lsn, end).await
             }
             (_, None, Some(end)) => silence::of_topic(intervals, end),
             _ => None,
@@ -352,6 +366,20 @@ async fn ask_subscriber(config: &Config) -> Result<SubscriberStatus, Stop> {
         holders: holders.map_err(Failure::into_stop)?,
         lanes,
     })
+}
+
+async fn ask_export(config: &Config) -> Result<Option<ExportReport>, Stop> {
+    let Some(export) = &config.export else {
+        return Ok(None);
+    };
+    let read = tokio::time::timeout(3 * refusal::PATIENCE, ExportReport::read(export)).await;
+    let late = |_| {
+        Stop::new(
+            StopKind::KafkaUnreachable,
+            "the export's state was not read in time",
+        )
+    };
+    read.map_err(late)?.map(Some)
 }
 
 /// Why the registry cannot be used, if it cannot.

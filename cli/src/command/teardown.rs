@@ -11,6 +11,7 @@
 //! the publisher: a slot of that name may be another's.
 
 mod capture;
+mod export;
 mod ownership;
 mod shared;
 mod unapplied;
@@ -23,6 +24,7 @@ use walbraid_producer::config::Kafka;
 use walbraid_producer::{lane, slot, topic};
 use walbraid_schemas::{Stop, StopKind};
 
+use self::export::ExportTeardown;
 use self::shared::StreamSharing;
 use crate::args::TeardownArgs;
 use crate::config::Config;
@@ -49,17 +51,21 @@ pub(crate) async fn run(config: &Config, options: &TeardownArgs) -> Result<(), S
     } else {
         OnLoss::Ask
     };
-    let removed = remove_from(
-        config,
-        options.without_slot,
-        options.all_subscribers,
-        on_loss,
-    )
-    .await?;
+    let export = ExportTeardown::prepare(config, options, on_loss).await?;
+    let mut removed = Vec::new();
+    if !options.export_only && config.lone_export().is_none() {
+        let (without_slot, all) = (options.without_slot, options.all_subscribers);
+        removed = remove_from(config, without_slot, all, on_loss).await?;
+    }
+    if let Some(export) = export {
+        Box::pin(export.remove(&mut removed)).await?;
+    }
     removed
         .iter()
         .for_each(|what| line(format_args!("removed {what}")));
-    if removed.is_empty() {
+    if removed.is_empty() && (options.export_only || config.lone_export().is_some()) {
+        line("nothing to remove: the export is not set up");
+    } else if removed.is_empty() {
         line(format_args!(
             "nothing to remove: stream \"{}\" does not exist on this subscriber",
             config.stream
@@ -124,7 +130,7 @@ async fn remove_from(
             remove_shared(
                 config,
                 publisher.as_ref(),
-                &subscriber,
+                Some(&subscriber),
                 (&stream, ready),
                 &sharing,
                 &mut removed,
@@ -168,7 +174,7 @@ async fn idle_publisher(config: &Config, stream: &Stream) -> Result<Session, Sto
 async fn remove_shared(
     config: &Config,
     publisher: Option<&Session>,
-    subscriber: &Session,
+    subscriber: Option<&Session>,
     (stream, ready): (&Stream, bool),
     sharing: &StreamSharing,
     removed: &mut Vec<String>,
@@ -187,10 +193,12 @@ async fn remove_shared(
     }
     let mut producer = config.producer.clone();
     producer.kafka.topic.clone_from(&stream.topic);
-    let made = stream::made_topic(subscriber, &stream.name)
-        .await
-        .map_err(Failure::into_stop)?;
-    let made = made || sharing.inherits_topic();
+    let mut made = sharing.inherits_topic();
+    if let Some(subscriber) = subscriber {
+        made |= stream::made_topic(subscriber, &stream.name)
+            .await
+            .map_err(Failure::into_stop)?;
+    }
     let whose = whose_log(&producer.kafka, stream).await?;
     if subjects_are_ours(whose, made, ready) {
         let mut tables = match publisher {

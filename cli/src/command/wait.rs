@@ -1,4 +1,5 @@
-//! `walbraid wait`: until the subscriber has flushed a WAL position of the publisher.
+//! `walbraid wait`: until the subscriber has flushed a WAL position of the publisher, and the
+//! export has committed it.
 //!
 //! Two things can say that it has: the lane's row, which the consumer writes about once a second
 //! and which also knows up to where the publisher has nothing more; and, sooner, the progress that
@@ -11,6 +12,7 @@
 //! over. A server that is away for a while is waited for as well.
 
 mod copies;
+mod export;
 
 use std::cell::OnceCell;
 use std::time::{Duration, SystemTime};
@@ -24,6 +26,7 @@ use walbraid_producer::{inspect, lane, slot};
 use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::{Body, Lsn, Stop, StopKind};
 
+use self::export::ExportWait;
 use crate::args;
 use crate::config::Config;
 use crate::report::output::line;
@@ -46,9 +49,23 @@ const ROW_AGE_MS: u64 = 1_500;
 
 /// Runs the command and says what was reached.
 pub(crate) async fn run(config: &Config, options: &args::WaitArgs) -> Result<(), Stop> {
-    let reached = wait(config, options.lsn, options.timeout).await?;
-    out_of_sync::warn(config, options.lsn.is_none()).await;
-    line(format_args!("flushed {reached}"));
+    let deadline = options.timeout.map(|timeout| Instant::now() + timeout);
+    let mut lsn = options.lsn;
+    if config.lone_export().is_none() {
+        let reached = wait(config, options.lsn, options.timeout).await?;
+        out_of_sync::warn(config, options.lsn.is_none()).await;
+        line(format_args!("flushed {reached}"));
+        lsn = Some(reached);
+    }
+    if let Some(export) = &config.export {
+        let lsn = match lsn {
+            Some(lsn) => lsn,
+            None => publisher_lsn(config).await?,
+        };
+        let waiting = ExportWait::new(config, export, lsn, options.lsn.is_none());
+        Box::pin(waiting.run(deadline)).await?;
+        line(format_args!("exported {lsn}"));
+    }
     Ok(())
 }
 
@@ -134,6 +151,7 @@ impl<'a> CatchUpWait<'a> {
                 (lsn, ahead.collect())
             }
         };
+        progress::wake_producer(config, "walbraid wait").await;
         Ok(Self {
             config,
             stream,

@@ -59,9 +59,9 @@ fn rule(name: &str) -> PropertyRule {
         "group.protocol" | "group.protocol.type" | "group.remote.assignor" => {
             PropertyRule::Refused(MEMBERS)
         }
-        "transaction.timeout.ms" => {
-            PropertyRule::Refused("walbraid does not use Kafka transactions.")
-        }
+        "transaction.timeout.ms" => PropertyRule::Refused(
+            "Only the export uses transactions: set export.transaction_timeout_ms.",
+        ),
         "metadata.broker.list" => PropertyRule::Refused("Write \"bootstrap.servers\"."),
         "topic.blacklist" => PropertyRule::Refused("Set the topic with kafka.topic."),
         _ => PropertyRule::Free,

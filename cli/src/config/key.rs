@@ -4,6 +4,8 @@
 //! these, with the same defaults and units; a test compares them. What a value means is said there;
 //! what is done with it is in [`super`]. Properties of librdkafka are in [`super::kafka`].
 
+mod export;
+
 /// One key.
 pub(crate) struct ConfigKey {
     /// Section and name, as written with `--set`: `publisher.url`.
@@ -121,10 +123,15 @@ pub(crate) const SECTIONS: &[&str] = &[
     "lanes",
     "conflicts",
     "metrics",
+    "export",
 ];
 
-/// The keys, in the order of the documentation.
-pub(crate) const KEYS: &[ConfigKey] = &[
+/// All keys, in the order of the documentation.
+pub(crate) fn list_keys() -> impl Iterator<Item = &'static ConfigKey> + Clone {
+    KEYS.iter().chain(export::KEYS)
+}
+
+const KEYS: &[ConfigKey] = &[
     key("stream", Text, Required, ""),
     key("publisher.url", Text, Required, ""),
     key("publisher.publication", List, Required, ""),
@@ -444,7 +451,7 @@ pub(crate) const KEYS: &[ConfigKey] = &[
 
 /// The key of that name.
 pub(crate) fn find(name: &str) -> Option<&'static ConfigKey> {
-    let general = KEYS.iter().find(|key| key.name == name);
+    let general = list_keys().find(|key| key.name == name);
     general.or_else(|| Some(table_override(name)?.1))
 }
 
@@ -496,8 +503,7 @@ mod tests {
                 (name.replace('`', ""), default.to_owned(), unit.to_owned())
             })
             .collect();
-        let known: Vec<(String, String, String)> = KEYS
-            .iter()
+        let known: Vec<(String, String, String)> = list_keys()
             .map(|key| {
                 let default = match key.presence {
                     Required => "required",
@@ -512,7 +518,7 @@ mod tests {
 
     #[test]
     fn every_key_is_in_a_section_there_is() {
-        for key in KEYS {
+        for key in list_keys() {
             let section = key.name.split_once('.').map(|(section, _)| section);
             assert!(
                 section.is_none_or(|name| SECTIONS.contains(&name)),

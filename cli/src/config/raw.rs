@@ -242,9 +242,7 @@ impl RawConfig {
 
 /// Every name that may be typed.
 fn names() -> impl Iterator<Item = String> {
-    let ours = key::KEYS
-        .iter()
-        .map(|ConfigKey { name, .. }| (*name).to_owned());
+    let ours = key::list_keys().map(|ConfigKey { name, .. }| (*name).to_owned());
     ours.chain(property::all().map(|(name, _)| format!("kafka.{name}")))
 }
 

@@ -15,6 +15,8 @@ pub(crate) struct ServerSides {
     pub(crate) publisher: bool,
     pub(crate) subscriber: bool,
     needs_any: bool,
+    /// Whether an export can take the subscriber's place.
+    accepts_export: bool,
 }
 
 impl ServerSides {
@@ -34,6 +36,15 @@ impl ServerSides {
             publisher,
             subscriber,
             needs_any: true,
+            accepts_export: false,
+        }
+    }
+
+    /// The need of a command that also serves a stream with an export and no subscriber.
+    pub(crate) const fn or_export(self) -> Self {
+        Self {
+            accepts_export: true,
+            ..self
         }
     }
 
@@ -41,8 +52,10 @@ impl ServerSides {
     pub(super) fn with_given(self, typed: &RawConfig) -> Self {
         let given = |key| typed.entries.contains_key(key);
         let publisher = self.publisher || given("publisher.url");
-        match Self::new(publisher, self.subscriber || given("subscriber.url")) {
-            Self::EITHER if self.needs_any => Self::BOTH,
+        let has_export = typed.entries.keys().any(|key| key.starts_with("export."));
+        let needs_subscriber = self.subscriber && !(self.accepts_export && has_export);
+        match Self::new(publisher, needs_subscriber || given("subscriber.url")) {
+            Self::EITHER if self.needs_any && !has_export => Self::BOTH,
             sides => sides,
         }
     }

@@ -7,6 +7,7 @@
 //! never leaves [`validate`].
 
 mod conflicts;
+mod export;
 mod registry;
 mod replication;
 mod routing;
@@ -18,6 +19,7 @@ use std::time::Duration;
 
 use walbraid_consumer::config as consumer;
 use walbraid_consumer::config::{Pattern, PatternError};
+use walbraid_export::ExportConfig;
 use walbraid_kafka::registry::RegistryClient;
 use walbraid_producer::config::{self as producer, RECORD_BYTES_MIN};
 use walbraid_schemas::Stop;
@@ -52,11 +54,18 @@ pub(crate) struct Config {
     pub(crate) consumer: consumer::Config,
     /// The consumer's further settings.
     pub(crate) consumer_options: consumer::Options,
+    /// The export, if there is one.
+    pub(crate) export: Option<ExportConfig>,
     /// Where metrics and health are served, if anywhere.
     pub(crate) listen: Option<SocketAddr>,
 }
 
 impl Config {
+    /// The export, if this configuration has one and no subscriber.
+    pub(crate) fn lone_export(&self) -> Option<&ExportConfig> {
+        self.export.as_ref().filter(|_| !self.sides.subscriber)
+    }
+
     /// A registry client for the subjects of `topic`.
     pub(crate) fn registry(&self, topic: &str) -> Result<RegistryClient, Stop> {
         RegistryClient::new(
@@ -84,7 +93,7 @@ pub(crate) fn validate(
         violations: typed.violations,
     };
     // Every key by itself first, in the order of the documentation.
-    key::KEYS.iter().for_each(|key| drop(check.value(key.name)));
+    key::list_keys().for_each(|key| drop(check.value(key.name)));
     let stream = check.text("stream");
     let publisher = check.connect("publisher.url", surroundings);
     let subscriber = check.connect("subscriber.url", surroundings);
@@ -110,35 +119,43 @@ pub(crate) fn validate(
     let publisher = publisher.map(|connect| check.publisher(connect));
     let subscriber = subscriber.map(|connect| check.subscriber(connect));
     let shutdown_timeout_ms = check.number("consumer.shutdown_timeout_ms");
-    match (publisher, subscriber) {
-        (Some(publisher), Some(subscriber)) if check.violations.is_empty() => Ok(Config {
-            consumer: consumer::Config {
-                stream: stream.clone(),
-                subscriber,
-                kafka: consumer::Kafka {
-                    properties: properties.for_consumer(),
-                    topic: kafka.topic.clone(),
-                    group_id: properties.get("group.id").map(str::to_owned),
-                },
-                registry: registry.clone(),
-                apply,
-                shutdown_timeout_ms,
+    let (Some(publisher), Some(subscriber)) = (publisher, subscriber) else {
+        return Err(check.violations);
+    };
+    let mut config = Config {
+        consumer: consumer::Config {
+            stream: stream.clone(),
+            subscriber,
+            kafka: consumer::Kafka {
+                properties: properties.for_consumer(),
+                topic: kafka.topic.clone(),
+                group_id: properties.get("group.id").map(str::to_owned),
             },
-            consumer_options,
-            producer_options,
-            producer: producer::Config {
-                stream: stream.clone(),
-                publisher,
-                kafka,
-                registry,
-                limits,
-                intervals,
-            },
-            stream,
-            sides: check.sides,
-            listen,
-        }),
-        _ => Err(check.violations),
+            registry: registry.clone(),
+            apply,
+            shutdown_timeout_ms,
+        },
+        consumer_options,
+        producer_options,
+        producer: producer::Config {
+            stream: stream.clone(),
+            publisher,
+            kafka,
+            registry,
+            limits,
+            intervals,
+        },
+        stream,
+        sides: check.sides,
+        export: None,
+        listen,
+    };
+    config.export = export::read_section(&mut check, &config);
+    config.producer_options.serves_export = config.export.is_some();
+    if check.violations.is_empty() {
+        Ok(config)
+    } else {
+        Err(check.violations)
     }
 }
 

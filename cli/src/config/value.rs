@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn every_default_is_right() {
-        for key in key::KEYS {
+        for key in key::list_keys() {
             if let KeyPresence::Default(text) = key.presence {
                 let value = ConfigValue::read(key, RawValue::Text(text.to_owned()));
                 assert!(value.is_ok(), "{}: {value:?}", key.name);

@@ -136,8 +136,11 @@ async fn is_group_taken(
     match users.is_empty() {
         // The first subscriber's group is registered only when it leaves.
         true => {
-            Ok(group == format!("walbraid.{producer_stream}")
-                || roster.is_group_used(&group).await?)
+            let is_first = |one: &Subscriber| one.id == FIRST && one.group.is_some();
+            Ok(
+                group == format!("walbraid.{producer_stream}") && !subscribers.iter().any(is_first)
+                    || roster.is_group_used(&group).await?,
+            )
         }
         false => Ok(users
             .iter()
@@ -147,16 +150,26 @@ async fn is_group_taken(
 
 /// Adds this subscriber to the roster.
 pub(crate) async fn register(config: &Config, id: &str, producer_stream: &str) -> Result<(), Stop> {
-    let entry = |id: &str, group: Option<String>| {
-        let mut subscriber = Subscriber::default();
-        subscriber.id = id.to_owned();
-        subscriber.group = group;
-        subscriber.producer_stream = producer_stream.to_owned();
-        subscriber
-    };
-    let roster = roster(config);
-    let mut entries = Vec::from_iter(roster.read().await?.is_empty().then(|| entry(FIRST, None)));
-    entries.push(entry(id, Some(config.consumer.group_id())));
+    let mut entry = Subscriber::default();
+    (entry.id, entry.group) = (id.to_owned(), Some(config.consumer.group_id()));
+    producer_stream.clone_into(&mut entry.producer_stream);
+    register_entry(config, entry).await
+}
+
+/// Adds the export that creates the stream. No subscriber is then the first one.
+pub(crate) async fn register_founder(config: &Config, entry: Subscriber) -> Result<(), Stop> {
+    let mut first = entry.clone();
+    (first.id, first.has_left) = (FIRST.to_owned(), true);
+    roster(config).write(&[first]).await?;
+    register_entry(config, entry).await
+}
+
+/// Adds a subscriber or an export to the roster, after the first subscriber.
+pub(crate) async fn register_entry(config: &Config, entry: Subscriber) -> Result<(), Stop> {
+    let (roster, mut first) = (roster(config), Subscriber::default());
+    (first.id, first.producer_stream) = (FIRST.to_owned(), entry.producer_stream.clone());
+    let mut entries = Vec::from_iter(roster.read().await?.is_empty().then_some(first));
+    entries.push(entry);
     roster.write(&entries).await?;
     let topic = &config.producer.kafka.topic;
     let subject = names::table_subject(topic, SHARED.0, SHARED.1);

@@ -18,6 +18,7 @@ use bytes::BytesMut;
 use futures_util::future::try_join_all;
 use tokio_util::sync::CancellationToken;
 use walbraid_kafka::topic::SchemaScan;
+use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::merge::Merge;
 use walbraid_schemas::{Body, Incarnation, Lsn, Part, Stop, StopKind, Table, envelope};
@@ -34,6 +35,7 @@ use crate::log::table_cache::Tables;
 use crate::log::topic;
 use crate::metrics::{LaneMetrics, Metrics};
 
+/// The smallest queue of a lane's client. The lanes share that of `consumer.memory_bytes`.
 const QUEUE_BYTES: usize = 2 << 20;
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(20);
 const FOLLOW_POLL: Duration = Duration::from_millis(20);
@@ -46,6 +48,10 @@ pub enum Start {
     Lsn(Lsn),
     /// About this many records before the end of each lane.
     Recent(u32),
+    /// With the first transaction that ends above this LSN. Fails if it is not in the topic.
+    After(Lsn),
+    /// As [`Start::After`], with an LSN that the topic has recently reached.
+    End,
 }
 
 /// A transaction or a piece of one. If a piece with number 0 follows an unfinished transaction,
@@ -76,6 +82,8 @@ pub struct TransactionReader {
     first_start_lsn: Lsn,
     /// The end of the last transaction that was returned.
     end_lsn: Lsn,
+    /// The end of the last transaction or heartbeat that left the merge.
+    covered_lsn: Lsn,
     lanes: Vec<LaneReader>,
     merge: Merge<()>,
     fragments: BytesMut,
@@ -117,12 +125,11 @@ impl TransactionReader {
         position: &ReadPosition,
         follows: bool,
     ) -> Result<Self, Failure> {
-        let start = Start::Lsn(Lsn(position.end_lsn.0.saturating_add(1)));
+        let start = Start::After(position.end_lsn);
         let connected = Self::connect(config, options, start, follows).await?;
         let emptied = || Failure::Definite(topic::emptied(&config.kafka.topic));
         let (mut reader, _) = connected.ok_or_else(emptied)?;
         position.require_incarnation(reader.incarnation)?;
-        reader.is_resumed = true;
         reader.first_start_lsn = position.start_lsn;
         let lanes = (0..).zip(&position.lanes);
         let opened = lanes.map(|(number, lane)| reader.open_lane(number, *lane));
@@ -146,6 +153,23 @@ impl TransactionReader {
         }
     }
 
+    /// Every transaction that ends up to this LSN has been returned, or precedes the start.
+    pub fn covered_lsn(&self) -> Lsn {
+        self.covered_lsn
+    }
+
+    /// The incarnation that is being read.
+    pub fn incarnation(&self) -> Incarnation {
+        self.incarnation
+    }
+
+    /// The last inventories, at most two, that were read since the previous call. They can be ahead
+    /// of the position, and a resumed reader can repeat them.
+    pub fn take_inventories(&mut self) -> Vec<Inventory> {
+        let first = self.lanes.first_mut();
+        first.map_or_else(Vec::new, |lane| std::mem::take(&mut lane.inventories))
+    }
+
     /// A reader without lanes, and the newest layout of the topic.
     async fn connect(
         config: &Config,
@@ -154,7 +178,7 @@ impl TransactionReader {
         follows: bool,
     ) -> Result<Option<(Self, Layout)>, Failure> {
         let topic = config.kafka.topic.clone();
-        let clients = Clients {
+        let mut clients = Clients {
             properties: config.kafka.properties.clone(),
             group_id: config.group_id(),
             queue_bytes: QUEUE_BYTES,
@@ -176,6 +200,18 @@ impl TransactionReader {
         else {
             return Ok(None);
         };
+        let lanes = newest.layout.lanes.max(1) as usize;
+        clients.queue_bytes = (config.queue_bytes() / lanes).max(QUEUE_BYTES);
+        let after = match start {
+            Start::After(lsn) => Some(lsn),
+            Start::End => Some(
+                newest
+                    .envelope
+                    .end_lsn
+                    .max(newest.envelope.previous_end_lsn),
+            ),
+            Start::Lsn(_) | Start::Recent(_) => None,
+        };
         let copies = Some(SchemaScan::new(clients.reader(), &topic, 0));
         let tables = Tables::with_options(&config.registry, &options.registry, &topic, copies)?;
         let trouble = Trouble::default();
@@ -183,9 +219,10 @@ impl TransactionReader {
             clients,
             topic,
             incarnation: newest.envelope.incarnation,
-            start,
+            start: after.map_or(start, |lsn| Start::Lsn(Lsn(lsn.0.saturating_add(1)))),
             follows,
-            is_resumed: false,
+            is_resumed: after.is_some(),
+            covered_lsn: Lsn::INVALID,
             first_start_lsn: Lsn::INVALID,
             end_lsn: Lsn::INVALID,
             lanes: Vec::new(),
@@ -201,16 +238,23 @@ impl TransactionReader {
     /// The next piece, or `None` at the end of a topic that is not followed.
     pub async fn next_piece(&mut self) -> Result<Option<Piece>, Failure> {
         loop {
+            match self.poll_piece().await? {
+                None if self.follows => tokio::time::sleep(FOLLOW_POLL).await,
+                piece => return Ok(piece),
+            }
+        }
+    }
+
+    /// The next piece, or `None` if it has not arrived yet.
+    pub async fn poll_piece(&mut self) -> Result<Option<Piece>, Failure> {
+        loop {
             self.fill().await?;
             let Some(merged) = self.merge.pop() else {
-                if !self.follows {
-                    return Ok(None);
-                }
-                tokio::time::sleep(FOLLOW_POLL).await;
-                continue;
+                return Ok(None);
             };
             let end_lsn = merged.envelope.end_lsn;
             let (Some(source), Body::Part(part)) = (merged.source, merged.envelope.body) else {
+                self.covered_lsn = self.covered_lsn.max(end_lsn);
                 continue;
             };
             // A restarted producer can repeat a link from before the start.
@@ -221,7 +265,7 @@ impl TransactionReader {
             // The position moves only once nothing can fail or be cancelled any more.
             if let Some(position) = source.position {
                 self.lanes[source.input].position = LanePosition::After(position);
-                self.end_lsn = end_lsn;
+                (self.end_lsn, self.covered_lsn) = (end_lsn, end_lsn);
             }
             return Ok(Some(piece));
         }
@@ -243,11 +287,17 @@ impl TransactionReader {
 
     /// Opens the lanes of `layout` that are not open yet.
     async fn add_lanes(&mut self, layout: Layout) -> Result<(), Failure> {
-        let unread = LanePosition::Unread {
-            empty_until: layout.since_lsn,
+        // Lane 0 is as old as the stream.
+        let unread = |number| LanePosition::Unread {
+            empty_until: if number == 0 {
+                Lsn::INVALID
+            } else {
+                layout.since_lsn
+            },
         };
         let numbers = (0..layout.lanes).skip(self.lanes.len());
-        let added = try_join_all(numbers.map(|number| self.open_lane(number, unread))).await?;
+        let opened = numbers.map(|number| self.open_lane(number, unread(number)));
+        let added = try_join_all(opened).await?;
         self.lanes.extend(added);
         self.place_empty_lanes();
         Ok(())
@@ -280,7 +330,7 @@ impl TransactionReader {
     fn start_lsn(&self) -> Lsn {
         match self.start {
             Start::Lsn(lsn) => lsn,
-            Start::Recent(_) => Lsn::INVALID,
+            _ => Lsn::INVALID,
         }
     }
 

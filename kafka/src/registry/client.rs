@@ -7,9 +7,12 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use reqwest::Method;
+use schema_registry_converter::async_impl::schema_registry::{SrSettings, post_schema};
+use schema_registry_converter::schema_registry_common::{SchemaType, SuppliedSchema};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
+use tokio::sync::Mutex;
 use walbraid_schemas::{Registry, Stop, names};
 
 use super::fault::{RegistryFault, RequestTarget};
@@ -30,6 +33,8 @@ pub struct RegistryClient {
     /// The prefix of listed subjects if the URL selects the context, as in `/contexts/.name`.
     url_qualifier: String,
     has_warned_of_compatibility: AtomicBool,
+    /// Discarded after a failure, because its credentials may have expired.
+    converter: Mutex<Option<SrSettings>>,
 }
 
 /// The table subjects of a topic, including deleted ones.
@@ -65,6 +70,7 @@ impl RegistryClient {
             qualifier: qualifier(options.context.as_deref().unwrap_or_default()),
             url_qualifier: qualifier(in_url.unwrap_or_default().1),
             has_warned_of_compatibility: AtomicBool::new(false),
+            converter: Mutex::default(),
         })
     }
 
@@ -93,9 +99,7 @@ impl RegistryClient {
     /// do so. Some registries allow that only once the subject exists.
     pub async fn register(&self, subject: &str, schema: &str) -> Result<i32, Error> {
         let relaxed = self.disable_compatibility(subject).await;
-        let path = format!("subjects/{}/versions", self.segment(subject));
-        let body = Some(json!({ "schema": schema }));
-        let Registered { id } = match self.transport.send(Method::POST, &path, body).await {
+        let Registered { id } = match self.post_version(subject, schema).await {
             Ok(registered) => registered,
             Err(fault) => {
                 return Err(match relaxed {
@@ -117,6 +121,34 @@ impl RegistryClient {
             );
         }
         Ok(id)
+    }
+
+    /// Registers a schema that other programs read, under the subject's own compatibility rule.
+    ///
+    /// The converter's errors do not say whether a retry can help, so a failed request is repeated
+    /// through this client, which classifies the response.
+    pub async fn register_checked(&self, subject: &str, schema: &str) -> Result<u32, Error> {
+        let mut converter = self.converter.lock().await;
+        if converter.is_none() {
+            *converter = self.transport.configure_converter().await;
+        }
+        if let Some(settings) = &*converter {
+            let supplied = SuppliedSchema::new(None, SchemaType::Avro, schema.to_owned());
+            if let Ok(registered) = post_schema(settings, self.segment(subject), supplied).await {
+                return Ok(registered.id);
+            }
+        }
+        *converter = None;
+        match self.post_version(subject, schema).await {
+            Ok(Registered { id }) => Ok(id.cast_unsigned()),
+            Err(fault) => Err(fault.classify(RequestTarget::Subject(subject))),
+        }
+    }
+
+    async fn post_version(&self, subject: &str, schema: &str) -> Result<Registered, RegistryFault> {
+        let path = format!("subjects/{}/versions", self.segment(subject));
+        let body = Some(json!({ "schema": schema }));
+        self.transport.send(Method::POST, &path, body).await
     }
 
     async fn disable_compatibility(&self, subject: &str) -> Result<IgnoredAny, Error> {

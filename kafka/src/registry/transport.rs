@@ -4,6 +4,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use reqwest::{Client, Method, RequestBuilder, StatusCode};
+use schema_registry_converter::async_impl::schema_registry::SrSettings;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use walbraid_schemas::backoff::BackOff;
@@ -103,6 +104,22 @@ impl RegistryTransport {
                 return Err(fault);
             }
         }
+    }
+
+    /// Settings for `schema_registry_converter`, with the current certificates and credentials.
+    pub(super) async fn configure_converter(&self) -> Option<SrSettings> {
+        let mut urls = self.config.urls.iter().map(|url| url.trim_end_matches('/'));
+        let first = urls.next()?;
+        let request = self.authorize(self.client().get(first)).await.ok()?;
+        let headers = request.build().ok()?.headers().clone();
+        let tls = read_tls(&self.config, &self.options).ok()?;
+        let client = http::configure_client(&self.config.urls, &tls, self.timeout).ok()?;
+        let mut settings = SrSettings::new_builder(first.to_owned());
+        for url in urls {
+            settings.add_url(url.to_owned());
+        }
+        settings.set_timeout(self.timeout);
+        settings.build_with(client.default_headers(headers)).ok()
     }
 
     /// Rebuilds the client after a certificate file has changed. While the files are unusable, as

@@ -35,6 +35,10 @@ pub struct Subscriber {
     pub has_left: bool,
     /// Whether its setup created the main topic.
     pub created_topic: bool,
+    /// For an export, which has no database to record them: the publisher's system identifier and
+    /// the slot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<(String, String)>,
 }
 
 /// Reads and writes the list.

@@ -8,6 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use walbraid_kafka::registry::{RegistryClient, RegistryOptions};
+use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, StopKind, Table, TableRef, envelope, fingerprint, names};
 
 use crate::config::Config;
@@ -61,13 +62,22 @@ impl SchemaRegistry {
         Ok(self.client.register(&subject, version.schema()).await?)
     }
 
-    /// Registers a table's schema.
-    pub(crate) async fn table(&self, table: &Table) -> Result<TableRef, ProducerFailure> {
+    /// Registers a table's schema, with its facts if there are any.
+    pub(crate) async fn table(
+        &self,
+        table: &Table,
+        facts: Option<&TableFacts>,
+    ) -> Result<TableRef, ProducerFailure> {
         let subject = names::table_subject(self.client.topic(), &table.schema, &table.name);
-        let schema = table.to_avro_with_defaults();
+        let plain = table.to_avro_with_defaults();
+        let fingerprint = fingerprint::of(&plain);
+        let schema = facts.map_or(plain, |facts| table.to_avro_with_facts(facts));
         let schema_id = self.client.register(&subject, &schema).await?;
-        self.read_back(&subject, schema_id, table).await?;
-        let fingerprint = fingerprint::of(&schema);
+        let is_same = |text: &str| match facts {
+            Some(facts) => table.find_facts(text).as_ref() == Some(facts),
+            None => Table::from_avro(text).as_ref() == Ok(table),
+        };
+        self.read_back(&subject, schema_id, is_same).await?;
         self.registered().insert(subject, schema);
         Ok(TableRef {
             schema_id,
@@ -119,12 +129,12 @@ impl SchemaRegistry {
         &self,
         subject: &str,
         id: i32,
-        table: &Table,
+        is_same: impl Fn(&str) -> bool,
     ) -> Result<(), ProducerFailure> {
         let since = Instant::now();
         let (problem, hint) = loop {
             match self.client.schema(id).await? {
-                Some(text) if Table::from_avro(&text).as_ref() == Ok(table) => return Ok(()),
+                Some(text) if is_same(&text) => return Ok(()),
                 Some(_) => {
                     break (
                         "another schema",

@@ -13,7 +13,7 @@ use super::CopierContext;
 use super::copy_error::CopyError;
 use crate::config::Publisher;
 use crate::source::facts::PINNED_SETTINGS;
-use crate::source::{connect, slot};
+use crate::source::{connect, heartbeat_request, slot};
 
 /// With `row_security = off`, a policy that would hide rows causes an error instead.
 const SETTINGS: &str = "set row_security = off; set lock_timeout = '5s'; set jit = off; \
@@ -23,6 +23,7 @@ pub(super) struct SnapshotExport {
     pub lsn: Lsn,
     name: String,
     walsender: Connection,
+    is_two_way: bool,
 }
 
 impl SnapshotExport {
@@ -51,6 +52,7 @@ impl SnapshotExport {
                 lsn: slot.consistent_point,
                 name: slot.snapshot.unwrap_or_default(),
                 walsender,
+                is_two_way: publisher.local_origin_only,
             }),
             Err(error) => Err(explain(publisher, error).await),
         }
@@ -76,7 +78,12 @@ impl SnapshotExport {
     }
 
     /// Drops the slot. Sessions keep the snapshot that they have imported.
-    pub(super) async fn release(self) -> Result<(), Error> {
+    pub(super) async fn release(mut self) -> Result<(), Error> {
+        if self.is_two_way {
+            // The loader waits for the lanes to pass the snapshot. Any later heartbeat also does.
+            let request = heartbeat_request::statement();
+            let _ = self.walsender.simple_query(&request).await;
+        }
         self.walsender.close().await
     }
 }

@@ -5,12 +5,14 @@ use std::collections::HashMap;
 use tokio_postgres::Row;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::snapshot::FailureKind;
-use walbraid_schemas::{Carrier, Column, Identity, Table, quote};
+use walbraid_schemas::table::facts::TableFacts;
+use walbraid_schemas::{Carrier, Column, Identity, Stop, StopKind, Table, quote};
 use walbraid_wire::Sql;
 
 use super::copy_error::CopyError;
 use crate::config::Publisher;
 use crate::source::inventory::{TableSelection, selections};
+use crate::source::{connect, table_facts};
 
 /// The size functions would wait for an exclusive lock, so a locked table uses its statistics.
 const TABLES: &str = "
@@ -88,6 +90,8 @@ pub(super) struct TableReadPlan {
     pub blocks: Option<u64>,
     pub estimated_bytes: u64,
     pub estimated_rows: u64,
+    /// Set by [`add_facts`].
+    pub facts: Option<TableFacts>,
 }
 
 /// One result for each name, in order.
@@ -143,6 +147,42 @@ pub(super) async fn read(
     Ok(plans)
 }
 
+/// The definition and the facts that a copy would have now, for each table that can be copied.
+pub async fn describe_tables(
+    publisher: &Publisher,
+    names: &[TableName],
+) -> Result<Vec<(Table, TableFacts)>, Stop> {
+    let describe = async {
+        let sql = connect::sql(publisher).await?;
+        let mut plans = read(&sql, publisher, &Vec::from_iter(names)).await?;
+        add_facts(&sql, &mut plans).await?;
+        sql.close().await?;
+        Ok::<_, CopyError>(plans.into_iter().flatten())
+    };
+    match describe.await {
+        Ok(plans) => Ok(plans
+            .map(|one| (one.definition, one.facts.unwrap_or_default()))
+            .collect()),
+        Err(error) => Err(Stop::new(
+            StopKind::ServerUnreachable,
+            error.failure.message,
+        )),
+    }
+}
+
+/// Adds the facts that an export needs.
+pub(super) async fn add_facts(
+    sql: &Sql,
+    plans: &mut [Result<TableReadPlan, CopyError>],
+) -> Result<(), CopyError> {
+    let tables = Vec::from_iter(plans.iter().flatten().map(|one| (one.oid, &one.definition)));
+    let facts = table_facts::read_all(sql, &tables).await?;
+    for (plan, facts) in plans.iter_mut().flatten().zip(facts) {
+        plan.facts = Some(facts);
+    }
+    Ok(())
+}
+
 fn is_published(column: &Row, selection: &TableSelection, major: u32) -> bool {
     let is_listed = selection
         .columns
@@ -196,6 +236,7 @@ fn plan(name: &TableName, table: &Row, columns: &[&Row], filter: Option<String>)
         carrier: Carrier::of(row.get("type_name")),
     };
     TableReadPlan {
+        facts: None,
         oid: table.get("oid"),
         definition: Table {
             schema: name.schema.clone(),

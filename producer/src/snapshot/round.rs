@@ -113,7 +113,10 @@ impl CopyRound {
         let publisher = &self.context.publisher;
         let sql = export.import(publisher).await?.into_sql().await?;
         let names: Vec<_> = self.jobs.iter().map(|job| &job.table).collect();
-        let plans = plan::read(&sql, publisher, &names).await?;
+        let mut plans = plan::read(&sql, publisher, &names).await?;
+        if self.context.serves_export {
+            plan::add_facts(&sql, &mut plans).await?;
+        }
         sql.close().await?;
         let mut attempts = Vec::new();
         for (job, plan) in self.jobs.iter().zip(plans) {
@@ -157,6 +160,7 @@ impl CopyRound {
             let mut copy = TableCopy::new(*copy, lsn, plan.definition.clone(), offsets.to_vec());
             copy.estimated_rows = plan.estimated_rows;
             copy.estimated_bytes = plan.estimated_bytes;
+            copy.facts = plan.facts.clone().map(Box::new);
             starts.push(Message::Start {
                 request: job.request,
                 copy,

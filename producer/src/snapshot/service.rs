@@ -84,7 +84,12 @@ async fn serve(context: &Arc<CopierContext>) -> Result<Infallible, Error> {
         trim_at: Some(Instant::now() + TRIM_DELAY),
         has_trim_failed: false,
     };
+    let mut inventory_requests = 0;
     loop {
+        let requests = service.control.ledger().inventory_requests();
+        if std::mem::replace(&mut inventory_requests, requests) < requests {
+            context.inventory_request.notify_one();
+        }
         if service
             .trim_at
             .take_if(|at| *at <= Instant::now())

@@ -19,15 +19,18 @@ mod ddl;
 mod kept;
 mod names;
 mod routing;
+mod table_facts;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use walbraid_decode::{Assembler, Begin, Encoder, Event, LinkPart, Relation};
 use walbraid_schemas::inventory::{Inventory, TableName};
 use walbraid_schemas::sequences::SequenceBatch;
+use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_wire::Error;
 use walbraid_wire::replication::{ReplicationMessage, ReplicationReceiver, XLogData};
@@ -38,6 +41,7 @@ use crate::log::registry::SchemaRegistry;
 use crate::metrics::{ProducerMetrics, RetryCause};
 use crate::retry;
 use crate::source::feedback::{FeedbackSender, FeedbackTask};
+use crate::source::heartbeat_request::PREFIX as HEARTBEAT_REQUEST_PREFIX;
 use crate::source::inventory::InventoryWatcher;
 use crate::source::sequences::SequenceWatcher;
 use crate::source::{message, publication};
@@ -46,6 +50,7 @@ use crate::writer::lane_writer::ClaimedLanes;
 pub(crate) use ddl::DdlState;
 pub(crate) use names::SeenTableNames;
 pub(crate) use routing::RoutingState;
+use table_facts::TableFactsState;
 
 /// Messages taken in one go before reports and the clock are looked at again.
 const MESSAGES_PER_TURN: usize = 256;
@@ -66,6 +71,10 @@ pub(crate) struct LoopConfig {
     pub local_origin_only: bool,
     /// Poll the sequences, and write their values.
     pub replicates_sequences: bool,
+    /// Register each table's facts with its schema.
+    pub serves_export: bool,
+    /// Signals that an export has asked for an inventory.
+    pub inventory_request: Arc<Notify>,
     /// Silence after which the connection counts as lost.
     pub silence: Duration,
     /// Longest pause between two requests to the registry.
@@ -115,6 +124,8 @@ pub(crate) struct ReplicationLoop<'a> {
     /// `None` for a single lane.
     routing: Option<RoutingState>,
     ddl: DdlState,
+    /// `None` if the producer serves no export.
+    facts: Option<TableFactsState>,
     /// The claim ends as soon as its lanes can be closed.
     is_draining: bool,
     feedback: FeedbackSender,
@@ -161,6 +172,13 @@ impl<'a> ReplicationLoop<'a> {
                 .replicates_sequences
                 .then(|| SequenceWatcher::start(publisher, walsender, metrics.sequences.clone())),
             sequences: None,
+            facts: loop_config.serves_export.then(TableFactsState::default),
+            watcher: InventoryWatcher::start(
+                publisher,
+                walsender,
+                ddl.is_on(),
+                Arc::clone(&loop_config.inventory_request),
+            ),
             loop_config,
             publisher,
             walsender,
@@ -180,7 +198,6 @@ impl<'a> ReplicationLoop<'a> {
             heard: Instant::now(),
             commit_time_us: i64::MAX,
             sent_time_us: 0,
-            watcher: InventoryWatcher::start(publisher, walsender, ddl.is_on()),
             ddl,
             inventory: None,
         }
@@ -194,6 +211,9 @@ impl<'a> ReplicationLoop<'a> {
         status: &mut FeedbackTask,
         drain: impl Future<Output = ()>,
     ) -> Result<ClaimEnd, ProducerFailure> {
+        if self.loop_config.local_origin_only {
+            self.lane.ignore_bookkeeping();
+        }
         let registry = Arc::clone(&self.registry);
         let ended = tokio::select! {
             ended = self.turns(receiver, status, drain) => ended,
@@ -381,6 +401,8 @@ impl<'a> ReplicationLoop<'a> {
                     self.lane.quiet(keepalive.wal_end);
                 }
                 if keepalive.reply_requested {
+                    // A publisher that shuts down waits until all its WAL is confirmed.
+                    self.lane.request_heartbeat(keepalive.wal_end);
                     self.feedback.answer();
                 }
                 Ok(())
@@ -392,10 +414,15 @@ impl<'a> ReplicationLoop<'a> {
     async fn data(&mut self, mut message: XLogData) -> Result<(), ProducerFailure> {
         self.received = self.received.max(message.start);
         self.sent_time_us = message.server_time_us.saturating_add(POSTGRES_EPOCH_US);
-        if let Some(routing) = &mut self.routing
-            && message.data.starts_with(b"R")
-        {
-            routing.described();
+        if message.data.starts_with(b"R") {
+            if let Some(routing) = &mut self.routing {
+                routing.described();
+            }
+            if let Some(facts) = &mut self.facts {
+                facts
+                    .stale
+                    .extend(self.assembler.peek_relation(&message.data));
+            }
         }
         if message.data.starts_with(b"M") {
             match Box::pin(self.authenticate(&message.data)).await? {
@@ -429,6 +456,9 @@ impl<'a> ReplicationLoop<'a> {
             Event::Relation(relation) => return self.register(&relation).await,
             Event::Begin(ref begin) => {
                 self.left_out = self.leaves_out(begin);
+                if let Some(facts) = &mut self.facts {
+                    facts.xid = begin.xid;
+                }
                 // A forwarded transaction has its origin's commit time, which says nothing of lag.
                 self.commit_time_us = match begin.origin {
                     Some(_) => i64::MAX,
@@ -437,6 +467,10 @@ impl<'a> ReplicationLoop<'a> {
             }
             // Its LSN is where its record ends.
             Event::Message(ref message) if message.lsn <= self.loop_config.confirmed => {
+                return Ok(());
+            }
+            Event::Message(ref message) if message.prefix == HEARTBEAT_REQUEST_PREFIX => {
+                self.lane.request_heartbeat(message.lsn);
                 return Ok(());
             }
             Event::Settled(ref settled) => {
@@ -458,6 +492,9 @@ impl<'a> ReplicationLoop<'a> {
         if self.left_out {
             return Ok(());
         }
+        if let (Event::Change(change), Some(_)) = (&event, &self.facts) {
+            self.register_facts(&change.kind).await?;
+        }
         match event {
             Event::Change(change) if self.ddl.concerns(&change) => {
                 Box::pin(self.write_with_ddl(change)).await
@@ -473,7 +510,7 @@ impl<'a> ReplicationLoop<'a> {
             || self.loop_config.local_origin_only && begin.origin.is_some()
     }
 
-    /// Registers a shape, for as long as it takes, taking reports meanwhile.
+    /// Notes a new shape. For an export, its schema is registered at its first change.
     async fn register(&mut self, relation: &Relation) -> Result<(), ProducerFailure> {
         let name = TableName::new(&relation.table.schema, &relation.table.name);
         self.watcher.relation(relation.oid, name);
@@ -484,13 +521,25 @@ impl<'a> ReplicationLoop<'a> {
                 relation.qualified_name()
             );
         }
+        if self.facts.is_some() {
+            return Ok(());
+        }
+        self.register_schema(relation, None).await
+    }
+
+    /// Registers a shape, for as long as it takes, taking reports meanwhile.
+    async fn register_schema(
+        &mut self,
+        relation: &Relation,
+        facts: Option<&TableFacts>,
+    ) -> Result<(), ProducerFailure> {
         let (registry, metrics) = (Arc::clone(&self.registry), self.metrics.clone());
         let shutdown = self.shutdown.clone();
         let registered = retry::until_done(
             &shutdown,
             &metrics,
             self.loop_config.retry_backoff_max_ms,
-            || registry.table(&relation.table),
+            || registry.table(&relation.table, facts),
         );
         let table = self.taking_reports(registered).await?;
         self.encoder.register(relation, table);

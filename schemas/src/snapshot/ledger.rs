@@ -33,6 +33,7 @@ type LedgerKey = (Id, TableName);
 pub struct Ledger {
     entries: BTreeMap<LedgerKey, Entry>,
     copies: HashMap<Id, LedgerKey>,
+    inventory_requests: u64,
 }
 
 impl Ledger {
@@ -49,6 +50,11 @@ impl Ledger {
     /// All entries.
     pub fn entries(&self) -> impl Iterator<Item = &Entry> {
         self.entries.values()
+    }
+
+    /// How many inventories have been requested.
+    pub fn inventory_requests(&self) -> u64 {
+        self.inventory_requests
     }
 
     /// Applies the next message of the topic.
@@ -81,6 +87,7 @@ impl Ledger {
                     .retain(|_, entry| entry.subscriber != subscriber);
                 self.copies.retain(|_, key| self.entries.contains_key(key));
             }
+            Message::List { .. } => self.inventory_requests += 1,
             Message::Start { request, copy } => {
                 let table = TableName::new(&copy.definition.schema, &copy.definition.name);
                 self.replace((request, table), Some(copy), None);

@@ -9,6 +9,7 @@ use super::chunk::ChunkHeader;
 use super::json::{definition, text};
 use crate::incarnation::ParseIncarnationError;
 use crate::inventory::TableName;
+use crate::table::facts::TableFacts;
 use crate::{Incarnation, Lsn, Table};
 
 /// Identifies a request or a copy. The caller supplies random bytes; the text form is a UUID.
@@ -60,6 +61,11 @@ pub enum Message {
     },
     /// Releases all requests of a subscriber.
     Leave {
+        /// Its consumer group.
+        subscriber: String,
+    },
+    /// An export asks the producer to write a new inventory to the main topic.
+    List {
         /// Its consumer group.
         subscriber: String,
     },
@@ -127,6 +133,9 @@ pub struct TableCopy {
     pub estimated_bytes: u64,
     /// For each partition of the snapshot topic, an offset before which the copy has no chunk.
     pub offsets: Vec<i64>,
+    /// The table's facts in the snapshot, if the producer serves an export.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub facts: Option<Box<TableFacts>>,
 }
 
 impl TableCopy {
@@ -139,6 +148,7 @@ impl TableCopy {
             estimated_rows: 0,
             estimated_bytes: 0,
             offsets,
+            facts: None,
         }
     }
 }

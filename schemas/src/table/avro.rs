@@ -7,6 +7,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::facts::TableFacts;
 use super::{Carrier, Column, Identity, Table};
 use crate::{fingerprint, names};
 
@@ -89,22 +90,39 @@ impl AbsentForm {
 impl Table {
     /// The table's Avro schema in form 1, whose fields have no defaults.
     pub fn to_avro(&self) -> String {
-        self.avro(false)
+        self.avro(false, None)
     }
 
     /// The table's Avro schema in form 2, which the producer registers. Every field defaults to
     /// null, so that a registry regards an added or dropped column as a compatible change.
     pub fn to_avro_with_defaults(&self) -> String {
-        self.avro(true)
+        self.avro(true, None)
     }
 
-    fn avro(&self, has_defaults: bool) -> String {
+    /// Form 2 with `facts` as the last line of its `doc`, the only member in which released readers
+    /// accept additions. Records still refer to it by the fingerprint of form 2.
+    pub fn to_avro_with_facts(&self, facts: &TableFacts) -> String {
+        self.avro(true, Some(facts))
+    }
+
+    /// The facts in a schema that [`Self::to_avro_with_facts`] wrote for this table.
+    pub fn find_facts(&self, text: &str) -> Option<TableFacts> {
+        let form: RecordForm = serde_json::from_str(text).ok()?;
+        let facts = serde_json::from_str(form.doc.rsplit_once('\n')?.1).ok()?;
+        (Self::from_avro(text).as_ref() == Ok(self)).then_some(facts)
+    }
+
+    fn avro(&self, has_defaults: bool, facts: Option<&TableFacts>) -> String {
         let fields = self.columns.iter().enumerate();
+        let facts = facts.map_or(String::new(), |one| format!("\n{}", serde_json::json!(one)));
         let form = RecordForm {
             r#type: "record".to_owned(),
             name: names::escape(&self.name),
             namespace: namespace(&self.schema),
-            doc: format!("Table {}.{} of the publisher.", self.schema, self.name),
+            doc: format!(
+                "Table {}.{} of the publisher.{facts}",
+                self.schema, self.name
+            ),
             pg_schema: self.schema.clone(),
             pg_table: self.name.clone(),
             pg_identity: match self.identity {
@@ -167,7 +185,7 @@ impl Table {
 
     /// The fingerprints of both forms. A [`crate::TableRef`] to this table holds one of them.
     pub fn fingerprints(&self) -> [i64; 2] {
-        [false, true].map(|has_defaults| fingerprint::of(&self.avro(has_defaults)))
+        [false, true].map(|has_defaults| fingerprint::of(&self.avro(has_defaults, None)))
     }
 }
 

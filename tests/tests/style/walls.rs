@@ -38,11 +38,23 @@ const ARROWS: &[(&str, &[&str])] = &[
             "walbraid-wire",
         ],
     ),
+    ("walbraid-debezium", &["walbraid-schemas"]),
+    (
+        "walbraid-export",
+        &[
+            "walbraid-consumer",
+            "walbraid-debezium",
+            "walbraid-kafka",
+            "walbraid-schemas",
+        ],
+    ),
     (
         "walbraid",
         &[
             "walbraid-catalog",
             "walbraid-consumer",
+            "walbraid-debezium",
+            "walbraid-export",
             "walbraid-kafka",
             "walbraid-producer",
             "walbraid-schemas",
@@ -58,6 +70,7 @@ const PURE: &[&str] = &[
     "walbraid-catalog",
     "walbraid-decode",
     "walbraid-apply",
+    "walbraid-debezium",
 ];
 const IMPURE: &[&str] = &[
     "tokio",

@@ -38,6 +38,8 @@ struct MetricTotals {
     applied: Option<f64>,
     producer_lag_bytes: Option<f64>,
     lag_ms: Option<f64>,
+    exported: Option<f64>,
+    export_lag_ms: Option<f64>,
 }
 
 impl StatusPage {
@@ -67,6 +69,8 @@ impl StatusPage {
             applied: sum("walbraid_consumer_transactions_total"),
             producer_lag_bytes: max("walbraid_producer_lag_bytes"),
             lag_ms: max("walbraid_consumer_lag_milliseconds"),
+            exported: sum("walbraid_export_transactions_total"),
+            export_lag_ms: max("walbraid_export_lag_seconds").map(|seconds| seconds * 1e3),
         };
         let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
         if history.len() == SAMPLES_MAX {

@@ -8,12 +8,12 @@ use std::io::{self, IsTerminal};
 use walbraid_producer::{capture_script, capture_status};
 use walbraid_schemas::{Stop, StopKind};
 
-use super::{SetupProgress, SetupRun};
+use super::{SetupProgress, SourceSetup};
 use crate::report::output;
 use crate::servers::capture;
 use crate::servers::session::OrStop;
 
-impl SetupRun<'_> {
+impl SourceSetup<'_> {
     /// Installs, updates, enables or grants the capture, whichever it needs.
     pub(super) async fn install_capture(&self, made: &mut SetupProgress) -> Result<(), Stop> {
         if !self.config.producer_options.replicates_ddl {

@@ -36,7 +36,7 @@ impl SetupRun<'_> {
             .await
             .or_stop("publisher")?;
         if own_id.is_some() {
-            self.usable(slot.as_ref(), name)?;
+            self.source().usable(slot.as_ref(), name)?;
         }
         let Some(slot) = slot.filter(|_| own_id.is_some() || !is_announced) else {
             return Ok(None);

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use walbraid_schemas::{Stop, StopKind};
 
+use super::export::ExportReport;
 use super::lane::LaneReport;
 use crate::args::StatusArgs;
 use crate::report::output::{clear_screen, line};
@@ -46,14 +47,19 @@ pub(super) fn begin_report(options: &StatusArgs) {
     }
 }
 
-/// With `--check`, fails if a lane needs someone to fix or start a process.
-pub(super) fn check(options: &StatusArgs, lanes: &[LaneReport]) -> Result<(), Stop> {
-    match lanes
+/// With `--check`, fails if a lane or the export needs someone to fix or start a process.
+pub(super) fn check(
+    options: &StatusArgs,
+    lanes: &[LaneReport],
+    export: Option<&ExportReport>,
+) -> Result<(), Stop> {
+    let lanes = lanes
         .iter()
-        .find(|lane| matches!(lane.state(), "stopped" | "down"))
-    {
-        Some(lane) if options.check => {
-            let message = format!("lane {} is {}", lane.row.lane, lane.state());
+        .map(|lane| (format!("lane {}", lane.row.lane), lane.state()));
+    let mut parts = lanes.chain(export.map(|export| ("the export".to_owned(), export.state())));
+    match parts.find(|(_, state)| matches!(*state, "stopped" | "down")) {
+        Some((part, state)) if options.check => {
+            let message = format!("{part} is {state}");
             Err(Stop::new(StopKind::PipelineStopped, message).hint("The report shows the reason."))
         }
         _ => Ok(()),

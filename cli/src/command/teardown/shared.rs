@@ -9,6 +9,7 @@ use walbraid_schemas::snapshot::Message;
 
 use crate::config::Config;
 use crate::servers::copy_targets::{list, side_topics};
+use crate::servers::export::roster_id;
 use crate::servers::fan_out::{self, FIRST};
 use crate::servers::session::Session;
 
@@ -49,10 +50,28 @@ impl StreamSharing {
         })
     }
 
+    /// The place of an export that is in the roster.
+    pub(super) fn of_export(
+        config: &Config,
+        id: String,
+        roster: Vec<Subscriber>,
+        is_forced: bool,
+    ) -> Self {
+        Self {
+            config: config.clone(),
+            id,
+            is_forced,
+            roster,
+        }
+    }
+
+    /// The export of this configuration leaves together with its subscriber.
     fn others(&self) -> impl Iterator<Item = &Subscriber> {
+        let export = self.config.export.as_ref().map(roster_id);
+        let is_own = move |id: &String| *id == self.id || Some(id) == export.as_ref();
         self.roster
             .iter()
-            .filter(|one| !one.has_left && one.id != self.id)
+            .filter(move |one| !one.has_left && !is_own(&one.id))
     }
 
     /// Whether the slot and the topics are this subscriber's to remove.
@@ -116,14 +135,17 @@ impl StreamSharing {
     /// Removes the side topics, unless they only happen to have those names.
     pub(super) async fn remove_side_topics(
         &self,
-        subscriber: &Session,
+        subscriber: Option<&Session>,
         stream: &Stream,
     ) -> Result<Vec<String>, Stop> {
         let (topics, mut names) = (side_topics(&self.config), Vec::new());
         let roster = fan_out::roster(&self.config);
-        let are_ours = self.config.consumer_options.snapshot.initial
-            || !self.roster.is_empty()
-            || has_copied(subscriber, stream).await?;
+        let mut are_ours = self.config.consumer_options.snapshot.initial
+            || self.config.export.is_some()
+            || !self.roster.is_empty();
+        if let Some(subscriber) = subscriber.filter(|_| !are_ours) {
+            are_ours = has_copied(subscriber, stream).await?;
+        }
         if are_ours && topics.delete().await? {
             names.extend([topics.control(), topics.snapshot()]);
         }

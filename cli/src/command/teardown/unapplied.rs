@@ -84,7 +84,7 @@ async fn in_lane(
     Ok(last)
 }
 
-async fn in_slot(
+pub(super) async fn in_slot(
     config: &Config,
     publisher: &Session,
     stream: &Stream,

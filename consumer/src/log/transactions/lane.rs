@@ -2,6 +2,7 @@
 
 use walbraid_schemas::chain::{self, Position};
 use walbraid_schemas::envelope::NO_CLAIM;
+use walbraid_schemas::inventory::{Inventory, Reassembler};
 use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::merge::{Merge, Refused};
 use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Part, Stop, StopKind};
@@ -27,6 +28,9 @@ pub(super) struct LaneReader {
     is_resumed: bool,
     /// Set if reading resumed after a link.
     resumed: Option<ResumedStart>,
+    reassembler: Reassembler,
+    /// The last two inventories that were read and not taken.
+    pub(super) inventories: Vec<Inventory>,
 }
 
 /// Where reading resumed, and the earlier offsets to try if that was too late.
@@ -51,6 +55,8 @@ impl LaneReader {
             position,
             is_resumed,
             resumed: None,
+            reassembler: Reassembler::default(),
+            inventories: Vec::new(),
         }
     }
 
@@ -91,6 +97,7 @@ impl LaneReader {
         let (mut low, mut high) = (partition.offsets.start, partition.offsets.end);
         match start {
             Start::Recent(records) => low = low.max(high - i64::from(records)),
+            Start::After(_) | Start::End => unreachable!("the reader turns these into an LSN"),
             Start::Lsn(lsn) => {
                 while !lsn.is_invalid() && high - low > SEARCH_RECORDS_MIN {
                     let middle = low.midpoint(high);
@@ -123,6 +130,12 @@ impl LaneReader {
                     return Err(Failure::Definite(stop.hint("Run the command again.")));
                 }
                 continue;
+            }
+            for chunk in &record.inventory_chunks {
+                let inventory = self.reassembler.push(self.incarnation, chunk);
+                self.inventories.extend(inventory);
+                self.inventories
+                    .drain(..self.inventories.len().saturating_sub(2));
             }
             if self.first.is_none() {
                 if !can_start_at(&envelope) {

@@ -25,6 +25,7 @@ pub(super) struct PartitionRecord {
     pub(super) envelope: Envelope,
     pub(super) wal_previous: Lsn,
     pub(super) layout: Layout,
+    pub(super) inventory_chunks: Vec<Vec<u8>>,
 }
 
 pub(super) struct PartitionReader {
@@ -177,6 +178,7 @@ fn decode(message: &impl Message) -> Result<Option<PartitionRecord>, Failure> {
         offset,
         envelope,
         lane_info: lanes,
+        inventory_chunks,
         ..
     } = FetchedRecord::from_message(message);
     if envelope.is_err() && message.key().is_some_and(headers::is_key) {
@@ -196,5 +198,6 @@ fn decode(message: &impl Message) -> Result<Option<PartitionRecord>, Failure> {
             .map_or(envelope.previous_end_lsn, |one| one.wal_previous_lsn),
         layout: lanes.map_or_else(single_lane, |one| one.layout),
         envelope,
+        inventory_chunks,
     }))
 }

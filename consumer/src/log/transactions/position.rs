@@ -59,6 +59,11 @@ impl ReadPosition {
         self.end_lsn
     }
 
+    /// The incarnation of the stream.
+    pub fn incarnation(&self) -> Incarnation {
+        self.incarnation
+    }
+
     /// The position as one line of JSON.
     pub fn to_json(&self) -> String {
         let lane_form = |lane: &LanePosition| match *lane {

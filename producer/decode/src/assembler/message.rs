@@ -1,4 +1,4 @@
-//! Lets a caller examine a transactional logical message before the assembler takes it.
+//! Lets a caller examine a message before the assembler takes it.
 
 use bytes::Bytes;
 
@@ -7,6 +7,18 @@ use crate::assembler::event::LogicalMessage;
 use crate::pgoutput::message::{Framing, Message};
 
 impl Assembler {
+    /// The OID of the table that `bytes` describe, if they are a Relation message.
+    pub fn peek_relation(&self, bytes: &[u8]) -> Option<u32> {
+        let framing = Framing {
+            in_stream: matches!(self.state, AssemblerState::Block(_)),
+            parallel: false,
+        };
+        match Message::parse(bytes, framing) {
+            Ok(Message::Relation(body)) => Some(body.oid),
+            _ => None,
+        }
+    }
+
     /// The transactional logical message in `bytes`, with the id of its top-level transaction.
     pub fn peek_message<'a>(&self, bytes: &'a [u8]) -> Option<(LogicalMessage<'a>, u32)> {
         let (top, in_stream) = match &self.state {

@@ -1,4 +1,5 @@
-//! A task that takes an inventory when a claim starts and whenever the published tables change.
+//! A task that takes an inventory when a claim starts, whenever the published tables change, and
+//! when an export asks for one.
 //!
 //! Replication never waits for it. It polls only while the publisher writes WAL, and otherwise
 //! holds no connection. A failed poll is repeated; the next inventory includes what it missed.
@@ -8,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::{Inventory, Member, Storage, TableName};
@@ -43,7 +44,12 @@ pub(crate) struct InventoryWatcher {
 
 impl InventoryWatcher {
     /// Watches the server on which process `walsender` holds the slot.
-    pub(crate) fn start(settings: &Publisher, walsender: i32, replicates_ddl: bool) -> Self {
+    pub(crate) fn start(
+        settings: &Publisher,
+        walsender: i32,
+        replicates_ddl: bool,
+        request: Arc<Notify>,
+    ) -> Self {
         let (output, inventories) = mpsc::channel(2);
         let (relations, input) = mpsc::unbounded_channel();
         let received = Arc::default();
@@ -58,6 +64,8 @@ impl InventoryWatcher {
             input,
             relations: BTreeSet::new(),
             postponements: 0,
+            request,
+            is_requested: false,
         };
         let mut task = JoinSet::new();
         task.spawn(poller.run(Arc::clone(&received), output));
@@ -104,6 +112,9 @@ struct InventoryPoller {
     /// Tables seen in the stream that are not in `latest`.
     relations: BTreeSet<(u32, TableName)>,
     postponements: u32,
+    request: Arc<Notify>,
+    /// The next inventory is sent even if it is no news.
+    is_requested: bool,
 }
 
 impl InventoryPoller {
@@ -139,7 +150,11 @@ impl InventoryPoller {
                 .latest
                 .as_ref()
                 .map_or(0, |latest| latest.members.len());
-            tokio::time::sleep((PAUSE_PER_TABLE * tables as u32).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+            let pause = (PAUSE_PER_TABLE * tables as u32).clamp(PAUSE_MIN, PAUSE_MAX);
+            let requested = tokio::time::timeout(pause, self.request.notified());
+            if requested.await.is_ok() {
+                (self.is_requested, self.version) = (true, None);
+            }
         }
     }
 
@@ -202,11 +217,15 @@ impl InventoryPoller {
     /// upgraded after the producer has no baseline, and any other may have outdated file nodes.
     async fn send(&mut self, output: &mpsc::Sender<Arc<Inventory>>) {
         let Some(latest) = &self.latest else { return };
+        // Without a version, the poll was put off and `latest` is older than the request.
+        let is_requested = self.version.is_some() && std::mem::take(&mut self.is_requested);
         let previous = self.previous.replace(Arc::clone(latest));
         if previous.as_ref().is_none_or(|one| is_news(one, latest)) {
             for inventory in previous.into_iter().chain([Arc::clone(latest)]) {
                 let _ = output.send(inventory).await;
             }
+        } else if is_requested {
+            let _ = output.send(Arc::clone(latest)).await;
         }
     }
 }

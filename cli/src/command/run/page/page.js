@@ -107,9 +107,14 @@ function showChart(id, title, unit, points) {
   show(id, chart);
 }
 
-/** @param {Sample[]} history @param {boolean} applies @returns {void} */
-function showCharts(history, applies) {
-  const [count, lag] = applies ? ["applied", "lag_ms"] : ["produced", "producer_lag_bytes"];
+/**
+ * Plots the last part of the stream that this process runs.
+ * @param {Sample[]} history @param {string} role @returns {void}
+ */
+function showCharts(history, role) {
+  const [count, lag, unit] = role.includes("consumer") ? ["applied", "lag_ms", "ms"]
+    : role.includes("exporter") ? ["exported", "export_lag_ms", "ms"]
+    : ["produced", "producer_lag_bytes", "bytes of WAL"];
   const rates = history.slice(1).map((sample, index) => {
     const previous = history[index];
     const added = Math.max(0, (sample[count] ?? 0) - (previous[count] ?? 0));
@@ -117,7 +122,7 @@ function showCharts(history, applies) {
   });
   showChart("throughput", "Throughput", "transactions/s", rates);
   const lags = history.map((sample) => [sample.time_s, sample[lag] ?? 0]);
-  showChart("lag", "Lag", applies ? "ms" : "bytes of WAL", lags);
+  showChart("lag", "Lag", unit, lags);
 }
 
 /** @param {Series[]} metrics @returns {void} */
@@ -159,6 +164,20 @@ function showConflicts(metrics) {
   showTable("conflicts", ["Type", "Count"], rows.sort(), "None since the process started.");
 }
 
+/** @param {Series[]} metrics @returns {void} */
+function showExport(metrics) {
+  const read = (/** @type {string} */ name) =>
+    metrics.find((series) => series.name === `export_${name}`)?.value;
+  const marked = read("tables_marked");
+  const row = [
+    read("active") ? "running" : warning("retrying or on standby"),
+    ...["events_total", "existing_rows_total", "tables_pending"].map((name) => number(read(name))),
+    marked ? warning(number(marked)) : number(marked),
+  ];
+  const headings = ["State", "Events", "Existing rows", "Tables to copy", "Marked tables"];
+  showTable("export", headings, [row], "");
+}
+
 /** @param {LogEntry | null} entry @returns {void} */
 function showError(entry) {
   if (!entry) return show("error", note("None since the process started."));
@@ -180,7 +199,6 @@ async function refresh() {
     /** @type {Page} */
     const page = JSON.parse(await load("page.json"));
     const metrics = parseMetrics(await load("metrics"));
-    const applies = page.role !== "producer";
     const producer = metrics.find(({ name, value }) => name === "producer_state" && value);
     const marked = Math.max(0, ...sumBy(metrics, "consumer_tables_out_of_sync", "lane").values());
     const facts = [
@@ -189,15 +207,18 @@ async function refresh() {
       marked && `tables out of sync: ${marked}`,
     ];
     document.title = `walbraid: ${page.stream}`;
-    for (const section of document.querySelectorAll(".consumer")) {
-      section.toggleAttribute("hidden", !applies);
+    for (const part of ["consumer", "exporter"]) {
+      for (const section of document.querySelectorAll(`.${part}`)) {
+        section.toggleAttribute("hidden", !page.role.includes(part));
+      }
     }
     show("stream", page.stream);
     show("process", facts.filter(Boolean).join(" · "));
-    showCharts(page.history, applies);
+    showCharts(page.history, page.role);
     showLanes(metrics);
     showCopies(metrics);
     showConflicts(metrics);
+    showExport(metrics);
     showError(page.last_error);
     show("connection");
   } catch (error) {

@@ -1,0 +1,25 @@
+//! The options of `walbraid export`.
+
+use clap::Args;
+
+/// Options of `export`. With any of them, the command leaves a request for the exporter and ends.
+#[derive(Debug, Args)]
+#[group(multiple = false)]
+pub(crate) struct ExportArgs {
+    /// Has the exporter write these tables' rows again, and clear their marks; * is a wildcard
+    #[arg(long, value_name = "TABLE", num_args = 1..)]
+    pub(crate) again: Vec<String>,
+    /// Clears the marks of tables whose readers need no repair
+    #[arg(long, value_name = "TABLE", num_args = 1..)]
+    pub(crate) clear_mark: Vec<String>,
+    /// Has the exporter discard its position and start like a new export
+    #[arg(long)]
+    pub(crate) reset: bool,
+}
+
+impl ExportArgs {
+    /// Whether the command runs the exporter.
+    pub(crate) fn runs_exporter(&self) -> bool {
+        self.again.is_empty() && self.clear_mark.is_empty() && !self.reset
+    }
+}

@@ -1,0 +1,91 @@
+//! Checks the export: its tables' events and topics, its Kafka privileges, and its state.
+
+use walbraid_debezium::TableEncoder;
+use walbraid_export::{ExportConfig, ExportWatch, check_transactions};
+use walbraid_kafka::topic::may_join;
+use walbraid_schemas::finding::Finding;
+use walbraid_schemas::{Stop, StopKind};
+
+use super::unchecked;
+use crate::config::Config;
+use crate::servers::export::{describe_marks, describe_stop, list_tables};
+use crate::servers::{copy_targets, session};
+
+const TABLES: &str = "export: tables";
+const STATE: &str = "export: state";
+const TRANSACTIONS: &str = "export: Kafka transactions";
+
+/// The findings about the export, if there is one. Other checks report unreachable servers.
+pub(super) async fn check(config: &Config, has_kafka: bool, findings: &mut Vec<Finding>) {
+    let Some(export) = &config.export else {
+        return;
+    };
+    if config.sides.publisher
+        && let Err(stop) = check_tables(config, export, findings).await
+    {
+        findings.push(match stop.kind {
+            StopKind::TopicMismatch => Finding::error(TABLES, stop),
+            _ => unchecked(TABLES, &stop),
+        });
+    }
+    if has_kafka && let Err(stop) = check_kafka(export, findings).await {
+        findings.push(Finding::error(STATE, stop));
+    }
+}
+
+async fn check_tables(
+    config: &Config,
+    export: &ExportConfig,
+    findings: &mut Vec<Finding>,
+) -> Result<(), Stop> {
+    let tables = list_tables(config, export).await?;
+    let before = findings.len();
+    if export.exports_existing_rows {
+        let publisher = session::publisher(config, "walbraid check").await?;
+        findings.extend(copy_targets::unreadable(&publisher, &tables).await?);
+    }
+    let publisher = &config.producer.publisher;
+    for (table, facts) in walbraid_producer::describe_tables(publisher, &tables).await? {
+        if let Err(stop) = TableEncoder::new(&table, &facts, &export.events) {
+            let subject = format!("export: table {}.{}", table.schema, table.name);
+            findings.push(Finding::error(&subject, stop));
+        }
+    }
+    if tables.is_empty() {
+        let hint = "Check \"export.include_tables\" and \"export.exclude_tables\".";
+        findings.push(Finding::warning(
+            TABLES,
+            "no published table is selected",
+            hint,
+        ));
+    } else if findings[before..].iter().all(|one| one.stop().is_none()) {
+        findings.push(Finding::good(TABLES, copy_targets::count(tables.len())));
+    }
+    Ok(())
+}
+
+async fn check_kafka(export: &ExportConfig, findings: &mut Vec<Finding>) -> Result<(), Stop> {
+    let (kafka, group) = (export.source.kafka.clone(), export.group());
+    let message = format!("the Kafka user lacks READ on consumer group \"{group}\"");
+    let test = move || may_join(&kafka.properties, &group, &kafka.topic);
+    if let Ok(Ok(false)) = tokio::task::spawn_blocking(test).await {
+        let hint = "Add that ACL, or set \"export.group_id\".";
+        return Err(Stop::new(StopKind::KafkaAuthorization, message).hint(hint));
+    }
+    let mut has_exporter = false;
+    if let Some(mut watch) = ExportWatch::open(export).await? {
+        has_exporter = watch.has_exporter().await?;
+        let status = watch.read_status()?;
+        findings.push(Finding::of(STATE, describe_stop(&status)));
+        let mark = |(table, stop)| Finding::error(&format!("export: table {table}"), stop);
+        findings.extend(describe_marks(&status).map(mark));
+    }
+    // A running exporter shows that they work, and the test would interrupt it.
+    if !has_exporter {
+        findings.push(Finding::of(
+            TRANSACTIONS,
+            check_transactions(export).await.err(),
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,65 @@
+//! `walbraid export --again`, `--clear-mark` and `--reset`: requests to the exporter.
+//!
+//! A request waits in the export's state topic, so the exporter need not be running.
+
+use walbraid_export::{ExportRequest, ExportStatus, send_requests};
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::pattern::Pattern;
+use walbraid_schemas::{Stop, StopKind};
+
+use crate::args::ExportArgs;
+use crate::config::Config;
+use crate::report::output::line;
+use crate::servers::copy_targets::list;
+use crate::servers::export::{require_export, require_state};
+
+pub(crate) async fn run(config: &Config, options: &ExportArgs) -> Result<(), Stop> {
+    let export = require_export(config)?;
+    let status = require_state(export).await?.read_status()?;
+    let again = select_tables(&status, &options.again)?;
+    let cleared = select_tables(&status, &options.clear_mark)?;
+    let what = match (&again[..], &cleared[..]) {
+        ([], []) => "start again".to_owned(),
+        ([], tables) => format!("clear the marks of {}", list(tables)),
+        (tables, _) => format!("write the rows of {} again", list(tables)),
+    };
+    let mut requests = Vec::from_iter(options.reset.then_some(ExportRequest::Reset));
+    requests.extend(
+        again
+            .into_iter()
+            .map(|table| ExportRequest::Again { table }),
+    );
+    requests.extend(
+        cleared
+            .into_iter()
+            .map(|table| ExportRequest::ClearMark { table }),
+    );
+    send_requests(export, &requests).await?;
+    line(format_args!(
+        "asked the exporter to {what}; \"walbraid wait\" returns when it has"
+    ));
+    Ok(())
+}
+
+/// The exported tables that match the patterns. Each pattern must match one.
+fn select_tables(status: &ExportStatus, patterns: &[String]) -> Result<Vec<TableName>, Stop> {
+    let mut selected = Vec::new();
+    for text in patterns {
+        let refuse = |why: String| Stop::new(StopKind::Usage, format!("table \"{text}\": {why}"));
+        let pattern = Pattern::of_tables(text).map_err(|error| refuse(error.to_string()))?;
+        let names = status.tables.iter().map(|table| &table.name);
+        let before = selected.len();
+        selected.extend(
+            names
+                .filter(|one| pattern.matches_table(&one.schema, &one.name))
+                .cloned(),
+        );
+        if selected.len() == before {
+            let hint = "\"walbraid status --json\" lists the exported tables.";
+            return Err(refuse("it is not being exported".to_owned()).hint(hint));
+        }
+    }
+    selected.sort();
+    selected.dedup();
+    Ok(selected)
+}

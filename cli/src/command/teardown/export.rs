@@ -1,0 +1,139 @@
+//! Teardown of the export: its state, and the stream if the export is its last user.
+//!
+//! The table topics and their subjects belong to their readers, and stay.
+
+use walbraid_consumer::stream::Stream;
+use walbraid_export::{ExportConfig, ExportWatch};
+use walbraid_kafka::snapshot::Subscriber;
+use walbraid_producer::lane;
+use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
+
+use super::shared::StreamSharing;
+use super::{OnLoss, idle_publisher, remove_shared, unapplied};
+use crate::args::TeardownArgs;
+use crate::config::Config;
+use crate::report::output::line;
+use crate::servers::export::{require_export, roster_id};
+use crate::servers::session::Session;
+use crate::servers::{fan_out, refusal};
+
+/// A teardown of the export that has passed its checks.
+pub(super) struct ExportTeardown<'a> {
+    config: &'a Config,
+    export: &'a ExportConfig,
+    state: Option<ExportWatch>,
+    /// Set if the stream goes with the export.
+    stream: Option<(Stream, StreamSharing, Option<Session>)>,
+}
+
+impl<'a> ExportTeardown<'a> {
+    /// Refuses a running export, and asks about changes that it has not exported. Removes nothing.
+    pub(super) async fn prepare(
+        config: &'a Config,
+        options: &TeardownArgs,
+        on_loss: OnLoss,
+    ) -> Result<Option<Self>, Stop> {
+        if config.export.is_none() && !options.export_only {
+            return Ok(None);
+        }
+        let export = require_export(config)?;
+        let (mut state, mut exported_lsn) = (ExportWatch::open(export).await?, None);
+        if let Some(watch) = &mut state {
+            if watch.has_exporter().await? {
+                let message = format!("export \"{}\" is running", export.events.topic_prefix);
+                return Err(Stop::new(StopKind::LaneOwnedElsewhere, message).hint(
+                    "Stop the exporters first. A killed one counts as running for 10 seconds.",
+                ));
+            }
+            exported_lsn = watch.read_status()?.exported_lsn;
+        }
+        let ends = match lane::inspect_all(&config.producer.kafka, refusal::PATIENCE).await {
+            Err(stop) if stop.kind == StopKind::TopicMissing => Vec::new(),
+            ends => ends?,
+        };
+        let link_lsn = ends.iter().filter_map(|end| end.link_lsn).max();
+        let mut losses = Vec::new();
+        if let Some((from, to)) = exported_lsn.zip(link_lsn).filter(|(from, to)| from < to) {
+            losses.push(format!(
+                "the transactions from {from} to {to} are not exported"
+            ));
+        }
+        let mut stream = None;
+        if config.lone_export().is_some() && !options.export_only {
+            let newest = ends.first().and_then(|end| end.newest.as_ref());
+            let incarnation = newest.map(|newest| newest.envelope.incarnation);
+            stream = find_own_stream(config, export, options, incarnation).await?;
+        }
+        if let Some(((stream, _, Some(publisher)), lsn)) = stream.as_ref().zip(exported_lsn) {
+            let accounted = lsn.max(link_lsn.unwrap_or_default());
+            losses.extend(unapplied::in_slot(config, publisher, stream, accounted).await?);
+        }
+        unapplied::confirm(&config.stream, &losses, on_loss == OnLoss::Warn).await?;
+        Ok(Some(Self {
+            config,
+            export,
+            state,
+            stream,
+        }))
+    }
+
+    /// Adds what it removes to `removed`.
+    pub(super) async fn remove(self, removed: &mut Vec<String>) -> Result<(), Stop> {
+        let (config, export) = (self.config, self.export);
+        if let Some(state) = self.state {
+            state.remove_export(export).await?;
+            removed.push(format!("topic \"{}\"", export.state_topic()));
+            let prefix = &export.events.topic_prefix;
+            line(format_args!(
+                "kept the table topics \"{prefix}.*\" and their subjects"
+            ));
+        }
+        if let Some((stream, sharing, publisher)) = &self.stream {
+            let publisher = publisher.as_ref();
+            return remove_shared(config, publisher, None, (stream, true), sharing, removed).await;
+        }
+        // The last user stays in the roster, so that a later teardown can remove the slot.
+        let (roster, id) = (fan_out::roster(config), roster_id(export));
+        let members = roster.read().await?.into_iter().filter(|one| !one.has_left);
+        let (own, others): (Vec<Subscriber>, _) = members.partition(|one| one.id == id);
+        if let Some(mut entry) = own.into_iter().next().filter(|_| !others.is_empty()) {
+            entry.has_left = true;
+            roster.write(&[entry]).await?;
+            removed.push("the export's entry in the list of subscribers".to_owned());
+        }
+        Ok(())
+    }
+}
+
+/// The stream, if the export is in its roster and no other subscriber needs it.
+async fn find_own_stream(
+    config: &Config,
+    export: &ExportConfig,
+    options: &TeardownArgs,
+    incarnation: Option<Incarnation>,
+) -> Result<Option<(Stream, StreamSharing, Option<Session>)>, Stop> {
+    let (id, roster) = (roster_id(export), fan_out::subscribers(config).await?);
+    let own = roster.iter().find(|one| one.id == id && !one.has_left);
+    let Some((publisher_system_identifier, slot)) = own.and_then(|own| own.source.clone()) else {
+        return Ok(None);
+    };
+    let stream = Stream {
+        name: config.stream.clone(),
+        incarnation: incarnation.unwrap_or(Incarnation([0; 16])),
+        publisher_system_identifier,
+        publisher_database: String::new(),
+        slot,
+        topic: config.producer.kafka.topic.clone(),
+        start_lsn: Lsn::INVALID,
+    };
+    let sharing = StreamSharing::of_export(config, id, roster, options.all_subscribers);
+    if !sharing.is_last() {
+        line(sharing.kept(&stream));
+        return Ok(None);
+    }
+    let publisher = match options.without_slot {
+        true => None,
+        false => Some(idle_publisher(config, &stream).await?),
+    };
+    Ok(Some((stream, sharing, publisher)))
+}

@@ -1,0 +1,157 @@
+//! Waits until the export has committed a WAL position, and all existing rows that are due.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout_at};
+use walbraid_consumer::reason::Reason;
+use walbraid_export::{ExportConfig, ExportStatus, ExportWatch};
+use walbraid_producer::lane;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::{Body, Lsn, Stop, StopKind};
+
+use super::{LOG_POLL_MS, OLD_STOP_MS, because};
+use crate::config::Config;
+use crate::servers::copy_targets::count;
+use crate::servers::export::{describe_marks, describe_stop, list_tables};
+use crate::servers::refusal;
+
+const POLL: Duration = Duration::from_millis(20);
+const CREATION_POLL: Duration = Duration::from_millis(250);
+
+/// One wait for the export.
+pub(super) struct ExportWait<'a> {
+    config: &'a Config,
+    export: &'a ExportConfig,
+    lsn: Lsn,
+    /// Whether the export must know every table that is published now.
+    awaits_tables: bool,
+    /// The last state that was read.
+    status: ExportStatus,
+}
+
+impl<'a> ExportWait<'a> {
+    pub(super) fn new(
+        config: &'a Config,
+        export: &'a ExportConfig,
+        lsn: Lsn,
+        awaits_tables: bool,
+    ) -> Self {
+        Self {
+            config,
+            export,
+            lsn,
+            awaits_tables,
+            status: ExportStatus::default(),
+        }
+    }
+
+    /// Waits, and then warns of marked tables.
+    pub(super) async fn run(mut self, deadline: Option<Instant>) -> Result<(), Stop> {
+        match deadline {
+            Some(deadline) => match timeout_at(deadline, self.await_export()).await {
+                Ok(reached) => reached?,
+                Err(_) => return Err(self.describe_timeout().await),
+            },
+            None => self.await_export().await?,
+        }
+        for (_, mark) in describe_marks(&self.status) {
+            tracing::warn!(hint = mark.hint, "{}", mark.message);
+        }
+        Ok(())
+    }
+
+    async fn await_export(&mut self) -> Result<(), Stop> {
+        // A stop from before the wait may already be repaired, with its process starting again.
+        let mut check_at = Instant::now() + Duration::from_millis(OLD_STOP_MS);
+        let mut tables = self.list_awaited_tables().await?;
+        let mut watch = loop {
+            match ExportWatch::open(self.export).await {
+                Ok(Some(watch)) => break watch,
+                Err(stop) if stop.kind != StopKind::KafkaUnreachable => return Err(stop),
+                _ => sleep(CREATION_POLL).await,
+            }
+        };
+        let old_stop = watch.read_status()?.stop;
+        loop {
+            self.status = watch.read_status()?;
+            if self.is_reached(&tables) {
+                return Ok(());
+            }
+            let is_check_due = Instant::now() >= check_at;
+            if let Some(stop) = self
+                .find_stop()
+                .filter(|_| is_check_due || self.status.stop != old_stop)
+            {
+                return Err(stop);
+            }
+            if is_check_due {
+                self.check_producer().await?;
+                // A table may have been dropped before the export saw it.
+                let published = self.list_awaited_tables().await?;
+                tables.retain(|table| published.contains(table));
+                check_at = Instant::now() + Duration::from_millis(LOG_POLL_MS);
+            }
+            sleep(POLL).await;
+        }
+    }
+
+    async fn list_awaited_tables(&self) -> Result<HashSet<TableName>, Stop> {
+        if !self.awaits_tables {
+            return Ok(HashSet::new());
+        }
+        Ok(HashSet::from_iter(
+            list_tables(self.config, self.export).await?,
+        ))
+    }
+
+    fn is_reached(&self, awaited: &HashSet<TableName>) -> bool {
+        let (status, tables) = (&self.status, || self.status.tables.iter());
+        status.exported_lsn >= Some(self.lsn)
+            && status.open_requests == 0
+            && tables().all(|table| table.copied_rows.is_none())
+            && tables()
+                .filter(|table| awaited.contains(&table.name))
+                .count()
+                == awaited.len()
+    }
+
+    fn find_stop(&self) -> Option<Stop> {
+        self.status.stop.as_ref().filter(|stop| !stop.is_retrying)?;
+        let stop = describe_stop(&self.status)?;
+        let message = format!("the export stopped before {}: {}", self.lsn, stop.kind);
+        Some(because(message, (&stop).into()))
+    }
+
+    async fn check_producer(&self) -> Result<(), Stop> {
+        let end = lane::inspect_within(&self.config.producer.kafka, refusal::PATIENCE).await;
+        let newest = end.ok().and_then(|end| end.newest);
+        let Some(Body::Notice(notice)) = newest.map(|found| found.envelope.body) else {
+            return Ok(());
+        };
+        let message = format!("the producer stopped before {}: {}", self.lsn, notice.kind);
+        Err(because(message, Reason::from(&notice)))
+    }
+
+    async fn describe_timeout(&self) -> Stop {
+        if let Some(stop) = self.find_stop().or(self.check_producer().await.err()) {
+            return stop;
+        }
+        let mut detail = vec![match self.status.exported_lsn {
+            Some(lsn) => format!("It is at {lsn}."),
+            None => "It has not started.".to_owned(),
+        }];
+        let tables = self.status.tables.iter();
+        if let pending @ 1.. = tables.filter(|table| table.copied_rows.is_some()).count() {
+            detail.push(format!(
+                "It waits for the existing rows of {}.",
+                count(pending)
+            ));
+        }
+        detail.extend(
+            describe_stop(&self.status).map(|stop| format!("It retries: {}.", stop.message)),
+        );
+        let message = format!("the export has not reached {} in time", self.lsn);
+        Stop::new(StopKind::WaitTimedOut, message).detail(detail.join(" "))
+    }
+}

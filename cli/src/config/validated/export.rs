@@ -1,0 +1,99 @@
+//! Validates the `[export]` section.
+
+use std::time::Duration;
+
+use walbraid_debezium::{DecimalMode, EventFormat, EventSettings, UnknownTypeMode};
+use walbraid_export::ExportConfig;
+use walbraid_schemas::Lsn;
+use walbraid_schemas::pattern::Pattern;
+
+use super::{Config, ConfigValidator};
+
+const PREFIX: &str = "export.topic_prefix";
+const START: &str = "export.start_lsn";
+const TIMEOUT: &str = "export.transaction_timeout_ms";
+const TOPIC_BYTES_MAX: usize = 249;
+
+/// The export, if any of its keys is set. The other parts of `config` must be complete.
+pub(super) fn read_section(check: &mut ConfigValidator, config: &Config) -> Option<ExportConfig> {
+    check
+        .entries
+        .keys()
+        .find(|key| key.starts_with("export."))?;
+    let mut export = ExportConfig::new(config.consumer.clone(), read_events(check));
+    export.source_options = config.consumer_options.clone();
+    export.producer_properties = config.producer.kafka.properties.clone();
+    export.replication_factor = config.producer.kafka.replication_factor;
+    export.include_tables = check.patterns("export.include_tables", Pattern::of_tables);
+    export.exclude_tables = check.patterns("export.exclude_tables", Pattern::of_tables);
+    export.exports_existing_rows = check.text("export.snapshot") == "initial";
+    export.start_lsn = read_start(check, export.exports_existing_rows);
+    export.group_id = check.optional("export.group_id");
+    export.partitions = check.number("export.partitions");
+    export.message_bytes_max = check.number("export.message_bytes_max");
+    export.commit_interval = Duration::from_millis(check.number("export.commit_interval_ms"));
+    export.transaction_timeout = Duration::from_millis(check.number(TIMEOUT));
+    if export.transaction_timeout < export.commit_interval * 20 {
+        let message =
+            format!("\"{TIMEOUT}\" must be at least 20 times \"export.commit_interval_ms\"");
+        check.refuse(Some(TIMEOUT), message, None);
+    }
+    let is_legal = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
+    if !check.given(PREFIX) {
+        let hint = "It is the first part of each table topic's name.";
+        check.refuse(None, format!("key \"{PREFIX}\" is missing"), Some(hint));
+    } else if !export.events.topic_prefix.chars().all(is_legal)
+        || export.state_topic().len() > TOPIC_BYTES_MAX
+    {
+        let message = format!(
+            "key \"{PREFIX}\" must consist of letters, digits, periods, underscores and hyphens, \
+             and have at most 241 characters together with \"kafka.topic\""
+        );
+        check.refuse(Some(PREFIX), message, None);
+    }
+    Some(export)
+}
+
+fn read_events(check: &mut ConfigValidator) -> EventSettings {
+    let mut events = EventSettings::default();
+    events.topic_prefix = check.text(PREFIX);
+    if check.text("export.format") == "json" {
+        events.format = EventFormat::Json;
+    }
+    events.decimals = match check.text("export.decimals").as_str() {
+        "double" => DecimalMode::Double,
+        "string" => DecimalMode::String,
+        _ => DecimalMode::Precise,
+    };
+    events.unknown_types = match check.text("export.unknown_types").as_str() {
+        "omit" => UnknownTypeMode::Omit,
+        "bytes" => UnknownTypeMode::Bytes,
+        "text" => UnknownTypeMode::Text,
+        _ => UnknownTypeMode::Stop,
+    };
+    events.has_transaction_metadata = check.flag("export.transaction_metadata");
+    events.has_truncates = check.flag("export.truncates");
+    events.has_tombstones = check.flag("export.tombstones");
+    events.is_flattened = check.flag("export.flatten");
+    events.include_columns = check.patterns("export.include_columns", Pattern::of_columns);
+    events.exclude_columns = check.patterns("export.exclude_columns", Pattern::of_columns);
+    events.key_columns = check.patterns("export.key_columns", Pattern::of_columns);
+    events.text_columns = check.patterns("export.text_columns", Pattern::of_columns);
+    events
+}
+
+/// Debezium stores an LSN as a decimal number, so that form is accepted too.
+fn read_start(check: &mut ConfigValidator, exports_existing_rows: bool) -> Option<Lsn> {
+    let text = check.optional(START)?;
+    let lsn = text.parse().ok().or_else(|| text.parse().ok().map(Lsn));
+    if lsn.is_none() {
+        let message =
+            format!("key \"{START}\" must be an LSN, such as \"0/16B3748\" or \"23803720\"");
+        check.refuse(Some(START), message, None);
+    } else if exports_existing_rows {
+        let message = format!("\"{START}\" needs \"export.snapshot\" = \"never\"");
+        let hint = "An export of the existing rows starts at their snapshot.";
+        check.refuse(Some(START), message, Some(hint));
+    }
+    lsn
+}

@@ -1,0 +1,144 @@
+//! The export's part of `setup`, `check`, `status`, `wait` and `teardown`, and users' requests.
+
+use std::time::{Duration, SystemTime};
+
+use walbraid_consumer::policy::Failure;
+use walbraid_consumer::transactions::ReadPosition;
+use walbraid_kafka::snapshot::Control;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::snapshot::Message;
+use walbraid_schemas::{Lsn, Stop};
+
+use crate::config::ExportConfig;
+use crate::producer::TransactionalProducer;
+use crate::state::{ExportRequest, ExportState, ExportStop, REQUEST_PREFIX, TableListing, encode};
+use crate::state_topic::{StateReader, write_records};
+use crate::topics::TopicAdmin;
+use crate::writer::read_clock_us;
+
+/// The committed state of an export.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ExportStatus {
+    /// Every transaction that ends up to this LSN has been exported. `None` before the start.
+    pub exported_lsn: Option<Lsn>,
+    /// The commit time of the last exported transaction.
+    pub commit_time: Option<SystemTime>,
+    /// Why the exporter stopped, or keeps retrying.
+    pub stop: Option<ExportStop>,
+    /// The requests that the exporter has not taken yet.
+    pub open_requests: usize,
+    /// The exported tables.
+    pub tables: Vec<ExportedTable>,
+}
+
+/// One exported table.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ExportedTable {
+    /// Its name.
+    pub name: TableName,
+    /// While its existing rows are due, how many have been exported.
+    pub copied_rows: Option<u64>,
+    /// Why its events may be incomplete.
+    pub mark: Option<String>,
+}
+
+/// Follows the state of an export.
+pub struct ExportWatch {
+    reader: StateReader,
+    state: ExportState,
+    group: String,
+}
+
+impl ExportWatch {
+    /// Reads the state. Returns `None` if the export has no state topic.
+    pub async fn open(config: &ExportConfig) -> Result<Option<Self>, Stop> {
+        if !TopicAdmin::new(config)?
+            .exists(&config.state_topic())
+            .await?
+        {
+            return Ok(None);
+        }
+        let (reader, mut state) = (StateReader::open(config)?, ExportState::default());
+        reader.read_all(&mut state).await?;
+        Ok(Some(Self {
+            reader,
+            state,
+            group: config.group(),
+        }))
+    }
+
+    /// The state, including the records that have arrived since the last call.
+    pub fn read_status(&mut self) -> Result<ExportStatus, Stop> {
+        self.reader.read_fetched(&mut self.state, false)?;
+        let (state, progress) = (&self.state, self.state.progress.as_ref());
+        let commit_time_us = progress
+            .map(|one| one.commit_time_us)
+            .filter(|time| *time > 0);
+        let tables = state.tables().iter();
+        let shown =
+            tables.filter(|(_, one)| one.listing == TableListing::Listed || one.mark.is_some());
+        let tables = shown.map(|(name, table)| ExportedTable {
+            name: name.clone(),
+            copied_rows: table.copy.as_ref().map(|copy| copy.rows),
+            mark: table.mark.clone(),
+        });
+        Ok(ExportStatus {
+            exported_lsn: progress.map(|one| one.exported_lsn),
+            commit_time: commit_time_us
+                .map(|time| SystemTime::UNIX_EPOCH + Duration::from_micros(time.unsigned_abs())),
+            stop: state.stop.clone(),
+            open_requests: state.requests.len(),
+            tables: tables.collect(),
+        })
+    }
+
+    /// Whether an exporter is in the group. A killed one stays until its session times out.
+    pub async fn has_exporter(&self) -> Result<bool, Stop> {
+        Ok(self.reader.has_member(self.group.clone()).await?)
+    }
+
+    /// Cancels the export's copies and deletes its state topic. The table topics stay.
+    pub async fn remove_export(self, config: &ExportConfig) -> Result<(), Stop> {
+        let (topics, progress) = (config.side_topics(), self.state.progress.as_ref());
+        let position = progress.and_then(|one| ReadPosition::from_json(&one.position).ok());
+        drop(self.reader);
+        if let Some(position) = position
+            && topics.exist().await?
+        {
+            let mut control = Control::open(&topics, position.incarnation()).await?;
+            let subscriber = self.group;
+            control.send(&[Message::Leave { subscriber }]).await?;
+        }
+        TopicAdmin::new(config)?
+            .delete(&config.state_topic())
+            .await?;
+        Ok(())
+    }
+}
+
+/// Creates the state topic, and returns false if it exists.
+pub async fn create_export(config: &ExportConfig) -> Result<bool, Stop> {
+    Ok(TopicAdmin::new(config)?.create_state_topic(config).await?)
+}
+
+/// Leaves requests for the exporter, which takes them now or at its next start.
+pub async fn send_requests(config: &ExportConfig, requests: &[ExportRequest]) -> Result<(), Stop> {
+    let (now_us, id) = (read_clock_us(), uuid::Uuid::new_v4().simple());
+    let record = |(index, request)| {
+        (
+            format!("{REQUEST_PREFIX}{now_us:020}-{id}-{index:06}"),
+            Some(encode(request)),
+        )
+    };
+    let records = Vec::from_iter(requests.iter().enumerate().map(record));
+    Ok(write_records(config, &records).await?)
+}
+
+/// Fails unless Kafka accepts the transactional id and its timeout. It interrupts a running
+/// exporter, so call it only if there is none.
+pub async fn check_transactions(config: &ExportConfig) -> Result<(), Stop> {
+    let opened = TransactionalProducer::open(config).await;
+    opened.map(drop).map_err(Failure::into_stop)
+}

@@ -1,0 +1,121 @@
+//! The settings of an export, and the names that follow from them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use rdkafka::ClientConfig;
+use walbraid_debezium::EventSettings;
+use walbraid_kafka::client;
+use walbraid_kafka::snapshot::SideTopics;
+use walbraid_schemas::Lsn;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::pattern::Pattern;
+
+/// Everything that one export is told. Start from [`ExportConfig::new`] and set fields.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ExportConfig {
+    /// The stream's topic and registry. The subscriber is not used.
+    pub source: walbraid_consumer::Config,
+    /// Further settings of the registry and of the side topics.
+    pub source_options: walbraid_consumer::Options,
+    /// librdkafka's properties for writing.
+    pub producer_properties: BTreeMap<String, String>,
+    /// The form of the events.
+    pub events: EventSettings,
+    /// If there are any, only matching tables are exported.
+    pub include_tables: Vec<Pattern>,
+    /// Tables that are not exported.
+    pub exclude_tables: Vec<Pattern>,
+    /// Whether a table's existing rows are exported before its changes.
+    pub exports_existing_rows: bool,
+    /// Without existing rows, a new export starts with the first transaction that ends above this
+    /// LSN. If it is not set, it starts with the oldest one in the topic.
+    pub start_lsn: Option<Lsn>,
+    /// The consumer group, if it is not named like the state topic.
+    pub group_id: Option<String>,
+    /// The partitions of a new table topic.
+    pub partitions: i32,
+    /// The replicas of a new topic, or -1 for the brokers' default.
+    pub replication_factor: i32,
+    /// The size limit of an event, and `max.message.bytes` of a new table topic.
+    pub message_bytes_max: usize,
+    /// The shortest time between two Kafka commits. During a backlog it is ten times as long.
+    pub commit_interval: Duration,
+    /// Kafka's `transaction.timeout.ms`.
+    pub transaction_timeout: Duration,
+}
+
+impl ExportConfig {
+    /// The default export of a stream.
+    pub fn new(source: walbraid_consumer::Config, events: EventSettings) -> Self {
+        Self {
+            source,
+            source_options: walbraid_consumer::Options::default(),
+            producer_properties: BTreeMap::new(),
+            events,
+            include_tables: Vec::new(),
+            exclude_tables: Vec::new(),
+            exports_existing_rows: true,
+            start_lsn: None,
+            group_id: None,
+            partitions: 1,
+            replication_factor: -1,
+            message_bytes_max: 8 << 20,
+            commit_interval: Duration::from_millis(25),
+            transaction_timeout: Duration::from_secs(900),
+        }
+    }
+
+    /// The compacted topic that holds the export's state. Its name is also the `transactional.id`.
+    pub fn state_topic(&self) -> String {
+        let (topic, prefix) = (&self.source.kafka.topic, &self.events.topic_prefix);
+        format!("{topic}.export.{prefix}")
+    }
+
+    /// The consumer group of the exporters.
+    pub fn group(&self) -> String {
+        self.group_id.clone().unwrap_or_else(|| self.state_topic())
+    }
+
+    /// Whether the table filters select this table.
+    pub fn includes(&self, table: &TableName) -> bool {
+        let matches = |pattern: &Pattern| pattern.matches_table(&table.schema, &table.name);
+        (self.include_tables.is_empty() || self.include_tables.iter().any(matches))
+            && !self.exclude_tables.iter().any(matches)
+    }
+
+    pub(crate) fn side_topics(&self) -> SideTopics {
+        SideTopics::new(&self.source.kafka.topic, &self.producer_properties)
+    }
+
+    /// The configuration of a client that writes, or administers topics. The user's time limits
+    /// and queue sizes are meant for the main topic.
+    pub(crate) fn configure_writing(&self) -> ClientConfig {
+        const IGNORED: [&str; 5] = [
+            "delivery.",
+            "message.",
+            "queue.",
+            "enable.gapless.",
+            "statistics.",
+        ];
+        let mut properties = self.producer_properties.clone();
+        properties.retain(|name, _| !IGNORED.iter().any(|prefix| name.starts_with(prefix)));
+        let mut config = ClientConfig::new();
+        client::configure(&mut config, "walbraid-export", &properties);
+        config
+    }
+
+    /// The configuration of a client that reads the state topic.
+    pub(crate) fn configure_reading(&self) -> ClientConfig {
+        let mut config = ClientConfig::new();
+        client::configure(
+            &mut config,
+            "walbraid-export",
+            &self.source.kafka.properties,
+        );
+        client::configure_reading(&mut config, &self.group());
+        config.remove("group.instance.id");
+        config
+    }
+}

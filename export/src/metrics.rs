@@ -1,0 +1,90 @@
+//! The exporter's metrics.
+
+use std::sync::atomic::AtomicU64;
+
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+
+/// The metrics of one exporter.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ExportMetrics {
+    pub(crate) active: Gauge,
+    pub(crate) events: Counter,
+    pub(crate) transactions: Counter,
+    pub(crate) existing_rows: Counter,
+    pub(crate) commits: Counter,
+    pub(crate) splits: Counter,
+    pub(crate) retries: Counter,
+    pub(crate) exported_lsn: Gauge,
+    pub(crate) lag_seconds: Gauge<f64, AtomicU64>,
+    pub(crate) tables_pending: Gauge,
+    pub(crate) tables_marked: Gauge,
+}
+
+impl ExportMetrics {
+    /// Stream names consist of letters, digits and punctuation that a label may hold.
+    pub(crate) fn register(registry: &mut Registry, stream: &str) -> Self {
+        let metrics = Self::default();
+        let registry = registry
+            .sub_registry_with_prefix("walbraid_export")
+            .sub_registry_with_label(("stream".into(), stream.to_owned().into()));
+        for (name, help, counter) in [
+            (
+                "events",
+                "Committed records in the table topics",
+                &metrics.events,
+            ),
+            (
+                "transactions",
+                "Exported publisher transactions",
+                &metrics.transactions,
+            ),
+            (
+                "existing_rows",
+                "Exported rows of table copies",
+                &metrics.existing_rows,
+            ),
+            ("commits", "Committed Kafka transactions", &metrics.commits),
+            (
+                "splits",
+                "Commits inside a publisher transaction",
+                &metrics.splits,
+            ),
+            (
+                "retries",
+                "Restarts after a temporary failure",
+                &metrics.retries,
+            ),
+        ] {
+            registry.register(name, help, counter.clone());
+        }
+        for (name, help, gauge) in [
+            (
+                "active",
+                "1 while this process exports, otherwise 0",
+                &metrics.active,
+            ),
+            (
+                "exported_lsn",
+                "The LSN up to which all is exported",
+                &metrics.exported_lsn,
+            ),
+            (
+                "tables_pending",
+                "Tables whose rows are due",
+                &metrics.tables_pending,
+            ),
+            (
+                "tables_marked",
+                "Tables whose events may be incomplete",
+                &metrics.tables_marked,
+            ),
+        ] {
+            registry.register(name, help, gauge.clone());
+        }
+        let help = "Age of the last exported transaction at its Kafka commit; 0 when idle";
+        registry.register("lag_seconds", help, metrics.lag_seconds.clone());
+        metrics
+    }
+}

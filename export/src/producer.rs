@@ -1,0 +1,263 @@
+//! The transactional Kafka producer. Opening it fences every earlier exporter.
+//!
+//! After an error, the outcome of the open transaction is unknown. Open a new producer, and read
+//! the state topic to learn it.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use rdkafka::config::RDKafkaLogLevel;
+use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
+use rdkafka::message::{Header, OwnedHeaders};
+use rdkafka::producer::{BaseRecord, DeliveryResult, Producer, ProducerContext, ThreadedProducer};
+use rdkafka::{ClientContext, Message};
+use walbraid_consumer::policy::Failure;
+use walbraid_debezium::EventBuffer;
+use walbraid_kafka::client::{self, Client, Verbosity};
+use walbraid_kafka::error::{classify, classify_call};
+use walbraid_schemas::{Stop, StopKind};
+
+use crate::config::ExportConfig;
+use crate::state::StateRecord;
+use crate::topics::{PRIVILEGES_HINT, REQUEST_TIMEOUT, with_privileges};
+
+const QUEUE_BYTES: usize = 24 << 20;
+const QUEUE_POLL: Duration = Duration::from_millis(1);
+/// A failure to write is reported after this long, although the transaction may stay open longer.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
+/// Below the brokers' default `message.max.bytes`, which existing topics may have.
+const BATCH_BYTES_MAX: usize = 1_000_000;
+
+type KafkaProducer = ThreadedProducer<FirstDeliveryError>;
+
+/// A producer with at most one open transaction.
+pub(crate) struct TransactionalProducer {
+    client: Client<KafkaProducer>,
+    state_topic: String,
+    opened_at: Mutex<Option<Instant>>,
+}
+
+impl TransactionalProducer {
+    /// Fences earlier exporters, and lets Kafka finish or abort their last transaction.
+    pub(crate) async fn open(config: &ExportConfig) -> Result<Self, Failure> {
+        let (mut settings, state_topic) = (config.configure_writing(), config.state_topic());
+        if ["compression.type", "compression.codec"]
+            .iter()
+            .all(|key| settings.get(key).is_none())
+        {
+            settings.set("compression.type", "lz4");
+        }
+        let milliseconds = |time: Duration| time.as_millis().to_string();
+        let (timeout, limit) = (config.transaction_timeout, config.message_bytes_max);
+        let socket_timeout =
+            REQUEST_TIMEOUT.min(timeout.saturating_sub(Duration::from_millis(100)));
+        settings
+            .set("transactional.id", &state_topic)
+            .set("transaction.timeout.ms", milliseconds(timeout))
+            .set(
+                "message.timeout.ms",
+                milliseconds(timeout.min(DELIVERY_TIMEOUT)),
+            )
+            .set("socket.timeout.ms", milliseconds(socket_timeout))
+            .set("enable.idempotence", "true")
+            .set("acks", "all")
+            // Java's partitioner, so that a key stays in the partition that Debezium chose.
+            .set("partitioner", "murmur2_random")
+            .set("delivery.report.only.error", "true")
+            .set("linger.ms", "5")
+            .set("retry.backoff.ms", "10")
+            .set("message.max.bytes", limit.to_string())
+            .set("batch.size", limit.min(BATCH_BYTES_MAX).to_string())
+            .set(
+                "queue.buffering.max.kbytes",
+                (QUEUE_BYTES.max(2 * limit) >> 10).to_string(),
+            );
+        let producer = Self {
+            client: client::create::<_, KafkaProducer>(&settings, FirstDeliveryError::default())?
+                .into(),
+            state_topic,
+            opened_at: Mutex::new(None),
+        };
+        client::prompt_producer_id(&*producer.client, &producer.state_topic);
+        producer
+            .call(|client| client.init_transactions(3 * REQUEST_TIMEOUT))
+            .await?;
+        Ok(producer)
+    }
+
+    /// How long the current transaction has been open.
+    pub(crate) fn open_time(&self) -> Option<Duration> {
+        self.lock_opened_at().map(|at| at.elapsed())
+    }
+
+    /// Adds events to the transaction, waiting while the queue is full.
+    pub(crate) async fn send(&self, topic: &str, events: &EventBuffer) -> Result<(), Failure> {
+        for event in events.iter() {
+            let mut record = BaseRecord::to(topic);
+            (record.key, record.payload) = (event.key, event.value);
+            record.headers = event.header.map(|header| {
+                OwnedHeaders::new().insert(Header {
+                    key: header.name,
+                    value: Some(header.value),
+                })
+            });
+            self.send_record(record).await?;
+        }
+        Ok(())
+    }
+
+    async fn send_record(&self, mut record: BaseRecord<'_, [u8], [u8]>) -> Result<(), Failure> {
+        if self.lock_opened_at().is_none() {
+            self.client
+                .begin_transaction()
+                .map_err(|error| self.classify(&error))?;
+            *self.lock_opened_at() = Some(Instant::now());
+        }
+        loop {
+            record = match self.client.send(record) {
+                Ok(()) => return Ok(()),
+                Err((KafkaError::MessageProduction(Code::QueueFull), record)) => record,
+                Err((KafkaError::MessageProduction(Code::MessageSizeTooLarge), record)) => {
+                    return Err(Failure::Definite(too_large(record.topic)));
+                }
+                Err((error, _)) => return Err(self.classify(&error)),
+            };
+            tokio::time::sleep(QUEUE_POLL).await;
+        }
+    }
+
+    /// Adds records to the state topic, and commits.
+    pub(crate) async fn commit(&self, records: &[StateRecord]) -> Result<(), Failure> {
+        for (key, value) in records {
+            let mut record = BaseRecord::to(&self.state_topic).partition(0);
+            (record.key, record.payload) = (Some(key.as_bytes()), value.as_deref());
+            self.send_record(record).await?;
+        }
+        let commit = |client: &KafkaProducer| {
+            // The library's own wait for deliveries sleeps for 100 ms at a time.
+            while client.flush(Duration::ZERO).is_err() {
+                std::thread::sleep(QUEUE_POLL);
+            }
+            client.commit_transaction(DELIVERY_TIMEOUT)
+        };
+        self.call(commit).await?;
+        *self.lock_opened_at() = None;
+        Ok(())
+    }
+
+    /// Discards the open transaction, if there is one.
+    pub(crate) async fn abort(&self) -> Result<(), Failure> {
+        if self.lock_opened_at().take().is_none() {
+            return Ok(());
+        }
+        self.call(|client| client.abort_transaction(REQUEST_TIMEOUT))
+            .await?;
+        // The purged records were reported as failures.
+        self.client.context().take();
+        Ok(())
+    }
+
+    async fn call(
+        &self,
+        call: impl FnOnce(&KafkaProducer) -> KafkaResult<()> + Send + 'static,
+    ) -> Result<(), Failure> {
+        let client = Arc::clone(&self.client);
+        let result = tokio::task::spawn_blocking(move || call(&client)).await;
+        result
+            .map_err(|_| Failure::Shutdown)?
+            .map_err(|error| self.classify(&error))
+    }
+
+    fn lock_opened_at(&self) -> std::sync::MutexGuard<'_, Option<Instant>> {
+        self.opened_at
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A fatal error or a failed delivery says more than the call that it made fail.
+    fn classify(&self, error: &KafkaError) -> Failure {
+        let fatal = self.client.client().fatal_error();
+        let delivery = self.client.context().take();
+        let (code, reason, topic) = match (fatal, delivery, error) {
+            (Some((code, reason)), ..) => (code, reason, None),
+            (_, Some((code, topic)), _) => (code, code.to_string(), Some(topic)),
+            (.., KafkaError::Transaction(error)) => (error.code(), error.string(), None),
+            _ => return classify_call(error, None).into(),
+        };
+        let topic = topic.as_deref().unwrap_or(&self.state_topic);
+        Failure::Definite(match code {
+            Code::Fenced | Code::ProducerFenced | Code::InvalidProducerEpoch => {
+                return Failure::Fenced;
+            }
+            Code::MessageSizeTooLarge | Code::MessageBatchTooLarge => too_large(topic),
+            Code::TransactionalIdAuthorizationFailed => {
+                let message = format!("Kafka refuses transactional id \"{}\"", self.state_topic);
+                Stop::new(StopKind::KafkaAuthorization, message).hint(PRIVILEGES_HINT)
+            }
+            Code::InvalidTransactionTimeout => Stop::new(
+                StopKind::Usage,
+                "Kafka refuses the export's transaction timeout",
+            )
+            .hint(
+                "Lower \"export.transaction_timeout_ms\" to the brokers' \
+                     transaction.max.timeout.ms.",
+            ),
+            Code::InvalidRecord => {
+                let message = format!("Kafka refuses an event for topic \"{topic}\" as invalid");
+                Stop::new(StopKind::TopicMismatch, message).hint(
+                    "A compacted topic accepts only events with a key. Give the table one with \
+                     \"export.key_columns\", turn \"export.truncates\" off, or set the topic's \
+                     cleanup.policy to delete.",
+                )
+            }
+            _ => {
+                let mut error = with_privileges(classify(code, &reason, Some(topic)));
+                // The next attempt creates a missing topic, and marks its table.
+                error.is_temporary |= error.stop.kind == StopKind::TopicMissing;
+                return error.retrying_login().into();
+            }
+        })
+    }
+}
+
+fn too_large(topic: &str) -> Stop {
+    let message = format!("an event is too large for topic \"{topic}\"");
+    Stop::new(StopKind::RecordTooLarge, message).hint(
+        "Raise \"export.message_bytes_max\" and the topic's max.message.bytes, or list the table's \
+         large column in \"export.exclude_columns\".",
+    )
+}
+
+/// The producer's context. It keeps the error and the topic of the first record that failed.
+#[derive(Default)]
+struct FirstDeliveryError(Mutex<Option<(Code, String)>>);
+
+impl FirstDeliveryError {
+    fn take(&self) -> Option<(Code, String)> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+}
+
+impl ClientContext for FirstDeliveryError {
+    fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
+        client::log_line(Verbosity::Quiet, level, facility, message);
+    }
+
+    fn error(&self, error: KafkaError, reason: &str) {
+        client::on_error(&error, reason);
+    }
+}
+
+impl ProducerContext for FirstDeliveryError {
+    type DeliveryOpaque = ();
+
+    fn delivery(&self, result: &DeliveryResult<'_>, (): ()) {
+        if let Err((error, record)) = result
+            && let Some(code) = error.rdkafka_error_code()
+            && !matches!(code, Code::PurgeQueue | Code::PurgeInflight)
+        {
+            let mut first = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            first.get_or_insert_with(|| (code, record.topic().to_owned()));
+        }
+    }
+}

@@ -1,0 +1,397 @@
+//! The export's durable state, and its records in the state topic.
+//!
+//! The exporter writes its records in the Kafka transaction of the events that they describe.
+//! Requests and stop records are written outside transactions. Each value is JSON, and the last
+//! value of a key counts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use walbraid_schemas::inventory::{self, Inventory, Reassembler, TableName};
+use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
+
+/// The version of the records. It is stored in [`ExportProgress`].
+const FORMAT: u32 = 1;
+
+const PROGRESS_KEY: &str = "progress";
+/// Each exporter writes a new value when it takes over.
+pub(crate) const OWNER_KEY: &str = "owner";
+pub(crate) const STOP_KEY: &str = "stop";
+pub(crate) const REQUEST_PREFIX: &str = "request/";
+const TABLE_PREFIX: &str = "table/";
+const INVENTORY_PREFIX: &str = "inventory/";
+
+const INVENTORY_PIECE_BYTES: usize = 500_000;
+/// The chunks of an inventory name an incarnation, which the progress record holds instead.
+const ANY_INCARNATION: Incarnation = Incarnation([0; 16]);
+
+/// A key, and its value or a tombstone.
+pub(crate) type StateRecord = (String, Option<Vec<u8>>);
+
+/// How far the stream has been exported.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+pub(crate) struct ExportProgress {
+    format: u32,
+    /// The reader's position, in its own text.
+    pub(crate) position: String,
+    /// The export consists of the transactions that end above this LSN.
+    pub(crate) start_lsn: Lsn,
+    /// Every transaction that ends up to this LSN has been exported.
+    pub(crate) exported_lsn: Lsn,
+    /// The commit time of the last transaction, in microseconds since 1970.
+    pub(crate) commit_time_us: i64,
+    /// The prepared transactions that await their outcome.
+    pub(crate) prepared: Vec<PendingPrepare>,
+    /// Whether `prepared` includes those from before `start_lsn`.
+    pub(crate) has_earlier_prepared: bool,
+    /// Set while a transaction that had to be split is unfinished.
+    pub(crate) split: Option<SplitTransaction>,
+}
+
+impl ExportProgress {
+    /// The progress of an export that starts at `position`, which is after `start_lsn`.
+    pub(crate) fn start(position: String, start_lsn: Lsn) -> Self {
+        Self {
+            format: FORMAT,
+            position,
+            start_lsn,
+            exported_lsn: start_lsn,
+            ..Self::default()
+        }
+    }
+}
+
+/// A PREPARE in the main topic.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+pub(crate) struct PendingPrepare {
+    pub(crate) xid: u32,
+    pub(crate) end_lsn: Lsn,
+}
+
+/// The exported part of a transaction.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+pub(crate) struct SplitTransaction {
+    pub(crate) commit_lsn: Lsn,
+    pub(crate) changes: u64,
+}
+
+/// What the export knows about one table.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub(crate) struct TableState {
+    pub(crate) listing: TableListing,
+    /// Whether its topic has been written to.
+    pub(crate) has_events: bool,
+    /// Its changes that commit below this LSN are part of its existing rows, and are dropped.
+    pub(crate) copied_lsn: Lsn,
+    /// Set while its existing rows are due.
+    pub(crate) copy: Option<CopyState>,
+    /// Why its topic may not add up to the table.
+    pub(crate) mark: Option<String>,
+}
+
+/// A table's place in the inventories.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum TableListing {
+    /// Its changes arrived before an inventory that lists it.
+    #[default]
+    Unlisted,
+    Listed,
+    /// It is no longer published or selected.
+    Gone,
+}
+
+/// The export of a table's existing rows.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub(crate) struct CopyState {
+    /// The id of the request in the control topic.
+    pub(crate) request: String,
+    /// Whether the rows replace the changes before the snapshot, instead of following them.
+    pub(crate) is_first: bool,
+    /// The id of the copy that `chunks` and `rows` belong to.
+    pub(crate) copy: String,
+    /// One bit for each chunk that has been exported.
+    pub(crate) chunks: Vec<u64>,
+    pub(crate) rows: u64,
+}
+
+impl CopyState {
+    /// A copy with a new request id.
+    pub(crate) fn request(is_first: bool) -> Self {
+        Self {
+            request: uuid::Uuid::new_v4().to_string(),
+            is_first,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn has_chunk(&self, number: u64) -> bool {
+        let word = self.chunks.get((number / 64) as usize);
+        word.is_some_and(|word| word & 1 << (number % 64) != 0)
+    }
+
+    pub(crate) fn add_chunk(&mut self, number: u64) {
+        let word = (number / 64) as usize;
+        self.chunks.resize(self.chunks.len().max(word + 1), 0);
+        self.chunks[word] |= 1 << (number % 64);
+    }
+
+    pub(crate) fn count_chunks(&self) -> u64 {
+        let counts = self.chunks.iter().map(|word| word.count_ones());
+        counts.map(u64::from).sum()
+    }
+}
+
+/// A user's request to the exporter.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum ExportRequest {
+    /// Exports the table's rows again, and clears its mark.
+    Again {
+        /// The table.
+        table: TableName,
+    },
+    /// Clears the table's mark.
+    ClearMark {
+        /// The table.
+        table: TableName,
+    },
+    /// Discards the position and starts like a new export.
+    Reset,
+}
+
+/// Why the exporter is not working.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct ExportStop {
+    /// The error's name in `docs/reference/errors.md`.
+    pub kind: String,
+    /// The error's primary message.
+    pub message: String,
+    /// Its DETAIL.
+    pub detail: Option<String>,
+    /// Its HINT.
+    pub hint: Option<String>,
+    /// Whether the exporter keeps trying.
+    pub is_retrying: bool,
+}
+
+impl ExportStop {
+    pub(crate) fn new(stop: &Stop, is_retrying: bool) -> Self {
+        Self {
+            kind: stop.kind.name().to_owned(),
+            message: stop.message.clone(),
+            detail: stop.detail.clone(),
+            hint: stop.hint.clone(),
+            is_retrying,
+        }
+    }
+}
+
+/// The content of the state topic, and the changes that are not written yet.
+#[derive(Debug, Default)]
+pub(crate) struct ExportState {
+    /// `None` before the export has started.
+    pub(crate) progress: Option<ExportProgress>,
+    pub(crate) stop: Option<ExportStop>,
+    /// By key, which orders them by time.
+    pub(crate) requests: BTreeMap<String, ExportRequest>,
+    tables: BTreeMap<TableName, TableState>,
+    /// The inventory that `tables` was last compared with.
+    inventory: Option<Inventory>,
+    reassembler: Reassembler,
+    changed_tables: BTreeSet<TableName>,
+    changed_records: Vec<StateRecord>,
+}
+
+impl ExportState {
+    /// Applies the next record of the topic.
+    pub(crate) fn apply(&mut self, key: &str, value: Option<&[u8]>) -> Result<(), Stop> {
+        if key == PROGRESS_KEY {
+            self.progress = parse(key, value)?;
+            if self
+                .progress
+                .as_ref()
+                .is_some_and(|one| one.format != FORMAT)
+            {
+                return Err(unreadable(key));
+            }
+        } else if let Some(name) = key.strip_prefix(TABLE_PREFIX) {
+            let (schema, name): (String, String) =
+                serde_json::from_str(name).map_err(|_| unreadable(key))?;
+            match parse(key, value)? {
+                Some(state) => self.tables.insert(TableName::new(schema, name), state),
+                None => self.tables.remove(&TableName::new(schema, name)),
+            };
+        } else if key.starts_with(INVENTORY_PREFIX) {
+            let found = value.and_then(|chunk| self.reassembler.push(ANY_INCARNATION, chunk));
+            self.inventory = found.or(self.inventory.take());
+        } else {
+            self.apply_foreign(key, value)?;
+        }
+        Ok(())
+    }
+
+    /// Applies a record if it is of a kind that other processes write.
+    pub(crate) fn apply_foreign(&mut self, key: &str, value: Option<&[u8]>) -> Result<(), Stop> {
+        if key == STOP_KEY {
+            self.stop = parse(key, value)?;
+        } else if key.starts_with(REQUEST_PREFIX) {
+            match parse(key, value)? {
+                Some(request) => self.requests.insert(key.to_owned(), request),
+                None => self.requests.remove(key),
+            };
+        }
+        Ok(())
+    }
+
+    pub(crate) fn tables(&self) -> &BTreeMap<TableName, TableState> {
+        &self.tables
+    }
+
+    /// The state of a table, which the next commit writes.
+    pub(crate) fn change_table(&mut self, table: &TableName) -> &mut TableState {
+        self.changed_tables.insert(table.clone());
+        self.tables.entry(table.clone()).or_default()
+    }
+
+    pub(crate) fn remove_table(&mut self, table: &TableName) {
+        self.changed_tables.insert(table.clone());
+        self.tables.remove(table);
+    }
+
+    pub(crate) fn inventory(&self) -> Option<&Inventory> {
+        self.inventory.as_ref()
+    }
+
+    /// Replaces the inventory. One that differs only in its time is not written again.
+    pub(crate) fn set_inventory(&mut self, new: Inventory) {
+        let is_same = |old: &Inventory| {
+            (&old.members, &old.publications, old.last_oid)
+                == (&new.members, &new.publications, new.last_oid)
+        };
+        if !self.inventory.as_ref().is_some_and(is_same) {
+            let chunks = inventory::chunks(&new, ANY_INCARNATION, INVENTORY_PIECE_BYTES);
+            let record = |(index, chunk)| (format!("{INVENTORY_PREFIX}{index}"), Some(chunk));
+            self.changed_records
+                .extend(chunks.into_iter().enumerate().map(record));
+        }
+        self.inventory = Some(new);
+    }
+
+    /// Forgets the inventory until the next [`Self::set_inventory`], which must precede the commit.
+    pub(crate) fn forget_inventory(&mut self) {
+        self.inventory = None;
+    }
+
+    /// Removes the requests. The next commit deletes their records.
+    pub(crate) fn take_requests(&mut self) -> Vec<ExportRequest> {
+        let requests = std::mem::take(&mut self.requests);
+        self.changed_records
+            .extend(requests.keys().map(|key| (key.clone(), None)));
+        requests.into_values().collect()
+    }
+
+    /// Removes the stop record with the next commit.
+    pub(crate) fn clear_stop(&mut self) {
+        if self.stop.take().is_some() {
+            self.changed_records.push((STOP_KEY.to_owned(), None));
+        }
+    }
+
+    /// Whether anything but the progress has changed.
+    pub(crate) fn has_changes(&self) -> bool {
+        !self.changed_tables.is_empty() || !self.changed_records.is_empty()
+    }
+
+    /// The records that bring the topic up to date.
+    pub(crate) fn take_changes(&mut self) -> Vec<StateRecord> {
+        let mut records = std::mem::take(&mut self.changed_records);
+        for table in std::mem::take(&mut self.changed_tables) {
+            let name = serde_json::json!([table.schema, table.name]);
+            let value = self.tables.get(&table).map(encode);
+            records.push((format!("{TABLE_PREFIX}{name}"), value));
+        }
+        records.push((PROGRESS_KEY.to_owned(), self.progress.as_ref().map(encode)));
+        records
+    }
+}
+
+/// The value of a record.
+pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("a state record has only strings, numbers and lists")
+}
+
+fn parse<T: DeserializeOwned>(key: &str, value: Option<&[u8]>) -> Result<Option<T>, Stop> {
+    let parsed = value.map(serde_json::from_slice).transpose();
+    parsed.map_err(|_| unreadable(key))
+}
+
+fn unreadable(key: &str) -> Stop {
+    let message = format!("record {key:?} of the export's state topic cannot be decoded");
+    Stop::new(StopKind::Undecodable, message).hint(
+        "Use the version of walbraid that wrote it. If another program wrote it, run \"walbraid \
+         teardown --export-only\" and start the export again.",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn replay(records: &[StateRecord]) -> ExportState {
+        let mut state = ExportState::default();
+        for (key, value) in records {
+            state.apply(key, value.as_deref()).unwrap();
+        }
+        state
+    }
+
+    #[test]
+    fn written_changes_restore_the_state() {
+        let (mut state, table) = (ExportState::default(), TableName::new("s/\"", "t.1"));
+        state.progress = Some(ExportProgress::start("here".to_owned(), Lsn(7)));
+        let mut copy = CopyState::request(true);
+        [0, 64, 130].into_iter().for_each(|n| copy.add_chunk(n));
+        assert!(copy.has_chunk(130) && !copy.has_chunk(1) && !copy.has_chunk(999));
+        assert_eq!(copy.count_chunks(), 3);
+        state.change_table(&table).copy = Some(copy);
+        let mut large = Inventory::default();
+        large.members = vec![inventory::Member::default(); 10_000];
+        state.set_inventory(large);
+        let mut records = state.take_changes();
+        state.set_inventory(Inventory::default());
+        records.extend(state.take_changes());
+
+        // Compaction keeps the later pieces of the larger inventory.
+        for records in [&records[..], &records[1..]] {
+            let read = replay(records);
+            assert_eq!(read.progress, state.progress);
+            assert_eq!(read.tables, state.tables);
+            assert_eq!(read.inventory, state.inventory);
+        }
+        state.remove_table(&table);
+        records.extend(state.take_changes());
+        assert!(replay(&records).tables.is_empty());
+    }
+
+    #[test]
+    fn the_records_of_format_1_are_read_and_later_formats_are_refused() {
+        let progress = r#"{"format":1,"position":"p","start_lsn":"0/1","exported_lsn":"0/9",
+            "commit_time_us":5,"prepared":[{"xid":3,"end_lsn":"0/4"}],"has_earlier_prepared":false,
+            "split":{"commit_lsn":"0/A","changes":2}}"#;
+        let mut state = ExportState::default();
+        state.apply("progress", Some(progress.as_bytes())).unwrap();
+        assert_eq!(state.progress.as_ref().unwrap().exported_lsn, Lsn(9));
+        let later = progress.replace("\"format\":1", "\"format\":2");
+        let cut = (0..progress.len()).map(|length| &progress[..length]);
+        for value in cut.chain([later.as_str()]) {
+            let error = state.apply("progress", Some(value.as_bytes())).unwrap_err();
+            assert_eq!(error.kind, StopKind::Undecodable);
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Starts a session: reads the state, and continues from it or starts a new export.
+
+use std::time::{Duration, Instant};
+
+use walbraid_consumer::policy::{Cause, Failure, Transient};
+use walbraid_consumer::transactions::{ReadPosition, Start, TransactionReader};
+use walbraid_schemas::inventory::Inventory;
+use walbraid_schemas::notice::SET_UP_OR_RESYNC;
+use walbraid_schemas::{Lsn, Stop, StopKind};
+
+use crate::config::ExportConfig;
+use crate::copies::CopyExporter;
+use crate::listing::{follow_inventory, follow_requests, reset_state};
+use crate::producer::TransactionalProducer;
+use crate::session::{BUSY_POLL, ExportSession, SessionContext};
+use crate::state::{ExportProgress, ExportState, OWNER_KEY};
+use crate::state_topic::StateReader;
+use crate::writer::ExportWriter;
+
+/// How long a new export waits for the producer's inventory before it reports that.
+const INVENTORY_WAIT: Duration = Duration::from_secs(60);
+
+/// Opens a session on a producer that has fenced the earlier exporters.
+pub(crate) async fn open_session<'a>(
+    context: &'a SessionContext,
+    producer: &'a TransactionalProducer,
+) -> Result<ExportSession<'a>, Failure> {
+    let (config, metrics) = (&context.config, &context.metrics);
+    let (state_reader, mut state) = (StateReader::open(config)?, ExportState::default());
+    let owner = format!("\"{}\"", uuid::Uuid::new_v4()).into_bytes();
+    producer
+        .commit(&[(OWNER_KEY.to_owned(), Some(owner.clone()))])
+        .await?;
+    state_reader.read_to_owner(&mut state, &owner).await?;
+    if state.stop.as_ref().is_some_and(|stop| !stop.is_retrying) {
+        state.clear_stop();
+    }
+    follow_requests(&mut state);
+    let resumed = resume_reader(config, &mut state).await?;
+    let is_new = resumed.is_none();
+    let mut reader = match resumed {
+        Some(reader) => reader,
+        None => open_reader(config, Start::End).await?,
+    };
+    // The previous exporter may have read past an inventory without storing it.
+    let mut copies = CopyExporter::open(config, metrics, reader.incarnation()).await?;
+    copies.request_inventory().await?;
+    let mut inventory = state.inventory().cloned().unwrap_or_default();
+    if is_new {
+        let position = choose_start(config, &reader).await?;
+        inventory = await_inventory(context, &mut reader).await?;
+        let (source, options) = (&config.source, &config.source_options);
+        reader = TransactionReader::resume(source, options, &position, true).await?;
+        state.progress = Some(ExportProgress::start(
+            position.to_json(),
+            position.end_lsn(),
+        ));
+    }
+    follow_inventory(&mut state, config, inventory).map_err(Failure::Definite)?;
+    let (prefix, lsn) = (&config.events.topic_prefix, reader.position().end_lsn());
+    tracing::info!("exporting to topics \"{prefix}.*\" after {lsn}");
+    let writer = ExportWriter::new(config, metrics, producer, state).await?;
+    Ok(ExportSession::new(
+        context,
+        (state_reader, reader),
+        writer,
+        copies,
+    ))
+}
+
+/// A reader at the stored position. There is none for a new export, or after a new stream has been
+/// set up in the topic.
+async fn resume_reader(
+    config: &ExportConfig,
+    state: &mut ExportState,
+) -> Result<Option<TransactionReader>, Failure> {
+    let Some(progress) = &state.progress else {
+        return Ok(None);
+    };
+    let position = ReadPosition::from_json(&progress.position).map_err(Failure::Definite)?;
+    let (source, options) = (&config.source, &config.source_options);
+    match TransactionReader::resume(source, options, &position, true).await {
+        Err(Failure::Definite(stop))
+            if stop.kind == StopKind::Incarnation && config.exports_existing_rows =>
+        {
+            tracing::info!("the stream has been recreated, so the export starts again");
+            reset_state(state);
+            Ok(None)
+        }
+        resumed => resumed.map(Some),
+    }
+}
+
+async fn open_reader(config: &ExportConfig, start: Start) -> Result<TransactionReader, Failure> {
+    let reader =
+        TransactionReader::open(&config.source, &config.source_options, start, true).await?;
+    reader.ok_or_else(|| {
+        let message = format!(
+            "topic \"{}\" has no records of walbraid",
+            config.source.kafka.topic
+        );
+        Failure::Definite(Stop::new(StopKind::NotSetUp, message).hint(SET_UP_OR_RESYNC))
+    })
+}
+
+/// With existing rows, the export starts where `at_end` is: the copies include everything earlier.
+async fn choose_start(
+    config: &ExportConfig,
+    at_end: &TransactionReader,
+) -> Result<ReadPosition, Failure> {
+    if config.exports_existing_rows {
+        return Ok(at_end.position());
+    }
+    let start = config
+        .start_lsn
+        .map_or(Start::Lsn(Lsn::INVALID), Start::After);
+    match open_reader(config, start).await {
+        Err(Failure::Definite(stop)) if stop.kind == StopKind::LogTruncated => {
+            let lsn = config.start_lsn.unwrap_or_default();
+            let message = format!("the topic does not reach back to \"export.start_lsn\", {lsn}");
+            Err(Failure::Definite(Stop::new(StopKind::Usage, message).hint(
+                "Let the previous system pass a transaction that is in the topic, and use its \
+                 position. Otherwise set export.snapshot = \"initial\".",
+            )))
+        }
+        opened => opened.map(|reader| reader.position()),
+    }
+}
+
+/// The first inventory that was taken after the reader's start. Changes are read and discarded.
+async fn await_inventory(
+    context: &SessionContext,
+    reader: &mut TransactionReader,
+) -> Result<Inventory, Failure> {
+    let (start_lsn, since) = (reader.position().end_lsn(), Instant::now());
+    while since.elapsed() < INVENTORY_WAIT {
+        if context.shutdown.is_cancelled() {
+            return Err(Failure::Shutdown);
+        }
+        match reader.poll_piece().await? {
+            Some(_) => tokio::task::consume_budget().await,
+            None => tokio::time::sleep(5 * BUSY_POLL).await,
+        }
+        let newest = reader.take_inventories().pop();
+        if let Some(inventory) = newest.filter(|one| one.taken.1 >= start_lsn.0) {
+            return Ok(inventory);
+        }
+    }
+    let stop = Stop::new(
+        StopKind::PipelineStopped,
+        "the producer has not listed the tables",
+    )
+    .hint("Start the producer, with this version of walbraid and the [export] section.");
+    let cause = Cause::Kafka;
+    Err(Failure::Transient(Transient { cause, stop }))
+}

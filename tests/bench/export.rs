@@ -1,0 +1,267 @@
+//! `export`: from the slot to the table topics against Debezium's source connector, the time from a
+//! commit to its event, and the exporter's memory.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use walbraid_tests::bed::Bed;
+use walbraid_tests::committed::CommittedReader;
+use walbraid_tests::connect::{ConnectWorker, ConnectorConfig};
+use walbraid_tests::process::{Process, peak_resident_bytes, run as command};
+use walbraid_tests::topic::Topic;
+use walbraid_tests::wait::{moment, until};
+
+use crate::small;
+use crate::summary::{Samples, Verdict};
+
+const TRANSACTIONS: u64 = 100_000;
+/// Each transaction has two events in `sold`, and two in `stock`.
+const EVENTS_PER_TABLE: u64 = 2;
+const LATENCY_TRANSACTIONS: u32 = 2_000;
+const LATENCY_INTERVAL: Duration = Duration::from_millis(5);
+const LARGE_ROWS: u64 = 5_000_000;
+const TABLES: u64 = 3_000;
+const LONGEST: Duration = Duration::from_secs(900);
+
+const LATENCY_CEILING_MS: f64 = 150.0;
+const MEMORY_CEILING_BYTES: u64 = 256_000_000;
+
+/// Runs one part, or all. Returns `None` for an unknown part.
+pub(crate) async fn run(part: &str, rounds: u32, percent: u64) -> Option<bool> {
+    let parts = ["latency", "large", "tables", "throughput"];
+    let chosen = parts
+        .into_iter()
+        .filter(|one| part == "all" || part == *one);
+    let mut passed = None;
+    for part in chosen {
+        let is_within = match part {
+            "latency" => measure_latency().await,
+            "large" => measure_large_transaction(LARGE_ROWS * percent / 100).await,
+            "tables" => measure_many_tables(TABLES * percent / 100).await,
+            _ => compare_throughput(rounds, TRANSACTIONS * percent / 100).await,
+        };
+        passed = Some(passed.unwrap_or(true) && is_within);
+    }
+    passed
+}
+
+async fn set_up(bed: &Bed, snapshot: &str) -> PathBuf {
+    let mut config = bed.config();
+    config.remove_section("subscriber");
+    config
+        .text("export", "topic_prefix", &bed.name)
+        .text("export", "snapshot", snapshot);
+    let path = bed.write(&config, "export");
+    command(&path, &["setup"]).await.expect(0);
+    path
+}
+
+async fn wait(config: &Path) {
+    let is_done =
+        async || (command(config, &["wait", "--timeout", "30"]).await.code == 0).then_some(());
+    until("the export has caught up", LONGEST, is_done).await;
+}
+
+fn open_reader(bed: &Bed, prefix: &str, table: &str) -> CommittedReader {
+    CommittedReader::open(&Topic {
+        kafka: bed.topic.kafka.clone(),
+        name: format!("{prefix}.public.{table}"),
+    })
+}
+
+async fn count_events(reader: CommittedReader) -> u64 {
+    let count = |count: &mut u64, _| {
+        *count += 1;
+        true
+    };
+    reader.read(0, count).await
+}
+
+/// Events per second from the first new event of `sold` to the last, so without the start-up.
+async fn time_backlog(reader: &CommittedReader, before: i64, transactions: u64) -> f64 {
+    let reach = async |offset: i64| {
+        let is_reached = async || Some(reader.find_stable_offset()).filter(|now| *now >= offset);
+        (
+            until("the events arrive", LONGEST, is_reached).await,
+            Instant::now(),
+        )
+    };
+    let (first, began) = reach(before + 1).await;
+    let (last, ended) = reach(before + (transactions * EVENTS_PER_TABLE).cast_signed()).await;
+    2.0 * (last - first) as f64 / (ended - began).as_secs_f64()
+}
+
+/// Both read the same WAL, one after the other. Round 0 warms up the JVMs and does not count.
+async fn compare_throughput(rounds: u32, transactions: u64) -> bool {
+    let bed = Bed::new().await;
+    small::prepare(&bed).await;
+    let (publisher, peer) = (bed.publisher().await, format!("{}_debezium", bed.name));
+    let config = set_up(&bed, "never").await;
+    let worker = ConnectWorker::start_for_benchmark(&bed.stack.addresses).await;
+    let connector = ConnectorConfig::source(&bed, &peer).with("snapshot.mode", "no_data");
+    worker.create_connector(&peer, &connector).await;
+    let is_streaming = format!(
+        "SELECT count(*) = 1 FROM pg_replication_slots WHERE slot_name = '{peer}' AND active"
+    );
+    until("Debezium streams", LONGEST, async || {
+        publisher.holds(&is_streaming).await.then_some(())
+    })
+    .await;
+    let process = Process::start(&config, &["run"]);
+    small::sell(&publisher, 1, 1).await;
+    wait(&config).await;
+    process.terminate().await;
+    let topic = Topic {
+        kafka: bed.topic.kafka.clone(),
+        name: format!("{peer}.public.sold"),
+    };
+    until("Debezium writes", LONGEST, async || {
+        topic.exists().await.then_some(())
+    })
+    .await;
+    worker.stop_connector(&peer).await;
+
+    let prefixes = [&bed.name, &peer];
+    let readers = prefixes.map(|prefix| open_reader(&bed, prefix, "sold"));
+    let (mut rates, mut written): ([Samples; 2], u64) = (Default::default(), 1);
+    for round in 0..=rounds as usize {
+        small::sell(&publisher, written + 1, written + transactions).await;
+        written += transactions;
+        for side in [round % 2, (round + 1) % 2] {
+            let before = readers[side].find_stable_offset();
+            let process = (side == 0).then(|| Process::start(&config, &["run"]));
+            if process.is_none() {
+                worker.resume_connector(&peer).await;
+            }
+            let rate = time_backlog(&readers[side], before, transactions).await;
+            match process {
+                Some(process) => {
+                    wait(&config).await;
+                    process.terminate().await;
+                }
+                None => worker.stop_connector(&peer).await,
+            }
+            println!(
+                "round {round}: {} {rate:.0} events/s",
+                ["walbraid", "Debezium"][side]
+            );
+            if round > 0 {
+                rates[side].push(rate);
+            }
+        }
+    }
+    let [ours, theirs] = readers;
+    assert_eq!(count_events(ours).await, written * EVENTS_PER_TABLE);
+    let repeated = count_events(theirs).await - written * EVENTS_PER_TABLE;
+    let megabytes = peak_resident_bytes(worker.pid()).unwrap() / 1_000_000;
+    println!("events/s: walbraid {}, Debezium {}", rates[0], rates[1]);
+    println!("Debezium repeated {repeated} events, and used {megabytes} MB");
+    let verdict = Verdict {
+        name: "export",
+        ratio: rates[0].over(&rates[1]).median(),
+        floor: 3.0,
+        target: 6.0,
+    };
+    println!("{verdict}");
+    verdict.passed()
+}
+
+/// From sending an INSERT until a `read_committed` reader has its event, at 200 transactions/s.
+async fn measure_latency() -> bool {
+    let bed = Bed::new().await;
+    let publisher = bed.publisher().await;
+    publisher
+        .run("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (0)")
+        .await;
+    let config = set_up(&bed, "initial").await;
+    let process = Process::start(&config, &["run"]);
+    publisher.run("UPDATE t SET id = id").await;
+    wait(&config).await;
+    let reader = open_reader(&bed, &bed.name, "t");
+    reader.read((), |(), _| true).await;
+    let writing = async {
+        let (began, mut sent) = (Instant::now(), Vec::new());
+        for id in 1..=LATENCY_TRANSACTIONS {
+            moment((LATENCY_INTERVAL * id).saturating_sub(began.elapsed())).await;
+            sent.push(Instant::now());
+            publisher.run(&format!("INSERT INTO t VALUES ({id})")).await;
+        }
+        sent
+    };
+    let reading = async {
+        let mut seen = Vec::new();
+        while seen.len() < LATENCY_TRANSACTIONS as usize {
+            let note = |seen: &mut Vec<Instant>, _| {
+                seen.push(Instant::now());
+                true
+            };
+            seen = reader.read(seen, note).await;
+        }
+        seen
+    };
+    let ((sent, seen), mut delays) = (tokio::join!(writing, reading), Samples::default());
+    for (sent, seen) in sent.into_iter().zip(seen) {
+        delays.push((seen - sent).as_secs_f64() * 1_000.0);
+    }
+    process.terminate().await;
+    let (median, p99) = (delays.median(), delays.quantile(0.99));
+    println!(
+        "export latency: p50 {median:.0} ms (ceiling {LATENCY_CEILING_MS} ms), p99 {p99:.0} ms"
+    );
+    median < LATENCY_CEILING_MS
+}
+
+async fn measure_large_transaction(rows: u64) -> bool {
+    let bed = Bed::new().await;
+    let create = "CREATE TABLE t (id bigint PRIMARY KEY, v text, at timestamptz DEFAULT now())";
+    bed.publisher().await.run(create).await;
+    let insert = format!("INSERT INTO t SELECT i, md5(i::text) FROM generate_series(1, {rows}) i");
+    let is_within = measure_memory(&bed, &format!("a transaction of {rows} rows"), &[insert]).await;
+    assert_eq!(count_events(open_reader(&bed, &bed.name, "t")).await, rows);
+    is_within
+}
+
+async fn measure_many_tables(tables: u64) -> bool {
+    let bed = Bed::new().await;
+    let publisher = bed.publisher().await;
+    for number in 0..tables {
+        publisher
+            .run(&format!(
+                "CREATE TABLE t{number} (id bigserial PRIMARY KEY, code varchar(20), name text,
+                     price numeric(10, 2), created timestamptz NOT NULL DEFAULT now());
+                 INSERT INTO t{number} (price) VALUES (1)"
+            ))
+            .await;
+    }
+    let updates =
+        Vec::from_iter((0..tables).map(|number| format!("UPDATE t{number} SET price = 2")));
+    let is_within = measure_memory(&bed, &format!("{tables} tables"), &updates).await;
+    assert_eq!(count_events(open_reader(&bed, &bed.name, "t0")).await, 2);
+    is_within
+}
+
+/// The exporter's peak while it exports the existing rows, and then the statements.
+async fn measure_memory(bed: &Bed, what: &str, statements: &[String]) -> bool {
+    let (config, began) = (set_up(bed, "initial").await, Instant::now());
+    let (producer, exporter) = (
+        Process::start(&config, &["produce"]),
+        Process::start(&config, &["export"]),
+    );
+    wait(&config).await;
+    let (publisher, copied) = (bed.publisher().await, began.elapsed());
+    for statement in statements {
+        publisher.run(statement).await;
+    }
+    wait(&config).await;
+    let peak = peak_resident_bytes(exporter.pid()).unwrap();
+    exporter.terminate().await;
+    producer.terminate().await;
+    println!(
+        "export memory: {} MB for {what} (ceiling {} MB); started in {:.0} s, changes took {:.0} s",
+        peak / 1_000_000,
+        MEMORY_CEILING_BYTES / 1_000_000,
+        copied.as_secs_f64(),
+        (began.elapsed() - copied).as_secs_f64()
+    );
+    peak < MEMORY_CEILING_BYTES
+}
