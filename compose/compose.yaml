@@ -1,5 +1,5 @@
 # The whole pipeline in containers: two PostgreSQL servers, Kafka, a Schema Registry, the producer,
-# two consumers that share four partitions, and the demo's shop with its rows and its load.
+# two consumers that share four partitions, an exporter, and the demo's shop with its rows and load.
 #
 #   docker compose --file compose/compose.yaml up --build
 #   docker compose --file compose/compose.yaml up --detach --no-deps --scale consumer=4 consumer
@@ -123,6 +123,13 @@ services:
     command: ["consume", "--config", "/walbraid.toml"]
     deploy:
       replicas: 2
+    depends_on:
+      setup:
+        condition: service_completed_successfully
+  # Writes the topics shop.<schema>.<table> in Debezium's format.
+  exporter:
+    <<: *process
+    command: ["export", "--config", "/walbraid.toml"]
     depends_on:
       setup:
         condition: service_completed_successfully

@@ -208,3 +208,18 @@ groups:
           summary: >-
             The subscriber of stream {{ $labels.stream }} keeps {{ $value | humanize }} tombstones,
             and their number grows. Check that every stream into this database is running.
+      - alert: WalbraidNotExporting
+        expr: max by (stream) (walbraid_export_active) == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            No exporter is working on stream {{ $labels.stream }}. Run `walbraid status` for the
+            cause and remedy.
+      - alert: WalbraidExportMarked
+        expr: max by (stream) (walbraid_export_tables_marked and walbraid_export_active == 1) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The exported events of {{ $value }} tables of stream {{ $labels.stream }} may be
+            incomplete. `walbraid status` lists them.

@@ -168,3 +168,21 @@ tests:
           - {labels: '{alertname="WalbraidCopyFailing", stream="bad"}', value: 1}
           - {labels: '{alertname="WalbraidConflicts", stream="bad"}', value: 1}
           - {labels: '{alertname="WalbraidTombstonesGrowing", stream="bad"}', value: 1}
+
+  - name: the export
+    interval: 1m
+    input_series:
+      - series: walbraid_export_active{stream="bad", instance="a"}
+        values: 0x10
+      - series: walbraid_export_active{stream="marked", instance="a"}
+        values: 0x10
+      - series: walbraid_export_active{stream="marked", instance="b"}
+        values: 1x10
+      - series: walbraid_export_tables_marked{stream="marked", instance="b"}
+        values: 2x10
+    promql_expr_test:
+      - expr: count by (alertname, stream) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="WalbraidNotExporting", stream="bad"}', value: 1}
+          - {labels: '{alertname="WalbraidExportMarked", stream="marked"}', value: 1}
