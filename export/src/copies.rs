@@ -146,6 +146,7 @@ impl<'a> CopyExporter<'a> {
         let mut reader =
             ChunkReader::open(&topics, &Vec::from_iter(ends.map(first_offset))).await?;
         let mut is_first_row = true;
+        writer.state.clear_stop();
         while !due.is_empty() {
             let state = &writer.state;
             let is_wanted = |id: Id, number: u64| {

@@ -14,6 +14,7 @@ mod metrics;
 mod pipeline;
 mod prepared;
 mod producer;
+mod read_back;
 mod session;
 mod state;
 mod state_topic;

@@ -22,7 +22,8 @@ pub(crate) const REQUEST_PREFIX: &str = "request/";
 const TABLE_PREFIX: &str = "table/";
 const INVENTORY_PREFIX: &str = "inventory/";
 
-const INVENTORY_PIECE_BYTES: usize = 500_000;
+/// Below the lowest `export.message_bytes_max`.
+const INVENTORY_PIECE_BYTES: usize = 60_000;
 /// The chunks of an inventory name an incarnation, which the progress record holds instead.
 const ANY_INCARNATION: Incarnation = Incarnation([0; 16]);
 

@@ -21,6 +21,7 @@ use crate::config::ExportConfig;
 use crate::encoders::EncoderFactory;
 use crate::metrics::ExportMetrics;
 use crate::producer::TransactionalProducer;
+use crate::read_back::read_back_events;
 use crate::state::{ExportState, SplitTransaction};
 
 /// The cache of tables is emptied between transactions when it has this many definitions.
@@ -31,6 +32,8 @@ pub(crate) struct TableOutput {
     table: Arc<Table>,
     facts: TableFacts,
     encoder: TableEncoder,
+    /// Whether an event of this encoder has been read back.
+    is_checked: bool,
 }
 
 /// A table definition that changes refer to.
@@ -358,6 +361,7 @@ impl EventOutput<'_> {
                 .await?,
             table,
             facts,
+            is_checked: false,
         })
     }
 
@@ -389,7 +393,10 @@ impl EventOutput<'_> {
             let encoder = self
                 .factory
                 .build_table_encoder(state, &output.table, &output.facts);
-            output.encoder = Box::pin(encoder).await?;
+            (output.encoder, output.is_checked) = (Box::pin(encoder).await?, false);
+        }
+        if !std::mem::replace(&mut output.is_checked, true) {
+            read_back_events(&output.encoder, &self.buffer).map_err(Failure::Definite)?;
         }
         if is_new {
             self.uncommitted_events += self.buffer.len() as u64;

@@ -138,6 +138,8 @@ impl RegistryClient {
                 return Ok(registered.id);
             }
         }
+        // Its error can quote a URL with a password.
+        tracing::debug!("repeating the registration of subject \"{subject}\"");
         *converter = None;
         match self.post_version(subject, schema).await {
             Ok(Registered { id }) => Ok(id.cast_unsigned()),

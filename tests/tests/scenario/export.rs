@@ -206,7 +206,8 @@ mod long {
         let (publisher, role) = (bed.publisher().await, &bed.name);
         publisher
             .run(&format!(
-                "{TABLE}; CREATE TABLE late (LIKE t INCLUDING ALL); INSERT INTO late VALUES (1, 'a');
+                "{TABLE}; CREATE TABLE late (LIKE t INCLUDING ALL);
+                 INSERT INTO late VALUES (1, 'a');
                  CREATE TABLE p (LIKE t INCLUDING ALL) PARTITION BY LIST (id);
                  CREATE TABLE p1 PARTITION OF p FOR VALUES IN (1);
                  CREATE TABLE p2 PARTITION OF p FOR VALUES IN (2);

@@ -83,3 +83,30 @@ async fn the_status_page_shows_names_as_text_and_no_row_values() {
     );
     process.terminate().await;
 }
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_status_page_of_an_exporter_shows_its_events_and_hides_the_lanes() {
+        let bed = Bed::new().await;
+        let table = "CREATE TABLE t AS SELECT generate_series(1, 1234) id";
+        bed.publisher().await.run(table).await;
+        let mut config = bed.config();
+        config.remove_section("subscriber");
+        config
+            .text("export", "topic_prefix", &bed.name)
+            .text("metrics", "listen", "127.0.0.1:0");
+        let pipeline = bed.set_up(&config).await;
+        let process = Process::start(&pipeline.config, &["run"]);
+        pipeline.run(&["wait"]).await.expect(0);
+        let log = process.log().join("\n");
+        let (_, url) = log.split_once("metrics are served at ").unwrap();
+        let (url, _) = url.split_once("metrics").unwrap();
+        let row = "<td>running</td><td>1,234</td><td>1,234</td><td>0</td><td>0</td>";
+        let has_row = async || Some(render(url).await).filter(|page| page.contains(row));
+        let page = until("the page shows the export", PATIENCE, has_row).await;
+        assert!(page.contains(r#"class="consumer" hidden"#), "{page}");
+        process.terminate().await;
+    }
+}

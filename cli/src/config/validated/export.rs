@@ -38,6 +38,12 @@ pub(super) fn read_section(check: &mut ConfigValidator, config: &Config) -> Opti
             format!("\"{TIMEOUT}\" must be at least 20 times \"export.commit_interval_ms\"");
         check.refuse(Some(TIMEOUT), message, None);
     }
+    if config.producer.publisher.local_origin_only {
+        let message = "[export] cannot be used with \"publisher.origin\" = \"none\"".to_owned();
+        let hint = "That stream leaves out the changes of other nodes. Give the export a stream of \
+                    its own.";
+        check.refuse(Some("publisher.origin"), message, Some(hint));
+    }
     let is_legal = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
     if !check.given(PREFIX) {
         let hint = "It is the first part of each table topic's name.";
@@ -96,4 +102,66 @@ fn read_start(check: &mut ConfigValidator, exports_existing_rows: bool) -> Optio
         check.refuse(Some(START), message, Some(hint));
     }
     lsn
+}
+
+#[cfg(test)]
+mod tests {
+    use walbraid_wire::Environment;
+
+    use super::*;
+    use crate::config::tests::SMALLEST;
+    use crate::config::{ServerSides, parse};
+
+    fn read(settings: &[&str], needs: ServerSides) -> Result<Config, String> {
+        let text = SMALLEST.split_once("[subscriber]").unwrap().0;
+        let settings = Vec::from_iter(settings.iter().map(|text| (*text).to_owned()));
+        let environment = Environment::empty().with_user("me");
+        parse("file", text, [], &settings, &environment, needs).map_err(|all| all.to_string())
+    }
+
+    #[test]
+    fn an_export_replaces_the_subscriber_only_for_commands_that_accept_it() {
+        let settings = [
+            "export.topic_prefix=shop",
+            "export.snapshot=never",
+            "export.start_lsn=4294967297",
+        ];
+        let config = read(&settings, ServerSides::BOTH.or_export()).unwrap();
+        assert!(config.producer_options.serves_export);
+        assert_eq!(config.lone_export().unwrap().start_lsn, "1/1".parse().ok());
+        for (settings, needs) in [
+            (&settings[..], ServerSides::BOTH),
+            (&[], ServerSides::BOTH.or_export()),
+        ] {
+            assert!(
+                read(settings, needs)
+                    .unwrap_err()
+                    .contains("\"subscriber.url\" is missing")
+            );
+        }
+    }
+
+    #[test]
+    fn settings_that_would_lose_changes_or_name_no_topic_are_refused() {
+        for (setting, expected) in [
+            ("export.topic_prefix=a/b", "must consist of letters"),
+            ("export.start_lsn=0/1", "needs \"export.snapshot\""),
+            ("export.start_lsn=soon", "must be an LSN"),
+            ("export.commit_interval_ms=10000", "at least 20 times"),
+            ("publisher.origin=none", "changes of other nodes"),
+        ] {
+            let settings = [
+                "export.topic_prefix=shop",
+                "export.transaction_timeout_ms=9000",
+                setting,
+            ];
+            let error = read(&settings, ServerSides::PUBLISHER).unwrap_err();
+            assert!(error.contains(expected), "{setting}: {error}");
+        }
+        let error = read(&["export.format=json"], ServerSides::PUBLISHER).unwrap_err();
+        assert!(
+            error.contains("\"export.topic_prefix\" is missing"),
+            "{error}"
+        );
+    }
 }

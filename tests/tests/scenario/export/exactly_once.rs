@@ -64,7 +64,7 @@ mod long {
     #[tokio::test]
     async fn under_100_random_kills_the_events_equal_the_history() {
         let seed = std::env::var("WALBRAID_SEED").map_or(29, |seed| seed.parse().unwrap());
-        println!("seed {seed}");
+        eprintln!("seed {seed}");
         let mut random = StdRng::seed_from_u64(seed);
         let bed = Bed::new().await;
         let publisher = bed.publisher().await;
@@ -125,7 +125,7 @@ mod long {
         let counts = (1..history.boundaries.len()).map(|n| format!("u 1 {n}"));
         let counts = Vec::from_iter(["r 1 0".to_owned()].into_iter().chain(counts));
         assert_eq!(events(&bed, "counter").await, counts);
-        println!(
+        eprintln!(
             "{} transactions; readers saw {seen_lengths:?} rows",
             counts.len() - 1
         );
