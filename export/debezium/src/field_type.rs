@@ -67,7 +67,7 @@ pub(crate) enum ArrayPlaceholder {
     Uuid,
 }
 
-/// A conversion with the required schema of its results.
+/// A conversion with the schema of its results in a NOT NULL column.
 pub(crate) type TypeMapping = (FieldType, ConnectSchema);
 
 /// The digits of `money` after the point, under `lc_monetary = C`.
@@ -262,7 +262,7 @@ fn map_extension(name: &str) -> Option<TypeMapping> {
             ("srid", ConnectType::Int32.optional()),
         ]);
         let schema = fields.named(&format!("io.debezium.data.geometry.{doc}"));
-        (FieldType::Geometry, schema.with_doc(doc))
+        schema.with_doc(doc)
     };
     let vector = |element, items: ConnectType, logical_name| {
         let schema = ConnectType::Array(Box::new(items.required())).named(logical_name);
@@ -278,8 +278,9 @@ fn map_extension(name: &str) -> Option<TypeMapping> {
             FieldType::Hstore,
             ConnectType::String.named("io.debezium.data.Json"),
         ),
-        "geometry" => geometry("Geometry"),
-        "geography" => geometry("Geography"),
+        // Debezium makes this type optional even in a NOT NULL column.
+        "geometry" => (FieldType::Geometry, geometry("Geometry").into_optional()),
+        "geography" => (FieldType::Geometry, geometry("Geography")),
         "vector" => vector(
             FieldType::Double,
             ConnectType::Double,

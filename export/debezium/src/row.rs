@@ -25,8 +25,8 @@ struct FieldEncoder {
     name: Box<str>,
     field_type: FieldType,
     presence: Presence,
-    /// The encoded value of a required field in an old key, which lacks the other columns.
-    filler: Box<[u8]>,
+    /// The encoded value of a NOT NULL column in an old key, which lacks the other columns.
+    filler: Option<Box<[u8]>>,
 }
 
 /// The struct that a [`RowEncoder`] writes.
@@ -87,7 +87,10 @@ impl RowEncoder {
             let refuse = |problem| refusal::refuse_value(table, column, problem);
             writer.begin_field(&field.name);
             match (row[field.column], field.presence) {
-                (Value::NotSent, Presence::Required) => writer.out.extend_from_slice(&field.filler),
+                (Value::NotSent, presence) => match &field.filler {
+                    Some(filler) => writer.mark_present(presence).out.extend_from_slice(filler),
+                    None => writer.write_null(presence),
+                },
                 (Value::Null, Presence::Required) if is_identity_key(table, field.column) => {
                     return Err(refuse(ValueProblem::Malformed).into());
                 }
@@ -96,7 +99,7 @@ impl RowEncoder {
                         column: column.name.clone(),
                     });
                 }
-                (Value::Null | Value::NotSent, presence) => writer.write_null(presence),
+                (Value::Null, presence) => writer.write_null(presence),
                 (value, presence) => {
                     write_value(
                         &field.field_type,
@@ -142,7 +145,7 @@ impl FieldEncoder {
         let can_have_default = !is_text && !matches!(schema.base, ConnectType::Struct(_));
         let default = facts.filter(|_| can_have_default).and_then(find_default);
         let encode_default = |syntax| encode_constant(&field_type, default.as_deref()?, syntax);
-        schema.is_optional = !is_required;
+        schema.is_optional |= !is_required;
         schema.default = encode_default(match settings.format {
             EventFormat::Avro => Syntax::AvroDefault,
             EventFormat::Json => Syntax::Json,
@@ -150,16 +153,16 @@ impl FieldEncoder {
         let filler = if is_required {
             let (zero_type, zero) = choose_zero(&field_type);
             let syntax = settings.format.into();
-            encode_default(syntax).or_else(|| encode_constant(zero_type, zero, syntax))?
+            Some(encode_default(syntax).or_else(|| encode_constant(zero_type, zero, syntax))?)
         } else {
-            Vec::new()
+            None
         };
         let field = Self {
             column: index,
             name: field_name(settings.format, &column.name).into(),
             field_type,
             presence: schema.presence(),
-            filler: filler.into(),
+            filler: filler.map(Into::into),
         };
         Some((field, schema))
     }

@@ -42,8 +42,13 @@ impl TableCase {
                 identity: Identity::Default,
                 columns: Vec::new(),
             },
-            facts: json!({"database": "db", "is_known": true, "primary_key": ["id"], "columns": []}),
-            settings: EventSettings { topic_prefix: "p".into(), ..EventSettings::default() },
+            facts: json!({
+                "database": "db", "is_known": true, "primary_key": ["id"], "columns": [],
+            }),
+            settings: EventSettings {
+                topic_prefix: "p".into(),
+                ..EventSettings::default()
+            },
         }
         .with_column("id", "int4", -1);
         case.table.columns[0].key = true;

@@ -319,7 +319,10 @@ fn a_transaction_counts_neither_tombstones_nor_copies_nor_refused_changes() {
         let marks = decode_events(&marks, transaction.key_schema(), transaction.value_schema());
         assert_eq!(marks[0]["key"], json!({"id": "9:200"}));
         let collections = json!([{"data_collection": "public.t", "event_count": 2}]);
-        let end = json!({"status": "END", "id": "9:248", "event_count": 2, "data_collections": collections, "ts_ms": 1234});
+        let end = json!({
+            "status": "END", "id": "9:248", "event_count": 2, "data_collections": collections,
+            "ts_ms": 1234,
+        });
         assert_eq!(marks[1]["value"], end);
     }
 }

@@ -267,7 +267,9 @@ fn defaults_reach_the_schema_and_never_replace_a_null() {
 
 #[test]
 fn facts_of_another_type_are_ignored() {
-    let domain = json!({"name": "pg_catalog.numeric", "domain": "public.d", "modifier": numeric_modifier(8, 3)});
+    let domain = json!({
+        "name": "pg_catalog.numeric", "domain": "public.d", "modifier": numeric_modifier(8, 3),
+    });
     let current = TableCase::of_type("numeric", -1).with_fact("type", domain.clone());
     assert_eq!(current.convert("1.500"), Ok(json!("Bdw=")));
     let altered = TableCase::of_type("timestamp", -1).with_fact("type", domain.clone());
