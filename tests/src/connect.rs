@@ -20,7 +20,6 @@ const STARTUP: Duration = Duration::from_secs(180);
 /// A running worker. Dropping it stops the worker and its connectors.
 pub struct ConnectWorker {
     service: Service,
-    client: reqwest::Client,
 }
 
 /// The settings of one connector.
@@ -103,7 +102,6 @@ impl ConnectWorker {
                 &[&addresses.kafka, &addresses.registry_url, purpose],
             )
             .await,
-            client: reqwest::Client::builder().no_proxy().build().unwrap(),
         }
     }
 
@@ -149,12 +147,14 @@ impl ConnectWorker {
     /// The offset that a source connector has stored, or null.
     pub async fn read_offset(&self, name: &str) -> Value {
         let path = format!("{name}/offsets");
-        self.request(Method::GET, &path, None).await["offsets"][0]["offset"].take()
+        self.request(Method::GET, &path, None).await["offsets"][0]["offset"].clone()
     }
 
     async fn request(&self, method: Method, path: &str, body: Option<&Value>) -> Value {
         let url = format!("{}/connectors/{path}", self.service.address("rest"));
-        let mut request = self.client.request(method, url);
+        // Tests with different runtimes share a worker, so no connection is kept.
+        let client = reqwest::Client::builder().no_proxy().build().unwrap();
+        let mut request = client.request(method, url);
         if let Some(body) = body {
             request = request.json(body);
         }

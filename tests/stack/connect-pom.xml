@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Kafka Connect and its plugins. Each profile fills one folder; versions come from the command line. -->
+<!-- Kafka Connect and its plugins. Each profile fills one folder; the caller gives versions. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>walbraid</groupId>

@@ -1,0 +1,161 @@
+//! Compares the export's events with Debezium's.
+//!
+//! Keys and schemas must be equal byte for byte, and each partition must hold the same events in
+//! the same order. `remove_known_differences` holds every exception. The guide "Coming from
+//! Debezium" lists each of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use super::topics::DecodedEvent;
+
+/// The first differences, each with its topic, partition and place.
+pub(super) fn list_differences(ours: Vec<DecodedEvent>, theirs: Vec<DecodedEvent>) -> Vec<String> {
+    let mut found = Vec::new();
+    compare_values("", &group_events(ours), &group_events(theirs), &mut found);
+    found.truncate(30);
+    found
+}
+
+/// The events of each partition. Those without a key have no fixed partition, and are sorted.
+fn group_events(events: Vec<DecodedEvent>) -> Value {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for mut event in events {
+        if !remove_known_differences(&mut event) {
+            continue;
+        }
+        let partition = event.key.as_ref().map(|_| event.partition);
+        let key = event.key.map(|key| key.escape_ascii().to_string());
+        let parts = json!({
+            "key": key, "schema": event.schema, "value": event.value, "headers": event.headers,
+        });
+        groups
+            .entry((event.topic, partition))
+            .or_default()
+            .push(parts);
+    }
+    let name_group = |((topic, partition), mut events): ((String, Option<i32>), Vec<Value>)| {
+        if partition.is_none() {
+            events.sort_by_cached_key(Value::to_string);
+        }
+        (format!("{topic}[{partition:?}]"), events)
+    };
+    groups.into_iter().map(name_group).collect()
+}
+
+/// Returns false if the event is not compared at all.
+fn remove_known_differences(event: &mut DecodedEvent) -> bool {
+    event
+        .headers
+        .retain(|(name, _)| !name.starts_with("__debezium.context."));
+    let value = &mut event.value;
+    if value.is_null() {
+        // Debezium's flattened delete in JSON has a schema, and its keyless table has tombstones.
+        event.schema.clear();
+        return event.key.is_some();
+    }
+    if event.topic == "transaction" {
+        // The LSN in the id differs, and so do the key and its partition.
+        event.key = None;
+        keep_xid(&mut value["id"]);
+        if let Some(collections) = value["data_collections"].as_array_mut() {
+            collections.sort_by_cached_key(Value::to_string);
+        }
+        return true;
+    }
+    let schema: Value = serde_json::from_str(&event.schema).unwrap();
+    if value.get("op").is_none() {
+        adjust_row(value, &schema);
+        return true;
+    }
+    let before = &schema["fields"][0];
+    let row_schema = before["type"].get(1).unwrap_or(before);
+    adjust_row(&mut value["before"], row_schema);
+    adjust_row(&mut value["after"], row_schema);
+    for name in ["ts_ms", "ts_us", "ts_ns"] {
+        keep_type(&mut value[name]);
+    }
+    if let Some(id) = value["transaction"].get_mut("id") {
+        keep_xid(id);
+    }
+    let is_copied = value["op"] == "r";
+    let source = &mut value["source"];
+    for name in ["version", "lsn", "sequence"] {
+        keep_type(&mut source[name]);
+    }
+    if is_copied {
+        // Each program takes its own snapshot, and reads the tables in its own order.
+        for name in ["ts_ms", "ts_us", "ts_ns"] {
+            keep_type(&mut source[name]);
+        }
+        source["txId"] = Value::Null;
+        source["snapshot"] = (source["snapshot"] != "false").into();
+    }
+    true
+}
+
+fn adjust_row(row: &mut Value, schema: &Value) {
+    let Some(row) = row.as_object_mut() else {
+        return;
+    };
+    for field in schema["fields"].as_array().unwrap() {
+        let name = field
+            .get("field")
+            .unwrap_or(&field["name"])
+            .as_str()
+            .unwrap();
+        let value = &mut row[name];
+        if value.is_null() {
+            // Kafka Connect's converters replace NULL with the field's default.
+            *value = field["default"].clone();
+        } else if name == "c_hstore_wide" {
+            // The keys are in another order.
+            *value = serde_json::from_str(value.as_str().unwrap()).unwrap();
+        }
+    }
+}
+
+fn keep_type(value: &mut Value) {
+    *value = json!({"is_number": value.is_number(), "is_string": value.is_string()});
+}
+
+fn keep_xid(id: &mut Value) {
+    *id = id.as_str().unwrap().split_once(':').unwrap().0.into();
+}
+
+fn compare_values(path: &str, ours: &Value, theirs: &Value, found: &mut Vec<String>) {
+    match (ours, theirs) {
+        _ if ours == theirs => {}
+        (Value::Object(left), Value::Object(right))
+            if left.keys().any(|name| right.contains_key(name)) =>
+        {
+            for name in left.keys().chain(right.keys()).collect::<BTreeSet<_>>() {
+                let absent = json!("(absent)");
+                let [ours, theirs] = [left, right].map(|side| side.get(name).unwrap_or(&absent));
+                compare_values(&format!("{path}/{name}"), ours, theirs, found);
+            }
+        }
+        (Value::Array(left), Value::Array(right)) if left.len() == right.len() => {
+            for (index, (ours, theirs)) in left.iter().zip(right).enumerate() {
+                compare_values(&format!("{path}/{index}"), ours, theirs, found);
+            }
+        }
+        _ => {
+            let (ours, theirs) = (ours.to_string(), theirs.to_string());
+            let same = ours
+                .chars()
+                .zip(theirs.chars())
+                .take_while(|(a, b)| a == b)
+                .count();
+            let cut = |text: &str| {
+                String::from_iter(text.chars().skip(same.saturating_sub(60)).take(160))
+            };
+            found.push(format!(
+                "{path}\n  walbraid: {}\n  Debezium: {}",
+                cut(&ours),
+                cut(&theirs)
+            ));
+        }
+    }
+}

@@ -1,0 +1,212 @@
+//! Reads and decodes the events of all topics with one prefix, as a `read_committed` reader.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Instant;
+
+use apache_avro::Schema;
+use apache_avro::reader::datum::GenericDatumReader;
+use apache_avro::types::Value as AvroValue;
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::error::KafkaError;
+use rdkafka::message::{Headers, OwnedMessage};
+use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
+use serde_json::Value;
+use walbraid_tests::bed::Bed;
+use walbraid_tests::topic::Topic;
+use walbraid_tests::wait::PATIENCE;
+
+/// The topics whose names start with `prefix`.
+#[derive(Clone)]
+struct TopicPrefix {
+    kafka: String,
+    prefix: String,
+}
+
+/// The topics of one exporter. Dropping this deletes them.
+pub(super) struct EventTopics {
+    topics: TopicPrefix,
+    registry_url: String,
+}
+
+/// One record. Avro's bytes become strings with one character for each byte.
+pub(super) struct DecodedEvent {
+    /// The topic's name after the prefix.
+    pub(super) topic: String,
+    pub(super) partition: i32,
+    pub(super) key: Option<Vec<u8>>,
+    /// The text of the value's schema: from the registry, or from the JSON around the payload.
+    pub(super) schema: String,
+    pub(super) value: Value,
+    pub(super) headers: Vec<(String, String)>,
+}
+
+impl EventTopics {
+    pub(super) fn new(bed: &Bed, prefix: &str) -> Self {
+        Self {
+            topics: TopicPrefix {
+                kafka: bed.topic.kafka.clone(),
+                prefix: format!("{prefix}."),
+            },
+            registry_url: bed.stack.addresses.registry_url.clone(),
+        }
+    }
+
+    /// All events, in the order of each partition.
+    pub(super) async fn read(&self) -> Vec<DecodedEvent> {
+        let topics = self.topics.clone();
+        let records = tokio::task::spawn_blocking(move || topics.read_records())
+            .await
+            .unwrap();
+        let (mut events, mut schemas) = (Vec::new(), HashMap::new());
+        for record in records {
+            let (schema, value) = match record.payload() {
+                None => (String::new(), Value::Null),
+                Some([0, a, b, c, d, datum @ ..]) => {
+                    let id = u32::from_be_bytes([*a, *b, *c, *d]);
+                    if !schemas.contains_key(&id) {
+                        schemas.extend([(id, self.fetch_schema(id).await)]);
+                    }
+                    let (text, schema) = &schemas[&id];
+                    (text.clone(), decode_avro(schema, datum))
+                }
+                Some(json) => {
+                    let text = std::str::from_utf8(json)
+                        .unwrap()
+                        .strip_prefix(r#"{"schema":"#);
+                    let (schema, _) = text.unwrap().split_once(r#","payload":"#).unwrap();
+                    (
+                        schema.to_owned(),
+                        serde_json::from_slice::<Value>(json).unwrap()["payload"].take(),
+                    )
+                }
+            };
+            let headers = record
+                .headers()
+                .into_iter()
+                .flat_map(Headers::iter)
+                .map(|header| {
+                    (
+                        header.key.to_owned(),
+                        String::from_utf8_lossy(header.value.unwrap()).into(),
+                    )
+                });
+            events.push(DecodedEvent {
+                topic: record.topic()[self.topics.prefix.len()..].to_owned(),
+                partition: record.partition(),
+                key: record.key().map(Vec::from),
+                headers: headers.collect(),
+                schema,
+                value,
+            });
+        }
+        events
+    }
+
+    async fn fetch_schema(&self, id: u32) -> (String, Schema) {
+        let client = reqwest::Client::builder().no_proxy().build().unwrap();
+        let response = client
+            .get(format!("{}/schemas/ids/{id}", self.registry_url))
+            .send()
+            .await;
+        let body: Value = response.unwrap().json().await.unwrap();
+        let text = body["schema"].as_str().unwrap();
+        // Read as plain bytes, a decimal keeps its exact length.
+        let schema = Schema::parse_str(&text.replace(r#","logicalType":"decimal""#, ""));
+        (text.to_owned(), schema.unwrap())
+    }
+}
+
+impl Drop for EventTopics {
+    fn drop(&mut self) {
+        let topics = self.topics.clone();
+        let delete = move || {
+            let partitions = topics.list_partitions(&topics.connect());
+            let names: BTreeSet<_> = partitions
+                .elements()
+                .iter()
+                .map(|one| one.topic().to_owned())
+                .collect();
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+                .unwrap();
+            for name in names {
+                runtime.block_on(
+                    Topic {
+                        kafka: topics.kafka.clone(),
+                        name,
+                    }
+                    .delete(),
+                );
+            }
+        };
+        drop(std::thread::spawn(delete).join());
+    }
+}
+
+impl TopicPrefix {
+    fn connect(&self) -> BaseConsumer {
+        ClientConfig::new()
+            .set("bootstrap.servers", &self.kafka)
+            .set("group.id", &self.prefix)
+            .set("enable.auto.commit", "false")
+            .set("enable.partition.eof", "true")
+            .set("isolation.level", "read_committed")
+            .create()
+            .unwrap()
+    }
+
+    fn list_partitions(&self, consumer: &BaseConsumer) -> TopicPartitionList {
+        let mut list = TopicPartitionList::new();
+        let metadata = consumer.fetch_metadata(None, PATIENCE).unwrap();
+        for topic in metadata
+            .topics()
+            .iter()
+            .filter(|topic| topic.name().starts_with(&self.prefix))
+        {
+            for partition in topic.partitions() {
+                list.add_partition_offset(topic.name(), partition.id(), Offset::Beginning)
+                    .unwrap();
+            }
+        }
+        list
+    }
+
+    /// Reads each partition to its end. Nothing may write to them meanwhile.
+    fn read_records(&self) -> Vec<OwnedMessage> {
+        let consumer = self.connect();
+        let partitions = self.list_partitions(&consumer);
+        consumer.assign(&partitions).unwrap();
+        let (mut records, mut ended, started) = (Vec::new(), 0, Instant::now());
+        while ended < partitions.count() {
+            match consumer.poll(PATIENCE).expect("each partition has an end") {
+                Ok(record) => records.push(record.detach()),
+                Err(KafkaError::PartitionEOF(_)) => ended += 1,
+                Err(error) => assert!(started.elapsed() < PATIENCE, "{error}"),
+            }
+        }
+        records
+    }
+}
+
+fn decode_avro(schema: &Schema, mut datum: &[u8]) -> Value {
+    let reader = GenericDatumReader::builder(schema).build().unwrap();
+    let value = reader.read_value(&mut datum).unwrap();
+    assert!(datum.is_empty());
+    to_json(value)
+}
+
+fn to_json(value: AvroValue) -> Value {
+    match value {
+        AvroValue::Union(_, value) => to_json(*value),
+        AvroValue::Record(fields) => fields
+            .into_iter()
+            .map(|(name, value)| (name, to_json(value)))
+            .collect(),
+        AvroValue::Array(items) => items.into_iter().map(to_json).collect(),
+        AvroValue::Bytes(bytes) => bytes.into_iter().map(char::from).collect::<String>().into(),
+        AvroValue::Float(value) if !value.is_finite() => value.to_string().into(),
+        AvroValue::Double(value) if !value.is_finite() => value.to_string().into(),
+        other => other.try_into().unwrap(),
+    }
+}
