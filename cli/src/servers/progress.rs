@@ -9,13 +9,31 @@ use tokio_postgres::types::PgLsn;
 use walbraid_consumer::origin::{OriginPrivileges, flush_wal};
 use walbraid_consumer::queries;
 use walbraid_consumer::stream::{self, Stream};
+use walbraid_producer::inspect;
 use walbraid_schemas::{Lsn, Stop};
 
-use crate::servers::session::{OrStop, Session};
+use crate::config::Config;
+use crate::servers::session::{self, OrStop, Session};
 
 const FLUSH: &str = "
 SELECT max(pg_catalog.pg_replication_origin_progress(roname, true))
 FROM pg_catalog.pg_replication_origin WHERE pg_catalog.starts_with(roname, $1)";
+
+/// Makes an idle producer of a two-way stream report the present end of the WAL.
+pub(crate) async fn request_heartbeat(config: &Config, publisher: &Session) {
+    if config.producer.publisher.local_origin_only {
+        inspect::request_heartbeat(publisher).await;
+    }
+}
+
+/// The same on a session of its own, if the publisher is configured and reachable.
+pub(crate) async fn wake_producer(config: &Config, application: &str) {
+    if config.producer.publisher.local_origin_only
+        && let Ok(publisher) = session::publisher(config, application).await
+    {
+        inspect::request_heartbeat(&publisher).await;
+    }
+}
 
 /// End LSN of the newest transaction that a reader of the subscriber sees.
 pub(crate) async fn applied(

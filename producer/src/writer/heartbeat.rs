@@ -7,10 +7,20 @@
 //! lane, or the slot's place in the log is lost: one record every `idle_interval_ms`, whatever
 //! happens.
 //!
+//! In two-way replication, the WAL never stands still: the opposite stream's consumer records its
+//! progress there, and each heartbeat gives it more to record. Such a stream therefore follows the
+//! WAL only shortly after a link, on request, or when much WAL has accumulated.
+//!
 //! Invariant, kept by the caller: a heartbeat is written only while no transaction is open and no
 //! record unacknowledged; the LSN it names is one up to which the walsender has sent everything.
 
 use walbraid_schemas::Lsn;
+
+/// For how long after a link a two-way stream follows the WAL.
+const ACTIVE_MS: u64 = 3_000;
+
+/// WAL that an idle two-way stream may leave unconfirmed.
+const BOOKKEEPING_BYTES_MAX: u64 = 4 << 20;
 
 /// The longest time between two records: as configured, or less where the topic would remove the
 /// last record before; never less than the ordinary interval.
@@ -31,6 +41,9 @@ pub(crate) struct HeartbeatSchedule {
     last_record_ms: u64,
     covered: Lsn,
     quiet_until: Lsn,
+    ignores_bookkeeping: bool,
+    active_until_ms: u64,
+    requested: Lsn,
 }
 
 impl HeartbeatSchedule {
@@ -48,7 +61,25 @@ impl HeartbeatSchedule {
             last_record_ms: now_ms,
             covered,
             quiet_until: covered,
+            ignores_bookkeeping: false,
+            active_until_ms: now_ms + ACTIVE_MS,
+            requested: covered,
         }
+    }
+
+    /// The stream is two-way.
+    pub(crate) fn ignore_bookkeeping(&mut self) {
+        self.ignores_bookkeeping = true;
+    }
+
+    /// Somebody waits for a heartbeat that covers `lsn`.
+    pub(crate) fn request(&mut self, lsn: Lsn) {
+        self.requested = self.requested.max(lsn);
+    }
+
+    /// The stream has written something other than a plain heartbeat.
+    pub(crate) fn stay_active(&mut self, now_ms: u64) {
+        self.active_until_ms = now_ms + ACTIVE_MS.max(self.interval_ms);
     }
 
     /// A keepalive with nothing open and nothing pending: no link ends in the WAL up to `wal_end`.
@@ -58,6 +89,11 @@ impl HeartbeatSchedule {
 
     /// A link that ends at `end_lsn` was written.
     pub(crate) fn link(&mut self, end_lsn: Lsn, now_ms: u64) {
+        self.cover(end_lsn, now_ms);
+        self.stay_active(now_ms);
+    }
+
+    fn cover(&mut self, end_lsn: Lsn, now_ms: u64) {
         self.covered = self.covered.max(end_lsn);
         self.quiet_until = self.quiet_until.max(end_lsn);
         self.last_record_ms = now_ms;
@@ -65,7 +101,7 @@ impl HeartbeatSchedule {
 
     /// A heartbeat that ends at `end_lsn` was written.
     pub(crate) fn beat(&mut self, end_lsn: Lsn, now_ms: u64) {
-        self.link(end_lsn, now_ms);
+        self.cover(end_lsn, now_ms);
         self.last_heartbeat_ms = now_ms;
     }
 
@@ -77,9 +113,15 @@ impl HeartbeatSchedule {
     /// When the next heartbeat is due.
     pub(crate) fn due_at_ms(&self) -> u64 {
         let idle = self.last_record_ms + self.idle_interval_ms;
-        match self.quiet_until > self.covered {
-            true => idle.min(self.last_heartbeat_ms + self.interval_ms),
-            false => idle,
+        let next = self.last_heartbeat_ms + self.interval_ms;
+        let follows_wal = !self.ignores_bookkeeping
+            || next <= self.active_until_ms
+            || self.requested > self.covered
+            || self.quiet_until.bytes_since(self.covered) > BOOKKEEPING_BYTES_MAX;
+        if follows_wal && self.quiet_until > self.covered {
+            idle.min(next)
+        } else {
+            idle
         }
     }
 }
@@ -115,6 +157,28 @@ mod tests {
         check(Some(604_800_000), 300_000);
         check(Some(60_000), 15_000);
         check(Some(0), 1_000);
+    }
+
+    #[test]
+    fn an_idle_two_way_stream_follows_the_wal_only_on_request_or_when_it_piles_up() {
+        let mut beats = beats();
+        beats.ignore_bookkeeping();
+        beats.beat(Lsn(200), ACTIVE_MS);
+        beats.quiet(Lsn(300));
+        assert_eq!(beats.due_at_ms(), 63_000);
+        beats.request(Lsn(400));
+        assert_eq!(beats.due_at_ms(), 4_000);
+        beats.beat(Lsn(300), 10_000);
+        beats.quiet(Lsn(500));
+        assert_eq!(beats.due_at_ms(), 11_000);
+        beats.beat(Lsn(500), 11_000);
+        beats.quiet(Lsn(500 + BOOKKEEPING_BYTES_MAX));
+        assert_eq!(beats.due_at_ms(), 71_000);
+        beats.quiet(Lsn(501 + BOOKKEEPING_BYTES_MAX));
+        assert_eq!(beats.due_at_ms(), 12_000);
+        beats.link(Lsn(1 << 30), 20_000);
+        beats.quiet(Lsn((1 << 30) + 1));
+        assert_eq!(beats.due_at_ms(), 12_000);
     }
 
     #[test]

@@ -11,10 +11,12 @@
 use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
-use walbraid_producer::config::{Intervals, Kafka};
+use walbraid_producer::config::Intervals;
 use walbraid_producer::lane::{self, LaneEnd};
 use walbraid_schemas::Lsn;
 
+use crate::config::Config;
+use crate::servers::progress::wake_producer;
 use crate::servers::refusal::PATIENCE;
 
 /// A newest record that is older is not the word of a producer that is well, unless it is told to
@@ -32,17 +34,15 @@ fn old(intervals: &Intervals) -> Duration {
 }
 
 /// For how long the producer has written nothing, if it should have.
-pub(super) async fn of_producer(
-    (kafka, intervals): (&Kafka, &Intervals),
-    wal: Lsn,
-    end: &LaneEnd,
-) -> Option<Duration> {
+pub(super) async fn of_producer(config: &Config, wal: Lsn, end: &LaneEnd) -> Option<Duration> {
+    let (kafka, intervals) = (&config.producer.kafka, &config.producer.intervals);
     let newest = end.newest.as_ref()?;
     let age = SystemTime::now().duration_since(newest.written_at?).ok()?;
     let is_behind = end.published_lsn.is_none_or(|published| published < wal);
     if age < old(intervals) || !is_behind {
         return None;
     }
+    wake_producer(config, "walbraid status").await;
     let until = Instant::now() + MOMENT;
     while Instant::now() < until {
         tokio::time::sleep(LOOK).await;

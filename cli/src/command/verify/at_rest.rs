@@ -10,6 +10,7 @@ use walbraid_schemas::Stop;
 
 use crate::config::Config;
 use crate::servers::capture::slot_has_schema_changes;
+use crate::servers::progress::request_heartbeat;
 use crate::servers::refusal::PATIENCE;
 use crate::servers::session::{OrStop, Session};
 
@@ -26,6 +27,7 @@ pub(super) async fn is_drained(
     let wal_end = inspect::committed_lsn(publisher)
         .await
         .or_stop("publisher")?;
+    request_heartbeat(config, publisher).await;
     let deadline = Instant::now() + PATIENCE;
     loop {
         let slot = slot::inspect(publisher, &settings.slot)

@@ -15,6 +15,7 @@ use walbraid_producer::inspect;
 use walbraid_schemas::Stop;
 
 use crate::config::Config;
+use crate::servers::progress::request_heartbeat;
 use crate::servers::schema::{SchemaComparer, SchemaComparison};
 use crate::servers::session::{OrStop, Session};
 
@@ -95,6 +96,7 @@ async fn catch_up(
     let (began, subscriber, stream) = (Instant::now(), &servers.subscriber, &config.stream);
     let end = inspect::committed_lsn(&servers.publisher).await;
     let end = end.or_stop("publisher")?;
+    request_heartbeat(config, &servers.publisher).await;
     let is_alive = |row: &LaneStatus| row.state != "idle" && row.age < ROW_AGE_MAX;
     loop {
         let rows = status::read(subscriber, stream).await;

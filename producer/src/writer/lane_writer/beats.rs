@@ -25,6 +25,16 @@ impl ClaimedLanes {
         self.heartbeats.quiet(wal_end);
     }
 
+    /// Stops following the WAL while the stream is idle and the WAL grows only a little.
+    pub(crate) fn ignore_bookkeeping(&mut self) {
+        self.heartbeats.ignore_bookkeeping();
+    }
+
+    /// Somebody waits for a heartbeat that covers `lsn`.
+    pub(crate) fn request_heartbeat(&mut self, lsn: Lsn) {
+        self.heartbeats.request(lsn);
+    }
+
     /// Whether every link that an earlier producer can have written has been written again.
     pub(crate) fn is_past_horizon(&self) -> bool {
         self.heartbeats.quiet_until() >= self.horizon
@@ -114,6 +124,7 @@ impl ClaimedLanes {
         key: &str,
         values: Vec<Vec<u8>>,
     ) -> Result<(), ProducerFailure> {
+        self.heartbeats.stay_active(self.now_ms());
         self.align().await?;
         for value in values {
             while !self.has_room() {
