@@ -98,6 +98,8 @@ pub struct CommandPlan {
     pub steps: Vec<CommandStep>,
     /// The objects that are not carried, each with the reason.
     pub reports: Vec<(String, String)>,
+    /// Like `reports`, for what a comparison of the schemas does not show.
+    pub uncompared_reports: Vec<(String, String)>,
     /// The tables whose existing rows have unknown values afterwards.
     pub copies: BTreeSet<TableName>,
     /// The tables that the steps create.

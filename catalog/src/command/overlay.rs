@@ -170,7 +170,9 @@ impl<'a> SchemaOverlay<'a> {
             {
                 let reason = "it has the same values on both nodes; give each node its own range";
                 let object = format!("a range for {}", new.id);
-                self.plan.reports.push((object, reason.to_owned()));
+                self.plan
+                    .uncompared_reports
+                    .push((object, reason.to_owned()));
             }
             None => {}
         }

@@ -46,13 +46,8 @@ impl ChangeApplier<'_> {
         let (session, change) = (self.session, self.change);
         for command in &change.reports {
             let reason = command.reason.as_deref();
-            self.report(
-                &command.object,
-                reason.unwrap_or("this kind of command is not carried"),
-            );
-            if let Some(report) = self.reports.last_mut() {
-                report.is_compared = command.is_compared;
-            }
+            let reason = reason.unwrap_or("this kind of command is not carried");
+            self.report(&command.object, reason).is_compared = command.is_compared;
         }
         if let Some(cause) = &change.loss {
             self.mark_all(cause).await?;
@@ -86,9 +81,10 @@ impl ChangeApplier<'_> {
         Ok(session.batch_execute(ROW_SETTINGS).await?)
     }
 
-    pub(super) fn report(&mut self, object: &str, reason: &str) {
+    pub(super) fn report(&mut self, object: &str, reason: &str) -> &mut DdlReport {
         let report = DdlReport::new(&self.change.tag, object, reason, self.commit_lsn);
         self.reports.push(report);
+        self.reports.last_mut().expect("a report was just added")
     }
 
     /// Any table may have missed a rewrite or a swap.

@@ -60,6 +60,9 @@ impl ChangeApplier<'_> {
         for (object, reason) in &plan.reports {
             self.report(object, reason);
         }
+        for (object, reason) in &plan.uncompared_reports {
+            self.report(object, reason).is_compared = false;
+        }
         for step in &plan.steps {
             if let Some(condition) = &step.condition
                 && self.session.query_typed(condition, &[]).await?.is_empty()
