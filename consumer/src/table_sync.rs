@@ -3,17 +3,21 @@
 //! A request only writes a row. A running consumer notices it, parks the table's changes, asks the
 //! producer for a copy and loads it. None of the public functions opens a transaction.
 
+mod barrier;
 mod deferred;
 pub(crate) mod gate;
 mod holders;
+mod joining;
 pub(crate) mod loader;
 mod progress;
 mod request;
 pub(crate) mod restart;
 pub(crate) mod writers;
 
+pub use barrier::PeerBarrier;
 pub use deferred::{Deferred, clear_deferred, defer, defer_until, deferred};
 pub use holders::settled_holders;
+pub use joining::{mark_copied_earlier, peer_streams};
 pub(crate) use progress::table_name;
 pub use progress::{Progress, State, read};
 pub use request::{Reason, due, is_copied_automatically, request, reset};

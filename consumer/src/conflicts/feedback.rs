@@ -25,11 +25,15 @@ const MESSAGE_BYTES_MAX: usize = 64 * 1024;
 
 /// Empty if no stream leaves this database.
 const POSITIONS: &str = "
-SELECT walbraid.node_of(stream), s.slot,
-       min(greatest(l.flushed_lsn, l.quiet_until_lsn, s.start_lsn))::text
+SELECT walbraid.node_of(l.stream), s.slot,
+       min(greatest(l.flushed_lsn, l.quiet_until_lsn, s.start_lsn))::text,
+       ARRAY(SELECT encode(substr(sha256(
+                 convert_to(table_schema || '.' || table_name, 'UTF8')), 1, 4), 'hex')
+             FROM walbraid.table_sync_writer t
+             WHERE t.stream = l.stream AND t.state <> 'ready' LIMIT 501)
 FROM walbraid.lanes l JOIN walbraid.streams s USING (stream)
 WHERE EXISTS (SELECT FROM pg_replication_slots WHERE database = current_database())
-GROUP BY stream, s.slot";
+GROUP BY l.stream, s.slot";
 
 /// The transactions that may have written to a user's table in this database.
 const WRITERS: &str = "
@@ -60,6 +64,9 @@ pub(super) struct Applied {
     node: String,
     slot: String,
     lsn: String,
+    /// The tables whose changes are only parked, for `table_sync::PeerBarrier`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    copying: Vec<String>,
 }
 
 impl Message {
@@ -115,7 +122,13 @@ impl FeedbackExchange {
             let mut streams = Vec::new();
             for row in client.query(POSITIONS, &[]).await? {
                 let (node, slot, lsn) = (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
-                streams.push(Applied { node, slot, lsn });
+                let copying = row.try_get(3)?;
+                streams.push(Applied {
+                    node,
+                    slot,
+                    lsn,
+                    copying,
+                });
             }
             if !streams.is_empty() {
                 self.held = Some((Message::Report { token, streams }, writers(client).await?));

@@ -100,7 +100,7 @@ impl RowWriter {
             pipeline.finish().await?;
         }
         let stream = &context.config.stream;
-        for (mapped, pipeline, narrowed) in open.into_values() {
+        for (mapped, mut pipeline, narrowed) in open.into_values() {
             pipeline
                 .report_missing(stream, mapped.table(), batch.source.1)
                 .await?;

@@ -10,6 +10,9 @@
 //! 4. Deferred indexes are built (`ddl`), and changes after the snapshot are applied (`replay`).
 //! 5. The lanes pause, the last parked changes are applied, and the table is ready (`handover`).
 //!
+//! In two-way replication, step 2 waits for the other streams (`horizon`), and step 3 keeps the
+//! newer writes of other nodes (`merge`).
+//!
 //! `coordinator` chooses the next step. After a temporary error, it starts again from the stored
 //! state. A permanent error fails only that table's copy, which is retried with a new snapshot.
 
@@ -19,8 +22,10 @@ mod ddl;
 mod feed;
 mod generated;
 mod handover;
+mod horizon;
 mod job;
 mod load;
+mod merge;
 mod parameter;
 mod pipeline;
 mod plan;

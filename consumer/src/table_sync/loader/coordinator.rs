@@ -13,6 +13,7 @@ use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
 use super::feed::ChunkFeed;
+use super::horizon::HorizonKeeper;
 use super::job::{LoadJob, LoadOutcome};
 use super::sessions::{self, LoaderSessions};
 use super::store::{self, LanePositions, SyncRow};
@@ -66,6 +67,7 @@ pub(super) struct LoadCoordinator<'a> {
     sessions: LoaderSessions,
     feed: Option<ChunkFeed>,
     tables: SyncTables,
+    horizons: HorizonKeeper,
     lanes: LanePositions,
     jobs: JoinSet<(Id, Session, Result<LoadOutcome, Failure>)>,
     /// The request that got the last step. Tables take turns, and alternate with chunks.
@@ -90,15 +92,17 @@ impl<'a> LoadCoordinator<'a> {
             if retry_ddl {
                 ddl::retry_failed(&sql, &context.stream.name).await?;
             }
-            Ok((store::lanes(&sql, context).await?, sql))
+            let horizons = HorizonKeeper::open(&sql, context).await?;
+            Ok((store::lanes(&sql, context).await?, horizons, sql))
         };
-        let (lanes, sql) = in_time(context.answer_limit(), open).await?;
+        let (lanes, horizons, sql) = in_time(context.answer_limit(), open).await?;
         Ok(Self {
             context,
             sql,
             sessions: LoaderSessions::new(context),
             feed: None,
             tables: SyncTables::new(),
+            horizons,
             lanes,
             jobs: JoinSet::new(),
             turn: Id::default(),
@@ -151,7 +155,7 @@ impl<'a> LoadCoordinator<'a> {
             let (request, session, result) = ended.map_err(|error| {
                 Failure::definite(StopKind::Internal, format!("a copy task failed: {error}"))
             })?;
-            if let Ok(LoadOutcome::Chunk { .. } | LoadOutcome::Completed) = result {
+            if let Ok(LoadOutcome::Chunk { .. } | LoadOutcome::Completed(_)) = result {
                 retry.worked();
             }
             match result {
@@ -220,10 +224,16 @@ impl<'a> LoadCoordinator<'a> {
                 row.other_writers = writers
                     .as_ref()
                     .and_then(|all| all.of(&row.name, &self.context.options));
-                let table = SyncTable::new(row, self.context.options.replicates_sequences);
+                let mut table = SyncTable::new(row, self.context.options.replicates_sequences);
+                self.horizons
+                    .admit(&self.sql, self.context, &mut table)
+                    .await?;
                 self.tables.insert(request, table);
             }
         }
+        self.horizons
+            .step(&self.sql, self.context, &mut self.tables)
+            .await?;
         Ok(!current.is_empty() || !self.tables.is_empty())
     }
 

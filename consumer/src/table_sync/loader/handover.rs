@@ -11,7 +11,7 @@ use walbraid_schemas::{Lsn, StopKind};
 
 use super::context::LoaderContext;
 use super::replay;
-use super::sessions::redact;
+use super::sessions::{self, redact};
 use super::store::SyncRow;
 use super::table::SyncTable;
 use crate::error::{Cause, Failure};
@@ -52,18 +52,29 @@ FROM gone JOIN pg_class c ON c.oid = gone.relation JOIN pg_namespace n ON n.oid 
 /// Makes `tables` ready, if their parked changes can be applied within `budget`. After an error
 /// the session may still be running a statement, and must be terminated.
 pub(super) async fn run(
-    session: &Session,
+    writer: &Session,
     context: &LoaderContext,
     tables: &mut [&mut SyncTable],
     budget: Duration,
 ) -> Result<(), Failure> {
+    // A replay that commits as it goes cannot share the transaction that keeps the lanes paused.
+    let commits = |table: &mut &mut SyncTable| table.replay().is_some_and(|one| one.keeps_times);
+    let mut separate = None;
+    if tables.iter_mut().any(commits) {
+        separate = Some(sessions::open(context, None).await?);
+        writer.batch_execute(replay::BEGIN).await?;
+    }
+    let session = separate.as_ref().unwrap_or(writer);
     session.batch_execute(replay::BEGIN).await?;
     gate::pause(session, &context.stream.name, context.owner, 3 * budget).await?;
-    let drained = tokio::time::timeout(budget, drain(session, context, tables)).await;
+    let drained = tokio::time::timeout(budget, drain(writer, context, tables)).await;
     drained.map_err(|_| {
         let message = format!("the last parked changes took over {} s", budget.as_secs());
         Failure::transient(Cause::Cancel, StopKind::SubscriberError, message)
     })??;
+    if separate.is_some() {
+        writer.batch_execute("COMMIT").await.map_err(redact)?;
+    }
     let requests: Vec<_> = tables.iter().map(|table| table.row.request).collect();
     let mut ready: HashSet<i32> = HashSet::new();
     for row in session.query(READY, &[&requests]).await? {
@@ -84,6 +95,9 @@ pub(super) async fn run(
         if ready.contains(&table.row.id) {
             tracing::info!("table {} is copied and ready", table.row.name);
         }
+    }
+    if let Some(session) = separate {
+        session.close().await;
     }
     Ok(())
 }

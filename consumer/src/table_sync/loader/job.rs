@@ -8,6 +8,7 @@ use walbraid_schemas::snapshot::{Chunk, TableCopy};
 
 use super::context::LoaderContext;
 use super::ddl;
+use super::horizon::CopyHorizon;
 use super::load::{self, TableLoad};
 use super::plan::LoadPlan;
 use super::replay::TableReplay;
@@ -33,7 +34,7 @@ pub(super) enum LoadOutcome {
     Chunk {
         was_large: bool,
     },
-    Completed,
+    Completed(Option<CopyHorizon>),
     IndexesBuilt,
     SequencesRaised,
     Replayed {
@@ -62,11 +63,11 @@ impl LoadJob {
                 }
             }
             Self::Complete(loaded) => {
-                load::complete(session, context, row, &loaded).await?;
+                let horizon = load::complete(session, context, row, &loaded).await?;
                 if !row.has_ddl {
                     load::analyze(session, row).await;
                 }
-                LoadOutcome::Completed
+                LoadOutcome::Completed(horizon)
             }
             Self::BuildIndexes => {
                 ddl::run(session, &context.stream.name, Some(&row.name)).await?;

@@ -13,11 +13,12 @@ use walbraid_schemas::snapshot::{Chunk, Id, TableCopy};
 use walbraid_schemas::{Stop, StopKind, quote};
 
 use super::context::LoaderContext;
+use super::horizon::CopyHorizon;
+use super::merge::{self, CopyMerge};
 use super::plan::LoadPlan;
 use super::sessions::redact;
 use super::store::SyncRow;
 use crate::error::Failure;
-use crate::out_of_sync::{self, Mark};
 use crate::subscriber::catalog::Session;
 use crate::table_sync::Reason;
 use crate::table_sync::writers::is_two_way;
@@ -48,17 +49,6 @@ WITH chunks AS (DELETE FROM walbraid.copy_chunks_writer WHERE table_id = $1)
 UPDATE walbraid.table_sync_writer
 SET state = 'catching_up', rows_total = rows, partial = reason = 'initial', error = NULL
 WHERE id = $1 AND request = $2 RETURNING id";
-
-/// Follows `WITH gone AS (DELETE …)`. True if another writer changed a row after the request.
-const WAS_WRITTEN: &str = "
-, request AS (SELECT * FROM walbraid.table_sync_writer WHERE id = $1)
-SELECT EXISTS (
-    SELECT FROM gone, pg_xact_commit_timestamp_origin(writer) c
-    WHERE c.timestamp >= (SELECT requested_at FROM request) AND c.roident NOT IN (
-        SELECT roident FROM walbraid.stream_origins JOIN request USING (stream))
-) OR EXISTS (
-    SELECT FROM walbraid.tombstones_writer t JOIN request r USING (relation)
-    WHERE t.created_at >= r.requested_at AND t.origin IS DISTINCT FROM r.stream)";
 
 /// A copy that accepts chunks.
 #[derive(Debug)]
@@ -111,7 +101,8 @@ pub(super) async fn begin(
                 stop.hint("Empty it, or run `walbraid resync` to replace its rows."),
             ));
         }
-        delete_rows(session, context, row, &load.plan).await?;
+        refuse_acting_keys(session, &load.plan).await?;
+        delete_rows(session, &load.plan).await?;
     }
     let (id, lsn) = (Uuid::from_bytes(copy.id.0), PgLsn::from(copy.lsn.0));
     let rows = copy.estimated_rows.cast_signed();
@@ -143,39 +134,74 @@ pub(super) async fn chunk(
         .await?;
     if !row.is_staged() {
         let mut narrowed = BTreeSet::new();
-        plan.write(session, data, &mut narrowed).await?;
+        plan.write(session, data, None, &mut narrowed).await?;
         plan.mark(session, context, narrowed).await?;
     }
     commit(session, STORED, &[&row.id, &row.request, &rows, &bytes]).await
 }
 
 /// Completes a copy that has all its chunks. Staged rows replace the table's rows, except in a
-/// first copy.
+/// first copy. Returns the copy's horizon as it is now stored.
 pub(super) async fn complete(
     session: &Session,
     context: &LoaderContext,
     row: &SyncRow,
     load: &TableLoad,
-) -> Result<(), Failure> {
-    session.batch_execute("BEGIN").await?;
-    if row.is_staged() {
-        if row.reason != Reason::Initial && has_rows(session, &load.plan).await? {
-            protect_other_writers(session, row, &load.plan).await?;
-            delete_rows(session, context, row, &load.plan).await?;
-        }
-        let select = "SELECT staged FROM walbraid.copy_chunks_writer
-                      WHERE table_id = $1 AND number = $2";
-        let mut narrowed = BTreeSet::new();
-        for number in 0..load.chunks.len() as i64 {
-            let rows: Vec<u8> = session
-                .query_one(select, &[&row.id, &number])
-                .await?
-                .try_get(0)?;
-            load.plan.write(session, rows.into(), &mut narrowed).await?;
-        }
-        load.plan.mark(session, context, narrowed).await?;
+) -> Result<Option<CopyHorizon>, Failure> {
+    let (mut condition, mut horizon) = (None, row.horizon);
+    if row.is_staged() && is_two_way(&context.options) {
+        merge::begin_locked(session, load).await?;
+    } else {
+        session.batch_execute("BEGIN").await?;
     }
-    commit(session, COMPLETED, &[&row.id, &row.request]).await
+    if row.is_staged() {
+        let may_replace = row.reason != Reason::Initial || horizon.is_some();
+        let replaces = may_replace && has_rows(session, &load.plan).await?;
+        if replaces {
+            protect_other_writers(session, row, &load.plan).await?;
+            refuse_acting_keys(session, &load.plan).await?;
+        }
+        if let Some(horizon) = &mut horizon {
+            let merge = CopyMerge::plan(session, context, row, load, *horizon).await?;
+            (condition, *horizon) = merge.make_room(session, context, row, load).await?;
+        } else {
+            if is_two_way(&context.options) {
+                merge::mark_untracked(session, context, row, load).await?;
+            }
+            if replaces {
+                delete_rows(session, &load.plan).await?;
+            }
+        }
+        write_staged(session, context, row, load, condition.as_deref()).await?;
+    }
+    commit(session, COMPLETED, &[&row.id, &row.request]).await?;
+    Ok(horizon)
+}
+
+/// Moves the staged rows that meet `condition` to the table.
+async fn write_staged(
+    session: &Session,
+    context: &LoaderContext,
+    row: &SyncRow,
+    load: &TableLoad,
+    condition: Option<&str>,
+) -> Result<(), Failure> {
+    let select = "SELECT staged FROM walbraid.copy_chunks_writer
+                  WHERE table_id = $1 AND number = $2";
+    let (mut rows, mut narrowed) = (Vec::new(), BTreeSet::new());
+    let count = load.chunks.len() as i64;
+    for number in 0..count {
+        let chunk = session.query_one(select, &[&row.id, &number]).await?;
+        rows.extend_from_slice(chunk.try_get(0)?);
+        // Each statement repeats the condition, so it gets at least as many bytes of rows.
+        if number + 1 == count || rows.len() >= condition.map_or(0, str::len) {
+            let rows = std::mem::take(&mut rows).into();
+            load.plan
+                .write(session, rows, condition, &mut narrowed)
+                .await?;
+        }
+    }
+    load.plan.mark(session, context, narrowed).await
 }
 
 /// Collects the planner's statistics, if the role may. A failure does not fail the copy.
@@ -199,7 +225,11 @@ async fn protect_other_writers(
     row: &SyncRow,
     plan: &LoadPlan,
 ) -> Result<(), Failure> {
+    // A merge keeps the rows that the copy is not known to replace.
+    let is_merged =
+        |one: CopyHorizon| one.is_drained == Some(true) || row.reason == Reason::Initial;
     if let Some(why) = row.other_writers
+        && !row.horizon.is_some_and(is_merged)
         && row.reason != Reason::Resync
         && has_rows(session, plan).await?
     {
@@ -218,12 +248,12 @@ async fn has_rows(session: &Session, plan: &LoadPlan) -> Result<bool, Failure> {
 }
 
 /// TRUNCATE would fail on a referenced table, and would show older snapshots an empty table.
-async fn delete_rows(
-    session: &Session,
-    context: &LoaderContext,
-    row: &SyncRow,
-    plan: &LoadPlan,
-) -> Result<(), Failure> {
+async fn delete_rows(session: &Session, plan: &LoadPlan) -> Result<(), Failure> {
+    let delete = format!("DELETE FROM {}", plan.own_rows);
+    session.batch_execute(&delete).await.map_err(redact)
+}
+
+async fn refuse_acting_keys(session: &Session, plan: &LoadPlan) -> Result<(), Failure> {
     if let Some(key) = session.query(ACTING_KEY, &[&plan.name]).await?.first() {
         let (name, table): (&str, &str) = (key.try_get(0)?, key.try_get(1)?);
         let message = format!("replacing its rows would change {table} through key \"{name}\"");
@@ -231,21 +261,6 @@ async fn delete_rows(
         return Err(Failure::Definite(
             Stop::new(StopKind::SubscriberShape, message).hint(hint),
         ));
-    }
-    let delete = format!("DELETE FROM {}", plan.own_rows);
-    if !is_two_way(&context.options) || !context.options.conflicts.reads_origins() {
-        return session.batch_execute(&delete).await.map_err(redact);
-    }
-    // The publisher can receive a local write after the snapshot, and does not send it back.
-    let delete = format!("WITH gone AS ({delete} RETURNING xmin AS writer) {WAS_WRITTEN}");
-    let found = (**session)
-        .query_one(&delete, &[&row.id])
-        .await
-        .map_err(redact)?;
-    if found.try_get(0)? {
-        let reason = "a resync replaced rows that were written on this node while it ran";
-        let mark = Mark::new(row.name.clone(), "overwritten", reason);
-        out_of_sync::insert(session, &context.stream.name, &mark).await?;
     }
     Ok(())
 }

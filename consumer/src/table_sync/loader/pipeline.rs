@@ -114,7 +114,7 @@ impl<'a> ChangePipeline<'a> {
 
     /// Logs the rows that were not found, and marks the table if an UPDATE was among them.
     pub(crate) async fn report_missing(
-        self,
+        &mut self,
         stream: &str,
         table: &Table,
         last_lsn: Lsn,
@@ -133,6 +133,7 @@ impl<'a> ChangePipeline<'a> {
             let mark = Mark::missed_update(name, last_lsn);
             out_of_sync::insert(self.session, stream, &mark).await?;
         }
+        (self.missing_rows, self.missed_update) = (0, false);
         Ok(())
     }
 }

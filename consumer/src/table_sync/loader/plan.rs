@@ -95,11 +95,20 @@ impl LoadPlan {
         })
     }
 
-    /// Writes rows in the open transaction, and adds the narrowed columns to `narrowed`.
+    /// Whether a condition of [`Self::write`] can read these quoted columns.
+    pub(super) fn can_filter_by(&self, columns: &[String]) -> bool {
+        let generates = |filter: &CopyFilter| filter.mapped().generates();
+        !self.filter.as_ref().is_some_and(generates)
+            && columns.iter().all(|column| self.columns.contains(column))
+    }
+
+    /// Writes the rows that meet `condition` in the open transaction, and adds the narrowed columns
+    /// to `narrowed`.
     pub(super) async fn write(
         &self,
         session: &Session,
         mut rows: Bytes,
+        condition: Option<&str>,
         narrowed: &mut BTreeSet<usize>,
     ) -> Result<(), Failure> {
         let name = &self.name;
@@ -122,7 +131,12 @@ impl LoadPlan {
                 .map_err(|error| Failure::Definite(error.stop()))?
                 .into();
         }
-        let copy = format!("COPY {name} ({}) FROM STDIN", self.columns.join(", "));
+        let mut copy = format!("COPY {name} ({}) FROM STDIN", self.columns.join(", "));
+        copy.extend(
+            condition
+                .into_iter()
+                .flat_map(|condition| [" WHERE ", condition]),
+        );
         let mut sink = pin!(session.copy_in::<_, Bytes>(&copy).await.map_err(redact)?);
         while !rows.is_empty() {
             let piece = rows.split_to(rows.len().min(COPY_DATA_BYTES));

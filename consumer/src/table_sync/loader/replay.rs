@@ -1,12 +1,15 @@
 //! Applies a loaded table's parked changes in commit order, and deletes them in the same
 //! transaction. The snapshot holds every transaction that commits below its LSN.
 //!
+//! After a merge, earlier changes are applied too (see `merge`). In a mesh, each transaction
+//! commits by itself with its original time, against which the changes of other nodes compete.
+//!
 //! Conflict rules apply as in the lanes. A conflict that would stop a lane fails the copy.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use tokio_postgres::types::PgLsn;
 use walbraid_apply::binding::Builder;
@@ -15,10 +18,12 @@ use walbraid_apply::unpack_parked;
 use walbraid_schemas::{Change, Lsn, StopKind, Table};
 
 use super::context::LoaderContext;
+use super::horizon::CopyHorizon;
 use super::pipeline::ChangePipeline;
 use super::plan;
 use super::sessions::redact;
 use crate::config::OnMissing;
+use crate::control::state::time_of;
 use crate::error::Failure;
 use crate::subscriber::catalog::Session;
 use crate::subscriber::target::set_handling;
@@ -48,21 +53,34 @@ WHERE sent < 2000000 ORDER BY commit_lsn, position";
 const DELETE: &str = "
 DELETE FROM walbraid.parked_writer WHERE table_id = $1 AND commit_lsn >= $2 AND commit_lsn < $3";
 
+const STAMP: &str = "
+WITH applied AS (
+    DELETE FROM walbraid.parked_writer WHERE table_id = $1 AND commit_lsn = $2)
+SELECT FROM pg_replication_origin_xact_setup('0/0', $3)";
+
+const CUSTOM_PLANS: &str = "SET LOCAL plan_cache_mode = force_custom_plan";
+
 /// The replay of one table.
 #[derive(Debug)]
 pub(super) struct TableReplay {
     table_id: i32,
     snapshot_lsn: Lsn,
+    /// Changes from this commit time on are applied even if the snapshot holds them.
+    replay_from: Option<SystemTime>,
+    /// Whether [`Self::apply`] commits each transaction with its original time.
+    pub(super) keeps_times: bool,
     /// Nothing is parked below this LSN.
     cleared: Lsn,
     mappings: HashMap<i64, Arc<Mapped>>,
 }
 
 impl TableReplay {
-    pub(super) fn new(table_id: i32, snapshot_lsn: Lsn) -> Self {
+    pub(super) fn new(table_id: i32, snapshot_lsn: Lsn, horizon: Option<CopyHorizon>) -> Self {
         Self {
             table_id,
             snapshot_lsn,
+            replay_from: horizon.and_then(|horizon| horizon.replay_from),
+            keeps_times: horizon.is_some_and(|horizon| horizon.has_peers),
             cleared: Lsn(0),
             mappings: HashMap::new(),
         }
@@ -95,10 +113,12 @@ impl TableReplay {
     }
 
     fn start(&self) -> PgLsn {
-        self.cleared.max(self.snapshot_lsn).0.into()
+        let first = Some(self.snapshot_lsn).filter(|_| self.replay_from.is_none());
+        self.cleared.max(first.unwrap_or_default()).0.into()
     }
 
-    /// Applies and deletes the changes below `end`, in the caller's transaction.
+    /// Applies and deletes the changes below `end`, in the caller's transaction. With
+    /// `keeps_times`, it commits that transaction and leaves another one open.
     pub(super) async fn apply(
         &mut self,
         session: &Session,
@@ -109,6 +129,8 @@ impl TableReplay {
         let mut builder = Builder::new(false).for_version(session.server_version().major);
         let mut pipeline = ChangePipeline::new(session);
         let mut narrowed: HashMap<i64, BTreeSet<usize>> = HashMap::new();
+        // With `keeps_times`, the commit LSN and time of the changes that are not committed yet.
+        let mut open: Option<(PgLsn, SystemTime)> = None;
         loop {
             let page = session
                 .query(PAGE, &[&self.table_id, &lsn, &position, &end])
@@ -118,6 +140,18 @@ impl TableReplay {
             }
             for row in page {
                 (lsn, position) = (row.try_get(0)?, row.try_get(1)?);
+                let packed: Vec<u8> = row.try_get(3)?;
+                let parked = unpack_parked(packed.into()).ok_or_else(damaged)?;
+                let time = time_of(parked.commit_time_us);
+                if Lsn(lsn.into()) < self.snapshot_lsn && Some(time) < self.replay_from {
+                    continue;
+                }
+                if let Some(done) = open.take_if(|(open, _)| *open != lsn) {
+                    self.mark(session, context, &mut pipeline, &mut narrowed, done.0)
+                        .await?;
+                    self.commit_as(session, done).await?;
+                }
+                open = self.keeps_times.then_some((lsn, time));
                 let definition = row.try_get(2)?;
                 let mapped = match self.mappings.entry(definition) {
                     Entry::Occupied(known) => known.into_mut(),
@@ -127,12 +161,8 @@ impl TableReplay {
                     }
                 };
                 if mapped.relation().hindrances.many_partitions && pipeline.is_unused() {
-                    session
-                        .batch_execute("SET LOCAL plan_cache_mode = force_custom_plan")
-                        .await?;
+                    session.batch_execute(CUSTOM_PLANS).await?;
                 }
-                let packed: Vec<u8> = row.try_get(3)?;
-                let parked = unpack_parked(packed.into()).ok_or_else(damaged)?;
                 let source = (parked.xid, Lsn(lsn.into()), parked.commit_time_us);
                 for change in parked.changes {
                     if let Change::Insert { new, .. } | Change::Update { new, .. } = &change {
@@ -148,19 +178,10 @@ impl TableReplay {
             }
             pipeline.finish().await?;
         }
-        if let Some(mapped) = self.mappings.values().next() {
-            pipeline
-                .report_missing(&context.stream.name, mapped.table(), Lsn(lsn.into()))
-                .await?;
-        }
-        for (definition, places) in narrowed {
-            plan::mark_narrowed(
-                session,
-                &context.stream.name,
-                &self.mappings[&definition],
-                places,
-            )
+        self.mark(session, context, &mut pipeline, &mut narrowed, lsn)
             .await?;
+        if let Some(done) = open {
+            self.commit_as(session, done).await?;
         }
         session
             .query(
@@ -169,6 +190,45 @@ impl TableReplay {
             )
             .await?;
         Ok(())
+    }
+
+    /// Awaits the changes up to `lsn`, and marks the table for what they could not apply.
+    async fn mark(
+        &self,
+        session: &Session,
+        context: &LoaderContext,
+        pipeline: &mut ChangePipeline<'_>,
+        narrowed: &mut HashMap<i64, BTreeSet<usize>>,
+        lsn: PgLsn,
+    ) -> Result<(), Failure> {
+        let stream = &context.stream.name;
+        pipeline.finish().await?;
+        if let Some(mapped) = self.mappings.values().next() {
+            pipeline
+                .report_missing(stream, mapped.table(), Lsn(lsn.into()))
+                .await?;
+        }
+        for (definition, places) in std::mem::take(narrowed) {
+            plan::mark_narrowed(session, stream, &self.mappings[&definition], places).await?;
+        }
+        Ok(())
+    }
+
+    /// Commits the parked transaction with this commit LSN and time, and begins the next.
+    async fn commit_as(
+        &self,
+        session: &Session,
+        (lsn, time): (PgLsn, SystemTime),
+    ) -> Result<(), Failure> {
+        session.query(STAMP, &[&self.table_id, &lsn, &time]).await?;
+        let is_wide = |mapped: &Arc<Mapped>| mapped.relation().hindrances.many_partitions;
+        let plans = if self.mappings.values().any(is_wide) {
+            CUSTOM_PLANS
+        } else {
+            ""
+        };
+        let next = format!("COMMIT; {BEGIN}; {plans}");
+        session.batch_execute(&next).await.map_err(redact)
     }
 }
 

@@ -122,7 +122,11 @@ impl LoaderSessions {
     }
 }
 
-async fn open(context: &LoaderContext, origin: Option<&str>) -> Result<Session, Failure> {
+/// Opens a session that is not counted among the loader's.
+pub(super) async fn open(
+    context: &LoaderContext,
+    origin: Option<&str>,
+) -> Result<Session, Failure> {
     let stream = &context.stream.name;
     let name = application_name(stream, 0, "copy");
     let mut settings = [TEXT_SETTINGS, APPLY_SETTINGS].concat();

@@ -7,6 +7,7 @@ use walbraid_schemas::{Lsn, Stop};
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
+use super::horizon::CopyHorizon;
 use crate::error::Failure;
 use crate::metrics::copies::CopySample;
 use crate::subscriber::encoding::legible;
@@ -31,6 +32,8 @@ pub(super) struct SyncRow {
     pub(super) has_ddl: bool,
     /// Why the table may have other writers.
     pub(super) other_writers: Option<&'static str>,
+    /// Set for a table in two-way replication whose deletes are tracked.
+    pub(super) horizon: Option<CopyHorizon>,
 }
 
 impl SyncRow {
@@ -82,6 +85,7 @@ pub(super) async fn unfinished(sql: &Sql, stream: &str) -> Result<Vec<SyncRow>, 
             has_backlog: row.try_get(11)?,
             has_ddl: row.try_get(12)?,
             other_writers: None,
+            horizon: None,
         });
     }
     Ok(tables)

@@ -27,6 +27,8 @@ pub(super) struct SyncTable {
     pub(super) running: usize,
     /// The request has failed or was superseded, and is dropped when its steps have ended.
     pub(super) is_obsolete: bool,
+    /// The producer must not be asked for a copy yet.
+    pub(super) awaits_horizon: bool,
     /// The producer's current copy, and its number of chunks and checksum once it is complete.
     pub(super) offered: Option<TableCopy>,
     pub(super) expected: Option<(u64, u64)>,
@@ -47,6 +49,7 @@ impl SyncTable {
             seen_at: Instant::now(),
             running: 0,
             is_obsolete: false,
+            awaits_horizon: false,
             offered: None,
             expected: None,
             reported: None,
@@ -58,7 +61,10 @@ impl SyncTable {
     }
 
     pub(super) fn needs_copy(&self) -> bool {
-        !self.is_obsolete && self.row.is_parked && self.row.state < State::CatchingUp
+        !self.is_obsolete
+            && !self.awaits_horizon
+            && self.row.is_parked
+            && self.row.state < State::CatchingUp
     }
 
     /// The load of the producer's current copy.
@@ -91,10 +97,8 @@ impl SyncTable {
     /// The table's replay; `None` if its copy was abandoned.
     pub(super) fn replay(&mut self) -> Option<&mut TableReplay> {
         let lsn = self.row.snapshot_lsn?;
-        Some(
-            self.replay
-                .get_or_insert_with(|| TableReplay::new(self.row.id, lsn)),
-        )
+        let new = || TableReplay::new(self.row.id, lsn, self.row.horizon);
+        Some(self.replay.get_or_insert_with(new))
     }
 
     /// The step that begins the offered copy, unless an earlier step is still running.
@@ -109,8 +113,15 @@ impl SyncTable {
             return None;
         }
         if self.row.state < State::CatchingUp {
-            if self.current_load().is_none() {
+            let Some(load) = self.current_load() else {
                 return self.begin();
+            };
+            if self
+                .row
+                .horizon
+                .is_some_and(|horizon| horizon.awaits_peers(load.copy))
+            {
+                return None;
             }
             // Replaced rows are visible at once, and must not be ahead of the other tables.
             let is_due =
@@ -144,7 +155,10 @@ impl SyncTable {
                 self.load = Some(load);
             }
             LoadOutcome::Chunk { .. } => {}
-            LoadOutcome::Completed => self.row.state = State::CatchingUp,
+            LoadOutcome::Completed(horizon) => {
+                self.row.state = State::CatchingUp;
+                self.row.horizon = horizon;
+            }
             LoadOutcome::IndexesBuilt => self.row.has_ddl = false,
             LoadOutcome::SequencesRaised => self.needs_sequences = false,
             LoadOutcome::Replayed {

@@ -1,0 +1,249 @@
+//! Gives each copy in two-way replication a *horizon*: a time before which the copy holds the
+//! writes of all nodes, and this node has received them too.
+//!
+//! The horizon is set once the table's changes are parked, and the producer is asked for the copy
+//! after the streams have drained. In a mesh, they drain once more before the rows are replaced, so
+//! that no third node still has to deliver a change that the snapshot holds.
+//!
+//! A stream that stands still delays a copy only for [`PATIENCE`]. `merge` then marks the table.
+
+use std::time::{Duration, Instant, SystemTime};
+
+use tokio_postgres::Row;
+use walbraid_schemas::snapshot::Id;
+use walbraid_wire::Sql;
+
+use super::context::LoaderContext;
+use super::table::{SyncTable, SyncTables};
+use crate::control::schema::{self, SchemaFeature};
+use crate::error::Failure;
+use crate::table_sync::writers::is_two_way;
+use crate::table_sync::{PeerBarrier, Reason, State};
+
+/// How long a copy waits for streams that make no progress.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Whether any stream leaves this database.
+pub(super) const HAS_SLOT: &str = "EXISTS (
+    SELECT FROM pg_replication_slots WHERE database = current_database() AND NOT temporary)";
+
+const COLUMNS: &str = "horizon, drained, has_peers, replay_from";
+
+/// The stored horizon of one request.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct CopyHorizon {
+    pub(super) time: SystemTime,
+    /// Whether the streams had drained. `None` for the first attempt of a first copy between two
+    /// nodes: the table was empty, and all the publisher's changes since then are parked.
+    pub(super) is_drained: Option<bool>,
+    /// Whether a third node replicates to this one.
+    pub(super) has_peers: bool,
+    /// Parked changes from this commit time on are applied even if the snapshot holds them.
+    pub(super) replay_from: Option<SystemTime>,
+    /// The copy for which the streams were waited for again, and whether they drained. Not stored.
+    pub(super) settled: Option<(Id, bool)>,
+}
+
+impl CopyHorizon {
+    fn of(row: &Row) -> Result<Self, Failure> {
+        Ok(Self {
+            time: row.try_get(0)?,
+            is_drained: row.try_get(1)?,
+            has_peers: row.try_get(2)?,
+            replay_from: row.try_get(3)?,
+            settled: None,
+        })
+    }
+
+    /// Whether the streams must drain before `copy` replaces the rows.
+    pub(super) fn awaits_peers(&self, copy: Id) -> bool {
+        self.has_peers
+            && self.is_drained == Some(true)
+            && self.settled.is_none_or(|(settled, _)| settled != copy)
+    }
+}
+
+/// One wait for the streams, shared by the tables that needed one when it began.
+struct DrainRound {
+    barrier: PeerBarrier,
+    time: SystemTime,
+    has_peers: bool,
+    /// The first poll. A peer's clock may be behind, and must have passed `time` by then.
+    starts_at: Instant,
+    /// The requests that get `time` as their horizon.
+    pending: Vec<Id>,
+    /// The requests that have a snapshot, each with its copy.
+    copied: Vec<(Id, Id)>,
+}
+
+/// Sets the horizons of a loader's tables.
+pub(super) struct HorizonKeeper {
+    is_available: bool,
+    round: Option<DrainRound>,
+}
+
+impl HorizonKeeper {
+    pub(super) async fn open(sql: &Sql, context: &LoaderContext) -> Result<Self, Failure> {
+        Ok(Self {
+            is_available: is_two_way(&context.options)
+                && schema::supports(sql, SchemaFeature::Horizons).await?,
+            round: None,
+        })
+    }
+
+    /// Reads the horizon of a request that is new to this loader, or notes that it needs one.
+    pub(super) async fn admit(
+        &self,
+        sql: &Sql,
+        context: &LoaderContext,
+        table: &mut SyncTable,
+    ) -> Result<(), Failure> {
+        let (row, conflicts) = (&mut table.row, &context.options.conflicts);
+        let rules = conflicts.rules_for(&row.name.schema, &row.name.name);
+        if !self.is_available || !rules.tracks_deletes() {
+            return Ok(());
+        }
+        let select = format!(
+            "SELECT {COLUMNS} FROM walbraid.table_sync_writer
+             WHERE id = $1 AND horizon_request = $2"
+        );
+        let stored = sql.query_opt(&select, &[&row.id, &row.request]).await?;
+        row.horizon = stored.as_ref().map(CopyHorizon::of).transpose()?;
+        table.awaits_horizon = row.horizon.is_none() && row.state == State::Pending;
+        Ok(())
+    }
+
+    /// Begins, continues or ends a wait for the streams.
+    pub(super) async fn step(
+        &mut self,
+        sql: &Sql,
+        context: &LoaderContext,
+        tables: &mut SyncTables,
+    ) -> Result<(), Failure> {
+        let Some(round) = &mut self.round else {
+            self.round = begin_round(sql, context, tables).await?;
+            return Ok(());
+        };
+        if Instant::now() < round.starts_at {
+            return Ok(());
+        }
+        let is_drained = round.barrier.poll(sql).await?;
+        if !is_drained {
+            if round.barrier.stalled_for() < PATIENCE {
+                return Ok(());
+            }
+            let reason = round.barrier.awaited();
+            tracing::info!(
+                reason,
+                "copying without waiting longer for the other streams"
+            );
+        }
+        end_round(sql, round, is_drained, tables).await?;
+        self.round = None;
+        Ok(())
+    }
+}
+
+async fn begin_round(
+    sql: &Sql,
+    context: &LoaderContext,
+    tables: &mut SyncTables,
+) -> Result<Option<DrainRound>, Failure> {
+    let (mut pending, mut copied) = (Vec::new(), Vec::new());
+    for (&request, table) in tables.iter().filter(|(_, table)| !table.is_obsolete) {
+        if table.awaits_horizon && table.row.is_parked && table.row.state == State::Pending {
+            pending.push(request);
+        } else if let (Some(horizon), Some(copy)) = (&table.row.horizon, &table.offered)
+            && horizon.awaits_peers(copy.id)
+        {
+            copied.push((request, copy.id));
+        }
+    }
+    if pending.is_empty() && copied.is_empty() {
+        return Ok(None);
+    }
+    let select = format!(
+        "SELECT clock_timestamp(), {HAS_SLOT}, EXISTS (
+             SELECT FROM walbraid.tracking_writer
+             WHERE stream <> $1 AND (feedback_slots <> '{{}}' OR {HAS_SLOT}))"
+    );
+    let found = sql.query_one(&select, &[&context.stream.name]).await?;
+    let (has_slot, has_peers): (bool, bool) = (found.try_get(1)?, found.try_get(2)?);
+    let skew = Some(context.options.conflicts.max_clock_skew);
+    let skew = skew.filter(|_| has_peers && !pending.is_empty());
+    let mut round = DrainRound {
+        barrier: PeerBarrier::new(&context.stream.name),
+        time: found.try_get(0)?,
+        has_peers,
+        starts_at: Instant::now() + skew.unwrap_or_default(),
+        pending: Vec::new(),
+        copied,
+    };
+    for request in pending {
+        let table = tables.get_mut(&request).expect("it was just listed");
+        if !has_peers && table.row.reason == Reason::Initial && table.row.failures == 0 {
+            store(sql, &round, table, None).await?;
+        }
+        round
+            .pending
+            .extend(table.awaits_horizon.then_some(request));
+    }
+    if !has_slot {
+        end_round(sql, &round, false, tables).await?;
+    }
+    let is_needed = has_slot && !(round.pending.is_empty() && round.copied.is_empty());
+    Ok(is_needed.then_some(round))
+}
+
+async fn end_round(
+    sql: &Sql,
+    round: &DrainRound,
+    is_drained: bool,
+    tables: &mut SyncTables,
+) -> Result<(), Failure> {
+    for request in &round.pending {
+        if let Some(table) = tables.get_mut(request) {
+            let is_copying = round
+                .barrier
+                .is_publisher_copying(sql, &table.row.name)
+                .await?;
+            let is_drained = is_drained && !is_copying;
+            store(sql, round, table, Some(is_drained)).await?;
+        }
+    }
+    for (request, copy) in &round.copied {
+        if let Some(table) = tables.get_mut(request)
+            && let Some(horizon) = &mut table.row.horizon
+        {
+            horizon.settled = Some((*copy, is_drained));
+        }
+    }
+    Ok(())
+}
+
+/// Without `is_drained`, does nothing if an earlier attempt has discarded parked changes.
+async fn store(
+    sql: &Sql,
+    round: &DrainRound,
+    table: &mut SyncTable,
+    is_drained: Option<bool>,
+) -> Result<(), Failure> {
+    // The table may have been created since the request.
+    let update = table.row.update(
+        "horizon = $1, drained = $2::boolean, has_peers = $3, horizon_request = request,
+         replay_from = NULL, relation = coalesce(to_regclass($4), relation)",
+    );
+    let update = format!(
+        "{update} AND ($2::boolean IS NOT NULL OR horizon_request IS NULL) RETURNING {COLUMNS}"
+    );
+    let name = walbraid_schemas::quote::qualified(&table.row.name.schema, &table.row.name.name);
+    let stored = sql
+        .query_opt(
+            &update,
+            &[&round.time, &is_drained, &round.has_peers, &name],
+        )
+        .await?;
+    table.row.horizon = stored.as_ref().map(CopyHorizon::of).transpose()?;
+    table.awaits_horizon = table.row.horizon.is_none();
+    Ok(())
+}

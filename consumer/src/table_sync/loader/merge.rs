@@ -1,0 +1,306 @@
+//! Merges a copy with the writes of other nodes, so that the nodes converge or the table is marked.
+//!
+//! A copied row has no commit time of its own. The copy is therefore taken as the table's state at
+//! its horizon, and everything later competes with it by the usual rules:
+//!
+//! 1. The copied rows commit with a time just before the horizon, so every later write beats them.
+//! 2. Keys that other nodes have written or deleted since the horizon are left as they are.
+//! 3. The publisher's changes since the horizon are replayed, also those that the snapshot holds,
+//!    because they may have to beat such a write.
+//!
+//! That needs `last_update_wins` and a key. Any other table is replaced, and marked if another node
+//! has written to it since the horizon.
+
+use std::time::{Duration, SystemTime};
+
+use tokio_postgres::types::ToSql;
+use walbraid_schemas::quote;
+
+use super::context::LoaderContext;
+use super::horizon::{CopyHorizon, HAS_SLOT};
+use super::load::TableLoad;
+use super::sessions::redact;
+use super::store::SyncRow;
+use crate::error::{Cause, Failure};
+use crate::out_of_sync::{self, Mark};
+use crate::subscriber::catalog::Session;
+use crate::table_sync::Reason;
+
+/// Writers queue behind a lock request, so the wait is short. It exceeds the default
+/// `deadlock_timeout`, after which PostgreSQL cancels a blocking autovacuum.
+const LOCK_TIMEOUT_MS: u32 = 1_200;
+const LOCK_PAUSE: Duration = Duration::from_secs(2);
+
+const UNDRAINED: &str = "it was copied while another stream was stopped or behind, so the copy \
+    may have replaced newer writes";
+const UNMERGED: &str = "another node wrote to it during a copy; only a table with a key and \
+    policy last_update_wins is merged with such writes";
+const UNTRACKED: &str = "a copy may have replaced writes of another node; they are kept only \
+    under policy last_update_wins";
+const LAPSED: &str = "its deletes were not tracked during a copy, which may have undone some";
+const CONCURRENT: &str = "two streams copied it, and one may have replaced newer writes";
+const REWRITTEN: &str = "it was rewritten during a copy, so its rows were not replaced";
+
+/// Whether another stream's copy of the table overlaps this one, or came before this first copy.
+const OTHER_COPY: &str = "EXISTS (
+    SELECT FROM walbraid.table_sync_writer o
+    WHERE (o.table_schema, o.table_name) = (r.table_schema, r.table_name) AND o.stream <> r.stream
+      AND (o.state <> 'ready' OR o.finished_at >= r.horizon
+           OR r.reason = 'initial' AND o.rows > 0))";
+
+/// How the copy is combined with the rows in the table.
+pub(super) struct CopyMerge {
+    horizon: CopyHorizon,
+    /// The hash of a row's key as tombstones have it. `None` if the table cannot be merged.
+    key_hash: Option<String>,
+    /// The writes of other nodes from this time on are not covered by the copy.
+    newer_since: SystemTime,
+    /// Only rows of an earlier attempt are deleted.
+    is_addition: bool,
+    /// Whether a newer write of another node can make the nodes differ.
+    fears_newer: bool,
+    /// The copy's commit time.
+    stamp: SystemTime,
+    /// Why the table must be marked.
+    doubt: Option<&'static str>,
+    /// Older writes of other nodes may be missing from the copy, from this time on.
+    unsure_since: Option<SystemTime>,
+}
+
+/// Begins a transaction in which nobody else writes to the table.
+pub(super) async fn begin_locked(session: &Session, load: &TableLoad) -> Result<(), Failure> {
+    let begin = format!(
+        "BEGIN; SET LOCAL lock_timeout = {LOCK_TIMEOUT_MS};
+         LOCK {} IN EXCLUSIVE MODE; SET LOCAL lock_timeout = 0",
+        load.plan.own_rows
+    );
+    loop {
+        match session.batch_execute(&begin).await.map_err(Failure::from) {
+            Err(Failure::Transient(busy)) if busy.cause == Cause::Lock => {
+                session.batch_execute("ROLLBACK").await?;
+                tracing::info!("the copy of table {} waits for a lock", load.plan.name);
+                tokio::time::sleep(LOCK_PAUSE).await;
+            }
+            begun => return begun,
+        }
+    }
+}
+
+/// Marks a two-way table without a horizon, unless nobody can have written to it.
+pub(super) async fn mark_untracked(
+    session: &Session,
+    context: &LoaderContext,
+    row: &SyncRow,
+    load: &TableLoad,
+) -> Result<(), Failure> {
+    let select = format!(
+        "SELECT WHERE {HAS_SLOT} AND ($2 OR EXISTS (
+             SELECT FROM (SELECT $1::text::regclass
+                          UNION SELECT relid FROM pg_partition_tree($1::text::regclass)) t (relid)
+             WHERE pg_relation_size(relid) > 0))"
+    );
+    let replaces = row.reason == Reason::Resync;
+    let found = (**session)
+        .query_opt(&select, &[&load.plan.name, &replaces])
+        .await?;
+    mark(session, context, row, found.map(|_| UNTRACKED)).await
+}
+
+impl CopyMerge {
+    /// The table must be locked.
+    pub(super) async fn plan(
+        session: &Session,
+        context: &LoaderContext,
+        row: &SyncRow,
+        load: &TableLoad,
+        horizon: CopyHorizon,
+    ) -> Result<Self, Failure> {
+        let select = format!(
+            "SELECT k.names, k.is_unique, r.requested_at, {HAS_SLOT}, {OTHER_COPY},
+                 walbraid.was_untracked($2::text::regclass, r.horizon)
+             FROM walbraid.table_sync_writer r, walbraid.key_columns($2::text::regclass) k
+             WHERE r.id = $1"
+        );
+        let found = (**session)
+            .query_opt(&select, &[&row.id, &load.plan.name])
+            .await?;
+        let found = found.ok_or(Failure::Fenced)?;
+        let (key, is_unique): (Vec<String>, bool) = (found.try_get(0)?, found.try_get(1)?);
+        let requested_at: SystemTime = found.try_get(2)?;
+        let (has_slot, has_other_copy): (bool, bool) = (found.try_get(3)?, found.try_get(4)?);
+
+        let key = Vec::from_iter(key.iter().map(|name| quote::identifier(name)));
+        let conflicts = &context.options.conflicts;
+        let rules = conflicts.rules_for(&row.name.schema, &row.name.name);
+        let can_merge = rules.is_convergent() && is_unique && load.plan.can_filter_by(&key);
+        let is_first = row.reason == Reason::Initial;
+        let adds_nothing = is_first && load.chunks.is_empty();
+        let is_drained = horizon.is_drained == Some(true);
+        // A first copy deletes the rows of others only if it is known to have their successors.
+        let is_addition = adds_nothing
+            || is_first
+                && (has_other_copy || !is_drained)
+                && (can_merge || !has_slot || !is_unique);
+        let is_settled = can_merge || horizon.settled.is_some_and(|(_, drained)| drained);
+        let doubt = if adds_nothing {
+            None
+        } else if horizon.has_peers && !(is_drained && is_settled) {
+            Some(UNDRAINED)
+        } else if has_slot && found.try_get(5)? {
+            Some(LAPSED)
+        } else {
+            (has_other_copy && has_slot).then_some(CONCURRENT)
+        };
+        let is_unsure = horizon.is_drained == Some(false) && !adds_nothing;
+        let covers_older = !is_addition && horizon.is_drained.is_some();
+        Ok(Self {
+            horizon,
+            key_hash: can_merge.then(|| key_hash_sql(&key)),
+            newer_since: if covers_older {
+                horizon.time
+            } else {
+                SystemTime::UNIX_EPOCH
+            },
+            is_addition,
+            fears_newer: !can_merge && !adds_nothing && (has_slot || !is_addition),
+            stamp: if is_addition {
+                requested_at
+            } else {
+                horizon.time
+            } - Duration::from_micros(1),
+            doubt,
+            // Without a slot, earlier local writes were never on their way to the publisher.
+            unsure_since: is_unsure.then_some(if has_slot {
+                SystemTime::UNIX_EPOCH
+            } else {
+                requested_at
+            }),
+        })
+    }
+
+    /// Deletes the rows that the copy replaces, and marks the table if it may not converge. Returns
+    /// the condition that copied rows must meet, and the horizon as it is now stored.
+    pub(super) async fn make_room(
+        self,
+        session: &Session,
+        context: &LoaderContext,
+        row: &SyncRow,
+        load: &TableLoad,
+    ) -> Result<(Option<String>, CopyHorizon), Failure> {
+        let (stream, rows) = (&context.stream.name, &load.plan.own_rows);
+        let found = (**session)
+            .query_one(
+                &self.survey_sql(rows),
+                &[
+                    stream,
+                    &self.newer_since,
+                    &self.unsure_since,
+                    &load.plan.name,
+                ],
+            )
+            .await
+            .map_err(redact)?;
+        let (has_newer, keys): (bool, Option<&str>) = (found.try_get(0)?, found.try_get(1)?);
+        let (has_unsure, is_rewritten): (bool, bool) = (found.try_get(2)?, found.try_get(3)?);
+        let keeps_newer = self.key_hash.is_some() || self.is_addition;
+        let doubt = self
+            .doubt
+            .or(has_unsure.then_some(UNDRAINED))
+            .or((has_newer && self.fears_newer).then_some(UNMERGED))
+            .or((is_rewritten && keeps_newer && !self.is_addition).then_some(REWRITTEN));
+        mark(session, context, row, doubt).await?;
+
+        // A first copy leaves the rows of one-way streams and subscriptions alone.
+        let replaced = format!(
+            "FROM {rows} AS t WHERE (
+                 SELECT c.roident IN (SELECT roident FROM walbraid.stream_origins WHERE stream = $1)
+                     OR NOT $2 AND (c.timestamp >= $3) IS NOT TRUE
+                         AND ($4 OR coalesce(c.roident, 0) = 0 OR c.roident IN (
+                             SELECT roident FROM walbraid.stream_origins
+                             JOIN walbraid.tracking_writer USING (stream)))
+                 FROM pg_xact_commit_timestamp_origin(t.xmin) c)"
+        );
+        let kept_since = Some(self.newer_since).filter(|_| keeps_newer);
+        let replaces = row.reason != Reason::Initial;
+        let values: [&(dyn ToSql + Sync); 4] = [stream, &self.is_addition, &kept_since, &replaces];
+        // A published table without a replica identity refuses even a DELETE of no rows.
+        let (select, delete) = (
+            format!("SELECT {replaced} LIMIT 1"),
+            format!("DELETE {replaced}"),
+        );
+        if session.execute(&select, &values).await? > 0 {
+            session.execute(&delete, &values).await.map_err(redact)?;
+        }
+
+        let mut horizon = self.horizon;
+        let needs_replay = self.key_hash.is_some() && (has_newer || horizon.has_peers);
+        horizon.replay_from = needs_replay.then_some(self.newer_since);
+        let finish = format!(
+            "WITH stored AS ({}) SELECT FROM pg_replication_origin_xact_setup('0/0', $2)",
+            row.update("replay_from = $1")
+        );
+        session
+            .execute(&finish, &[&horizon.replay_from, &self.stamp])
+            .await?;
+        let condition = Option::zip(self.key_hash, keys).map(|(hash, keys)| {
+            // The empty key stands for a TRUNCATE.
+            let keys = quote::literal(keys);
+            format!("NOT {keys}::jsonb ?| ARRAY['', {}]", abbreviated(&hash))
+        });
+        Ok((condition, horizon))
+    }
+
+    /// Reads what other nodes have written: whether anything is newer than `$2`, those keys as a
+    /// JSON object, whether anything between `$3` and `$2` exists, and whether the newer rows come
+    /// from a rewrite of the table.
+    fn survey_sql(&self, rows: &str) -> String {
+        let hash = self.key_hash.as_deref().unwrap_or("NULL::bytea");
+        format!(
+            "WITH own AS (SELECT roident FROM walbraid.stream_origins WHERE stream = $1),
+             versions AS NOT MATERIALIZED (
+                 SELECT (SELECT coalesce(c.timestamp, 'epoch')
+                         FROM pg_xact_commit_timestamp_origin(t.xmin) c
+                         WHERE coalesce(c.roident, 0) NOT IN (TABLE own)) AS time,
+                     {hash} AS hash, t.tableoid AS part, t.xmin AS writer
+                 FROM {rows} AS t
+                 UNION ALL
+                 SELECT coalesce(commit_time, pg_xact_commit_timestamp(writer), created_at),
+                     key_hash, NULL, NULL
+                 FROM walbraid.tombstones_writer
+                 WHERE relation = $4::text::regclass AND origin IS DISTINCT FROM $1)
+             SELECT count(*) > 0,
+                 (jsonb_object_agg({}, 0) FILTER (WHERE hash IS NOT NULL))::text,
+                 $3::timestamptz IS NOT NULL AND (
+                     EXISTS (SELECT FROM versions WHERE time >= $3 AND time < $2
+                                                     OR time >= $3 AND $2 = 'epoch')
+                     OR EXISTS (SELECT FROM walbraid.expiry_times WHERE expired_through >= $3)),
+                 coalesce(bool_or(writer = (SELECT xmin FROM pg_class WHERE oid = part)), false)
+             FROM versions WHERE time >= $2::timestamptz",
+            abbreviated("hash")
+        )
+    }
+}
+
+/// The hash that the tombstone of a row with these quoted key columns has.
+fn key_hash_sql(key: &[String]) -> String {
+    let canonical = |column| format!("walbraid.canonical(CASE WHEN true THEN {column} END)");
+    let fields = Vec::from_iter(key.iter().map(canonical)).join(", ");
+    format!("walbraid.key_hash(ROW({fields}))")
+}
+
+fn abbreviated(hash: &str) -> String {
+    format!("encode(substr({hash}, 1, 16), 'hex')")
+}
+
+async fn mark(
+    session: &Session,
+    context: &LoaderContext,
+    row: &SyncRow,
+    reason: Option<&str>,
+) -> Result<(), Failure> {
+    let Some(reason) = reason else {
+        return Ok(());
+    };
+    let mark = Mark::new(row.name.clone(), "overwritten", reason);
+    out_of_sync::insert(session, &context.stream.name, &mark).await
+}
