@@ -8,6 +8,7 @@ mod align;
 mod at_rest;
 mod compare;
 mod conversion;
+mod directions;
 mod in_flight;
 mod outcome;
 mod plan;
@@ -26,6 +27,7 @@ use walbraid_consumer::table_sync;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use self::align::ServerPair;
+use self::directions::OtherDirections;
 use self::outcome::{VerifyOutcome, VerifyStatus};
 use self::plan::ComparisonPlan;
 use crate::args::diagnosis::VerifyArgs;
@@ -65,18 +67,29 @@ pub(crate) async fn unequal_tables(
             .hint("Stop writes, run walbraid verify, and update the rows that it lists."));
     }
     let pair = ServerPair::connect(config, options).await?;
-    if config.producer_options.replicates_ddl {
-        // The plans need the tables of a migration that is still on its way.
-        pair.align(None).await?;
-        pair.end().await?;
-    }
     // Read first, so that the plans and the snapshots are newer than the cause of each mark.
     let marks = MarkSnapshot::read(&pair.control, &config.stream).await;
     let marks = marks.map_err(Failure::into_stop)?;
+    let directions = OtherDirections::find(&pair).await?;
+    let mut clears_marks = clears_marks && !marks.is_empty();
+    // A change that is on its way to both servers can still make a marked table differ.
+    if clears_marks && let Err(stop) = directions.wait(&pair).await {
+        tracing::warn!(
+            detail = stop.detail,
+            "marks are not cleared: {}",
+            stop.message
+        );
+        clears_marks = false;
+    }
+    let mut aligned = None;
+    if config.producer_options.replicates_ddl {
+        // The plans need the tables of a migration that is still on its way.
+        aligned = Some(pair.align(None).await?);
+    }
     let mut tables = plan::read(&pair).await?;
-    let mut lsn = compare_pending(&pair, &mut tables).await?;
+    let mut lsn = compare_pending(&pair, &mut tables, aligned).await?;
     if pair.is_two_way() {
-        in_flight::clear(&pair, &mut tables).await?;
+        in_flight::clear(&pair, &directions, &mut tables).await?;
     }
     let differs = |tables: &[VerifyOutcome]| {
         tables
@@ -97,7 +110,7 @@ pub(crate) async fn unequal_tables(
                 Err(stop) => table.error = Some(stop),
             }
         }
-        lsn = compare_pending(&pair, &mut tables).await?.max(lsn);
+        lsn = compare_pending(&pair, &mut tables, None).await?.max(lsn);
     }
     for table in &mut tables {
         // Extra rows can be what a mark is about.
@@ -116,8 +129,12 @@ pub(crate) async fn unequal_tables(
     Ok(tables.into_iter().map(unequal).collect())
 }
 
-/// Returns the LSN of the last comparison.
-async fn compare_pending(pair: &ServerPair<'_>, tables: &mut [VerifyOutcome]) -> Result<Lsn, Stop> {
+/// Returns the LSN of the last comparison. `aligned` is the LSN of snapshots that are open already.
+async fn compare_pending(
+    pair: &ServerPair<'_>,
+    tables: &mut [VerifyOutcome],
+    mut aligned: Option<Lsn>,
+) -> Result<Lsn, Stop> {
     let mut lsn = Lsn::INVALID;
     for round in 1..=ROUNDS_MAX {
         let mut pending = Vec::from_iter(
@@ -125,7 +142,7 @@ async fn compare_pending(pair: &ServerPair<'_>, tables: &mut [VerifyOutcome]) ->
                 .iter_mut()
                 .filter(|one| one.status == VerifyStatus::Pending),
         );
-        if pending.is_empty() {
+        if pending.is_empty() && aligned.is_none() {
             break;
         }
         pair.meter.expect(
@@ -134,7 +151,10 @@ async fn compare_pending(pair: &ServerPair<'_>, tables: &mut [VerifyOutcome]) ->
                 .filter_map(|one| Some(one.plan.as_ref()?.pages))
                 .sum(),
         );
-        lsn = pair.align(None).await?;
+        lsn = match aligned.take() {
+            Some(lsn) => lsn,
+            None => pair.align(None).await?,
+        };
         let copies = table_sync::read(pair.subscriber.main(), &pair.config.stream).await;
         let mut copies = copies.map_err(Failure::into_stop)?;
         copies.retain(|copy| copy.state != table_sync::State::Ready);

@@ -41,6 +41,11 @@ impl MarkSnapshot {
         Ok(Self { stream, versions })
     }
 
+    /// Whether the stream had no marks.
+    pub fn is_empty(&self) -> bool {
+        self.versions.is_empty()
+    }
+
     /// Removes the table's marks that have not been written since. Returns true if it had such
     /// marks. The session must not be in a transaction, and must be closed after an error.
     pub async fn clear(&self, sql: &Sql, table: &TableName) -> Result<bool, Failure> {

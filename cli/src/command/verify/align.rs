@@ -19,7 +19,7 @@ use super::{at_rest, snapshot};
 use crate::args::diagnosis::VerifyArgs;
 use crate::config::Config;
 use crate::servers::session::{self, OrStop, Session};
-use crate::servers::unknown_stream;
+use crate::servers::{progress, unknown_stream};
 
 const POLL: Duration = Duration::from_millis(15);
 /// How long an attempt may go without any progress of the consumer.
@@ -64,7 +64,7 @@ pub(super) struct ServerPair<'a> {
     /// The time zone in which the consumer reads values that have none, as a literal.
     pub(super) zone: String,
     /// Sessions outside the snapshots, on the publisher and on the subscriber.
-    source: Session,
+    pub(super) source: Session,
     pub(super) control: Session,
     /// The last snapshot was an ordinary one that matched no LSN.
     needs_slot: Cell<bool>,
@@ -252,6 +252,7 @@ impl<'a> ServerPair<'a> {
             tracing::debug!(error = stop.message, "could not create a temporary slot");
             return Err(INEXACT);
         }
+        progress::request_heartbeat(self.config, &self.source).await;
         request.phase = Phase::Advance;
         let wal_end = request.wal_end;
         self.until(

@@ -25,8 +25,8 @@ pub(super) enum VerifyStatus {
 const SKIPPED: &str = "its publication omits INSERT, UPDATE or DELETE; --table compares it anyway";
 
 const TWO_WAY: &str = "This stream can be two-way (publisher.origin = \"none\"). A row \
-    also differs while another stream lags, or if another node writes it constantly. To be sure, \
-    stop those writes, run \"walbraid wait\" for every stream, and verify again.";
+    also differs while a stream lags that verify cannot observe, or if more than 20,000 are in \
+    flight. To be sure, stop the writes, run \"walbraid wait\" for every stream, and verify again.";
 
 #[derive(Default)]
 pub(super) struct VerifyOutcome {
