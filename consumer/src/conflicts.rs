@@ -6,14 +6,16 @@ mod recorder;
 mod records;
 mod skip;
 mod tombstones;
+mod triggers;
 
 pub(crate) use inbox::ConflictInbox;
 pub(crate) use recorder::ConflictRecorder;
 pub use records::{Filter, counts, read};
 pub use skip::request_skip;
 pub(crate) use skip::{SkipRequest, requested_skips};
-pub(crate) use tombstones::missing_triggers;
-pub use tombstones::{mark_copied, require_commit_times, track_deletes};
+pub use tombstones::{mark_copied, require_commit_times};
+pub(crate) use triggers::{track_before_use, track_changed_tables, untracked_tables};
+pub use triggers::{track_deletes, track_deletes_of};
 
 use tokio_postgres::Client;
 use walbraid_schemas::notice::{Stop, StopKind};

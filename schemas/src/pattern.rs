@@ -93,6 +93,11 @@ impl Pattern {
         self.schema.matches(schema) && self.table.matches(table)
     }
 
+    /// The schema and table parts as patterns for SQL's LIKE.
+    pub fn to_like(&self) -> [String; 2] {
+        [&self.schema, &self.table].map(GlobPattern::to_like)
+    }
+
     /// Whether all three parts match.
     pub fn matches_column(&self, schema: &str, table: &str, column: &str) -> bool {
         self.matches_table(schema, table) && self.column.matches(column)
@@ -106,6 +111,19 @@ impl fmt::Display for Pattern {
 }
 
 impl GlobPattern {
+    fn to_like(&self) -> String {
+        let mut like = String::new();
+        for token in &self.0 {
+            match token {
+                GlobToken::Literal(special @ ('%' | '_' | '\\')) => like.extend(['\\', *special]),
+                GlobToken::Literal(literal) => like.push(*literal),
+                GlobToken::One => like.push('_'),
+                GlobToken::Any => like.push('%'),
+            }
+        }
+        like
+    }
+
     fn matches(&self, name: &str) -> bool {
         // matched[n]: the first n tokens match the characters read so far.
         let mut matched = vec![true; self.0.len() + 1];

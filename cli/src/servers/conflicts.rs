@@ -1,5 +1,6 @@
 //! The conflict checks of `check`, and the conflict steps of `setup`.
 
+use walbraid_consumer::config::Rules;
 use walbraid_consumer::conflicts;
 use walbraid_consumer::inspect::{self, Published};
 use walbraid_consumer::policy::Failure;
@@ -22,6 +23,10 @@ pub(crate) async fn findings(config: &Config, subscriber: &Session) -> Vec<Findi
             let tables =
                 Published::read(&publisher, &config.producer.publisher.publications).await?;
             all.extend(inspect::conflicts::pair(&publisher, subscriber, options, &tables).await?);
+            let stream = &config.stream;
+            let tracking =
+                inspect::conflicts::delete_tracking(subscriber, stream, options, &tables);
+            all.extend(tracking.await?);
         }
         Ok::<_, Failure>(all)
     };
@@ -41,6 +46,17 @@ pub(crate) async fn refuse_before_setup(config: &Config, subscriber: &Session) -
 
 /// Starts to track deletes if that is configured. Returns whether it created any triggers.
 pub(crate) async fn track_deletes(config: &Config, subscriber: &Session) -> Result<bool, Stop> {
-    let tables = conflicts::track_deletes(subscriber, &config.stream, &config.consumer_options);
-    Ok(tables.await.map_err(Failure::into_stop)? > 0)
+    let options = &config.consumer_options;
+    if !options.conflicts.any(Rules::tracks_deletes) {
+        return Ok(false);
+    }
+    // The subscriber's list of published tables is only as new as its stream.
+    let publisher = session::publisher(config, "walbraid setup").await?;
+    let tracked = async {
+        let published =
+            Published::read(&publisher, &config.producer.publisher.publications).await?;
+        let tables = Vec::from_iter(published.iter().map(Published::table));
+        conflicts::track_deletes_of(subscriber, &config.stream, options, &tables).await
+    };
+    Ok(tracked.await.map_err(Failure::into_stop)? > 0)
 }

@@ -48,6 +48,17 @@ impl Options {
         patterns.any(|pattern| pattern.matches_table(schema, table))
     }
 
+    /// Whether the subscriber's changes flow back to the publisher.
+    pub(crate) fn is_two_way(&self) -> bool {
+        let settings = &self.conflicts;
+        !settings.feedback_slots.is_empty() || self.require_origins && settings.reads_origins()
+    }
+
+    /// Whether the stream has the table's local deletes tracked.
+    pub(crate) fn tracks_deletes(&self, schema: &str, table: &str) -> bool {
+        !self.excludes(schema, table) && self.conflicts.rules_for(schema, table).tracks_deletes()
+    }
+
     /// Whether the column matches `allow_narrowing`.
     pub fn allows_narrowing(&self, schema: &str, table: &str, column: &str) -> bool {
         let mut patterns = self.allow_narrowing.iter();

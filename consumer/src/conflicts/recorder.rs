@@ -10,6 +10,7 @@ use super::feedback::FeedbackExchange;
 use super::inbox::ConflictInbox;
 use super::skip::SkipRequest;
 use super::tombstones::{self, TombstonePruner};
+use super::triggers::TriggerWatcher;
 use super::{records, require_schema};
 use crate::config::{Config, ConflictType, Options, Rules};
 use crate::control::schema::{self, SchemaFeature};
@@ -60,10 +61,10 @@ impl ConflictRecorder {
         let is_available = schema::supports(sql, SchemaFeature::Conflicts).await?;
         let mut pruner = JoinSet::new();
         if lane == 0 && settings.any(Rules::tracks_deletes) {
-            tombstones::track_deletes(sql, &config.stream, options).await?;
+            let triggers = TriggerWatcher::start(sql, &config.stream, options).await?;
+            let (config, options) = (Arc::clone(config), Arc::clone(options));
             let gauge = metrics.tombstones();
-            pruner
-                .spawn(TombstonePruner::new(Arc::clone(config), Arc::clone(options), gauge).run());
+            pruner.spawn(TombstonePruner::new(config, options, gauge, triggers).run());
         } else if lane == 0 && is_available {
             tombstones::stop_tracking(sql, &config.stream).await?;
         }

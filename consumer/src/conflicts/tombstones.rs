@@ -1,6 +1,5 @@
-//! Installs the triggers that record local deletes, and prunes tombstones in the background.
+//! Prunes tombstones in the background, and keeps the triggers that write them in place.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,10 +9,9 @@ use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_wire::Sql;
 
 use super::feedback::Message;
-use crate::config::{Config, Options, Rules};
+use super::triggers::TriggerWatcher;
+use crate::config::{Config, Options};
 use crate::error::{Failure, in_time};
-use crate::out_of_sync;
-use crate::subscriber::encoding::escaped;
 use crate::subscriber::side_session;
 
 const ROUND: Duration = Duration::from_secs(1);
@@ -47,71 +45,6 @@ pub async fn mark_copied(client: &Client, stream: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The tracked tables whose triggers are missing or outdated, each with the SQL that creates them.
-pub(crate) async fn missing_triggers(
-    sql: &Sql,
-    stream: &str,
-    options: &Options,
-) -> Result<Vec<(String, String)>, Failure> {
-    let tables = out_of_sync::published_tables(sql, stream).await?;
-    let tables: HashSet<_> = tables.into_iter().flatten().collect();
-    let tracked = tables.iter().filter(|table| {
-        !options.excludes(&table.schema, &table.name)
-            && options
-                .conflicts
-                .rules_for(&table.schema, &table.name)
-                .tracks_deletes()
-    });
-    let encoded = |name: &str| escaped(sql.server_encoding(), name).into_owned();
-    let (schemas, names): (Vec<String>, Vec<String>) = tracked
-        .map(|table| (encoded(&table.schema), encoded(&table.name)))
-        .unzip();
-    let query = "
-        SELECT c.oid::regclass::text, statements
-        FROM unnest($1::text[], $2::text[]) t (schema, name)
-        JOIN pg_namespace n ON n.nspname = t.schema
-        JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.name,
-        walbraid.missing_triggers(c.oid) statements
-        WHERE c.relkind IN ('r', 'p') AND statements IS NOT NULL";
-    let rows = sql.query(query, &[&schemas, &names]).await?;
-    rows.iter()
-        .map(|row| Ok((row.try_get(0)?, row.try_get(1)?)))
-        .collect()
-}
-
-/// Starts or continues to track deletes, if the options ask for it. Returns the number of tables
-/// that got triggers.
-pub async fn track_deletes(sql: &Sql, stream: &str, options: &Options) -> Result<usize, Failure> {
-    let settings = &options.conflicts;
-    if !settings.any(Rules::tracks_deletes) {
-        return Ok(0);
-    }
-    let register = "
-        INSERT INTO walbraid.tracking_writer (stream, feedback_slots, max_retention)
-        VALUES ($1, $2, $3::float8 * interval '1 s') ON CONFLICT (stream) DO UPDATE
-        SET feedback_slots = excluded.feedback_slots, max_retention = excluded.max_retention";
-    let seconds = settings.max_retention.as_secs_f64();
-    sql.execute(register, &[&stream, &settings.feedback_slots, &seconds])
-        .await?;
-    create_triggers(sql, stream, options).await
-}
-
-async fn create_triggers(sql: &Sql, stream: &str, options: &Options) -> Result<usize, Failure> {
-    let missing = missing_triggers(sql, stream, options).await?;
-    for (table, statements) in &missing {
-        match sql.batch_execute(statements).await.map_err(Failure::from) {
-            Err(Failure::Definite(stop)) => {
-                let message = format!("cannot track deletes on table {table}: {}", stop.message);
-                let hint = "Run `walbraid setup` as the table's owner, or grant this role the \
-                            TRIGGER privilege on the table.";
-                return Err(Failure::Definite(Stop::new(stop.kind, message).hint(hint)));
-            }
-            other => other?,
-        }
-    }
-    Ok(missing.len())
-}
-
 /// The stream no longer holds back any tombstones.
 pub(super) async fn stop_tracking(client: &Client, stream: &str) -> Result<(), Failure> {
     client
@@ -129,18 +62,25 @@ pub(super) struct TombstonePruner {
     options: Arc<Options>,
     gauge: Gauge,
     session: Option<Sql>,
+    triggers: TriggerWatcher,
     /// Rounds since a tombstone was added or removed.
     idle_rounds: u32,
     has_expired: bool,
 }
 
 impl TombstonePruner {
-    pub(super) fn new(config: Arc<Config>, options: Arc<Options>, gauge: Gauge) -> Self {
+    pub(super) fn new(
+        config: Arc<Config>,
+        options: Arc<Options>,
+        gauge: Gauge,
+        triggers: TriggerWatcher,
+    ) -> Self {
         Self {
             config,
             options,
             gauge,
             session: None,
+            triggers,
             idle_rounds: 0,
             has_expired: false,
         }
@@ -165,14 +105,27 @@ impl TombstonePruner {
     }
 
     async fn round(&mut self) -> Result<(), Failure> {
-        let stream = self.config.stream.as_str();
         let sql = match self.session.take() {
             Some(sql) => sql,
             None => {
-                let name = format!("walbraid {stream} tombstones");
+                let name = format!("walbraid {} tombstones", self.config.stream);
                 side_session::open(&self.config.subscriber.side(), &name).await?
             }
         };
+        let has_work = "SELECT FROM walbraid.tombstones_writer
+            UNION ALL SELECT FROM walbraid.expiry_times WHERE expired_through IS NOT NULL LIMIT 1";
+        let was_busy = self.gauge.get() > 0 || self.has_expired;
+        if was_busy || !sql.query_typed(has_work, &[]).await?.is_empty() {
+            self.prune(&sql).await?;
+        }
+        let stream = &self.config.stream;
+        let checked = self.triggers.check(&sql, stream, &self.options).await;
+        self.session = Some(sql).filter(|sql| !sql.is_closed());
+        checked
+    }
+
+    async fn prune(&mut self, sql: &Sql) -> Result<(), Failure> {
+        let stream = self.config.stream.as_str();
         for _ in 0..BATCHES_MAX {
             let row = sql
                 .query_one("SELECT walbraid.prune_tombstones($1)", &[&BATCH])
@@ -200,7 +153,7 @@ impl TombstonePruner {
                 || self.idle_rounds.is_multiple_of(REQUEST_ROUNDS_MAX);
             if is_due && (count > 0 || has_expired) {
                 let token = row.try_get(2)?;
-                Message::Request { token }.send(&sql).await?;
+                Message::Request { token }.send(sql).await?;
             }
             if has_expired && !self.has_expired {
                 tracing::warn!(
@@ -211,8 +164,6 @@ impl TombstonePruner {
             }
         }
         self.has_expired = has_expired;
-        create_triggers(&sql, stream, &self.options).await?;
-        self.session = Some(sql);
         Ok(())
     }
 }

@@ -28,6 +28,7 @@ pub(crate) enum SchemaFeature {
     Lanes,
     OutOfSync,
     TableSync,
+    TrackingGaps,
 }
 
 impl SchemaFeature {
@@ -35,7 +36,7 @@ impl SchemaFeature {
     fn required_version(self) -> i32 {
         match self {
             Self::Conflicts | Self::Holds | Self::Lanes | Self::OutOfSync | Self::TableSync => 4,
-            Self::Ddl => 5,
+            Self::Ddl | Self::TrackingGaps => 5,
         }
     }
 }
@@ -60,6 +61,16 @@ pub const STEPS: [&str; VERSION as usize] = [
     ),
     concat!(
         include_str!("schema/version_5/start.sql"),
+        include_str!("schema/version_5/key_hashes.sql"),
+        "CREATE FUNCTION walbraid.unmatched_keys(oid[]) \
+         RETURNS TABLE (relation oid, name text, reason text) LANGUAGE sql STABLE AS $$",
+        include_str!("schema/version_5/unmatched_keys.sql"),
+        "$$;",
+        include_str!("schema/version_5/tombstones.sql"),
+        include_str!("schema/version_5/delete_triggers.sql"),
+        include_str!("schema/version_5/new_tables.sql"),
+        include_str!("schema/version_5/tracking_gaps.sql"),
+        include_str!("schema/version_5/own_rows.sql"),
         include_str!("schema/version_5/definers.sql"),
         include_str!("schema/version_5/ddl.sql"),
         include_str!("schema/version_5/writer_views.sql"),
@@ -68,6 +79,9 @@ pub const STEPS: [&str; VERSION as usize] = [
         include_str!("schema/version_5/finish.sql"),
     ),
 ];
+
+/// Lists the key columns of the tables in `$1` that tombstones cannot match.
+pub(crate) const UNMATCHED_KEYS: &str = include_str!("schema/version_5/unmatched_keys.sql");
 
 /// What to do if the schema is too old for a feature.
 pub const UPGRADE_HINT: &str = "Run `walbraid setup` as the owner of schema \"walbraid\" to \

@@ -18,6 +18,7 @@ use super::reports::{DdlReport, set_last_applied};
 use super::rows::{RowBatch, RowWriter};
 use super::schema_change::ChangeApplier;
 use crate::config::is_work_table;
+use crate::conflicts;
 use crate::error::Failure;
 use crate::prepared::store;
 use crate::sequences;
@@ -174,6 +175,7 @@ impl DdlTransaction {
         if context.options.replicates_sequences {
             sequences::raise_past_rows(sql, &Vec::from_iter(self.rows.written)).await?;
         }
+        conflicts::track_changed_tables(sql, &context.options).await?;
         for report in &self.reports {
             report.store(sql, stream).await?;
         }

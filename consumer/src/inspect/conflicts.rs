@@ -1,6 +1,7 @@
 //! Checks what conflict detection and two-way replication need.
 
 mod publications;
+mod tracking;
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -10,10 +11,10 @@ use walbraid_schemas::finding::Finding;
 use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_wire::Sql;
 
+pub use self::tracking::delete_tracking;
 use super::published::Published;
 use crate::config::{Conflicts, Options, Rules};
 use crate::conflicts;
-use crate::control::schema::{self, SchemaFeature};
 use crate::error::Failure;
 use crate::subscriber::encoding::escaped;
 
@@ -56,8 +57,7 @@ const DISTANT_STEPS: i128 = 100_000;
 
 /// Whether the options say that the subscriber's changes flow back to the publisher.
 pub fn is_two_way(options: &Options) -> bool {
-    let settings = &options.conflicts;
-    !settings.feedback_slots.is_empty() || options.require_origins && settings.reads_origins()
+    options.is_two_way()
 }
 
 /// The checks that need only the subscriber.
@@ -67,7 +67,6 @@ pub async fn subscriber(
     options: &Options,
 ) -> Result<Vec<Finding>, Failure> {
     const SLOTS: &str = "conflicts: feedback slots";
-    const TRIGGERS: &str = "conflicts: delete tracking";
     let (settings, mut findings) = (&options.conflicts, Vec::new());
     if settings.reads_origins() {
         findings.push(commit_times(sql, "subscriber").await);
@@ -93,13 +92,7 @@ pub async fn subscriber(
                     conflicts.feedback_slots.";
         findings.push(Finding::warning(SLOTS, message, hint));
     }
-    if schema::supports(sql, SchemaFeature::Conflicts).await? {
-        for (table, _) in conflicts::missing_triggers(sql, stream, options).await? {
-            let message = format!("local deletes from table {table} are not tracked");
-            let finding = Finding::warning(TRIGGERS, message, "Run `walbraid setup`.");
-            findings.push(finding.grouped(TRIGGERS, "tables lack enabled triggers", table));
-        }
-    }
+    findings.extend(tracking::triggers(sql, stream, options).await?);
     Ok(findings)
 }
 

@@ -32,7 +32,8 @@ WITH RECURSIVE used (class, oid) AS (
               WHEN 'pg_class'::regclass THEN (
                   SELECT relkind <> 'S' FROM pg_class WHERE oid = d.objid)
               WHEN 'pg_trigger'::regclass THEN $3 AND EXISTS (
-                  SELECT FROM pg_trigger WHERE oid = d.objid AND tgenabled IN ('R', 'A'))
+                  SELECT FROM pg_trigger WHERE oid = d.objid AND tgenabled IN ('R', 'A')
+                      AND NOT starts_with(tgname, 'walbraid_track_'))
               ELSE d.classid IN ('pg_attrdef'::regclass, 'pg_constraint'::regclass) END
         UNION ALL
         SELECT d.refclassid, d.refobjid FROM pg_depend d

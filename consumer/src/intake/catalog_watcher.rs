@@ -14,6 +14,7 @@ use walbraid_schemas::envelope::TableRef;
 use walbraid_schemas::table::Table;
 
 use crate::config::{Apply, Config, Options};
+use crate::conflicts;
 use crate::error::{Failure, in_time};
 use crate::intake::catalog_session::CatalogSession;
 use crate::intake::index_watch::IndexWatch;
@@ -137,6 +138,9 @@ impl CatalogWatcher {
 
     async fn read_table(&mut self, table: &Arc<Table>) -> Result<WatchedTarget, Failure> {
         let session = self.session.take().await?;
+        if self.rules.conflict_config.is_some() {
+            conflicts::track_before_use(&session, &self.rules.options, table).await?;
+        }
         let read = match self.parked.map(&session, table).await? {
             Some(mapped) => WatchedTarget {
                 target: Ok(Arc::new(mapped)),

@@ -233,7 +233,8 @@ SELECT c.oid, c.relkind::text AS kind, c.relhassubclass AS has_children,
         WHERE r.ev_class = c.oid AND r.ev_enabled IN ('R', 'A') AND r.ev_type <> '1'
         ORDER BY r.rulename LIMIT 1) AS rule,
        EXISTS (SELECT FROM pg_catalog.pg_trigger t
-               WHERE t.tgrelid = ANY (tree.oids) AND t.tgenabled IN ('R', 'A')) AS fires,
+               WHERE t.tgrelid = ANY (tree.oids) AND t.tgenabled IN ('R', 'A')
+                 AND NOT pg_catalog.starts_with(t.tgname, 'walbraid_track_')) AS fires,
        EXISTS (SELECT FROM pg_catalog.pg_trigger t
                WHERE t.tgrelid = ANY (tree.oids) AND NOT t.tgisinternal
                  AND t.tgenabled IN ('R', 'A') AND t.tgtype & 7 = 7) AS before_insert,

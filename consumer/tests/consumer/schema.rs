@@ -1,6 +1,7 @@
 //! The `walbraid` schema: made, found, upgraded, refused.
 
 mod privileges;
+mod tombstones;
 
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::schema::{self, Installed, STEPS, VERSION};

@@ -4,6 +4,7 @@ mod long;
 mod marks;
 mod mesh;
 mod two_way;
+mod untracked;
 mod user_code;
 
 use std::io::{Read, Write};

@@ -154,6 +154,7 @@ impl ChangeEncoder {
             statement: Arc::clone(&statement),
             mapped: mapped.cloned(),
             uproots: mapped.is_some_and(|mapped| uproots(change, mapped)),
+            reruns: false,
         };
         if operation == CountedOperation::Truncate {
             out.expecting(step).truncate(&statement, place);
@@ -203,6 +204,7 @@ impl ChangeEncoder {
                 mapped: Some(Arc::clone(run.mapped())),
                 // A table on which a foreign key acts has a trigger, so it is never batched.
                 uproots: false,
+                reruns: false,
             };
             out.expecting(step).text_change(prepared, row, place);
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::missing_rows::SentChanges;
 use super::order::OrderedAttempt;
 use super::pending::ExpectedReply;
+use super::server_error::rerun_request;
 use super::summary::{CountedOperation, SourceCommit, Summary};
 use crate::change::failure::{Failure, Place};
 use crate::change::missing::{Answer, Missing};
@@ -74,7 +75,11 @@ impl UnitInFlight {
                 statement,
                 mapped,
                 uproots,
+                reruns,
             } => {
+                if reruns && counted == 0 {
+                    return Err(Box::new(rerun_request(place)));
+                }
                 let expect = statement.expect();
                 let answer = Answer::new(expect, mapped.as_deref(), counted);
                 if let Some(mapped) = mapped.as_ref().filter(|_| uproots && answer.rows > 0) {

@@ -31,7 +31,7 @@ use super::flight::UnitInFlight;
 use super::order::{Order, OrderQueue, OrderedAttempt};
 use super::peers::Peers;
 use super::pending::{ExpectedReply, PendingReplies};
-use super::server_error::ServerError;
+use super::server_error::{ServerError, is_rerun_request};
 use super::settings::Settings;
 use super::sink::Sink;
 use super::writer::{UnitWriter, WriteStage};
@@ -309,7 +309,9 @@ impl Worker {
                 rollback.is_lock_timeout = error.is_lock_timeout();
                 let failure = error.into_failure(self.pending.front());
                 self.writer.statement_failed(batched, &failure);
-                rollback.failure = Some(Box::new(failure));
+                if !rollback.failure.as_deref().is_some_and(is_rerun_request) {
+                    rollback.failure = Some(Box::new(failure));
+                }
                 return Ok(());
             }
         };

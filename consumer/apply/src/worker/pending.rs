@@ -31,6 +31,8 @@ pub(super) enum ExpectedReply {
         mapped: Option<Arc<Mapped>>,
         /// It deletes the row or changes its key, on which foreign keys act.
         uproots: bool,
+        /// It changes no row if there is a conflict, and the unit must then be rerun.
+        reruns: bool,
     },
     /// CommandComplete of what drops the records of an earlier transaction under that gid.
     Former(Arc<str>),

@@ -62,6 +62,7 @@ impl ReplayStatements {
             absent: builder.bind_rows(mapped, handling, old, new)?,
             may_collide,
             is_optimistic: false,
+            is_counted: false,
             is_direct: changes_key || verb == ChangeVerb::Update && may_collide,
         };
         builder.bind_source(xid, commit_lsn, commit_time_us);

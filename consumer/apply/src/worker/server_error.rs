@@ -13,6 +13,28 @@ const FEATURE_NOT_SUPPORTED: &str = "0A000";
 const INVALID_STATEMENT_NAME: &str = "26000";
 const LOCK_NOT_AVAILABLE: &str = "55P03";
 
+/// The message of `walbraid.request_rerun`.
+const RERUN_MESSAGE: &str = "walbraid retries this transaction with conflict checks";
+
+/// The failure that `walbraid.request_rerun` causes, for a statement that leaves it to the worker.
+pub(super) fn rerun_request(place: Place) -> Failure {
+    let error = ServerFailure {
+        sqlstate: "23505".to_owned(),
+        message: RERUN_MESSAGE.to_owned(),
+        ..ServerFailure::default()
+    };
+    Failure::Server {
+        error,
+        place: Some(place),
+        relation: None,
+    }
+}
+
+/// Whether the unit omitted a change, so that its later statements may fail for that reason alone.
+pub(super) fn is_rerun_request(failure: &Failure) -> bool {
+    matches!(failure, Failure::Server { error, .. } if error.message == RERUN_MESSAGE)
+}
+
 /// An ErrorResponse that did not end the session.
 #[derive(Clone, Debug)]
 pub struct ServerError {

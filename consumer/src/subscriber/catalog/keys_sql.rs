@@ -204,7 +204,8 @@ SELECT c.oid AS root, n.nspname || '.' || c.relname AS root_name,
        pg_catalog.row_security_active($1::pg_catalog.oid) AS row_security,
        c.relkind = 'p' OR c.relhasrules OR EXISTS (
            SELECT FROM pg_catalog.pg_trigger t
-           WHERE t.tgrelid = c.oid AND (t.tgenabled IN ('R', 'A') OR t.tgconstrrelid <> 0 AND (
+           WHERE t.tgrelid = c.oid AND NOT pg_catalog.starts_with(t.tgname, 'walbraid_track_')
+             AND (t.tgenabled IN ('R', 'A') OR t.tgconstrrelid <> 0 AND (
                pg_catalog.pg_partition_root(t.tgconstrrelid) IS NOT NULL
                OR (SELECT pg_catalog.bool_or(o.tgenabled IN ('R', 'A'))
                    FROM pg_catalog.pg_trigger o WHERE o.tgconstraint = t.tgconstraint)))
@@ -411,6 +412,7 @@ pub(super) const FIRES: &str = concat!(
 SELECT t.tgname::text AS name, t.tgtype::int AS bits
 FROM pg_catalog.pg_trigger t
 WHERE NOT t.tgisinternal AND t.tgenabled IN ('R', 'A') AND t.tgrelid IN (SELECT oid FROM kin)
+  AND NOT pg_catalog.starts_with(t.tgname, 'walbraid_track_')
 UNION
 SELECT r.rulename::text, CASE r.ev_type WHEN '2' THEN 16 WHEN '3' THEN 4 WHEN '4' THEN 8 ELSE 0 END
 FROM pg_catalog.pg_rewrite r
@@ -420,6 +422,7 @@ SELECT t.tgname::text, 24
 FROM pg_catalog.pg_trigger t
 WHERE t.tgrelid = ANY (ARRAY (SELECT oid FROM reach WHERE is_changed))
   AND NOT t.tgisinternal AND t.tgenabled IN ('R', 'A')
+  AND NOT pg_catalog.starts_with(t.tgname, 'walbraid_track_')
 ORDER BY name"
 );
 

@@ -7,7 +7,7 @@ use walbraid_schemas::finding::Statement;
 
 use super::Place;
 
-const STREAM: &str = "
+pub(super) const STREAM: &str = "
     INSERT INTO walbraid.streams (stream, incarnation, state, publisher_system_identifier,
         publisher_database, slot, topic, start_lsn)
     VALUES ('s', gen_random_uuid(), 'ready', '1', 'd', 's', 's', '0/1');
@@ -30,7 +30,7 @@ impl Place {
         place
     }
 
-    async fn run(&self, sql: &str) {
+    pub(super) async fn run(&self, sql: &str) {
         self.sql.batch_execute(sql).await.unwrap();
     }
 
@@ -59,12 +59,12 @@ async fn the_delete_trigger_runs_no_code_of_the_tables_owner() {
     let traps = format!(
         "CREATE SCHEMA app; CREATE TYPE app.e AS ENUM ('x');
          CREATE FUNCTION app.trap() RETURNS boolean LANGUAGE plpgsql AS $$BEGIN
-             ASSERT current_user = '{}', current_user; RETURN true; END$$;
+             ASSERT current_user = '{0}', current_user; RETURN true; END$$;
          CREATE FUNCTION app.convert(app.e) RETURNS json LANGUAGE sql
              AS 'SELECT to_json(app.trap())';
          CREATE CAST (app.e AS json) WITH FUNCTION app.convert;
          CREATE TABLE app.t (to_json int PRIMARY KEY, v app.e);
-         DO $$BEGIN EXECUTE walbraid.missing_triggers('app.t'); END$$;
+         RESET ROLE; SELECT walbraid.track_table('app.t'::regclass); SET ROLE {0};
          INSERT INTO app.t VALUES (1, 'x'), (2, 'x');
          CREATE DOMAIN pg_temp.bytea AS pg_catalog.bytea CHECK (app.trap());
          CREATE DOMAIN pg_temp.regtype AS pg_catalog.regtype CHECK (app.trap());
@@ -76,9 +76,16 @@ async fn the_delete_trigger_runs_no_code_of_the_tables_owner() {
     place
         .run("ALTER TABLE app.t RENAME to_json TO id; DELETE FROM app.t")
         .await;
+    // The trigger's function was made for another type.
+    let retyped = "
+        CREATE FUNCTION app.to_text(app.e) RETURNS text LANGUAGE sql AS 'SELECT app.trap()::text';
+        CREATE CAST (app.e AS text) WITH FUNCTION app.to_text AS IMPLICIT;
+        ALTER TABLE app.t ALTER id TYPE app.e USING 'x'; ALTER TABLE app.t RENAME id TO to_json;
+        INSERT INTO app.t VALUES ('x'); DELETE FROM app.t";
+    place.run(retyped).await;
     place.run("RESET ROLE").await;
-    let recorded = "array_agg(key_hash ORDER BY xid) = ARRAY[sha256('(1)'), sha256('(2)')]
-                    FROM walbraid.tombstones";
+    let recorded = "array_agg(key_hash ORDER BY xid) = ARRAY[sha256('(1)'), sha256('(2)'),
+                    sha256('(x)')] FROM walbraid.tombstones";
     assert!(place.flag(recorded).await);
     place.drop_with_role().await;
 }

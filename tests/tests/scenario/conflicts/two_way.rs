@@ -248,12 +248,16 @@ mod long {
         assert!(report.contains("public.t are not tracked"), "{report}");
         b.run("UPDATE t SET v = 2").await;
         a.run("DELETE FROM t").await;
-        mesh.start(B, A);
-        skip_error(mesh.stream(B, A), 40, "before deletes were tracked").await;
+        mesh.start(B, A)
+            .consumer()
+            .expect_in_log("conflict=update_missing")
+            .expect_in_log("is out of sync");
         mesh.drain().await;
         assert_eq!(mesh.agreed("t").await, "");
+        let marked = a.value("SELECT cause FROM walbraid.out_of_sync").await;
+        assert_eq!(marked, "update_missing");
         let enabled =
-            "SELECT bool_and(tgenabled = 'O') FROM pg_trigger WHERE tgrelid = 't'::regclass";
+            "SELECT bool_and(tgenabled <> 'D') FROM pg_trigger WHERE tgrelid = 't'::regclass";
         assert!(a.holds(enabled).await);
         mesh.finish().await;
     }

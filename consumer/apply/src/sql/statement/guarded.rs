@@ -55,6 +55,9 @@ pub(crate) struct GuardedShape {
     pub(crate) is_direct: bool,
     /// The change fails with a unique violation on any conflict, which is cheaper without one.
     pub(crate) is_optimistic: bool,
+    /// The worker reads the row count before COMMIT. An optimistic UPDATE or DELETE then reports a
+    /// conflict only by changing no row, which is cheaper still.
+    pub(crate) is_counted: bool,
 }
 
 /// The SQL expressions for a change's values.
@@ -108,7 +111,12 @@ pub(crate) fn guarded(map: &ColumnMap, handling: &Handling, shape: &GuardedShape
     }
     add_source(&mut text);
     text.sql = guarded.sql();
-    Statement::new(text, Expect::Anything)
+    let expect = match shape.verb {
+        ChangeVerb::Update if guarded.reports_by_count() => Expect::UpdatedRow,
+        ChangeVerb::Delete if guarded.reports_by_count() => Expect::DeletedRow,
+        _ => Expect::Anything,
+    };
+    Statement::new(text, expect)
 }
 
 /// A TRUNCATE of tables of which some must converge. Those keep the rows written after it.
@@ -145,9 +153,10 @@ pub(crate) fn store_skipped() -> Statement {
 /// parameters are the source.
 pub(crate) fn check_inserts(handling: &Handling, tables: &[u32]) -> Statement {
     let (stream, skew_ms) = (quote::literal(&handling.stream), handling.clock_skew_ms);
-    let tables = Vec::from_iter(tables.iter().map(u32::to_string)).join(",");
+    // A constant of type regclass makes the plan depend on its table, and so on the triggers.
+    let tables = Vec::from_iter(tables.iter().map(|oid| format!("'{oid}'::regclass"))).join(", ");
     let mut text = StatementText::new(format!(
-        "SELECT FROM walbraid.check_inserts({stream}, '{{{tables}}}', {skew_ms}, $3)"
+        "SELECT FROM walbraid.check_inserts({stream}, ARRAY[{tables}]::oid[], {skew_ms}, $3)"
     ));
     add_source(&mut text);
     Statement::new(text, Expect::Anything)
@@ -239,8 +248,7 @@ impl GuardedBuilder<'_> {
             guards.extend(rules.reads_origins().then_some(is_own));
         } else if rules.deletes_compete() {
             guards.push(format!(
-                "NOT EXISTS (SELECT FROM walbraid.tombstones_writer \
-                 WHERE relation = '{oid}' AND key_hash IN ({new_hash}, ''))"
+                "(walbraid.last_delete('{oid}', {new_hash})).commit_time IS NULL"
             ));
             returned = format!("walbraid.recheck_deletes({stream}, '{oid}', {new_hash}, {time})");
         }
@@ -255,7 +263,7 @@ impl GuardedBuilder<'_> {
                 Operation::UpdateByNew,
                 &self.outer.new,
                 &guards,
-                Some(returned),
+                Some(returned).filter(|_| !self.reports_by_count()),
             ),
             ChangeVerb::Delete => format!(
                 "DELETE FROM {} AS t WHERE {guards} \
@@ -263,6 +271,9 @@ impl GuardedBuilder<'_> {
                 self.map.relation().target_sql()
             ),
         };
+        if self.reports_by_count() {
+            return plain;
+        }
         // The server copies a statement's text for each execution, and the plan is long.
         let call = match verb != ChangeVerb::Insert && self.shape.is_optimistic {
             true => "walbraid.request_rerun()",
@@ -293,6 +304,10 @@ impl GuardedBuilder<'_> {
             && !hindrances.trigger
             && !breaks_convergence
             && self.map.columns().iter().all(|column| column.writable)
+    }
+
+    fn reports_by_count(&self) -> bool {
+        self.shape.is_optimistic && self.shape.is_counted && self.can_try_first()
     }
 
     /// An UPDATE that keeps its key needs the key's hash only if the row is missing.

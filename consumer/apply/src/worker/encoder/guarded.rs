@@ -13,10 +13,10 @@ use crate::change::json;
 use crate::change::key_effect::KeyEffect;
 use crate::mapping::{Mapped, Target, target};
 use crate::resolution::{FEEDBACK_PREFIX, Handling};
-use crate::sql::statement::Statement;
 use crate::sql::statement::guarded::{
     ChangeVerb, GuardedShape, check_inserts, guarded, guarded_truncate, store_skipped,
 };
+use crate::sql::statement::{Expect, Statement};
 use crate::transaction::unit::Unit;
 use crate::worker::pending::{ExpectedReply, StatementOutput};
 use crate::worker::sink::Sink;
@@ -180,6 +180,7 @@ impl ChangeEncoder {
             absent: self.builder.bind_rows(mapped, handling, old, new)?,
             may_collide,
             is_optimistic: self.guards.is_optimistic(verb, handling),
+            is_counted: self.may_await_counts && verb != ChangeVerb::Insert,
             is_direct: changes_key
                 || verb == ChangeVerb::Update && may_collide && self.guards.examines,
         };
@@ -294,12 +295,15 @@ impl ChangeEncoder {
     ) {
         let (xid, commit_lsn, commit_time_us) = self.guards.source(place);
         self.builder.bind_source(xid, commit_lsn, commit_time_us);
+        let reruns = statement.expect() != Expect::Anything;
+        self.needs_counts |= reruns;
         let step = ExpectedReply::Change {
             place,
             operation,
             statement: Arc::clone(statement),
             mapped: Some(Arc::clone(mapped)),
             uproots: false,
+            reruns,
         };
         let prepared = self.cache.prepare(statement, out);
         out.expecting(step)

@@ -4,39 +4,6 @@
 -- call. A function that a SECURITY DEFINER function calls must therefore qualify those types or set
 -- its own search_path.
 
-ALTER FUNCTION walbraid.prune_source(text, integer) SET search_path = pg_catalog, pg_temp;
-
--- Maps values that a unique index treats as equal, such as 1.0 and 1.00, to one value. The argument
--- must not be of a domain type.
-CREATE OR REPLACE FUNCTION walbraid.canonical(value anyelement) RETURNS anyelement
-LANGUAGE plpgsql STABLE STRICT AS $$
-DECLARE
-    kind pg_catalog.regtype := pg_typeof(value);
-BEGIN
-    IF kind = ANY ('{text,varchar,bpchar}'::regtype[]) THEN
-        -- The hashes differ only in a nondeterministic collation.
-        IF hashtextextended(value, 0) <> hashtextextended(value COLLATE "C", 0) THEN
-            RETURN hashtextextended(value, 0)::text;
-        END IF;
-        RETURN value::text;
-    ELSIF kind = 'numeric'::regtype THEN
-        RETURN trim_scale(value);
-    ELSIF kind = 'interval'::regtype THEN
-        RETURN justify_interval(value);
-    ELSIF kind = ANY ('{float4,float8}'::regtype[]) THEN
-        RETURN CASE WHEN value = 0 THEN abs(value) ELSE value END;
-    ELSIF kind = 'jsonb'::regtype THEN
-        RETURN to_jsonb(jsonb_hash_extended(value, 0));
-    ELSIF kind >= 16384 THEN
-        -- Only a superuser can create a base type, so its casts are safe in walbraid.track_delete.
-        IF (SELECT typname = 'citext' AND typtype = 'b' FROM pg_type WHERE oid = kind) THEN
-            RETURN lower(value::text COLLATE "default");
-        END IF;
-    END IF;
-    RETURN value;
-END
-$$;
-
 -- The column names are unqualified. If the row has no such column, `row.name` would call a function
 -- of that name on the row, and with it the casts of the table's owner.
 CREATE OR REPLACE FUNCTION walbraid.row_key_hash(source record, names text[]) RETURNS bytea
@@ -55,9 +22,9 @@ BEGIN
 END
 $$;
 
--- Only consumers prune. walbraid.track_delete stays public, because whoever adds a partition to a
--- tracked table needs EXECUTE on it.
-REVOKE ALL ON FUNCTION walbraid.prune_tombstones(integer) FROM PUBLIC;
+-- Only consumers prune and create functions. The triggers' functions stay public, because whoever
+-- adds a partition to a tracked table needs EXECUTE on them.
+REVOKE ALL ON FUNCTION walbraid.prune_tombstones, walbraid.create_trigger_function FROM PUBLIC;
 DO $$
 DECLARE
     holder text;
@@ -67,7 +34,8 @@ BEGIN
         FROM pg_class c, aclexplode(c.relacl) a
         WHERE c.oid = 'walbraid.lanes'::regclass AND a.privilege_type = 'UPDATE'
     LOOP
-        EXECUTE format('GRANT EXECUTE ON FUNCTION walbraid.prune_tombstones TO %s', holder);
+        EXECUTE format('GRANT EXECUTE ON FUNCTION walbraid.prune_tombstones, '
+            'walbraid.create_trigger_function TO %s', holder);
     END LOOP;
 END
 $$;

@@ -19,7 +19,14 @@ BEGIN
         EXECUTE format('ALTER %s OWNER TO %s', item, owner);
     END LOOP;
     -- Default privileges may withhold EXECUTE on new functions.
-    GRANT EXECUTE ON FUNCTION walbraid.stored_name TO PUBLIC;
+    FOR item IN
+        SELECT oid::regprocedure::text FROM pg_proc
+        WHERE pronamespace = 'walbraid'::regnamespace AND proowner = owner AND NOT prosecdef
+            AND age(xmin) <= 0 AND proacl IS NOT NULL
+    LOOP
+        EXECUTE format('GRANT EXECUTE ON FUNCTION %s TO PUBLIC', item);
+    END LOOP;
+    GRANT EXECUTE ON FUNCTION walbraid.switch_tracking, walbraid.track_after_command TO PUBLIC;
 END
 $$;
 

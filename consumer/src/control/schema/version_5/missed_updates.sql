@@ -1,6 +1,7 @@
 -- Version 5: an UPDATE that finds no row marks its table, in the same transaction.
 --
 -- The statement only notes the table's OID in the local setting walbraid.missed_updates, as ' OID,'.
+-- An entry ' OID untracked_deletes,' stands for a mark with that cause.
 -- The mark is written with the progress row, just before COMMIT. A transaction that waits for its
 -- turn therefore holds no lock on a mark that an earlier one needs.
 
@@ -27,11 +28,16 @@ BEGIN
     INSERT INTO walbraid.out_of_sync_writer AS m
         (stream, table_schema, table_name, cause, subject, reason, seen_lsn)
     SELECT l.stream, walbraid.stored_name(n.nspname), walbraid.stored_name(c.relname),
-        'update_missing', '', 'an UPDATE found no row on the subscriber and was skipped', NEW.end_lsn
-    FROM walbraid.lanes l, pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-    WHERE l.id = NEW.lane_id
-        AND c.oid = ANY (concat('{', current_setting('walbraid.missed_updates'), '0}')::oid[])
-    ORDER BY c.oid
+        coalesce(noted[2], 'update_missing'), '', CASE WHEN noted[2] IS NULL
+            THEN 'an UPDATE found no row on the subscriber and was skipped'
+            ELSE 'a replicated row may have undone a local delete that was not tracked' END,
+        NEW.end_lsn
+    FROM walbraid.lanes l,
+        string_to_table(current_setting('walbraid.missed_updates'), ',') entry,
+        string_to_array(trim(entry), ' ') noted,
+        pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+    WHERE l.id = NEW.lane_id AND c.oid = noted[1]::oid
+    ORDER BY c.oid, noted
     ON CONFLICT (stream, table_schema, table_name, cause, subject)
     DO UPDATE SET repairing = false, seen_lsn = greatest(m.seen_lsn, excluded.seen_lsn);
     RETURN NEW;

@@ -1,0 +1,95 @@
+//! Finds the tables whose deletes leave no tombstone, or none that a replicated change would match.
+
+use std::collections::HashSet;
+
+use walbraid_schemas::Table;
+use walbraid_schemas::finding::Finding;
+use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_wire::Sql;
+
+use crate::config::{Options, Rules};
+use crate::conflicts;
+use crate::control::schema::{self, SchemaFeature, UNMATCHED_KEYS};
+use crate::error::Failure;
+use crate::inspect::published::Published;
+
+const SUBJECT: &str = "conflicts: delete tracking";
+
+/// Checks the keys of the published tables, and the triggers of those that the subscriber's stored
+/// list lacks. [`super::subscriber`] reports the others.
+pub async fn delete_tracking(
+    sql: &Sql,
+    stream: &str,
+    options: &Options,
+    published: &[Published],
+) -> Result<Vec<Finding>, Failure> {
+    if !options.conflicts.any(Rules::tracks_deletes) {
+        return Ok(Vec::new());
+    }
+    let mut tracked = Vec::from_iter(published);
+    tracked.retain(|one| options.tracks_deletes(&one.table.schema, &one.table.name));
+    let mut findings = unmatched_keys(sql, &tracked).await?;
+    let tables = Vec::from_iter(tracked.iter().map(|one| one.table()));
+    let mut untracked = untracked_names(sql, stream, options, &tables).await?;
+    if !untracked.is_empty() {
+        let reported: HashSet<_> =
+            HashSet::from_iter(untracked_names(sql, stream, options, &[]).await?);
+        untracked.retain(|table| !reported.contains(table));
+    }
+    findings.extend(untracked.into_iter().map(warn_untracked));
+    Ok(findings)
+}
+
+/// A warning for each table that the subscriber knows to need triggers, and that lacks them.
+pub(super) async fn triggers(
+    sql: &Sql,
+    stream: &str,
+    options: &Options,
+) -> Result<Vec<Finding>, Failure> {
+    let untracked = untracked_names(sql, stream, options, &[]).await?;
+    Ok(untracked.into_iter().map(warn_untracked).collect())
+}
+
+async fn untracked_names(
+    sql: &Sql,
+    stream: &str,
+    options: &Options,
+    published: &[&Table],
+) -> Result<Vec<String>, Failure> {
+    if !schema::supports(sql, SchemaFeature::Conflicts).await? {
+        return Ok(Vec::new());
+    }
+    let untracked = conflicts::untracked_tables(sql, stream, options, published).await?;
+    Ok(untracked.into_iter().map(|table| table.name).collect())
+}
+
+fn warn_untracked(table: String) -> Finding {
+    let message = format!("local deletes from table {table} are not tracked");
+    let finding = Finding::warning(SUBJECT, message, "Run `walbraid setup`.");
+    finding.grouped(SUBJECT, "tables lack enabled triggers", table)
+}
+
+async fn unmatched_keys(sql: &Sql, tables: &[&Published]) -> Result<Vec<Finding>, Failure> {
+    let roots = super::query(sql, "SELECT DISTINCT root FROM tree", tables).await?;
+    let oids: Vec<u32> = roots.iter().map(|row| row.get(0)).collect();
+    let select = format!(
+        "SELECT relation::regclass::text, quote_ident(name), reason
+         FROM ({UNMATCHED_KEYS}) unmatched (relation, name, reason)"
+    );
+    let error = |row: &tokio_postgres::Row| {
+        let (table, column, reason): (&str, &str, &str) = (row.get(0), row.get(1), row.get(2));
+        let message =
+            format!("deletes cannot be tracked by key column {column} of {table}: {reason}");
+        let hint = "Give the table a primary key of another type on every node, or set \
+                    policy = \"default\" and track_deletes = false for it in [conflicts.tables].";
+        let stop = Stop::new(StopKind::SubscriberShape, message).hint(hint);
+        let summary = "tables have keys that tombstones cannot match";
+        Finding::error(SUBJECT, stop).grouped(SUBJECT, summary, table)
+    };
+    Ok(sql
+        .query(&select, &[&oids])
+        .await?
+        .iter()
+        .map(error)
+        .collect())
+}

@@ -1,0 +1,180 @@
+//! Tables whose deletes are not tracked at some time end equal or marked.
+
+mod long {
+    use walbraid_tests::bed::{Bed, PUBLICATION};
+    use walbraid_tests::session::Session;
+    use walbraid_tests::stack::Stack;
+
+    use crate::conflicts::mesh::{A, B, Mesh};
+    use crate::conflicts::{rows, until_holds};
+
+    const TABLES: &str = "
+        CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE quiet (id int PRIMARY KEY);
+        CREATE TABLE tree (id int PRIMARY KEY) PARTITION BY RANGE (id);
+        CREATE TABLE leaf PARTITION OF tree FOR VALUES FROM (0) TO (10)";
+
+    const MARKED: &str =
+        "(SELECT table_name FROM walbraid.out_of_sync WHERE cause = 'untracked_deletes')";
+
+    /// The event trigger is not created again, because the schema's owner is not a superuser.
+    const NO_EVENT_TRIGGER: &str =
+        "DROP EVENT TRIGGER walbraid_track_tables; ALTER SCHEMA walbraid OWNER TO pg_monitor";
+
+    /// A pair whose consumers run, with the stream from A to B interrupted.
+    async fn lagging_pair(prepare: &str) -> (Mesh, Session, Session) {
+        let mut mesh = Mesh::new(Stack::shared().await, 2, TABLES, |_| ()).await;
+        let (a, b) = (mesh.node(A).await, mesh.node(B).await);
+        for node in [&a, &b] {
+            node.run(prepare).await;
+        }
+        mesh.drain().await;
+        // The workers prepare their statements.
+        a.run("INSERT INTO t VALUES (0)").await;
+        a.run("INSERT INTO tree VALUES (0)").await;
+        mesh.drain().await;
+        for (from, to) in [(A, B), (B, A)] {
+            let consumer = mesh.stream(from, to).consumer();
+            consumer.expect_in_log("is out of sync");
+        }
+        let producer = mesh.stream(A, B).producer.take();
+        producer.unwrap().terminate().await;
+        (mesh, a, b)
+    }
+
+    /// B's delete is later than A's insert of the same key.
+    async fn race(a: &Session, b: &Session, table: &str, key: u32) {
+        let insert = format!("INSERT INTO {table} VALUES ({key})");
+        a.run(&insert).await;
+        b.run(&insert).await;
+        b.run(&format!("DELETE FROM {table} WHERE id = {key}"))
+            .await;
+    }
+
+    async fn resume(mesh: &mut Mesh) {
+        mesh.stream(A, B).start_producer();
+        mesh.drain().await;
+    }
+
+    #[tokio::test]
+    async fn new_tables_and_partitions_are_tracked_from_their_first_row() {
+        let (mut mesh, a, b) = lagging_pair("SELECT").await;
+        let migration = "CREATE TABLE lease (id int PRIMARY KEY);
+            CREATE TABLE twig PARTITION OF tree FOR VALUES FROM (10) TO (20)";
+        a.run(migration).await;
+        b.run(migration).await;
+        race(&a, &b, "lease", 1).await;
+        race(&a, &b, "tree", 11).await;
+        b.run("SET session_replication_role = replica").await;
+        race(&a, &b, "lease", 2).await;
+        race(&a, &b, "tree", 12).await;
+        resume(&mut mesh).await;
+        assert_eq!(mesh.agreed("lease").await, "");
+        assert_eq!(mesh.agreed("tree").await, "(0)");
+        assert_eq!(mesh.agreed(MARKED).await, "");
+        mesh.finish().await;
+    }
+
+    #[tokio::test]
+    async fn without_the_event_trigger_only_a_table_written_too_early_is_marked() {
+        let (mut mesh, a, b) = lagging_pair(NO_EVENT_TRIGGER).await;
+        for (from, to) in [(A, B), (B, A)] {
+            let consumer = mesh.stream(from, to).consumer.take();
+            consumer.unwrap().terminate().await;
+        }
+        let migration =
+            "CREATE TABLE early (id int PRIMARY KEY); CREATE TABLE late (id int PRIMARY KEY)";
+        a.run(migration).await;
+        b.run(migration).await;
+        race(&a, &b, "early", 1).await;
+        a.run("INSERT INTO late VALUES (2)").await;
+        for (from, to) in [(A, B), (B, A)] {
+            mesh.stream(from, to).run(&["setup"]).await.expect(0);
+        }
+        race(&a, &b, "late", 1).await;
+        for (from, to) in [(A, B), (B, A)] {
+            let consumer = mesh.start(from, to).consumer();
+            consumer.expect_in_log("is out of sync");
+        }
+        resume(&mut mesh).await;
+        assert_eq!(rows(&b, MARKED).await, "(early)");
+        assert_eq!(mesh.agreed("late").await, "(2)");
+        mesh.finish().await;
+    }
+
+    #[tokio::test]
+    async fn setup_and_check_know_a_table_of_which_the_consumer_has_not_heard() {
+        let bed = Bed::new().await;
+        let mut config = bed.config();
+        config.set("conflicts", "track_deletes", true);
+        let pipeline = bed.set_up(&config).await;
+        bed.both("CREATE TABLE late (id int PRIMARY KEY)").await;
+        let is_reported = async || {
+            let report = pipeline.run(&["check"]).await.stdout;
+            report.contains("public.late are not tracked")
+        };
+        assert!(is_reported().await);
+        pipeline.run(&["setup"]).await.expect(0);
+        assert!(!is_reported().await);
+        let subscriber = bed.subscriber().await;
+        subscriber
+            .run("INSERT INTO late VALUES (1); DELETE FROM late")
+            .await;
+        let count = "SELECT count(*) FROM walbraid.tombstones";
+        assert_eq!(subscriber.value(count).await, "1");
+    }
+
+    async fn disable_triggers(prepare: &str) {
+        let via_root = format!("ALTER PUBLICATION {PUBLICATION} SET (publish_via_partition_root)");
+        let (mut mesh, a, b) = lagging_pair(&format!("{prepare}; {via_root}")).await;
+        a.run("INSERT INTO t VALUES (1); INSERT INTO tree VALUES (1)")
+            .await;
+        for table in ["t", "leaf", "quiet"] {
+            b.run(&format!(
+                "ALTER TABLE {table} DISABLE TRIGGER ALL; INSERT INTO {table} VALUES (1);
+                 DELETE FROM {table} WHERE id = 1; ALTER TABLE {table} ENABLE TRIGGER ALL"
+            ))
+            .await;
+        }
+        a.run("INSERT INTO quiet VALUES (2)").await;
+        resume(&mut mesh).await;
+        until_holds(&b, &format!("SELECT count(*) > 1 FROM {MARKED} m")).await;
+        assert_eq!(rows(&b, MARKED).await, "(t) (tree)");
+        assert_eq!(mesh.agreed("quiet").await, "(2)");
+        mesh.finish().await;
+    }
+
+    #[tokio::test]
+    async fn disabled_triggers_mark_the_tables_that_a_peer_wrote_meanwhile() {
+        disable_triggers("SELECT").await;
+    }
+
+    #[tokio::test]
+    async fn disabled_triggers_are_noticed_without_the_event_trigger() {
+        disable_triggers(NO_EVENT_TRIGGER).await;
+    }
+
+    #[tokio::test]
+    async fn keys_of_nested_types_converge_or_fail_check() {
+        let schema = "
+            CREATE TYPE price AS (n numeric, i interval);
+            CREATE TABLE k (a numeric[], r numrange, p price, j jsonb, PRIMARY KEY (a, r, p, j));
+            ALTER TABLE k REPLICA IDENTITY FULL";
+        let mut mesh = Mesh::new(Stack::shared().await, 2, schema, |_| ()).await;
+        let (a, b) = (mesh.node(A).await, mesh.node(B).await);
+        mesh.stream(A, B).run(&["check"]).await.expect(0);
+        for sign in ["", "-"] {
+            let row = format!("'{{1.0}}', '[1.0,)', '(1.0,24:00)', '[{sign}1.0]'");
+            a.run(&format!("INSERT INTO k VALUES ({row})")).await;
+        }
+        b.run("INSERT INTO k VALUES ('{1}', '[1,)', '(1,1 day)', '[1]'); DELETE FROM k")
+            .await;
+        mesh.drain().await;
+        assert_eq!(mesh.agreed("(SELECT j FROM k)").await, "([-1.0])");
+        for node in [&a, &b] {
+            node.run("CREATE TABLE q (k tsquery PRIMARY KEY)").await;
+        }
+        let report = mesh.stream(A, B).run(&["check"]).await.expect(26).stdout;
+        assert!(report.contains("by key column k of public.q"), "{report}");
+        mesh.finish().await;
+    }
+}
