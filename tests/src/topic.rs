@@ -106,6 +106,17 @@ impl Topic {
         .unwrap()
     }
 
+    /// The number of records that were ever written to its first `partitions` partitions.
+    pub async fn written(&self, partitions: i32) -> i64 {
+        let topic = self.clone();
+        let count = move || {
+            let consumer: BaseConsumer = topic.client().create().unwrap();
+            let end = |partition| consumer.fetch_watermarks(&topic.name, partition, REQUEST);
+            (0..partitions).map(|one| end(one).unwrap().1).sum()
+        };
+        tokio::task::spawn_blocking(count).await.unwrap()
+    }
+
     /// Every record of its first partition, from the beginning to the end at the time of the call.
     pub async fn records(&self) -> Vec<OwnedMessage> {
         let topic = self.clone();
