@@ -124,7 +124,7 @@ fn needs(command: &CliCommand) -> ServerSides {
         | CliCommand::Explain(_)
         | CliCommand::Dag(_)
         | CliCommand::MarkSynced(_) => ServerSides::SUBSCRIBER,
-        CliCommand::Resync(_) => ServerSides::SUBSCRIBER,
+        CliCommand::Resync(_) => ServerSides::SUBSCRIBER.or_export(),
         CliCommand::Conflicts(_) | CliCommand::Skip(_) => ServerSides::SUBSCRIBER,
         CliCommand::Wait(options) if options.lsn.is_some() => ServerSides::SUBSCRIBER.or_export(),
         CliCommand::Teardown(options) if options.export_only => ServerSides::NEITHER,
@@ -162,6 +162,9 @@ async fn run(command: CliCommand, config: config::Config) -> Result<ExitCode, St
         CliCommand::Tail(options) => tail::run(&config, &options).await,
         CliCommand::Doctor(options) => return doctor::run(&config, &options).await,
         CliCommand::Wait(options) => wait::run(&config, &options).await,
+        CliCommand::Resync(_) if config.lone_export().is_some() => {
+            Err(command::export::refuse_resync())
+        }
         CliCommand::Resync(options) => resync::run(&config, &options).await,
         CliCommand::MarkSynced(options) => mark_synced::run(&config, &options).await,
         CliCommand::Teardown(options) => teardown::run(&config, &options).await,

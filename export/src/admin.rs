@@ -26,7 +26,7 @@ pub struct ExportStatus {
     pub commit_time: Option<SystemTime>,
     /// Why the exporter stopped, or keeps retrying.
     pub stop: Option<ExportStop>,
-    /// The requests that the exporter has not taken yet.
+    /// The requests that the exporter has not taken yet, and renames that it has not examined.
     pub open_requests: usize,
     /// The exported tables.
     pub tables: Vec<ExportedTable>,
@@ -84,12 +84,16 @@ impl ExportWatch {
             copied_rows: table.copy.as_ref().map(|copy| copy.rows),
             mark: table.mark.clone(),
         });
+        let renamed = state
+            .tables()
+            .values()
+            .filter(|one| one.renamed_lsn.is_some());
         Ok(ExportStatus {
             exported_lsn: progress.map(|one| one.exported_lsn),
             commit_time: commit_time_us
                 .map(|time| SystemTime::UNIX_EPOCH + Duration::from_micros(time.unsigned_abs())),
             stop: state.stop.clone(),
-            open_requests: state.requests.len(),
+            open_requests: state.requests.len() + renamed.count(),
             tables: tables.collect(),
         })
     }

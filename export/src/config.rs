@@ -106,7 +106,7 @@ impl ExportConfig {
         config
     }
 
-    /// The configuration of a client that reads the state topic.
+    /// The configuration of a client that reads committed records, and reports their end.
     pub(crate) fn configure_reading(&self) -> ClientConfig {
         let mut config = ClientConfig::new();
         client::configure(
@@ -115,7 +115,11 @@ impl ExportConfig {
             &self.source.kafka.properties,
         );
         client::configure_reading(&mut config, &self.group());
-        config.remove("group.instance.id");
+        config
+            .remove("group.instance.id")
+            .set("isolation.level", "read_committed")
+            .set("enable.partition.eof", "true")
+            .set("auto.offset.reset", "earliest");
         config
     }
 }

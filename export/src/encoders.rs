@@ -1,6 +1,6 @@
 //! Prepares a table for its events: finds its facts, creates its topic and registers its schemas.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use walbraid_consumer::policy::{Cause, Failure};
@@ -11,9 +11,9 @@ use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, StopKind, Table, names};
 
 use crate::config::ExportConfig;
-use crate::listing::{check_topic_names, mark_table};
+use crate::listing::{compare_key, mark_table};
 use crate::state::{ExportState, TableListing};
-use crate::topics::TopicAdmin;
+use crate::table_topics::TableTopics;
 
 /// How often the registry is checked for a loss of its data.
 const WATCH_INTERVAL: Duration = Duration::from_secs(10);
@@ -22,9 +22,7 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) struct EncoderFactory<'a> {
     config: &'a ExportConfig,
     registry: RegistryClient,
-    admin: TopicAdmin,
-    /// The topics that are known to exist.
-    topics: HashSet<String>,
+    pub(crate) topics: TableTopics<'a>,
     /// The table that uses each Avro name.
     avro_names: HashMap<String, TableName>,
     /// The first id that was registered, the registry's text for it, and when that was compared.
@@ -32,14 +30,13 @@ pub(crate) struct EncoderFactory<'a> {
 }
 
 impl<'a> EncoderFactory<'a> {
-    pub(crate) fn new(config: &'a ExportConfig) -> Result<Self, Failure> {
+    pub(crate) fn new(config: &'a ExportConfig, state: &ExportState) -> Result<Self, Failure> {
         let (source, options) = (&config.source, &config.source_options.registry);
         let registry = RegistryClient::new(&source.registry, options, &source.kafka.topic);
         Ok(Self {
             config,
             registry: registry.map_err(Failure::Definite)?,
-            admin: TopicAdmin::new(config)?,
-            topics: HashSet::new(),
+            topics: TableTopics::new(config, state)?,
             avro_names: HashMap::new(),
             watched: None,
         })
@@ -71,17 +68,17 @@ impl<'a> EncoderFactory<'a> {
         let (config, name) = (self.config, TableName::new(&table.schema, &table.name));
         let encoder = TableEncoder::new(table, facts, &config.events);
         let mut encoder = encoder.map_err(Failure::Definite)?;
-        self.check_names(state, &name, &encoder)
+        self.topics.prepare_topic(state, &name).await?;
+        self.check_avro_name(state, &name, &encoder)
             .map_err(Failure::Definite)?;
         let schemas = [encoder.key_schema(), encoder.value_schema()];
         let [key, value] = self.register(encoder.topic(), schemas).await?;
         encoder.set_schema_ids(key, value);
-        let is_new = self.create_topic(encoder.topic()).await?;
-        if !state.tables().get(&name).is_some_and(|one| one.has_events) {
-            state.change_table(&name).has_events = true;
-        } else if is_new && state.tables()[&name].copy.is_none() {
-            mark_table(state, &name, "its topic was deleted");
-        }
+        compare_key(
+            state,
+            &name,
+            encoder.key_columns().map(str::to_owned).collect(),
+        );
         Ok(encoder)
     }
 
@@ -96,28 +93,19 @@ impl<'a> EncoderFactory<'a> {
         let schemas = [encoder.key_schema(), encoder.value_schema()];
         let [key, value] = self.register(encoder.topic(), schemas).await?;
         encoder.set_schema_ids(key, value);
-        self.create_topic(encoder.topic()).await?;
+        self.topics
+            .admin
+            .create_event_topic(self.config, encoder.topic())
+            .await?;
         Ok(Some(encoder))
     }
 
-    /// A listed table's topic has been compared with the others already.
-    fn check_names(
+    fn check_avro_name(
         &mut self,
         state: &ExportState,
         name: &TableName,
         encoder: &TableEncoder,
     ) -> Result<(), Stop> {
-        let listing = state.tables().get(name).map(|one| one.listing);
-        if listing != Some(TableListing::Listed) {
-            let others = state
-                .tables()
-                .iter()
-                .filter(|(_, one)| one.listing != TableListing::Gone);
-            let others = others
-                .map(|(other, _)| other)
-                .filter(|other| self.config.includes(other));
-            check_topic_names(self.config, others.chain([name]))?;
-        }
         let avro_name = encoder.avro_name();
         let is_listed = |other| {
             let entry = state.tables().get(other);
@@ -131,21 +119,11 @@ impl<'a> EncoderFactory<'a> {
                     "cannot export table {name}: its Avro name \"{avro_name}\" is that of table \
                      {other}"
                 );
-                let hint = "Rename one of the tables, or list it in \"export.exclude_tables\".";
+                let hint = "List it in \"export.exclude_tables\". To export it, rename it too.";
                 Err(Stop::new(StopKind::TopicMismatch, message).hint(hint))
             }
             _ => Ok(()),
         }
-    }
-
-    /// Returns whether the topic had to be created.
-    async fn create_topic(&mut self, topic: &str) -> Result<bool, Failure> {
-        if self.topics.contains(topic) {
-            return Ok(false);
-        }
-        let is_new = self.admin.create_event_topic(self.config, topic).await?;
-        self.topics.insert(topic.to_owned());
-        Ok(is_new)
     }
 
     /// The ids of the key's and the value's schema, or 0 where there is none.

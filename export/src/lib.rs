@@ -18,6 +18,7 @@ mod read_back;
 mod session;
 mod state;
 mod state_topic;
+mod table_topics;
 mod takeover;
 mod topics;
 mod writer;

@@ -6,7 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use walbraid_debezium::topic_name;
-use walbraid_schemas::inventory::{ColumnHistory, Inventory, TableName, differences};
+use walbraid_schemas::inventory::{
+    ColumnHistory, Inventory, Member, Storage, TableName, differences,
+};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::config::ExportConfig;
@@ -27,11 +29,7 @@ pub(crate) fn list_targets(inventory: &Inventory) -> BTreeSet<&TableName> {
 }
 
 /// Brings the tables in line with the filters, and with `new` if that is later than the last one.
-pub(crate) fn follow_inventory(
-    state: &mut ExportState,
-    config: &ExportConfig,
-    new: Inventory,
-) -> Result<(), Stop> {
+pub(crate) fn follow_inventory(state: &mut ExportState, config: &ExportConfig, new: Inventory) {
     let old = state.inventory().cloned();
     let new = match &old {
         Some(old) if old.taken >= new.taken => old.clone(),
@@ -39,7 +37,6 @@ pub(crate) fn follow_inventory(
     };
     let mut targets = list_targets(&new);
     targets.retain(|table| config.includes(table));
-    check_topic_names(config, targets.iter().copied())?;
     let before = old.as_ref().map(list_targets);
     let events = old.as_ref().map(|old| describe_differences(old, &new));
     for &table in &targets {
@@ -81,7 +78,65 @@ pub(crate) fn follow_inventory(
     }
     drop((targets, before));
     state.set_inventory(new);
-    Ok(())
+    settle_renames(state);
+}
+
+/// Notes that the table with this OID committed changes at `lsn` under `name`. Returns false if
+/// that is its name in the inventory.
+pub(crate) fn note_alias(
+    state: &mut ExportState,
+    (oid, name): (u32, &TableName),
+    lsn: Lsn,
+) -> bool {
+    let members = state.inventory().map_or(&[][..], |one| &one.members);
+    let member = members.binary_search_by_key(&oid, |one| one.oid).ok();
+    let listed = member.map(|index| members[index].target());
+    let Some(listed) = listed.filter(|listed| *listed != name).cloned() else {
+        return false;
+    };
+    let entry = state.tables().get(&listed);
+    if entry.is_some_and(|one| one.copied_lsn <= lsn && one.renamed_lsn != Some(lsn)) {
+        state.change_table(&listed).renamed_lsn = Some(lsn);
+    }
+    true
+}
+
+/// Marks the tables that are listed under their own name after they had changes under another.
+/// Returns whether one still needs a later inventory.
+pub(crate) fn settle_renames(state: &mut ExportState) -> bool {
+    let taken_lsn = Lsn(state.inventory().map_or(0, |one| one.taken.1));
+    let tables = state.tables().iter();
+    let renamed = tables.filter_map(|(table, one)| Some((table.clone(), one.renamed_lsn?)));
+    let (settled, open): (Vec<_>, Vec<_>) = renamed.partition(|(_, lsn)| *lsn < taken_lsn);
+    for (table, _) in settled {
+        let entry = state.change_table(&table);
+        entry.renamed_lsn = None;
+        if entry.listing == TableListing::Listed {
+            mark_table(
+                state,
+                &table,
+                "some changes were published under another name",
+            );
+        }
+    }
+    !open.is_empty()
+}
+
+/// Records the key of a table's events. Events under an earlier key are never deleted.
+pub(crate) fn compare_key(state: &mut ExportState, table: &TableName, key: Vec<String>) {
+    if state
+        .tables()
+        .get(table)
+        .is_some_and(|one| one.key.as_ref() == Some(&key))
+    {
+        return;
+    }
+    let entry = state.change_table(table);
+    let now = key.join(", ");
+    if let Some(before) = entry.key.replace(key).filter(|_| !entry.awaits_all_rows()) {
+        let reason = format!("its key changed from ({}) to ({now})", before.join(", "));
+        mark_table(state, table, &reason);
+    }
 }
 
 /// For each affected table, one change that was not replicated as rows.
@@ -97,7 +152,31 @@ fn describe_differences(old: &Inventory, new: &Inventory) -> BTreeMap<TableName,
         };
         events.entry(member.target().clone()).or_insert(text);
     }
+    for now in new
+        .members
+        .iter()
+        .filter(|now| has_computed_column(old, now))
+    {
+        let text = "it got a column whose values were computed for its existing rows";
+        events
+            .entry(now.target().clone())
+            .or_insert_with(|| text.to_owned());
+    }
     events
+}
+
+/// Whether the table was rewritten for a new column, as a volatile default or an identity causes.
+fn has_computed_column(old: &Inventory, now: &Member) -> bool {
+    let Ok(index) = old.members.binary_search_by_key(&now.oid, |was| was.oid) else {
+        return false;
+    };
+    let was = &old.members[index];
+    let find = |number| was.columns.iter().find(|one| one.number == number);
+    let mut columns = now.columns.iter();
+    was.file != now.file
+        && !matches!(now.storage, Storage::Emptied | Storage::Refilled)
+        && columns.clone().any(|one| find(one.number).is_none())
+        && columns.all(|one| find(one.number).is_none_or(|before| before.kind == one.kind))
 }
 
 /// Records why a table's topic may not add up to the table. An earlier reason stays.
@@ -115,12 +194,12 @@ pub(crate) fn mark_table(state: &mut ExportState, table: &TableName, reason: &st
 /// Carries out the requests. After a reset, the state has no progress.
 pub(crate) fn follow_requests(state: &mut ExportState) {
     for request in state.take_requests() {
-        let is_listed = |table| {
+        let is_current = |table| {
             let entry = state.tables().get(table);
-            entry.is_some_and(|entry| entry.listing == TableListing::Listed)
+            entry.is_some_and(|entry| entry.listing != TableListing::Gone)
         };
         match &request {
-            ExportRequest::Again { table } if is_listed(table) => {
+            ExportRequest::Again { table } if is_current(table) => {
                 let entry = state.change_table(table);
                 let is_first = entry.copy.as_ref().is_some_and(|copy| copy.is_first);
                 let is_first = is_first && entry.copied_lsn.is_invalid();
@@ -177,8 +256,8 @@ pub fn check_topic_names<'a>(
         };
         let message = format!("cannot export table {table}: its topic \"{topic}\" {problem}");
         return Err(Stop::new(StopKind::TopicMismatch, message).hint(
-            "Rename the table, list it in \"export.exclude_tables\", or export it with a second \
-             \"export.topic_prefix\".",
+            "List the table in \"export.exclude_tables\". To export it, rename it afterwards, or give \
+             it a second export with another \"export.topic_prefix\".",
         ));
     }
     Ok(())

@@ -192,7 +192,7 @@ async fn run_sessions(context: &SessionContext) -> Result<(), Failure> {
         context.metrics.active.set(0);
         let pause = match ended {
             Ok(SessionEnd::Shutdown) | Err(Failure::Shutdown) => return Ok(()),
-            Ok(SessionEnd::Reset) => Duration::ZERO,
+            Ok(SessionEnd::Restart) => Duration::ZERO,
             Err(Failure::Fenced) => {
                 tracing::info!("Kafka has ended this exporter's transaction");
                 FENCED_PAUSE

@@ -24,7 +24,7 @@ use crate::topics::{PRIVILEGES_HINT, REQUEST_TIMEOUT, with_privileges};
 const QUEUE_BYTES: usize = 24 << 20;
 const QUEUE_POLL: Duration = Duration::from_millis(1);
 /// A failure to write is reported after this long, although the transaction may stay open longer.
-const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Below the brokers' default `message.max.bytes`, which existing topics may have.
 const BATCH_BYTES_MAX: usize = 1_000_000;
 
@@ -64,6 +64,7 @@ impl TransactionalProducer {
             // Java's partitioner, so that a key stays in the partition that Debezium chose.
             .set("partitioner", "murmur2_random")
             .set("delivery.report.only.error", "true")
+            .set("topic.metadata.propagation.max.ms", "5000")
             .set("linger.ms", "5")
             .set("retry.backoff.ms", "10")
             .set("message.max.bytes", limit.to_string())
@@ -213,7 +214,11 @@ impl TransactionalProducer {
             _ => {
                 let mut error = with_privileges(classify(code, &reason, Some(topic)));
                 // The next attempt creates a missing topic, and marks its table.
-                error.is_temporary |= error.stop.kind == StopKind::TopicMissing;
+                if error.stop.kind == StopKind::TopicMissing {
+                    error.is_temporary = true;
+                    error.stop =
+                        Stop::new(StopKind::TopicMissing, "a topic of the export has gone");
+                }
                 return error.retrying_login().into();
             }
         })

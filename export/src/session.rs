@@ -14,7 +14,7 @@ use walbraid_schemas::{LinkKind, Lsn, Part, StopKind};
 
 use crate::config::ExportConfig;
 use crate::copies::CopyExporter;
-use crate::listing::{follow_inventory, follow_requests};
+use crate::listing::{follow_inventory, follow_requests, settle_renames};
 use crate::metrics::ExportMetrics;
 use crate::prepared::{PrepareReader, PreparedCache, is_prepare, locate_prepare, measure_piece};
 use crate::state::{ExportRequest, PendingPrepare};
@@ -31,6 +31,10 @@ const IDLE_POLL: Duration = Duration::from_millis(20);
 const IDLE_TIME: Duration = Duration::from_secs(2);
 /// How often requests and inventories are looked for.
 const UPKEEP_INTERVAL: Duration = Duration::from_millis(100);
+/// How often the table topics are compared with the state.
+const TOPICS_INTERVAL: Duration = Duration::from_secs(10);
+/// The shortest time between two requests for an inventory.
+const INVENTORY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What all sessions of a process share.
 pub(crate) struct SessionContext {
@@ -47,8 +51,8 @@ pub(crate) struct SessionContext {
 /// Why a session ended without a failure.
 pub(crate) enum SessionEnd {
     Shutdown,
-    /// A reset was requested. The next session carries it out.
-    Reset,
+    /// A reset was requested, or a topic has gone. The next session deals with that.
+    Restart,
 }
 
 /// An exporter that owns the state.
@@ -65,6 +69,8 @@ pub(crate) struct ExportSession<'a> {
     rows_due_lsn: Lsn,
     /// The link at which the previous session ended.
     suspect_lsn: Lsn,
+    topics_compared_at: Instant,
+    renames_settled_at: Instant,
 }
 
 impl<'a> ExportSession<'a> {
@@ -83,6 +89,8 @@ impl<'a> ExportSession<'a> {
             suspect_lsn: Lsn(context.last_link_lsn.load(Ordering::Relaxed)),
             rows_due_lsn: Lsn(u64::MAX),
             prepared: PreparedCache::default(),
+            topics_compared_at: Instant::now(),
+            renames_settled_at: Instant::now(),
             context,
             state_reader,
             reader,
@@ -93,6 +101,7 @@ impl<'a> ExportSession<'a> {
 
     pub(crate) async fn run(mut self) -> Result<SessionEnd, Failure> {
         let (mut upkeep_at, mut piece_at) = (Instant::now(), Instant::now());
+        Box::pin(self.writer.compare_topics()).await?;
         self.commit().await?;
         self.export_rows(Lsn::INVALID).await?;
         while !self.context.shutdown.is_cancelled() {
@@ -112,7 +121,7 @@ impl<'a> ExportSession<'a> {
             if now >= upkeep_at {
                 upkeep_at = now + UPKEEP_INTERVAL;
                 if !Box::pin(self.follow_tables()).await? {
-                    return Ok(SessionEnd::Reset);
+                    return Ok(SessionEnd::Restart);
                 }
             }
             let factor = if is_idle { 1 } else { BACKLOG_FACTOR };
@@ -136,7 +145,10 @@ impl<'a> ExportSession<'a> {
     fn has_uncommitted(&self) -> bool {
         let state = &self.writer.state;
         let exported_lsn = state.progress.as_ref().map(|one| one.exported_lsn);
-        exported_lsn < Some(self.written.1) || state.stop.is_some() || self.writer.is_open()
+        exported_lsn < Some(self.written.1)
+            || state.stop.is_some()
+            || state.has_changes()
+            || self.writer.is_open()
     }
 
     /// Commits the links that have been written.
@@ -147,7 +159,7 @@ impl<'a> ExportSession<'a> {
         self.writer.commit().await
     }
 
-    /// Applies new inventories and requests. Returns false if a reset is requested.
+    /// Applies new inventories and requests. Returns false if the session must end.
     async fn follow_tables(&mut self) -> Result<bool, Failure> {
         let state = &mut self.writer.state;
         self.state_reader.read_fetched(state, true)?;
@@ -160,14 +172,26 @@ impl<'a> ExportSession<'a> {
             return Ok(false);
         }
         let inventories = self.reader.take_inventories();
-        if inventories.is_empty() && state.requests.is_empty() {
-            return Ok(true);
-        }
+        let has_news = !inventories.is_empty() || !state.requests.is_empty();
         for inventory in inventories {
-            follow_inventory(state, &self.context.config, inventory).map_err(Failure::Definite)?;
+            follow_inventory(state, &self.context.config, inventory);
         }
         follow_requests(state);
-        if state.has_changes() {
+        if self.renames_settled_at.elapsed() >= INVENTORY_INTERVAL {
+            self.renames_settled_at = Instant::now();
+            if settle_renames(state) {
+                self.copies.request_inventory().await?;
+            }
+        }
+        let has_changes = has_news && self.writer.state.has_changes();
+        if has_changes || self.topics_compared_at.elapsed() >= TOPICS_INTERVAL {
+            self.topics_compared_at = Instant::now();
+            if self.writer.compare_topics().await? {
+                self.commit().await?;
+                return Ok(false);
+            }
+        }
+        if has_changes {
             self.export_rows(Lsn::INVALID).await?;
         }
         Ok(true)

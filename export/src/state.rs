@@ -84,12 +84,26 @@ pub(crate) struct TableState {
     pub(crate) listing: TableListing,
     /// Whether its topic has been written to.
     pub(crate) has_events: bool,
+    /// The id of its topic, if that exists.
+    pub(crate) topic_id: Option<String>,
+    /// The columns of its events' key.
+    pub(crate) key: Option<Vec<String>>,
+    /// The last commit with changes that it published under another name, until an inventory shows
+    /// whether it kept that name.
+    pub(crate) renamed_lsn: Option<Lsn>,
     /// Its changes that commit below this LSN are part of its existing rows, and are dropped.
     pub(crate) copied_lsn: Lsn,
     /// Set while its existing rows are due.
     pub(crate) copy: Option<CopyState>,
     /// Why its topic may not add up to the table.
     pub(crate) mark: Option<String>,
+}
+
+impl TableState {
+    /// Whether all of its rows are about to be exported.
+    pub(crate) fn awaits_all_rows(&self) -> bool {
+        self.copy.as_ref().is_some_and(|copy| copy.rows == 0)
+    }
 }
 
 /// A table's place in the inventories.

@@ -39,9 +39,6 @@ impl StateReader {
         let topic = config.state_topic();
         let mut settings = config.configure_reading();
         settings
-            .set("isolation.level", "read_committed")
-            .set("enable.partition.eof", "true")
-            .set("auto.offset.reset", "earliest")
             .set("queued.max.messages.kbytes", "4096")
             .set("fetch.queue.backoff.ms", "5")
             .set("fetch.wait.max.ms", "100");

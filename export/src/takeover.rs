@@ -56,7 +56,7 @@ pub(crate) async fn open_session<'a>(
             position.end_lsn(),
         ));
     }
-    follow_inventory(&mut state, config, inventory).map_err(Failure::Definite)?;
+    follow_inventory(&mut state, config, inventory);
     let (prefix, lsn) = (&config.events.topic_prefix, reader.position().end_lsn());
     tracing::info!("exporting to topics \"{prefix}.*\" after {lsn}");
     let writer = ExportWriter::new(config, metrics, producer, state).await?;

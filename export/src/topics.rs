@@ -1,5 +1,6 @@
 //! Creates and deletes the export's topics.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -26,8 +27,9 @@ const STATE_SETTINGS: [(&str, &str); 3] = [
 
 /// The privileges of an export.
 pub(crate) const PRIVILEGES_HINT: &str = "An export needs READ on the stream's topics and WRITE on \
-    its control topic; CREATE and WRITE on the table topics; and, under the name of its state \
-    topic, CREATE, READ and WRITE on the topic, READ on the group and WRITE on the transactional id.";
+    its control topic; CREATE, READ and WRITE on the table topics; and, under the name of its \
+    state topic, \
+    CREATE, READ and WRITE on the topic, READ on the group and WRITE on the transactional id.";
 
 /// A client for the export's topics.
 pub(crate) struct TopicAdmin(Client<AdminClient<LastError>>);
@@ -58,6 +60,16 @@ impl TopicAdmin {
         let response = tokio::task::spawn_blocking(request).await;
         let response = response.unwrap_or(Err(KafkaError::Canceled));
         response.map_err(|error| with_privileges(classify_call(&error, Some(name))))
+    }
+
+    /// The ids of those topics that exist, by name.
+    pub(crate) async fn find_ids(
+        &self,
+        names: Vec<String>,
+    ) -> Result<HashMap<String, String>, Error> {
+        topic::find_ids(&self.0, names)
+            .await
+            .map_err(with_privileges)
     }
 
     /// Creates the state topic, and returns false if it exists.

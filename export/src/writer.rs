@@ -19,6 +19,7 @@ use walbraid_schemas::{Change, Lsn, Part, Stop, StopKind, Table, TableRef};
 
 use crate::config::ExportConfig;
 use crate::encoders::EncoderFactory;
+use crate::listing::note_alias;
 use crate::metrics::ExportMetrics;
 use crate::producer::TransactionalProducer;
 use crate::read_back::read_back_events;
@@ -42,6 +43,8 @@ struct StreamTable {
     is_included: bool,
     /// Changes that commit below this LSN are dropped.
     copied_lsn: Lsn,
+    /// Whether the inventory may know the table under another name.
+    may_be_alias: bool,
     /// Built at the first change that is exported.
     output: Option<Box<TableOutput>>,
 }
@@ -88,7 +91,7 @@ impl<'a> ExportWriter<'a> {
         state: ExportState,
     ) -> Result<Self, Failure> {
         count_tables(metrics, &state);
-        let mut factory = EncoderFactory::new(config)?;
+        let mut factory = EncoderFactory::new(config, &state)?;
         let output = EventOutput {
             metadata: factory.build_transaction_encoder().await?,
             producer,
@@ -188,6 +191,7 @@ impl<'a> ExportWriter<'a> {
                     .tables()
                     .get(&name)
                     .map_or(Lsn::INVALID, |one| one.copied_lsn),
+                may_be_alias: true,
                 output: None,
                 name,
             }
@@ -204,6 +208,10 @@ impl<'a> ExportWriter<'a> {
                 known.output.insert(Box::new(built))
             }
         };
+        if known.may_be_alias {
+            let (oid, lsn) = (output.facts.oid, open.source.commit_lsn);
+            known.may_be_alias = note_alias(state, (oid, &known.name), lsn);
+        }
         let is_new = open.changes >= open.committed_changes;
         if !std::mem::replace(&mut open.has_begun, true) {
             let begin = TransactionEncoder::begin;
@@ -305,6 +313,15 @@ impl<'a> ExportWriter<'a> {
             self.commit().await?;
         }
         watched
+    }
+
+    /// Compares the table topics with the state. If one has gone, the session must end.
+    pub(crate) async fn compare_topics(&mut self) -> Result<bool, Failure> {
+        self.output
+            .factory
+            .topics
+            .compare_all(&mut self.state)
+            .await
     }
 
     /// Commits the written events together with the state.

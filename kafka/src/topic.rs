@@ -3,11 +3,13 @@
 mod access;
 mod creation;
 mod existence;
+mod ids;
 mod schema_scan;
 mod unreadable;
 
 pub use access::{may_join, may_write};
 pub use creation::{TopicRefusal, create};
 pub use existence::{RECHECK_DELAY, UnknownTopicCount, find_twice, watermarks};
+pub use ids::find_ids;
 pub use schema_scan::SchemaScan;
 pub use unreadable::UnreadableBatch;

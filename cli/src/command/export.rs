@@ -41,6 +41,14 @@ pub(crate) async fn run(config: &Config, options: &ExportArgs) -> Result<(), Sto
     Ok(())
 }
 
+/// The error of `walbraid resync` for a stream that has only an export.
+pub(crate) fn refuse_resync() -> Stop {
+    Stop::new(StopKind::Usage, "resync needs a subscriber, and \"subscriber.url\" is not set").hint(
+        "To export tables again, run \"walbraid export --again TABLE\". If the slot or the topic of \
+         a stream without a subscriber is lost, run \"walbraid teardown\" and \"walbraid setup\".",
+    )
+}
+
 /// The exported tables that match the patterns. Each pattern must match one.
 fn select_tables(status: &ExportStatus, patterns: &[String]) -> Result<Vec<TableName>, Stop> {
     let mut selected = Vec::new();

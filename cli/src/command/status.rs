@@ -121,8 +121,23 @@ async fn report(config: &Config, options: &StatusArgs) -> Result<(), Stop> {
             "not_configured": omitted.as_slice(),
         }));
     } else {
-        lanes.iter().for_each(|lane| lane.print(&config.stream));
-        if lanes.len() > 1 {
+        // Without a subscriber, a lane has nothing to show but the trouble of its producer.
+        let is_plain =
+            config.lone_export().is_some() && lanes.iter().all(|one| one.state() == "unknown");
+        if is_plain {
+            let state = if answers.publisher.is_some() {
+                "running"
+            } else {
+                "not queried"
+            };
+            line(format_args!(
+                "stream \"{}\": producer {state}",
+                config.stream
+            ));
+        } else {
+            lanes.iter().for_each(|lane| lane.print(&config.stream));
+        }
+        if lanes.len() > 1 && !is_plain {
             line(format_args!("{}", summary(&lanes, order)));
         }
         schema_change.into_iter().for_each(line);

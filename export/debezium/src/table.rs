@@ -34,6 +34,7 @@ pub struct TableEncoder {
     /// `schema.table`, as the END event lists it.
     collection: String,
     key: Option<(RowEncoder, RecordFrame)>,
+    key_columns: Vec<usize>,
     row: RowEncoder,
     value_frame: RecordFrame,
     source: SourceEncoder,
@@ -91,6 +92,7 @@ impl TableEncoder {
             topic,
             namespace,
             key,
+            key_columns,
             row,
         })
     }
@@ -105,9 +107,10 @@ impl TableEncoder {
         &self.namespace
     }
 
-    /// Whether the table's events have a key.
-    pub fn has_key(&self) -> bool {
-        self.key.is_some()
+    /// The names of the key's columns.
+    pub fn key_columns(&self) -> impl Iterator<Item = &str> {
+        let columns = self.key_columns.iter();
+        columns.map(|index| self.table.columns[*index].name.as_str())
     }
 
     /// The Avro schema of the keys, or `None` for JSON or a table without a key.

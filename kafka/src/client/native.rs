@@ -1,10 +1,12 @@
-//! The librdkafka calls that rdkafka lacks: new credentials, and the reason for a refused topic.
+//! The librdkafka calls that rdkafka lacks: new credentials, the reason for a refused topic,
+//! and topic ids.
 //!
 //! rdkafka's token callback is no substitute: it runs only while a client is polled, which an admin
 //! client never is, and it cannot send SASL extensions.
 
 #![allow(unsafe_code)]
 
+use std::collections::HashMap;
 use std::ffi::{CStr, CString, c_char};
 use std::time::Duration;
 
@@ -200,6 +202,58 @@ pub(crate) fn create_topic(
         match code.into() {
             RDKafkaErrorCode::NoError => Ok(()),
             code => Err((code, reason)),
+        }
+    }
+}
+
+/// The id or the error of each topic, by name. Blocks until the client's request timeout at most.
+pub(crate) fn describe_topics(
+    client: &impl Handle,
+    names: &[String],
+) -> Result<HashMap<String, Result<String, RDKafkaErrorCode>>, RDKafkaErrorCode> {
+    let names: Result<Vec<_>, _> = names.iter().map(|name| CString::new(&**name)).collect();
+    let names = names.map_err(|_| RDKafkaErrorCode::InvalidArgument)?;
+    let mut pointers: Vec<_> = names.iter().map(|name| name.as_ptr()).collect();
+    let handle = client.handle().native_ptr();
+    // SAFETY: the client and the strings outlive the calls, which copy them. Each object is
+    // destroyed once, after its last use. The request has its own timeout, so the poll returns its
+    // result event, which owns the `count` descriptions and everything read from them.
+    unsafe {
+        let request =
+            bindings::rd_kafka_TopicCollection_of_topic_names(pointers.as_mut_ptr(), names.len());
+        let queue = bindings::rd_kafka_queue_new(handle);
+        bindings::rd_kafka_DescribeTopics(handle, request, std::ptr::null(), queue);
+        bindings::rd_kafka_TopicCollection_destroy(request);
+        let event = bindings::rd_kafka_queue_poll(queue, -1);
+        bindings::rd_kafka_queue_destroy(queue);
+        if event.is_null() {
+            return Err(RDKafkaErrorCode::Unknown);
+        }
+        let code = RDKafkaErrorCode::from(bindings::rd_kafka_event_error(event));
+        let (result, mut count) = (bindings::rd_kafka_event_DescribeTopics_result(event), 0);
+        let mut found = HashMap::new();
+        if code == RDKafkaErrorCode::NoError && !result.is_null() {
+            let topics = bindings::rd_kafka_DescribeTopics_result_topics(result, &raw mut count);
+            for topic in (0..count).map(|index| *topics.add(index)) {
+                let error = bindings::rd_kafka_TopicDescription_error(topic);
+                let id = bindings::rd_kafka_TopicDescription_topic_id(topic);
+                let description = if error.is_null() {
+                    let high = bindings::rd_kafka_Uuid_most_significant_bits(id);
+                    let low = bindings::rd_kafka_Uuid_least_significant_bits(id);
+                    Ok(format!("{high:016x}{low:016x}"))
+                } else {
+                    Err(bindings::rd_kafka_error_code(error).into())
+                };
+                found.insert(
+                    owned(bindings::rd_kafka_TopicDescription_name(topic)),
+                    description,
+                );
+            }
+        }
+        bindings::rd_kafka_event_destroy(event);
+        match code {
+            RDKafkaErrorCode::NoError => Ok(found),
+            code => Err(code),
         }
     }
 }

@@ -72,6 +72,7 @@ pub(crate) async fn read_all(
     }
     let published = |(oid, table): &(u32, &Table)| {
         let mut facts = found.get(oid).cloned().unwrap_or_default();
+        facts.oid = *oid;
         let is_published = |name: &str| table.columns.iter().any(|column| column.name == name);
         facts.columns.retain(|column| is_published(&column.name));
         facts

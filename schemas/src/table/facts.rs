@@ -22,6 +22,8 @@ pub const QUERY: &str = include_str!("facts.sql");
 pub struct TableFacts {
     /// The publisher's database.
     pub database: String,
+    /// The table's OID, which the producer adds to the result of [`QUERY`].
+    pub oid: u32,
     /// False if the table was no longer in the catalog. The members below are then empty.
     pub is_known: bool,
     /// The columns of the primary key, in the key's order.

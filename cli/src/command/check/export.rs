@@ -4,7 +4,10 @@ use walbraid_debezium::TableEncoder;
 use walbraid_export::{ExportConfig, ExportWatch, check_transactions};
 use walbraid_kafka::topic::may_join;
 use walbraid_schemas::finding::Finding;
-use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::pattern::Pattern;
+use walbraid_schemas::table::facts::TableFacts;
+use walbraid_schemas::{Stop, StopKind, Table};
 
 use super::unchecked;
 use crate::config::Config;
@@ -45,7 +48,9 @@ async fn check_tables(
         findings.extend(copy_targets::unreadable(&publisher, &tables).await?);
     }
     let publisher = &config.producer.publisher;
-    for (table, facts) in walbraid_producer::describe_tables(publisher, &tables).await? {
+    let described = walbraid_producer::describe_tables(publisher, &tables).await?;
+    findings.extend(find_unused_patterns(export, &tables, &described));
+    for (table, facts) in described {
         if let Err(stop) = TableEncoder::new(&table, &facts, &export.events) {
             let subject = format!("export: table {}.{}", table.schema, table.name);
             findings.push(Finding::error(&subject, stop));
@@ -62,6 +67,47 @@ async fn check_tables(
         findings.push(Finding::good(TABLES, copy_targets::count(tables.len())));
     }
     Ok(())
+}
+
+/// Warns of patterns that select nothing. A mistyped one could expose a column or omit a table.
+fn find_unused_patterns(
+    export: &ExportConfig,
+    tables: &[TableName],
+    described: &[(Table, TableFacts)],
+) -> Vec<Finding> {
+    let selects_table = |pattern: &Pattern| {
+        tables
+            .iter()
+            .any(|table| pattern.matches_table(&table.schema, &table.name))
+    };
+    let selects_column = |pattern: &Pattern| {
+        described.iter().any(|(table, _)| {
+            let mut columns = table.columns.iter();
+            columns.any(|column| pattern.matches_column(&table.schema, &table.name, &column.name))
+        })
+    };
+    let events = &export.events;
+    let lists = [
+        ("include_tables", &export.include_tables),
+        ("include_columns", &events.include_columns),
+        ("exclude_columns", &events.exclude_columns),
+        ("key_columns", &events.key_columns),
+        ("text_columns", &events.text_columns),
+    ];
+    let mut findings = Vec::new();
+    for (key, patterns) in lists {
+        let selects = |pattern| match key {
+            "include_tables" => selects_table(pattern),
+            _ => selects_column(pattern),
+        };
+        for pattern in patterns.iter().filter(|pattern| !selects(pattern)) {
+            let message =
+                format!("'{pattern}' in \"export.{key}\" matches nothing that is exported");
+            let hint = "Check its spelling. Patterns are case-sensitive.";
+            findings.push(Finding::warning("export: patterns", message, hint));
+        }
+    }
+    findings
 }
 
 async fn check_kafka(export: &ExportConfig, findings: &mut Vec<Finding>) -> Result<(), Stop> {

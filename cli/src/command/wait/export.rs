@@ -6,14 +6,14 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 use walbraid_consumer::reason::Reason;
 use walbraid_export::{ExportConfig, ExportStatus, ExportWatch};
-use walbraid_producer::lane;
+use walbraid_producer::{lane, topic};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Body, Lsn, Stop, StopKind};
 
 use super::{LOG_POLL_MS, OLD_STOP_MS, because};
 use crate::config::Config;
-use crate::servers::copy_targets::count;
-use crate::servers::export::{describe_marks, describe_stop, list_tables};
+use crate::servers::copy_targets::{count, list};
+use crate::servers::export::{describe_marks, describe_stop, list_tables, require_state};
 use crate::servers::refusal;
 
 const POLL: Duration = Duration::from_millis(20);
@@ -26,8 +26,11 @@ pub(super) struct ExportWait<'a> {
     lsn: Lsn,
     /// Whether the export must know every table that is published now.
     awaits_tables: bool,
+    /// Those tables.
+    tables: HashSet<TableName>,
     /// The last state that was read.
     status: ExportStatus,
+    has_state: bool,
 }
 
 impl<'a> ExportWait<'a> {
@@ -42,7 +45,9 @@ impl<'a> ExportWait<'a> {
             export,
             lsn,
             awaits_tables,
+            tables: HashSet::new(),
             status: ExportStatus::default(),
+            has_state: false,
         }
     }
 
@@ -64,18 +69,23 @@ impl<'a> ExportWait<'a> {
     async fn await_export(&mut self) -> Result<(), Stop> {
         // A stop from before the wait may already be repaired, with its process starting again.
         let mut check_at = Instant::now() + Duration::from_millis(OLD_STOP_MS);
-        let mut tables = self.list_awaited_tables().await?;
+        self.tables = self.list_awaited_tables().await?;
         let mut watch = loop {
             match ExportWatch::open(self.export).await {
                 Ok(Some(watch)) => break watch,
                 Err(stop) if stop.kind != StopKind::KafkaUnreachable => return Err(stop),
+                // The first exporter creates it, if the stream exists.
+                Ok(None) if !self.has_stream().await => {
+                    return require_state(self.export).await.map(drop);
+                }
                 _ => sleep(CREATION_POLL).await,
             }
         };
+        self.has_state = true;
         let old_stop = watch.read_status()?.stop;
         loop {
             self.status = watch.read_status()?;
-            if self.is_reached(&tables) {
+            if self.is_reached() {
                 return Ok(());
             }
             let is_check_due = Instant::now() >= check_at;
@@ -89,7 +99,7 @@ impl<'a> ExportWait<'a> {
                 self.check_producer().await?;
                 // A table may have been dropped before the export saw it.
                 let published = self.list_awaited_tables().await?;
-                tables.retain(|table| published.contains(table));
+                self.tables.retain(|table| published.contains(table));
                 check_at = Instant::now() + Duration::from_millis(LOG_POLL_MS);
             }
             sleep(POLL).await;
@@ -105,15 +115,27 @@ impl<'a> ExportWait<'a> {
         ))
     }
 
-    fn is_reached(&self, awaited: &HashSet<TableName>) -> bool {
-        let (status, tables) = (&self.status, || self.status.tables.iter());
+    async fn has_stream(&self) -> bool {
+        !matches!(topic::inspect(&self.config.producer.kafka).await, Ok(None))
+    }
+
+    fn is_reached(&self) -> bool {
+        let status = &self.status;
         status.exported_lsn >= Some(self.lsn)
             && status.open_requests == 0
-            && tables().all(|table| table.copied_rows.is_none())
-            && tables()
-                .filter(|table| awaited.contains(&table.name))
-                .count()
-                == awaited.len()
+            && status
+                .tables
+                .iter()
+                .all(|table| table.copied_rows.is_none())
+            && self.list_unknown_tables().is_empty()
+    }
+
+    fn list_unknown_tables(&self) -> Vec<&TableName> {
+        let known: HashSet<_> = self.status.tables.iter().map(|table| &table.name).collect();
+        self.tables
+            .iter()
+            .filter(|table| !known.contains(table))
+            .collect()
     }
 
     fn find_stop(&self) -> Option<Stop> {
@@ -139,7 +161,8 @@ impl<'a> ExportWait<'a> {
         }
         let mut detail = vec![match self.status.exported_lsn {
             Some(lsn) => format!("It is at {lsn}."),
-            None => "It has not started.".to_owned(),
+            None if self.has_state => "It has not started.".to_owned(),
+            None => "Its state topic does not exist, or was not read in time.".to_owned(),
         }];
         let tables = self.status.tables.iter();
         if let pending @ 1.. = tables.filter(|table| table.copied_rows.is_some()).count() {
@@ -151,7 +174,14 @@ impl<'a> ExportWait<'a> {
         detail.extend(
             describe_stop(&self.status).map(|stop| format!("It retries: {}.", stop.message)),
         );
-        let message = format!("the export has not reached {} in time", self.lsn);
+        let unknown = self.list_unknown_tables();
+        if self.status.exported_lsn.is_some() && !unknown.is_empty() {
+            let names = list(&unknown);
+            detail.push(format!(
+                "It does not list {names}; compare the exporter's table filters."
+            ));
+        }
+        let message = format!("the export has not caught up with {} in time", self.lsn);
         Stop::new(StopKind::WaitTimedOut, message).detail(detail.join(" "))
     }
 }

@@ -1,9 +1,11 @@
 //! The export stops where it would go wrong, says how to continue, and loses nothing.
 
 mod long {
-    use walbraid_tests::bed::Bed;
+    use serde_json::Value;
+    use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::process::run;
     use walbraid_tests::registry::set_compatibility;
+    use walbraid_tests::wait::{PATIENCE, until};
 
     use crate::export::{MARKED, TABLE, alone, events, start, status, topic, wait};
 
@@ -41,7 +43,7 @@ mod long {
         assert_eq!(status(&pipeline).await["state"], "stopped");
         assert!(
             pipeline
-                .run(&["wait", "--timeout", "1"])
+                .run(&["wait", "--timeout", "55"])
                 .await
                 .stops(4)
                 .contains("price")
@@ -141,6 +143,121 @@ mod long {
         let exporter = start(&pipeline, "export");
         wait(&pipeline).await;
         assert_eq!(events(&bed, "t").await, ["r 1 a"]);
+        exporter.terminate().await;
+        pipeline.terminate().await;
+    }
+
+    async fn list_marks(pipeline: &Pipeline) -> Vec<String> {
+        let status = status(pipeline).await;
+        let tables = status["tables"].as_array().unwrap().iter();
+        let mark = |one: &Value| {
+            Some(format!(
+                "{}: {}",
+                one["table"].as_str()?,
+                one["mark"].as_str()?
+            ))
+        };
+        tables.filter_map(mark).collect()
+    }
+
+    #[tokio::test]
+    async fn a_table_whose_topic_no_longer_adds_up_is_marked_and_an_ordinary_rename_is_not() {
+        let bed = Bed::new().await;
+        let publisher = bed.publisher().await;
+        for table in [
+            "back",
+            "computed",
+            "deleted",
+            "kept",
+            "keyed",
+            "\"old name\"",
+            "renamed",
+        ] {
+            let create = format!("CREATE TABLE {table} (id int PRIMARY KEY, k int NOT NULL)");
+            publisher
+                .run(&format!("{create}; INSERT INTO {table} VALUES (1, 2)"))
+                .await;
+        }
+        let pipeline = bed.set_up(&alone(&bed)).await;
+        let mut process = start(&pipeline, "run");
+        process.expect_in_log(MARKED).expect_in_log("trying again");
+        wait(&pipeline).await;
+        publisher
+            .run(
+                r#"ALTER TABLE back RENAME TO away; DELETE FROM away;
+                   ALTER TABLE away RENAME TO back;
+                   ALTER TABLE computed ADD n float8 DEFAULT random();
+                   ALTER TABLE kept ADD n int, ALTER k TYPE bigint;
+                   ALTER TABLE keyed DROP CONSTRAINT keyed_pkey, ADD PRIMARY KEY (k);
+                   DELETE FROM keyed; DROP TABLE "old name";
+                   ALTER TABLE renamed RENAME TO renamed2; UPDATE renamed2 SET k = 3"#,
+            )
+            .await;
+        wait(&pipeline).await;
+        publisher.run("CREATE TABLE old_name AS SELECT 1 id").await;
+        let deleted = topic(&bed, "deleted");
+        deleted.delete().await;
+        until("it is gone", PATIENCE, async || {
+            (!deleted.exists().await).then_some(())
+        })
+        .await;
+        deleted.create(1).await;
+        process.wait_for_log("its topic was deleted").await;
+        wait(&pipeline).await;
+        let expected = [
+            "back: some changes were published under another name",
+            "computed: it got a column whose values were computed for its existing rows",
+            "deleted: its topic was deleted",
+            "keyed: its key changed from (id) to (k)",
+            "old_name: its topic has events of an earlier export or table",
+        ];
+        assert_eq!(list_marks(&pipeline).await, expected);
+        pipeline
+            .run(&["export", "--again", "deleted"])
+            .await
+            .expect(0);
+        wait(&pipeline).await;
+        assert_eq!(events(&bed, "deleted").await, ["r 1 2"]);
+        assert_eq!(list_marks(&pipeline).await.len(), expected.len() - 1);
+        process.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn an_export_that_lost_its_state_stops_and_then_marks_its_tables() {
+        let bed = Bed::new().await;
+        let publisher = bed.publisher().await;
+        publisher
+            .run(&format!("{TABLE}; INSERT INTO t VALUES (1, 'a')"))
+            .await;
+        let mut pipeline = bed
+            .set_up(alone(&bed).text("export", "exclude_columns", "public.t.V"))
+            .await;
+        assert!(
+            pipeline
+                .run(&["check"])
+                .await
+                .expect(0)
+                .stdout
+                .contains("matches nothing")
+        );
+        pipeline.start_producer();
+        let mut exporter = start(&pipeline, "export");
+        wait(&pipeline).await;
+        let mut state = bed.topic.clone();
+        state.name = format!("{}.export.{}", state.name, bed.name);
+        state.delete().await;
+        publisher.run("DELETE FROM t").await;
+        exporter.expect_in_log("trying again");
+        assert_eq!(exporter.end_within(3 * PATIENCE).await, 20);
+        exporter.expect_in_log("does not exist");
+
+        let mut exporter = start(&pipeline, "export");
+        exporter.expect_in_log(MARKED);
+        assert!(
+            wait(&pipeline)
+                .await
+                .contains("events of an earlier export")
+        );
         exporter.terminate().await;
         pipeline.terminate().await;
     }

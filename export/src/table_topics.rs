@@ -1,0 +1,199 @@
+//! Keeps each table's topic in step with the table's state, and marks the table where it is not.
+//!
+//! The state holds the topic's id. Another id, or none, means that exported events are gone. Events
+//! in a topic to which the export has not written are of another table or an earlier export, whose
+//! rows may no longer exist.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use rdkafka::consumer::Consumer;
+use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
+use rdkafka::{Offset, TopicPartitionList};
+use walbraid_consumer::policy::Failure;
+use walbraid_debezium::topic_name;
+use walbraid_kafka::client::{self, Client, LastError, Probe};
+use walbraid_kafka::error::classify_call;
+use walbraid_kafka::topic::RECHECK_DELAY;
+use walbraid_schemas::Stop;
+use walbraid_schemas::inventory::TableName;
+
+use crate::config::ExportConfig;
+use crate::listing::{check_topic_names, mark_table};
+use crate::state::{ExportState, TableListing};
+use crate::topics::{REQUEST_TIMEOUT, TopicAdmin, with_privileges};
+
+/// The topics of one session.
+pub(crate) struct TableTopics<'a> {
+    config: &'a ExportConfig,
+    pub(crate) admin: TopicAdmin,
+    /// The table that writes to each topic. The key has `_` for `.`, which Kafka takes as equal.
+    owners: HashMap<String, TableName>,
+    /// Opened for the first topic that must be looked into.
+    reader: Option<Client<Probe>>,
+}
+
+impl<'a> TableTopics<'a> {
+    pub(crate) fn new(config: &'a ExportConfig, state: &ExportState) -> Result<Self, Failure> {
+        let written = state.tables().iter().filter(|(_, one)| one.has_events);
+        let current = written.filter(|(_, one)| one.listing != TableListing::Gone);
+        let owner = |(table, _): (&TableName, _)| (fold_topic(config, table), table.clone());
+        Ok(Self {
+            config,
+            admin: TopicAdmin::new(config)?,
+            owners: current.map(owner).collect(),
+            reader: None,
+        })
+    }
+
+    /// Makes a table's topic ready for its events.
+    pub(crate) async fn prepare_topic(
+        &mut self,
+        state: &mut ExportState,
+        table: &TableName,
+    ) -> Result<(), Failure> {
+        self.claim_topic(state, table).map_err(Failure::Definite)?;
+        // The topic of a table that has gone is not watched.
+        let entry = state.tables().get(table);
+        if entry.is_none_or(|one| one.topic_id.is_none() || one.listing == TableListing::Gone) {
+            let topic = name_topic(self.config, table);
+            self.admin.create_event_topic(self.config, &topic).await?;
+            self.compare_topics(state, std::slice::from_ref(table))
+                .await?;
+        }
+        if !state.tables().get(table).is_some_and(|one| one.has_events) {
+            state.change_table(table).has_events = true;
+        }
+        Ok(())
+    }
+
+    fn claim_topic(&mut self, state: &ExportState, table: &TableName) -> Result<(), Stop> {
+        let before = self
+            .owners
+            .insert(fold_topic(self.config, table), table.clone());
+        let is_current = |other: &TableName| {
+            let listing = state.tables().get(other).map(|one| one.listing);
+            listing.is_some_and(|one| one != TableListing::Gone) && self.config.includes(other)
+        };
+        check_topic_names(self.config, before.filter(is_current).iter().chain([table]))
+    }
+
+    /// Compares the topics of all current tables with their state. Returns whether one has gone.
+    pub(crate) async fn compare_all(&mut self, state: &mut ExportState) -> Result<bool, Failure> {
+        let current = state
+            .tables()
+            .iter()
+            .filter(|(_, one)| one.listing != TableListing::Gone);
+        let tables = Vec::from_iter(current.map(|(table, _)| table.clone()));
+        self.compare_topics(state, &tables).await
+    }
+
+    async fn compare_topics(
+        &mut self,
+        state: &mut ExportState,
+        tables: &[TableName],
+    ) -> Result<bool, Failure> {
+        let config = self.config;
+        let names = BTreeSet::from_iter(tables.iter().map(|table| name_topic(config, table)));
+        let mut ids = self.admin.find_ids(names.iter().cloned().collect()).await?;
+        let stored = |state: &ExportState, table| state.tables().get(table)?.topic_id.clone();
+        let is_missing = |table| !ids.contains_key(&name_topic(config, table));
+        // A broker that has just started may not know the topic yet.
+        if tables
+            .iter()
+            .any(|table| stored(state, table).is_some() && is_missing(table))
+        {
+            tokio::time::sleep(RECHECK_DELAY).await;
+            ids = self.admin.find_ids(names.into_iter().collect()).await?;
+        }
+        let mut has_loss = false;
+        for table in tables {
+            let (topic, before) = (name_topic(config, table), stored(state, table));
+            if before.as_ref() == ids.get(&topic) {
+                continue;
+            }
+            let entry = state.change_table(table);
+            entry.topic_id = ids.get(&topic).cloned();
+            has_loss |= before.is_some();
+            if before.is_some() && entry.has_events && !entry.awaits_all_rows() {
+                mark_table(state, table, "its topic was deleted");
+            } else if before.is_none()
+                && !entry.has_events
+                // An export with a start LSN continues the topics of another program.
+                && config.start_lsn.is_none()
+                && self.has_committed_record(topic).await?
+            {
+                mark_table(
+                    state,
+                    table,
+                    "its topic has events of an earlier export or table",
+                );
+            }
+        }
+        Ok(has_loss)
+    }
+
+    /// Offsets do not tell: an exporter that was killed leaves aborted records.
+    async fn has_committed_record(&mut self, topic: String) -> Result<bool, Failure> {
+        let reader = match &self.reader {
+            Some(reader) => reader,
+            None => {
+                let mut settings = self.config.configure_reading();
+                client::limit_fetch(&mut settings, 64 << 10);
+                settings
+                    .set("queued.max.messages.kbytes", "256")
+                    .set("fetch.wait.max.ms", "5");
+                let reader = client::create::<_, Probe>(&settings, LastError::default())?;
+                self.reader.insert(reader.into())
+            }
+        };
+        let reader = Arc::clone(reader);
+        let read = move || {
+            let found = read_first_record(&reader, &topic);
+            found.map_err(|error| with_privileges(classify_call(&error, Some(&topic))).into())
+        };
+        tokio::task::spawn_blocking(read)
+            .await
+            .unwrap_or(Err(Failure::Shutdown))
+    }
+}
+
+/// Whether any partition has a committed record.
+fn read_first_record(reader: &Probe, topic: &str) -> KafkaResult<bool> {
+    let metadata = reader.fetch_metadata(Some(topic), REQUEST_TIMEOUT)?;
+    let mut list = TopicPartitionList::new();
+    for partition in metadata.topics().iter().flat_map(|one| one.partitions()) {
+        let (first, end) =
+            walbraid_kafka::topic::watermarks(reader, topic, partition.id(), REQUEST_TIMEOUT)?;
+        if first < end {
+            list.add_partition_offset(topic, partition.id(), Offset::Beginning)?;
+        }
+    }
+    if list.count() == 0 {
+        return Ok(false);
+    }
+    reader.assign(&list)?;
+    let (mut unread, deadline) = (list.count(), Instant::now() + 6 * REQUEST_TIMEOUT);
+    let found = loop {
+        match reader.poll(Duration::from_millis(100)) {
+            Some(Ok(_)) => break Ok(true),
+            Some(Err(KafkaError::PartitionEOF(_))) if unread == 1 => break Ok(false),
+            Some(Err(KafkaError::PartitionEOF(_))) => unread -= 1,
+            _ if Instant::now() > deadline => {
+                break Err(KafkaError::MessageConsumption(Code::OperationTimedOut));
+            }
+            _ => {}
+        }
+    };
+    reader.unassign()?;
+    found
+}
+
+fn name_topic(config: &ExportConfig, table: &TableName) -> String {
+    topic_name(&config.events, &table.schema, &table.name)
+}
+
+fn fold_topic(config: &ExportConfig, table: &TableName) -> String {
+    name_topic(config, table).replace('.', "_")
+}
