@@ -25,6 +25,7 @@ pub(crate) enum SchemaFeature {
     Conflicts,
     Ddl,
     Holds,
+    Horizons,
     Lanes,
     OutOfSync,
     TableSync,
@@ -36,7 +37,7 @@ impl SchemaFeature {
     fn required_version(self) -> i32 {
         match self {
             Self::Conflicts | Self::Holds | Self::Lanes | Self::OutOfSync | Self::TableSync => 4,
-            Self::Ddl | Self::TrackingGaps => 5,
+            Self::Ddl | Self::Horizons | Self::TrackingGaps => 5,
         }
     }
 }
@@ -76,6 +77,7 @@ pub const STEPS: [&str; VERSION as usize] = [
         include_str!("schema/version_5/writer_views.sql"),
         include_str!("schema/version_5/missed_updates.sql"),
         include_str!("schema/version_5/deferred_ddl.sql"),
+        include_str!("schema/version_5/two_way_copies.sql"),
         include_str!("schema/version_5/finish.sql"),
     ),
 ];
