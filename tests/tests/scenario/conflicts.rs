@@ -1,5 +1,8 @@
 //! Apply conflicts: detection, resolution, skipping, and two-way replication.
 
+mod administration;
+mod copies;
+mod joining;
 mod long;
 mod marks;
 mod mesh;

@@ -48,6 +48,15 @@ mod long {
         mesh.drain().await;
         let reported = b.value("SELECT object FROM walbraid.ddl_reports").await;
         assert_eq!(reported, "a range for sequence public.numbered_id_seq");
+        // Equal schemas do not settle it.
+        let stream = mesh.stream(A, B);
+        stream.run(&["schema", "apply", "--yes"]).await;
+        let diff = stream.run(&["schema", "diff"]).await.stdout;
+        assert!(diff.contains(&reported), "{diff}");
+        assert!(
+            !b.holds("SELECT is_compared FROM walbraid.ddl_reports")
+                .await
+        );
         mesh.finish().await;
     }
 
