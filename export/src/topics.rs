@@ -27,9 +27,8 @@ const STATE_SETTINGS: [(&str, &str); 3] = [
 
 /// The privileges of an export.
 pub(crate) const PRIVILEGES_HINT: &str = "An export needs READ on the stream's topics and WRITE on \
-    its control topic; CREATE, READ and WRITE on the table topics; and, under the name of its \
-    state topic, \
-    CREATE, READ and WRITE on the topic, READ on the group and WRITE on the transactional id.";
+    its control topic, and CREATE, READ and WRITE on its table topics and its state topic. Under \
+    the name of the latter, it needs READ on the group and WRITE on the transactional id.";
 
 /// A client for the export's topics.
 pub(crate) struct TopicAdmin(Client<AdminClient<LastError>>);

@@ -43,9 +43,10 @@ pub(crate) async fn run(config: &Config, options: &ExportArgs) -> Result<(), Sto
 
 /// The error of `walbraid resync` for a stream that has only an export.
 pub(crate) fn refuse_resync() -> Stop {
-    Stop::new(StopKind::Usage, "resync needs a subscriber, and \"subscriber.url\" is not set").hint(
-        "To export tables again, run \"walbraid export --again TABLE\". If the slot or the topic of \
-         a stream without a subscriber is lost, run \"walbraid teardown\" and \"walbraid setup\".",
+    let message = "resync needs a subscriber, and \"subscriber.url\" is not set";
+    Stop::new(StopKind::Usage, message).hint(
+        "To export tables again, run \"walbraid export --again TABLE\". If a stream without a \
+         subscriber has lost its slot or topic, run \"walbraid teardown\" and \"walbraid setup\".",
     )
 }
 
