@@ -8,6 +8,7 @@ mod local;
 mod mark;
 mod marker;
 pub(crate) mod narrowing;
+pub(crate) mod old_shape;
 mod snapshot;
 mod store;
 

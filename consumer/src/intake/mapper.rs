@@ -319,10 +319,13 @@ impl RecordMapper {
             .poll(&mut catalog.session, &outlet.stop)
             .await;
         if self.admission.urgent_poll_at().is_none() || Instant::now() >= catalog.due_at {
-            if catalog.check(&outlet.stop).await? {
+            let has_changed = catalog.check(&outlet.stop).await?;
+            if has_changed {
                 outlet.tables_changed();
             }
-            self.marks.refresh(&mut catalog.session, &outlet.stop).await;
+            self.marks
+                .refresh(&mut catalog.session, has_changed, &outlet.stop)
+                .await;
             if let Some(sequences) = &mut self.sequences {
                 Box::pin(sequences.refresh(&mut catalog.session, &outlet.stop)).await;
             }
@@ -440,7 +443,7 @@ impl RecordMapper {
         if self.admission.skips(part) {
             Box::pin(self.divert_part(part, &mut targets, &outlet.stop)).await?;
         }
-        self.marks.mark_narrowed(part, &targets);
+        self.marks.check_part(part, &targets);
         Ok((envelope, targets))
     }
 

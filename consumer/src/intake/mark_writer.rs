@@ -10,23 +10,35 @@ use crate::error::{Failure, in_time};
 use crate::intake::catalog_session::CatalogSession;
 use crate::out_of_sync::MarkTracker;
 use crate::out_of_sync::narrowing::NarrowingDetector;
+use crate::out_of_sync::old_shape::OldShapeDetector;
 
 /// The marks of the mapper's stream.
 pub(super) struct MarkWriter {
     pub(super) tracker: MarkTracker,
     narrowing: NarrowingDetector,
+    /// Set in two-way replication.
+    old_shape: Option<OldShapeDetector>,
+    /// The catalog has changed since `old_shape` last compared its mappings.
+    has_outdated_mappings: bool,
 }
 
 impl MarkWriter {
     pub(super) fn new(tracker: MarkTracker) -> Self {
         Self {
+            old_shape: tracker.is_two_way().then(OldShapeDetector::default),
+            has_outdated_mappings: false,
             tracker,
             narrowing: NarrowingDetector::default(),
         }
     }
 
-    /// Queues a mark for each column that would change a value of `part`.
-    pub(super) fn mark_narrowed(&mut self, part: &Part, targets: &[Target]) {
+    /// Queues a mark for each column that would change a value of `part`, or that its rows lack.
+    pub(super) fn check_part(&mut self, part: &Part, targets: &[Target]) {
+        if let Some(old_shape) = &mut self.old_shape {
+            for mark in old_shape.check_part(part, targets) {
+                self.tracker.repeat_mark(mark);
+            }
+        }
         for narrowed in self.narrowing.check(part, targets) {
             let table = narrowed.mapped.table();
             let name = TableName::new(table.schema.as_str(), table.name.as_str());
@@ -58,8 +70,22 @@ impl MarkWriter {
         }
     }
 
-    /// Notices marks that were cleared. After an error, the next call tries again.
-    pub(super) async fn refresh(&mut self, session: &mut CatalogSession, stop: &CancellationToken) {
+    /// Notices marks that were cleared, and those that a change of the catalog causes. After an
+    /// error, the next call tries again.
+    pub(super) async fn refresh(
+        &mut self,
+        session: &mut CatalogSession,
+        has_catalog_changed: bool,
+        stop: &CancellationToken,
+    ) {
+        self.has_outdated_mappings |= has_catalog_changed;
+        if let Some(old_shape) = self
+            .old_shape
+            .as_mut()
+            .filter(|_| !self.has_outdated_mappings)
+        {
+            old_shape.confirm_mappings();
+        }
         if let Some(Err(failure)) = stop.run_until_cancelled(self.try_save(session)).await {
             let error = failure.into_stop().message;
             tracing::debug!(error, "could not refresh the out-of-sync marks");
@@ -70,6 +96,16 @@ impl MarkWriter {
         let limit = session.answer_limit;
         let save = async {
             let open = session.take().await?;
+            if let Some(old_shape) = self
+                .old_shape
+                .as_mut()
+                .filter(|_| self.has_outdated_mappings)
+            {
+                for mark in old_shape.check_mappings(&open).await? {
+                    self.tracker.mark(mark);
+                }
+            }
+            self.has_outdated_mappings = false;
             self.tracker.save(&open).await?;
             session.put_back(open);
             Ok(())

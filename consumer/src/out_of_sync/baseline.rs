@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use tokio_postgres::Client;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::{
-    self, ColumnHistory, Difference, Inventory, Member, Remedy, TableName,
+    self, ColumnHistory, Difference, Entry, Inventory, Member, Remedy, TableName,
 };
 
 use super::local::{self, LocalTables};
@@ -122,6 +122,16 @@ impl Baseline {
             let reason = "on the publisher, it was replaced by another table";
             marks.push(Mark::new(table.clone(), "replaced", reason));
         }
+        if options.is_two_way() {
+            for member in next
+                .members
+                .iter()
+                .filter(|one| self.was_emptied(one, &known))
+            {
+                let reason = "on the publisher, it may have been truncated before it was published";
+                marks.push(Mark::new(member.target().clone(), "added", reason));
+            }
+        }
         marks.retain(|mark| {
             let (schema, name) = (&mark.table.schema, &mark.table.name);
             let is_skipped = is_work_table(schema, name) && local.oid(&mark.table).is_none();
@@ -131,6 +141,15 @@ impl Baseline {
             mark.seen_lsn = Some(Lsn(next.taken.1));
         }
         marks
+    }
+
+    /// Whether a table that was not published got a new file before it joined without rows. In
+    /// two-way replication, it may have held this node's rows.
+    fn was_emptied(&self, member: &Member, known: &HashSet<u32>) -> bool {
+        matches!(member.entry, Entry::Empty | Entry::FilledLater)
+            && member.file != member.oid
+            && member.oid <= self.inventory.last_oid
+            && !known.contains(&member.oid)
     }
 
     fn mark(&self, difference: &Difference<'_>, local: &LocalTables) -> Option<Mark> {
@@ -232,4 +251,33 @@ fn namesake(member: &Member, local: &LocalTables) -> Option<u32> {
     local
         .oid(&member.table)
         .filter(|oid| local.belongs(*oid, member.target()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_that_was_truncated_before_it_joined_is_marked_only_in_two_way_replication() {
+        let count_marks = |file: u32, is_two_way: bool| {
+            let (mut baseline, mut options) = (Baseline::default(), Options::default());
+            baseline.inventory.last_oid = 20_000;
+            options
+                .conflicts
+                .feedback_slots
+                .extend(is_two_way.then(|| "back".to_owned()));
+            let (mut next, mut member) = (Inventory::default(), Member::default());
+            (member.oid, member.file, member.entry) = (20_000, file, Entry::Empty);
+            member.routes.push((1, 1));
+            next.members.push(member);
+            baseline
+                .marks(&next, &LocalTables::default(), &options)
+                .len()
+        };
+        assert_eq!(count_marks(20_001, true), 1);
+        assert_eq!(
+            (count_marks(20_000, true), count_marks(20_001, false)),
+            (0, 0)
+        );
+    }
 }

@@ -79,10 +79,18 @@ impl MarkTracker {
         self.needs_save = true;
     }
 
-    /// Queues a mark for a column that changed a value. Every record may repeat it, so a mark that
-    /// is known already waits for the next periodic save.
+    /// Queues a mark for a column that changed a value.
     pub(crate) fn mark_narrowed(&mut self, table: TableName, column: &str, reason: String) {
-        let mark = Mark::new(table, NARROWED, reason).about(column);
+        self.repeat_mark(Mark::new(table, NARROWED, reason).about(column));
+    }
+
+    pub(crate) fn is_two_way(&self) -> bool {
+        self.options.is_two_way()
+    }
+
+    /// Queues a mark that every record may repeat. One that is known already waits for the next
+    /// periodic save.
+    pub(crate) fn repeat_mark(&mut self, mark: Mark) {
         let is_new = self.reported.iter().all(|known| known.key() != mark.key());
         let needs_save = self.needs_save || is_new;
         self.mark(mark);

@@ -75,6 +75,40 @@ mod long {
     }
 
     #[tokio::test]
+    async fn a_late_key_and_rows_from_before_a_new_column_mark_their_tables() {
+        let (mut mesh, a, b) = lagging_pair("SELECT").await;
+        let create = "CREATE TABLE late (id int); ALTER TABLE late REPLICA IDENTITY FULL";
+        for node in [&a, &b] {
+            node.run(create).await;
+        }
+        let consumer = mesh.stream(B, A).consumer.take();
+        consumer.unwrap().terminate().await;
+        race(&a, &b, "late", 5).await;
+        a.run("INSERT INTO quiet VALUES (1)").await;
+        for node in [&a, &b] {
+            node.run("ALTER TABLE late ADD PRIMARY KEY (id)").await;
+            node.run("ALTER TABLE quiet ADD at timestamptz DEFAULT now()")
+                .await;
+        }
+        mesh.stream(A, B).start_producer();
+        mesh.stream(A, B).catch_up().await;
+        let marks = "SELECT string_agg(table_name || ' ' || cause, ', ' ORDER BY table_name)
+            FROM walbraid.out_of_sync";
+        assert_eq!(
+            b.value(marks).await,
+            "late untracked_deletes, quiet old_shape"
+        );
+
+        // The consumer has mapped this table, and gets a row before it notices the column.
+        a.run("INSERT INTO t VALUES (1)").await;
+        mesh.stream(A, B).catch_up().await;
+        b.run("ALTER TABLE t ADD w int DEFAULT 1").await;
+        a.run("INSERT INTO t VALUES (2)").await;
+        let is_marked = "EXISTS (SELECT FROM walbraid.out_of_sync WHERE table_name = 't')";
+        until_holds(&b, &format!("SELECT {is_marked}")).await;
+    }
+
+    #[tokio::test]
     async fn without_the_event_trigger_only_a_table_written_too_early_is_marked() {
         let (mut mesh, a, b) = lagging_pair(NO_EVENT_TRIGGER).await;
         for (from, to) in [(A, B), (B, A)] {

@@ -75,7 +75,8 @@ DECLARE
     is_clean boolean;
 BEGIN
     FOR one IN
-        SELECT c.oid, relname, (SELECT nspname FROM pg_namespace WHERE oid = relnamespace)
+        SELECT c.oid, relname, relreplident,
+            (SELECT nspname FROM pg_namespace WHERE oid = relnamespace)
         FROM pg_class c
         WHERE c.oid = ANY (tables) AND relkind IN ('r', 'p') AND relpersistence = 'p'
     LOOP
@@ -85,9 +86,11 @@ BEGIN
             IF state.enabled_since < 'infinity'
                 AND NOT (state.fits_key AND walbraid.has_current_function(one.oid))
             THEN
-                -- A peer stops at a DELETE from a table without a key.
-                PERFORM walbraid.track_table(
-                    one.oid, CASE WHEN state.was_keyless THEN state.enabled_since END);
+                -- Without a key, only REPLICA IDENTITY FULL allows deletes and key changes.
+                PERFORM walbraid.track_table(one.oid, CASE
+                    WHEN state.was_keyless AND one.relreplident <> 'f' AND NOT EXISTS (
+                        SELECT FROM walbraid.tombstones WHERE relation = one.oid)
+                    THEN state.enabled_since END);
             END IF;
         ELSIF NOT EXISTS (SELECT FROM walbraid.tracking_starts WHERE relation = one.oid)
             AND EXISTS (
