@@ -88,3 +88,25 @@ impl ExportMetrics {
         metrics
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use prometheus_client::encoding::text::encode;
+
+    use super::*;
+
+    #[test]
+    fn the_alerts_use_only_metrics_that_are_exposed() {
+        let (mut registry, mut text) = (Registry::default(), String::new());
+        ExportMetrics::register(&mut registry, "shop");
+        encode(&mut text, &registry).unwrap();
+        let alerts = include_str!("../../compose/monitoring/alerts.yaml");
+        let words = alerts.split(|letter| !matches!(letter, 'a'..='z' | '_'));
+        let names = Vec::from_iter(words.filter(|word| word.starts_with("walbraid_export_")));
+        assert!(!names.is_empty());
+        for name in names {
+            let series = format!("\n{name}{{stream=\"shop\"}}");
+            assert!(text.contains(&series), "{name} is not in\n{text}");
+        }
+    }
+}

@@ -36,7 +36,7 @@ const TOPICS_INTERVAL: Duration = Duration::from_secs(10);
 /// The shortest time between two requests for an inventory.
 const INVENTORY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What all sessions of a process share.
+/// The settings and counters that all sessions of a process share.
 pub(crate) struct SessionContext {
     pub(crate) config: ExportConfig,
     pub(crate) metrics: ExportMetrics,

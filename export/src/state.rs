@@ -77,7 +77,7 @@ pub(crate) struct SplitTransaction {
     pub(crate) changes: u64,
 }
 
-/// What the export knows about one table.
+/// The export's state of one table.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
 pub(crate) struct TableState {

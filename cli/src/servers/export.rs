@@ -1,4 +1,4 @@
-//! What several commands need to know about the export.
+//! The export's tables, state and errors, for the commands that cover it.
 
 use walbraid_export::{ExportConfig, ExportStatus, ExportWatch, MARK_HINT, check_topic_names};
 use walbraid_schemas::inventory::TableName;

@@ -233,8 +233,9 @@ mod tests {
             .iter()
             .flat_map(|asking| asking.split(|letter| !matches!(letter, 'a'..='z' | '_')))
             .filter(|word| word.starts_with("walbraid_"));
-        // Those of the producer are looked at there.
-        for name in words.filter(|word| !word.starts_with("walbraid_producer_")) {
+        // The producer and the export test their own.
+        let others = ["walbraid_producer_", "walbraid_export_"];
+        for name in words.filter(|word| !others.iter().any(|other| word.starts_with(other))) {
             assert!(
                 text.contains(&format!("\n{name}{{")),
                 "{name} is not in\n{text}"

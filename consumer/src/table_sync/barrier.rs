@@ -141,7 +141,7 @@ impl PeerBarrier {
             .map_or(Duration::ZERO, |(_, since)| since.elapsed())
     }
 
-    /// What the last poll was waiting for, as a clause.
+    /// The condition that the last poll was waiting for, as a clause.
     pub fn awaited(&self) -> &str {
         &self.awaited
     }

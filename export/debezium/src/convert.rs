@@ -12,7 +12,7 @@ use crate::parse::decimal::{DecimalText, strip_currency};
 use crate::parse::{ValueProblem, parse_number, temporal};
 use crate::writer::{Presence, Syntax, ValueWriter, name_non_finite, push_integer};
 
-/// What Debezium writes in place of an unchanged TOAST value.
+/// The text that Debezium writes in place of an unchanged TOAST value.
 const PLACEHOLDER: &[u8] = b"__debezium_unavailable_value";
 /// The version 3 UUID of [`PLACEHOLDER`].
 const UUID_PLACEHOLDER: &[u8] = b"b68a35a7-17ad-35b3-af2a-ae46edb4545a";

@@ -56,7 +56,7 @@ pub(crate) struct ArrayType {
     pub(crate) placeholder: Option<ArrayPlaceholder>,
 }
 
-/// What an array holds in place of an unchanged TOAST value.
+/// The content of an array in place of an unchanged TOAST value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ArrayPlaceholder {
     /// The placeholder of its element type.

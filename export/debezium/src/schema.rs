@@ -117,7 +117,7 @@ impl ConnectSchema {
     }
 }
 
-/// What surrounds each key or each value of a topic.
+/// The bytes around each key or each value of a topic.
 #[derive(Debug)]
 pub(crate) enum RecordFrame {
     /// A zero byte and the registry's id for `schema` precede the data.

@@ -82,7 +82,7 @@ pub enum DecimalMode {
     String,
 }
 
-/// What to do with a column whose type Debezium does not support.
+/// The treatment of a column whose type Debezium does not support.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum UnknownTypeMode {

@@ -1,4 +1,4 @@
-//! What the publisher's catalog knows about a table and pgoutput does not send.
+//! A table's facts: the parts of its catalog entry that pgoutput does not send.
 //!
 //! The export needs these facts to derive Debezium's schemas. The producer reads them with
 //! [`QUERY`] and writes them to the topic as JSON, in which unknown members are ignored.

@@ -1,4 +1,4 @@
-//! What a two-way pair costs apart from its throughput: on a hot key, and while it is idle.
+//! The costs of a two-way pair apart from its throughput: on a hot key, and while it is idle.
 
 use std::time::Duration;
 

@@ -9,7 +9,7 @@ use crate::report::time::rfc3339;
 use crate::servers::copy_targets::count;
 use crate::servers::export::describe_marks;
 
-/// What Kafka knows about the export.
+/// The export's state and liveness, as Kafka has them.
 pub(super) struct ExportReport {
     prefix: String,
     status: ExportStatus,

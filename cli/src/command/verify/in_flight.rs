@@ -21,7 +21,7 @@ const ROUNDS_MAX: u32 = 60;
 /// The search ends after this many consecutive rounds that clear no row.
 const IDLE_ROUNDS_MAX: u32 = 10;
 
-/// What a round found out about a table's differences.
+/// A round's findings about a table's differences.
 #[derive(Clone, Copy, Default)]
 struct RecheckOutcome {
     has_cleared: bool,

@@ -35,7 +35,7 @@ mod long {
         Join,
     }
 
-    /// What the writers and the administrator share.
+    /// The state that the writers and the administrator share.
     struct Workload {
         /// Each table that takes writes, with its lowest key.
         tables: RefCell<Vec<(String, u32)>>,
