@@ -74,7 +74,11 @@ pub async fn run(config: &Path, arguments: &[&str]) -> Outcome {
 pub async fn run_under(variables: &[(&str, &str)], config: &Path, arguments: &[&str]) -> Outcome {
     let mut command = command(config, arguments);
     command.envs(variables.iter().copied());
-    let output = timeout(2 * PATIENCE, command.output()).await;
+    // A command with a timeout of its own gets that long.
+    let mut after = arguments.iter().skip_while(|one| **one != "--timeout");
+    let own = after.nth(1).and_then(|seconds| seconds.parse().ok());
+    let limit = PATIENCE + own.map_or(PATIENCE, Duration::from_secs).max(PATIENCE);
+    let output = timeout(limit, command.output()).await;
     let Output {
         status,
         stdout,

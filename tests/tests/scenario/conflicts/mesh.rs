@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use tokio::sync::{Mutex, MutexGuard};
+use tokio::sync::{Semaphore, SemaphorePermit};
 use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
 use walbraid_tests::config::Config;
 use walbraid_tests::session::Session;
@@ -17,8 +17,8 @@ pub(super) const B: usize = 1;
 pub(super) const C: usize = 2;
 
 /// A mesh runs up to twelve processes, and each of its walsenders decodes the WAL of all tests on
-/// its server. Several at once overload a small machine.
-static ONE_MESH: Mutex<()> = Mutex::const_new(());
+/// its server. Many at once overload a small machine, so each takes a permit for each node.
+static NODES: Semaphore = Semaphore::const_new(4);
 
 /// A full mesh under `last_update_wins`. A is on the stack's publisher, the rest on its subscriber.
 pub(super) struct Mesh {
@@ -27,7 +27,7 @@ pub(super) struct Mesh {
     /// One for each stream, for its name and topic.
     pub(super) beds: Vec<Bed>,
     _stack: Stack,
-    _turn: MutexGuard<'static, ()>,
+    _turn: SemaphorePermit<'static>,
 }
 
 impl Mesh {
@@ -38,7 +38,7 @@ impl Mesh {
         schema: &str,
         adjust: impl Fn(&mut Config),
     ) -> Self {
-        let turn = ONE_MESH.lock().await;
+        let turn = NODES.acquire_many(nodes as u32).await.unwrap();
         let pairs = (0..nodes).flat_map(|from| (0..nodes).map(move |to| (from, to)));
         let pairs: Vec<_> = pairs.filter(|(from, to)| from != to).collect();
         let beds = join_all(pairs.iter().map(|_| Bed::on(stack.between(&stack, &stack)))).await;
