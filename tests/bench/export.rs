@@ -150,7 +150,8 @@ async fn compare_throughput(rounds: u32, transactions: u64) -> bool {
             }
         }
     }
-    let [ours, theirs] = readers;
+    // The first readers have already reported an earlier end of their topics.
+    let [ours, theirs] = prefixes.map(|prefix| open_reader(&bed, prefix, "sold"));
     assert_eq!(count_events(ours).await, written * EVENTS_PER_TABLE);
     let repeated = count_events(theirs).await - written * EVENTS_PER_TABLE;
     let megabytes = peak_resident_bytes(worker.pid()).unwrap() / 1_000_000;

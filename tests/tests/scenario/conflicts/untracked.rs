@@ -77,7 +77,7 @@ mod long {
     #[tokio::test]
     async fn a_late_key_and_rows_from_before_a_new_column_mark_their_tables() {
         let (mut mesh, a, b) = lagging_pair("SELECT").await;
-        let create = "CREATE TABLE late (id int); ALTER TABLE late REPLICA IDENTITY FULL";
+        let create = "CREATE TABLE late (id int, v int); ALTER TABLE late REPLICA IDENTITY FULL";
         for node in [&a, &b] {
             node.run(create).await;
         }
