@@ -76,7 +76,7 @@ impl<'a> ExportWait<'a> {
                 Err(stop) if stop.kind != StopKind::KafkaUnreachable => return Err(stop),
                 // The first exporter creates it, if the stream exists.
                 Ok(None) if !self.has_stream().await => {
-                    return require_state(self.export).await.map(drop);
+                    require_state(self.export).await?;
                 }
                 _ => sleep(CREATION_POLL).await,
             }
