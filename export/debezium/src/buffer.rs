@@ -28,7 +28,7 @@ pub(crate) struct EventEntry {
 /// One Kafka record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Event<'a> {
+pub struct KafkaEvent<'a> {
     /// The key. A table without a key, and a TRUNCATE, have none.
     pub key: Option<&'a [u8]>,
     /// The value. A tombstone has none.
@@ -82,9 +82,9 @@ impl EventBuffer {
     }
 
     /// The events, oldest first.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = Event<'_>> {
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = KafkaEvent<'_>> {
         let slice = |range: &Range<usize>| &self.bytes[range.clone()];
-        self.entries.iter().map(move |entry| Event {
+        self.entries.iter().map(move |entry| KafkaEvent {
             key: entry.key.as_ref().map(slice),
             value: entry.value.as_ref().map(slice),
             header: entry.header.as_ref().map(|(name, range)| EventHeader {

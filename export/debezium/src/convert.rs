@@ -10,7 +10,7 @@ use crate::parse::array::{ArrayReader, push_hstore_json};
 use crate::parse::binary::{push_bits, push_hex, read_srid};
 use crate::parse::decimal::{DecimalText, strip_currency};
 use crate::parse::{ValueProblem, parse_number, temporal};
-use crate::writer::{Presence, Syntax, ValueWriter, name_non_finite, push_integer};
+use crate::writer::{ValuePresence, ValueSyntax, ValueWriter, name_non_finite, push_integer};
 
 /// The text that Debezium writes in place of an unchanged TOAST value.
 const PLACEHOLDER: &[u8] = b"__debezium_unavailable_value";
@@ -178,7 +178,9 @@ fn write_decimal(
             decimal.push_text(scale, converted)?;
             writer.write_string(converted);
         }
-        (DecimalMode::Precise, Ok(decimal), Some(scale)) if writer.syntax == Syntax::Header => {
+        (DecimalMode::Precise, Ok(decimal), Some(scale))
+            if writer.syntax == ValueSyntax::Header =>
+        {
             decimal.push_text(scale, writer.out)?;
         }
         (DecimalMode::Precise, Ok(decimal), Some(scale)) => {
@@ -216,9 +218,11 @@ fn write_point(
     }
     writer
         .begin_field("wkb")
-        .mark_present(Presence::Optional)
+        .mark_present(ValuePresence::Optional)
         .write_bytes(wkb);
-    writer.begin_field("srid").write_null(Presence::Optional);
+    writer
+        .begin_field("srid")
+        .write_null(ValuePresence::Optional);
     writer.end_struct();
     Ok(())
 }
@@ -243,7 +247,7 @@ fn write_array(
                     scratch,
                 )?;
             }
-            (None, Presence::Required) => return Err(ValueProblem::NullElement),
+            (None, ValuePresence::Required) => return Err(ValueProblem::NullElement),
             (None, presence) => writer.write_null(presence),
         }
     }

@@ -5,7 +5,7 @@ use walbraid_schemas::Table;
 use crate::field_type::enum_schema;
 use crate::schema::ConnectType::{Int64, String};
 use crate::schema::{ConnectSchema, ConnectType};
-use crate::writer::Presence::{Optional, OptionalWithDefault};
+use crate::writer::ValuePresence::{Optional, OptionalWithDefault};
 use crate::writer::{ValueWriter, push_digits};
 use crate::{EventSource, SnapshotMark};
 

@@ -5,7 +5,7 @@ use walbraid_schemas::Column;
 use walbraid_schemas::table::facts::{ColumnFacts, TypeFacts};
 
 use crate::schema::{ConnectSchema, ConnectType, DECIMAL, PRECISION};
-use crate::writer::Presence;
+use crate::writer::ValuePresence;
 use crate::{DecimalMode, EventSettings, UnknownTypeMode};
 
 /// How the values of a column are converted.
@@ -50,7 +50,7 @@ pub(crate) enum TimeUnit {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ArrayType {
     pub(crate) element: FieldType,
-    pub(crate) presence: Presence,
+    pub(crate) presence: ValuePresence,
     /// The characters that can separate elements in the text form.
     pub(crate) delimiters: &'static [u8],
     pub(crate) placeholder: Option<ArrayPlaceholder>,
@@ -108,7 +108,7 @@ pub(crate) fn map_column(
         Some(name) => map(name, element_facts).and_then(|mapping| {
             let is_enum = element_facts.is_some_and(|element| element.labels.is_some());
             let presence = if is_enum {
-                Presence::Required
+                ValuePresence::Required
             } else {
                 element_presence(name)?
             };
@@ -122,7 +122,9 @@ pub(crate) fn map_column(
         (UnknownTypeMode::Stop | UnknownTypeMode::Omit, _) => None,
         (UnknownTypeMode::Text, _) => Some(map_as_text()),
         (UnknownTypeMode::Bytes, None) => Some(bytes()),
-        (UnknownTypeMode::Bytes, Some(name)) => Some(map_array(&name, bytes(), Presence::Required)),
+        (UnknownTypeMode::Bytes, Some(name)) => {
+            Some(map_array(&name, bytes(), ValuePresence::Required))
+        }
     })
 }
 
@@ -296,20 +298,20 @@ fn map_extension(name: &str) -> Option<TypeMapping> {
 }
 
 /// Whether Debezium's array of a supported type can hold NULL, or `None` if it has no such array.
-fn element_presence(element_name: &str) -> Option<Presence> {
+fn element_presence(element_name: &str) -> Option<ValuePresence> {
     match strip_schema(element_name) {
         "money" | "name" | "interval" | "bit" | "varbit" | "xml" | "point" => None,
-        "tsvector" | "isbn" | "vector" | "halfvec" => Some(Presence::Required),
-        _ => Some(Presence::Optional),
+        "tsvector" | "isbn" | "vector" | "halfvec" => Some(ValuePresence::Required),
+        _ => Some(ValuePresence::Optional),
     }
 }
 
 fn map_array(
     element_name: &str,
     (element, mut items): TypeMapping,
-    presence: Presence,
+    presence: ValuePresence,
 ) -> TypeMapping {
-    items.is_optional = presence != Presence::Required;
+    items.is_optional = presence != ValuePresence::Required;
     let delimiters: &[u8] = match element_name {
         "pg_catalog.box" => b";",
         // PostGIS declares a colon. Neither character occurs in a geometry's text.

@@ -26,7 +26,7 @@ mod tests;
 mod transaction;
 mod writer;
 
-pub use buffer::{Event, EventBuffer, EventHeader};
+pub use buffer::{EventBuffer, EventHeader, KafkaEvent};
 pub use change::{EncodeError, EventSource, OldRow, RowChange, SnapshotMark};
 pub use names::topic_name;
 pub use settings::{DecimalMode, EventFormat, EventSettings, UnknownTypeMode};

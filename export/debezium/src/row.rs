@@ -9,7 +9,7 @@ use crate::field_type::{FieldType, map_as_text, map_column};
 use crate::names::field_name;
 use crate::parse::ValueProblem;
 use crate::schema::{ConnectSchema, ConnectType};
-use crate::writer::{Presence, Syntax, ValueWriter};
+use crate::writer::{ValuePresence, ValueSyntax, ValueWriter};
 use crate::{EncodeError, EventFormat, EventSettings, UnknownTypeMode, refusal};
 
 /// The encoder of one struct.
@@ -24,7 +24,7 @@ struct FieldEncoder {
     column: usize,
     name: Box<str>,
     field_type: FieldType,
-    presence: Presence,
+    presence: ValuePresence,
     /// The encoded value of a NOT NULL column in an old key, which lacks the other columns.
     filler: Option<Box<[u8]>>,
 }
@@ -91,10 +91,10 @@ impl RowEncoder {
                     Some(filler) => writer.mark_present(presence).out.extend_from_slice(filler),
                     None => writer.write_null(presence),
                 },
-                (Value::Null, Presence::Required) if is_identity_key(table, field.column) => {
+                (Value::Null, ValuePresence::Required) if is_identity_key(table, field.column) => {
                     return Err(refuse(ValueProblem::Malformed).into());
                 }
-                (Value::Null, Presence::Required) => {
+                (Value::Null, ValuePresence::Required) => {
                     return Err(EncodeError::NullInRequired {
                         column: column.name.clone(),
                     });
@@ -147,8 +147,8 @@ impl FieldEncoder {
         let encode_default = |syntax| encode_constant(&field_type, default.as_deref()?, syntax);
         schema.is_optional |= !is_required;
         schema.default = encode_default(match settings.format {
-            EventFormat::Avro => Syntax::AvroDefault,
-            EventFormat::Json => Syntax::Json,
+            EventFormat::Avro => ValueSyntax::AvroDefault,
+            EventFormat::Json => ValueSyntax::Json,
         });
         let filler = if is_required {
             let (zero_type, zero) = choose_zero(&field_type);
@@ -168,7 +168,7 @@ impl FieldEncoder {
     }
 }
 
-fn encode_constant(field_type: &FieldType, text: &str, syntax: Syntax) -> Option<Vec<u8>> {
+fn encode_constant(field_type: &FieldType, text: &str, syntax: ValueSyntax) -> Option<Vec<u8>> {
     let mut out = Vec::new();
     let mut writer = ValueWriter {
         syntax,

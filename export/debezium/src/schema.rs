@@ -10,7 +10,7 @@ mod json;
 use std::ops::Range;
 
 use crate::EventFormat;
-use crate::writer::{Presence, Syntax, ValueWriter};
+use crate::writer::{ValuePresence, ValueSyntax, ValueWriter};
 
 /// The type of a [`ConnectSchema`].
 #[derive(Clone, Debug)]
@@ -100,11 +100,11 @@ impl ConnectSchema {
         self
     }
 
-    pub(crate) fn presence(&self) -> Presence {
+    pub(crate) fn presence(&self) -> ValuePresence {
         match (self.is_optional, &self.default) {
-            (false, _) => Presence::Required,
-            (true, None) => Presence::Optional,
-            (true, Some(_)) => Presence::OptionalWithDefault,
+            (false, _) => ValuePresence::Required,
+            (true, None) => ValuePresence::Optional,
+            (true, Some(_)) => ValuePresence::OptionalWithDefault,
         }
     }
 
@@ -130,7 +130,7 @@ impl RecordFrame {
     pub(crate) fn new(schema: &ConnectSchema, format: EventFormat) -> Self {
         let mut text = Vec::new();
         let mut writer = ValueWriter {
-            syntax: Syntax::Json,
+            syntax: ValueSyntax::Json,
             out: &mut text,
         };
         match format {
@@ -175,14 +175,14 @@ impl RecordFrame {
                 out.push(0);
                 out.extend_from_slice(&id.to_be_bytes());
                 write_payload(&mut ValueWriter {
-                    syntax: Syntax::Avro,
+                    syntax: ValueSyntax::Avro,
                     out,
                 })?;
             }
             Self::Json { head } => {
                 out.extend_from_slice(head);
                 write_payload(&mut ValueWriter {
-                    syntax: Syntax::Json,
+                    syntax: ValueSyntax::Json,
                     out,
                 })?;
                 out.push(b'}');

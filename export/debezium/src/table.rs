@@ -13,8 +13,8 @@ use crate::parse::copy::convert_line;
 use crate::row::{RowEncoder, RowPart};
 use crate::schema::{ConnectSchema, ConnectType, RecordFrame};
 use crate::transaction::EventOrder;
-use crate::writer::Presence::Optional;
-use crate::writer::{Syntax, ValueWriter};
+use crate::writer::ValuePresence::Optional;
+use crate::writer::{ValueSyntax, ValueWriter};
 use crate::{
     EncodeError, EventBuffer, EventSettings, EventSource, OldRow, RowChange, TransactionEncoder,
     refusal,
@@ -354,7 +354,7 @@ impl ChangeWriter<'_> {
         };
         let start = self.out.bytes.len();
         let mut writer = ValueWriter {
-            syntax: Syntax::Header,
+            syntax: ValueSyntax::Header,
             out: &mut self.out.bytes,
         };
         key.write_row(&self.encoder.table, row, &mut writer, &mut self.out.scratch)?;

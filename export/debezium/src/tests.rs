@@ -198,7 +198,7 @@ fn assert_refused<T: std::fmt::Debug>(
 }
 
 fn decode_events(out: &EventBuffer, key: Option<&str>, value: Option<&str>) -> Vec<Json> {
-    let decode_event = |event: Event<'_>| {
+    let decode_event = |event: KafkaEvent<'_>| {
         json!({
             "key": event.key.map(|bytes| decode_record(bytes, key, 7)),
             "value": event.value.map(|bytes| decode_record(bytes, value, 8)),

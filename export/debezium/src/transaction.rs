@@ -8,7 +8,7 @@ use walbraid_schemas::Lsn;
 use crate::buffer::EventEntry;
 use crate::schema::ConnectType::{Int64, String};
 use crate::schema::{ConnectType, RecordFrame};
-use crate::writer::Presence::Optional;
+use crate::writer::ValuePresence::Optional;
 use crate::writer::{ValueWriter, push_digits};
 use crate::{EventBuffer, EventSettings, EventSource};
 

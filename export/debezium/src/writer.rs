@@ -9,7 +9,7 @@ use crate::EventFormat;
 
 /// A way to write values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Syntax {
+pub(crate) enum ValueSyntax {
     /// Avro's binary encoding.
     Avro,
     /// The payload of `JsonConverter`, with bytes in Base64.
@@ -20,7 +20,7 @@ pub(crate) enum Syntax {
     Header,
 }
 
-impl From<EventFormat> for Syntax {
+impl From<EventFormat> for ValueSyntax {
     fn from(format: EventFormat) -> Self {
         match format {
             EventFormat::Avro => Self::Avro,
@@ -31,7 +31,7 @@ impl From<EventFormat> for Syntax {
 
 /// Whether a value can be NULL, and where NULL stands in its Avro union.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Presence {
+pub(crate) enum ValuePresence {
     Required,
     /// NULL is the first branch.
     Optional,
@@ -41,29 +41,30 @@ pub(crate) enum Presence {
 
 /// Appends values to a buffer. The caller follows the schema; nothing here checks it.
 pub(crate) struct ValueWriter<'a> {
-    pub(crate) syntax: Syntax,
+    pub(crate) syntax: ValueSyntax,
     pub(crate) out: &'a mut Vec<u8>,
 }
 
 impl ValueWriter<'_> {
     fn is_avro(&self) -> bool {
-        self.syntax == Syntax::Avro
+        self.syntax == ValueSyntax::Avro
     }
 
     /// Writes NULL, which `presence` must allow.
-    pub(crate) fn write_null(&mut self, presence: Presence) {
+    pub(crate) fn write_null(&mut self, presence: ValuePresence) {
         if self.is_avro() {
             self.out
-                .push(2 * u8::from(presence == Presence::OptionalWithDefault));
+                .push(2 * u8::from(presence == ValuePresence::OptionalWithDefault));
         } else {
             self.out.extend_from_slice(b"null");
         }
     }
 
     /// Writes what precedes a value that is not NULL.
-    pub(crate) fn mark_present(&mut self, presence: Presence) -> &mut Self {
-        if self.is_avro() && presence != Presence::Required {
-            self.out.push(2 * u8::from(presence == Presence::Optional));
+    pub(crate) fn mark_present(&mut self, presence: ValuePresence) -> &mut Self {
+        if self.is_avro() && presence != ValuePresence::Required {
+            self.out
+                .push(2 * u8::from(presence == ValuePresence::Optional));
         }
         self
     }
@@ -85,11 +86,11 @@ impl ValueWriter<'_> {
         }
     }
 
-    /// Writes an integer whose schema is [`Presence::Optional`].
+    /// Writes an integer whose schema is [`ValuePresence::Optional`].
     pub(crate) fn write_optional_int(&mut self, value: Option<i64>) {
         match value {
-            Some(value) => self.mark_present(Presence::Optional).write_int(value),
-            None => self.write_null(Presence::Optional),
+            Some(value) => self.mark_present(ValuePresence::Optional).write_int(value),
+            None => self.write_null(ValuePresence::Optional),
         }
     }
 
@@ -139,18 +140,18 @@ impl ValueWriter<'_> {
 
     pub(crate) fn write_bytes(&mut self, bytes: &[u8]) {
         match self.syntax {
-            Syntax::Avro => {
+            ValueSyntax::Avro => {
                 push_varint(self.out, bytes.len() as i64);
                 self.out.extend_from_slice(bytes);
             }
-            Syntax::Json | Syntax::Header => {
+            ValueSyntax::Json | ValueSyntax::Header => {
                 let start = self.out.len() + 1;
                 self.out
                     .resize(start + bytes.len().div_ceil(3) * 4 + 1, b'"');
                 // The slice has room for the padded text and the closing quote.
                 let _ = STANDARD.encode_slice(bytes, &mut self.out[start..]);
             }
-            Syntax::AvroDefault => {
+            ValueSyntax::AvroDefault => {
                 let text: String = bytes.iter().copied().map(char::from).collect();
                 push_json_string(self.out, text.as_bytes());
             }

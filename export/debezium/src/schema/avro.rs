@@ -1,7 +1,7 @@
 //! A Connect schema as the Avro schema that Confluent's `AvroConverter` registers for it.
 
 use super::{ConnectSchema, ConnectType, DECIMAL, PRECISION};
-use crate::writer::{Presence, ValueWriter};
+use crate::writer::{ValuePresence, ValueWriter};
 
 /// The precision that the converter gives to a decimal without one.
 const DEFAULT_PRECISION_DIGITS: i64 = 64;
@@ -24,9 +24,9 @@ impl<'s> AvroSchemaWriter<'_, '_, 's> {
     /// `outer` is the namespace of the enclosing record.
     fn write_union(&mut self, schema: &'s ConnectSchema, outer: &str) {
         let (before, after) = match schema.presence() {
-            Presence::Required => ("", ""),
-            Presence::Optional => (r#"["null","#, "]"),
-            Presence::OptionalWithDefault => ("[", r#","null"]"#),
+            ValuePresence::Required => ("", ""),
+            ValuePresence::Optional => (r#"["null","#, "]"),
+            ValuePresence::OptionalWithDefault => ("[", r#","null"]"#),
         };
         self.writer.out.extend_from_slice(before.as_bytes());
         self.write_type(schema, outer);
