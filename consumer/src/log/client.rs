@@ -34,6 +34,10 @@ pub const FORCED: &[&str] = &[
 
 /// The fetch size of the clients that need few records or none.
 const SMALL_FETCH_BYTES: usize = 16 * 1024;
+const FETCH_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// How many times larger a wide fetch is.
+const WIDE_FACTOR: usize = 4;
 
 /// What both clients are built from.
 #[derive(Clone, Debug)]
@@ -86,11 +90,22 @@ impl Clients {
 
     /// The configuration of a reader with a queue for each of `lanes` partitions.
     pub(crate) fn merged_reader(&self, lanes: usize) -> ClientConfig {
+        self.sized_reader(lanes, self.fetch_bytes())
+    }
+
+    /// Like [`Self::merged_reader`], for a distant Kafka whose records compress little.
+    pub(crate) fn wide_reader(&self, lanes: usize) -> ClientConfig {
+        let bytes = (WIDE_FACTOR * self.fetch_bytes()).min(FETCH_BYTES_MAX);
+        self.sized_reader(lanes, bytes)
+    }
+
+    fn sized_reader(&self, lanes: usize, fetch_bytes: usize) -> ClientConfig {
         let mut config = self.reader();
+        client::limit_fetch(&mut config, fetch_bytes);
         if lanes > 1 {
             let bytes = (self.queue_bytes / 2 / lanes).clamp(64 * 1024, 32 * 1024 * 1024);
             config.set("queued.max.messages.kbytes", (bytes / 1024).to_string());
-            let fetch_bytes = (self.fetch_bytes() / lanes).max(SMALL_FETCH_BYTES);
+            let fetch_bytes = (fetch_bytes / lanes).max(SMALL_FETCH_BYTES);
             config.set("fetch.message.max.bytes", fetch_bytes.to_string());
             // A busy partition whose queue has drained waits for the fetch of the idle ones.
             if !self.properties.contains_key("fetch.wait.max.ms") {
@@ -115,7 +130,7 @@ impl Clients {
     /// The compressed size of a response. It fits its half of the budget up to a compression ratio
     /// of 32, and takes four times `queue_bytes` at the highest ratio of lz4.
     fn fetch_bytes(&self) -> usize {
-        (self.queue_bytes / 64).clamp(SMALL_FETCH_BYTES, 32 * 1024 * 1024)
+        (self.queue_bytes / 64).clamp(SMALL_FETCH_BYTES, FETCH_BYTES_MAX)
     }
 
     fn shared(&self, config: &mut ClientConfig) {

@@ -5,7 +5,10 @@
 //! nothing, because each fetch starts at an offset that the caller chooses.
 
 pub(crate) mod merged;
+mod partition;
 pub(crate) mod raw;
+mod sizing;
+mod switch;
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -26,6 +29,8 @@ use walbraid_kafka::topic::{
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::{Envelope, Incarnation};
 
+use self::partition::PartitionSource;
+use self::switch::ClientSwitch;
 use crate::error::Failure;
 use crate::log::client::{Clients, ReaderContext};
 use crate::log::filter::{self, StreamRecordFilter};
@@ -66,9 +71,11 @@ const ASK_AGAIN_MS: u64 = 1_000;
 /// How long closing the client is waited for.
 const CLOSE_MS: u64 = 2_000;
 
+type ReaderClient = Arc<BaseConsumer<ReaderContext>>;
+
 /// A client that reads one lane.
 pub struct Reader {
-    consumer: Arc<BaseConsumer<ReaderContext>>,
+    consumer: ReaderClient,
     clients: Clients,
     topic: String,
     partition: i32,
@@ -144,27 +151,25 @@ impl Reader {
         incarnation: Option<Incarnation>,
         offset: i64,
     ) -> Result<Fetch<B>, Failure> {
-        let mut list = TopicPartitionList::new();
-        list.add_partition_offset(&self.topic, self.partition, Offset::Offset(offset))?;
-        self.consumer.assign(&list)?;
-        let consumer = Arc::clone(&self.consumer);
-        let (topic, partition) = (self.topic.clone(), self.partition);
+        let source = PartitionSource {
+            consumer: Arc::clone(&self.consumer),
+            topic: self.topic.clone(),
+            partition: self.partition,
+            filter: StreamRecordFilter::new(incarnation, offset),
+            ends_at_lanes: incarnation.is_some(),
+            needs_merge: false,
+        };
+        source.assign(&self.consumer)?;
+        let switch = self.client_switch(1);
         Ok(Fetch::spawn(move |sender, stop| {
-            let piece = Duration::from_millis(PIECE_MS);
-            let ask = || watermarks(&consumer, &topic, partition, piece);
-            let mut source = PartitionSource {
-                consumer: &consumer,
-                topic: &topic,
-                partition,
-                filter: StreamRecordFilter::new(incarnation, offset),
-                ends: &ask,
-                ends_at_lanes: incarnation.is_some(),
-                needs_merge: false,
-            };
-            run(&consumer, stop, sender, &mut source, ask);
-            // An error only means that nothing is assigned.
-            let _ = consumer.unassign();
+            run(source, switch, stop, sender);
         }))
+    }
+
+    fn client_switch(&self, lanes: usize) -> ClientSwitch {
+        let first_partition = (self.topic.clone(), self.partition);
+        let wide = self.clients.wide_reader(lanes);
+        ClientSwitch::new(Arc::clone(&self.consumer), wide, first_partition)
     }
 
     /// The log's first offset, and the one behind its last.
@@ -301,72 +306,36 @@ trait RecordSource {
 
     /// The last batch, if reading cannot continue after the records that were returned.
     fn end(&mut self) -> Option<FetchedBatch>;
+
+    /// The client that fetches.
+    fn client(&self) -> &ReaderClient;
+
+    /// Whether Kafka is known to have records that the source is ready for.
+    fn is_behind(&self) -> bool;
+
+    /// Continues at the next offsets with another client. An error changes nothing.
+    fn move_to(&mut self, client: ReaderClient) -> KafkaResult<()>;
 }
 
-struct PartitionSource<'a> {
-    consumer: &'a BaseConsumer<ReaderContext>,
-    topic: &'a str,
-    partition: i32,
-    filter: StreamRecordFilter,
-    ends: &'a dyn Fn() -> KafkaResult<(i64, i64)>,
-    /// Whether reading ends at the first record of a stream with several lanes.
-    ends_at_lanes: bool,
-    needs_merge: bool,
-}
-
-impl RecordSource for PartitionSource<'_> {
-    fn poll(&mut self) -> (Vec<FetchedRecord>, Option<KafkaError>) {
-        let (mut batch, mut bytes, mut foreign) = (Vec::new(), 0, 0);
-        let mut next = self.consumer.poll(Duration::from_millis(POLL_MS));
-        while let Some(polled) = next {
-            match polled {
-                Ok(message) if !self.filter.is_own(&message) => {
-                    foreign += 1;
-                    let context = self.consumer.context();
-                    context.passes_over(message.topic(), message.offset());
-                }
-                Ok(message) if !self.filter.is_supported(&message) => break,
-                Ok(message) => {
-                    let record = FetchedRecord::from_message(&message);
-                    if self.ends_at_lanes && record.lane_info.is_some() {
-                        self.needs_merge = true;
-                        break;
-                    }
-                    bytes += record.size_bytes();
-                    batch.push(record);
-                }
-                Err(error)
-                    if self
-                        .filter
-                        .is_unreadable(&error, self.topic, self.partition) =>
-                {
-                    break;
-                }
-                Err(error) => return (batch, Some(error)),
-            }
-            if batch.len() + foreign >= BATCH_RECORDS_MAX || bytes >= BATCH_BYTES_MAX {
-                break;
-            }
-            next = self.consumer.poll(Duration::ZERO);
-        }
-        (batch, None)
-    }
-
-    fn end(&mut self) -> Option<FetchedBatch> {
-        if self.needs_merge {
-            return Some(FetchedBatch::Remerge(None));
-        }
-        let stop = self.filter.error(|| (self.ends)().ok())?;
-        Some(FetchedBatch::Trouble(Failure::Definite(stop)))
-    }
-}
-
+/// The body of a fetch thread.
 fn run<B: From<FetchedBatch>>(
-    consumer: &BaseConsumer<ReaderContext>,
+    mut source: impl RecordSource,
+    mut switch: ClientSwitch,
     stop: &CancellationToken,
     sender: &mpsc::Sender<B>,
+) {
+    send_batches(&mut source, &mut switch, stop, sender);
+    // An error only means that nothing is assigned.
+    let _ = source.client().unassign();
+    // The switch closes the wide client, so it must hold the last reference.
+    drop(source);
+}
+
+fn send_batches<B: From<FetchedBatch>>(
     source: &mut impl RecordSource,
-    ask: impl Fn() -> KafkaResult<(i64, i64)>,
+    switch: &mut ClientSwitch,
+    stop: &CancellationToken,
+    sender: &mpsc::Sender<B>,
 ) {
     let send = |batch: FetchedBatch| sender.blocking_send(batch.into());
     let mut unknown = UnknownTopicCount::default();
@@ -374,7 +343,11 @@ fn run<B: From<FetchedBatch>>(
     // An error that may concern only one connection. It is reported if Kafka then does not answer.
     let mut withheld: Option<KafkaError> = None;
     while !stop.is_cancelled() {
+        let behind_since = source.is_behind().then(Instant::now);
         let (batch, trouble) = source.poll();
+        if trouble.is_none() {
+            switch.adapt(source, behind_since, &batch);
+        }
         if !batch.is_empty() {
             in_trouble_since = None;
             withheld = None;
@@ -390,11 +363,14 @@ fn run<B: From<FetchedBatch>>(
             }
             return;
         }
+        let consumer = source.client();
         let Some(error) = trouble else {
             let asks = in_trouble_since
                 .is_some_and(|since| since.elapsed() >= Duration::from_millis(ASK_AGAIN_MS));
             if asks {
-                let answer = ask();
+                let (topic, partition) = &switch.first_partition;
+                let answer =
+                    watermarks(consumer, topic, *partition, Duration::from_millis(PIECE_MS));
                 in_trouble_since = answer.is_err().then(Instant::now);
                 let is_doubted = unknown.needs_recheck(&answer);
                 let told = match answer {

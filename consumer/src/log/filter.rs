@@ -37,6 +37,11 @@ impl StreamRecordFilter {
         }
     }
 
+    /// The offset after the last record that was seen.
+    pub(crate) fn next_offset(&self) -> i64 {
+        self.next_offset
+    }
+
     /// Whether the record belongs to the stream.
     pub(crate) fn is_own(&mut self, message: &impl Message) -> bool {
         self.next_offset = message.offset() + 1;

@@ -1,5 +1,5 @@
 //! The librdkafka calls that rdkafka lacks: new credentials, the reason for a refused topic,
-//! and topic ids.
+//! topic ids, and cached end offsets.
 //!
 //! rdkafka's token callback is no substitute: it runs only while a client is polled, which an admin
 //! client never is, and it cannot send SASL extensions.
@@ -133,6 +133,23 @@ pub(super) fn set_password(client: &impl Handle, user: &str, password: &str) -> 
         );
     }
     Ok(())
+}
+
+/// A partition's high watermark in the client's last fetch response.
+pub(crate) fn cached_end_offset(client: &impl Handle, topic: &str, partition: i32) -> Option<i64> {
+    let topic = CString::new(topic).ok()?;
+    let (mut start, mut end) = (-1, -1);
+    // SAFETY: the client, the name and both integers outlive the call, which is thread-safe.
+    let code = unsafe {
+        bindings::rd_kafka_get_watermark_offsets(
+            client.handle().native_ptr(),
+            topic.as_ptr(),
+            partition,
+            &raw mut start,
+            &raw mut end,
+        )
+    };
+    (code == RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR && end >= 0).then_some(end)
 }
 
 /// Creates a topic and blocks until the broker responds. A failure includes the broker's reason,

@@ -8,20 +8,21 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use rdkafka::consumer::Consumer;
 use rdkafka::consumer::base_consumer::PartitionQueue;
-use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::message::Message;
 use rdkafka::{Offset, TopicPartitionList};
 use walbraid_kafka::client;
-use walbraid_kafka::topic::watermarks;
+use walbraid_kafka::topic::{last_known_end, watermarks};
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::merge::{Merge, Refused};
 use walbraid_schemas::{Body, Envelope, LinkKind, Lsn, Stop, StopKind};
 
 use super::{
-    BATCH_BYTES_MAX, BATCH_RECORDS_MAX, Fetch, PIECE_MS, POLL_MS, Reader, RecordSource, run,
+    BATCH_BYTES_MAX, BATCH_RECORDS_MAX, Fetch, PIECE_MS, POLL_MS, Reader, ReaderClient,
+    RecordSource, run,
 };
 use crate::error::Failure;
 use crate::log::client::{Clients, ReaderContext};
@@ -143,16 +144,10 @@ impl Reader {
             polled: 0,
             end: None,
         };
-        let consumer = Arc::clone(&self.consumer);
-        let (topic, partition) = (self.topic.clone(), self.partition);
-        Fetch::spawn(move |sender, stop| {
-            let ask = || watermarks(&consumer, &topic, partition, TIMEOUT);
-            match source.assign(&starts) {
-                Ok(()) => run(&consumer, stop, sender, &mut source, ask),
-                Err(error) => drop(sender.blocking_send(FetchedBatch::Trouble(error.into()))),
-            }
-            // An error only means that nothing is assigned.
-            let _ = consumer.unassign();
+        let switch = self.client_switch(starts.len());
+        Fetch::spawn(move |sender, stop| match source.start(&starts) {
+            Ok(()) => run(source, switch, stop, sender),
+            Err(error) => drop(sender.blocking_send(FetchedBatch::Trouble(error.into()))),
         })
     }
 }
@@ -194,7 +189,7 @@ struct PartFields {
 }
 
 struct MergeSource {
-    consumer: Arc<BaseConsumer<ReaderContext>>,
+    consumer: ReaderClient,
     topic: String,
     lane_count: u32,
     merge: Merge<PartFields>,
@@ -232,31 +227,64 @@ impl RecordSource for MergeSource {
             })
         })
     }
+
+    fn client(&self) -> &ReaderClient {
+        &self.consumer
+    }
+
+    fn is_behind(&self) -> bool {
+        self.inputs.iter().enumerate().any(|(number, input)| {
+            self.merge.wants(number)
+                && last_known_end(&self.consumer, &self.topic, input.lane.partition)
+                    .is_some_and(|end| end > input.filter.next_offset())
+        })
+    }
+
+    fn move_to(&mut self, client: ReaderClient) -> KafkaResult<()> {
+        let next = |input: &MergedLane| (input.lane.partition, input.filter.next_offset());
+        let queues = assign(&client, &self.topic, self.inputs.iter().map(next))?;
+        for (input, queue) in self.inputs.iter_mut().zip(queues) {
+            input.queue = queue;
+        }
+        // An error only means that nothing is assigned.
+        let _ = std::mem::replace(&mut self.consumer, client).unassign();
+        Ok(())
+    }
+}
+
+/// Makes `client` fetch each partition from its offset, into a queue that wakes this thread. The
+/// queues are split off before fetching starts, so no record reaches the main queue.
+fn assign(
+    client: &ReaderClient,
+    topic: &str,
+    offsets: impl Iterator<Item = (i32, i64)>,
+) -> KafkaResult<Vec<PartitionQueue<ReaderContext>>> {
+    let (mut list, mut queues) = (TopicPartitionList::new(), Vec::new());
+    for (partition, offset) in offsets {
+        let missing = || KafkaError::Subscription(format!("no partition {partition}"));
+        let queue = client.split_partition_queue(topic, partition);
+        let mut queue = queue.ok_or_else(missing)?;
+        let thread = std::thread::current();
+        queue.set_nonempty_callback(move || thread.unpark());
+        list.add_partition_offset(topic, partition, Offset::Offset(offset))?;
+        queues.push(queue);
+    }
+    client.assign(&list).map(|()| queues)
 }
 
 impl MergeSource {
-    /// The queues are split off before fetching starts, so no record reaches the main queue.
-    fn assign(&mut self, starts: &[LaneStart]) -> KafkaResult<()> {
-        let mut list = TopicPartitionList::new();
-        for &lane in starts {
-            let queue = self
-                .consumer
-                .split_partition_queue(&self.topic, lane.partition);
-            let missing = || KafkaError::Subscription(format!("no partition {}", lane.partition));
-            let mut queue = queue.ok_or_else(missing)?;
-            let thread = std::thread::current();
-            queue.set_nonempty_callback(move || thread.unpark());
-            let offset = lane.start.offset;
-            list.add_partition_offset(&self.topic, lane.partition, Offset::Offset(offset))?;
-            self.inputs.push(MergedLane {
-                lane,
-                queue,
-                filter: StreamRecordFilter::new(Some(lane.position.incarnation), offset),
-                fallback: SeekFallback::default(),
-                must_seek_back: false,
-            });
-        }
-        self.consumer.assign(&list)
+    fn start(&mut self, starts: &[LaneStart]) -> KafkaResult<()> {
+        let offsets = starts.iter().map(|one| (one.partition, one.start.offset));
+        let queues = assign(&self.consumer, &self.topic, offsets)?;
+        let input = |(&lane, queue): (&LaneStart, _)| MergedLane {
+            lane,
+            queue,
+            filter: StreamRecordFilter::new(Some(lane.position.incarnation), lane.start.offset),
+            fallback: SeekFallback::default(),
+            must_seek_back: false,
+        };
+        self.inputs = starts.iter().zip(queues).map(input).collect();
+        Ok(())
     }
 
     /// Appends the records that can leave the merge now, up to the size of a batch.
