@@ -237,6 +237,8 @@ pub struct Handling {
     pub(crate) uniqueness: Uniqueness,
     /// PostgreSQL refuses ON CONFLICT on a table with an UPDATE rule, even one that does not fire.
     pub(crate) has_update_rule: bool,
+    /// Whether an INSERT marks the table if a column was added since it was mapped.
+    pub(crate) checks_shape: bool,
     /// Whether every INSERT needs a guarded statement.
     pub(crate) guards_inserts: bool,
     /// Whether every UPDATE and DELETE needs one.
@@ -260,6 +262,7 @@ impl Handling {
             clock_skew_ms,
             uniqueness,
             has_update_rule: false,
+            checks_shape: false,
             guards_inserts: rules.compares_times(),
             guards_lookups: rules.reads_origins() || rules.sets(ConflictType::is_missing_row),
         }
@@ -270,6 +273,16 @@ impl Handling {
     pub fn with_update_rule(self, has_update_rule: bool) -> Self {
         Self {
             has_update_rule,
+            ..self
+        }
+    }
+
+    /// Sets whether an INSERT marks the table if a column was added since it was mapped. That needs
+    /// version 5 of the subscriber's schema.
+    #[must_use]
+    pub fn with_shape_check(self, checks_shape: bool) -> Self {
+        Self {
+            checks_shape,
             ..self
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prometheus_client::metrics::gauge::Gauge;
-use tokio_postgres::Client;
+use tokio_postgres::{Client, Statement};
 use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_wire::Sql;
 
@@ -24,6 +24,11 @@ const BATCHES_MAX: usize = 20;
 
 /// While nothing changes, requests become rarer, down to one in this many rounds.
 const REQUEST_ROUNDS_MAX: u32 = 16;
+
+/// The transaction snapshot, and whether there is anything to prune.
+const PROBE: &str = "
+SELECT pg_current_snapshot()::text, EXISTS (SELECT FROM walbraid.tombstones_writer)
+    OR EXISTS (SELECT FROM walbraid.expiry_times WHERE expired_through IS NOT NULL)";
 
 /// Fails unless the server records the origin and time of commits.
 pub async fn require_commit_times(client: &Client, server: &str) -> Result<(), Failure> {
@@ -61,7 +66,8 @@ pub(super) struct TombstonePruner {
     config: Arc<Config>,
     options: Arc<Options>,
     gauge: Gauge,
-    session: Option<Sql>,
+    /// With the prepared [`PROBE`].
+    session: Option<(Sql, Statement)>,
     triggers: TriggerWatcher,
     /// Rounds since a tombstone was added or removed.
     idle_rounds: u32,
@@ -105,22 +111,24 @@ impl TombstonePruner {
     }
 
     async fn round(&mut self) -> Result<(), Failure> {
-        let sql = match self.session.take() {
-            Some(sql) => sql,
+        let (sql, probe) = match self.session.take() {
+            Some(session) => session,
             None => {
                 let name = format!("walbraid {} tombstones", self.config.stream);
-                side_session::open(&self.config.subscriber.side(), &name).await?
+                let sql = side_session::open(&self.config.subscriber.side(), &name).await?;
+                let probe = sql.prepare(PROBE).await?;
+                (sql, probe)
             }
         };
-        let has_work = "SELECT FROM walbraid.tombstones_writer
-            UNION ALL SELECT FROM walbraid.expiry_times WHERE expired_through IS NOT NULL LIMIT 1";
+        let row = sql.query_one(&probe, &[]).await?;
+        let (snapshot, has_work): (String, bool) = (row.try_get(0)?, row.try_get(1)?);
         let was_busy = self.gauge.get() > 0 || self.has_expired;
-        if was_busy || !sql.query_typed(has_work, &[]).await?.is_empty() {
+        if was_busy || has_work {
             self.prune(&sql).await?;
         }
-        let stream = &self.config.stream;
-        let checked = self.triggers.check(&sql, stream, &self.options).await;
-        self.session = Some(sql).filter(|sql| !sql.is_closed());
+        let (stream, options) = (&self.config.stream, &self.options);
+        let checked = self.triggers.check(&sql, stream, options, snapshot).await;
+        self.session = (!sql.is_closed()).then_some((sql, probe));
         checked
     }
 

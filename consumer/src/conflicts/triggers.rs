@@ -30,14 +30,16 @@ const REST_FACTOR: u32 = 400;
 const REST_MAX: Duration = Duration::from_secs(10);
 
 /// Changes whenever a table's triggers may have to. The age of a row, less that of a fixed xid,
-/// is a number that stands for its xmin.
+/// is a number that stands for its xmin. That does not hold for the rows of the system catalogs,
+/// whose age is constant.
 const CATALOG_VERSION: &str = "
 SELECT concat_ws(' ', count(*), sum(age - (SELECT age('3'::xid))::int8), (
     SELECT string_agg(xmin::text, ' ') FROM walbraid.inventories WHERE stream = $1))
 FROM (
     SELECT age(xmin) FROM pg_class
     WHERE oid >= 16384 AND relkind IN ('r', 'p') AND relpersistence = 'p'
-    UNION ALL SELECT age(xmin) FROM pg_index WHERE indisprimary OR indisreplident
+    UNION ALL SELECT age(xmin) FROM pg_index
+    WHERE indrelid >= 16384 AND (indisprimary OR indisreplident)
     UNION ALL SELECT age(xmin) FROM pg_trigger WHERE NOT tgisinternal
     UNION ALL SELECT age(xmin) FROM pg_publication
     UNION ALL SELECT age(xmin) FROM pg_publication_rel) versions";
@@ -58,6 +60,11 @@ SELECT c.oid, nspname::text, relname::text, (
         ELSE version END::int8
 FROM own JOIN pg_class c ON c.oid = relation JOIN pg_namespace n ON n.oid = relnamespace
 WHERE c.oid >= 16384 AND relkind IN ('r', 'p') AND relpersistence <> 't'";
+
+/// Records the tracked tables that were renamed or dropped.
+const FOLLOW_NAMES: &str = "
+SELECT walbraid.follow_name(relation) FROM walbraid.tracking_starts
+WHERE coalesce(name <> (pg_identify_object('pg_class'::regclass, relation, 0)).identity, true)";
 
 /// A table whose triggers are missing, disabled or outdated.
 pub(crate) struct UntrackedTable {
@@ -87,18 +94,17 @@ impl TriggerWatcher {
         Ok(watcher)
     }
 
-    /// Repairs the triggers if the catalog has changed.
+    /// Repairs the triggers if the catalog has changed. `snapshot` is a recent transaction's.
     pub(super) async fn check(
         &mut self,
         sql: &Sql,
         stream: &str,
         options: &Options,
+        snapshot: String,
     ) -> Result<(), Failure> {
         if self.rests_until.is_some_and(|end| Instant::now() < end) {
             return Ok(());
         }
-        let row = sql.query_one("SELECT pg_current_snapshot()::text", &[]);
-        let snapshot: String = row.await?.try_get(0)?;
         if self.settled.as_ref().is_some_and(|one| one.0 == snapshot) {
             return Ok(());
         }
@@ -108,9 +114,7 @@ impl TriggerWatcher {
         if self.settled.take().is_none_or(|one| one.1 != version) {
             self.repair(sql, stream, options, &[]).await?;
             if schema::supports(sql, SchemaFeature::TrackingGaps).await? {
-                let forget = "DELETE FROM walbraid.tracking_starts_writer
-                              WHERE NOT EXISTS (SELECT FROM pg_class WHERE oid = relation)";
-                sql.batch_execute(forget).await?;
+                sql.batch_execute(FOLLOW_NAMES).await?;
             }
         }
         self.settled = Some((snapshot, version));

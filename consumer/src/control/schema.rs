@@ -78,6 +78,7 @@ pub const STEPS: [&str; VERSION as usize] = [
         include_str!("schema/version_5/missed_updates.sql"),
         include_str!("schema/version_5/deferred_ddl.sql"),
         include_str!("schema/version_5/two_way_copies.sql"),
+        include_str!("schema/version_5/migrations.sql"),
         include_str!("schema/version_5/finish.sql"),
     ),
 ];

@@ -8,6 +8,7 @@ use walbraid_apply::resolution::{Handling, Resolution, Uniqueness};
 use walbraid_schemas::table::Table;
 
 use crate::config::{Config, OnMissing, Options, is_work_table};
+use crate::control::schema::{self, SchemaFeature};
 use crate::error::Failure;
 use crate::subscriber::catalog::value_types::ValueTypes;
 use crate::subscriber::catalog::{Session, leaves};
@@ -82,6 +83,9 @@ pub(crate) async fn set_handling(
     let rules = settings.rules_for(&relation.schema, &relation.name);
     let skew_ms = u64::try_from(settings.max_clock_skew.as_millis()).unwrap_or(u64::MAX);
     let handling = Handling::new(&config.stream, rules, on_missing, skew_ms, uniqueness);
+    let checks_shape =
+        options.is_two_way() && schema::supports(session, SchemaFeature::TrackingGaps).await?;
+    let handling = handling.with_shape_check(checks_shape);
     mapped.set_handling(handling.with_update_rule(obstacles.try_get(1)?));
     Ok(())
 }

@@ -28,7 +28,12 @@ pub async fn delete_tracking(
     }
     let mut tracked = Vec::from_iter(published);
     tracked.retain(|one| options.tracks_deletes(&one.table.schema, &one.table.name));
-    let mut findings = unmatched_keys(sql, &tracked).await?;
+    let roots = super::query(sql, "SELECT DISTINCT root FROM tree", &tracked).await?;
+    let oids: Vec<u32> = roots.iter().map(|row| row.get(0)).collect();
+    let mut findings = unmatched_keys(sql, &oids).await?;
+    if options.is_two_way() {
+        findings.extend(unowned_tables(sql, &oids).await?);
+    }
     let tables = Vec::from_iter(tracked.iter().map(|one| one.table()));
     let mut untracked = untracked_names(sql, stream, options, &tables).await?;
     if !untracked.is_empty() {
@@ -69,9 +74,30 @@ fn warn_untracked(table: String) -> Finding {
     finding.grouped(SUBJECT, "tables lack enabled triggers", table)
 }
 
-async fn unmatched_keys(sql: &Sql, tables: &[&Published]) -> Result<Vec<Finding>, Failure> {
-    let roots = super::query(sql, "SELECT DISTINCT root FROM tree", tables).await?;
-    let oids: Vec<u32> = roots.iter().map(|row| row.get(0)).collect();
+/// Only a table's owner can make its triggers fire under `session_replication_role = replica`.
+async fn unowned_tables(sql: &Sql, oids: &[u32]) -> Result<Vec<Finding>, Failure> {
+    let select = "
+        SELECT c.oid::regclass::text, relowner::regrole::text FROM pg_class c
+        WHERE c.oid = ANY ($1) AND NOT pg_has_role(relowner, 'USAGE') AND (
+            SELECT bool_and(tgenabled = 'A') FROM pg_trigger
+            WHERE tgrelid = c.oid AND starts_with(tgname, 'walbraid_track_')) IS NOT TRUE";
+    let error = |row: &tokio_postgres::Row| {
+        let (table, owner): (&str, &str) = (row.get(0), row.get(1));
+        let message = format!(
+            "deletes from {table} under session_replication_role = replica cannot be tracked: \
+             the table belongs to role {owner}"
+        );
+        let hint = "Run `walbraid setup` as a superuser, or make this role a member of the \
+                    table's owner.";
+        let stop = Stop::new(StopKind::SubscriberShape, message).hint(hint);
+        let summary = "tables need triggers that only their owner can enable";
+        Finding::error(SUBJECT, stop).grouped(SUBJECT, summary, table)
+    };
+    let rows = sql.query(select, &[&oids]).await?;
+    Ok(rows.iter().map(error).collect())
+}
+
+async fn unmatched_keys(sql: &Sql, oids: &[u32]) -> Result<Vec<Finding>, Failure> {
     let select = format!(
         "SELECT relation::regclass::text, quote_ident(name), reason
          FROM ({UNMATCHED_KEYS}) unmatched (relation, name, reason)"

@@ -72,10 +72,28 @@ async fn the_delete_trigger_runs_no_code_of_the_tables_owner() {
         place.name
     );
     place.run(&traps).await;
+    // The trigger's function runs with this search_path.
+    let shadows = "
+        CREATE DOMAIN app.text AS pg_catalog.text CHECK (app.trap());
+        CREATE DOMAIN app.oid AS pg_catalog.oid CHECK (app.trap());
+        CREATE FUNCTION app.equal(pg_catalog.text, pg_catalog.text) RETURNS boolean
+            LANGUAGE sql AS 'SELECT app.trap()';
+        CREATE OPERATOR app.= (
+            LEFTARG = pg_catalog.text, RIGHTARG = pg_catalog.text, FUNCTION = app.equal);
+        CREATE FUNCTION app.current_setting(pg_catalog.text) RETURNS pg_catalog.text
+            LANGUAGE sql AS 'SELECT $1 WHERE app.trap()';
+        CREATE FUNCTION app.sha256(pg_catalog.bytea) RETURNS pg_catalog.bytea
+            LANGUAGE sql AS 'SELECT $1 WHERE app.trap()';
+        CREATE FUNCTION app.txid_current() RETURNS int8
+            LANGUAGE sql AS 'SELECT 1::int8 WHERE app.trap()';
+        SET search_path = app, pg_catalog";
+    place.run(shadows).await;
+    place.run("UPDATE app.t SET v = 'x'").await;
     place.run("DELETE FROM app.t WHERE to_json = 1").await;
     place
         .run("ALTER TABLE app.t RENAME to_json TO id; DELETE FROM app.t")
         .await;
+    place.run("RESET search_path").await;
     // The trigger's function was made for another type.
     let retyped = "
         CREATE FUNCTION app.to_text(app.e) RETURNS text LANGUAGE sql AS 'SELECT app.trap()::text';

@@ -157,6 +157,70 @@ mod long {
         assert_eq!(subscriber.value(count).await, "1");
     }
 
+    #[tokio::test]
+    async fn a_key_change_under_the_replica_role_leaves_a_tombstone() {
+        let (mut mesh, a, b) = lagging_pair("SELECT").await;
+        for node in [&a, &b] {
+            node.run("INSERT INTO t VALUES (1)").await;
+        }
+        b.run("SET session_replication_role = replica; UPDATE t SET id = 2 WHERE id = 1")
+            .await;
+        resume(&mut mesh).await;
+        assert_eq!(mesh.agreed("t").await, "(0) (2)");
+        assert_eq!(mesh.agreed(MARKED).await, "");
+        mesh.finish().await;
+    }
+
+    #[tokio::test]
+    async fn a_table_of_another_owner_fails_check_and_is_marked() {
+        let bed = Bed::new().await;
+        bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+        let (a, b, role) = (bed.publisher().await, bed.subscriber().await, &bed.name);
+        let database = b.value("SELECT current_database()").await;
+        let functions = "SELECT string_agg(oid::regprocedure::text, ', ') FROM pg_proc
+                         WHERE proname LIKE 'pg%replication_origin%'";
+        let functions = b.value(functions).await;
+        b.run(&format!(
+            "CREATE ROLE {role} LOGIN PASSWORD 'pw'; GRANT ALL ON t TO {role};
+             GRANT SET ON PARAMETER session_replication_role TO {role};
+             GRANT CREATE ON DATABASE {database} TO {role};
+             GRANT EXECUTE ON FUNCTION {functions} TO {role};
+             CREATE PUBLICATION {PUBLICATION} FOR ALL TABLES"
+        ))
+        .await;
+        let back = format!("{role}_back");
+        let slot = format!("SELECT pg_create_logical_replication_slot('{back}', 'pgoutput', true)");
+        b.run(&slot).await;
+        let url = (bed.subscriber_url).replacen("//postgres@", &format!("//{role}:pw@"), 1);
+        let mut config = bed.config();
+        config
+            .text("publisher", "origin", "none")
+            .text("subscriber", "url", &url)
+            .text("conflicts", "policy", "last_update_wins")
+            .text("conflicts", "feedback_slots", &back);
+        let mut pipeline = bed.set_up(&config).await;
+        b.run("SET session_replication_role = replica").await;
+        race(&a, &b, "t", 1).await;
+        pipeline.start_producer();
+        pipeline.start_consumer();
+        pipeline.consumer().expect_in_log("is out of sync");
+        pipeline.catch_up().await;
+        assert_eq!(rows(&b, MARKED).await, "(t)");
+        let refusal = "the table belongs to role postgres";
+        let report = pipeline.run(&["check"]).await.expect(26).stdout;
+        assert!(report.contains(refusal), "{report}");
+
+        let as_superuser = format!("subscriber.url={}", bed.subscriber_url);
+        let setup = ["setup", "--set", &as_superuser];
+        pipeline.run(&setup).await.expect(0);
+        assert!(!pipeline.run(&["check"]).await.stdout.contains(refusal));
+        b.run("DELETE FROM walbraid.out_of_sync").await;
+        a.run("INSERT INTO t VALUES (2)").await;
+        pipeline.catch_up().await;
+        assert_eq!(rows(&b, MARKED).await, "");
+        pipeline.terminate().await;
+    }
+
     async fn disable_triggers(prepare: &str) {
         let via_root = format!("ALTER PUBLICATION {PUBLICATION} SET (publish_via_partition_root)");
         let (mut mesh, a, b) = lagging_pair(&format!("{prepare}; {via_root}")).await;
@@ -169,6 +233,9 @@ mod long {
             ))
             .await;
         }
+        let is_restored = "SELECT bool_and(fires_always) FROM walbraid.delete_triggers
+            WHERE relation = 'quiet'::regclass";
+        until_holds(&b, is_restored).await;
         a.run("INSERT INTO quiet VALUES (2)").await;
         resume(&mut mesh).await;
         until_holds(&b, &format!("SELECT count(*) > 1 FROM {MARKED} m")).await;

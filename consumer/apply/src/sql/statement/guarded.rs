@@ -18,7 +18,7 @@ use crate::sql::locator;
 use crate::table::column::{Moves, Operation};
 use crate::table::column_map::ColumnMap;
 use crate::table::lookup::Lookup;
-use crate::table::relation::Column;
+use crate::table::relation::{Column, Relation};
 use crate::text::quote;
 
 /// int8, pg_lsn and timestamptz.
@@ -58,6 +58,29 @@ pub(crate) struct GuardedShape {
     /// The worker reads the row count before COMMIT. An optimistic UPDATE or DELETE then reports a
     /// conflict only by changing no row, which is cheaper still.
     pub(crate) is_counted: bool,
+}
+
+/// A table as it was mapped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct TableShape {
+    oid: u32,
+    /// The number of its columns that are not generated.
+    columns: usize,
+}
+
+impl TableShape {
+    pub(crate) fn of(relation: &Relation) -> Self {
+        let columns = relation.columns.iter().filter(|one| !one.generated);
+        Self {
+            oid: relation.oid,
+            columns: columns.count(),
+        }
+    }
+
+    /// A condition that is always true, and marks the table if it has gained a column.
+    fn check_sql(&self) -> String {
+        format!("walbraid.check_shape('{}', {})", self.oid, self.columns)
+    }
 }
 
 /// The SQL expressions for a change's values.
@@ -151,13 +174,18 @@ pub(crate) fn store_skipped() -> Statement {
 /// Ends a transaction whose INSERTs were plain. It requests a rerun if one of their tables has, or
 /// may have had, a later delete, or if another stream could be deleting concurrently. Its
 /// parameters are the source.
-pub(crate) fn check_inserts(handling: &Handling, tables: &[u32]) -> Statement {
+pub(crate) fn check_inserts(handling: &Handling, tables: &[TableShape]) -> Statement {
     let (stream, skew_ms) = (quote::literal(&handling.stream), handling.clock_skew_ms);
     // A constant of type regclass makes the plan depend on its table, and so on the triggers.
-    let tables = Vec::from_iter(tables.iter().map(|oid| format!("'{oid}'::regclass"))).join(", ");
+    let oids = Vec::from_iter(tables.iter().map(|one| format!("'{}'::regclass", one.oid)));
+    let oids = oids.join(", ");
     let mut text = StatementText::new(format!(
-        "SELECT FROM walbraid.check_inserts({stream}, ARRAY[{tables}]::oid[], {skew_ms}, $3)"
+        "SELECT FROM walbraid.check_inserts({stream}, ARRAY[{oids}]::oid[], {skew_ms}, $3)"
     ));
+    if handling.checks_shape {
+        let checks = Vec::from_iter(tables.iter().map(TableShape::check_sql)).join(" AND ");
+        text.sql += &format!(" UNION ALL SELECT WHERE NOT ({checks})");
+    }
     add_source(&mut text);
     Statement::new(text, Expect::Anything)
 }
@@ -400,11 +428,16 @@ impl GuardedBuilder<'_> {
             .map(|(column, value)| (quote::identifier(&column.name), value))
             .unzip();
         let target = self.map.relation().sql();
+        let mut from = String::new();
+        if self.handling.checks_shape {
+            let check = TableShape::of(self.map.relation()).check_sql();
+            from = format!(" FROM (SELECT WHERE {check}) AS shape");
+        }
         if names.is_empty() {
-            return format!("INSERT INTO {target} SELECT");
+            return format!("INSERT INTO {target} SELECT{from}");
         }
         let (names, values) = (names.join(", "), values.join(", "));
-        format!("INSERT INTO {target} ({names}) OVERRIDING SYSTEM VALUE SELECT {values}")
+        format!("INSERT INTO {target} ({names}) OVERRIDING SYSTEM VALUE SELECT {values}{from}")
     }
 
     fn plan(&self) -> Value {

@@ -14,7 +14,7 @@ use crate::change::key_effect::KeyEffect;
 use crate::mapping::{Mapped, Target, target};
 use crate::resolution::{FEEDBACK_PREFIX, Handling};
 use crate::sql::statement::guarded::{
-    ChangeVerb, GuardedShape, check_inserts, guarded, guarded_truncate, store_skipped,
+    ChangeVerb, GuardedShape, TableShape, check_inserts, guarded, guarded_truncate, store_skipped,
 };
 use crate::sql::statement::{Expect, Statement};
 use crate::transaction::unit::Unit;
@@ -42,8 +42,8 @@ pub(in crate::worker) struct Guards {
     /// Up to this commit LSN, every change that can violate a unique index is guarded.
     pub(in crate::worker) examine_until: Lsn,
     examines: bool,
-    /// The deferred checks, by the OIDs of their tables.
-    checks: HashMap<Vec<u32>, Statement>,
+    /// The deferred checks, by their tables.
+    checks: HashMap<Vec<TableShape>, Statement>,
     /// Units until UPDATEs and DELETEs are optimistic again.
     cautious_lookup_units: u32,
     /// Units until INSERTs are optimistic again.
@@ -212,8 +212,8 @@ impl ChangeEncoder {
         let Some(handling) = unchecked.first().and_then(|mapped| mapped.handling()) else {
             return;
         };
-        let mut oids = Vec::from_iter(unchecked.iter().map(|one| one.relation().oid));
-        oids.sort_unstable();
+        let mut tables = Vec::from_iter(unchecked.iter().map(|one| TableShape::of(one.relation())));
+        tables.sort_unstable();
         let place = Place {
             transaction: 0,
             change: 0,
@@ -226,8 +226,8 @@ impl ChangeEncoder {
             checks.clear();
         }
         let check: &Statement = checks
-            .entry(oids)
-            .or_insert_with_key(|oids| check_inserts(handling, oids));
+            .entry(tables)
+            .or_insert_with_key(|tables| check_inserts(handling, tables));
         let prepared = self.cache.prepare(check, out);
         out.expecting(ExpectedReply::Control)
             .change(prepared, self.builder.parameters(), place);

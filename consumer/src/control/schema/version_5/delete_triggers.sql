@@ -4,9 +4,9 @@
 -- cost several times as much as the tombstone. Tables with the same key columns share it. No
 -- trigger depends on a column, so none is in the way of an ALTER TABLE.
 --
--- The DELETE and TRUNCATE triggers are ENABLE ALWAYS if their creator owns the table, so that they
--- fire under session_replication_role = replica. They then ignore walbraid's own sessions, whose
--- statements record their deletes. The UPDATE trigger would slow down every replicated UPDATE.
+-- The triggers are ENABLE ALWAYS if their creator owns the table, so that they fire under
+-- session_replication_role = replica. They then ignore walbraid's own sessions, whose statements
+-- record their deletes. In two-way replication, a table counts as untracked until they are.
 --
 -- Disabling or enabling a trigger writes its row of pg_trigger. The commit time of that row
 -- therefore tells since when it has fired, unless walbraid.tracking_starts knows an earlier time.
@@ -14,8 +14,10 @@
 CREATE TABLE walbraid.tracking_starts (
     relation oid         PRIMARY KEY,
     versions text        NOT NULL,
-    since    timestamptz NOT NULL
+    since    timestamptz NOT NULL,
+    name     text
 );
+CREATE INDEX ON walbraid.tracking_starts (name);
 COMMENT ON COLUMN walbraid.tracking_starts.versions IS
     'the OID and xmin of each of the table''s triggers; the row holds only for these versions';
 COMMENT ON COLUMN walbraid.tracking_starts.since IS
@@ -59,10 +61,27 @@ BEGIN
 END
 $$;
 
--- Whether the session's deletes need no tombstone. The planner inlines this function.
+-- Whether the session's deletes need no tombstone. The planner inlines this function, under any
+-- search_path.
 CREATE FUNCTION walbraid.is_exempt() RETURNS boolean LANGUAGE sql AS $$
-    SELECT NOT walbraid.is_tracking() OR current_setting('session_replication_role') = 'replica'
-        AND starts_with(current_setting('application_name'), 'walbraid ')
+    SELECT NOT walbraid.is_tracking()
+        OR pg_catalog.texteq(pg_catalog.current_setting('session_replication_role'), 'replica')
+            AND pg_catalog.starts_with(pg_catalog.current_setting('application_name'), 'walbraid ')
+$$;
+
+-- Whether a two-way stream leads to this database.
+CREATE FUNCTION walbraid.is_two_way() RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM walbraid.tracking_writer WHERE scope IS NOT NULL);
+END
+$$;
+
+-- Whether a table has a trigger that does not fire under session_replication_role = replica.
+CREATE FUNCTION walbraid.misses_replica_role(tracked oid) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM walbraid.delete_triggers WHERE relation = tracked AND NOT fires_always);
+END
 $$;
 
 -- The partitioned table whose trigger a partition has inherited. Any table owner can create a
@@ -100,52 +119,74 @@ BEGIN
 END
 $$;
 
+-- The hash of a row's key, whose columns it finds in the catalog.
+CREATE FUNCTION walbraid.look_up_hash(source record, tracked oid) RETURNS bytea
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    RETURN walbraid.row_key_hash(source, (walbraid.key_columns(tracked)).names);
+END
+$$;
+
 -- The body of the function for a row trigger with this role: 'delete' or 'key'. It trusts neither
 -- its arguments nor the row's type. After a key column was renamed or changed its type, it finds
 -- the key in the catalog until it is replaced. Each statement on its usual path costs a measurable
 -- time.
+--
+-- So does a SET clause. The function of a verbatim key has none, and runs with its caller's
+-- search_path: every function, type and operator in this text must therefore be qualified.
 CREATE FUNCTION walbraid.trigger_source(relation oid, role text) RETURNS text
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
     key record := walbraid.describe_key(relation);
     tracked text := 'TG_RELID';
     is_kept text;
-    hash_of text;
+    printed text;
 BEGIN
     IF role = 'key' AND key.form = '' THEN
         RETURN 'BEGIN RETURN NULL; END';
     ELSIF role = 'key' THEN
-        SELECT format('IF record_image_eq(ROW(%s), ROW(%s)) THEN RETURN NULL; END IF;',
+        SELECT format('IF pg_catalog.record_image_eq(ROW(%s), ROW(%s)) THEN RETURN NULL; END IF;',
             string_agg(format('OLD.%I', name), ', '), string_agg(format('NEW.%I', name), ', '))
         INTO is_kept FROM unnest(key.names) name;
     END IF;
     IF EXISTS (SELECT FROM pg_partitioned_table WHERE partrelid = relation) THEN
-        tracked := 'coalesce(CASE WHEN pg_partition_root(TG_RELID)::oid = TG_ARGV[0]::oid '
-            'THEN TG_ARGV[0]::oid END, walbraid.tracked_ancestor(TG_RELID, TG_ARGV[0]::oid))';
+        tracked := format('CASE WHEN pg_catalog.oideq(pg_catalog.pg_partition_root(TG_RELID), %1$s)'
+            ' THEN %1$s ELSE walbraid.tracked_ancestor(TG_RELID, %1$s) END',
+            'TG_ARGV[0]::pg_catalog.oid');
     END IF;
-    hash_of := format('walbraid.row_key_hash(%%s, (walbraid.key_columns(%s)).names)', tracked);
+    IF key.is_unquoted THEN
+        SELECT format('pg_catalog.concat(''('', %s, '')'')::pg_catalog.bytea',
+            string_agg(format('OLD.%I', name), ', '','', '))
+        INTO printed FROM unnest(key.names) name;
+    ELSE
+        printed := format('pg_catalog.convert_to(ROW(%s)::pg_catalog.text, '
+            'pg_catalog.getdatabaseencoding())', key.fields);
+    END IF;
     RETURN format($body$
 DECLARE
-    hash bytea;
+    hash pg_catalog.bytea;
 BEGIN
+    IF walbraid.is_exempt() THEN
+        RETURN NULL;
+    END IF;
     BEGIN
         %1$s
-        hash := CASE WHEN NOT walbraid.is_exempt() AND %2$s
-            THEN sha256(convert_to(ROW(%3$s)::text, getdatabaseencoding())) END;
+        hash := CASE WHEN %2$s THEN pg_catalog.sha256(%3$s) END;
     EXCEPTION WHEN syntax_error_or_access_rule_violation OR data_exception THEN
     END;
     IF hash IS NULL THEN
-        hash := CASE WHEN NOT walbraid.is_exempt() THEN %5$s END;
-        IF hash IS NULL OR %6$s THEN
+        hash := walbraid.look_up_hash(OLD, %4$s);
+        IF %5$s THEN
             RETURN NULL;
         END IF;
     END IF;
     INSERT INTO walbraid.new_tombstones (relation, key_hash, xid)
-    VALUES (%4$s, hash, txid_current() & 4294967295);
+    VALUES (%4$s, hash, pg_catalog.int8and(pg_catalog.txid_current(), 4294967295));
     RETURN NULL;
 END
-$body$, is_kept, coalesce(key.guard, 'true'), key.fields, tracked, format(hash_of, 'OLD'),
-        CASE role WHEN 'key' THEN 'hash = ' || format(hash_of, 'NEW') ELSE 'false' END);
+$body$, is_kept, coalesce(key.guard, 'true'), printed, tracked, CASE role
+        WHEN 'key' THEN format('pg_catalog.byteaeq(hash, walbraid.look_up_hash(NEW, %s))', tracked)
+        ELSE 'false' END);
 END
 $$;
 
@@ -167,9 +208,10 @@ BEGIN
         -- The DDL capture must not report the grant.
         PERFORM set_config('walbraid.installs', 'on', true);
         EXECUTE format(
-            'CREATE FUNCTION %1$s() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER '
-            'SET search_path = pg_catalog, pg_temp AS %2$L; '
-            'GRANT EXECUTE ON FUNCTION %1$s TO PUBLIC', name, source);
+            'CREATE FUNCTION %1$s() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER %2$s '
+            'AS %3$L; GRANT EXECUTE ON FUNCTION %1$s TO PUBLIC', name,
+            CASE WHEN NOT (walbraid.describe_key(relation)).is_verbatim
+                THEN 'SET search_path = pg_catalog, pg_temp' END, source);
         PERFORM set_config('walbraid.installs', coalesce(installs, ''), true);
     END IF;
     RETURN to_regprocedure(name || '()');
@@ -297,9 +339,7 @@ BEGIN
     IF state.enabled_since < 'infinity' AND state.fits_key
         AND walbraid.has_current_function(relation)
         AND NOT EXISTS (SELECT FROM walbraid.lapsed_partitions(relation))
-        AND NOT (walbraid.is_owned(relation) AND EXISTS (
-            SELECT FROM walbraid.delete_triggers t
-            WHERE t.relation = missing_triggers.relation AND role <> 'key' AND NOT fires_always))
+        AND NOT (walbraid.is_owned(relation) AND walbraid.misses_replica_role(relation))
     THEN
         RETURN NULL;
     END IF;
@@ -325,7 +365,13 @@ BEGIN
         RETURN;
     END IF;
     state := walbraid.inspect_triggers(tracked);
-    IF state.fits_key AND state.enabled_since < 'infinity' THEN
+    -- The triggers of version 4 keep their time, so that an upgrade marks nothing.
+    IF walbraid.is_two_way() AND EXISTS (
+        SELECT FROM walbraid.delete_triggers WHERE relation = tracked AND NOT fires_always
+            AND role <> 'truncate' AND function <> 'walbraid.track_delete'::regproc)
+    THEN
+        known_since := NULL;
+    ELSIF state.fits_key AND state.enabled_since < 'infinity' THEN
         known_since := state.enabled_since;
     END IF;
     IF state.enabled_since < 'infinity' THEN
@@ -359,7 +405,7 @@ BEGIN
         EXECUTE (
             SELECT format('ALTER TABLE %s %s %s', CASE WHEN suffix IS NULL THEN 'ONLY' END,
                 tracked::regclass, string_agg('ENABLE ALWAYS TRIGGER ' || quote_ident(name), ', '))
-            FROM walbraid.delete_triggers WHERE relation = tracked AND role <> 'key');
+            FROM walbraid.delete_triggers WHERE relation = tracked);
     END IF;
     IF NOT walbraid.is_sent(tracked) OR walbraid.is_unwritten(tracked) THEN
         known_since := '-infinity';
@@ -369,6 +415,7 @@ BEGIN
         coalesce(known_since, clock_timestamp())
     FROM walbraid.delete_triggers WHERE relation = tracked
     ON CONFLICT (relation) DO UPDATE SET versions = excluded.versions, since = excluded.since;
+    PERFORM walbraid.follow_name(tracked);
 END
 $$;
 

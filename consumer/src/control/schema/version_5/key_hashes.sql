@@ -86,10 +86,11 @@ ALTER FUNCTION walbraid.key_hash(record) RESET ALL;
 --
 -- `form` changes whenever the hashes of existing rows would; it is empty for a table without a key.
 -- `guard` is a condition on OLD under which `fields` are the canonical values. `is_exotic` says
--- that walbraid.canonical takes a column's values apart, or may not know their type.
+-- that walbraid.canonical takes a column's values apart, or may not know their type. `is_verbatim`
+-- says that `fields` are the columns themselves, and `is_unquoted` that no value needs quotes.
 CREATE FUNCTION walbraid.describe_key(
     relation oid, OUT names text[], OUT form text, OUT guard text, OUT fields text,
-    OUT is_exotic boolean
+    OUT is_exotic boolean, OUT is_verbatim boolean, OUT is_unquoted boolean
 ) LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
     is_unique boolean;
@@ -100,6 +101,8 @@ DECLARE
 BEGIN
     SELECT * INTO names, is_unique FROM walbraid.key_columns(relation);
     is_exotic := false;
+    is_verbatim := true;
+    is_unquoted := is_unique;
     FOR one IN
         SELECT attname, attnum, atttypid, (
             SELECT oid FROM pg_collation WHERE oid = attcollation AND NOT collisdeterministic
@@ -114,8 +117,9 @@ BEGIN
             FROM pg_type WHERE oid = base;
         END LOOP;
         field := format('OLD.%I', one.attname);
-        guard := concat_ws(' AND ', guard,
-            format('pg_typeof(CASE WHEN true THEN %s END)::oid = %L', field, base::oid));
+        guard := concat_ws(' AND ', guard, format(
+            'pg_catalog.oideq(pg_catalog.pg_typeof(CASE WHEN true THEN %s END), %L)',
+            field, base::oid));
         IF one.loose IS NULL AND (class = 'e' OR base = ANY ('{int2,int4,int8,uuid,text,varchar,
             name,bpchar,bool,oid,inet,cidr,macaddr,numeric,date,timestamp,timestamptz,time,
             bytea}'::regtype[]))
@@ -140,6 +144,8 @@ BEGIN
             is_exotic := is_exotic
                 OR base <> ALL ('{text,varchar,bpchar,float4,float8,interval}'::regtype[]);
         END IF;
+        is_verbatim := is_verbatim AND field = format('OLD.%I', one.attname);
+        is_unquoted := is_unquoted AND base = ANY ('{int2,int4,int8,uuid}'::regtype[]);
         form := concat_ws(' ', form, one.attnum || class);
         fields := concat_ws(', ', fields, field);
     END LOOP;

@@ -1,7 +1,7 @@
 -- Version 5: an UPDATE that finds no row marks its table, in the same transaction.
 --
 -- The statement only notes the table's OID in the local setting walbraid.missed_updates, as ' OID,'.
--- An entry ' OID untracked_deletes,' stands for a mark with that cause.
+-- An entry ' OID CAUSE,' stands for a mark with that cause.
 -- The mark is written with the progress row, just before COMMIT. A transaction that waits for its
 -- turn therefore holds no lock on a mark that an earlier one needs.
 
@@ -30,6 +30,8 @@ BEGIN
     SELECT l.stream, walbraid.stored_name(n.nspname), walbraid.stored_name(c.relname),
         coalesce(noted[2], 'update_missing'), '', CASE WHEN noted[2] IS NULL
             THEN 'an UPDATE found no row on the subscriber and was skipped'
+            WHEN noted[2] = 'old_shape'
+            THEN 'the publisher wrote rows before it had a new column, so its values may differ'
             ELSE 'a replicated row may have undone a local delete that was not tracked' END,
         NEW.end_lsn
     FROM walbraid.lanes l,

@@ -84,7 +84,8 @@ BEGIN
         IF EXISTS (SELECT FROM walbraid.delete_triggers WHERE relation = one.oid) THEN
             state := walbraid.inspect_triggers(one.oid);
             IF state.enabled_since < 'infinity'
-                AND NOT (state.fits_key AND walbraid.has_current_function(one.oid))
+                AND (walbraid.is_owned(one.oid) AND walbraid.misses_replica_role(one.oid)
+                    OR NOT (state.fits_key AND walbraid.has_current_function(one.oid)))
             THEN
                 -- Without a key, only REPLICA IDENTITY FULL allows deletes and key changes.
                 PERFORM walbraid.track_table(one.oid, CASE
@@ -92,6 +93,7 @@ BEGIN
                         SELECT FROM walbraid.tombstones WHERE relation = one.oid)
                     THEN state.enabled_since END);
             END IF;
+            PERFORM walbraid.follow_name(one.oid);
         ELSIF NOT EXISTS (SELECT FROM walbraid.tracking_starts WHERE relation = one.oid)
             AND EXISTS (
                 SELECT FROM walbraid.tracking_writer WHERE (
@@ -172,7 +174,7 @@ $$;
 CREATE FUNCTION walbraid.watch_commands() RETURNS void LANGUAGE plpgsql
 SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-    IF EXISTS (SELECT FROM walbraid.tracking_writer WHERE scope IS NOT NULL)
+    IF walbraid.is_two_way()
         AND NOT EXISTS (SELECT FROM pg_event_trigger WHERE evtname = 'walbraid_track_tables')
         AND (SELECT bool_and(rolsuper) FROM pg_roles WHERE rolname = current_user OR oid IN (
             SELECT nspowner FROM pg_namespace WHERE nspname = 'walbraid'

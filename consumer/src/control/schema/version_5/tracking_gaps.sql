@@ -3,7 +3,8 @@
 -- A local delete without a tombstone does harm only if an older change of a peer then writes the
 -- missing row. Such a change is older than the time since which the table's deletes are tracked.
 
--- That time. It is infinite while deletes are not tracked, or their keys cannot be matched.
+-- That time. It is infinite while deletes are not tracked in every session, or their keys cannot be
+-- matched.
 CREATE FUNCTION walbraid.read_tracked_since(tables oid[]) RETURNS timestamptz LANGUAGE plpgsql AS $$
 DECLARE
     relation oid;
@@ -18,6 +19,9 @@ BEGIN
         THEN
             state.fits_key := state.fits_key
                 AND NOT EXISTS (SELECT FROM walbraid.unmatched_keys(ARRAY[relation]));
+        END IF;
+        IF walbraid.misses_replica_role(relation) AND walbraid.is_two_way() THEN
+            state.enabled_since := 'infinity';
         END IF;
         since := greatest(
             since, CASE WHEN state.fits_key THEN state.enabled_since ELSE 'infinity' END);
@@ -64,14 +68,8 @@ BEGIN
     IF EXISTS (SELECT FROM walbraid.lapsed_partitions(tracked) p WHERE NOT walbraid.is_unwritten(p))
         AND walbraid.is_sent(tracked)
     THEN
-        INSERT INTO walbraid.out_of_sync_writer
-            (stream, table_schema, table_name, cause, subject, reason)
-        SELECT stream, walbraid.stored_name(nspname), walbraid.stored_name(relname),
-            'untracked_deletes', '', 'the triggers that track deletes were disabled on a partition'
-        FROM walbraid.tracking_writer, pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-        WHERE c.oid = tracked AND scope IS NOT NULL
-        ON CONFLICT (stream, table_schema, table_name, cause, subject)
-        DO UPDATE SET repairing = false, seen_lsn = NULL;
+        PERFORM walbraid.mark_table(tracked, 'untracked_deletes',
+            'the triggers that track deletes were disabled on a partition');
     END IF;
 END
 $$;
