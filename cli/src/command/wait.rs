@@ -103,6 +103,15 @@ fn unanswered(stream: &str, timeout: Duration) -> Stop {
         .detail("The subscriber or the publisher did not respond in time.")
 }
 
+/// An idle producer with `origin = "none"` reports its position only if the publisher asks it to.
+fn warn_of_idle_producer() {
+    tracing::warn!(
+        hint = "Set publisher.url, so that this command can request a heartbeat.",
+        "if the stream is idle, this wait can last until the producer's next heartbeat \
+         (producer.heartbeat_idle_interval_ms)"
+    );
+}
+
 /// The WAL position after everything that the publisher has committed so far.
 async fn publisher_lsn(config: &Config) -> Result<Lsn, Stop> {
     let publisher = session::primary(config, "walbraid wait").await?;
@@ -168,6 +177,8 @@ impl<'a> CatchUpWait<'a> {
         let old_stops_end = Instant::now() + Duration::from_millis(OLD_STOP_MS);
         let mut log_due = old_stops_end;
         let mut old_stops: Vec<(u32, SystemTime)> = Vec::new();
+        let mut may_be_asleep =
+            self.config.producer.publisher.local_origin_only && !self.config.sides.publisher;
         loop {
             let looked = match session.take() {
                 Some(subscriber) => self
@@ -188,6 +199,9 @@ impl<'a> CatchUpWait<'a> {
                     let is_reached = lanes.iter().all(|(_, reached)| counts(reached));
                     if copies.poll(&subscriber, is_reached).await? {
                         return Ok(());
+                    }
+                    if !is_reached && std::mem::take(&mut may_be_asleep) {
+                        warn_of_idle_producer();
                     }
                     if Instant::now() < old_rows_end {
                         let stopped = lanes.iter().filter(|(row, _)| row.stop_kind.is_some());
