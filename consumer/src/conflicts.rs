@@ -2,6 +2,7 @@
 
 mod feedback;
 mod inbox;
+mod leaving;
 mod recorder;
 mod records;
 mod skip;
@@ -9,6 +10,7 @@ mod tombstones;
 mod triggers;
 
 pub(crate) use inbox::ConflictInbox;
+pub use leaving::mark_undrained;
 pub(crate) use recorder::ConflictRecorder;
 pub use records::{Filter, counts, read};
 pub use skip::request_skip;

@@ -15,6 +15,7 @@ mod export;
 mod ownership;
 mod shared;
 mod unapplied;
+mod undrained;
 
 use walbraid_consumer::holder::{self, Holder};
 use walbraid_consumer::policy::Failure;
@@ -121,6 +122,8 @@ async fn remove_from(
             unapplied::confirm(&stream.name, &losses, on_loss == OnLoss::Warn).await?;
             // A consumer may have started while the question was open.
             refuse_consumed(&subscriber, &stream).await?;
+            let publisher = publisher.as_ref();
+            undrained::mark_tables(config, publisher, &subscriber, &stream, &losses).await?;
         }
         if !sharing.is_last() {
             sharing.leave(&subscriber, &stream).await?;

@@ -3,9 +3,11 @@
 mod administration;
 mod copies;
 mod joining;
+mod leaving;
 mod long;
 mod marks;
 mod mesh;
+mod migrations;
 mod two_way;
 mod untracked;
 mod user_code;

@@ -1,0 +1,46 @@
+//! Marks the tables of a mesh's node that may have missed a departed node's last writes.
+//!
+//! Nodes do not forward each other's changes. If a stream is removed before it has drained, another
+//! node may have received what this one never will.
+
+use std::collections::{BTreeSet, HashSet};
+
+use walbraid_schemas::inventory::TableName;
+use walbraid_wire::Sql;
+
+use crate::config::Options;
+use crate::error::Failure;
+use crate::out_of_sync::{self, Mark};
+use crate::table_sync::peer_streams;
+
+/// Marks the tables of a two-way `stream` that is being removed and may not have drained, for each
+/// other two-way stream that has them. Returns them.
+pub async fn mark_undrained(
+    sql: &Sql,
+    stream: &str,
+    options: &Options,
+) -> Result<BTreeSet<TableName>, Failure> {
+    let mut marked = BTreeSet::new();
+    if !options.is_two_way() {
+        return Ok(marked);
+    }
+    let own = out_of_sync::published_tables(sql, stream).await?;
+    let own: Option<HashSet<TableName>> = own.map(HashSet::from_iter);
+    let reason = format!(
+        "stream \"{stream}\" was removed before it was known to have drained, so the other nodes \
+         may have more of its changes"
+    );
+    for peer in peer_streams(sql, stream).await? {
+        let tables = out_of_sync::published_tables(sql, &peer).await?;
+        for table in BTreeSet::from_iter(tables.into_iter().flatten()) {
+            if own.as_ref().is_none_or(|own| own.contains(&table))
+                && !options.excludes(&table.schema, &table.name)
+            {
+                let mark = Mark::new(table.clone(), "undrained", reason.as_str());
+                out_of_sync::insert(sql, &peer, &mark).await?;
+                marked.insert(table);
+            }
+        }
+    }
+    Ok(marked)
+}

@@ -1,0 +1,57 @@
+//! Removing a node that was lost, and waiting without the publisher.
+
+mod long {
+    use walbraid_tests::bed::Bed;
+    use walbraid_tests::stack::Stack;
+
+    use crate::conflicts::mesh::{A, B, C, Mesh};
+    use crate::conflicts::rows;
+
+    const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY)";
+
+    const MARKS: &str = "(SELECT table_name, cause FROM walbraid.out_of_sync)";
+
+    #[tokio::test]
+    async fn a_stream_that_may_not_have_drained_leaves_marks_in_a_mesh() {
+        let mut mesh = Mesh::new(Stack::shared().await, 3, TABLE, |_| ()).await;
+        let (a, b, c) = (mesh.node(A).await, mesh.node(B).await, mesh.node(C).await);
+        c.run("INSERT INTO t VALUES (1)").await;
+        mesh.start(C, A).catch_up().await;
+        // A has the row and B never gets it. Without its slot, A cannot prove that it has all.
+        for (to, flags) in [(B, &["--yes"][..]), (A, &["--yes", "--without-slot"])] {
+            let mut stream = mesh.streams.remove(&(C, to)).unwrap();
+            stream.terminate().await;
+            let teardown = stream.run(&[&["teardown"], flags].concat()).await;
+            let log = teardown.expect(0).stderr;
+            assert!(log.contains("may not have drained"), "{log}");
+        }
+        for node in [&a, &b] {
+            assert_eq!(rows(node, MARKS).await, "(t,undrained)");
+        }
+        b.run("INSERT INTO t VALUES (1)").await;
+        for (from, to) in [(A, B), (B, A)] {
+            let consumer = mesh.start(from, to).consumer();
+            consumer.expect_in_log("is out of sync");
+        }
+        mesh.stream(A, B).run(&["verify"]).await.expect(0);
+        assert_eq!(rows(&b, MARKS).await, "");
+        mesh.finish().await;
+    }
+
+    #[tokio::test]
+    async fn wait_says_at_once_that_it_cannot_wake_the_producer() {
+        let bed = Bed::new().await;
+        bed.both(TABLE).await;
+        let mut config = bed.config();
+        config.text("publisher", "origin", "none");
+        let mut pipeline = bed.set_up(&config).await;
+        let wait = ["wait", "--lsn", "FFFF/0", "--timeout", "1"];
+        let remedy = "Set publisher.url";
+        assert!(!pipeline.run(&wait).await.expect(3).stderr.contains(remedy));
+        config.remove_section("publisher");
+        config.text("publisher", "origin", "none");
+        pipeline.config = bed.write(&config, "consumer");
+        let log = pipeline.run(&wait).await.expect(3).stderr;
+        assert!(log.contains(remedy), "{log}");
+    }
+}
