@@ -1,5 +1,6 @@
 //! Reads and writes the topic, and registers schemas.
 
+pub(crate) mod backlog;
 pub(crate) mod growth;
 pub(crate) mod last_claim;
 pub(crate) mod notice;

@@ -305,7 +305,7 @@ impl Producer {
         claimed: &mut Option<AcknowledgedClaim>,
     ) -> Result<ClaimEnd, ProducerFailure> {
         let is_draining = plan.as_ref().is_some_and(|plan| plan.is_draining);
-        let rules = plan.as_ref().map(|plan| plan.rules.clone());
+        let routing = RoutingState::plan(&self.steps(), plan.as_ref());
         let ddl = self.steps().until_shutdown(self.start_ddl()).await?;
         let log = self.log(preflight, is_draining);
         let opening = session::open(config, &self.metrics, &self.shutdown, log);
@@ -334,11 +334,8 @@ impl Producer {
         }
         let ended = match self.claim(plan, preflight, &session, claimed).await {
             Ok(placed) => {
-                let layout = placed.writer_config.layout;
+                let routing = routing.and_then(|routing| routing.start(preflight, &placed));
                 let lane = self.lane(preflight, &session, placed);
-                let routing = layout
-                    .zip(rules)
-                    .map(|(layout, rules)| RoutingState::new(layout, rules, lane.last_link_lsn()));
                 let (incarnation, count) = (preflight.before.incarnation, lane.count());
                 let drain = async {
                     if !is_draining {

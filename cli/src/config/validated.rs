@@ -150,6 +150,9 @@ pub(crate) fn validate(
         export: None,
         listen,
     };
+    if let Some(routing) = &mut config.producer_options.routing {
+        routing.consumer_group = Some(config.consumer.group_id());
+    }
     config.export = export::read_section(&mut check, &config);
     config.producer_options.serves_export = config.export.is_some();
     if check.violations.is_empty() {

@@ -2,11 +2,14 @@
 //!
 //! Routing depends only on the WAL and the [`Rules`], because a restarted producer must choose the
 //! same lanes again. Dependencies also use the catalog and a bounded history. They may differ
-//! between producers, and each producer's are sufficient.
+//! between producers, and each producer's are sufficient. A new claim can rebuild the history from
+//! the topic with [`Router::replay`].
 
 mod catalog;
 mod history;
 mod plan;
+mod replay;
+mod tail;
 mod value;
 
 use std::collections::HashMap;
@@ -18,6 +21,9 @@ use walbraid_schemas::{LinkKind, Lsn, TableRef, ddl};
 pub use self::catalog::{ForeignKey, TableKeys, UniqueKey};
 use self::history::{KeyAccess, WriteHistory};
 use self::plan::{KeyScratch, TableRoutePlan};
+use self::replay::LaneBases;
+pub use self::replay::ReplaySummary;
+pub use self::tail::LaneTail;
 pub use self::value::lane_of_value;
 use crate::assembler::event::{ChangeKind, Event, Settled};
 use crate::decoder::relation::Relation;
@@ -45,6 +51,9 @@ pub struct Router {
     /// By schema fingerprint.
     tracked: HashMap<i64, Vec<TrackedKey>>,
     history: WriteHistory,
+    /// By OID: the keys with which stored links were entered into the history.
+    replayed_keys: HashMap<u32, TableKeys>,
+    bases: LaneBases,
     /// By xid.
     prepared: HashMap<u32, Vec<KeyAccess>>,
     /// How many more accesses `prepared` may hold.
@@ -83,6 +92,8 @@ impl Router {
             plans: Vec::new(),
             tracked: HashMap::new(),
             history: WriteHistory::new(keys_max),
+            replayed_keys: HashMap::new(),
+            bases: LaneBases::default(),
             prepared: HashMap::new(),
             prepared_room: keys_max / 8,
             wal_previous_lsn: last_link_lsn,
@@ -106,8 +117,14 @@ impl Router {
         let stale: Vec<_> = stale
             .map(|plan| (Arc::clone(&plan.relation), plan.table))
             .collect();
-        for (relation, table) in stale {
-            self.add_plan(relation, table);
+        let mut replayed = self.replayed_keys.iter();
+        let is_replay_stale =
+            replayed.any(|(oid, keys)| self.catalog.get(oid).is_some_and(|now| now != keys));
+        if is_replay_stale || !stale.is_empty() {
+            for (relation, table) in stale {
+                self.add_plan(relation, table);
+            }
+            self.replayed_keys.clear();
             self.keys_changed = true;
             self.link.is_barrier = true;
             let kept = self.prepared.drain().map(|(_, accesses)| accesses.len());
@@ -251,6 +268,7 @@ impl Router {
             };
             let above_floor = link.after.iter().filter(|one| one.lsn > info.floor_lsn);
             info.after = above_floor.copied().collect();
+            self.bases.add_to(&mut info, part);
         }
         if part.last {
             self.wal_previous_lsn = *end_lsn;

@@ -12,6 +12,8 @@ pub struct Routing {
     pub key: String,
     /// Overrides of `key`, by `schema.table` or by `table`.
     pub table_keys: BTreeMap<String, String>,
+    /// The group whose offsets suggest which lanes are behind. The default is `walbraid.<stream>`.
+    pub consumer_group: Option<String>,
 }
 
 impl Options {

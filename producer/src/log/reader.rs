@@ -295,7 +295,7 @@ impl LaneReader {
         self.read(ranges, BTreeMap::new(), keep).await
     }
 
-    async fn read<S: Send + 'static>(
+    pub(super) async fn read<S: Send + 'static>(
         &self,
         mut ranges: BTreeMap<i32, Range<i64>>,
         mut gathered: S,

@@ -33,6 +33,10 @@ const MEMBERS: &str = "
 select t.oid, t.root, n.nspname::text, c.relname::text
 from tables t join pg_class c on c.oid = t.root join pg_namespace n on n.oid = c.relnamespace";
 
+const NAMES: &str = "
+select t.oid, n.nspname::text, c.relname::text
+from tables t join pg_class c on c.oid = t.oid join pg_namespace n on n.oid = c.relnamespace";
+
 const COLUMNS: &str = "
 select t.root, a.attname::text, y.typcategory = 'E'
 from tables t join pg_attribute a on a.attrelid = t.oid and a.attnum > 0
@@ -84,7 +88,28 @@ pub(crate) struct KeyCatalog {
     read_at: Lsn,
 }
 
+/// The keys of all tables by OID, and their OIDs by schema and name.
+pub(crate) struct NamedKeys {
+    pub tables: HashMap<u32, TableKeys>,
+    pub oids: HashMap<(String, String), u32>,
+}
+
 impl KeyCatalog {
+    /// Reads the keys for rows from the topic, which identifies tables by name. The first refresh
+    /// for a later commit reads them again.
+    pub(crate) async fn read_named(publisher: &Publisher) -> Result<(Self, NamedKeys), Error> {
+        let sql = connect::sql(publisher).await?;
+        let read_at = facts::wal_end(&sql).await?;
+        sql.batch_execute(BEGIN).await?;
+        let (tables, mut oids) = (read(&sql).await?, HashMap::new());
+        for row in sql.query(&format!("{TABLES} {NAMES}"), &[]).await? {
+            oids.insert((row.try_get(1)?, row.try_get(2)?), row.try_get(0)?);
+        }
+        sql.close().await?;
+        let version = None;
+        Ok((Self { version, read_at }, NamedKeys { tables, oids }))
+    }
+
     /// Makes the next refresh read the keys, which name columns that may have been renamed.
     pub(crate) fn invalidate(&mut self) {
         *self = Self::default();

@@ -193,11 +193,6 @@ impl ClaimedLanes {
         self.lanes.len() as u32
     }
 
-    /// The end of the newest link in any lane.
-    pub(crate) fn last_link_lsn(&self) -> Lsn {
-        self.last_link_lsn
-    }
-
     /// Notes a registered table, whose schema is copied into the topic when it is used.
     pub(crate) fn add_schema(&mut self, reference: TableRef, table: &Table) {
         let text: Arc<str> = table.to_avro_with_defaults().into();

@@ -123,6 +123,51 @@ mod long {
     use super::*;
 
     #[tokio::test]
+    async fn after_a_producer_restart_a_blocked_lane_still_holds_up_only_its_dependents() {
+        let bed = Bed::new().await;
+        bed.both(TABLES).await;
+        let mut config = config(&bed);
+        config.set("producer", "heartbeat_interval_ms", 100);
+        let mut pipeline = start(&bed, &config).await;
+        // The consumer commits its offsets when it stops.
+        pipeline.terminate().await;
+        pipeline.start_producer();
+        pipeline.start_consumer();
+        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let holder = block_lane_0(&bed).await;
+        publisher.run(&credit(3)).await;
+        // More than a lane's newest records, so only the group's offsets lead to all of them.
+        let backlog = "DO $$ BEGIN
+            SET synchronous_commit = off;
+            FOR id IN 1..1500 LOOP INSERT INTO note VALUES (0, id); COMMIT; END LOOP;
+            RESET synchronous_commit; END $$";
+        publisher.run(backlog).await;
+        for round in 1..=2 {
+            publisher.run(&credit(6)).await;
+            let lsn = publisher.value("SELECT pg_current_wal_lsn()").await;
+            bed.until_confirmed(&lsn).await;
+            pipeline.restart_producer().await;
+            pipeline.producer().wait_for_log("recovered the keys").await;
+            for tenant in [1, 2] {
+                let insert = format!("INSERT INTO note VALUES ({tenant}, {round})");
+                publisher.run(&insert).await;
+            }
+            let applied = format!("SELECT count(*) = 2 FROM note WHERE id = {round}");
+            eventually(&subscriber, &applied).await;
+        }
+        publisher
+            .run(&format!("{}; {}", credit(1), credit(3)))
+            .await;
+        publisher.run(&credit(2)).await;
+        waits_for_lane_0(&subscriber, 1, "public.account (row)").await;
+        let credited = "SELECT array_agg(tenant ORDER BY tenant) = '{2,8}' FROM account \
+                        WHERE balance > 0";
+        eventually(&subscriber, credited).await;
+        holder.run("COMMIT").await;
+        finish(&bed, pipeline).await;
+    }
+
+    #[tokio::test]
     async fn an_error_counts_only_after_all_lanes_and_dag_shows_edges_between_lanes() {
         let bed = Bed::new().await;
         bed.both(TABLES).await;

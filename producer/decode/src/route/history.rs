@@ -41,7 +41,7 @@ pub(super) enum KeyAction {
     Remove,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct WriteHistory {
     space_ids: HashMap<String, u32>,
     spaces: Vec<HistorySpace>,
@@ -60,7 +60,7 @@ struct HistoryEntry {
     home: Option<u8>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct HistorySpace {
     shape: Option<u64>,
     written: NewestWrites,
@@ -70,7 +70,7 @@ struct HistorySpace {
 }
 
 /// The newest writer in each lane.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct NewestWrites(Vec<LaneWrite>);
 
 impl NewestWrites {
@@ -82,7 +82,7 @@ impl NewestWrites {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct ByHome(Vec<NewestWrites>);
 
 impl ByHome {

@@ -27,6 +27,8 @@ pub(super) struct TableRoutePlan {
     name: String,
     /// The table by name and by OID, so that replacing it and renaming it are both noticed.
     shape_spaces: [u32; 2],
+    /// Identifies the OID and the definition. Unlike the shape number, it outlasts the decoder.
+    shape_key: u64,
     definitions: Vec<RouteKey>,
     /// By position, up to the last column in a key.
     columns: Vec<Option<RouteKeyColumn>>,
@@ -96,6 +98,7 @@ impl TableRoutePlan {
             route: None,
             name: format!("{}.{}", table.schema, table.name),
             shape_spaces: names.map(|name| history.space(name)),
+            shape_key: xxh3_64_with_seed(&fingerprint.to_le_bytes(), relation.oid.into()),
             definitions: Vec::new(),
             columns: Vec::new(),
         };
@@ -227,6 +230,11 @@ impl TableRoutePlan {
         self.definitions.push(key);
     }
 
+    /// Whether a key uses the column at this position.
+    pub(super) fn is_in_key(&self, position: usize) -> bool {
+        self.columns.get(position).is_some_and(Option::is_some)
+    }
+
     /// The keys, as records list them.
     pub(super) fn tracked(&self) -> Vec<TrackedKey> {
         let listed = |key: &RouteKey| TrackedKey::new(self.table, key.kind, &key.columns);
@@ -305,7 +313,7 @@ impl TableRoutePlan {
         out.extend(self.shape_spaces.map(|space| KeyAccess {
             action: KeyAction::Shape,
             space,
-            key: Some(self.relation.shape.into()),
+            key: Some(self.shape_key),
             home: None,
             table: self.table,
             cause: Cause::Table,

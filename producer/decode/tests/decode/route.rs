@@ -1,18 +1,20 @@
 //! Routing and cross-lane dependencies. Tenant `n` has lane `n`; link `n` commits at LSN `10 * n`.
 
+mod restart;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use walbraid_decode::route::{ForeignKey, Router, TableKeys, UniqueKey, lane_of_value};
 use walbraid_decode::{
-    Begin, Change, ChangeKind, Commit, Datum, Encoder, Event, LogicalMessage, OldTuple, Relation,
-    Settled, Tuple,
+    Begin, Change, ChangeKind, Commit, Datum, Encoder, Event, LinkPart, LogicalMessage, OldTuple,
+    Relation, Settled, Tuple,
 };
 use walbraid_schemas::lanes::{Cause, KeyKind, LaneInfo, Layout, Rules};
 use walbraid_schemas::{Carrier, Column, Identity, LinkKind, Lsn, Table, TableRef};
 
 /// Each table has the columns `tenant`, `id` and `other`: its name, key, and type of `id`.
-const TABLES: [(&str, &str, &str); 9] = [
+const TABLES: [(&str, &str, &str); 12] = [
     ("mark", "", "int4"),
     ("plain", "id", "int4"),
     ("child", "id", "int4"),
@@ -22,6 +24,9 @@ const TABLES: [(&str, &str, &str); 9] = [
     ("price", "id", "numeric"),
     ("span", "id", "interval"),
     ("plain", "id", "int8"),
+    ("weight", "id", "float8"),
+    ("blob", "id", "bytea"),
+    ("flag", "id", "bool"),
 ];
 
 fn names(list: &str) -> Vec<String> {
@@ -44,21 +49,47 @@ fn catalog() -> HashMap<u32, TableKeys> {
     catalog
 }
 
+fn rules() -> Rules {
+    let mut rules = Rules::default();
+    rules.key = "tenant".into();
+    rules.table_keys = [("public.span".into(), "other".into())].into();
+    rules
+}
+
+fn layout() -> Layout {
+    Layout::first(2, Lsn(1)).next(4, &rules(), Lsn(1))
+}
+
+fn router(last_link_lsn: Lsn, keys_max: usize) -> Router {
+    Router::new(layout(), rules(), last_link_lsn, keys_max)
+}
+
+fn reference(relation: &Relation) -> TableRef {
+    TableRef {
+        schema_id: 1,
+        fingerprint: relation.shape.into(),
+    }
+}
+
+struct StoredRecord {
+    claim: i64,
+    link: LinkPart,
+    info: LaneInfo,
+}
+
 struct Stream {
     router: Router,
     encoder: Encoder,
     relations: Vec<Arc<Relation>>,
     links: u64,
     last: LaneInfo,
+    claim: i64,
+    records: Vec<StoredRecord>,
 }
 
 impl Stream {
     fn new(keys_max: usize) -> Self {
-        let mut rules = Rules::default();
-        rules.key = "tenant".into();
-        rules.table_keys = [("public.span".into(), "other".into())].into();
-        let layout = Layout::first(2, Lsn(1)).next(4, &rules, Lsn(1));
-        let mut router = Router::new(layout, rules, Lsn(5), keys_max);
+        let mut router = router(Lsn(5), keys_max);
         router.set_catalog(catalog());
         let (mut encoder, mut relations) = (Encoder::for_lanes(16_384), Vec::new());
         for (shape, (name, key, id_type)) in (0..).zip(TABLES) {
@@ -67,7 +98,7 @@ impl Stream {
                 type_name: format!("pg_catalog.{type_name}"),
                 type_modifier: -1,
                 key: key.contains(name),
-                carrier: Carrier::Other,
+                carrier: Carrier::of(&format!("pg_catalog.{type_name}")),
             };
             let table = Table {
                 schema: "public".into(),
@@ -82,12 +113,8 @@ impl Stream {
                 oid: shape,
                 table,
             });
-            let reference = TableRef {
-                schema_id: 1,
-                fingerprint: shape.into(),
-            };
-            router.register(&relation, reference);
-            encoder.register(&relation, reference);
+            router.register(&relation, reference(&relation));
+            encoder.register(&relation, reference(&relation));
             relations.push(relation);
         }
         Self {
@@ -96,6 +123,8 @@ impl Stream {
             relations,
             links: 0,
             last: LaneInfo::default(),
+            claim: 0,
+            records: Vec::new(),
         }
     }
 
@@ -103,8 +132,10 @@ impl Stream {
         let mut parts = Vec::new();
         self.router.push(&event);
         self.encoder.push(event, &mut parts).unwrap();
-        for part in parts {
-            self.last = self.router.describe(&part);
+        for link in parts {
+            self.last = self.router.describe(&link);
+            let (claim, info) = (self.claim, self.last.clone());
+            self.records.push(StoredRecord { claim, link, info });
         }
     }
 

@@ -3,6 +3,8 @@
 //! pgoutput describes a table again after any DDL on it, including a new index or foreign key. The
 //! catalog is then checked before the next change.
 
+mod recovery;
+
 use std::collections::HashSet;
 
 use walbraid_decode::route::{KEYS_MAX_DEFAULT, Router};
@@ -10,13 +12,18 @@ use walbraid_decode::{Event, Relation};
 use walbraid_schemas::lanes::{Layout, Rules};
 use walbraid_schemas::{LinkKind, Lsn, TableRef};
 
+use self::recovery::{HistoryRecovery, RoutingPlan};
 use super::ReplicationLoop;
+use crate::claim::plan::ClaimPlan;
+use crate::claim::steps::ClaimSteps;
 use crate::error::{self, ProducerFailure};
 use crate::source::keys::KeyCatalog;
 
 /// The routing state of one claim.
 pub(crate) struct RoutingState {
     router: Router,
+    /// May replace `router` and `catalog` before the first event.
+    recovery: Option<HistoryRecovery>,
     rules: Rules,
     catalog: KeyCatalog,
     /// Shapes that wait for the catalog.
@@ -27,9 +34,15 @@ pub(crate) struct RoutingState {
 }
 
 impl RoutingState {
-    pub(crate) fn new(layout: Layout, rules: Rules, last_link_lsn: Lsn) -> Self {
+    /// Prepares routing before the lanes are claimed.
+    pub(crate) fn plan(steps: &ClaimSteps<'_>, plan: Option<&ClaimPlan>) -> Option<RoutingPlan> {
+        plan.map(|plan| RoutingPlan::new(steps, plan))
+    }
+
+    fn new(layout: Layout, rules: Rules, last_link_lsn: Lsn) -> Self {
         Self {
             router: Router::new(layout, rules.clone(), last_link_lsn, KEYS_MAX_DEFAULT),
+            recovery: None,
             rules,
             catalog: KeyCatalog::default(),
             shapes: Vec::new(),
@@ -72,6 +85,12 @@ impl ReplicationLoop<'_> {
             }
             return Ok(());
         };
+        if let Some(recovery) = routing.recovery.take() {
+            let finishing = Box::pin(self.shutdown.run_until_cancelled(recovery.finish()));
+            if let Some(recovered) = finishing.await.ok_or(ProducerFailure::Shutdown)? {
+                (routing.router, routing.catalog) = recovered;
+            }
+        }
         match &event {
             Event::Begin(begin) => routing.commit_lsn = begin.commit_lsn,
             Event::Change(_) if routing.is_stale => {
