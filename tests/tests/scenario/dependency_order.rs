@@ -116,23 +116,58 @@ async fn a_blocked_lane_holds_up_only_its_dependents_and_explain_names_the_table
 
 mod long {
     use walbraid_tests::bank;
-    use walbraid_tests::process::Process;
+    use walbraid_tests::process::{Process, peak_resident_bytes};
     use walbraid_tests::trouble::LANE;
     use walbraid_tests::watch::Watch;
 
     use super::*;
 
-    #[tokio::test]
-    async fn after_a_producer_restart_a_blocked_lane_still_holds_up_only_its_dependents() {
-        let bed = Bed::new().await;
+    async fn start_with_committed_offsets(bed: &Bed) -> Pipeline {
         bed.both(TABLES).await;
-        let mut config = config(&bed);
+        let mut config = config(bed);
         config.set("producer", "heartbeat_interval_ms", 100);
-        let mut pipeline = start(&bed, &config).await;
+        let mut pipeline = start(bed, &config).await;
         // The consumer commits its offsets when it stops.
         pipeline.terminate().await;
         pipeline.start_producer();
         pipeline.start_consumer();
+        pipeline
+    }
+
+    /// Kills the producer once everything is in the topic, and waits for its successor's history.
+    async fn restart_producer(bed: &Bed, pipeline: &mut Pipeline) {
+        let publisher = bed.publisher().await;
+        let lsn = publisher.value("SELECT pg_current_wal_lsn()").await;
+        bed.until_confirmed(&lsn).await;
+        pipeline.restart_producer().await;
+        pipeline.producer().wait_for_log("recovered the keys").await;
+    }
+
+    #[tokio::test]
+    async fn a_backlog_that_is_too_large_to_recover_is_waited_for() {
+        let bed = Bed::new().await;
+        let mut pipeline = start_with_committed_offsets(&bed).await;
+        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let holder = block_lane_0(&bed).await;
+        let backlog = "DO $$ BEGIN FOR n IN 0..99 LOOP
+            INSERT INTO note SELECT 0, n * 40 + i, repeat('x', 20000) FROM generate_series(1, 40) i;
+            COMMIT; END LOOP; END $$";
+        publisher.run(backlog).await;
+        restart_producer(&bed, &mut pipeline).await;
+        publisher
+            .run(&format!("{}; {}", credit(1), credit(0)))
+            .await;
+        waits_for_lane_0(&subscriber, 1, "public.account (forgotten)").await;
+        let peak_bytes = peak_resident_bytes(pipeline.producer().pid()).unwrap();
+        assert!(peak_bytes < 200_000_000, "{peak_bytes}");
+        holder.run("COMMIT").await;
+        finish(&bed, pipeline).await;
+    }
+
+    #[tokio::test]
+    async fn after_a_producer_restart_a_blocked_lane_still_holds_up_only_its_dependents() {
+        let bed = Bed::new().await;
+        let mut pipeline = start_with_committed_offsets(&bed).await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let holder = block_lane_0(&bed).await;
         publisher.run(&credit(3)).await;
@@ -144,10 +179,7 @@ mod long {
         publisher.run(backlog).await;
         for round in 1..=2 {
             publisher.run(&credit(6)).await;
-            let lsn = publisher.value("SELECT pg_current_wal_lsn()").await;
-            bed.until_confirmed(&lsn).await;
-            pipeline.restart_producer().await;
-            pipeline.producer().wait_for_log("recovered the keys").await;
+            restart_producer(&bed, &mut pipeline).await;
             for tenant in [1, 2] {
                 let insert = format!("INSERT INTO note VALUES ({tenant}, {round})");
                 publisher.run(&insert).await;
