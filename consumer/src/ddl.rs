@@ -9,6 +9,7 @@ mod copies;
 mod describe;
 mod foreign_keys;
 mod reports;
+mod row_statements;
 mod rows;
 mod schema_change;
 mod steps;

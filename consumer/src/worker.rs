@@ -1,9 +1,10 @@
 //! Apply workers and their pool.
 
 mod conflicts;
-mod driver;
+pub(crate) mod driver;
 pub(crate) mod loss;
 pub(crate) mod old_values;
+pub(crate) mod parked;
 pub(crate) mod pool;
 mod reporter;
 mod sink;

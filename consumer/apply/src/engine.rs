@@ -55,6 +55,7 @@ pub use self::recorder::{
 };
 pub use self::status::{Status, Waiting};
 pub use crate::schedule::cross_lane::{LaneWait, WaitCount, WaitReason, Watermark};
+pub use crate::transaction::buffer::replay::ParkedRecord;
 
 use self::blocked_head::BlockedHeadTimer;
 use self::entry::UnitEntry;
@@ -117,6 +118,8 @@ pub struct Engine {
     retries: [u64; Cause::ALL.len()],
     transactions_before: u64,
     paused: bool,
+    /// The transactions are parked changes, and do not come from the log.
+    is_replay: bool,
     offset: Option<i64>,
     wake_at_ms: Option<u64>,
     buffered: Vec<Buffered>,
@@ -151,6 +154,7 @@ impl Engine {
             retries: [0; Cause::ALL.len()],
             transactions_before: 0,
             paused: false,
+            is_replay: false,
             offset: None,
             wake_at_ms: None,
             buffered: Vec::new(),

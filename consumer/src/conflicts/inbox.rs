@@ -3,11 +3,14 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use tokio_postgres::Client;
 use walbraid_apply::resolution::ConflictType;
 use walbraid_apply::worker::MissingRow;
 use walbraid_schemas::lsn::Lsn;
 
 use super::feedback::Message;
+use super::records;
+use crate::error::Failure;
 
 /// Beyond this, missing rows are only counted until the side session has caught up.
 const MISSING_BYTES_MAX: usize = 4 << 20;
@@ -54,6 +57,15 @@ impl ConflictInbox {
         if feedback.len() < QUEUED_MAX {
             feedback.extend(Message::parse(content).map(|message| (commit_lsn, message)));
         }
+    }
+
+    /// Records the queued missing rows, for a caller that has no [`super::ConflictRecorder`].
+    pub(crate) async fn record_missing(&self, client: &Client) -> Result<(), Failure> {
+        let missing = self.take_missing();
+        if missing.is_empty() {
+            return Ok(());
+        }
+        records::insert(client, &missing, "skipped").await
     }
 
     pub(super) fn take_missing(&self) -> String {

@@ -12,11 +12,12 @@ use walbraid_schemas::{Change, Lsn, StopKind, Table, quote};
 use super::context::DdlContext;
 use super::copies::CopyLedger;
 use super::describe::{find_table, has_rows, quote_table};
+use super::row_statements::ChangePipeline;
 use crate::config::{OnMissing, is_work_table};
 use crate::error::Failure;
 use crate::subscriber::catalog::{self, Session};
 use crate::subscriber::target;
-use crate::table_sync::loader::{ChangePipeline, mark_narrowed};
+use crate::table_sync::loader::mark_narrowed;
 use crate::table_sync::writers::has_conflict_rules;
 
 /// A type that the subscriber lacks until the table is described is replaced by text.

@@ -123,7 +123,7 @@ impl LaneContext {
             stream: self.stream.clone(),
             database_oid: self.database_oid,
             owner: self.owner,
-            metrics: self.metrics.copies.clone(),
+            metrics: self.metrics.clone(),
         }
     }
 

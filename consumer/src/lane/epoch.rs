@@ -31,7 +31,6 @@ use walbraid_apply::action::{Action, TakeOver};
 use walbraid_apply::engine::{Engine, Input, Output, Status};
 use walbraid_apply::event::Event;
 use walbraid_apply::scheduler::WorkerId;
-use walbraid_apply::worker::Order;
 use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::notice::{Stop, StopKind};
 
@@ -52,6 +51,7 @@ use crate::log::seek::Start;
 use crate::subscriber::side_session;
 use crate::table_sync::gate;
 use crate::table_sync::restart::require_current;
+use crate::worker::driver::PoolMessage;
 use crate::worker::loss::{SessionError, SessionErrorSlot};
 use crate::worker::pool::WorkerPool;
 
@@ -444,45 +444,15 @@ impl Epoch<'_> {
     }
 
     fn act(&mut self, action: Action) {
+        let action = match PoolMessage::order_of(action) {
+            Ok((worker, order)) => return self.pool.order(worker, order),
+            Err(action) => action,
+        };
         match action {
-            Action::Run {
-                worker,
-                run,
-                unit,
-                commit,
-                singly,
-            } => {
-                self.pool.order(
-                    worker,
-                    Order::Run {
-                        run,
-                        unit,
-                        commit,
-                        singly,
-                    },
-                );
-            }
-            Action::Extend {
-                worker,
-                run,
-                unit,
-                extension,
-            } => {
-                self.pool.order(
-                    worker,
-                    Order::Extend {
-                        run,
-                        unit,
-                        extension,
-                    },
-                );
-            }
-            Action::Commit { worker, run, .. } => {
-                self.pool.order(worker, Order::Commit { run });
-            }
-            Action::Abandon { worker, run, unit } => {
-                self.pool.order(worker, Order::Abandon { run, unit });
-            }
+            Action::Run { .. }
+            | Action::Extend { .. }
+            | Action::Commit { .. }
+            | Action::Abandon { .. } => unreachable!("these are orders"),
             Action::AskBlocked => self.pool.ask_blocked(),
             Action::ReadOldValues { read, table, keys } => {
                 self.pool.read_old_values(read, table, keys);

@@ -127,13 +127,7 @@ impl WriterSession {
         ownership: &Ownership,
         origin: Option<&str>,
     ) -> Result<Self, Failure> {
-        let name = [("application_name", config.application_name.as_str())];
-        let startup = Startup {
-            parameters: &name,
-            ..Startup::default()
-        };
-        let mut connection = Box::pin(Connection::connect(&config.options, &startup)).await?;
-        let role = pin(&mut connection, config).await?;
+        let (mut connection, role) = connect(config).await?;
         let others = config.other_lanes.as_deref().unwrap_or_default();
         let for_all = |sql: fn(&Ownership) -> String| {
             Vec::from_iter([ownership].into_iter().chain(others).map(sql)).join(" UNION ALL ")
@@ -159,12 +153,31 @@ impl WriterSession {
                 format!("SELECT pg_catalog.pg_replication_origin_session_setup('{origin}')");
             take(&mut connection, &setup).await?;
         }
+        let mut session = Self::new(connection, config, role, origin);
+        session
+            .prepare_frame(ownership, config.other_lanes.is_some())
+            .await?;
+        Ok(session)
+    }
+
+    /// Connects and pins the settings. The caller fences the session, and prepares [`PROGRESS`].
+    pub(crate) async fn open_unfenced(config: &SessionConfig) -> Result<Self, Failure> {
+        let (connection, role) = connect(config).await?;
+        Ok(Self::new(connection, config, role, None))
+    }
+
+    fn new(
+        connection: Connection,
+        config: &SessionConfig,
+        role: String,
+        origin: Option<String>,
+    ) -> Self {
         let version = connection.server_version();
         let encoding = connection.parameter("server_encoding");
         let encoding = encoding.unwrap_or_default().to_owned();
         let (cancel, process_id) = (connection.cancel_token(), connection.backend_pid());
         let (receiver, sender) = connection.into_split();
-        let mut session = Self {
+        Self {
             receiver,
             sender,
             cancel,
@@ -175,11 +188,7 @@ impl WriterSession {
             statement_timeout_ms: config.statement_timeout_ms,
             lock_timeout_ms: config.lock_timeout_ms,
             origin,
-        };
-        session
-            .prepare_frame(ownership, config.other_lanes.is_some())
-            .await?;
-        Ok(session)
+        }
     }
 
     /// The name of the session's replication origin.
@@ -187,11 +196,8 @@ impl WriterSession {
         self.origin.as_ref().map(|name| name.replace("''", "'"))
     }
 
-    async fn prepare_frame(
-        &mut self,
-        ownership: &Ownership,
-        is_merged: bool,
-    ) -> Result<(), Failure> {
+    /// Queues the Parse of [`BEGIN`], [`PRUNE`] and [`COMMIT`].
+    pub(crate) fn prepare_control(&mut self) {
         let sender = &mut self.sender;
         sender.parse(
             BEGIN,
@@ -200,6 +206,15 @@ impl WriterSession {
         );
         sender.parse(PRUNE, "SET LOCAL plan_cache_mode = force_custom_plan", &[]);
         sender.parse(COMMIT, "COMMIT", &[]);
+    }
+
+    async fn prepare_frame(
+        &mut self,
+        ownership: &Ownership,
+        is_merged: bool,
+    ) -> Result<(), Failure> {
+        self.prepare_control();
+        let sender = &mut self.sender;
         let set_origin = match self.origin {
             Some(_) => " FROM pg_catalog.pg_replication_origin_xact_setup($1, $2)",
             None => "",
@@ -250,7 +265,7 @@ impl WriterSession {
     }
 
     /// Runs statements by the simple protocol.
-    async fn query(&mut self, sql: &str) -> Result<TransactionStatus, Failure> {
+    pub(crate) async fn query(&mut self, sql: &str) -> Result<TransactionStatus, Failure> {
         self.sender.query(sql);
         self.until_answered().await
     }
@@ -301,6 +316,18 @@ pub(crate) fn commit_time(commit_time_us: i64) -> [u8; 8] {
         commit_time_us - EPOCH_SHIFT_US
     };
     time.to_be_bytes()
+}
+
+/// Connects and pins the settings. Also returns the session's role.
+async fn connect(config: &SessionConfig) -> Result<(Connection, String), Failure> {
+    let name = [("application_name", config.application_name.as_str())];
+    let startup = Startup {
+        parameters: &name,
+        ..Startup::default()
+    };
+    let mut connection = Box::pin(Connection::connect(&config.options, &startup)).await?;
+    let role = pin(&mut connection, config).await?;
+    Ok((connection, role))
 }
 
 /// Takes the origin; a session that was just ended holds it for a moment longer than its lock.

@@ -9,7 +9,8 @@
 //!    terminates the holders of the lanes' locks and increments the epochs.
 //! 2. *A consumer freezes while it holds the gate.* The loader gives up and tries again later. By
 //!    then the lane's next owner has terminated the session.
-//! 3. *The loader freezes during a pause.* A waiting lane terminates its session.
+//! 3. *The loader freezes during a pause.* Its session falls silent, and a waiting lane terminates
+//!    it.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -36,7 +37,7 @@ use crate::subscriber::fence::LOCK_CLASS;
 /// The first half of the gate's lock ("walg").
 const GATE_CLASS: i32 = 0x7761_6c67;
 
-/// How long a pause may last before the loader counts as frozen.
+/// How long the session that pauses the lanes may be silent before the loader counts as frozen.
 const PAUSE_MAX: Duration = Duration::from_secs(15);
 
 /// How often an epoch checks the gate while no table is being copied, and while one is.
@@ -106,8 +107,12 @@ pub(crate) async fn enter(
     let key = lock_key(stream);
     let lock = format!("SELECT pg_advisory_lock_shared({GATE_CLASS}, {key})");
     let requests = lock_requests(GATE_CLASS, key);
+    let silence_s = PAUSE_MAX.as_secs();
     let holder = format!(
-        "SELECT CASE WHEN $1 THEN pg_terminate_backend(pid) END
+        "SELECT CASE WHEN $1 AND NOT EXISTS (
+                    SELECT FROM pg_stat_get_activity(pg_locks.pid)
+                    WHERE state_change > clock_timestamp() - interval '{silence_s} s')
+                THEN pg_terminate_backend(pid) END
          FROM {requests} AND granted AND mode = 'ExclusiveLock'"
     );
     let mut since = Instant::now();

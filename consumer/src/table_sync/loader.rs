@@ -7,7 +7,8 @@
 //!    that was applied instead of parked.
 //! 3. Each chunk is loaded or staged together with its number (`load`). Staged chunks replace the
 //!    table's rows in one transaction.
-//! 4. Deferred indexes are built (`ddl`), and changes after the snapshot are applied (`replay`).
+//! 4. Deferred indexes are built (`ddl`). An engine applies the changes after the snapshot
+//!    (`parked`, `replay`), until few are left or their number stops falling (`backlog`).
 //! 5. The lanes pause, the last parked changes are applied, and the table is ready (`handover`).
 //!
 //! In two-way replication, step 2 waits for the other streams (`horizon`), and step 3 keeps the
@@ -16,6 +17,7 @@
 //! `coordinator` chooses the next step. After a temporary error, it starts again from the stored
 //! state. A permanent error fails only that table's copy, which is retried with a new snapshot.
 
+mod backlog;
 mod context;
 mod coordinator;
 mod ddl;
@@ -27,7 +29,7 @@ mod job;
 mod load;
 mod merge;
 mod parameter;
-mod pipeline;
+mod parked;
 mod plan;
 mod repair;
 mod replay;
@@ -43,7 +45,7 @@ use tokio::sync::Notify;
 
 pub(crate) use self::context::LoaderContext;
 use self::coordinator::LoadCoordinator;
-pub(crate) use self::pipeline::ChangePipeline;
+pub(crate) use self::parameter::{EncodedParameter, prepare};
 pub(crate) use self::plan::mark_narrowed;
 pub(crate) use self::sessions::redact;
 use crate::error::{Failure, Retry, in_time};

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::sync::mpsc;
+use walbraid_apply::action::Action;
 use walbraid_apply::coordinator::OnMissing;
 use walbraid_apply::event::Event;
 use walbraid_apply::failure::ServerFailure;
@@ -38,6 +39,8 @@ pub(crate) struct WorkerConfig {
     pub(crate) ledger: Option<LaneProgressMap>,
     /// The row id of lane 0.
     pub(crate) lane_id: i32,
+    /// The units hold parked changes, and end as `worker::parked` describes.
+    pub(crate) is_replay: bool,
     pub(crate) on_missing: OnMissing,
     pub(crate) truncate_cascade: bool,
     /// How long the subscriber may leave without an answer what takes it moments.
@@ -55,6 +58,45 @@ pub(crate) enum PoolMessage {
     ExamineUntil(Lsn),
     /// The worker is no longer needed: it drops its replication origin when the channel closes.
     Leave,
+}
+
+impl PoolMessage {
+    /// The order that an action of the engine is, with its worker. Other actions are returned.
+    pub(crate) fn order_of(action: Action) -> Result<(WorkerId, Order), Action> {
+        Ok(match action {
+            Action::Run {
+                worker,
+                run,
+                unit,
+                commit,
+                singly,
+            } => (
+                worker,
+                Order::Run {
+                    run,
+                    unit,
+                    commit,
+                    singly,
+                },
+            ),
+            Action::Extend {
+                worker,
+                run,
+                unit,
+                extension,
+            } => (
+                worker,
+                Order::Extend {
+                    run,
+                    unit,
+                    extension,
+                },
+            ),
+            Action::Commit { worker, run, .. } => (worker, Order::Commit { run }),
+            Action::Abandon { worker, run, unit } => (worker, Order::Abandon { run, unit }),
+            other => return Err(other),
+        })
+    }
 }
 
 /// One worker's task.
@@ -82,6 +124,7 @@ impl WorkerDriver {
             stream: config.stream.clone(),
             server_version: session.version.number(),
             metrics: config.metrics.clone(),
+            is_replay: config.is_replay,
             conflicts: ConflictReporter::new(config.conflicts.clone()),
             events,
         };
@@ -108,6 +151,13 @@ impl WorkerDriver {
         }
         // The session is over even if closing it fails.
         let _ = self.sink.session.sender.close().await;
+    }
+
+    /// Like [`Self::run`], but returns the session, with no transaction open.
+    pub(crate) async fn serve(mut self) -> Result<WriterSession, Failure> {
+        self.work().await?;
+        self.sink.session.roll_back(&[]).await?;
+        Ok(self.sink.session)
     }
 
     async fn work(&mut self) -> Result<(), Failure> {

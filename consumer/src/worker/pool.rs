@@ -198,6 +198,7 @@ impl WorkerPool {
             stream: plan.stream.clone(),
             ledger: plan.bundle.ledger.clone(),
             lane_id: plan.bundle.leader_id,
+            is_replay: false,
             on_missing: plan.on_missing,
             truncate_cascade: plan.truncate_cascade,
             answer_limit: plan.answer_limit,

@@ -14,6 +14,8 @@ pub(super) struct WorkerReporter {
     /// The subscriber's `server_version_num`, which decides the wording of conflicts.
     pub(super) server_version: u32,
     pub(super) metrics: LaneMetrics,
+    /// The units hold parked changes, which a lane has counted already.
+    pub(super) is_replay: bool,
     pub(super) conflicts: ConflictReporter,
     pub(super) events: mpsc::UnboundedSender<Event>,
 }
@@ -26,7 +28,9 @@ impl WorkerReporter {
 
     pub(super) fn applied(&mut self, summary: &Summary) {
         self.conflicts.applied(summary, &self.stream, &self.metrics);
-        self.count(summary);
+        if !self.is_replay {
+            self.count(summary);
+        }
         self.warn(summary);
     }
 

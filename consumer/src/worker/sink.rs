@@ -8,7 +8,7 @@ use walbraid_apply::binding::{Parameters, Values};
 use walbraid_apply::event::Event;
 use walbraid_apply::failure::Place;
 use walbraid_apply::statement::Statement;
-use walbraid_apply::unit::{Ending, UnitId};
+use walbraid_apply::unit::{Ending, Unit, UnitId};
 use walbraid_apply::worker::{MissingRow, Prepared, Sink, StoreRequest, Summary};
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::lsn::Lsn;
@@ -19,6 +19,7 @@ use crate::prepared::statements::StoreStatements;
 use crate::subscriber::session::{
     BEGIN, COMMIT, MERGED_PROGRESS, PROGRESS, PRUNE, WriterSession, commit_time,
 };
+use crate::worker::parked::ParkedRange;
 use crate::worker::reporter::WorkerReporter;
 
 /// Buffered bytes at which a burst is sent although it is not complete.
@@ -37,6 +38,8 @@ pub(super) struct SessionSink {
     lane_id: i32,
     /// Set in a merged bundle.
     ledger: Option<LaneProgressMap>,
+    /// Set while parked changes are applied.
+    parked: Option<ParkedRange>,
     /// Scratch space, kept to avoid an allocation for each statement.
     copy_lines: Vec<u8>,
     formats: Vec<Format>,
@@ -49,6 +52,7 @@ impl SessionSink {
             reporter,
             lane_id,
             ledger: None,
+            parked: None,
             copy_lines: Vec::new(),
             formats: Vec::new(),
         }
@@ -149,6 +153,11 @@ impl Sink for SessionSink {
         self.execute(BEGIN);
     }
 
+    fn begin_unit(&mut self, unit: &Unit) {
+        self.parked = self.reporter.is_replay.then(|| ParkedRange::of(unit));
+        self.begin(unit.id);
+    }
+
     fn set_timeout(&mut self, setting: &'static str, value_ms: u64) {
         self.execute_once(&format!("SET LOCAL {setting} = {value_ms}"));
     }
@@ -192,6 +201,9 @@ impl Sink for SessionSink {
     }
 
     fn progress(&mut self, ending: &Ending) {
+        if let Some(parked) = self.parked {
+            return parked.delete(&mut self.session, ending);
+        }
         let ledger = self.ledger.as_ref();
         let rows = ledger.map(|ledger| ledger.progress_rows(ending.last_offset));
         let (lane_id, position) = match rows.as_deref() {

@@ -1,5 +1,6 @@
 //! The subscriber's side of table copies: parking, loading, staging and the handover.
 
+mod busy;
 mod long;
 mod other_writers;
 mod refusals;

@@ -7,7 +7,7 @@ use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::lsn::Lsn;
 
 use super::held::LogEnd;
-use super::{Engine, EnginePhase, Watermark};
+use super::{Engine, EnginePhase, ParkedRecord, Watermark};
 use crate::protocol::action::Action;
 use crate::protocol::event::Event;
 use crate::schedule::scheduler::WorkerId;
@@ -40,6 +40,10 @@ pub enum Input {
     Event(Event),
     /// The next record of the log.
     Record(InputRecord),
+    /// The next parked row of a copied table, in commit order. It takes effect with the next event,
+    /// so that rows that were read together can share a unit. An engine that takes these takes no
+    /// records, and its `run_idle_timeout_ms` must be `u64::MAX`.
+    Parked(ParkedRecord),
     /// The progress of all lanes, indexed by lane. It takes effect with the next event or record,
     /// and [`Engine::resume`] forgets it.
     Watermarks(Vec<Watermark>),
@@ -83,7 +87,10 @@ pub enum Output {
 impl Engine {
     /// Takes one input and appends its outputs, which the caller must execute in order.
     pub fn handle(&mut self, now_ms: u64, input: Input, outputs: &mut Vec<Output>) {
+        let was_applying = self.phase == EnginePhase::Applying;
         let event = match input {
+            Input::Parked(_) if !was_applying => return,
+            Input::Parked(record) => return self.replay(record),
             Input::Event(event) => event,
             Input::Record(InputRecord { record, lane_info }) => {
                 if let Some(info) = lane_info {
@@ -98,7 +105,6 @@ impl Engine {
                 Event::Tick
             }
         };
-        let was_applying = self.phase == EnginePhase::Applying;
         let mut actions = std::mem::take(&mut self.actions);
         self.step(now_ms, event, &mut actions);
         for action in actions.drain(..) {
@@ -114,5 +120,16 @@ impl Engine {
         if was_applying && self.phase == EnginePhase::Remerging {
             outputs.push(Output::Remerge);
         }
+    }
+
+    fn replay(&mut self, record: ParkedRecord) {
+        self.is_replay = true;
+        let mut buffered = std::mem::take(&mut self.buffered);
+        let mut actions = std::mem::take(&mut self.actions);
+        self.buffer.replay(record, &mut buffered);
+        for step in buffered.drain(..) {
+            self.take_in(step, &mut actions);
+        }
+        (self.buffered, self.actions) = (buffered, actions);
     }
 }

@@ -28,7 +28,20 @@ impl Engine {
             .filter(|until| first.commit_lsn <= *until)
     }
 
-    pub(super) fn with_skip_hint(&self, stop: Stop, transaction: &Transaction) -> Stop {
+    /// The error that `describe` gives for a transaction, with the offer to skip it. A parked
+    /// transaction cannot be skipped, and has no end LSN to report.
+    pub(super) fn stop_at(
+        &self,
+        transaction: &Transaction,
+        describe: impl FnOnce(&Transaction) -> Stop,
+    ) -> Stop {
+        if self.is_replay {
+            return describe(&Transaction {
+                ending: None,
+                ..transaction.clone()
+            });
+        }
+        let stop = describe(transaction);
         let has_rows = matches!(
             transaction.kind,
             LinkKind::Transaction | LinkKind::CommitPrepared

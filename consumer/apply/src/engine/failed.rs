@@ -226,10 +226,9 @@ impl Engine {
         let Some(transaction) = fallen.unit.transactions.first() else {
             return;
         };
-        let stop = self.with_skip_hint(
-            failure.stop(kind, &self.config.stream, transaction),
-            transaction,
-        );
+        let stop = self.stop_at(transaction, |one| {
+            failure.stop(kind, &self.config.stream, one)
+        });
         self.stop(stop, actions);
     }
 
@@ -249,10 +248,9 @@ impl Engine {
             .head()
             .and_then(|(unit, _)| unit.transactions.first())
         {
-            Some(transaction) => self.with_skip_hint(
-                locate(error.stop(), &self.config.stream, transaction),
-                transaction,
-            ),
+            Some(transaction) => self.stop_at(transaction, |one| {
+                locate(error.stop(), &self.config.stream, one)
+            }),
             None => error.stop(),
         };
         self.stop(stop, actions);

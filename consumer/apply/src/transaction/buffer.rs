@@ -17,6 +17,8 @@
 //! Fragments of one change larger than a record are put together here, since nothing can be done
 //! with half a row.
 
+pub(crate) mod replay;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -465,19 +467,23 @@ impl Buffer {
 
 impl ArrivingLink {
     fn new(offset: i64, part: &Part) -> Self {
+        Self::of(Transaction {
+            kind: part.kind,
+            xid: part.xid,
+            commit_lsn: part.commit_lsn,
+            commit_time_us: part.commit_time_us,
+            gid: part.gid.as_deref().map(Arc::from),
+            origin: part.origin.clone(),
+            pieces: Vec::new(),
+            first_offset: offset,
+            ending: None,
+        })
+    }
+
+    fn of(transaction: Transaction) -> Self {
         Self {
             stage: ArrivalStage::Collecting,
-            transaction: Transaction {
-                kind: part.kind,
-                xid: part.xid,
-                commit_lsn: part.commit_lsn,
-                commit_time_us: part.commit_time_us,
-                gid: part.gid.as_deref().map(Arc::from),
-                origin: part.origin.clone(),
-                pieces: Vec::new(),
-                first_offset: offset,
-                ending: None,
-            },
+            transaction,
             pieces_bytes: 0,
             fragment: Vec::new(),
             grew_at_ms: 0,

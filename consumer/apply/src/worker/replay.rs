@@ -1,6 +1,7 @@
-//! Chooses the statements that apply parked changes after a table copy.
+//! Chooses the statements for changes that are applied without the engine: the rows of a
+//! transaction that also has schema changes.
 //!
-//! A worker can rerun a transaction to examine a collision. A replay cannot, so on a table with
+//! A worker can rerun a transaction to examine a collision. This caller cannot, so on a table with
 //! conflict handling every change gets a guarded statement.
 
 use std::collections::HashMap;
@@ -16,7 +17,7 @@ use crate::mapping::Mapped;
 use crate::sql::statement::Statement;
 use crate::sql::statement::guarded::{ChangeVerb, GuardedShape, guarded, guarded_truncate};
 
-/// The guarded statements of one batch of parked changes.
+/// The guarded statements of one batch of changes.
 #[derive(Debug, Default)]
 pub struct ReplayStatements(HashMap<(u64, GuardedShape), Arc<Statement>>);
 

@@ -11,7 +11,7 @@ use crate::protocol::event::Event;
 use crate::sql::parameters::{Parameters, Values};
 use crate::sql::statement::Statement;
 use crate::transaction::store_call::{StoreCall, StoredRecord};
-use crate::transaction::unit::{Ending, UnitId};
+use crate::transaction::unit::{Ending, Unit, UnitId};
 
 /// A statement and the name under which the session has prepared it.
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +45,11 @@ pub enum StoreRequest<'a> {
 pub trait Sink {
     /// Begins the transaction of a unit.
     fn begin(&mut self, unit: UnitId);
+
+    /// Takes the place of [`begin`](Self::begin) in a sink that needs the unit's transactions.
+    fn begin_unit(&mut self, unit: &Unit) {
+        self.begin(unit.id);
+    }
 
     /// Sets a timeout until the end of the transaction.
     fn set_timeout(&mut self, setting: &'static str, value_ms: u64);

@@ -110,7 +110,7 @@ impl UnitWriter {
         self.uses_custom_plans = false;
         self.encoder.guards.begin(unit);
         self.encoder.begin(Sharing::of(unit, singly), unit, commit);
-        out.expecting(ExpectedReply::Control).begin(unit.id);
+        out.expecting(ExpectedReply::Control).begin_unit(unit);
         set_lock_timeout(self.lock_timeout.begin(lock_timeouts), out);
         for (index, transaction) in unit.transactions.iter().enumerate() {
             self.cursor.queued = 0;

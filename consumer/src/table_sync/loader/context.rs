@@ -9,7 +9,7 @@ use walbraid_wire::Sql;
 use crate::config::{Config, Options, application_name};
 use crate::control::stream::Stream;
 use crate::error::Failure;
-use crate::metrics::copies::CopyMetrics;
+use crate::metrics::LaneMetrics;
 use crate::subscriber::side_session;
 
 /// What stays the same while this process has lane 0.
@@ -20,7 +20,8 @@ pub(crate) struct LoaderContext {
     pub(crate) database_oid: u32,
     /// The owner id of lane 0.
     pub(crate) owner: Uuid,
-    pub(crate) metrics: CopyMetrics,
+    /// The metrics of lane 0.
+    pub(crate) metrics: LaneMetrics,
 }
 
 impl LoaderContext {
@@ -37,6 +38,6 @@ impl LoaderContext {
 
 impl Drop for LoaderContext {
     fn drop(&mut self) {
-        self.metrics.replace(&self.stream.name, []);
+        self.metrics.copies.replace(&self.stream.name, []);
     }
 }

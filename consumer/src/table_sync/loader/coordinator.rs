@@ -15,12 +15,11 @@ use super::context::LoaderContext;
 use super::feed::ChunkFeed;
 use super::horizon::HorizonKeeper;
 use super::job::{LoadJob, LoadOutcome};
-use super::sessions::{self, LoaderSessions};
+use super::sessions::{self, LoaderSession, LoaderSessions};
 use super::store::{self, LanePositions, SyncRow};
 use super::table::{SyncTable, SyncTables};
 use super::{ddl, handover, repair};
 use crate::error::{Failure, Retry, in_time};
-use crate::subscriber::catalog::Session;
 use crate::table_sync::writers::OtherWriters;
 use crate::table_sync::{State, gate};
 
@@ -69,7 +68,7 @@ pub(super) struct LoadCoordinator<'a> {
     tables: SyncTables,
     horizons: HorizonKeeper,
     lanes: LanePositions,
-    jobs: JoinSet<(Id, Session, Result<LoadOutcome, Failure>)>,
+    jobs: JoinSet<(Id, LoaderSession, Result<LoadOutcome, Failure>)>,
     /// The request that got the last step. Tables take turns, and alternate with chunks.
     turn: Id,
     chunks_first: bool,
@@ -177,7 +176,7 @@ impl<'a> LoadCoordinator<'a> {
         )
         .await?;
         if let Some(session) = self.sessions.take(context).await? {
-            ddl::run(&session, &context.stream.name, None).await?;
+            ddl::run(&session.sql, &context.stream.name, None).await?;
             self.sessions.release(session);
         }
         self.sessions.close().await;
@@ -284,7 +283,7 @@ impl<'a> LoadCoordinator<'a> {
 
     /// Uses idle sessions for a pause or for the next steps.
     async fn schedule(&mut self) -> Result<(), Failure> {
-        while let Some(session) = self.sessions.take(self.context).await? {
+        while let Some(mut session) = self.sessions.take(self.context).await? {
             let reached = self.lanes.reached;
             let is_replaying =
                 |table: &SyncTable| table.running > 0 && table.can_hand_over(reached);
@@ -306,7 +305,7 @@ impl<'a> LoadCoordinator<'a> {
             table.running += 1;
             let (context, row) = (Arc::clone(self.context), table.row.clone());
             self.jobs.spawn(async move {
-                let result = job.run(&session, &context, &row).await;
+                let result = job.run(&mut session, &context, &row).await;
                 (request, session, result)
             });
         }
@@ -360,7 +359,7 @@ impl<'a> LoadCoordinator<'a> {
         any && (all || elapsed >= HANDOVER_INTERVAL)
     }
 
-    async fn pause(&mut self, session: Session) -> Result<(), Failure> {
+    async fn pause(&mut self, mut session: LoaderSession) -> Result<(), Failure> {
         // Copies are released first: once its tables are ready, a restarted loader does nothing.
         self.exchange().await?;
         let reached = self.lanes.reached;
@@ -368,13 +367,15 @@ impl<'a> LoadCoordinator<'a> {
         tables.retain(|table| table.can_hand_over(reached));
         let budget = PAUSE_BUDGET.pause(self.failed_pauses + 1);
         let limit = self.context.answer_limit();
-        let paused = handover::run(&session, self.context, &mut tables, budget);
-        match in_time(limit.map(|limit| limit + 4 * budget), paused).await {
+        match handover::run(&mut session, &self.sql, self.context, &mut tables, budget).await {
             Ok(()) => {
                 self.sessions.release(session);
                 self.failed_pauses = 0;
             }
             Err(failure) => {
+                if failure.is_for_want_of_resources() {
+                    self.sessions.shrink().await;
+                }
                 let error = failure.into_stop().message;
                 let message = "postponing the pause of the lanes for a table copy";
                 match self.failed_pauses {
@@ -382,7 +383,7 @@ impl<'a> LoadCoordinator<'a> {
                     _ => tracing::warn!(error, "{message}"),
                 }
                 for table in tables {
-                    table.caught_up_at = None;
+                    table.postpone_handover();
                 }
                 self.sessions.discard(session, &self.sql).await?;
                 self.failed_pauses += 1;
@@ -407,6 +408,11 @@ impl<'a> LoadCoordinator<'a> {
             Ok(done) => table.finish(done),
             Err(Failure::Fenced) => table.is_obsolete = true,
             Err(Failure::Definite(stop)) => self.fail(request, &stop).await?,
+            // A replay's worker needs a connection of its own.
+            Err(failure)
+                if table.row.state == State::CatchingUp
+                    && failure.is_for_want_of_resources()
+                    && self.sessions.shrink().await => {}
             Err(other) => return Err(other),
         }
         Ok(())

@@ -2,19 +2,23 @@
 //!
 //! Nothing depends on an attempt succeeding. With several lanes, the last parked changes can even
 //! fail because an earlier one has not arrived yet. The loader then catches up and tries again.
+//! The changes that an attempt has applied stay applied, because another session commits them.
 
 use std::collections::HashSet;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use tokio::time::Instant;
+use walbraid_schemas::StopKind;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::{Lsn, StopKind};
+use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
-use super::replay;
-use super::sessions::{self, redact};
+use super::parked::ReplayContext;
+use super::sessions::{LoaderSession, ReplayWorker, redact};
 use super::store::SyncRow;
 use super::table::SyncTable;
-use crate::error::{Cause, Failure};
+use crate::error::{Cause, Failure, in_time};
 use crate::out_of_sync::{self, Mark};
 use crate::subscriber::catalog::Session;
 use crate::table_sync::{self, Reason, gate};
@@ -49,32 +53,83 @@ chunks AS (DELETE FROM walbraid.copy_chunks_writer WHERE table_id = (SELECT id F
 SELECT n.nspname, c.relname
 FROM gone JOIN pg_class c ON c.oid = gone.relation JOIN pg_namespace n ON n.oid = c.relnamespace";
 
-/// Makes `tables` ready, if their parked changes can be applied within `budget`. After an error
-/// the session may still be running a statement, and must be terminated.
+/// How often the pausing session shows the lanes that the loader is not frozen.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
+
+/// While a whole backlog is applied, the worker may take so many budgets for one commit.
+const STALL_BUDGETS: u32 = 8;
+
+/// Makes `tables` ready, if their parked changes can be applied within `budget`. For a table that
+/// is outpaced, the lanes stay paused as long as its replay advances. After an error the session
+/// may still be running a statement, and must be terminated.
 pub(super) async fn run(
-    writer: &Session,
+    session: &mut LoaderSession,
+    control: &Sql,
     context: &LoaderContext,
     tables: &mut [&mut SyncTable],
     budget: Duration,
 ) -> Result<(), Failure> {
-    // A replay that commits as it goes cannot share the transaction that keeps the lanes paused.
-    let commits = |table: &mut &mut SyncTable| table.replay().is_some_and(|one| one.keeps_times);
-    let mut separate = None;
-    if tables.iter_mut().any(commits) {
-        separate = Some(sessions::open(context, None).await?);
-        writer.batch_execute(replay::BEGIN).await?;
+    let (LoaderSession { sql, worker }, limit) = (session, context.answer_limit());
+    let pause = async {
+        sql.batch_execute("BEGIN").await?;
+        gate::pause(sql, &context.stream.name, context.owner, 3 * budget).await
+    };
+    in_time(limit.map(|limit| limit + 3 * budget), pause).await?;
+    let mut is_outpaced = false;
+    for table in tables.iter().filter(|table| table.is_outpaced) {
+        is_outpaced = true;
+        tracing::info!(
+            "table {} changes about as fast as its parked changes are applied; pausing all lanes \
+             until it is ready",
+            table.row.name
+        );
     }
-    let session = separate.as_ref().unwrap_or(writer);
-    session.batch_execute(replay::BEGIN).await?;
-    gate::pause(session, &context.stream.name, context.owner, 3 * budget).await?;
-    let drained = tokio::time::timeout(budget, drain(writer, context, tables)).await;
-    drained.map_err(|_| {
-        let message = format!("the last parked changes took over {} s", budget.as_secs());
-        Failure::transient(Cause::Cancel, StopKind::SubscriberError, message)
-    })??;
-    if separate.is_some() {
-        writer.batch_execute("COMMIT").await.map_err(redact)?;
+    let reading = ReplayContext {
+        loader: context,
+        session: sql,
+        marks: control,
+    };
+    let activity = AtomicU64::new(0);
+    let patience = if is_outpaced {
+        STALL_BUDGETS * budget
+    } else {
+        budget
+    };
+    tokio::select! {
+        drained = drain(reading, worker, tables, &activity) => drained?,
+        failure = watch(sql, patience, is_outpaced.then_some(&activity)) => return Err(failure),
     }
+    in_time(limit, finish(sql, context, tables)).await
+}
+
+/// Returns when `patience` has passed: since the call, or since `activity` last changed.
+async fn watch(session: &Session, patience: Duration, activity: Option<&AtomicU64>) -> Failure {
+    let (mut seen, mut deadline) = (0, Instant::now() + patience);
+    loop {
+        let heartbeat = async {
+            tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+            session.batch_execute("SELECT").await
+        };
+        match tokio::time::timeout_at(deadline, heartbeat).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => return error.into(),
+            Err(_) => break,
+        }
+        let count = activity.map_or(0, |activity| activity.load(Ordering::Relaxed));
+        if std::mem::replace(&mut seen, count) != count {
+            deadline = Instant::now() + patience;
+        }
+    }
+    let message = format!("the last parked changes took over {} s", patience.as_secs());
+    Failure::transient(Cause::Cancel, StopKind::SubscriberError, message)
+}
+
+/// Stores the tables' new state, and commits, which also makes the worker's commits durable.
+async fn finish(
+    session: &Session,
+    context: &LoaderContext,
+    tables: &mut [&mut SyncTable],
+) -> Result<(), Failure> {
     let requests: Vec<_> = tables.iter().map(|table| table.row.request).collect();
     let mut ready: HashSet<i32> = HashSet::new();
     for row in session.query(READY, &[&requests]).await? {
@@ -96,28 +151,26 @@ pub(super) async fn run(
             tracing::info!("table {} is copied and ready", table.row.name);
         }
     }
-    if let Some(session) = separate {
-        session.close().await;
-    }
     Ok(())
 }
 
 async fn drain(
-    session: &Session,
-    context: &LoaderContext,
+    context: ReplayContext<'_>,
+    worker: &mut ReplayWorker,
     tables: &mut [&mut SyncTable],
+    activity: &AtomicU64,
 ) -> Result<(), Failure> {
     // A lane stores a definition before it parks a change.
     let select = "SELECT DISTINCT table_id FROM walbraid.parked_definitions_writer";
     let mut changed: HashSet<i32> = HashSet::new();
-    for row in session.query(select, &[]).await? {
+    for row in context.session.query(select, &[]).await? {
         changed.insert(row.try_get(0)?);
     }
     for table in tables {
         if changed.contains(&table.row.id)
             && let Some(replay) = table.replay()
         {
-            replay.apply(session, context, Lsn(u64::MAX)).await?;
+            replay.drain(context, worker, activity).await?;
         }
     }
     Ok(())

@@ -12,10 +12,10 @@ use super::horizon::CopyHorizon;
 use super::load::{self, TableLoad};
 use super::plan::LoadPlan;
 use super::replay::TableReplay;
+use super::sessions::LoaderSession;
 use super::store::SyncRow;
 use crate::error::Failure;
 use crate::sequences;
-use crate::subscriber::catalog::Session;
 
 /// A step. Only chunks of the same table run concurrently.
 pub(super) enum LoadJob {
@@ -48,10 +48,11 @@ impl LoadJob {
     /// start leaves the client out of step with the server.
     pub(super) async fn run(
         self,
-        session: &Session,
+        both: &mut LoaderSession,
         context: &LoaderContext,
         row: &SyncRow,
     ) -> Result<LoadOutcome, Failure> {
+        let session = &both.sql;
         Ok(match self {
             Self::Begin(copy) => {
                 LoadOutcome::Begun(load::begin(session, context, row, &copy).await?, copy.lsn)
@@ -79,7 +80,7 @@ impl LoadJob {
                 LoadOutcome::SequencesRaised
             }
             Self::CatchUp(mut replay, reached) => {
-                let has_caught_up = replay.catch_up(session, context, reached).await?;
+                let has_caught_up = replay.catch_up(both, context, reached).await?;
                 LoadOutcome::Replayed {
                     replay,
                     has_caught_up,

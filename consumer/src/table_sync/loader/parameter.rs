@@ -1,4 +1,4 @@
-//! Runs the statements of streaming on a loader's session.
+//! Runs the statements of streaming on an ordinary session.
 
 use bytes::BytesMut;
 use tokio_postgres::types::{Format, IsNull, Kind, ToSql, Type, to_sql_checked};
@@ -7,7 +7,7 @@ use walbraid_apply::statement::Statement;
 use crate::error::Failure;
 use crate::subscriber::catalog::Session;
 
-pub(super) async fn prepare(
+pub(crate) async fn prepare(
     session: &Session,
     statement: &Statement,
 ) -> Result<tokio_postgres::Statement, Failure> {
@@ -18,7 +18,7 @@ pub(super) async fn prepare(
 
 /// A parameter that is already in PostgreSQL's text or binary format.
 #[derive(Debug)]
-pub(super) struct EncodedParameter {
+pub(crate) struct EncodedParameter {
     value: Option<Vec<u8>>,
     is_binary: bool,
 }
@@ -31,7 +31,7 @@ impl EncodedParameter {
         }
     }
 
-    pub(super) fn all<'a>(
+    pub(crate) fn all<'a>(
         statement: &Statement,
         values: impl Iterator<Item = Option<&'a [u8]>>,
     ) -> Vec<Self> {

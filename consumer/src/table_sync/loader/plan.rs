@@ -13,6 +13,7 @@ use walbraid_apply::CopyFilter;
 use walbraid_apply::mapping::{Mapped, MappingError, ValueType};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Table, quote};
+use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
 use super::generated;
@@ -191,7 +192,7 @@ pub(super) async fn map(
 
 /// Marks the table out of sync for each of these published columns.
 pub(crate) async fn mark_narrowed(
-    session: &Session,
+    session: &Sql,
     stream: &str,
     mapped: &Mapped,
     places: BTreeSet<usize>,

@@ -1,261 +1,214 @@
-//! Applies a loaded table's parked changes in commit order, and deletes them in the same
-//! transaction. The snapshot holds every transaction that commits below its LSN.
+//! Applies a loaded table's parked changes through an engine with one worker.
 //!
-//! After a merge, earlier changes are applied too (see `merge`). In a mesh, each transaction
-//! commits by itself with its original time, against which the changes of other nodes compete.
+//! The engine groups, folds and retries them as it does for a lane, and conflict rules apply alike.
+//! What would stop a lane fails the copy. Each unit deletes its parked rows (`worker::parked`), so
+//! a replay can be interrupted anywhere, and starts again at the first row that is left.
 //!
-//! Conflict rules apply as in the lanes. A conflict that would stop a lane fails the copy.
+//! In a mesh, each transaction commits by itself with its original time, against which the changes
+//! of other nodes compete.
 
-use std::collections::hash_map::Entry;
-use std::collections::{BTreeSet, HashMap};
-use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+mod pass;
 
-use tokio_postgres::types::PgLsn;
-use walbraid_apply::binding::Builder;
-use walbraid_apply::mapping::Mapped;
-use walbraid_apply::unpack_parked;
-use walbraid_schemas::{Change, Lsn, StopKind, Table};
+use std::sync::atomic::AtomicU64;
+use std::time::{Duration, Instant};
 
+use walbraid_apply::engine;
+use walbraid_apply::pace::Workers;
+use walbraid_schemas::Lsn;
+use walbraid_schemas::inventory::TableName;
+
+use self::pass::{PassEnd, ReplayPass};
+use super::backlog::{BacklogTrend, PERIOD};
 use super::context::LoaderContext;
-use super::horizon::CopyHorizon;
-use super::pipeline::ChangePipeline;
-use super::plan;
-use super::sessions::redact;
-use crate::config::OnMissing;
-use crate::control::state::time_of;
+use super::parked::{ParkedChanges, ParkedCursor, ReplayContext};
+use super::sessions::{LoaderSession, ReplayWorker};
+use super::store::SyncRow;
+use crate::config::Config;
 use crate::error::Failure;
-use crate::subscriber::catalog::Session;
-use crate::subscriber::target::set_handling;
-use crate::table_sync::writers::has_conflict_rules;
-
-/// Starts a transaction in which rows are found by index, as in an apply session.
-pub(super) const BEGIN: &str = "BEGIN; SET LOCAL enable_seqscan = off";
+use crate::worker::parked::ParkedSource;
 
 /// How long one table may keep a session before others get their turn.
 const TURN: Duration = Duration::from_millis(700);
 
-/// The end of the next batch of whole transactions.
-const BATCH_END: &str = "
-SELECT commit_lsn FROM walbraid.parked_writer
-WHERE table_id = $1 AND commit_lsn >= $2 AND commit_lsn < $3
-ORDER BY commit_lsn OFFSET 500 LIMIT 1";
+/// The memory of one replay's engine.
+const MEMORY_BYTES: usize = 16 << 20;
 
-/// The next rows, up to about 2 MB.
-const PAGE: &str = "
-SELECT commit_lsn, position, definition, changes
-FROM (SELECT *, sum(length(changes)) OVER (ORDER BY commit_lsn, position) - length(changes) AS sent
-      FROM (SELECT * FROM walbraid.parked_writer
-            WHERE table_id = $1 AND (commit_lsn, position) > ($2, $3) AND commit_lsn < $4
-            ORDER BY commit_lsn, position LIMIT 512) page) sized
-WHERE sent < 2000000 ORDER BY commit_lsn, position";
+/// The transactions in a unit, unless each keeps its commit time.
+const GROUP_TRANSACTIONS_MAX: usize = 2_048;
 
-const DELETE: &str = "
-DELETE FROM walbraid.parked_writer WHERE table_id = $1 AND commit_lsn >= $2 AND commit_lsn < $3";
+/// The statistics of `walbraid.parked` are usually those of an empty table.
+const USE_INDEXES: &str = "SET enable_seqscan = off; SET enable_bitmapscan = off";
+const USE_ANY_PLAN: &str = "RESET enable_seqscan; RESET enable_bitmapscan";
 
-const STAMP: &str = "
-WITH applied AS (
-    DELETE FROM walbraid.parked_writer WHERE table_id = $1 AND commit_lsn = $2)
-SELECT FROM pg_replication_origin_xact_setup('0/0', $3)";
+/// The part of the parked changes that one call applies.
+#[derive(Clone, Copy)]
+struct ReplayScope<'a> {
+    end: Lsn,
+    /// So long after the worker has started, it gets no further transaction.
+    turn: Option<Duration>,
+    /// Counts the worker's reports.
+    activity: &'a AtomicU64,
+}
 
-const CUSTOM_PLANS: &str = "SET LOCAL plan_cache_mode = force_custom_plan";
+/// The amounts of the current period of a [`BacklogTrend`].
+#[derive(Debug)]
+struct BacklogPeriod {
+    began: Instant,
+    /// The lanes' progress up to which arrivals are counted.
+    reached: Lsn,
+    parked_bytes: u64,
+    applied_bytes: u64,
+}
+
+impl BacklogPeriod {
+    fn new(reached: Lsn) -> Self {
+        Self {
+            began: Instant::now(),
+            reached,
+            parked_bytes: 0,
+            applied_bytes: 0,
+        }
+    }
+}
 
 /// The replay of one table.
 #[derive(Debug)]
 pub(super) struct TableReplay {
-    table_id: i32,
-    snapshot_lsn: Lsn,
-    /// Changes from this commit time on are applied even if the snapshot holds them.
-    replay_from: Option<SystemTime>,
-    /// Whether [`Self::apply`] commits each transaction with its original time.
-    pub(super) keeps_times: bool,
-    /// Nothing is parked below this LSN.
-    cleared: Lsn,
-    mappings: HashMap<i64, Arc<Mapped>>,
+    name: TableName,
+    changes: ParkedChanges,
+    keeps_times: bool,
+    /// Nothing is parked below this LSN. `None` before the first turn.
+    cleared: Option<Lsn>,
+    period: Option<BacklogPeriod>,
+    pub(super) trend: BacklogTrend,
 }
 
 impl TableReplay {
-    pub(super) fn new(table_id: i32, snapshot_lsn: Lsn, horizon: Option<CopyHorizon>) -> Self {
+    pub(super) fn new(row: &SyncRow, snapshot_lsn: Lsn) -> Self {
+        let replay_from = row.horizon.and_then(|horizon| horizon.replay_from);
         Self {
-            table_id,
-            snapshot_lsn,
-            replay_from: horizon.and_then(|horizon| horizon.replay_from),
-            keeps_times: horizon.is_some_and(|horizon| horizon.has_peers),
-            cleared: Lsn(0),
-            mappings: HashMap::new(),
+            name: row.name.clone(),
+            changes: ParkedChanges::new(row.id, snapshot_lsn, replay_from),
+            keeps_times: row.horizon.is_some_and(|horizon| horizon.has_peers),
+            cleared: None,
+            period: None,
+            trend: BacklogTrend::default(),
         }
     }
 
     /// Applies changes below `reached` for one turn. Returns true if the turn was enough.
     pub(super) async fn catch_up(
         &mut self,
-        session: &Session,
+        session: &mut LoaderSession,
         context: &LoaderContext,
         reached: Lsn,
     ) -> Result<bool, Failure> {
-        let began = Instant::now();
-        while self.cleared < reached && began.elapsed() < TURN {
-            session.batch_execute(BEGIN).await?;
-            let (from, to) = (self.start(), PgLsn::from(reached.0));
-            let end = match session
-                .query(BATCH_END, &[&self.table_id, &from, &to])
-                .await?
-                .first()
-            {
-                Some(row) => Lsn(u64::from(row.try_get::<_, PgLsn>(0)?) + 1),
-                None => reached,
-            };
-            self.apply(session, context, end).await?;
-            session.batch_execute("COMMIT").await.map_err(redact)?;
-            self.cleared = end;
-        }
-        Ok(began.elapsed() < TURN)
-    }
-
-    fn start(&self) -> PgLsn {
-        let first = Some(self.snapshot_lsn).filter(|_| self.replay_from.is_none());
-        self.cleared.max(first.unwrap_or_default()).0.into()
-    }
-
-    /// Applies and deletes the changes below `end`, in the caller's transaction. With
-    /// `keeps_times`, it commits that transaction and leaves another one open.
-    pub(super) async fn apply(
-        &mut self,
-        session: &Session,
-        context: &LoaderContext,
-        end: Lsn,
-    ) -> Result<(), Failure> {
-        let (mut lsn, mut position, end) = (self.start(), -1_i64, PgLsn::from(end.0));
-        let mut builder = Builder::new(false).for_version(session.server_version().major);
-        let mut pipeline = ChangePipeline::new(session);
-        let mut narrowed: HashMap<i64, BTreeSet<usize>> = HashMap::new();
-        // With `keeps_times`, the commit LSN and time of the changes that are not committed yet.
-        let mut open: Option<(PgLsn, SystemTime)> = None;
-        loop {
-            let page = session
-                .query(PAGE, &[&self.table_id, &lsn, &position, &end])
-                .await?;
-            if page.is_empty() {
-                break;
-            }
-            for row in page {
-                (lsn, position) = (row.try_get(0)?, row.try_get(1)?);
-                let packed: Vec<u8> = row.try_get(3)?;
-                let parked = unpack_parked(packed.into()).ok_or_else(damaged)?;
-                let time = time_of(parked.commit_time_us);
-                if Lsn(lsn.into()) < self.snapshot_lsn && Some(time) < self.replay_from {
-                    continue;
-                }
-                if let Some(done) = open.take_if(|(open, _)| *open != lsn) {
-                    self.mark(session, context, &mut pipeline, &mut narrowed, done.0)
-                        .await?;
-                    self.commit_as(session, done).await?;
-                }
-                open = self.keeps_times.then_some((lsn, time));
-                let definition = row.try_get(2)?;
-                let mapped = match self.mappings.entry(definition) {
-                    Entry::Occupied(known) => known.into_mut(),
-                    Entry::Vacant(new) => {
-                        pipeline.finish().await?;
-                        new.insert(map(session, context, self.table_id, definition).await?)
-                    }
-                };
-                if mapped.relation().hindrances.many_partitions && pipeline.is_unused() {
-                    session.batch_execute(CUSTOM_PLANS).await?;
-                }
-                let source = (parked.xid, Lsn(lsn.into()), parked.commit_time_us);
-                for change in parked.changes {
-                    if let Change::Insert { new, .. } | Change::Update { new, .. } = &change {
-                        narrowed
-                            .entry(definition)
-                            .or_default()
-                            .extend(mapped.narrowed(new));
-                    }
-                    pipeline
-                        .change(&mut builder, &change, mapped, source)
-                        .await?;
-                }
-            }
-            pipeline.finish().await?;
-        }
-        self.mark(session, context, &mut pipeline, &mut narrowed, lsn)
-            .await?;
-        if let Some(done) = open {
-            self.commit_as(session, done).await?;
-        }
-        session
-            .query(
-                DELETE,
-                &[&self.table_id, &PgLsn::from(self.cleared.0), &end],
-            )
-            .await?;
-        Ok(())
-    }
-
-    /// Awaits the changes up to `lsn`, and marks the table for what they could not apply.
-    async fn mark(
-        &self,
-        session: &Session,
-        context: &LoaderContext,
-        pipeline: &mut ChangePipeline<'_>,
-        narrowed: &mut HashMap<i64, BTreeSet<usize>>,
-        lsn: PgLsn,
-    ) -> Result<(), Failure> {
-        let stream = &context.stream.name;
-        pipeline.finish().await?;
-        if let Some(mapped) = self.mappings.values().next() {
-            pipeline
-                .report_missing(stream, mapped.table(), Lsn(lsn.into()))
-                .await?;
-        }
-        for (definition, places) in std::mem::take(narrowed) {
-            plan::mark_narrowed(session, stream, &self.mappings[&definition], places).await?;
-        }
-        Ok(())
-    }
-
-    /// Commits the parked transaction with this commit LSN and time, and begins the next.
-    async fn commit_as(
-        &self,
-        session: &Session,
-        (lsn, time): (PgLsn, SystemTime),
-    ) -> Result<(), Failure> {
-        session.query(STAMP, &[&self.table_id, &lsn, &time]).await?;
-        let is_wide = |mapped: &Arc<Mapped>| mapped.relation().hindrances.many_partitions;
-        let plans = if self.mappings.values().any(is_wide) {
-            CUSTOM_PLANS
-        } else {
-            ""
+        session.sql.batch_execute(USE_INDEXES).await?;
+        let start = match self.cleared {
+            Some(cleared) => cleared,
+            None => self.changes.discard_copied(&session.sql).await?,
         };
-        let next = format!("COMMIT; {BEGIN}; {plans}");
-        session.batch_execute(&next).await.map_err(redact)
+        let mut period = self.period.take().unwrap_or(BacklogPeriod::new(reached));
+        let arrived = self
+            .changes
+            .size_bytes(&session.sql, period.reached, reached);
+        period.parked_bytes += arrived.await?;
+        period.reached = period.reached.max(reached);
+        if period.began.elapsed() >= PERIOD {
+            self.trend.record(period.parked_bytes, period.applied_bytes);
+            period = BacklogPeriod::new(period.reached);
+        }
+        let scope = ReplayScope {
+            end: reached,
+            turn: Some(TURN),
+            activity: &AtomicU64::new(0),
+        };
+        let reading = ReplayContext {
+            loader: context,
+            session: &session.sql,
+            marks: &session.sql,
+        };
+        let (cleared, bytes) = self
+            .apply(reading, &mut session.worker, start, scope)
+            .await?;
+        session.sql.batch_execute(USE_ANY_PLAN).await?;
+        self.cleared = Some(cleared.max(start));
+        period.applied_bytes += bytes;
+        let has_caught_up = cleared >= reached;
+        if has_caught_up {
+            self.trend = BacklogTrend::default();
+        } else {
+            self.period = Some(period);
+        }
+        Ok(has_caught_up)
+    }
+
+    /// Applies all changes, while the transaction of `context.session` keeps the lanes paused.
+    /// They commit whether or not that transaction does.
+    pub(super) async fn drain(
+        &mut self,
+        context: ReplayContext<'_>,
+        worker: &mut ReplayWorker,
+        activity: &AtomicU64,
+    ) -> Result<(), Failure> {
+        context.session.batch_execute(USE_INDEXES).await?;
+        let start = match self.cleared {
+            Some(cleared) => cleared,
+            None => self.changes.discard_copied(context.session).await?,
+        };
+        let scope = ReplayScope {
+            end: Lsn(u64::MAX),
+            turn: None,
+            activity,
+        };
+        self.period = None;
+        self.apply(context, worker, start, scope).await?;
+        Ok(context.session.batch_execute(USE_ANY_PLAN).await?)
+    }
+
+    /// Returns the LSN below which everything is applied, and the size of what was applied.
+    async fn apply(
+        &mut self,
+        context: ReplayContext<'_>,
+        worker: &mut ReplayWorker,
+        start: Lsn,
+        scope: ReplayScope<'_>,
+    ) -> Result<(Lsn, u64), Failure> {
+        let source = ParkedSource {
+            table_id: self.changes.table_id,
+            name: self.name.clone(),
+            snapshot_lsn: self.changes.snapshot_lsn,
+            has_origin: worker.has_origin(),
+        };
+        let config = engine_config(&context.loader.config, self.keeps_times);
+        let mut pass = ReplayPass::new(context, config, scope);
+        loop {
+            let mut cursor = ParkedCursor::new(start, scope.end);
+            let first = self.changes.read_page(context, &mut cursor).await?;
+            if cursor.is_at_end {
+                return Ok((scope.end, 0));
+            }
+            let session = worker.take(context, &source).await?;
+            let (session, end) = pass.run(session, &mut self.changes, cursor, first).await?;
+            worker.put_back(context, session).await?;
+            match end {
+                PassEnd::Applied { below, size_bytes } => return Ok((below, size_bytes)),
+                PassEnd::ReadAgain => self.changes.forget_mappings(),
+            }
+        }
     }
 }
 
-async fn map(
-    session: &Session,
-    context: &LoaderContext,
-    table_id: i32,
-    definition: i64,
-) -> Result<Arc<Mapped>, Failure> {
-    let select = "SELECT avro FROM walbraid.parked_definitions_writer
-                  WHERE table_id = $1 AND definition = $2";
-    let rows = session.query(select, &[&table_id, &definition]).await?;
-    let avro = String::from_utf8_lossy(rows.first().ok_or_else(damaged)?.try_get(0)?);
-    let table = Table::from_avro(&avro).map_err(|_| damaged())?;
-    let (config, options) = (&context.config, &context.options);
-    let is_guarded = has_conflict_rules(options, &table.schema, &table.name)
-        || matches!(config.apply.on_missing, OnMissing::Error);
-    let mapped = plan::map(session, context, Arc::new(table)).await?;
-    if is_guarded {
-        set_handling(session, config, options, &mapped).await?;
-    }
-    Ok(mapped)
-}
-
-fn damaged() -> Failure {
-    Failure::definite(
-        StopKind::Undecodable,
-        "a parked change is damaged".to_owned(),
-    )
+fn engine_config(config: &Config, keeps_times: bool) -> engine::Config {
+    let mut config = config.clone();
+    config.apply.workers = Workers::Fixed(1);
+    config.apply.memory_bytes = config.apply.memory_bytes.min(MEMORY_BYTES);
+    config.apply.resolver = false;
+    config.apply.run_idle_timeout_ms = u64::MAX;
+    config.apply.group_transactions_max = if keeps_times {
+        1
+    } else {
+        GROUP_TRANSACTIONS_MAX
+    };
+    config.engine()
 }

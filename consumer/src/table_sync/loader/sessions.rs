@@ -11,20 +11,27 @@ use walbraid_schemas::{Stop, quote};
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
+use super::parked::ReplayContext;
 use crate::config::application_name;
 use crate::control::stream;
 use crate::error::{Failure, in_time};
 use crate::subscriber::catalog::Session;
 use crate::subscriber::origin::create_sql;
-use crate::subscriber::session::{APPLY_SETTINGS, TEXT_SETTINGS};
+use crate::subscriber::session::{APPLY_SETTINGS, SessionConfig, TEXT_SETTINGS, WriterSession};
 use crate::subscriber::side_session;
 use crate::table_sync::gate::{lock_key, lock_requests, require_owner};
+use crate::worker::parked::ParkedSource;
 
 /// The first half of the loader's lock ("wall").
 const LOADER_CLASS: i32 = 0x7761_6c6c;
 
 /// The pause between two attempts to take the lock from an earlier loader.
 const FENCE_PAUSE: Duration = Duration::from_millis(50);
+
+/// Ends a long statement when this process dies. Some server platforms refuse the setting.
+const CHECK_CLIENT: &str = "SET client_connection_check_interval = 1000";
+
+const RELEASE_ORIGIN: &str = "SELECT pg_replication_origin_session_reset()";
 
 pub(super) const SEARCH_PATH_HINT: &str = "Functions in constraints, indexes, defaults and \
     triggers run with search_path = pg_catalog. On the subscriber, schema-qualify the names in \
@@ -51,9 +58,71 @@ pub(super) async fn open_control(context: &LoaderContext) -> Result<Sql, Failure
     }
 }
 
+/// A session that runs the steps of copies.
+pub(super) struct LoaderSession {
+    pub(super) sql: Session,
+    pub(super) worker: ReplayWorker,
+}
+
+/// The apply session of a [`LoaderSession`], opened for the first parked change. It borrows that
+/// session's replication origin while it works.
+pub(super) struct ReplayWorker {
+    idle: Option<WriterSession>,
+    process_id: Option<i32>,
+    origin: Option<String>,
+}
+
+impl ReplayWorker {
+    pub(super) fn has_origin(&self) -> bool {
+        self.origin.is_some()
+    }
+
+    /// The session, prepared to apply the changes of `source`.
+    pub(super) async fn take(
+        &mut self,
+        context: ReplayContext<'_>,
+        source: &ParkedSource,
+    ) -> Result<WriterSession, Failure> {
+        let take = async {
+            let mut session = match self.idle.take() {
+                Some(session) => session,
+                None => open_worker(context).await?,
+            };
+            self.process_id = Some(session.process_id);
+            if let Some(origin) = &self.origin {
+                context.session.batch_execute(RELEASE_ORIGIN).await?;
+                session.query(&take_origin_sql(origin)).await?;
+            }
+            session.prepare_control();
+            source.prepare(&mut session, &context.loader.stream.name);
+            session.sync().await?;
+            Ok(session)
+        };
+        in_time(context.loader.answer_limit(), Box::pin(take)).await
+    }
+
+    /// Returns a taken session that has no transaction open.
+    pub(super) async fn put_back(
+        &mut self,
+        context: ReplayContext<'_>,
+        mut session: WriterSession,
+    ) -> Result<(), Failure> {
+        session.query("DEALLOCATE ALL").await?;
+        if let Some(origin) = &self.origin {
+            session.query(RELEASE_ORIGIN).await?;
+            context
+                .session
+                .batch_execute(&take_origin_sql(origin))
+                .await?;
+        }
+        self.idle = Some(session);
+        Ok(())
+    }
+}
+
 /// The sessions that write to the user's tables. They are opened when first needed.
 pub(super) struct LoaderSessions {
-    idle: Vec<Session>,
+    idle: Vec<LoaderSession>,
     busy: usize,
     limit: usize,
     key: i32,
@@ -82,7 +151,12 @@ impl LoaderSessions {
     pub(super) async fn take(
         &mut self,
         context: &LoaderContext,
-    ) -> Result<Option<Session>, Failure> {
+    ) -> Result<Option<LoaderSession>, Failure> {
+        while self.idle.len() + self.busy > self.limit
+            && let Some(surplus) = self.idle.pop()
+        {
+            surplus.close().await;
+        }
         if self.idle.is_empty() && self.busy < self.limit {
             match in_time(
                 context.answer_limit(),
@@ -100,19 +174,37 @@ impl LoaderSessions {
     }
 
     /// Returns a taken session.
-    pub(super) fn release(&mut self, session: Session) {
+    pub(super) fn release(&mut self, session: LoaderSession) {
         self.busy -= 1;
         self.idle.push(session);
     }
 
     /// Terminates a taken session, which rolls it back, and waits until its origin is free.
-    pub(super) async fn discard(&mut self, session: Session, control: &Sql) -> Result<(), Failure> {
+    pub(super) async fn discard(
+        &mut self,
+        session: LoaderSession,
+        control: &Sql,
+    ) -> Result<(), Failure> {
         self.busy -= 1;
-        let wait_ms = if self.origin.is_some() { 5_000 } else { 0 };
-        let (holders, pid) = (lock_requests(LOADER_CLASS, self.key), session.backend_pid());
-        let terminate =
-            format!("SELECT pg_terminate_backend(pid, {wait_ms}) FROM {holders} AND pid = {pid}");
+        let (pid, worker) = (session.sql.backend_pid(), session.worker.process_id);
+        // A worker may still have COMMITs to execute.
+        let must_wait = self.origin.is_some() || worker.is_some();
+        let (wait_ms, worker) = (if must_wait { 5_000 } else { 0 }, worker.unwrap_or(pid));
+        let holders = lock_requests(LOADER_CLASS, self.key);
+        let terminate = format!(
+            "SELECT pg_terminate_backend(pid, {wait_ms}) FROM {holders}
+             AND pid IN ({pid}, {worker})"
+        );
         Ok(control.batch_execute(&terminate).await?)
+    }
+
+    /// Leaves connections for a worker, by using one session from now on. Returns false if there
+    /// was only one.
+    pub(super) async fn shrink(&mut self) -> bool {
+        for session in self.idle.drain(..) {
+            session.close().await;
+        }
+        std::mem::replace(&mut self.limit, 1) > 1
     }
 
     pub(super) async fn close(self) {
@@ -122,11 +214,17 @@ impl LoaderSessions {
     }
 }
 
-/// Opens a session that is not counted among the loader's.
-pub(super) async fn open(
-    context: &LoaderContext,
-    origin: Option<&str>,
-) -> Result<Session, Failure> {
+impl LoaderSession {
+    async fn close(self) {
+        if let Some(worker) = self.worker.idle {
+            // The session is over even if closing it fails.
+            let _ = worker.sender.close().await;
+        }
+        self.sql.close().await;
+    }
+}
+
+async fn open(context: &LoaderContext, origin: Option<&str>) -> Result<LoaderSession, Failure> {
     let stream = &context.stream.name;
     let name = application_name(stream, 0, "copy");
     let mut settings = [TEXT_SETTINGS, APPLY_SETTINGS].concat();
@@ -138,25 +236,52 @@ pub(super) async fn open(
         ("standard_conforming_strings", "on"),
     ]);
     let sql = side_session::open_with(&context.config.subscriber.worker(), &settings).await?;
-    // Ends a long statement when this process dies. Some server platforms refuse the setting.
-    let _ = sql
-        .batch_execute("SET client_connection_check_interval = 1000")
-        .await;
-    let key = lock_key(stream);
-    sql.batch_execute(&format!(
-        "SELECT pg_advisory_lock_shared({LOADER_CLASS}, {key})"
-    ))
-    .await?;
+    let _ = sql.batch_execute(CHECK_CLIENT).await;
+    sql.batch_execute(&share_lock_sql(stream)).await?;
     require_owner(&sql, stream, context.owner).await?;
     if let Some(origin) = origin {
         sql.batch_execute(&create_sql(origin)).await?;
-        let origin = quote::literal(origin);
-        sql.batch_execute(&format!(
-            "SELECT pg_replication_origin_session_setup({origin})"
-        ))
-        .await?;
+        sql.batch_execute(&take_origin_sql(origin)).await?;
     }
-    Session::new(sql).await
+    Ok(LoaderSession {
+        sql: Session::new(sql).await?,
+        worker: ReplayWorker {
+            idle: None,
+            process_id: None,
+            origin: origin.map(str::to_owned),
+        },
+    })
+}
+
+async fn open_worker(context: ReplayContext<'_>) -> Result<WriterSession, Failure> {
+    let (loader, stream) = (context.loader, &context.loader.stream.name);
+    let config = SessionConfig {
+        options: loader.config.subscriber.worker(),
+        application_name: application_name(stream, 0, "copy"),
+        statement_timeout_ms: 0,
+        lock_timeout_ms: 0,
+        other_lanes: None,
+        shared_origins: None,
+    };
+    let mut session = WriterSession::open_unfenced(&config).await?;
+    let _ = session.query(CHECK_CLIENT).await;
+    session.query(&share_lock_sql(stream)).await?;
+    require_owner(context.session, stream, loader.owner).await?;
+    Ok(session)
+}
+
+fn share_lock_sql(stream: &str) -> String {
+    format!(
+        "SELECT pg_advisory_lock_shared({LOADER_CLASS}, {})",
+        lock_key(stream)
+    )
+}
+
+fn take_origin_sql(origin: &str) -> String {
+    format!(
+        "SELECT pg_replication_origin_session_setup({})",
+        quote::literal(origin)
+    )
 }
 
 /// Converts the error of a statement on the user's rows, leaving out their values.

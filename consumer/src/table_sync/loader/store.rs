@@ -174,6 +174,9 @@ pub(super) async fn update_metrics(sql: &Sql, context: &LoaderContext) -> Result
         time_left: progress.time_left,
         failures: progress.failures,
     });
-    context.metrics.replace(&context.stream.name, samples);
+    context
+        .metrics
+        .copies
+        .replace(&context.stream.name, samples);
     Ok(())
 }

@@ -7,6 +7,7 @@ use uuid::Uuid;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::snapshot::{Id, TableCopy};
 
+use super::backlog::BacklogTrend;
 use super::job::{LoadJob, LoadOutcome};
 use super::load::TableLoad;
 use super::replay::TableReplay;
@@ -15,6 +16,10 @@ use crate::table_sync::State;
 
 /// How often a table that has caught up applies what was parked since.
 const REPLAY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// After so many failed handovers, a table that still has a backlog counts as outpaced. A few slow
+/// transactions can fit into every turn, and yet into no pause.
+const POSTPONEMENTS_MAX: u32 = 4;
 
 /// The tables that are not ready, by request id.
 pub(super) type SyncTables = BTreeMap<Id, SyncTable>;
@@ -38,8 +43,11 @@ pub(super) struct SyncTable {
     /// Sequences must be raised past the copied rows. The lanes do it for parked changes.
     needs_sequences: bool,
     replay: Option<TableReplay>,
+    /// The backlog has stopped shrinking, so the lanes must pause until it is applied.
+    pub(super) is_outpaced: bool,
+    postponements: u32,
     /// When a replay last ended with little left to do.
-    pub(super) caught_up_at: Option<Instant>,
+    caught_up_at: Option<Instant>,
 }
 
 impl SyncTable {
@@ -56,6 +64,8 @@ impl SyncTable {
             load: None,
             needs_sequences,
             replay: None,
+            is_outpaced: false,
+            postponements: 0,
             caught_up_at: None,
         }
     }
@@ -87,7 +97,7 @@ impl SyncTable {
         let row = &self.row;
         let has_caught_up = !row.has_ddl
             && !self.needs_sequences
-            && (!row.has_backlog || self.caught_up_at.is_some());
+            && (!row.has_backlog || self.caught_up_at.is_some() || self.is_outpaced);
         !self.is_obsolete
             && row.state == State::CatchingUp
             && self.is_passed(reached)
@@ -97,8 +107,17 @@ impl SyncTable {
     /// The table's replay; `None` if its copy was abandoned.
     pub(super) fn replay(&mut self) -> Option<&mut TableReplay> {
         let lsn = self.row.snapshot_lsn?;
-        let new = || TableReplay::new(self.row.id, lsn, self.row.horizon);
+        let new = || TableReplay::new(&self.row, lsn);
         Some(self.replay.get_or_insert_with(new))
+    }
+
+    /// Makes the table catch up again after a handover that failed.
+    pub(super) fn postpone_handover(&mut self) {
+        (self.caught_up_at, self.is_outpaced) = (None, false);
+        self.postponements += 1;
+        if let Some(replay) = &mut self.replay {
+            replay.trend = BacklogTrend::default();
+        }
     }
 
     /// The step that begins the offered copy, unless an earlier step is still running.
@@ -165,6 +184,8 @@ impl SyncTable {
                 replay,
                 has_caught_up,
             } => {
+                self.is_outpaced = replay.trend.is_outpaced()
+                    || has_caught_up && self.postponements >= POSTPONEMENTS_MAX;
                 self.replay = Some(replay);
                 self.caught_up_at = has_caught_up.then(Instant::now);
             }

@@ -122,6 +122,38 @@ mod long {
     }
 
     #[tokio::test]
+    async fn a_parked_insert_that_may_undo_an_untracked_delete_marks_the_table() {
+        let mut mesh = filled(2, |_| ()).await;
+        let (a, b) = (mesh.node(A).await, mesh.node(B).await);
+        start_marking(&mut mesh, A, B);
+        mesh.drain().await;
+        // A deferred statement holds the table between its merge and its replay.
+        let latch = mesh.node(B).await;
+        latch.run("SELECT pg_advisory_lock(1)").await;
+        stop_consumer(&mut mesh, A, B).await;
+        resync(&mut mesh, A, B, "t").await;
+        b.run(
+            "INSERT INTO walbraid.deferred_ddl (stream, table_schema, table_name, statement)
+             SELECT stream, 'public', 't', 'SELECT pg_advisory_xact_lock(1)' FROM walbraid.streams",
+        )
+        .await;
+        start_marking(&mut mesh, A, B);
+        until_holds(&b, "SELECT state = 'catching_up' FROM walbraid.table_sync").await;
+        a.run("INSERT INTO t VALUES (7, 1)").await;
+        until_holds(&b, "SELECT EXISTS (TABLE walbraid.parked)").await;
+        b.run(
+            "ALTER TABLE t DISABLE TRIGGER ALL; INSERT INTO t VALUES (7, 2);
+             DELETE FROM t WHERE id = 7; ALTER TABLE t ENABLE TRIGGER ALL",
+        )
+        .await;
+        assert_eq!(marks(&b).await, "");
+        drop(latch);
+        mesh.drain().await;
+        assert_eq!(marks(&b).await, "t untracked_deletes");
+        mesh.finish().await;
+    }
+
+    #[tokio::test]
     async fn a_resync_waits_for_the_opposite_stream_or_marks_the_table() {
         let mut mesh = filled(2, |_| ()).await;
         let b = mesh.node(B).await;

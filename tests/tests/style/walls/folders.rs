@@ -34,8 +34,8 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "consumer/src",
         "config error < metrics < subscriber log < control \
-         < out_of_sync hold diagnostics prepared sequences < conflicts table_sync \
-         < ddl < intake worker inspect < lane < pipeline",
+         < out_of_sync hold diagnostics prepared sequences < conflicts < worker \
+         < table_sync < ddl < intake inspect < lane < pipeline",
     ),
     (
         "cli/src",

@@ -1,4 +1,5 @@
-//! Applies changes of one table on an ordinary session, outside the engine.
+//! Applies the changes of one table on the session that runs a transaction's schema changes. No
+//! worker can, because no other session sees the uncommitted DDL.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,17 +13,16 @@ use walbraid_apply::statement::{Expect, Statement};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Change, Lsn, Table};
 
-use super::parameter::{EncodedParameter, prepare};
-use super::sessions::redact;
 use crate::error::Failure;
 use crate::out_of_sync::{self, Mark};
 use crate::subscriber::catalog::Session;
+use crate::table_sync::loader::{EncodedParameter, prepare, redact};
 
 /// Statements sent before their replies are read.
 const PIPELINE_MAX: usize = 256;
 
 /// Sends statements in order without waiting for each reply.
-pub(crate) struct ChangePipeline<'a> {
+pub(super) struct ChangePipeline<'a> {
     session: &'a Session,
     prepared: HashMap<u64, tokio_postgres::Statement>,
     /// Each reply is the kind of row that the change did not find, if any.
@@ -33,7 +33,7 @@ pub(crate) struct ChangePipeline<'a> {
 }
 
 impl<'a> ChangePipeline<'a> {
-    pub(crate) fn new(session: &'a Session) -> Self {
+    pub(super) fn new(session: &'a Session) -> Self {
         Self {
             session,
             prepared: HashMap::new(),
@@ -44,13 +44,8 @@ impl<'a> ChangePipeline<'a> {
         }
     }
 
-    /// Whether no statement has been prepared yet.
-    pub(super) fn is_unused(&self) -> bool {
-        self.prepared.is_empty()
-    }
-
     /// Sends one change of a table. `source` is its xid, commit LSN and commit time.
-    pub(crate) async fn change(
+    pub(super) async fn change(
         &mut self,
         builder: &mut Builder,
         change: &Change,
@@ -103,7 +98,7 @@ impl<'a> ChangePipeline<'a> {
     }
 
     /// Reads all replies. It must precede any other statement on the session.
-    pub(crate) async fn finish(&mut self) -> Result<(), Failure> {
+    pub(super) async fn finish(&mut self) -> Result<(), Failure> {
         for reply in std::mem::take(&mut self.replies) {
             let missing = reply.await.map_err(redact)?;
             self.missing_rows += u64::from(missing.is_some());
@@ -113,7 +108,7 @@ impl<'a> ChangePipeline<'a> {
     }
 
     /// Logs the rows that were not found, and marks the table if an UPDATE was among them.
-    pub(crate) async fn report_missing(
+    pub(super) async fn report_missing(
         &mut self,
         stream: &str,
         table: &Table,

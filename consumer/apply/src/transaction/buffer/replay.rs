@@ -1,0 +1,88 @@
+//! Parked changes as a source of transactions. They have passed the chain's reader already.
+
+use std::sync::Arc;
+
+use walbraid_schemas::chain::Position;
+use walbraid_schemas::envelope::{Change, LinkKind};
+use walbraid_schemas::lsn::Lsn;
+
+use super::{ArrivingLink, Buffer, Buffered, piece};
+use crate::mapping::Mapped;
+use crate::transaction::parked::Parked;
+use crate::transaction::unit::{Ending, Transaction};
+
+/// One row of `walbraid.parked`, with the table that it is applied to.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct ParkedRecord {
+    /// The commit LSN of its transaction.
+    pub commit_lsn: Lsn,
+    /// Its content.
+    pub parked: Parked,
+    /// The subscriber's table.
+    pub mapped: Arc<Mapped>,
+    /// The size of the stored changes.
+    pub size_bytes: usize,
+    /// Whether it is the last row of its transaction.
+    pub is_last: bool,
+}
+
+impl ParkedRecord {
+    /// A row that is not known to end its transaction.
+    pub fn new(commit_lsn: Lsn, parked: Parked, mapped: Arc<Mapped>, size_bytes: usize) -> Self {
+        Self {
+            commit_lsn,
+            parked,
+            mapped,
+            size_bytes,
+            is_last: false,
+        }
+    }
+}
+
+impl Buffer {
+    /// Takes in a parked row. End LSNs are not parked, so a transaction ends one byte after its
+    /// commit LSN.
+    pub(crate) fn replay(&mut self, record: ParkedRecord, out: &mut Vec<Buffered>) {
+        let Parked {
+            xid,
+            commit_time_us,
+            mut changes,
+        } = record.parked;
+        self.run.get_or_insert_with(|| {
+            ArrivingLink::of(Transaction {
+                kind: LinkKind::Transaction,
+                xid,
+                commit_lsn: record.commit_lsn,
+                commit_time_us,
+                gid: None,
+                origin: None,
+                pieces: Vec::new(),
+                first_offset: 0,
+                ending: None,
+            })
+        });
+        let mut targets = vec![Ok(record.mapped)];
+        // The other tables of a TRUNCATE are emptied separately. A parked table stands for them,
+        // which selects the statement that tolerates their foreign keys.
+        for change in &mut changes {
+            if let Change::Truncate { tables, .. } = change {
+                tables.push(targets.len() as u32);
+                targets.push(Ok(Arc::new(Mapped::parked(0, 0, 0))));
+            }
+        }
+        let end_lsn = Lsn(record.commit_lsn.0.saturating_add(1));
+        let ending = record.is_last.then(|| Ending {
+            end_lsn,
+            commit_time_us,
+            last_offset: 0,
+            position: Position {
+                end_lsn,
+                ..self.position()
+            },
+            claim_changed: false,
+            store: None,
+        });
+        self.advance(piece(changes, targets, record.size_bytes), ending, out);
+    }
+}

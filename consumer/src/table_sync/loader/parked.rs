@@ -1,0 +1,203 @@
+//! Reads a table's parked changes in commit order, and maps them for the engine.
+//!
+//! The snapshot holds every transaction that commits below its LSN. After a merge, some of those
+//! are applied nevertheless (see `merge`). The others reach the engine without their changes.
+
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use tokio_postgres::types::PgLsn;
+use walbraid_apply::engine::ParkedRecord;
+use walbraid_apply::mapping::Mapped;
+use walbraid_apply::unpack_parked;
+use walbraid_schemas::{Change, Lsn, StopKind, Table};
+use walbraid_wire::Sql;
+
+use super::context::LoaderContext;
+use super::plan;
+use crate::control::state::time_of;
+use crate::error::Failure;
+use crate::subscriber::catalog::Session;
+use crate::subscriber::target::set_handling;
+
+/// The next rows, up to about 2 MB.
+const PAGE: &str = "
+SELECT commit_lsn, position, definition, changes
+FROM (SELECT *, sum(length(changes)) OVER (ORDER BY commit_lsn, position) - length(changes) AS sent
+      FROM (SELECT * FROM walbraid.parked_writer
+            WHERE table_id = $1 AND (commit_lsn, position) > ($2, $3) AND commit_lsn < $4
+            ORDER BY commit_lsn, position LIMIT 2048) page) sized
+WHERE sent < 2000000 ORDER BY commit_lsn, position";
+
+const SIZE: &str = "
+SELECT coalesce(sum(length(changes)), 0) FROM walbraid.parked_writer
+WHERE table_id = $1 AND commit_lsn >= $2 AND commit_lsn < $3";
+
+const DELETE: &str = "DELETE FROM walbraid.parked_writer WHERE table_id = $1 AND commit_lsn < $2";
+
+/// The sessions and settings with which parked changes are read.
+#[derive(Clone, Copy)]
+pub(super) struct ReplayContext<'a> {
+    pub(super) loader: &'a LoaderContext,
+    pub(super) session: &'a Session,
+    /// Writes marks and conflict records. It is not in a transaction, which could roll them back
+    /// after their changes have committed.
+    pub(super) marks: &'a Sql,
+}
+
+/// A place in the parked changes.
+pub(super) struct ParkedCursor {
+    after: (PgLsn, i64),
+    end: Lsn,
+    /// The last row that was read. Only the next one shows whether it ends its transaction.
+    held: Option<ParkedRecord>,
+    pub(super) is_at_end: bool,
+}
+
+impl ParkedCursor {
+    /// Covers the transactions that commit from `start` on and below `end`.
+    pub(super) fn new(start: Lsn, end: Lsn) -> Self {
+        Self {
+            after: (start.0.into(), -1),
+            end,
+            held: None,
+            is_at_end: false,
+        }
+    }
+}
+
+/// The parked changes of one table.
+#[derive(Debug)]
+pub(super) struct ParkedChanges {
+    pub(super) table_id: i32,
+    pub(super) snapshot_lsn: Lsn,
+    /// Changes from this commit time on are applied even if the snapshot holds them.
+    replay_from: Option<SystemTime>,
+    mappings: HashMap<i64, Arc<Mapped>>,
+}
+
+impl ParkedChanges {
+    pub(super) fn new(table_id: i32, snapshot_lsn: Lsn, replay_from: Option<SystemTime>) -> Self {
+        Self {
+            table_id,
+            snapshot_lsn,
+            replay_from,
+            mappings: HashMap::new(),
+        }
+    }
+
+    /// Makes the next page read the subscriber's table again.
+    pub(super) fn forget_mappings(&mut self) {
+        self.mappings.clear();
+    }
+
+    /// Deletes the changes that the snapshot holds, unless some of them are to be applied. Returns
+    /// the LSN from which changes are read. The lanes must be past the snapshot.
+    pub(super) async fn discard_copied(&self, session: &Session) -> Result<Lsn, Failure> {
+        if self.replay_from.is_some() {
+            return Ok(Lsn(0));
+        }
+        let end = PgLsn::from(self.snapshot_lsn.0);
+        session.query(DELETE, &[&self.table_id, &end]).await?;
+        Ok(self.snapshot_lsn)
+    }
+
+    /// The size of the changes that commit from `start` on and below `end`.
+    pub(super) async fn size_bytes(
+        &self,
+        session: &Session,
+        start: Lsn,
+        end: Lsn,
+    ) -> Result<u64, Failure> {
+        let (start, end) = (PgLsn::from(start.0), PgLsn::from(end.0));
+        let row = session
+            .query_one(SIZE, &[&self.table_id, &start, &end])
+            .await?;
+        Ok(row.try_get::<_, i64>(0)?.unsigned_abs())
+    }
+
+    /// The next rows. Marks the table first if their values would lose precision.
+    pub(super) async fn read_page(
+        &mut self,
+        context: ReplayContext<'_>,
+        cursor: &mut ParkedCursor,
+    ) -> Result<Vec<ParkedRecord>, Failure> {
+        let ((lsn, position), end) = (cursor.after, PgLsn::from(cursor.end.0));
+        let page = context
+            .session
+            .query(PAGE, &[&self.table_id, &lsn, &position, &end])
+            .await?;
+        cursor.is_at_end = page.is_empty();
+        let mut records = Vec::from_iter(cursor.held.take());
+        let mut narrowed: HashMap<i64, BTreeSet<usize>> = HashMap::new();
+        for row in page {
+            cursor.after = (row.try_get(0)?, row.try_get(1)?);
+            let (commit_lsn, definition) = (Lsn(cursor.after.0.into()), row.try_get(2)?);
+            let packed: Vec<u8> = row.try_get(3)?;
+            let size_bytes = packed.len();
+            let mut parked = unpack_parked(packed.into()).ok_or_else(damaged)?;
+            let time = time_of(parked.commit_time_us);
+            if commit_lsn < self.snapshot_lsn && Some(time) < self.replay_from {
+                parked.changes.clear();
+            }
+            let mapped = match self.mappings.entry(definition) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert(map(context, self.table_id, definition).await?),
+            };
+            for change in &parked.changes {
+                if let Change::Insert { new, .. } | Change::Update { new, .. } = change {
+                    narrowed
+                        .entry(definition)
+                        .or_default()
+                        .extend(mapped.narrowed(new));
+                }
+            }
+            if let Some(previous) = records.last_mut() {
+                previous.is_last = previous.commit_lsn != commit_lsn;
+            }
+            records.push(ParkedRecord::new(
+                commit_lsn,
+                parked,
+                Arc::clone(mapped),
+                size_bytes,
+            ));
+        }
+        if !cursor.is_at_end {
+            cursor.held = records.pop();
+        } else if let Some(last) = records.last_mut() {
+            last.is_last = true;
+        }
+        let stream = &context.loader.stream.name;
+        for (definition, places) in narrowed {
+            plan::mark_narrowed(context.marks, stream, &self.mappings[&definition], places).await?;
+        }
+        Ok(records)
+    }
+}
+
+async fn map(
+    context: ReplayContext<'_>,
+    table_id: i32,
+    definition: i64,
+) -> Result<Arc<Mapped>, Failure> {
+    let ReplayContext {
+        loader, session, ..
+    } = context;
+    let select = "SELECT avro FROM walbraid.parked_definitions_writer
+                  WHERE table_id = $1 AND definition = $2";
+    let rows = session.query(select, &[&table_id, &definition]).await?;
+    let avro = String::from_utf8_lossy(rows.first().ok_or_else(damaged)?.try_get(0)?);
+    let table = Table::from_avro(&avro).map_err(|_| damaged())?;
+    let mapped = plan::map(session, loader, Arc::new(table)).await?;
+    set_handling(session, &loader.config, &loader.options, &mapped).await?;
+    Ok(mapped)
+}
+
+fn damaged() -> Failure {
+    Failure::definite(
+        StopKind::Undecodable,
+        "a parked change is damaged".to_owned(),
+    )
+}
