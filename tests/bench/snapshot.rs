@@ -3,6 +3,7 @@
 //! Both fill the same empty tables, with their default settings. The time runs from `setup` or
 //! CREATE SUBSCRIPTION until every table is ready.
 
+mod busy;
 mod disturbed;
 
 use std::time::{Duration, Instant};
@@ -14,6 +15,10 @@ use walbraid_tests::session::Session;
 use crate::summary::{Samples, Verdict};
 
 const LARGE_ROWS: u32 = 3_000_000;
+const LARGE_FLOOR: f64 = 1.1;
+const MANY_FLOOR: f64 = 0.8;
+/// Single rounds vary by 30 %.
+const ROUNDS_MIN: u32 = 3;
 const SMALL_TABLES: u32 = 1_000;
 const SMALL_ROWS: u32 = 1_000;
 const CEILING_BYTES: u64 = 256_000_000;
@@ -24,8 +29,27 @@ const ALL_READY: &str = "SELECT bool_and(state = 'ready') FROM walbraid.table_sy
 /// Runs one part at `percent` of its size. `None` if there is no such part.
 pub(crate) async fn run(part: &str, rounds: u32, percent: u32) -> Option<bool> {
     let scaled = |size: u32| (size.saturating_mul(percent) / 100).max(1);
-    let large = async || compare("snapshot large", 1, scaled(LARGE_ROWS), rounds).await;
-    let many = async || compare("snapshot many", scaled(SMALL_TABLES), SMALL_ROWS, rounds).await;
+    let several = rounds.max(ROUNDS_MIN);
+    let large = async || {
+        compare(
+            "snapshot large",
+            LARGE_FLOOR,
+            1,
+            scaled(LARGE_ROWS),
+            several,
+        )
+        .await
+    };
+    let many = async || {
+        compare(
+            "snapshot many",
+            MANY_FLOOR,
+            scaled(SMALL_TABLES),
+            SMALL_ROWS,
+            rounds,
+        )
+        .await
+    };
     Some(match part {
         "both" => large().await & many().await,
         "large" => large().await,
@@ -35,6 +59,7 @@ pub(crate) async fn run(part: &str, rounds: u32, percent: u32) -> Option<bool> {
             is_within_ceiling(peak)
         }
         "lag" => disturbed::lag(filled(1, scaled(LARGE_ROWS)).await).await,
+        "busy" => busy::resync(scaled(busy::ROWS), several).await,
         "kills" => disturbed::kills(scaled(50)).await,
         _ => return None,
     })
@@ -61,7 +86,7 @@ async fn filled(tables: u32, rows: u32) -> Bed {
     bed
 }
 
-async fn compare(name: &str, tables: u32, rows: u32, rounds: u32) -> bool {
+async fn compare(name: &str, floor: f64, tables: u32, rows: u32, rounds: u32) -> bool {
     let bed = filled(tables, rows).await;
     let (mut walbraid, mut postgres, mut worst) = (Samples::default(), Samples::default(), 0);
     for _ in 0..rounds {
@@ -74,7 +99,7 @@ async fn compare(name: &str, tables: u32, rows: u32, rounds: u32) -> bool {
     let verdict = Verdict {
         name,
         ratio: postgres.over(&walbraid).median(),
-        floor: 0.8,
+        floor,
         target: 1.3,
     };
     println!("{verdict}");
