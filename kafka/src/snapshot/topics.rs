@@ -113,7 +113,7 @@ impl SideTopics {
     /// there were any. Control messages are small and never expire.
     pub async fn create(&self, settings: &SnapshotSettings) -> Result<bool, Error> {
         let admin = SideTopicAdmin::new(&self.config)?;
-        let mut has_created = false;
+        let (mut has_created, mut missing) = (false, Vec::new());
         for (name, partitions, retention_ms) in [
             (&self.snapshot, settings.partitions, settings.retention_ms),
             (&self.control, 1, -1),
@@ -135,6 +135,9 @@ impl SideTopics {
             has_created |= created.map_err(|refusal| {
                 with_reason(classify(&KafkaError::AdminOp(refusal.code), name), &refusal)
             })?;
+            missing.push(name);
+        }
+        for name in missing {
             until_propagated(&admin, name, true).await?;
         }
         Ok(has_created)

@@ -75,9 +75,14 @@ impl CopyRound {
     async fn copy(&self) -> Result<(), CopyError> {
         let context = &*self.context;
         let writer = Writer::for_chunks(&context.topics, context.value_bytes_max)?;
-        let offsets: Vec<i64> = writer.offsets().await?.iter().map(|one| one.end).collect();
-        let export = SnapshotExport::create(context).await?;
-        let work = RoundWork::new(self.plan(&export).await?, writer, offsets.len());
+        let describe = async {
+            let export = SnapshotExport::create(context).await?;
+            Ok::<_, CopyError>((self.plan(&export).await?, export))
+        };
+        let held = async { Ok(writer.offsets().await?) };
+        let (held, (attempts, export)) = tokio::try_join!(held, describe)?;
+        let offsets: Vec<i64> = held.iter().map(|one| one.end).collect();
+        let work = RoundWork::new(attempts, writer, offsets.len());
         let sessions = self
             .connect(&export, context.workers.min(work.ranges.len()))
             .await?;
