@@ -1,6 +1,7 @@
 //! Reads and writes the topic, and registers schemas.
 
 pub(crate) mod backlog;
+mod flight;
 pub(crate) mod growth;
 pub(crate) mod last_claim;
 pub(crate) mod notice;

@@ -4,7 +4,7 @@
 //! Avro, and a seek can use them. The envelope is authoritative: a reader of the chain never needs
 //! a header.
 
-use crate::{Body, Envelope, Incarnation};
+use crate::{Body, Envelope, Incarnation, Lsn};
 
 /// `claim`, `heartbeat`, `notice`, `part`: see [`kind_of`].
 pub const KIND: &str = "walbraid.kind";
@@ -40,6 +40,63 @@ pub fn of(envelope: &Envelope) -> [(&'static str, String); 5] {
     ]
 }
 
+/// Passes the headers of [`of`] to `each`, without allocating.
+pub fn visit(envelope: &Envelope, mut each: impl FnMut(&'static str, &[u8])) {
+    each(KIND, kind_of(envelope).as_bytes());
+    for (name, number) in [(CLAIM_OFFSET, envelope.claim_offset), (SEQ, envelope.seq)] {
+        let mut text = HeaderText::new();
+        text.prepend_digits::<10>(number.unsigned_abs());
+        if number < 0 {
+            text.prepend(b'-');
+        }
+        each(name, text.bytes());
+    }
+    for (name, Lsn(lsn)) in [
+        (END_LSN, envelope.end_lsn),
+        (PREVIOUS_END_LSN, envelope.previous_end_lsn),
+    ] {
+        let mut text = HeaderText::new();
+        text.prepend_digits::<16>(lsn & 0xFFFF_FFFF);
+        text.prepend(b'/');
+        text.prepend_digits::<16>(lsn >> 32);
+        each(name, text.bytes());
+    }
+}
+
+/// The text of a number or an LSN, which is written from its end.
+struct HeaderText {
+    buffer: [u8; 20],
+    start: usize,
+}
+
+impl HeaderText {
+    fn new() -> Self {
+        Self {
+            buffer: [0; 20],
+            start: 20,
+        }
+    }
+
+    fn prepend(&mut self, byte: u8) {
+        self.start -= 1;
+        self.buffer[self.start] = byte;
+    }
+
+    fn prepend_digits<const BASE: u64>(&mut self, mut number: u64) {
+        loop {
+            self.prepend(b"0123456789ABCDEF"[(number % BASE) as usize]);
+            number /= BASE;
+            if number == 0 {
+                return;
+            }
+        }
+    }
+
+    fn bytes(&self) -> &[u8] {
+        &self.buffer[self.start..]
+    }
+}
+
 /// The key of every record of a stream: `stream/incarnation`.
 pub fn key(stream: &str, incarnation: Incarnation) -> String {
     format!("{stream}/{incarnation}")
@@ -59,7 +116,7 @@ pub fn parse_key(key: &[u8]) -> Option<(&str, Incarnation)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Heartbeat, Lsn};
+    use crate::Heartbeat;
 
     #[test]
     fn text_of_a_record() {
@@ -82,6 +139,19 @@ mod tests {
             "walbraid.previous-end-lsn=0/0",
         ];
         assert_eq!(headers, expected);
+        let extreme = Envelope {
+            claim_offset: i64::MIN,
+            seq: 0,
+            end_lsn: Lsn(u64::MAX),
+            ..record.clone()
+        };
+        for record in [&record, &extreme] {
+            let mut visited = Vec::new();
+            visit(record, |name, value| {
+                visited.push((name, String::from_utf8_lossy(value).into_owned()));
+            });
+            assert_eq!(visited, of(record));
+        }
         let key = key("shop", record.incarnation);
         assert_eq!(key, "shop/1f1f1f1f-1f1f-1f1f-1f1f-1f1f1f1f1f1f");
         assert!(is_key(key.as_bytes()));

@@ -1,5 +1,5 @@
 //! The librdkafka calls that rdkafka lacks: new credentials, the reason for a refused topic,
-//! topic ids, and cached end offsets.
+//! topic ids, cached end offsets, and a flush that lasts.
 //!
 //! rdkafka's token callback is no substitute: it runs only while a client is polled, which an admin
 //! client never is, and it cannot send SASL extensions.
@@ -133,6 +133,17 @@ pub(super) fn set_password(client: &impl Handle, user: &str, password: &str) -> 
         );
     }
     Ok(())
+}
+
+/// Makes a producer send its records without lingering, and blocks until all are reported or
+/// `timeout` has passed. Returns whether all are. rdkafka's own `flush` lets `linger.ms` apply
+/// again while it waits.
+pub fn flush<C: ProducerContext>(producer: &ThreadedProducer<C>, timeout: Duration) -> bool {
+    let timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
+    // SAFETY: the client outlives the call, which is thread-safe. It only waits, while the
+    // producer's own thread serves the reports.
+    let code = unsafe { bindings::rd_kafka_flush(producer.client().native_ptr(), timeout_ms) };
+    code == RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR
 }
 
 /// A partition's high watermark in the client's last fetch response.

@@ -17,6 +17,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rdkafka::ClientConfig;
 use walbraid_kafka::client::{self, LastError, Probe};
@@ -34,10 +35,17 @@ pub(crate) const FRAMING_BYTES: usize = 1_024;
 /// Longest record where neither the user nor the topic says something smaller.
 pub(crate) const RECORD_BYTES_DEFAULT: usize = 900_000;
 
-/// Pause in which records gather for one request. Below a millisecond librdkafka spins, and without
-/// a pause it is woken for each record: measured at 9 k transactions/s, 47 µs of CPU a transaction
-/// with 0, 37 with 0.5, 26 with 1, 20 with 5.
+/// The shortest time between two flights of records; see `flight`.
 const LINGER_MS: &str = "1";
+const LINGER: [&str; 2] = ["linger.ms", "queue.buffering.max.ms"];
+
+/// librdkafka's own `linger.ms`. It never expires, because each flight is flushed.
+const CLIENT_LINGER_MS: &str = "1000";
+
+/// The batches of one partition that the client builds at once. Its default of one would allow
+/// only one batch for each round trip.
+const FLIGHT_BATCHES: &str = "5";
+const BACKPRESSURE: &str = "queue.buffering.backpressure.threshold";
 
 /// Unlike zstd, lz4 has a maximum ratio, which bounds the memory that a fetch needs.
 const CODEC: &str = "lz4";
@@ -233,7 +241,8 @@ pub(crate) fn producer(
     }
     for (names, default) in [
         (IN_FLIGHT, "5"),
-        (["linger.ms", "queue.buffering.max.ms"], LINGER_MS),
+        (LINGER, LINGER_MS),
+        ([BACKPRESSURE; 2], FLIGHT_BATCHES),
         (["compression.codec", "compression.type"], CODEC),
     ] {
         if !names
@@ -259,6 +268,24 @@ pub(crate) fn producer(
         .set("message.max.bytes", request_bytes.max(1_000).to_string())
         .set("batch.size", request_bytes.to_string());
     Ok(config)
+}
+
+/// Returns the `linger.ms` of a [`producer`] configuration, and replaces it by the client's.
+pub(crate) fn take_linger(config: &mut ClientConfig) -> Duration {
+    let ms = LINGER.iter().find_map(|name| config.get(name));
+    let seconds = ms
+        .and_then(|ms| ms.trim().parse().ok())
+        .map(|ms: f64| ms / 1e3);
+    config.remove(LINGER[1]).set(LINGER[0], CLIENT_LINGER_MS);
+    let linger = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    linger.unwrap_or_default()
+}
+
+/// The bytes that a client with a [`producer`] configuration sends at once. One of its five batches
+/// is left for the space that records do not fill.
+pub(crate) fn flight_bytes(config: &ClientConfig) -> usize {
+    let batch_bytes = config.get("batch.size").and_then(|text| text.parse().ok());
+    4 * batch_bytes.unwrap_or(RECORD_BYTES_DEFAULT)
 }
 
 /// Configuration of a client that reads the lane by offset; it joins no group.

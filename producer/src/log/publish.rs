@@ -16,9 +16,12 @@ use rdkafka::client::ClientContext;
 use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{DeliveryResult, Message, OwnedHeaders};
-use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer};
+use rdkafka::producer::{Producer, ProducerContext, ThreadedProducer};
 use tokio::sync::mpsc;
 use walbraid_kafka::client::{self, Verbosity};
+
+use crate::log::flight::{FlightConfig, FlightSender};
+use crate::log::properties;
 
 /// How long a fatal error waits for the report of the record that caused it.
 const FATAL_REPORTS: Duration = Duration::from_secs(1);
@@ -56,15 +59,6 @@ pub(crate) enum ClientReport {
     },
 }
 
-/// Why a record was not taken.
-#[derive(Debug)]
-pub(crate) enum SendError {
-    /// The client's queue is full: wait for reports.
-    Full,
-    /// Anything else.
-    Failed(RDKafkaErrorCode),
-}
-
 /// A record ready for the log.
 pub(crate) struct OutgoingRecord<'a> {
     /// The lane, counted from the writer's first partition.
@@ -79,8 +73,7 @@ pub(crate) struct OutgoingRecord<'a> {
 
 /// The writing client of one claim.
 pub(crate) struct KafkaWriter {
-    producer: Arc<ThreadedProducer<ReportForwarder>>,
-    topic: String,
+    flights: FlightSender<ReportForwarder>,
     lane: i32,
     reports: mpsc::UnboundedReceiver<ClientReport>,
     closing: Arc<AtomicBool>,
@@ -96,38 +89,42 @@ impl KafkaWriter {
         let (sender, reports) = mpsc::unbounded_channel();
         let closing = Arc::new(AtomicBool::new(false));
         let context = ReportForwarder {
-            sender,
+            sender: sender.clone(),
             closing: Arc::clone(&closing),
             counted: AtomicI64::new(-1),
             first_partition: lane,
         };
-        let producer: Arc<ThreadedProducer<ReportForwarder>> = client::create(config, context)?;
-        client::prompt_producer_id(&producer, topic);
-        Ok(KafkaWriter {
-            producer,
+        let mut config = config.clone();
+        let flight = FlightConfig {
             topic: topic.to_owned(),
+            interval: properties::take_linger(&mut config),
+            bytes_max: properties::flight_bytes(&config),
+        };
+        let producer: Arc<ThreadedProducer<ReportForwarder>> = client::create(&config, context)?;
+        client::prompt_producer_id(&producer, topic);
+        let refused = move |code: RDKafkaErrorCode| {
+            let reason = code.to_string();
+            // Nobody listens once the writer is being closed.
+            let _ = sender.send(match code {
+                RDKafkaErrorCode::Fatal => ClientReport::Fatal { code, reason },
+                _ => ClientReport::Failed(code),
+            });
+        };
+        let flights = FlightSender::start(producer, flight, refused)
+            .map_err(|error| KafkaError::ClientCreation(error.to_string()))?;
+        Ok(KafkaWriter {
+            flights,
             lane,
             reports,
             closing,
         })
     }
 
-    /// Hands a record to the client, which copies it.
-    pub(crate) fn send(&self, sequence: u64, record: OutgoingRecord<'_>) -> Result<(), SendError> {
-        let base: BaseRecord<'_, [u8], [u8], usize> =
-            BaseRecord::with_opaque_to(&self.topic, sequence as usize)
-                .partition(self.lane + record.lane.cast_signed())
-                .key(record.key)
-                .headers(record.headers)
-                .payload(record.payload);
-        match self.producer.send(base) {
-            Ok(()) => Ok(()),
-            Err((error, _)) => match error.rdkafka_error_code() {
-                Some(RDKafkaErrorCode::QueueFull) => Err(SendError::Full),
-                Some(code) => Err(SendError::Failed(code)),
-                None => Err(SendError::Failed(RDKafkaErrorCode::InvalidArgument)),
-            },
-        }
+    /// Queues a copy of a record. If the client refuses it, a report says so.
+    pub(crate) fn send(&self, sequence: u64, record: OutgoingRecord<'_>) {
+        let place = (sequence as usize, self.lane + record.lane.cast_signed());
+        self.flights
+            .push(place, record.headers, (record.key, record.payload));
     }
 
     /// The next report; waits for it. Loses nothing when dropped.
@@ -161,7 +158,8 @@ impl KafkaWriter {
         match tokio::time::timeout(FATAL_REPORTS, failed).await {
             Ok(failed) => (failed, reason),
             Err(_) => self
-                .producer
+                .flights
+                .producer()
                 .client()
                 .fatal_error()
                 .unwrap_or((code, reason)),
@@ -300,7 +298,7 @@ mod tests {
                     headers,
                     payload: b"payload",
                 };
-                writer.send(sequence, record).unwrap();
+                writer.send(sequence, record);
             }
             let all = tokio::time::timeout(Duration::from_secs(60), reports(&mut writer)).await;
             all.expect("the client reports on every record")

@@ -15,7 +15,7 @@ use walbraid_schemas::{
 
 use crate::config::Config;
 use crate::error::{self, ProducerFailure};
-use crate::log::publish::{ClientReport, KafkaWriter, OutgoingRecord, SendError};
+use crate::log::publish::{ClientReport, KafkaWriter, OutgoingRecord};
 use crate::metrics::RetryCause;
 
 /// The incarnation, timeline and options that every record of a claim is written with.
@@ -136,31 +136,21 @@ pub(crate) async fn write_all(
     let key = headers::key(&writer_config.stream, writer_config.identity.incarnation);
     let mut payload = Vec::new();
     let mut offsets = vec![None; records.len()];
-    let mut pending = 0;
-    let mut unsent_records = (0..).zip(records).peekable();
-    loop {
-        while let Some(&(sequence, next)) = unsent_records.peek() {
-            fill(&mut payload, writer_config.envelope_schema_id, next)?;
-            let record = OutgoingRecord {
-                lane: next.lane,
-                key: key.as_bytes(),
-                headers: headers_of(next),
-                payload: &payload,
-            };
-            match writer.send(sequence, record) {
-                Ok(()) => pending += 1,
-                Err(SendError::Full) if pending > 0 => break,
-                Err(why) => return Err(unsent(why, &writer_config.topic)),
-            }
-            unsent_records.next();
-        }
-        if pending == 0 {
-            return Ok(offsets);
-        }
+    for (sequence, next) in (0..).zip(records) {
+        fill(&mut payload, writer_config.envelope_schema_id, next)?;
+        let record = OutgoingRecord {
+            lane: next.lane,
+            key: key.as_bytes(),
+            headers: headers_of(next),
+            payload: &payload,
+        };
+        writer.send(sequence, record);
+    }
+    for _ in records {
         let (sequence, offset) = acknowledged(writer_config, writer, must).await?;
         offsets[sequence as usize] = offset;
-        pending -= 1;
     }
+    Ok(offsets)
 }
 
 /// Waits for the next acknowledgement: the record's sequence number and offset. With too few
@@ -234,30 +224,17 @@ pub(crate) fn fill(
 
 /// The headers of a record.
 pub(crate) fn headers_of(record: &AddressedRecord) -> OwnedHeaders {
-    let version = || (headers::VERSION, envelope::Version::V2.number().to_string());
-    headers::of(&record.envelope)
-        .iter()
-        .chain(&record.info.is_some().then(version))
-        .fold(OwnedHeaders::new_with_capacity(6), |all, (key, value)| {
-            all.insert(Header {
-                key,
-                value: Some(value.as_str()),
-            })
-        })
-}
-
-/// What it means that a record was not taken.
-pub(crate) fn unsent(unsent: SendError, topic: &str) -> ProducerFailure {
-    match unsent {
-        SendError::Full => ProducerFailure::Transient {
-            cause: RetryCause::Kafka,
-            stop: Stop::new(
-                StopKind::KafkaUnreachable,
-                "the queue of the Kafka client is full",
-            ),
-        },
-        SendError::Failed(code) => error::kafka(code, &code.to_string(), topic),
+    let mut all = Some(OwnedHeaders::new_with_capacity(6));
+    let mut add = |key: &str, value: &[u8]| {
+        let value = Some(value);
+        all = all.take().map(|all| all.insert(Header { key, value }));
+    };
+    headers::visit(&record.envelope, &mut add);
+    if record.info.is_some() {
+        let version = envelope::Version::V2.number().to_string();
+        add(headers::VERSION, version.as_bytes());
     }
+    all.unwrap_or_default()
 }
 
 /// Writes the first record of a new incarnation: nothing ended up to the slot's consistent point.

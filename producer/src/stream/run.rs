@@ -278,14 +278,14 @@ impl<'a> ReplicationLoop<'a> {
                 return Ok(());
             }
             if self.is_drained() {
-                return self.lane.heartbeat().await;
+                return self.lane.heartbeat();
             }
             if self.lane.align_due().is_some_and(|due| now >= due) {
-                self.lane.align().await?;
+                self.lane.align()?;
                 continue;
             }
             if idle && now >= self.lane.heartbeat_due() {
-                self.lane.heartbeat().await?;
+                self.lane.heartbeat()?;
                 continue;
             }
             let reading = self.lane.has_room();

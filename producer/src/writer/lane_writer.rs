@@ -12,7 +12,6 @@
 //! we wrote behind it void, and ends this claim. Offsets that go back are those of another log.
 
 mod beats;
-mod room;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -26,7 +25,7 @@ use walbraid_schemas::{Body, Change, Envelope, Lsn, Stop, StopKind, Table, Table
 
 use crate::error::{self, ProducerFailure};
 use crate::log::properties::RECORD_OVERHEAD_BYTES;
-use crate::log::publish::{ClientReport, KafkaWriter, OutgoingRecord, SendError};
+use crate::log::publish::{ClientReport, KafkaWriter, OutgoingRecord};
 use crate::log::reader::LaneReader;
 use crate::log::record::{self, AddressedRecord, OpenedLane, WriterConfig};
 use crate::log::request::KafkaQuestion;
@@ -218,14 +217,14 @@ impl ClaimedLanes {
             .map_or((0, false), |one| (one.lane, one.barrier));
         // A long run must not keep the other lanes behind the links before it.
         if part.number == 0 && !last {
-            self.align().await?;
+            self.align()?;
         }
         self.is_in_run = true;
         self.lanes[lane as usize]
             .copies
             .schedule(&part.tables, Instant::now());
         let record = self.record(end_lsn, Body::Part(part), info);
-        self.send(&record, last.then_some(end_lsn)).await?;
+        self.send(&record, last.then_some(end_lsn))?;
         self.metrics.rows.inc_by(rows);
         if !last {
             return Ok(());
@@ -242,10 +241,10 @@ impl ClaimedLanes {
             self.metrics.lanes.wrote(info);
         }
         while self.lanes[lane as usize].copies.has_queued() {
-            self.heartbeat_in_place(lane).await?;
+            self.heartbeat_in_place(lane)?;
         }
         if is_barrier {
-            self.align().await?;
+            self.align()?;
         }
         Ok(())
     }
@@ -290,7 +289,7 @@ impl ClaimedLanes {
     /// long this one may take is the caller's to say. See [`Self::finish`] for `dead_end`.
     pub(crate) async fn wind_down(&mut self, dead_end: bool) -> Result<(), ProducerFailure> {
         self.shutdown = CancellationToken::new();
-        self.finish(dead_end).await?;
+        self.finish(dead_end)?;
         // A jump whose reading was cut off has no report to come.
         self.settle().await?;
         while !self.is_settled() {
@@ -300,18 +299,12 @@ impl ClaimedLanes {
     }
 
     async fn wait_for_reports(&mut self) -> Result<(), ProducerFailure> {
-        self.wait_unsettled().await?;
-        self.settle().await
-    }
-
-    /// Waits for reports and takes them, but confirms nothing yet.
-    async fn wait_unsettled(&mut self) -> Result<(), ProducerFailure> {
         let shutdown = self.shutdown.clone();
         let report = tokio::select! {
             () = shutdown.cancelled() => return Err(ProducerFailure::Shutdown),
             report = self.next_report() => report,
         };
-        self.take_all(report).await
+        self.report(report).await
     }
 
     async fn take_all(&mut self, report: Option<ClientReport>) -> Result<(), ProducerFailure> {
@@ -398,7 +391,7 @@ impl ClaimedLanes {
                 DeliveryStep::Back { expected, found } => {
                     return Err(gone_back(&self.config.topic, expected, found).into());
                 }
-                DeliveryStep::Unplaced => return self.heartbeat_in_place(lane).await,
+                DeliveryStep::Unplaced => return self.heartbeat_in_place(lane),
             }
         }
     }
@@ -471,16 +464,16 @@ impl ClaimedLanes {
         }
     }
 
-    async fn send(
+    fn send(
         &mut self,
         record: &AddressedRecord,
         covers: Option<Lsn>,
     ) -> Result<(), ProducerFailure> {
-        self.send_with(record, covers, None).await
+        self.send_with(record, covers, None)
     }
 
     /// Sends a record, with one more `header` if there is one.
-    async fn send_with(
+    fn send_with(
         &mut self,
         addressed: &AddressedRecord,
         covers: Option<Lsn>,
@@ -493,29 +486,21 @@ impl ClaimedLanes {
             None => self.lanes[lane].copies.take(self.buffer.len()),
         };
         let extra_bytes: usize = extra.iter().map(|(_, value)| value.len()).sum();
-        loop {
-            let sequence = self.lanes[lane].progress.next_sequence();
-            let headers = record::headers_of(addressed);
-            let headers = extra.iter().fold(headers, |all, (key, value)| {
-                all.insert(Header {
-                    key,
-                    value: Some(value),
-                })
-            });
-            let record = OutgoingRecord {
-                lane: addressed.lane,
-                key: self.key.as_bytes(),
-                headers,
-                payload: &self.buffer,
-            };
-            match self.writer.send(sequence, record) {
-                Ok(()) => break,
-                // Settling may write a record of its own, into the buffer that holds this one. The
-                // report on this one settles all.
-                Err(SendError::Full) => self.wait_for_room().await?,
-                Err(unsent) => return Err(record::unsent(unsent, &self.config.topic)),
-            }
-        }
+        let headers = record::headers_of(addressed);
+        let headers = extra.iter().fold(headers, |all, (key, value)| {
+            all.insert(Header {
+                key,
+                value: Some(value),
+            })
+        });
+        let record = OutgoingRecord {
+            lane: addressed.lane,
+            key: self.key.as_bytes(),
+            headers,
+            payload: &self.buffer,
+        };
+        let sequence = self.lanes[lane].progress.next_sequence();
+        self.writer.send(sequence, record);
         let bytes = self.buffer.len() + extra_bytes + RECORD_OVERHEAD_BYTES;
         let own = &mut self.lanes[lane];
         own.progress.sent(covers, bytes);

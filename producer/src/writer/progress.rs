@@ -117,12 +117,6 @@ impl DeliveryProgress {
         sequence
     }
 
-    /// Whether a delivery report is still to come.
-    pub(crate) fn awaits_report(&self) -> bool {
-        let mut records = self.pending.iter().rev();
-        records.any(|record| record.report == DeliveryState::Outstanding)
-    }
-
     /// Notes that Kafka acknowledged the record `sequence`, at `offset` if the report named it.
     ///
     /// A report for a record that is not pending is a broken invariant of the client library and

@@ -56,20 +56,20 @@ impl ClaimedLanes {
     }
 
     /// Writes a heartbeat to each lane that is behind the newest link.
-    pub(crate) async fn align(&mut self) -> Result<(), ProducerFailure> {
+    pub(crate) fn align(&mut self) -> Result<(), ProducerFailure> {
         self.aligned_at = Instant::now();
         for lane in 0..self.count() {
             if self.lanes[lane as usize].covered < self.last_link_lsn {
-                self.cover(lane).await?;
+                self.cover(lane)?;
             }
         }
         Ok(())
     }
 
     /// Writes a heartbeat to every lane.
-    pub(crate) async fn heartbeat(&mut self) -> Result<(), ProducerFailure> {
+    pub(crate) fn heartbeat(&mut self) -> Result<(), ProducerFailure> {
         for lane in 0..self.count() {
-            self.cover(lane).await?;
+            self.cover(lane)?;
         }
         let end_lsn = self.heartbeats.quiet_until();
         self.heartbeats.beat(end_lsn, self.now_ms());
@@ -78,21 +78,21 @@ impl ClaimedLanes {
 
     /// Ends all lanes at one LSN. They are closed if no earlier producer has got further: past the
     /// horizon, or at a `dead_end` that no producer with these options can pass.
-    pub(super) async fn finish(&mut self, dead_end: bool) -> Result<(), ProducerFailure> {
+    pub(super) fn finish(&mut self, dead_end: bool) -> Result<(), ProducerFailure> {
         if self.count() == 1 || self.is_in_run {
             return Ok(());
         }
         self.is_closed = dead_end || self.is_past_horizon();
-        self.heartbeat().await
+        self.heartbeat()
     }
 
-    async fn cover(&mut self, lane: u32) -> Result<(), ProducerFailure> {
+    fn cover(&mut self, lane: u32) -> Result<(), ProducerFailure> {
         let end_lsn = self.heartbeats.quiet_until();
         self.lanes[lane as usize]
             .copies
             .schedule(&[], Instant::now());
         let record = self.beat(lane, end_lsn);
-        self.send(&record, Some(end_lsn)).await?;
+        self.send(&record, Some(end_lsn))?;
         self.metrics.heartbeats.inc();
         Ok(())
     }
@@ -125,26 +125,26 @@ impl ClaimedLanes {
         values: Vec<Vec<u8>>,
     ) -> Result<(), ProducerFailure> {
         self.heartbeats.stay_active(self.now_ms());
-        self.align().await?;
+        self.align()?;
         for value in values {
             while !self.has_room() {
                 self.wait_for_reports().await?;
             }
             let record = self.beat(0, self.lanes[0].covered);
-            self.send_with(&record, None, Some((key, value))).await?;
+            self.send_with(&record, None, Some((key, value)))?;
         }
         Ok(())
     }
 
     /// A heartbeat that says nothing new, to learn at which offset the records before it lie.
-    pub(super) async fn heartbeat_in_place(&mut self, lane: u32) -> Result<(), ProducerFailure> {
+    pub(super) fn heartbeat_in_place(&mut self, lane: u32) -> Result<(), ProducerFailure> {
         let own = &self.lanes[lane as usize];
         let end_lsn = match self.is_closed {
             true => own.covered,
             false => own.previous_end_lsn.max(own.progress.confirmed()),
         };
         let record = self.beat(lane, end_lsn);
-        self.send(&record, None).await
+        self.send(&record, None)
     }
 
     pub(super) fn beat(&mut self, lane: u32, end_lsn: Lsn) -> AddressedRecord {

@@ -41,7 +41,7 @@ async fn behind_a_record() -> (MockCluster<'static, DefaultProducerContext>, Cla
         headers: OwnedHeaders::new(),
         payload: &[],
     };
-    before.send(0, record).unwrap();
+    before.send(0, record);
     let report = before.report().await;
     assert!(
         matches!(report, ClientReport::Acknowledged { .. }),
@@ -96,7 +96,7 @@ fn lane(kafka: &Kafka) -> ClaimedLanes {
     })
 }
 
-/// A report without an offset asks for one more record, and comes while the next one waits.
+/// The second record finds the client's queue full.
 #[tokio::test]
 async fn a_record_that_waited_for_the_queue_is_sent_as_it_was() {
     let (cluster, mut lane) = behind_a_record().await;
@@ -104,11 +104,12 @@ async fn a_record_that_waited_for_the_queue_is_sent_as_it_was() {
     cluster.request_errors(RDKafkaApiKey::Produce, &[known]);
     for lsn in [10, 20].map(Lsn) {
         let envelope = lane.beat(0, lsn);
-        let sent = lane.send(&envelope, Some(lsn));
-        let sent = tokio::time::timeout(Duration::from_secs(30), sent).await;
-        sent.expect("the queue has room again").unwrap();
+        lane.send(&envelope, Some(lsn)).unwrap();
     }
-    lane.next_report().await;
+    for _ in 0..2 {
+        let report = tokio::time::timeout(PATIENCE, lane.next_report()).await;
+        report.expect("the queue has room again");
+    }
     let newest = lane.reader.end().await.unwrap().newest.unwrap();
     assert_eq!(newest.envelope.end_lsn, Lsn(20));
     lane.close().await;
@@ -119,7 +120,7 @@ async fn a_record_that_waited_for_the_queue_is_sent_as_it_was() {
 async fn a_login_that_is_refused_under_a_claim_ends_it() {
     let broker = Refusing::start().await;
     let mut lane = lane(&kafka(broker.properties()));
-    lane.heartbeat().await.unwrap();
+    lane.heartbeat().unwrap();
     let refused = async {
         loop {
             if let Err(failure) = lane.wait_for_reports().await {
@@ -136,7 +137,7 @@ async fn a_login_that_is_refused_under_a_claim_ends_it() {
 #[tokio::test]
 async fn a_shutdown_does_not_wait_for_the_reading_of_a_jump() {
     let (cluster, mut lane) = behind_a_record().await;
-    lane.heartbeat().await.unwrap();
+    lane.heartbeat().unwrap();
     let report = lane.next_report().await;
     cluster.broker_down(1).unwrap();
     let shutdown = lane.shutdown.clone();

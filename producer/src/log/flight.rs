@@ -1,0 +1,220 @@
+//! Hands records to the Kafka client in flights, on a thread of its own.
+//!
+//! An idempotent librdkafka producer sends nothing while five or more records of a partition are
+//! unacknowledged. If other records wait in its queue beyond `linger.ms`, its broker thread spins
+//! until the acknowledgement arrives. Records therefore wait here instead. A *flight* is handed over
+//! at once and flushed, and the next one follows when Kafka has acknowledged it.
+//!
+//! The queue has no limit of its own: the caller bounds the records that are pending.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use rdkafka::error::RDKafkaErrorCode;
+use rdkafka::message::OwnedHeaders;
+use rdkafka::producer::{BaseRecord, Producer, ProducerContext, PurgeConfig, ThreadedProducer};
+use walbraid_kafka::client;
+
+/// How long a flight holds back the next one. A stalled lane must not stop the others.
+const FLUSH_TIME: Duration = Duration::from_millis(250);
+
+/// After a flight of this many records, the next one waits at least this long. Fewer requests save
+/// CPU time here, in the broker and in the consumer.
+const BUSY_RECORDS: usize = 32;
+const BUSY_INTERVAL: Duration = Duration::from_millis(5);
+
+/// What Kafka's format adds to a record's key and value: its lengths, offsets and headers.
+const WIRE_OVERHEAD_BYTES: usize = 256;
+
+/// Where records go, and how they are grouped.
+pub(super) struct FlightConfig {
+    pub(super) topic: String,
+    /// The shortest time from the start of one flight to the next.
+    pub(super) interval: Duration,
+    /// The bytes that the client can send without waiting for an acknowledgement.
+    pub(super) bytes_max: usize,
+}
+
+/// A record whose key and value lie in its flight's buffer.
+struct QueuedRecord {
+    sequence: usize,
+    partition: i32,
+    headers: OwnedHeaders,
+    key: Range<usize>,
+    payload: Range<usize>,
+}
+
+#[derive(Default)]
+struct RecordFlight {
+    records: Vec<QueuedRecord>,
+    buffer: Vec<u8>,
+}
+
+impl RecordFlight {
+    fn append(&mut self, bytes: &[u8]) -> Range<usize> {
+        self.buffer.extend_from_slice(bytes);
+        self.buffer.len() - bytes.len()..self.buffer.len()
+    }
+
+    fn wire_bytes(&self) -> usize {
+        self.buffer.len() + self.records.len() * WIRE_OVERHEAD_BYTES
+    }
+}
+
+#[derive(Default)]
+struct QueueState {
+    flights: VecDeque<RecordFlight>,
+    /// The buffers of the last flight, for the next one.
+    spare: RecordFlight,
+    /// Whether the thread must be woken for a record.
+    is_idle: bool,
+    is_closed: bool,
+}
+
+#[derive(Default)]
+struct FlightQueue {
+    state: Mutex<QueueState>,
+    changed: Condvar,
+}
+
+impl FlightQueue {
+    fn lock(&self) -> MutexGuard<'_, QueueState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The next flight, not before `start`. It is empty if there is none and `waits` is false.
+    /// `None` once the queue is closed.
+    fn take(&self, used: RecordFlight, start: Instant, waits: bool) -> Option<RecordFlight> {
+        let pause = start.saturating_duration_since(Instant::now());
+        let can_grow = |state: &mut QueueState| !state.is_closed && state.flights.len() < 2;
+        let paused = self
+            .changed
+            .wait_timeout_while(self.lock(), pause, can_grow);
+        let (mut state, _) = paused.unwrap_or_else(PoisonError::into_inner);
+        state.spare = used;
+        while waits && !state.is_closed && state.flights.is_empty() {
+            state.is_idle = true;
+            let woken = self.changed.wait(state);
+            state = woken.unwrap_or_else(PoisonError::into_inner);
+        }
+        (!state.is_closed).then(|| state.flights.pop_front().unwrap_or_default())
+    }
+}
+
+/// Queues records for a client. Dropping it discards those that are not acknowledged.
+pub(super) struct FlightSender<C: ProducerContext + 'static> {
+    producer: Arc<ThreadedProducer<C>>,
+    queue: Arc<FlightQueue>,
+    bytes_max: usize,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl<C: ProducerContext<DeliveryOpaque = usize> + 'static> FlightSender<C> {
+    /// Starts the thread. It calls `refused` if the client refuses a record, and sends no later one.
+    pub(super) fn start(
+        producer: Arc<ThreadedProducer<C>>,
+        config: FlightConfig,
+        refused: impl FnOnce(RDKafkaErrorCode) + Send + 'static,
+    ) -> std::io::Result<Self> {
+        let (queue, bytes_max) = (Arc::new(FlightQueue::default()), config.bytes_max);
+        let shared = (Arc::clone(&producer), Arc::clone(&queue));
+        let thread = std::thread::Builder::new().name("kafka-flights".to_owned());
+        let thread = thread.spawn(move || {
+            if let Err(code) = send_flights(&shared.0, &shared.1, &config) {
+                refused(code);
+            }
+        })?;
+        Ok(Self {
+            producer,
+            queue,
+            bytes_max,
+            thread: Some(thread),
+        })
+    }
+
+    pub(super) fn producer(&self) -> &ThreadedProducer<C> {
+        &self.producer
+    }
+
+    /// Queues a copy of a record. Its delivery report has `sequence`.
+    pub(super) fn push(
+        &self,
+        (sequence, partition): (usize, i32),
+        headers: OwnedHeaders,
+        (key, payload): (&[u8], &[u8]),
+    ) {
+        let mut state = self.queue.lock();
+        let fits = |last: &RecordFlight| last.wire_bytes() + payload.len() <= self.bytes_max;
+        if !state.flights.back().is_some_and(fits) {
+            let flight = std::mem::take(&mut state.spare);
+            state.flights.push_back(flight);
+        }
+        if let Some(flight) = state.flights.back_mut() {
+            let record = QueuedRecord {
+                sequence,
+                partition,
+                headers,
+                key: flight.append(key),
+                payload: flight.append(payload),
+            };
+            flight.records.push(record);
+        }
+        if std::mem::take(&mut state.is_idle) {
+            drop(state);
+            self.queue.changed.notify_one();
+        }
+    }
+}
+
+impl<C: ProducerContext + 'static> Drop for FlightSender<C> {
+    fn drop(&mut self) {
+        self.queue.lock().is_closed = true;
+        self.queue.changed.notify_one();
+        // This ends the thread's wait for acknowledgements.
+        self.producer
+            .purge(PurgeConfig::default().queue().inflight());
+        if let Some(thread) = self.thread.take() {
+            // A panic has been printed.
+            let _ = thread.join();
+        }
+    }
+}
+
+fn send_flights<C: ProducerContext<DeliveryOpaque = usize> + 'static>(
+    producer: &ThreadedProducer<C>,
+    queue: &FlightQueue,
+    config: &FlightConfig,
+) -> Result<(), RDKafkaErrorCode> {
+    let (mut used, mut next_start, mut is_flushed) =
+        (RecordFlight::default(), Instant::now(), true);
+    while let Some(mut flight) = queue.take(used, next_start, is_flushed) {
+        next_start = Instant::now()
+            + if flight.records.len() >= BUSY_RECORDS {
+                config.interval.max(BUSY_INTERVAL)
+            } else {
+                config.interval
+            };
+        for queued in flight.records.drain(..) {
+            let mut record = BaseRecord::with_opaque_to(&config.topic, queued.sequence)
+                .partition(queued.partition)
+                .headers(queued.headers)
+                .key(&flight.buffer[queued.key])
+                .payload(&flight.buffer[queued.payload]);
+            while let Err((error, unsent)) = producer.send(record) {
+                match error.rdkafka_error_code() {
+                    Some(RDKafkaErrorCode::QueueFull) if queue.lock().is_closed => return Ok(()),
+                    Some(RDKafkaErrorCode::QueueFull) => client::flush(producer, FLUSH_TIME),
+                    code => return Err(code.unwrap_or(RDKafkaErrorCode::InvalidArgument)),
+                };
+                record = unsent;
+            }
+        }
+        flight.buffer.clear();
+        used = flight;
+        is_flushed = client::flush(producer, FLUSH_TIME);
+    }
+    Ok(())
+}
