@@ -40,6 +40,24 @@ impl UnitWork {
     }
 }
 
+/// The work of several workers since some time.
+#[derive(Debug, Default)]
+struct ParallelSample {
+    since_ms: u64,
+    size: f64,
+    cheap_us: f64,
+    busy_us: f64,
+}
+
+impl ParallelSample {
+    fn starting(since_ms: u64) -> Self {
+        Self {
+            since_ms,
+            ..Self::default()
+        }
+    }
+}
+
 /// Compares the throughput of several workers with that of one.
 #[derive(Debug, Default)]
 pub(crate) struct ScalingProbe {
@@ -47,8 +65,7 @@ pub(crate) struct ScalingProbe {
     baseline_size: f64,
     baseline_cheap_us: f64,
     baseline_us: f64,
-    /// When the current sample began, and the work since then.
-    sample: Option<(u64, f64)>,
+    sample: Option<ParallelSample>,
     samples: u32,
     pause_ms: u64,
     paused_until_ms: u64,
@@ -83,17 +100,23 @@ impl ScalingProbe {
 
     /// Records a commit of one of several workers. Throughput means nothing without a backlog.
     pub(crate) fn parallel(&mut self, now_ms: u64, work: UnitWork, has_backlog: bool) {
-        let (Some((since_ms, size)), true) = (&mut self.sample, has_backlog) else {
-            self.sample = has_backlog.then_some((now_ms, 0.0));
+        let (Some(sample), true) = (&mut self.sample, has_backlog) else {
+            self.sample = has_backlog.then(|| ParallelSample::starting(now_ms));
             return;
         };
-        *size += work.size();
-        let elapsed_ms = now_ms.saturating_sub(*since_ms);
+        sample.size += work.size();
+        sample.cheap_us += work.cheap_us();
+        sample.busy_us += work.busy_us as f64;
+        let elapsed_ms = now_ms.saturating_sub(sample.since_ms);
         if elapsed_ms < SAMPLE_MS {
             return;
         }
-        let serial_us = *size * self.baseline_us / self.baseline_size.max(1.0);
-        if serial_us < GAIN_MIN * 1_000.0 * elapsed_ms as f64 {
+        // The baseline may come from a slow moment, such as the start. One worker would not need
+        // longer than all of them together were busy, and work that does not wait gains nothing.
+        let by_baseline_us = sample.size * self.baseline_us / self.baseline_size.max(1.0);
+        let serial_us = by_baseline_us.min(sample.busy_us);
+        let is_cheap = sample.busy_us < sample.cheap_us;
+        if is_cheap || serial_us < GAIN_MIN * 1_000.0 * elapsed_ms as f64 {
             let pause_ms = (self.pause_ms * 4).clamp(PAUSE_MS, PAUSE_MAX_MS);
             *self = Self {
                 pause_ms,
@@ -104,7 +127,7 @@ impl ScalingProbe {
             *self = Self::default();
         } else {
             self.samples += 1;
-            self.sample = Some((now_ms, 0.0));
+            self.sample = Some(ParallelSample::starting(now_ms));
         }
     }
 }
@@ -139,6 +162,26 @@ mod tests {
     fn several_workers_stay_only_if_they_are_faster() {
         assert!(parallel_share(1) > 0.99);
         assert!((0.01..0.03).contains(&parallel_share(4)));
+    }
+
+    #[test]
+    fn a_slow_start_does_not_keep_workers_that_gain_nothing() {
+        let in_turn = UnitWork {
+            busy_us: 1_000,
+            ..SLOW
+        };
+        let without_waits = UnitWork {
+            transactions: 16,
+            changes: 64,
+            busy_us: 2_000,
+        };
+        for work in [in_turn, without_waits] {
+            let mut trial = ScalingProbe::default();
+            (0..50).for_each(|_| trial.serial(0, SLOW));
+            assert!(trial.is_open(0));
+            (0..=SAMPLE_MS).for_each(|now_ms| trial.parallel(now_ms, work, true));
+            assert!(!trial.is_open(SAMPLE_MS), "{work:?}");
+        }
     }
 
     #[test]
