@@ -76,7 +76,7 @@ pub(crate) async fn run(rounds: u32) -> bool {
 }
 
 /// Host and port of a URL.
-fn address(url: &str) -> String {
+pub(crate) fn address(url: &str) -> String {
     let (_, rest) = url.split_once("://").unwrap();
     let authority = rest.split(['/', '?']).next().unwrap();
     let (_, address) = authority.rsplit_once('@').unwrap_or(("", authority));

@@ -4,6 +4,7 @@
 //! created before the workload runs, so one WAL backlog serves every round of both systems.
 
 mod drain;
+mod links;
 mod plot;
 mod report;
 mod tables;
@@ -13,20 +14,31 @@ use walbraid_tests::bed::Bed;
 use walbraid_tests::stack::{Server, Stack};
 
 use self::drain::{Replica, System};
+use self::links::NetworkLink;
 use self::report::Series;
 use self::workload::Workload;
 use crate::database::checksums;
+use crate::summary::Verdict;
+
+const MEMORY_LIMIT_MB: f64 = 200.0;
+const FIRST_ROW_LIMIT_S: f64 = 0.5;
+
+/// How many times the usual backlog `distance` drains. Starting a process takes dozens of round
+/// trips, which would otherwise hide the rate.
+const DISTANCE_BACKLOG: u32 = 4;
 
 /// Runs the comma-separated `parts`. Returns whether all reached their floors, or `None` if a name
 /// is unknown.
 pub(crate) async fn run(parts: &str, rounds: u32, percent: u32) -> Option<bool> {
     let parts = match parts {
         "standard" => "pgbench,sysbench,mix,insert",
-        "all" => "pgbench,sysbench,mix,insert,trigger,cold,compression,tables",
+        "all" => "pgbench,sysbench,mix,insert,trigger,cold,compression,tables,cpu,distance",
         parts => parts,
     };
-    let is_known =
-        |part| matches!(part, "compression" | "tables") || Workload::named(part).is_some();
+    let is_known = |part| {
+        matches!(part, "compression" | "tables" | "cpu" | "distance")
+            || Workload::named(part).is_some()
+    };
     if !parts.split(',').all(is_known) {
         return None;
     }
@@ -35,6 +47,8 @@ pub(crate) async fn run(parts: &str, rounds: u32, percent: u32) -> Option<bool> 
         verdicts.push(match Workload::named(part) {
             Some(workload) => against_native(workload, rounds, percent).await,
             None if part == "tables" => tables::run(percent).await,
+            None if part == "cpu" => cpu(rounds, percent).await,
+            None if part == "distance" => distance(rounds, percent).await,
             None => compression(rounds, percent).await,
         });
     }
@@ -62,10 +76,55 @@ async fn against_native(workload: Workload, rounds: u32, percent: u32) -> (Strin
     plot::update(workload, &ratio);
     let verdict = workload.verdict(ratio.median());
     let megabytes = walbraid.peak_megabytes();
+    let first_row = walbraid.first_row_seconds().median();
     (
-        format!("{verdict}, peak memory {megabytes:.0} MB (limit 200 MB)"),
-        verdict.passed() && megabytes < 200.0,
+        format!(
+            "{verdict}, first row {first_row:.2} s (limit {FIRST_ROW_LIMIT_S} s), \
+             peak memory {megabytes:.0} MB (limit {MEMORY_LIMIT_MB} MB)"
+        ),
+        verdict.passed() && megabytes < MEMORY_LIMIT_MB && first_row <= FIRST_ROW_LIMIT_S,
     )
+}
+
+/// The CPU time of producer plus consumer for pgbench, relative to the reference build.
+async fn cpu(rounds: u32, percent: u32) -> (String, bool) {
+    let reference = std::env::var_os("WALBRAID_BENCH_REFERENCE").expect("bin/bench sets it");
+    let systems = [
+        System::Walbraid(String::new()),
+        System::Baseline(reference.into()),
+    ];
+    let series = measure(Workload::Pgbench, &systems, rounds, percent).await;
+    let share = (series[0].own_cpu_seconds()).over(&series[1].own_cpu_seconds());
+    println!("share of the baseline's CPU time {share}\n");
+    let share = share.median();
+    (
+        format!("cpu {share:.2} of version 0.1.0 (limit 0.70, target 0.50)"),
+        share <= 0.7,
+    )
+}
+
+/// sysbench with a round trip of 50 ms on each link in turn, relative to no delay.
+async fn distance(rounds: u32, percent: u32) -> (String, bool) {
+    let mut systems = vec![System::Proxied(None)];
+    systems.extend(NetworkLink::ALL.map(|link| System::Proxied(Some(link))));
+    let percent = percent * DISTANCE_BACKLOG;
+    let series = measure(Workload::Sysbench, &systems, rounds, percent).await;
+    let (mut lines, mut passed) = (Vec::new(), true);
+    for (system, far) in systems.iter().zip(&series).skip(1) {
+        let ratio = series[0].seconds().over(&far.seconds());
+        let running = series[0].running_seconds().over(&far.running_seconds());
+        println!("{system}: ratio {ratio}; after the first row {running}");
+        let verdict = Verdict {
+            name: &system.to_string(),
+            ratio: ratio.median(),
+            floor: 0.8,
+            target: 0.95,
+        };
+        let megabytes = far.peak_megabytes();
+        lines.push(format!("{verdict}, peak memory {megabytes:.0} MB"));
+        passed &= verdict.passed() && megabytes < MEMORY_LIMIT_MB;
+    }
+    (lines.join("\n"), passed)
 }
 
 async fn compression(rounds: u32, percent: u32) -> (String, bool) {

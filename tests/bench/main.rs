@@ -110,7 +110,7 @@ async fn main() -> ExitCode {
             let part = arguments.get(1).map_or("both", String::as_str);
             let (rounds, percent) = (number(2).unwrap_or(1), number(3).unwrap_or(100));
             let Some(passed) = snapshot::run(part, rounds, percent).await else {
-                eprintln!("the part must be both, large, many, memory, lag or kills");
+                eprintln!("the part must be both, large, many, memory, lag, busy or kills");
                 return ExitCode::from(2);
             };
             passed

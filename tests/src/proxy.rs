@@ -1,7 +1,8 @@
 //! A TCP proxy in front of a server, for faults of the network.
 //!
 //! It can hold bytes back (a peer that is there but silent: a half-open connection) and cut (every
-//! connection is reset, new ones are refused until it is mended). It never changes bytes.
+//! connection is reset, new ones are refused until it is mended). It changes no bytes, apart
+//! from the port that a Kafka broker advertises.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,13 +12,15 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep_until};
 
 const CHUNK_BYTES: usize = 64 * 1024;
-/// Chunks on the way in one direction.
-const CHUNKS_MAX: usize = 64;
+/// Bytes on the way in one direction.
+const WINDOW_BYTES: usize = 4 << 20;
+/// Longer chunks hold records, and are not searched for the broker's address.
+const METADATA_BYTES_MAX: usize = 8 * 1024;
 
 /// What the network does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,12 +44,22 @@ pub struct Proxy {
 impl Proxy {
     /// A proxy for the server at `target` (host and port).
     pub async fn to(target: &str) -> Self {
+        Self::start(target, false).await
+    }
+
+    /// A proxy for a single plaintext broker. Clients are told the proxy's port as the broker's.
+    pub async fn to_kafka(target: &str) -> Self {
+        Self::start(target, true).await
+    }
+
+    async fn start(target: &str, is_kafka: bool) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (weather, seen) = watch::channel(Weather::Passing(Duration::ZERO));
         let carried_bytes = Arc::new(AtomicU64::new(0));
         let link = Link {
             target: target.to_owned(),
+            advertised_port: is_kafka.then(|| address.port()),
             weather: seen,
             carried_bytes: Arc::clone(&carried_bytes),
         };
@@ -62,6 +75,11 @@ impl Proxy {
     /// The port to connect to.
     pub fn port(&self) -> u16 {
         self.address.port()
+    }
+
+    /// The host and port to connect to.
+    pub fn address(&self) -> String {
+        self.address.to_string()
     }
 
     /// How many bytes have passed, both ways.
@@ -94,6 +112,7 @@ impl Drop for Proxy {
 #[derive(Clone)]
 struct Link {
     target: String,
+    advertised_port: Option<u16>,
     weather: watch::Receiver<Weather>,
     carried_bytes: Arc<AtomicU64>,
 }
@@ -132,13 +151,15 @@ impl Link {
     /// Carries one direction until its end; the end of one direction ends the connection. What is
     /// late does not hold up what comes behind it: any number of bytes are on the way at a time.
     async fn pump(self, mut from: OwnedReadHalf, to: OwnedWriteHalf) {
-        let (came, coming) = mpsc::channel(CHUNKS_MAX);
+        let (came, coming) = mpsc::unbounded_channel();
+        let window = Arc::new(Semaphore::new(WINDOW_BYTES));
         let delivering = self.deliver(coming, to);
         let taking = async move {
             let mut chunk = vec![0; CHUNK_BYTES];
             while let Ok(length @ 1..) = from.read(&mut chunk).await {
                 let bytes = chunk[..length].to_vec();
-                if came.send((Instant::now(), bytes)).await.is_err() {
+                let room = Arc::clone(&window).acquire_many_owned(length as u32).await;
+                if came.send((Instant::now(), bytes, room.unwrap())).is_err() {
                     return;
                 }
             }
@@ -150,12 +171,29 @@ impl Link {
         }
     }
 
+    /// Kafka's responses give a broker as its host, directly followed by its port in four bytes.
+    fn replace_port(&self, bytes: &mut [u8]) {
+        let Some(own) = self.advertised_port else {
+            return;
+        };
+        if bytes.len() > METADATA_BYTES_MAX {
+            return;
+        }
+        let (host, port) = self.target.rsplit_once(':').unwrap();
+        let broker = [host.as_bytes(), &port.parse::<u32>().unwrap().to_be_bytes()].concat();
+        for at in memchr::memmem::find_iter(bytes, &broker).collect::<Vec<_>>() {
+            bytes[at + host.len()..at + broker.len()]
+                .copy_from_slice(&u32::from(own).to_be_bytes());
+        }
+    }
+
     async fn deliver(
         mut self,
-        mut coming: mpsc::Receiver<(Instant, Vec<u8>)>,
+        mut coming: mpsc::UnboundedReceiver<(Instant, Vec<u8>, OwnedSemaphorePermit)>,
         mut to: OwnedWriteHalf,
     ) {
-        while let Some((came, bytes)) = coming.recv().await {
+        while let Some((came, mut bytes, _room)) = coming.recv().await {
+            self.replace_port(&mut bytes);
             let passing = self
                 .weather
                 .wait_for(|now| matches!(now, Weather::Passing(_)))
@@ -163,7 +201,7 @@ impl Link {
             let Ok(Weather::Passing(delay)) = passing.map(|now| *now) else {
                 return;
             };
-            if !delay.is_zero() {
+            if came.elapsed() < delay {
                 sleep_until(came + delay).await;
             }
             if to.write_all(&bytes).await.is_err() {

@@ -10,6 +10,7 @@ use walbraid_tests::session::Session;
 use walbraid_tests::wait::until;
 use walbraid_tests::workspace::walbraid;
 
+use super::links::{LinkProxies, NetworkLink};
 use super::report::Measurement;
 use super::workload::Workload;
 use crate::database::checksums;
@@ -27,12 +28,16 @@ pub(super) enum System {
     Walbraid(String),
     /// Another build, with the default settings.
     Baseline(PathBuf),
+    /// With the default settings, and a proxy on every link. One of them may add a delay.
+    Proxied(Option<NetworkLink>),
 }
 
 impl fmt::Display for System {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Native => f.write_str("native"),
+            Self::Proxied(None) => f.write_str("no delay"),
+            Self::Proxied(Some(link)) => write!(f, "50 ms from {link}"),
             Self::Baseline(_) => f.write_str("baseline"),
             Self::Walbraid(settings) if settings.is_empty() => f.write_str("walbraid"),
             Self::Walbraid(settings) => write!(f, "walbraid with {settings}"),
@@ -46,6 +51,7 @@ pub(super) struct Replica {
     /// `None` for a native subscription.
     config: Option<PathBuf>,
     binary: PathBuf,
+    proxies: Option<LinkProxies>,
 }
 
 impl Replica {
@@ -54,12 +60,14 @@ impl Replica {
         let (binary, settings) = match system {
             System::Baseline(binary) => (binary.clone(), ""),
             System::Walbraid(settings) => (walbraid().to_owned(), settings.as_str()),
+            System::Proxied(_) => (walbraid().to_owned(), ""),
             System::Native => {
                 native::subscribe(&bed).await;
                 return Self {
                     bed,
                     config: None,
                     binary: PathBuf::new(),
+                    proxies: None,
                 };
             }
         };
@@ -76,11 +84,19 @@ impl Replica {
                 config.text(section, key, value);
             }
         }
-        let config = Some(bed.set_up(&config).await.config);
+        let config = bed.not_set_up(&config).config;
+        let mut setup = Process::start_binary(&binary, &config, &["setup"]);
+        setup.expect_in_log(" WARN ");
+        assert_eq!(setup.end().await, 0, "setup failed");
+        let proxies = match system {
+            System::Proxied(delayed) => Some(LinkProxies::start(&bed, *delayed).await),
+            _ => None,
+        };
         Self {
             bed,
-            config,
+            config: Some(config),
             binary,
+            proxies,
         }
     }
 
@@ -90,7 +106,7 @@ impl Replica {
         let (before, started) = (Reading::take(), Instant::now());
         let mut processes = Vec::new();
         match &self.config {
-            Some(config) => processes.extend(start(&self.binary, config)),
+            Some(config) => processes.extend(start(&self.binary, config, self.proxies.as_ref())),
             None => native::enable(&self.bed).await,
         }
         await_marker(&subscriber, 1, &mut processes).await;
@@ -117,9 +133,19 @@ impl Replica {
 }
 
 /// Starts the producer and the consumer.
-pub(super) fn start(binary: &Path, config: &Path) -> [(&'static str, Process); 2] {
-    [("producer", "produce"), ("consumer", "consume")].map(|(name, command)| {
-        let mut process = Process::start_binary(binary, config, &[command]);
+pub(super) fn start(
+    binary: &Path,
+    config: &Path,
+    proxies: Option<&LinkProxies>,
+) -> [(&'static str, Process); 2] {
+    let processes = [
+        ("producer", "produce", proxies.map(|all| &all.producer)),
+        ("consumer", "consume", proxies.map(|all| &all.consumer)),
+    ];
+    processes.map(|(name, command, settings)| {
+        let mut arguments = vec![command];
+        arguments.extend(settings.into_iter().flatten().map(String::as_str));
+        let mut process = Process::start_binary(binary, config, &arguments);
         // Warnings are printed with the log, and do not invalidate a measurement.
         process.expect_in_log(" WARN ");
         (name, process)

@@ -26,6 +26,24 @@ impl Series {
         self.samples(|round| round.usage.elapsed.as_secs_f64())
     }
 
+    pub(super) fn first_row_seconds(&self) -> Samples {
+        self.samples(|round| round.first_row.as_secs_f64())
+    }
+
+    /// The time from the first row to the last.
+    pub(super) fn running_seconds(&self) -> Samples {
+        self.samples(|round| (round.usage.elapsed - round.first_row).as_secs_f64())
+    }
+
+    /// The CPU time of the producer plus the consumer.
+    pub(super) fn own_cpu_seconds(&self) -> Samples {
+        self.samples(|round| {
+            let is_own = |name: &str| matches!(name, "producer" | "consumer");
+            let own = round.usage.named.iter().filter(|(name, _)| is_own(name));
+            own.map(|(_, seconds)| seconds).sum()
+        })
+    }
+
     pub(super) fn topic_megabytes(&self) -> Samples {
         self.samples(|round| round.topic_bytes as f64 / 1e6)
     }
@@ -43,10 +61,7 @@ impl Series {
             println!("  {label:<22}{median:>7.2} ({low:.2}–{high:.2})");
         };
         row("drain, s", self.seconds());
-        row(
-            "first row, s",
-            self.samples(|round| round.first_row.as_secs_f64()),
-        );
+        row("first row, s", self.first_row_seconds());
         for (index, (name, _)) in first.usage.named.iter().enumerate() {
             let seconds = self.samples(|round| round.usage.named[index].1);
             row(&format!("{name} CPU, s"), seconds);

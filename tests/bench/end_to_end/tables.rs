@@ -31,7 +31,7 @@ pub(super) async fn run(percent: u32) -> (String, bool) {
 
     publisher.run("INSERT INTO marker VALUES (1)").await;
     let before = Reading::take();
-    let mut processes = drain::start(walbraid_tests::workspace::walbraid(), &config);
+    let mut processes = drain::start(walbraid_tests::workspace::walbraid(), &config, None);
     let roots = drain::roots(&servers, &processes);
     await_marker(&subscriber, 1, &mut processes).await;
     println!("first row: {}", between(&before, &Reading::take(), &roots));

@@ -71,8 +71,7 @@ impl Workload {
 
     pub(super) fn verdict(self, ratio: f64) -> Verdict<'static> {
         let (floor, target) = match self {
-            Self::Pgbench => (1.3, 2.0),
-            Self::Sysbench | Self::Mix => (1.2, 1.6),
+            Self::Pgbench | Self::Sysbench | Self::Mix => (1.5, 2.0),
             Self::Insert => (1.0, 1.2),
             Self::Trigger => (5.0, 5.0),
             Self::Cold => (2.0, 2.0),

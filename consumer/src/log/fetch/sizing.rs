@@ -10,8 +10,9 @@ use std::time::{Duration, Instant};
 /// A shorter wait for a response is not caused by distance.
 const SLOW_WAIT: Duration = Duration::from_millis(8);
 
-/// The period in which slow waits must take half of the time.
+/// The period in which slow waits must take half of the time, and the bytes that must arrive in it.
 const WAIT_PERIOD: Duration = Duration::from_millis(150);
+const BUSY_BYTES: usize = 16 << 10;
 
 /// Wide fetches end after a period in which narrow ones would have had little to do.
 const IDLE_PERIOD: Duration = Duration::from_secs(10);
@@ -82,7 +83,7 @@ impl FetchSizer {
         let period = now.saturating_duration_since(self.since);
         match self.width {
             FetchWidth::Narrow if period >= WAIT_PERIOD => {
-                self.is_limited = self.waited >= period / 2 && self.read_bytes >= SAMPLE_BYTES;
+                self.is_limited = self.waited >= period / 2 && self.read_bytes >= BUSY_BYTES;
                 self.start_period(now);
             }
             FetchWidth::Wide if period >= IDLE_PERIOD && self.read_bytes < IDLE_BYTES => {
