@@ -1,16 +1,16 @@
 //! Apply conflicts on the subscriber: their records, tombstones, and skipped transactions.
 
 mod feedback;
+mod handling;
 mod inbox;
-mod leaving;
 mod recorder;
 mod records;
 mod skip;
 mod tombstones;
 mod triggers;
 
+pub(crate) use handling::set_handling;
 pub(crate) use inbox::ConflictInbox;
-pub use leaving::mark_undrained;
 pub(crate) use recorder::ConflictRecorder;
 pub use records::{Filter, counts, read};
 pub use skip::request_skip;

@@ -12,6 +12,7 @@ pub(crate) mod loader;
 mod progress;
 mod request;
 pub(crate) mod restart;
+mod undrained;
 pub(crate) mod writers;
 
 pub use barrier::PeerBarrier;
@@ -21,3 +22,4 @@ pub use joining::{mark_copied_earlier, peer_streams};
 pub(crate) use progress::table_name;
 pub use progress::{Progress, State, read};
 pub use request::{Reason, due, is_copied_automatically, request, reset};
+pub use undrained::mark_undrained;

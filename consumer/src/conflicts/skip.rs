@@ -2,7 +2,7 @@
 //! record, and the next epoch stores the transaction's changes instead of applying them.
 
 use tokio_postgres::Client;
-use tokio_postgres::types::PgLsn;
+use tokio_postgres::types::{PgLsn, Type};
 use walbraid_schemas::envelope::{LinkKind, Part};
 use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::notice::{Stop, StopKind};
@@ -61,7 +61,7 @@ impl SkipRequest {
 async fn unapplied(client: &Client, stream: &str, also: &str) -> Result<Vec<SkipRequest>, Failure> {
     let query = format!("SELECT f.xid::oid, f.commit_lsn {UNAPPLIED} AND {also} ORDER BY 2");
     let mut skips = Vec::new();
-    for row in client.query(&query, &[&stream]).await? {
+    for row in client.query_typed(&query, &[(&stream, Type::TEXT)]).await? {
         let commit_lsn = Lsn(row.try_get::<_, PgLsn>(1)?.into());
         skips.push(SkipRequest {
             xid: row.try_get(0)?,

@@ -6,7 +6,7 @@
 use std::time::SystemTime;
 
 use tokio_postgres::Client;
-use tokio_postgres::types::PgLsn;
+use tokio_postgres::types::{PgLsn, Type};
 use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
@@ -47,7 +47,10 @@ pub(crate) struct StoredLayout {
 
 /// Reads the layout of a stream that is set up.
 pub(crate) async fn read(client: &Client, stream: &str) -> Result<StoredLayout, Failure> {
-    let Some(row) = client.query_opt(READ, &[&stream]).await? else {
+    let Some(row) = client
+        .query_typed_opt(READ, &[(&stream, Type::TEXT)])
+        .await?
+    else {
         let message = format!("lane 0 of stream \"{stream}\" is not set up on the subscriber");
         let stop = Stop::new(StopKind::NotSetUp, message).hint("Run walbraid setup.");
         return Err(Failure::Definite(stop));

@@ -144,12 +144,16 @@ pub(crate) async fn supports(client: &Client, feature: SchemaFeature) -> Result<
 
 async fn read_version(client: &Client) -> Result<Option<i32>, Error> {
     let exists = "SELECT pg_catalog.to_regclass('walbraid.version') IS NOT NULL";
-    if !client.query_one(exists, &[]).await?.try_get::<_, bool>(0)? {
+    if !client
+        .query_typed_one(exists, &[])
+        .await?
+        .try_get::<_, bool>(0)?
+    {
         return Ok(None);
     }
     Ok(Some(
         client
-            .query_one("SELECT version FROM walbraid.version", &[])
+            .query_typed_one("SELECT version FROM walbraid.version", &[])
             .await?
             .try_get(0)?,
     ))

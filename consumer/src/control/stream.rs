@@ -9,7 +9,7 @@
 //! rows that a slot began with are being copied.
 
 use tokio_postgres::Client;
-use tokio_postgres::types::{Oid, PgLsn};
+use tokio_postgres::types::{Oid, PgLsn, Type};
 use uuid::Uuid;
 use walbraid_schemas::RECREATE_STREAM;
 use walbraid_schemas::incarnation::Incarnation;
@@ -175,7 +175,7 @@ pub async fn find_any(client: &Client, name: &str) -> Result<Option<(Stream, boo
     let sql = "SELECT stream, incarnation, publisher_system_identifier, publisher_database, \
                       slot, topic, start_lsn, state = 'ready' \
                FROM walbraid.streams WHERE stream = $1";
-    let Some(row) = client.query_opt(sql, &[&name]).await? else {
+    let Some(row) = client.query_typed_opt(sql, &[(&name, Type::TEXT)]).await? else {
         return Ok(None);
     };
     let stream = Stream {
@@ -246,7 +246,7 @@ pub async fn claim_topic(client: &Client, name: &str) -> Result<(), Failure> {
 /// Whether the topic is ours to remove.
 pub async fn made_topic(client: &Client, name: &str) -> Result<bool, Failure> {
     let sql = "SELECT topic_made FROM walbraid.streams WHERE stream = $1";
-    let row = client.query_opt(sql, &[&name]).await?;
+    let row = client.query_typed_opt(sql, &[(&name, Type::TEXT)]).await?;
     Ok(row.map(|row| row.try_get(0)).transpose()?.unwrap_or(false))
 }
 
@@ -302,7 +302,10 @@ async fn remove_in_transaction(client: &Client, name: &str) -> Result<bool, Fail
 pub async fn database_oid(client: &Client) -> Result<u32, Failure> {
     let sql =
         "SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database()";
-    Ok(client.query_one(sql, &[]).await?.try_get::<_, Oid>(0)?)
+    Ok(client
+        .query_typed_one(sql, &[])
+        .await?
+        .try_get::<_, Oid>(0)?)
 }
 
 /// The origins of one of the stream's lanes.

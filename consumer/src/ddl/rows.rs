@@ -14,6 +14,7 @@ use super::copies::CopyLedger;
 use super::describe::{find_table, has_rows, quote_table};
 use super::row_statements::ChangePipeline;
 use crate::config::{OnMissing, is_work_table};
+use crate::conflicts::set_handling;
 use crate::error::Failure;
 use crate::subscriber::catalog::{self, Session};
 use crate::subscriber::target;
@@ -144,7 +145,7 @@ impl RowWriter {
             if has_conflict_rules(options, &table.schema, &table.name)
                 || matches!(config.apply.on_missing, OnMissing::Error)
             {
-                target::set_handling(session, config, options, mapped).await?;
+                set_handling(session, config, options, mapped).await?;
             }
             if mapped.relation().hindrances.many_partitions {
                 let prune = "SET LOCAL plan_cache_mode = force_custom_plan";

@@ -182,7 +182,7 @@ impl CatalogWatcher {
             && !mapped.is_parking()
             && !mapped.is_excluded()
         {
-            target::set_handling(session, config, options, mapped).await?;
+            conflicts::set_handling(session, config, options, mapped).await?;
         }
         session.batch_execute("COMMIT").await?;
         Ok(WatchedTarget { target, watch })

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use serde::{Deserialize, Serialize};
 use tokio_postgres::Client;
+use tokio_postgres::types::Type;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::{
     self, ColumnHistory, Difference, Entry, Inventory, Member, Remedy, TableName,
@@ -80,7 +81,10 @@ pub async fn pending(
 impl Baseline {
     pub(super) async fn load(client: &Client, stream: &str) -> Result<Option<Self>, Failure> {
         let select = "SELECT baseline FROM walbraid.inventories WHERE stream = $1";
-        let Some(row) = client.query_opt(select, &[&stream]).await? else {
+        let Some(row) = client
+            .query_typed_opt(select, &[(&stream, Type::TEXT)])
+            .await?
+        else {
             return Ok(None);
         };
         let baseline = serde_json::from_slice(row.try_get(0)?).inspect_err(|error| {

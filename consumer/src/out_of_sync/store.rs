@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use tokio_postgres::types::PgLsn;
+use tokio_postgres::types::{PgLsn, Type};
 use tokio_postgres::{Client, Row};
 use walbraid_schemas::inventory::TableName;
 use walbraid_wire::Sql;
@@ -46,7 +46,7 @@ pub(super) async fn select(sql: &Sql, stream: &str) -> Result<Vec<Mark>, Failure
             until: until.map(|(relation, belongs)| ClearCondition { relation, belongs }),
         })
     };
-    sql.query(query, &[&stream])
+    sql.query_typed(query, &[(&stream, Type::TEXT)])
         .await?
         .iter()
         .map(mark)

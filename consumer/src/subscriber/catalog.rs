@@ -23,6 +23,7 @@ pub(crate) mod value_types;
 
 use std::collections::HashMap;
 
+use futures_util::future::try_join3;
 use tokio_postgres::Row;
 use tokio_postgres::types::Oid;
 use walbraid_apply::keys::Keys;
@@ -81,7 +82,13 @@ pub async fn read(
         'p' => RelationKind::Partitioned,
         other => RelationKind::Other(other),
     };
-    let rows = session.query(COLUMNS, &[&oid]).await?;
+    // Concurrent queries share their round trips.
+    let (rows, indexes, calls) = try_join3(
+        session.query(COLUMNS, &[&oid]),
+        session.query(INDEXES, &[&oid]),
+        session.query(keys_sql::CALLS, &[&oid]),
+    )
+    .await?;
     let mut columns = Vec::with_capacity(rows.len());
     let mut numbers = HashMap::with_capacity(rows.len());
     for row in &rows {
@@ -90,7 +97,7 @@ pub async fn read(
     }
     let mut primary_key = None;
     let mut replica_identity = None;
-    for row in session.query(INDEXES, &[&oid]).await? {
+    for row in indexes {
         let Some(index) = index(&row, &numbers)? else {
             continue;
         };
@@ -101,7 +108,7 @@ pub async fn read(
             replica_identity = Some(index);
         }
     }
-    let calls = keys::calls(session, oid, &columns).await?;
+    let calls = keys::calls(&calls, &columns)?;
     let trigger = class.try_get("fires")?;
     let mut acts_on: Vec<Oid> = Vec::new();
     let mut deferred = false;

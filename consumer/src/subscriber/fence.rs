@@ -42,7 +42,7 @@
 use std::time::Duration;
 
 use tokio_postgres::Client;
-use tokio_postgres::types::PgLsn;
+use tokio_postgres::types::{PgLsn, Type};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use walbraid_schemas::RECREATE_STREAM;
@@ -156,7 +156,15 @@ async fn raise(
         .batch_execute("BEGIN; SET LOCAL synchronous_commit = local")
         .await?;
     let raised = client
-        .query_opt(sql, &[&row.stream, &row.number(), &last_epoch, &owner])
+        .query_typed_opt(
+            sql,
+            &[
+                (&row.stream, Type::TEXT),
+                (&row.number(), Type::INT4),
+                (&last_epoch, Type::INT8),
+                (&owner, Type::UUID),
+            ],
+        )
         .await;
     let end = if raised.is_ok() { "COMMIT" } else { "ROLLBACK" };
     client.batch_execute(end).await?;
@@ -182,7 +190,13 @@ async fn end_holders(client: &Client, lane_id: i32) -> Result<Vec<i32>, Failure>
                  AND database = (SELECT oid FROM pg_catalog.pg_database \
                                  WHERE datname = pg_catalog.current_database())";
     let rows = client
-        .query(sql, &[&i64::from(LOCK_CLASS), &i64::from(lane_id)])
+        .query_typed(
+            sql,
+            &[
+                (&i64::from(LOCK_CLASS), Type::INT8),
+                (&i64::from(lane_id), Type::INT8),
+            ],
+        )
         .await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
@@ -217,7 +231,9 @@ async fn lock_exclusively(
 async fn try_lock(client: &Client, lane_id: i32) -> Result<(Vec<i32>, bool), Failure> {
     let lock = "SELECT pg_catalog.pg_try_advisory_lock($1, $2)";
     let held = end_holders(client, lane_id).await?;
-    let locked = client.query_one(lock, &[&LOCK_CLASS, &lane_id]).await?;
+    let locked = client
+        .query_typed_one(lock, &[(&LOCK_CLASS, Type::INT4), (&lane_id, Type::INT4)])
+        .await?;
     Ok((held, locked.try_get(0)?))
 }
 
@@ -230,7 +246,7 @@ async fn read(
     let sql = "SELECT epoch, owner, flushed_lsn, transactions_applied \
                FROM walbraid.lanes WHERE id = $1";
     let found = client
-        .query_opt(sql, &[&ownership.lane_id])
+        .query_typed_opt(sql, &[(&ownership.lane_id, Type::INT4)])
         .await?
         .ok_or_else(|| row.missing())?;
     let epoch: i64 = found.try_get(0)?;
@@ -248,7 +264,10 @@ async fn read(
     };
     let sql = "SELECT end_lsn, claim_offset, options_hash FROM walbraid.progress \
                WHERE lane_id = $1 ORDER BY end_lsn DESC LIMIT 1";
-    if let Some(newest) = client.query_opt(sql, &[&ownership.lane_id]).await? {
+    if let Some(newest) = client
+        .query_typed_opt(sql, &[(&ownership.lane_id, Type::INT4)])
+        .await?
+    {
         taken.applied_lsn = Lsn(newest.try_get::<_, PgLsn>(0)?.into());
         taken.claim_offset = newest.try_get(1)?;
         taken.options_hash = newest.try_get(2)?;
@@ -294,7 +313,16 @@ async fn flush(client: &Client, ownership: &Ownership) -> Result<(), Failure> {
     client
         .batch_execute("BEGIN; SET LOCAL synchronous_commit = local")
         .await?;
-    let written = client.execute(sql, &[lane_id, epoch, owner]).await;
+    let written = client
+        .execute_typed(
+            sql,
+            &[
+                (lane_id, Type::INT4),
+                (epoch, Type::INT8),
+                (owner, Type::UUID),
+            ],
+        )
+        .await;
     client
         .batch_execute(if written.is_ok() {
             "COMMIT"
@@ -313,7 +341,10 @@ async fn release_exclusive(client: &Client, ownership: &Ownership) -> Result<(),
     let sql = "SELECT pg_catalog.pg_advisory_lock_shared($1, $2), \
                       pg_catalog.pg_advisory_unlock($1, $2)";
     client
-        .query_one(sql, &[&LOCK_CLASS, &ownership.lane_id])
+        .query_typed_one(
+            sql,
+            &[(&LOCK_CLASS, Type::INT4), (&ownership.lane_id, Type::INT4)],
+        )
         .await?;
     Ok(())
 }

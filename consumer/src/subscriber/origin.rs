@@ -29,6 +29,7 @@ pub(crate) mod privileges;
 use std::time::Duration;
 
 use tokio_postgres::Client;
+use tokio_postgres::types::Type;
 use uuid::Uuid;
 use walbraid_schemas::RECREATE_STREAM;
 use walbraid_schemas::notice::{Stop, StopKind};
@@ -144,7 +145,9 @@ impl LaneOrigins {
             lane: 0,
             ..self.clone()
         };
-        let row = client.query_one(&sql, &[&first.anchor()]).await?;
+        let row = client
+            .query_typed_one(&sql, &[(&first.anchor(), Type::TEXT)])
+            .await?;
         if row.try_get(0)? {
             Ok(())
         } else {
@@ -174,7 +177,10 @@ impl LaneOrigins {
         let sql = "SELECT pg_catalog.pg_replication_origin_drop(roname) \
                    FROM pg_catalog.pg_replication_origin \
                    WHERE pg_catalog.starts_with(roname, $1)";
-        Ok(client.query(sql, &[&self.prefix()]).await?.len() as u64)
+        Ok(client
+            .query_typed(sql, &[(&self.prefix(), Type::TEXT)])
+            .await?
+            .len() as u64)
     }
 
     /// Drops the origins of workers that this owner of the lane does not begin with. Nobody else
@@ -198,7 +204,9 @@ impl LaneOrigins {
     async fn names(&self, client: &Client) -> Result<Vec<String>, Failure> {
         let sql = "SELECT roname FROM pg_catalog.pg_replication_origin \
                    WHERE pg_catalog.starts_with(roname, $1)";
-        let rows = client.query(sql, &[&self.prefix()]).await?;
+        let rows = client
+            .query_typed(sql, &[(&self.prefix(), Type::TEXT)])
+            .await?;
         rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
     }
 

@@ -1,5 +1,6 @@
 //! Sessions on the subscriber beside the workers': they apply nothing, and ask, read or flush.
 
+use futures_util::future::try_join;
 use walbraid_schemas::notice::StopKind;
 use walbraid_wire::{ConnectOptions, Sql, sql};
 
@@ -36,13 +37,17 @@ pub(crate) async fn open_with(
     let session = Box::pin(sql(options, settings)).await?;
     // It may not have what the workers have committed on the primary, such as what is prepared.
     let is_stand_by = "SELECT pg_catalog.pg_is_in_recovery()";
-    if session.query_one(is_stand_by, &[]).await?.try_get(0)? {
+    let lift_timeout = async {
+        if session.server_version().major < 17 {
+            return Ok(());
+        }
+        session.batch_execute("SET transaction_timeout = 0").await
+    };
+    let (row, ()) = try_join(session.query_typed_one(is_stand_by, &[]), lift_timeout).await?;
+    if row.try_get(0)? {
         let message = "the subscriber is a standby".to_owned();
         let kind = StopKind::SubscriberReadOnly;
         return Err(Failure::transient(Cause::ReadOnly, kind, message));
-    }
-    if session.server_version().major >= 17 {
-        session.batch_execute("SET transaction_timeout = 0").await?;
     }
     Ok(session)
 }

@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio::time::Instant;
+use tokio_postgres::types::Type;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use walbraid_apply::mapping::Mapped;
@@ -140,7 +141,7 @@ pub(crate) async fn read_parked(
     if schema::supports(sql, SchemaFeature::TableSync).await? {
         let select = "SELECT table_schema, table_name, id FROM walbraid.table_sync_writer
                       WHERE stream = $1 AND state <> 'ready'";
-        for row in sql.query(select, &[&stream]).await? {
+        for row in sql.query_typed(select, &[(&stream, Type::TEXT)]).await? {
             tables.ids.insert(table_name(sql, &row)?, row.try_get(2)?);
         }
         if options.snapshot.initial {

@@ -8,6 +8,7 @@
 use std::time::{Duration, SystemTime};
 
 use tokio_postgres::Client;
+use tokio_postgres::types::Type;
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::Sql;
@@ -117,7 +118,10 @@ async fn fence(client: &Client, stream: &str) -> Result<(), Failure> {
 async fn is_running(client: &Client, stream: &str) -> Result<bool, Failure> {
     let sql = "SELECT NOT pg_try_advisory_xact_lock_shared($1, hashtext($2))";
     Ok(client
-        .query_one(sql, &[&RECOVERY_LOCK_CLASS, &stream])
+        .query_typed_one(
+            sql,
+            &[(&RECOVERY_LOCK_CLASS, Type::INT4), (&stream, Type::TEXT)],
+        )
         .await?
         .try_get(0)?)
 }
@@ -155,7 +159,9 @@ impl StreamGeneration {
     pub(crate) async fn read(client: &Client, stream: &str) -> Result<Self, Failure> {
         let sql = "SELECT min(s.created_at), min(l.id) FROM walbraid.streams s
                    JOIN walbraid.lanes l USING (stream) WHERE stream = $1";
-        let row = client.query_one(sql, &[&stream]).await?;
+        let row = client
+            .query_typed_one(sql, &[(&stream, Type::TEXT)])
+            .await?;
         Ok(Self {
             created_at: row.get(0),
             first_lane_id: row.get(1),

@@ -1,8 +1,8 @@
 //! In a mesh, removing a stream that may not have drained marks its tables for the other streams.
 
-use walbraid_consumer::conflicts;
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::stream::Stream;
+use walbraid_consumer::table_sync;
 use walbraid_producer::slot;
 use walbraid_schemas::Stop;
 
@@ -26,7 +26,7 @@ pub(super) async fn mark_tables(
         }
     }
     let marked =
-        conflicts::mark_undrained(subscriber, &stream.name, &config.consumer_options).await;
+        table_sync::mark_undrained(subscriber, &stream.name, &config.consumer_options).await;
     if let count @ 1.. = marked.map_err(Failure::into_stop)?.len() {
         tracing::warn!(
             hint = "If this node stays in the mesh, run `walbraid verify` for the remaining \

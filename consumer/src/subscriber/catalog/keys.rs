@@ -10,6 +10,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use futures_util::future::try_join4;
 use tokio_postgres::Row;
 use tokio_postgres::types::Oid;
 use walbraid_apply::keys::{
@@ -25,13 +26,19 @@ use crate::error::Failure;
 /// Reads what conflict keys of the relation rest on; `columns` are its columns.
 pub(super) async fn read(session: &Session, oid: Oid, columns: &[Column]) -> Result<Keys, Failure> {
     let place = |name: &str| columns.iter().position(|column| column.name == name);
-    let root = session.query_one(sql::ROOT, &[&oid]).await?;
+    let (root, type_rows, index_rows, truncated) = try_join4(
+        session.query_one(sql::ROOT, &[&oid]),
+        session.query(sql::TYPES, &[&oid]),
+        session.query(sql::INDEXES, &[&oid]),
+        session.query(sql::TRUNCATES, &[&oid]),
+    )
+    .await?;
     let row_security = root.try_get("row_security")?;
     let may_fire: bool = root.try_get("may_fire")?;
     let root = root_of(&root)?;
     let mut types: HashMap<String, KeyType> = HashMap::with_capacity(columns.len());
     let mut numbered = Vec::new();
-    for row in session.query(sql::TYPES, &[&oid]).await? {
+    for row in type_rows {
         let name: String = row.try_get("attname")?;
         if row.try_get("numbered")? {
             numbered.extend(place(&name));
@@ -49,10 +56,10 @@ pub(super) async fn read(session: &Session, oid: Oid, columns: &[Column]) -> Res
         row_security,
         ..Keys::default()
     };
-    for row in session.query(sql::INDEXES, &[&oid]).await? {
+    for row in index_rows {
         index_column(&row, &mut keys.indexes, place)?;
     }
-    for row in session.query(sql::TRUNCATES, &[&oid]).await? {
+    for row in truncated {
         keys.truncates.push(root_of(&row)?);
     }
     if !may_fire {
@@ -74,14 +81,9 @@ pub(super) async fn read(session: &Session, oid: Oid, columns: &[Column]) -> Res
     Ok(keys)
 }
 
-/// Reads what functions the relation's expressions call.
-pub(super) async fn calls(
-    session: &Session,
-    oid: Oid,
-    columns: &[Column],
-) -> Result<Vec<Call>, Failure> {
+/// The functions that the relation's expressions call, from the rows of [`sql::CALLS`].
+pub(super) fn calls(rows: &[Row], columns: &[Column]) -> Result<Vec<Call>, Failure> {
     let place = |name: &str| columns.iter().position(|column| column.name == name);
-    let rows = session.query(sql::CALLS, &[&oid]).await?;
     let call = |row: &Row| {
         let default_of: Option<&str> = row.try_get("default_of")?;
         Ok(Call {

@@ -38,7 +38,7 @@ pub struct OriginPrivileges {
 impl OriginPrivileges {
     /// Reads the privileges of the session's role.
     pub async fn read(client: &Client) -> Result<Self, tokio_postgres::Error> {
-        let row = client.query_one(DENIED, &[]).await?;
+        let row = client.query_typed_one(DENIED, &[]).await?;
         Ok(Self {
             role: row.try_get(0)?,
             denied: row.try_get(1)?,

@@ -17,10 +17,10 @@ use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
 use super::plan;
+use crate::conflicts::set_handling;
 use crate::control::state::time_of;
 use crate::error::Failure;
 use crate::subscriber::catalog::Session;
-use crate::subscriber::target::set_handling;
 
 /// The next rows, up to about 2 MB.
 const PAGE: &str = "
