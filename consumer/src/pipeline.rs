@@ -13,6 +13,7 @@ use std::sync::mpsc as std_mpsc;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use prometheus_client::registry::Registry;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use tokio::sync::mpsc;
@@ -67,6 +68,25 @@ pub async fn run_with(
 
 /// Like [`run_with`], with optional settings.
 pub async fn run_with_options(
+    config: Config,
+    options: Options,
+    metrics: Metrics,
+    shutdown: CancellationToken,
+) -> Result<(), Stop> {
+    box_consumer(config, options, metrics, shutdown).await
+}
+
+/// Boxing compiles the consumer in this crate, with its optimization, instead of in the caller's.
+fn box_consumer(
+    config: Config,
+    options: Options,
+    metrics: Metrics,
+    shutdown: CancellationToken,
+) -> BoxFuture<'static, Result<(), Stop>> {
+    Box::pin(follow_stream(config, options, metrics, shutdown))
+}
+
+async fn follow_stream(
     mut config: Config,
     options: Options,
     metrics: Metrics,

@@ -6,6 +6,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use prometheus_client::registry::Registry;
 use rdkafka::error::RDKafkaErrorCode as Code;
 use tokio::sync::mpsc;
@@ -51,10 +52,12 @@ pub fn run(
         last_link_lsn: AtomicU64::default(),
         successes: AtomicU64::default(),
     };
+    // Boxing compiles the exporter in this crate, with its optimization, instead of in the caller's.
+    let member: BoxFuture<'static, _> = Box::pin(async move { run_member(&context).await });
     async move {
         // A task of its own does not share a thread with the other parts of `walbraid run`.
         let mut task = JoinSet::new();
-        task.spawn(async move { Box::pin(run_member(&context)).await });
+        task.spawn(member);
         match task.join_next().await {
             Some(Ok(Ok(()) | Err(Failure::Shutdown))) | None => Ok(()),
             Some(Ok(Err(failure))) => Err(failure.into_stop()),

@@ -11,6 +11,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -82,11 +83,13 @@ pub fn run_with_options(
         checked_failover: false,
         names: SeenTableNames::default(),
     };
-    on_worker(async move {
+    // Boxing compiles the loop in this crate, with its optimization, instead of in the caller's.
+    let work: BoxFuture<'static, _> = Box::pin(async move {
         let ended = producer.claim_after_claim().await;
         producer.metrics.set_state(ProducerState::Stopped);
         ended
-    })
+    });
+    on_worker(work)
 }
 
 /// Runs `work` on a worker thread of the runtime, which waits for sockets itself: a thread that
