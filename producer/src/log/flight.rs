@@ -7,7 +7,7 @@
 //!
 //! The queue has no limit of its own: the caller bounds the records that are pending.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
@@ -27,15 +27,18 @@ const BUSY_RECORDS: usize = 32;
 const BUSY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// What Kafka's format adds to a record's key and value: its lengths, offsets and headers.
-const WIRE_OVERHEAD_BYTES: usize = 256;
+const WIRE_OVERHEAD_BYTES: usize = 200;
+
+/// So many records of a partition need not fit one batch, because the client sends them all.
+const UNBATCHED_RECORDS: usize = 4;
 
 /// Where records go, and how they are grouped.
 pub(super) struct FlightConfig {
     pub(super) topic: String,
     /// The shortest time from the start of one flight to the next.
     pub(super) interval: Duration,
-    /// The bytes that the client can send without waiting for an acknowledgement.
-    pub(super) bytes_max: usize,
+    /// The size of the client's batches. A flight has one batch for each partition.
+    pub(super) batch_bytes: usize,
 }
 
 /// A record whose key and value lie in its flight's buffer.
@@ -51,6 +54,8 @@ struct QueuedRecord {
 struct RecordFlight {
     records: Vec<QueuedRecord>,
     buffer: Vec<u8>,
+    /// The number of records and their bytes on the wire, by partition.
+    loads: BTreeMap<i32, (usize, usize)>,
 }
 
 impl RecordFlight {
@@ -59,8 +64,15 @@ impl RecordFlight {
         self.buffer.len() - bytes.len()..self.buffer.len()
     }
 
-    fn wire_bytes(&self) -> usize {
-        self.buffer.len() + self.records.len() * WIRE_OVERHEAD_BYTES
+    /// Counts a record of `wire_bytes` towards its partition, unless the client could not send it
+    /// with the others.
+    fn reserve(&mut self, partition: i32, wire_bytes: usize, batch_bytes: usize) -> bool {
+        let (records, bytes) = self.loads.entry(partition).or_default();
+        let fits = *records < UNBATCHED_RECORDS || *bytes + wire_bytes <= batch_bytes;
+        if fits {
+            (*records, *bytes) = (*records + 1, *bytes + wire_bytes);
+        }
+        fits
     }
 }
 
@@ -108,7 +120,7 @@ impl FlightQueue {
 pub(super) struct FlightSender<C: ProducerContext + 'static> {
     producer: Arc<ThreadedProducer<C>>,
     queue: Arc<FlightQueue>,
-    bytes_max: usize,
+    batch_bytes: usize,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -119,7 +131,7 @@ impl<C: ProducerContext<DeliveryOpaque = usize> + 'static> FlightSender<C> {
         config: FlightConfig,
         refused: impl FnOnce(RDKafkaErrorCode) + Send + 'static,
     ) -> std::io::Result<Self> {
-        let (queue, bytes_max) = (Arc::new(FlightQueue::default()), config.bytes_max);
+        let (queue, batch_bytes) = (Arc::new(FlightQueue::default()), config.batch_bytes);
         let shared = (Arc::clone(&producer), Arc::clone(&queue));
         let thread = std::thread::Builder::new().name("kafka-flights".to_owned());
         let thread = thread.spawn(move || {
@@ -130,7 +142,7 @@ impl<C: ProducerContext<DeliveryOpaque = usize> + 'static> FlightSender<C> {
         Ok(Self {
             producer,
             queue,
-            bytes_max,
+            batch_bytes,
             thread: Some(thread),
         })
     }
@@ -147,9 +159,12 @@ impl<C: ProducerContext<DeliveryOpaque = usize> + 'static> FlightSender<C> {
         (key, payload): (&[u8], &[u8]),
     ) {
         let mut state = self.queue.lock();
-        let fits = |last: &RecordFlight| last.wire_bytes() + payload.len() <= self.bytes_max;
-        if !state.flights.back().is_some_and(fits) {
-            let flight = std::mem::take(&mut state.spare);
+        let bytes = key.len() + payload.len() + WIRE_OVERHEAD_BYTES;
+        let reserve =
+            |flight: &mut RecordFlight| flight.reserve(partition, bytes, self.batch_bytes);
+        if !state.flights.back_mut().is_some_and(reserve) {
+            let mut flight = std::mem::take(&mut state.spare);
+            reserve(&mut flight);
             state.flights.push_back(flight);
         }
         if let Some(flight) = state.flights.back_mut() {
@@ -213,6 +228,7 @@ fn send_flights<C: ProducerContext<DeliveryOpaque = usize> + 'static>(
             }
         }
         flight.buffer.clear();
+        flight.loads.clear();
         used = flight;
         is_flushed = client::flush(producer, FLUSH_TIME);
     }

@@ -42,11 +42,6 @@ const LINGER: [&str; 2] = ["linger.ms", "queue.buffering.max.ms"];
 /// librdkafka's own `linger.ms`. It never expires, because each flight is flushed.
 const CLIENT_LINGER_MS: &str = "1000";
 
-/// The batches of one partition that the client builds at once. Its default of one would allow
-/// only one batch for each round trip.
-const FLIGHT_BATCHES: &str = "5";
-const BACKPRESSURE: &str = "queue.buffering.backpressure.threshold";
-
 /// Unlike zstd, lz4 has a maximum ratio, which bounds the memory that a fetch needs.
 const CODEC: &str = "lz4";
 
@@ -242,7 +237,6 @@ pub(crate) fn producer(
     for (names, default) in [
         (IN_FLIGHT, "5"),
         (LINGER, LINGER_MS),
-        ([BACKPRESSURE; 2], FLIGHT_BATCHES),
         (["compression.codec", "compression.type"], CODEC),
     ] {
         if !names
@@ -281,11 +275,10 @@ pub(crate) fn take_linger(config: &mut ClientConfig) -> Duration {
     linger.unwrap_or_default()
 }
 
-/// The bytes that a client with a [`producer`] configuration sends at once. One of its five batches
-/// is left for the space that records do not fill.
-pub(crate) fn flight_bytes(config: &ClientConfig) -> usize {
-    let batch_bytes = config.get("batch.size").and_then(|text| text.parse().ok());
-    4 * batch_bytes.unwrap_or(RECORD_BYTES_DEFAULT)
+/// The size of a batch in a [`producer`] configuration.
+pub(crate) fn batch_bytes(config: &ClientConfig) -> usize {
+    let bytes = config.get("batch.size").and_then(|text| text.parse().ok());
+    bytes.unwrap_or(RECORD_BYTES_DEFAULT)
 }
 
 /// Configuration of a client that reads the lane by offset; it joins no group.

@@ -98,7 +98,7 @@ impl KafkaWriter {
         let flight = FlightConfig {
             topic: topic.to_owned(),
             interval: properties::take_linger(&mut config),
-            bytes_max: properties::flight_bytes(&config),
+            batch_bytes: properties::batch_bytes(&config),
         };
         let producer: Arc<ThreadedProducer<ReportForwarder>> = client::create(&config, context)?;
         client::prompt_producer_id(&producer, topic);
