@@ -24,7 +24,7 @@ COMMENT ON COLUMN walbraid.tracking_starts.name IS
 -- name that is given up therefore gets a tombstone, with relation 0. That is pruned once every peer
 -- has passed this point and its earlier rows have arrived. Taking the name sooner marks the table.
 CREATE FUNCTION walbraid.follow_name(tracked oid) RETURNS void LANGUAGE plpgsql
-SET search_path = pg_catalog, pg_temp AS $$
+SET search_path = pg_catalog, pg_temp SET quote_all_identifiers = off AS $$
 DECLARE
     present text := (pg_identify_object('pg_class'::regclass, tracked, 0)).identity;
     former text;
