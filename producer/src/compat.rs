@@ -15,6 +15,7 @@ pub mod lane {
     pub use crate::log::growth::add_lanes;
     pub use crate::log::reader::{Found, LaneEnd, inspect, inspect_within};
     pub use crate::log::survey::{inspect_all, layout};
+    pub use crate::log::unapplied::has_only_messages_after;
 }
 
 /// Re-exports from `source::publication`.

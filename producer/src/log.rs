@@ -15,3 +15,4 @@ pub(crate) mod request;
 pub(crate) mod survey;
 pub(crate) mod tail;
 pub(crate) mod topic;
+pub(crate) mod unapplied;

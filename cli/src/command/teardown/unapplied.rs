@@ -7,6 +7,7 @@
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::status;
 use walbraid_consumer::stream::Stream;
+use walbraid_producer::config::Kafka;
 use walbraid_producer::{inspect, lane, slot};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
@@ -34,7 +35,7 @@ pub(super) async fn find(
     let (mut last_link, mut shortest) = (stream.start_lsn, Lsn(u64::MAX));
     for (lane, end) in (0..).zip(ends) {
         let written = end.iter().flatten().find_map(|end| end.published_lsn);
-        match in_lane(subscriber, stream, lane, end, &mut losses).await {
+        match in_lane(subscriber, &kafka, stream, lane, end, &mut losses).await {
             Ok(lsn) => {
                 last_link = last_link.max(lsn);
                 shortest = shortest.min(lsn.max(written.unwrap_or_default()));
@@ -55,6 +56,7 @@ pub(super) async fn find(
 /// Returns the position up to which transactions are applied or in the topic.
 async fn in_lane(
     subscriber: &Session,
+    kafka: &Kafka,
     stream: &Stream,
     number: u32,
     end: Result<Option<lane::LaneEnd>, Stop>,
@@ -77,6 +79,11 @@ async fn in_lane(
     let Some(last) = end.link_lsn.filter(|last| is_own && *last > applied) else {
         return Ok(applied);
     };
+    // Two-way streams exchange messages until they stop. No table lacks anything without them.
+    let place = (stream.incarnation, number);
+    if lane::has_only_messages_after(kafka, place, applied, refusal::PATIENCE).await? {
+        return Ok(applied);
+    }
     losses.push(format!(
         "topic \"{}\" holds unapplied transactions from {applied} to {last}",
         stream.topic

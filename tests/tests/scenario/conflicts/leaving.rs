@@ -39,6 +39,30 @@ mod long {
     }
 
     #[tokio::test]
+    async fn unread_messages_leave_no_mark() {
+        let mut mesh = Mesh::new(Stack::shared().await, 3, TABLE, |_| ()).await;
+        let c = mesh.node(C).await;
+        c.run("INSERT INTO t VALUES (1)").await;
+        mesh.start(C, A).catch_up().await;
+        let mut stream = mesh.streams.remove(&(C, A)).unwrap();
+        stream.consumer.take().unwrap().terminate().await;
+        c.run("SELECT pg_logical_emit_message(true, 'note', 'unread')")
+            .await;
+        let end = c.value("SELECT pg_current_wal_flush_lsn()").await;
+        let confirmed = format!(
+            "SELECT confirmed_flush_lsn >= '{end}' FROM pg_replication_slots
+             WHERE slot_name = '{}'",
+            mesh.beds[4].name
+        );
+        crate::conflicts::until_holds(&c, &confirmed).await;
+        stream.terminate().await;
+        let log = stream.run(&["teardown", "--yes"]).await.expect(0).stderr;
+        assert!(!log.contains("unapplied"), "{log}");
+        assert_eq!(rows(&mesh.node(A).await, MARKS).await, "");
+        mesh.finish().await;
+    }
+
+    #[tokio::test]
     async fn wait_says_at_once_that_it_cannot_wake_the_producer() {
         let bed = Bed::new().await;
         bed.both(TABLE).await;

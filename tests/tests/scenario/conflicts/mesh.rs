@@ -144,6 +144,8 @@ impl Mesh {
     }
 
     pub(super) async fn finish(mut self) {
+        // A consumer would warn of the marks for streams that a test has left undrained.
+        join_all(self.streams.values_mut().map(Pipeline::terminate)).await;
         for node in (1..self.urls.len()).rev() {
             self.remove(node).await;
         }

@@ -1,0 +1,71 @@
+//! Tells whether the end of a lane holds changes, or only logical messages.
+
+use std::time::Duration;
+
+use walbraid_schemas::{Body, Envelope, Incarnation, LinkKind, Lsn, Stop};
+
+use crate::config::Kafka;
+use crate::error::{self, ProducerFailure};
+use crate::log::reader::{Found, LaneReader};
+
+/// The lengths of the tails that are read, until one reaches the position.
+const TAIL_RECORDS: [i64; 3] = [8, 256, 8_192];
+
+/// Whether a lane has nothing but logical messages after `applied`. It is false if the newest
+/// records do not show that. Kafka has `patience` for each response.
+pub async fn has_only_messages_after(
+    kafka: &Kafka,
+    (incarnation, lane): (Incarnation, u32),
+    applied: Lsn,
+    patience: Duration,
+) -> Result<bool, Stop> {
+    let reader = LaneReader::new(kafka).map_err(error::once)?;
+    let reader = reader.for_lane(lane, None).within(patience);
+    let result = read_tails(&reader, incarnation, applied).await;
+    reader.close().await;
+    result.map_err(error::once)
+}
+
+/// What a tail shows about the links after the position.
+#[derive(Default)]
+struct TailSummary {
+    /// The tail contains a record that directly follows the position, or an earlier link.
+    reaches_position: bool,
+    has_changes: bool,
+}
+
+impl TailSummary {
+    fn add(&mut self, envelope: &Envelope, applied: Lsn) {
+        let is_chained = matches!(envelope.body, Body::Part(_) | Body::Heartbeat(_));
+        let mut is_start = is_chained;
+        if let Body::Part(part) = &envelope.body {
+            let is_message = matches!(part.kind, LinkKind::Transaction | LinkKind::Message)
+                && part.tables.is_empty()
+                && part.fragment.is_none();
+            self.has_changes |= !is_message && part.commit_lsn >= applied;
+            is_start = part.number == 0;
+        }
+        self.reaches_position |= is_start && envelope.previous_end_lsn <= applied;
+    }
+}
+
+async fn read_tails(
+    reader: &LaneReader,
+    incarnation: Incarnation,
+    applied: Lsn,
+) -> Result<bool, ProducerFailure> {
+    let offsets = reader.offsets().await?;
+    let add = move |summary: &mut TailSummary, found: Found| {
+        if found.envelope.incarnation == incarnation {
+            summary.add(&found.envelope, applied);
+        }
+    };
+    for records in TAIL_RECORDS {
+        let tail = offsets.start.max(offsets.end - records)..offsets.end;
+        let summary = reader.fold(tail, TailSummary::default(), add).await?;
+        if summary.has_changes || summary.reaches_position {
+            return Ok(!summary.has_changes);
+        }
+    }
+    Ok(false)
+}
