@@ -14,13 +14,16 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 const CHUNK_BYTES: usize = 64 * 1024;
 /// Bytes on the way in one direction.
 const WINDOW_BYTES: usize = 4 << 20;
 /// Longer chunks hold records, and are not searched for the broker's address.
 const METADATA_BYTES_MAX: usize = 8 * 1024;
+/// After so many reads that each followed the last within `GATHER`, small ones gather that long.
+const CLOSE_READS: u32 = 64;
+const GATHER: Duration = Duration::from_millis(1);
 
 /// What the network does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -156,11 +159,19 @@ impl Link {
         let delivering = self.deliver(coming, to);
         let taking = async move {
             let mut chunk = vec![0; CHUNK_BYTES];
+            let (mut read_at, mut close_reads) = (Instant::now(), 0);
             while let Ok(length @ 1..) = from.read(&mut chunk).await {
                 let bytes = chunk[..length].to_vec();
                 let room = Arc::clone(&window).acquire_many_owned(length as u32).await;
                 if came.send((Instant::now(), bytes, room.unwrap())).is_err() {
                     return;
+                }
+                // Forwarding each small message of a busy walsender would take half a core.
+                let is_close = std::mem::replace(&mut read_at, Instant::now()).elapsed() < GATHER;
+                close_reads = if is_close { close_reads + 1 } else { 0 };
+                if close_reads >= CLOSE_READS && length < METADATA_BYTES_MAX {
+                    sleep(GATHER).await;
+                    read_at = Instant::now();
                 }
             }
         };
