@@ -68,20 +68,29 @@ pub async fn prepared_transactions(client: &Client) -> Result<Vec<(String, i64)>
 
 /// Whether an inactive slot holds a transaction that changes published rows and ends after
 /// `applied`. Returns `None` if the first messages of a long backlog do not answer that. The slot
-/// is not advanced. The caller should set a statement timeout.
+/// is not advanced. The caller should set a statement timeout. Rows of walbraid's own tables do not
+/// count, because the producer drops them.
 pub async fn slot_has_changes(
     client: &Client,
     publisher: &Publisher,
     applied: Lsn,
 ) -> Result<Option<bool>, Error> {
     const MESSAGES_MAX: i32 = 10_000;
-    let sql = "SELECT coalesce(bool_or(changes AND end_lsn > $4), false),
-                      coalesce(sum(messages), 0) < $2::int4
-               FROM (SELECT bool_or(chr(get_byte(data, 0)) IN ('I', 'U', 'D', 'T')) AS changes,
-                            max(lsn) AS end_lsn, count(*) AS messages
-                     FROM pg_catalog.pg_logical_slot_peek_binary_changes(
-                              $1, NULL, $2::int4, VARIADIC $3::text[])
-                     GROUP BY xid) AS transactions";
+    // A Relation message has the OID and then the schema. The catalog may have dropped the table.
+    let sql = "
+        WITH messages AS MATERIALIZED (
+            SELECT xid, lsn, chr(get_byte(data, 0)) AS kind, substr(data, 2, 4) AS relation,
+                   substr(data, 6, length($5::bytea)) = $5 AS names_own_schema
+            FROM pg_catalog.pg_logical_slot_peek_binary_changes(
+                     $1, NULL, $2::int4, VARIADIC $3::text[]))
+        SELECT coalesce(bool_or(changes AND end_lsn > $4), false),
+               coalesce(sum(messages), 0) < $2::int4
+        FROM (SELECT bool_or(kind = 'T' OR kind IN ('I', 'U', 'D') AND relation NOT IN (
+                         SELECT relation FROM messages WHERE kind = 'R' AND names_own_schema))
+                         AS changes,
+                     max(lsn) AS end_lsn, count(*) AS messages
+              FROM messages GROUP BY xid) AS transactions";
+    let own_schema = [OWN_SCHEMA.as_bytes(), b"\0"].concat();
     let quoted = |name: &String| quote::identifier(name);
     let names: Vec<String> = publisher.publications.iter().map(quoted).collect();
     let names = names.join(",");
@@ -91,7 +100,16 @@ pub async fn slot_has_changes(
     }
     let applied = PgLsn::from(applied.0);
     let row = client
-        .query_one(sql, &[&publisher.slot, &MESSAGES_MAX, &options, &applied])
+        .query_one(
+            sql,
+            &[
+                &publisher.slot,
+                &MESSAGES_MAX,
+                &options,
+                &applied,
+                &own_schema,
+            ],
+        )
         .await?;
     let (found, is_complete): (bool, bool) = (row.get(0), row.get(1));
     Ok((found || is_complete).then_some(found))

@@ -110,6 +110,8 @@ impl Frozen {
         self.holder.run("COMMIT").await;
         write(publisher, 20..40).await;
         pipeline.catch_up().await;
+        // A slow takeover keeps it frozen for longer than the subscriber may take to respond.
+        self.zombie.expect_in_log("subscriber did not respond");
         self.zombie.expect(&[LANE]).resume();
         write(publisher, 40..60).await;
         let message = self.zombie.stops(31).await;
