@@ -2,12 +2,12 @@
 //!
 //! An idempotent librdkafka producer sends nothing while five or more records of a partition are
 //! unacknowledged. If other records wait in its queue beyond `linger.ms`, its broker thread spins
-//! until the acknowledgement arrives. Records therefore wait here instead. A *flight* is handed over
-//! at once and flushed, and the next one follows when Kafka has acknowledged it.
+//! until the acknowledgement arrives. Records therefore wait here instead. A *flight* is handed
+//! over at once and flushed, and the next one follows when Kafka has acknowledged it.
 //!
 //! The queue has no limit of its own: the caller bounds the records that are pending.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
@@ -18,8 +18,12 @@ use rdkafka::message::OwnedHeaders;
 use rdkafka::producer::{BaseRecord, Producer, ProducerContext, PurgeConfig, ThreadedProducer};
 use walbraid_kafka::client;
 
-/// How long a flight holds back the next one. A stalled lane must not stop the others.
+/// How long a flight holds back one for other partitions. A stalled lane must not stop the others.
 const FLUSH_TIME: Duration = Duration::from_millis(250);
+
+/// The longest pause between flights. Records that wait longer would delay a shutdown, and look
+/// like a stall of Kafka.
+const INTERVAL_MAX: Duration = Duration::from_millis(500);
 
 /// After a flight of this many records, the next one waits at least this long. Fewer requests save
 /// CPU time here, in the broker and in the consumer.
@@ -38,7 +42,14 @@ pub(super) struct FlightConfig {
     /// The shortest time from the start of one flight to the next.
     pub(super) interval: Duration,
     /// The size of the client's batches. A flight has one batch for each partition.
-    pub(super) batch_bytes: usize,
+    pub(super) batch_limit: BatchLimit,
+}
+
+/// What fits one batch of the client.
+#[derive(Clone, Copy)]
+pub(crate) struct BatchLimit {
+    pub(crate) records: usize,
+    pub(crate) bytes: usize,
 }
 
 /// A record whose key and value lie in its flight's buffer.
@@ -66,9 +77,10 @@ impl RecordFlight {
 
     /// Counts a record of `wire_bytes` towards its partition, unless the client could not send it
     /// with the others.
-    fn reserve(&mut self, partition: i32, wire_bytes: usize, batch_bytes: usize) -> bool {
+    fn reserve(&mut self, partition: i32, wire_bytes: usize, limit: BatchLimit) -> bool {
         let (records, bytes) = self.loads.entry(partition).or_default();
-        let fits = *records < UNBATCHED_RECORDS || *bytes + wire_bytes <= batch_bytes;
+        let fits = *records < UNBATCHED_RECORDS
+            || *records < limit.records && *bytes + wire_bytes <= limit.bytes;
         if fits {
             (*records, *bytes) = (*records + 1, *bytes + wire_bytes);
         }
@@ -97,6 +109,13 @@ impl FlightQueue {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Whether the queue is open, and has records for no other partitions than these.
+    fn is_only_for(&self, partitions: &BTreeSet<i32>) -> bool {
+        let state = self.lock();
+        let mut queued = state.flights.iter().flat_map(|one| one.loads.keys());
+        !state.is_closed && queued.all(|partition| partitions.contains(partition))
+    }
+
     /// The next flight, not before `start`. It is empty if there is none and `waits` is false.
     /// `None` once the queue is closed.
     fn take(&self, used: RecordFlight, start: Instant, waits: bool) -> Option<RecordFlight> {
@@ -120,18 +139,18 @@ impl FlightQueue {
 pub(super) struct FlightSender<C: ProducerContext + 'static> {
     producer: Arc<ThreadedProducer<C>>,
     queue: Arc<FlightQueue>,
-    batch_bytes: usize,
+    batch_limit: BatchLimit,
     thread: Option<JoinHandle<()>>,
 }
 
 impl<C: ProducerContext<DeliveryOpaque = usize> + 'static> FlightSender<C> {
-    /// Starts the thread. It calls `refused` if the client refuses a record, and sends no later one.
+    /// Starts the thread. If the client refuses a record, it calls `refused` and ends.
     pub(super) fn start(
         producer: Arc<ThreadedProducer<C>>,
         config: FlightConfig,
         refused: impl FnOnce(RDKafkaErrorCode) + Send + 'static,
     ) -> std::io::Result<Self> {
-        let (queue, batch_bytes) = (Arc::new(FlightQueue::default()), config.batch_bytes);
+        let (queue, batch_limit) = (Arc::new(FlightQueue::default()), config.batch_limit);
         let shared = (Arc::clone(&producer), Arc::clone(&queue));
         let thread = std::thread::Builder::new().name("kafka-flights".to_owned());
         let thread = thread.spawn(move || {
@@ -142,7 +161,7 @@ impl<C: ProducerContext<DeliveryOpaque = usize> + 'static> FlightSender<C> {
         Ok(Self {
             producer,
             queue,
-            batch_bytes,
+            batch_limit,
             thread: Some(thread),
         })
     }
@@ -161,7 +180,7 @@ impl<C: ProducerContext<DeliveryOpaque = usize> + 'static> FlightSender<C> {
         let mut state = self.queue.lock();
         let bytes = key.len() + payload.len() + WIRE_OVERHEAD_BYTES;
         let reserve =
-            |flight: &mut RecordFlight| flight.reserve(partition, bytes, self.batch_bytes);
+            |flight: &mut RecordFlight| flight.reserve(partition, bytes, self.batch_limit);
         if !state.flights.back_mut().is_some_and(reserve) {
             let mut flight = std::mem::take(&mut state.spare);
             reserve(&mut flight);
@@ -205,12 +224,14 @@ fn send_flights<C: ProducerContext<DeliveryOpaque = usize> + 'static>(
 ) -> Result<(), RDKafkaErrorCode> {
     let (mut used, mut next_start, mut is_flushed) =
         (RecordFlight::default(), Instant::now(), true);
+    // The partitions that have had records.
+    let mut partitions = BTreeSet::new();
     while let Some(mut flight) = queue.take(used, next_start, is_flushed) {
         next_start = Instant::now()
             + if flight.records.len() >= BUSY_RECORDS {
-                config.interval.max(BUSY_INTERVAL)
+                config.interval.clamp(BUSY_INTERVAL, INTERVAL_MAX)
             } else {
-                config.interval
+                config.interval.min(INTERVAL_MAX)
             };
         for queued in flight.records.drain(..) {
             let mut record = BaseRecord::with_opaque_to(&config.topic, queued.sequence)
@@ -228,9 +249,12 @@ fn send_flights<C: ProducerContext<DeliveryOpaque = usize> + 'static>(
             }
         }
         flight.buffer.clear();
-        flight.loads.clear();
+        partitions.extend(std::mem::take(&mut flight.loads).into_keys());
         used = flight;
         is_flushed = client::flush(producer, FLUSH_TIME);
+        while !is_flushed && partitions.len() == 1 && queue.is_only_for(&partitions) {
+            is_flushed = client::flush(producer, FLUSH_TIME);
+        }
     }
     Ok(())
 }

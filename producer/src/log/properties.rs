@@ -25,6 +25,7 @@ use walbraid_kafka::error::classify_call;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::{Kafka, Limits};
+use crate::log::flight::BatchLimit;
 
 /// What librdkafka keeps for a record beside its payload: the message, its headers, its key.
 pub(crate) const RECORD_OVERHEAD_BYTES: usize = 1_024;
@@ -275,10 +276,15 @@ pub(crate) fn take_linger(config: &mut ClientConfig) -> Duration {
     linger.unwrap_or_default()
 }
 
-/// The size of a batch in a [`producer`] configuration.
-pub(crate) fn batch_bytes(config: &ClientConfig) -> usize {
-    let bytes = config.get("batch.size").and_then(|text| text.parse().ok());
-    bytes.unwrap_or(RECORD_BYTES_DEFAULT)
+/// The limits of a batch in a [`producer`] configuration.
+pub(crate) fn batch_limit(config: &ClientConfig) -> BatchLimit {
+    /// librdkafka's default.
+    const BATCH_RECORDS: usize = 10_000;
+    let number = |name| config.get(name).and_then(|text| text.trim().parse().ok());
+    BatchLimit {
+        records: number("batch.num.messages").unwrap_or(BATCH_RECORDS),
+        bytes: number("batch.size").unwrap_or(RECORD_BYTES_DEFAULT),
+    }
 }
 
 /// Configuration of a client that reads the lane by offset; it joins no group.

@@ -98,7 +98,7 @@ impl KafkaWriter {
         let flight = FlightConfig {
             topic: topic.to_owned(),
             interval: properties::take_linger(&mut config),
-            batch_bytes: properties::batch_bytes(&config),
+            batch_limit: properties::batch_limit(&config),
         };
         let producer: Arc<ThreadedProducer<ReportForwarder>> = client::create(&config, context)?;
         client::prompt_producer_id(&producer, topic);
@@ -337,6 +337,29 @@ mod tests {
         ] {
             assert_eq!(sent(errors), (expected.clone(), None), "{errors:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_very_long_linger_does_not_hold_back_a_record() {
+        let cluster = MockCluster::new(1).unwrap();
+        cluster.create_topic("t", 1, 1).unwrap();
+        let mut config = ClientConfig::new();
+        config
+            .set("bootstrap.servers", cluster.bootstrap_servers())
+            .set("linger.ms", "200000");
+        let mut writer = KafkaWriter::new(&config, "t", 0).unwrap();
+        for sequence in 0..2 {
+            let record = OutgoingRecord {
+                lane: 0,
+                key: b"k",
+                headers: OwnedHeaders::new(),
+                payload: b"payload",
+            };
+            writer.send(sequence, record);
+            let report = tokio::time::timeout(Duration::from_secs(60), writer.report()).await;
+            assert!(matches!(report, Ok(ClientReport::Acknowledged { .. })));
+        }
+        writer.close().await;
     }
 
     /// The client counts on from the offset that such a batch does not have.
