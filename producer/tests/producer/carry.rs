@@ -2,6 +2,7 @@
 
 use walbraid_producer::config::Streaming;
 use walbraid_schemas::LinkKind;
+use walbraid_tests::stack::Stack;
 use walbraid_tests::wait::{PATIENCE, until};
 use walbraid_wire::{ConnectOptions, Environment};
 
@@ -151,8 +152,10 @@ async fn a_publisher_that_leaves_out_rows_for_long_is_not_taken_for_one_that_is_
 /// Whoever commits beside a large transaction waits for as long as the walsender writes it to disk.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_walsender_that_has_caught_up_writes_little_at_once_to_its_disk() {
+    // On a shared server, the WAL of other tests would put the slot behind.
+    let stack = Stack::own(18, 18).await;
     for (told, expected) in [(None, true), (Some("64MB"), false)] {
-        let mut place = Place::new(TABLE).await;
+        let mut place = Place::on(stack.between(&stack, &stack), TABLE).await;
         place.config.publisher.streaming = Some(Streaming::Off);
         let publisher = place.publisher().await;
         if let Some(memory) = told {
@@ -160,10 +163,6 @@ async fn a_walsender_that_has_caught_up_writes_little_at_once_to_its_disk() {
             let alter = format!("ALTER DATABASE {name} SET logical_decoding_work_mem = '{memory}'");
             publisher.run(&alter).await;
         }
-        // It has not if others wrote much since its slot was made.
-        let first = place.run();
-        place.confirms(wal(&publisher).await).await;
-        first.end().await.unwrap();
         let producer = place.run();
         publisher
             .run("INSERT INTO a (b) SELECT repeat('x', 100) FROM generate_series(1, 15000)")
