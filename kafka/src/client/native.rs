@@ -146,8 +146,8 @@ pub fn flush<C: ProducerContext>(producer: &ThreadedProducer<C>, timeout: Durati
     code == RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR
 }
 
-/// A partition's high watermark in the client's last fetch response.
-pub(crate) fn cached_end_offset(client: &impl Handle, topic: &str, partition: i32) -> Option<i64> {
+/// A partition's high watermark in the client's last fetch response. It sends no request.
+pub fn cached_end_offset(client: &impl Handle, topic: &str, partition: i32) -> Option<i64> {
     let topic = CString::new(topic).ok()?;
     let (mut start, mut end) = (-1, -1);
     // SAFETY: the client, the name and both integers outlive the call, which is thread-safe.

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 
-use crate::client;
 use crate::error::is_unknown_topic;
 
 /// The pause before the second request.
@@ -85,15 +84,6 @@ pub fn watermarks<C: ConsumerContext>(
         )),
         false => response,
     }
-}
-
-/// A partition's end offset according to the last fetch response. It sends no request.
-pub fn last_known_end<C: ConsumerContext + 'static>(
-    consumer: &BaseConsumer<C>,
-    topic: &str,
-    partition: i32,
-) -> Option<i64> {
-    client::cached_end_offset(consumer, topic, partition)
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ pub async fn has_only_messages_after(
     result.map_err(error::once)
 }
 
-/// What a tail shows about the links after the position.
+/// A summary of a tail's links after the position.
 #[derive(Default)]
 struct TailSummary {
     /// The tail contains a record that directly follows the position, or an earlier link.
@@ -36,15 +36,17 @@ struct TailSummary {
 
 impl TailSummary {
     fn add(&mut self, envelope: &Envelope, applied: Lsn) {
-        let is_chained = matches!(envelope.body, Body::Part(_) | Body::Heartbeat(_));
-        let mut is_start = is_chained;
-        if let Body::Part(part) = &envelope.body {
-            let is_message = matches!(part.kind, LinkKind::Transaction | LinkKind::Message)
-                && part.tables.is_empty()
-                && part.fragment.is_none();
-            self.has_changes |= !is_message && part.commit_lsn >= applied;
-            is_start = part.number == 0;
-        }
+        let is_start = match &envelope.body {
+            Body::Part(part) => {
+                let is_message = matches!(part.kind, LinkKind::Transaction | LinkKind::Message)
+                    && part.tables.is_empty()
+                    && part.fragment.is_none();
+                self.has_changes |= !is_message && part.commit_lsn >= applied;
+                part.number == 0
+            }
+            Body::Heartbeat(_) => true,
+            Body::Claim(_) | Body::Notice(_) => false,
+        };
         self.reaches_position |= is_start && envelope.previous_end_lsn <= applied;
     }
 }

@@ -14,7 +14,7 @@ use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::message::Message;
 use rdkafka::{Offset, TopicPartitionList};
 use walbraid_kafka::client;
-use walbraid_kafka::topic::{last_known_end, watermarks};
+use walbraid_kafka::topic::watermarks;
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::merge::{Merge, Refused};
@@ -235,7 +235,7 @@ impl RecordSource for MergeSource {
     fn is_behind(&self) -> bool {
         self.inputs.iter().enumerate().any(|(number, input)| {
             self.merge.wants(number)
-                && last_known_end(&self.consumer, &self.topic, input.lane.partition)
+                && client::cached_end_offset(&*self.consumer, &self.topic, input.lane.partition)
                     .is_some_and(|end| end > input.filter.next_offset())
         })
     }

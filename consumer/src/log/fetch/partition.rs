@@ -6,7 +6,8 @@ use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::message::Message;
 use rdkafka::{Offset, TopicPartitionList};
-use walbraid_kafka::topic::{last_known_end, watermarks};
+use walbraid_kafka::client;
+use walbraid_kafka::topic::watermarks;
 
 use super::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX, PIECE_MS, POLL_MS, ReaderClient, RecordSource};
 use crate::error::Failure;
@@ -86,7 +87,7 @@ impl RecordSource for PartitionSource {
     }
 
     fn is_behind(&self) -> bool {
-        last_known_end(&self.consumer, &self.topic, self.partition)
+        client::cached_end_offset(&*self.consumer, &self.topic, self.partition)
             .is_some_and(|end| end > self.filter.next_offset())
     }
 

@@ -1,8 +1,8 @@
 //! Applies a loaded table's parked changes through an engine with one worker.
 //!
 //! The engine groups, folds and retries them as it does for a lane, and conflict rules apply alike.
-//! What would stop a lane fails the copy. Each unit deletes its parked rows (`worker::parked`), so
-//! a replay can be interrupted anywhere, and starts again at the first row that is left.
+//! An error that would stop a lane fails the copy. Each unit deletes its parked rows
+//! (`worker::parked`), so a replay can be interrupted anywhere, and resumes at the first row left.
 //!
 //! In a mesh, each transaction commits by itself with its original time, against which the changes
 //! of other nodes compete.
@@ -25,6 +25,7 @@ use super::sessions::{LoaderSession, ReplayWorker};
 use super::store::SyncRow;
 use crate::config::Config;
 use crate::error::Failure;
+use crate::subscriber::catalog::Session;
 use crate::worker::parked::ParkedSource;
 
 /// How long one table may keep a session before others get their turn.
@@ -104,10 +105,7 @@ impl TableReplay {
         reached: Lsn,
     ) -> Result<bool, Failure> {
         session.sql.batch_execute(USE_INDEXES).await?;
-        let start = match self.cleared {
-            Some(cleared) => cleared,
-            None => self.changes.discard_copied(&session.sql).await?,
-        };
+        let start = self.find_start(&session.sql).await?;
         let mut period = self.period.take().unwrap_or(BacklogPeriod::new(reached));
         let arrived = self
             .changes
@@ -152,10 +150,7 @@ impl TableReplay {
         activity: &AtomicU64,
     ) -> Result<(), Failure> {
         context.session.batch_execute(USE_INDEXES).await?;
-        let start = match self.cleared {
-            Some(cleared) => cleared,
-            None => self.changes.discard_copied(context.session).await?,
-        };
+        let start = self.find_start(context.session).await?;
         let scope = ReplayScope {
             end: Lsn(u64::MAX),
             turn: None,
@@ -164,6 +159,14 @@ impl TableReplay {
         self.period = None;
         self.apply(context, worker, start, scope).await?;
         Ok(context.session.batch_execute(USE_ANY_PLAN).await?)
+    }
+
+    /// The LSN from which changes are read. Before the first turn, it discards the copied ones.
+    async fn find_start(&self, session: &Session) -> Result<Lsn, Failure> {
+        match self.cleared {
+            Some(cleared) => Ok(cleared),
+            None => self.changes.discard_copied(session).await,
+        }
     }
 
     /// Returns the LSN below which everything is applied, and the size of what was applied.
