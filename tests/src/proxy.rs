@@ -1,7 +1,7 @@
 //! A TCP proxy in front of a server, for faults of the network.
 //!
 //! It can hold bytes back (a peer that is there but silent: a half-open connection) and cut (every
-//! connection is reset, new ones are refused until it is mended). It changes no bytes, apart
+//! connection is reset, new ones are refused until `pass`). It changes no bytes, apart
 //! from the port that a Kafka broker advertises.
 
 use std::net::SocketAddr;

@@ -30,7 +30,7 @@ const INTERVAL_MAX: Duration = Duration::from_millis(500);
 const BUSY_RECORDS: usize = 32;
 const BUSY_INTERVAL: Duration = Duration::from_millis(5);
 
-/// What Kafka's format adds to a record's key and value: its lengths, offsets and headers.
+/// The bytes that Kafka's format adds to a record's key and value: lengths, offsets and headers.
 const WIRE_OVERHEAD_BYTES: usize = 200;
 
 /// So many records of a partition need not fit one batch, because the client sends them all.
@@ -45,7 +45,7 @@ pub(super) struct FlightConfig {
     pub(super) batch_limit: BatchLimit,
 }
 
-/// What fits one batch of the client.
+/// The limits of one batch of the client.
 #[derive(Clone, Copy)]
 pub(crate) struct BatchLimit {
     pub(crate) records: usize,

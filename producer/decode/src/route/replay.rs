@@ -24,7 +24,7 @@ use super::tail::{LaneTail, StoredLink, StoredPart};
 use crate::decoder::relation::Relation;
 use crate::pgoutput::tuple::{Datum, OldTuple, Tuple};
 
-/// What [`Router::replay`] has recovered.
+/// The result of [`Router::replay`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReplaySummary {

@@ -11,7 +11,7 @@ use super::*;
 
 const LANES: u32 = 4;
 
-/// What a restarted producer finds, apart from the records.
+/// The state that a restarted producer finds, apart from the records.
 struct Restart {
     /// The number of links up to the confirmed LSN.
     confirmed: u64,

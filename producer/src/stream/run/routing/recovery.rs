@@ -34,7 +34,7 @@ const BACKLOG_LIMITS: [Duration; 2] = [Duration::from_secs(8), Duration::from_se
 
 const CONCURRENT_SCHEMA_REQUESTS: usize = 8;
 
-/// What routing needs from before the claim.
+/// The inputs of routing that are collected before the claim.
 pub(crate) struct RoutingPlan {
     rules: Rules,
     publisher: Publisher,
