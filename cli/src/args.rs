@@ -8,6 +8,7 @@ pub(crate) mod diagnosis;
 mod export;
 pub(crate) mod install;
 pub(crate) mod schema;
+mod status;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -19,6 +20,7 @@ use walbraid_schemas::Lsn;
 
 pub(crate) use self::conflicts::{ConflictsArgs, SkipArgs};
 pub(crate) use self::export::ExportArgs;
+pub(crate) use self::status::StatusArgs;
 
 /// Replicates PostgreSQL to PostgreSQL through Kafka: each transaction whole, exactly once and in
 /// commit order.
@@ -127,21 +129,6 @@ pub(crate) struct ReportArgs {
     /// Prints JSON
     #[arg(long)]
     pub(crate) json: bool,
-}
-
-/// Options of `status`.
-#[derive(Debug, Args)]
-pub(crate) struct StatusArgs {
-    /// Prints JSON
-    #[arg(long)]
-    pub(crate) json: bool,
-    /// Repeats the report at this interval until interrupted [default: 2]
-    #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "2")]
-    #[arg(value_parser = seconds)]
-    pub(crate) watch: Option<Duration>,
-    /// Exits with code 4 if a lane or the export is stopped or down
-    #[arg(long)]
-    pub(crate) check: bool,
 }
 
 /// Options of `check`.
