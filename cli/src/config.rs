@@ -318,6 +318,7 @@ url = "postgres://subscriber/shop"
             "key \"publisher.url\"",
         );
         check("consumer.on_missing=shrug", "skip or error");
+        check("consumer.on_error=skip", "exit or wait");
         check("consumer.answer_timeout_ms=1999", "0 or at least 2000");
         check("producer.record_bytes_max=1024", "at least 16384");
         check("metrics.listen=9187", "key \"metrics.listen\"");
@@ -364,6 +365,7 @@ url = "postgres://subscriber/shop"
         check("kafka.replication_factor=3");
         check("kafka.compression.codec=zstd");
         check("consumer.on_missing=error");
+        check("consumer.on_error=wait");
         check("consumer.group=1");
         check("consumer.answer_timeout_ms=0");
         check("producer.record_bytes_max=16384");

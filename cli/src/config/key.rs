@@ -324,6 +324,12 @@ const KEYS: &[ConfigKey] = &[
         "",
     ),
     key(
+        "consumer.on_error",
+        Choice(&["exit", "wait"]),
+        Default("exit"),
+        "",
+    ),
+    key(
         "consumer.ack",
         Choice(&["flushed", "applied", "replicated"]),
         Default("flushed"),

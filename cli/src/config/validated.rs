@@ -302,6 +302,7 @@ impl ConfigValidator {
         options.workers_total = Some(self.workers_total());
         options.exclude_tables = self.patterns("consumer.exclude_tables", Pattern::of_tables);
         options.allow_narrowing = self.patterns("consumer.allow_narrowing", Pattern::of_columns);
+        options.waits_on_error = self.text("consumer.on_error") == "wait";
         options
     }
 

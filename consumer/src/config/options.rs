@@ -34,6 +34,8 @@ pub struct Options {
     pub trusted_roles: Vec<String>,
     /// Keeps the subscriber's sequences ahead of its rows. Not for two-way replication.
     pub replicates_sequences: bool,
+    /// After an error that a change on the subscriber can fix, retries instead of returning it.
+    pub waits_on_error: bool,
 }
 
 impl Options {
