@@ -29,6 +29,7 @@ mod source;
 mod stream;
 mod writer;
 
+pub use admin::check::identity_findings;
 pub use admin::inspect;
 pub use admin::join;
 pub use admin::setup::{

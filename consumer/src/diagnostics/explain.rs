@@ -286,7 +286,7 @@ impl ExplainWriter {
                 self.refused = true;
                 let stop = stop.hint(
                     "Run walbraid setup, or grant the privileges in \
-                     docs/start/privileges.md.",
+                     \"walbraid help privileges\".",
                 );
                 tracing::warn!("could not save statistics for walbraid explain: {stop}");
                 Ok(())

@@ -200,7 +200,7 @@ pub(super) fn with_reason(mut error: Error, refusal: &TopicRefusal) -> Error {
     error.stop.detail = Some(format!("Kafka reported: {}", refusal.reason));
     if error.stop.kind == StopKind::Usage {
         let hint = "Ask the Kafka administrator to create the topic. Its settings are in \
-                    docs/reference/formats.md.";
+                    \"walbraid help formats topics\".";
         error.stop.hint = Some(hint.to_owned());
     }
     error

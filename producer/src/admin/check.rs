@@ -239,6 +239,16 @@ async fn publication_findings(sql: &Sql, facts: &Facts, config: &Config) -> Vec<
     findings
 }
 
+/// Warnings about the tables in `publications` whose UPDATE and DELETE the publisher refuses,
+/// because they have no usable replica identity. `check` reports them too.
+pub async fn identity_findings(sql: &Sql, publications: &[String]) -> Result<Vec<Finding>, Error> {
+    let without = publication::unidentified(sql, publications).await;
+    let hidden = publication::identified_by_hidden(sql, publications).await;
+    let without = UNIDENTIFIED.of(sql, without).await?;
+    let hidden = IDENTIFIED_BY_HIDDEN.of(sql, hidden).await?;
+    Ok(without.into_iter().chain(hidden).collect())
+}
+
 /// The text of a warning about some published tables.
 struct TableWarning {
     subject: &'static str,

@@ -48,7 +48,7 @@ fn refused(error: &ServerError, side: &str) -> Option<String> {
             let function = origin_function(&error.message)?;
             format!(
                 "As a superuser, GRANT EXECUTE ON FUNCTION pg_catalog.{function} to the role of \
-                 \"{side}.url\". See docs/start/privileges.md for all required privileges."
+                 \"{side}.url\". See \"walbraid help privileges\" for all required privileges."
             )
         }
         SqlState::INVALID_PASSWORD => format!(

@@ -175,7 +175,7 @@ impl RecordingRequests {
                 self.refused = true;
                 let stop = stop.hint(
                     "Run walbraid setup, or grant the privileges in \
-                     docs/start/privileges.md.",
+                     \"walbraid help privileges\".",
                 );
                 tracing::warn!("transactions cannot be recorded for walbraid dag: {stop}");
                 Ok(())

@@ -175,7 +175,7 @@ impl StoreWatch {
                     "a prepared transaction is old: it holds locks, blocks vacuum and retains \
                      WAL on the publisher; commit or roll it back there. If it has already \
                      ended, remove it with walbraid.rollback_prepared: see \
-                     docs/reference/prepared-transactions.md"
+                     \"walbraid help prepared-transactions\""
                 );
             }
             still.insert((gid, xid));
