@@ -187,7 +187,8 @@ fn explain_refusal(mut error: walbraid_kafka::Error, subject: &str) -> Failure {
         error.stop.hint = Some(format!(
             "Make sure that the topic's readers accept the table's new columns. Then set the \
              subject's compatibility to NONE (PUT /config/{subject} with \
-             {{\"compatibility\":\"NONE\"}}), and start the export again. Nothing is lost meanwhile."
+             {{\"compatibility\":\"NONE\"}}), and start the export again. Nothing is lost \
+             meanwhile."
         ));
     }
     error.retrying_login().into()
@@ -201,7 +202,7 @@ pub(crate) fn missing_facts(table: &Table) -> Stop {
         .detail("Keys, defaults and nullability are written only by a producer with [export].")
         .hint(
             "Restart the producer with the [export] section, then start the export again. If this \
-             error remains, run \"walbraid export --reset\"; with export.snapshot = \"never\", first \
-             set \"export.start_lsn\" to an LSN after that restart.",
+             error remains, run \"walbraid export --reset\"; with export.snapshot = \"never\", \
+             first set \"export.start_lsn\" to an LSN after that restart.",
         )
 }

@@ -256,8 +256,8 @@ pub fn check_topic_names<'a>(
         };
         let message = format!("cannot export table {table}: its topic \"{topic}\" {problem}");
         return Err(Stop::new(StopKind::TopicMismatch, message).hint(
-            "List the table in \"export.exclude_tables\". To export it, rename it afterwards, or give \
-             it a second export with another \"export.topic_prefix\".",
+            "List the table in \"export.exclude_tables\". To export it, rename it afterwards, or \
+             give it a second export with another \"export.topic_prefix\".",
         ));
     }
     Ok(())

@@ -52,7 +52,7 @@ pub fn run(
         last_link_lsn: AtomicU64::default(),
         successes: AtomicU64::default(),
     };
-    // Boxing compiles the exporter in this crate, with its optimization, instead of in the caller's.
+    // Boxing compiles the exporter in this crate, with its optimization, not in the caller's.
     let member: BoxFuture<'static, _> = Box::pin(async move { run_member(&context).await });
     async move {
         // A task of its own does not share a thread with the other parts of `walbraid run`.
