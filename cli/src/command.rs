@@ -9,6 +9,7 @@ pub(crate) mod explain;
 pub(crate) mod export;
 pub(crate) mod generate;
 pub(crate) mod init;
+pub(crate) mod manual;
 pub(crate) mod mark_synced;
 pub(crate) mod resync;
 pub(crate) mod run;

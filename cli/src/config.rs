@@ -67,7 +67,7 @@ impl fmt::Display for ConfigViolations {
         }
         write!(
             f,
-            "\nHINT:  Every key is described in docs/reference/configuration.md."
+            "\nHINT:  \"walbraid help configuration\" describes every key."
         )
     }
 }

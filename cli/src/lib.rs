@@ -27,6 +27,7 @@ use crate::command::doctor;
 use crate::command::explain;
 use crate::command::generate;
 use crate::command::init;
+use crate::command::manual;
 use crate::command::mark_synced;
 use crate::command::resync;
 use crate::command::run;
@@ -45,6 +46,11 @@ const LEFT_BEHIND_MS: u64 = 1_000;
 
 /// Runs the command line of this process, and returns its exit code.
 pub fn main() -> ExitCode {
+    if let Some(help) = manual::requested() {
+        log::start(help.shared.log_format);
+        let printed = manual::run(&help.command).map(|()| ExitCode::SUCCESS);
+        return end(help.shared.log_format, printed);
+    }
     let CommandLine { command, shared } = CommandLine::parse();
     let format = shared.log_format;
     log::start(format);
@@ -81,9 +87,7 @@ fn execute(
         CliCommand::Demo(options) if options.only.is_none() => runtime
             .block_on(demo::run(&options))
             .map(|()| ExitCode::SUCCESS),
-        CliCommand::Init(options) => {
-            init::run(&shared.file(), &options).map(|()| ExitCode::SUCCESS)
-        }
+        CliCommand::Init(options) => init::run(shared, &options).map(|()| ExitCode::SUCCESS),
         CliCommand::Completions(options) => {
             generate::completions(options.shell);
             Ok(ExitCode::SUCCESS)
@@ -94,7 +98,8 @@ fn execute(
                 if matches!(
                     command,
                     CliCommand::Produce | CliCommand::Consume | CliCommand::Run
-                ) {
+                ) || matches!(&command, CliCommand::Status(options) if options.listen.is_some())
+                {
                     config::rotate_credentials(&mut config, &shared.file(), &shared.settings);
                 }
                 return end(format, runtime.block_on(run(command, config)));

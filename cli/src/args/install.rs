@@ -2,8 +2,10 @@
 
 use std::path::PathBuf;
 
-use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use clap::{Args, Parser, Subcommand, ValueEnum};
+
+use super::GlobalArgs;
 
 /// Options of `init`.
 #[derive(Debug, Args)]
@@ -35,16 +37,61 @@ pub(crate) struct InitArgs {
         default_value = "http://registry.example:8081"
     )]
     pub(crate) registry: String,
-    /// An existing publication [default: print the statement that creates one]
+    /// An existing publication [default: the publisher's SQL creates one]
     #[arg(long, value_name = "NAME")]
     pub(crate) publication: Option<String>,
-    /// A schema with tables to replicate; may be repeated
-    #[arg(long = "schema", value_name = "NAME", default_value = "public")]
+    /// A schema with tables to replicate; may be repeated [default: public]
+    #[arg(long = "schema", value_name = "NAME")]
     pub(crate) schemas: Vec<String>,
-    /// A role that owns the application's objects; prints the grants for a full migration, and
+    /// A role that owns the application's objects; selects the grants for a full migration, and
     /// may be repeated
     #[arg(long = "owner", value_name = "ROLE", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) owners: Vec<String>,
+    /// Prints one server's SQL for the existing configuration, for psql, and writes no file
+    #[arg(long, value_enum, value_name = "SERVER")]
+    #[arg(conflicts_with_all = ["stream", "publisher", "subscriber", "kafka", "registry"])]
+    #[arg(conflicts_with = "publication")]
+    pub(crate) print_sql: Option<SqlServer>,
+}
+
+/// The server that a script of `init` is for.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(crate) enum SqlServer {
+    Publisher,
+    Subscriber,
+}
+
+impl SqlServer {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Publisher => "publisher",
+            Self::Subscriber => "subscriber",
+        }
+    }
+}
+
+/// A command line that asks for a page of the manual. It is parsed separately, because clap's own
+/// `help` command accepts only the names of commands.
+#[derive(Debug, Parser)]
+#[command(disable_help_subcommand = true)]
+pub(crate) struct HelpLine {
+    #[command(subcommand)]
+    pub(crate) command: HelpCommand,
+    #[command(flatten)]
+    pub(crate) shared: GlobalArgs,
+}
+
+/// The only command of a [`HelpLine`].
+#[derive(Debug, Subcommand)]
+pub(crate) enum HelpCommand {
+    Help(HelpArgs),
+}
+
+/// Options of `help`.
+#[derive(Debug, Args)]
+pub(crate) struct HelpArgs {
+    pub(crate) page: String,
+    pub(crate) section: Option<String>,
 }
 
 /// Options of `completions`.

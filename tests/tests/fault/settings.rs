@@ -70,7 +70,7 @@ async fn commands_name_what_is_wrong_by_their_exit_code_and_what_helps() {
             "\"registry.url\"",
         ),
         ("registry", "url", &registry, 24, "such as /apis/ccompat/v7"),
-        ("publisher", "slt", "x", 2, "configuration.md"),
+        ("publisher", "slt", "x", 2, "walbraid help configuration"),
         ("kafka", "acks", "1", 2, ""),
     ];
     for (section, key, value, code, hint) in cases {

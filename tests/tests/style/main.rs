@@ -2,5 +2,6 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod messages;
 mod text;
 mod walls;

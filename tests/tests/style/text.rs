@@ -14,10 +14,12 @@ const LINE_COLUMNS_MAX: usize = 100;
 /// Folders with text that we write.
 const FOLDERS: &[&str] = &[
     "bin",
+    "catalog",
     "cli",
     "compose",
     "consumer",
     "docs",
+    "export",
     "kafka",
     "packaging",
     "producer",
@@ -65,7 +67,7 @@ fn files() -> Vec<PathBuf> {
 }
 
 /// Every file that is text, with its path from the root.
-fn texts() -> Vec<(String, String)> {
+pub(crate) fn texts() -> Vec<(String, String)> {
     let read = |path: PathBuf| {
         let text = fs::read_to_string(&path).ok()?;
         Some((

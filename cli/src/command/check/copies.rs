@@ -140,7 +140,7 @@ async fn topics(config: &Config, set_up: SetUp, findings: &mut Vec<Finding>) -> 
         if let Some(stop) = access::writing(&config).await.stop() {
             return Err(stop
                 .clone()
-                .hint("See docs/start/privileges.md for the ACLs of table copies."));
+                .hint("\"walbraid help privileges table-copies-and-fan-out\" lists the ACLs."));
         }
     }
     findings.push(Finding::good(TOPICS, ""));

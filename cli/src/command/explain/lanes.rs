@@ -147,6 +147,6 @@ fn remedy(cause: &str) -> &'static str {
         "subscriber_foreign_key" => "Stop enforcing the table's foreign keys in replica mode.",
         "subscriber_index" => "Give the table the same unique indexes and key types on both sides.",
         "subscriber_sequence" => "Publish the column that a subscriber sequence fills, or drop it.",
-        _ => "See docs/guides/partitions.md.",
+        _ => "See \"walbraid help partitions dependency-order\".",
     }
 }

@@ -43,8 +43,8 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "cli/src/command",
-        "check conflicts dag doctor explain export generate init mark_synced resync run setup skip \
-         status tail teardown verify wait < cutover schema",
+        "check conflicts dag doctor explain export generate init manual mark_synced resync run \
+         setup skip status tail teardown verify wait < cutover schema",
     ),
 ];
 
