@@ -1,68 +1,145 @@
-//! `walbraid init`: writes a first configuration file. It connects to no server.
+//! `walbraid init`: writes a first configuration file and each server's SQL, or prints that SQL
+//! again. It connects to no server, and overwrites no file.
 
 mod grants;
+mod request;
 
-use std::fs::File;
-use std::io::{ErrorKind, Write};
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::Environment;
 
-use crate::args::install::InitArgs;
-use crate::config::{self, ServerSides};
-use crate::report::output::block;
+use self::request::SqlRequest;
+use crate::args::GlobalArgs;
+use crate::args::install::{InitArgs, SqlServer};
+use crate::config::{self, ConfigViolations, ServerSides};
+use crate::report::output::{block, line};
 
-/// Writes the file, unless it exists, and prints the SQL for both servers.
-pub(crate) fn run(path: &Path, options: &InitArgs) -> Result<(), Stop> {
+const DEFAULT_SCHEMA: &str = "public";
+
+/// Runs init.
+pub(crate) fn run(shared: &GlobalArgs, options: &InitArgs) -> Result<(), Stop> {
+    match options.print_sql {
+        Some(server) => print_sql(shared, options, server),
+        None => write_files(&shared.file(), options),
+    }
+}
+
+/// A file that `init` creates.
+struct NewFile {
+    path: PathBuf,
+    text: String,
+    mode: u32,
+}
+
+fn write_files(path: &Path, options: &InitArgs) -> Result<(), Stop> {
     let name = format!(
         "walbraid_{}",
         options.stream.to_lowercase().replace(['-', '.'], "_")
     );
-    let text = configuration(options, &name);
+    let publication = options.publication.is_none().then(|| name.clone());
+    let recorded = SqlRequest {
+        publication,
+        ..SqlRequest::default()
+    };
+    let request = apply_options(recorded, options);
+    let text = configuration(options, &name, &request);
     let environment = Environment::of_process();
-    let config = config::parse("init", &text, [], &[], &environment, ServerSides::BOTH).map_err(
-        |invalid| {
-            let problems: Vec<String> = invalid
-                .violations()
-                .iter()
-                .map(ToString::to_string)
-                .collect();
-            Stop::new(
-                StopKind::Usage,
-                "the options do not form a valid configuration",
-            )
-            .detail(problems.join("\n"))
+    let parsed = config::parse("init", &text, [], &[], &environment, ServerSides::BOTH);
+    let config = parsed.map_err(|invalid| {
+        refuse("the options do not form a valid configuration", &invalid)
             .hint("Correct the options; see walbraid init --help. No file was written.")
-        },
-    )?;
-    write(path, &text)?;
-    let new_publication = options.publication.is_none().then_some(name.as_str());
-    block(format_args!("-- Wrote {path:?}. Review its addresses.\n"));
-    let publisher = &config.producer.publisher.connect;
-    let subscriber = &config.consumer.subscriber.connect;
-    let (schemas, owners) = (&options.schemas, &options.owners);
-    if owners.is_empty() {
-        block(grants::publisher(publisher, schemas, new_publication));
-        block(grants::subscriber(subscriber, schemas));
-        block("-- Next: walbraid setup --create-schema, then walbraid run");
+    })?;
+    let servers = [SqlServer::Publisher, SqlServer::Subscriber];
+    let [publisher, subscriber] = servers.map(|server| NewFile {
+        path: path.with_extension(format!("{}.sql", server.name())),
+        text: grants::script(server, &config, &request),
+        mode: 0o644,
+    });
+    let steps = next_steps(path, [&publisher.path, &subscriber.path], &request);
+    // The URLs may contain passwords, so only the owner can read the configuration.
+    let configuration = NewFile {
+        path: path.to_owned(),
+        text,
+        mode: 0o600,
+    };
+    create_files(&configuration, [&publisher, &subscriber])?;
+    if io::stdout().is_terminal() {
+        steps.iter().for_each(line);
     } else {
-        block(grants::migration_publisher(
-            publisher,
-            schemas,
-            new_publication,
-        ));
-        block(grants::migration_subscriber(subscriber, schemas, owners));
-        block("-- Next: walbraid setup --create-schema=all");
+        // Scripts take the statements from standard output.
+        for server in servers {
+            block(grants::statements(server, &config, &request));
+        }
+        for step in steps {
+            line(format!("-- {step}").trim_end());
+        }
     }
     Ok(())
 }
 
-fn configuration(options: &InitArgs, slot: &str) -> String {
+/// Prints one server's script for the configuration as it is now.
+fn print_sql(shared: &GlobalArgs, options: &InitArgs, server: SqlServer) -> Result<(), Stop> {
+    let path = shared.file();
+    let needs = match server {
+        SqlServer::Publisher => ServerSides::PUBLISHER,
+        SqlServer::Subscriber => ServerSides::SUBSCRIBER,
+    };
+    let config = config::load(&path, &shared.settings, needs).map_err(|invalid| {
+        let message = format!("configuration \"{}\" is not valid", invalid.file());
+        refuse(&message, &invalid).hint("\"walbraid help configuration\" describes every key.")
+    })?;
+    // A pipe cannot be read twice.
+    let text = path.is_file().then(|| fs::read_to_string(&path).ok());
+    let recorded = SqlRequest::from_comment(&text.flatten().unwrap_or_default())?;
+    if recorded.is_none() && options.schemas.is_empty() {
+        tracing::warn!(
+            hint = "Pass --schema for each replicated schema, and --owner for a migration.",
+            "the configuration was not written by init, so the SQL covers only schema \"public\""
+        );
+    }
+    let mut request = apply_options(recorded.unwrap_or_default(), options);
+    let publications = &config.producer.publisher.publications;
+    request
+        .publication
+        .take_if(|name| !publications.contains(name));
+    let script = grants::script(server, &config, &request);
+    if io::stdout().is_terminal() {
+        block(script.trim_end());
+        return Ok(());
+    }
+    // Escaping a control character would change the name that contains it.
+    io::stdout().write_all(script.as_bytes()).map_err(|error| {
+        Stop::new(StopKind::Usage, format!("cannot print the SQL: {error}"))
+            .hint("Check the program or file that receives standard output.")
+    })
+}
+
+fn apply_options(mut request: SqlRequest, options: &InitArgs) -> SqlRequest {
+    if !options.schemas.is_empty() {
+        request.schemas.clone_from(&options.schemas);
+    } else if request.schemas.is_empty() {
+        request.schemas.push(DEFAULT_SCHEMA.to_owned());
+    }
+    if !options.owners.is_empty() {
+        request.owners.clone_from(&options.owners);
+    }
+    request
+}
+
+fn refuse(message: &str, invalid: &ConfigViolations) -> Stop {
+    let problems = Vec::from_iter(invalid.violations().iter().map(ToString::to_string));
+    Stop::new(StopKind::Usage, message).detail(problems.join("\n"))
+}
+
+fn configuration(options: &InitArgs, slot: &str, request: &SqlRequest) -> String {
     let quoted = |text: &str| toml::Value::String(text.to_owned()).to_string();
     format!(
         include_str!("init/template.txt"),
+        request = request.to_comment(),
         stream = quoted(&options.stream),
         publisher = quoted(&options.publisher),
         publication = quoted(options.publication.as_deref().unwrap_or(slot)),
@@ -74,22 +151,74 @@ fn configuration(options: &InitArgs, slot: &str) -> String {
     )
 }
 
-/// The URLs may contain passwords, so only the owner can read the file.
-fn write(path: &Path, text: &str) -> Result<(), Stop> {
-    let file = File::options()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path);
-    file.and_then(|mut file| file.write_all(text.as_bytes()))
-        .map_err(|error| {
+fn next_steps(path: &Path, scripts: [&Path; 2], request: &SqlRequest) -> Vec<String> {
+    let [publisher, subscriber] = scripts.map(shell_word);
+    let file = shell_word(path);
+    let walbraid = if path == Path::new("walbraid.toml") {
+        "walbraid".to_owned()
+    } else {
+        format!("walbraid --config {file}")
+    };
+    let extent = if request.owners.is_empty() {
+        ""
+    } else {
+        "=all"
+    };
+    vec![
+        format!("Wrote {file}, {publisher} and {subscriber}. Next:"),
+        "1. Review the files. If you change a role or a database in the configuration, use".into(),
+        format!("   \"{walbraid} init --print-sql publisher\" (or subscriber) for the new SQL."),
+        "2. Run the SQL as a superuser, in each server's database:".into(),
+        format!("     psql PUBLISHER_ADMIN_URL -f {publisher}"),
+        format!("     psql SUBSCRIBER_ADMIN_URL -f {subscriber}"),
+        "   Once a table without a primary key is published, UPDATE and DELETE fail on it.".into(),
+        "3. Start the stream:".into(),
+        format!("     {walbraid} setup --create-schema{extent}"),
+        format!("     {walbraid} run"),
+    ]
+}
+
+fn shell_word(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    if text.contains(|one: char| !one.is_ascii_alphanumeric() && !"/._-".contains(one)) {
+        format!("'{}'", text.replace('\'', "'\\''"))
+    } else {
+        text.into_owned()
+    }
+}
+
+/// Creates all files or none. A script that already has the right content is kept.
+fn create_files(configuration: &NewFile, scripts: [&NewFile; 2]) -> Result<(), Stop> {
+    let is_current = |script: &NewFile| {
+        script.path.is_file() && fs::read_to_string(&script.path).is_ok_and(|t| t == script.text)
+    };
+    let missing = scripts.into_iter().filter(|script| !is_current(script));
+    let mut created = Vec::new();
+    for file in std::iter::once(configuration).chain(missing) {
+        let mut options = File::options();
+        let opened = options.write(true).create_new(true).mode(file.mode);
+        let written = opened.open(&file.path).and_then(|mut handle| {
+            created.push(&file.path);
+            handle.write_all(file.text.as_bytes())
+        });
+        if let Err(error) = written {
+            for path in created {
+                let _ = fs::remove_file(path);
+            }
             let hint = match error.kind() {
+                ErrorKind::AlreadyExists if file.path == configuration.path => {
+                    "To see its SQL, run \"walbraid init --print-sql publisher\" (or subscriber). \
+                     Remove the file to start again, or choose another name with --config."
+                }
                 ErrorKind::AlreadyExists => {
-                    "Remove the file, or choose another name with --config."
+                    "It holds other SQL than these options need. Move both servers' SQL files \
+                     away, or choose another name with --config. No file was written."
                 }
                 _ => "Choose a file in a writable directory with --config.",
             };
-            let message = format!("cannot create \"{}\": {error}", path.display());
-            Stop::new(StopKind::Usage, message).hint(hint)
-        })
+            let message = format!("cannot create \"{}\": {error}", file.path.display());
+            return Err(Stop::new(StopKind::Usage, message).hint(hint));
+        }
+    }
+    Ok(())
 }

@@ -49,21 +49,24 @@ async fn the_configuration_and_grants_of_init_are_enough_to_replicate() {
     )
     .await
     .expect(0);
-    let mut process = Process::start(&file, &["run", "--set", "producer.stall_warning_ms=30000"]);
+    let command = "run --set producer.stall_warning_ms=30000 --set consumer.on_error=exit";
+    let mut process = Process::start(&file, &Vec::from_iter(command.split(' ')));
     publisher.run("INSERT INTO t VALUES (2)").await;
     run(&file, &["wait"]).await.expect(0);
     bed.assert_equal().await;
     run(&file, &["status", "--check"]).await.expect(0);
     let mut watch = Process::start(&file, &["status", "--watch"]);
     watch.expect_in_log("");
-    watch.wait_for_log("lane 0: running").await;
+    watch.wait_for_log("is healthy: lag").await;
 
     // A consumer error ends the producer too.
     subscriber.run("INSERT INTO t VALUES (3)").await;
     publisher.run("INSERT INTO t VALUES (3)").await;
     process.expect_in_log("");
     assert_ne!(process.end().await, 0);
-    watch.wait_for_log("lane 0: stopped").await;
+    watch
+        .wait_for_log("is not healthy: lane 0 is stopped")
+        .await;
     watch.terminate().await;
     run(&file, &["status"]).await.expect(0);
     run(&file, &["status", "--check"]).await.expect(4);

@@ -1,24 +1,92 @@
-//! The SQL that gives the configured roles their privileges. Names never appear in comments.
+//! The SQL that gives the configured roles their privileges.
+//!
+//! It can be run again, and contains no password. Names never appear in comments.
 
 use walbraid_schemas::quote::{identifier, literal};
 use walbraid_wire::ConnectOptions;
 
+use super::request::SqlRequest;
+use crate::args::install::SqlServer;
+use crate::config::Config;
+
 const FUTURE: &str = "-- For tables created later. If another role creates them, add FOR ROLE.\n";
+
+const FROM_15: &str = "pg_catalog.current_setting('server_version_num')::int >= 150000";
 
 /// The role that holds the privileges on the replication origin functions in a migration.
 const ORIGINS_ROLE: &str = "walbraid_origins";
 
-/// The statements for the publisher.
-pub(super) fn publisher(
-    server: &ConnectOptions,
-    schemas: &[String],
-    new_publication: Option<&str>,
-) -> String {
-    let (role, schemas) = (identifier(server.user()), list(schemas));
-    let publication = publication(new_publication, &schemas);
+/// A script for psql. It stops at the first error, and changes nothing in another database.
+pub(super) fn script(server: SqlServer, config: &Config, request: &SqlRequest) -> String {
+    let (name, database) = (
+        server.name(),
+        literal(connection(server, config).database()),
+    );
+    let guard = do_block(&format!(
+        "IF pg_catalog.current_database() <> {database}::name THEN\n    \
+         RAISE EXCEPTION 'this script is for database \"%\"', {database} USING HINT =\n        \
+         'Connect to it, or correct {name}.url and run: walbraid init --print-sql {name}';\n\
+         END IF;"
+    ));
+    let statements = statements(server, config, request);
+    format!("\\set ON_ERROR_STOP on\n\\encoding UTF8\n{guard}\n{statements}")
+}
+
+/// One server's statements, in plain SQL.
+pub(super) fn statements(server: SqlServer, config: &Config, request: &SqlRequest) -> String {
+    let connect = connection(server, config);
+    let (schemas, owners) = (&request.schemas, &request.owners);
+    let new_publication = request.publication.as_deref();
+    let grants = match (server, owners.is_empty()) {
+        (SqlServer::Publisher, true) => publisher(connect, schemas, new_publication),
+        (SqlServer::Publisher, false) => migration_publisher(connect, schemas, new_publication),
+        (SqlServer::Subscriber, true) => subscriber(connect, schemas),
+        (SqlServer::Subscriber, false) => migration_subscriber(connect, schemas, owners),
+    };
+    let role = login_role(connect.user());
     format!(
-        "-- On the publisher, as a superuser. Create the role first: CREATE USER ... PASSWORD ...\n\
-         ALTER ROLE {role} REPLICATION;\n\
+        "-- On the {}, as a superuser.\n{role}{grants}",
+        server.name()
+    )
+}
+
+fn connection(server: SqlServer, config: &Config) -> &ConnectOptions {
+    match server {
+        SqlServer::Publisher => &config.producer.publisher.connect,
+        SqlServer::Subscriber => &config.consumer.subscriber.connect,
+    }
+}
+
+fn login_role(name: &str) -> String {
+    let (role, name) = (identifier(name), literal(name));
+    do_block(&format!(
+        "IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = {name}) THEN\n    \
+         CREATE ROLE {role} LOGIN;\n    \
+         RAISE WARNING 'created role \"%\" without a password', {name}\n        \
+         USING HINT = E'In psql, set one with \\\\password ROLE.';\nEND IF;"
+    ))
+}
+
+/// PostgreSQL 14 cannot grant a parameter, and cannot parse the statement that does.
+fn replica_mode(name: &str) -> String {
+    let grant = format!(
+        "GRANT SET ON PARAMETER session_replication_role TO {}",
+        identifier(name)
+    );
+    let (grant, name) = (literal(&grant), literal(name));
+    do_block(&format!(
+        "IF {FROM_15} THEN\n    EXECUTE {grant};\n\
+         ELSIF NOT (SELECT rolsuper FROM pg_catalog.pg_roles WHERE rolname = {name}) THEN\n    \
+         RAISE WARNING 'on PostgreSQL 14, role \"%\" must be a superuser', {name};\nEND IF;"
+    ))
+}
+
+/// The statements for the publisher.
+fn publisher(server: &ConnectOptions, schemas: &[String], new_publication: Option<&str>) -> String {
+    let publication = publication(new_publication, schemas);
+    let (role, schemas) = (identifier(server.user()), list(schemas));
+    format!(
+        "ALTER ROLE {role} REPLICATION;\n\
          GRANT USAGE ON SCHEMA {schemas} TO {role};\n\
          GRANT SELECT ON ALL TABLES IN SCHEMA {schemas} TO {role};\n\
          GRANT SELECT ON ALL SEQUENCES IN SCHEMA {schemas} TO {role};\n\
@@ -30,16 +98,14 @@ pub(super) fn publisher(
 }
 
 /// The statements for the subscriber.
-pub(super) fn subscriber(server: &ConnectOptions, schemas: &[String]) -> String {
+fn subscriber(server: &ConnectOptions, schemas: &[String]) -> String {
     let create = |name: &String| format!("CREATE SCHEMA IF NOT EXISTS {};\n", identifier(name));
     let create: String = schemas.iter().map(create).collect();
     let (role, schemas) = (identifier(server.user()), list(schemas));
     let database = identifier(server.database());
-    let functions = origin_functions();
+    let (replica_mode, functions) = (replica_mode(server.user()), origin_functions());
     format!(
-        "-- On the subscriber, as a superuser. Create the role first; on PostgreSQL 14 it must\n\
-         -- be a superuser itself.\n\
-         GRANT SET ON PARAMETER session_replication_role TO {role};\n\
+        "{replica_mode}\
          GRANT EXECUTE ON FUNCTION\n{functions}\nTO {role};\n\
          GRANT CREATE ON DATABASE {database} TO {role};\n\
          {create}\
@@ -57,35 +123,29 @@ pub(super) fn subscriber(server: &ConnectOptions, schemas: &[String]) -> String 
 
 /// The publisher's statements for a migration. Membership covers future tables, and changes no
 /// object's privileges.
-pub(super) fn migration_publisher(
+fn migration_publisher(
     server: &ConnectOptions,
     schemas: &[String],
     new_publication: Option<&str>,
 ) -> String {
     let role = identifier(server.user());
     format!(
-        "-- On the publisher, as a superuser. Create the role first: CREATE USER ... PASSWORD ...\n\
-         -- If tables have row-level security, also give it BYPASSRLS, on both servers.\n\
+        "-- If tables have row-level security, also give it BYPASSRLS, on both servers.\n\
          ALTER ROLE {role} REPLICATION;\n\
          GRANT pg_read_all_data TO {role};\n\
          -- No role joins {ORIGINS_ROLE} here. It keeps the dumps of both servers equal.\n{}{}",
         origins_role(""),
-        publication(new_publication, &list(schemas))
+        publication(new_publication, schemas)
     )
 }
 
 /// The subscriber's statements for a migration. The first owner gets the new schemas.
-pub(super) fn migration_subscriber(
-    server: &ConnectOptions,
-    schemas: &[String],
-    owners: &[String],
-) -> String {
+fn migration_subscriber(server: &ConnectOptions, schemas: &[String], owners: &[String]) -> String {
     let (role, database) = (identifier(server.user()), identifier(server.database()));
     let mut sql = format!(
-        "-- On the subscriber, as a superuser. Create the roles first; on PostgreSQL 14,\n\
-         -- walbraid's role must be a superuser itself.\n\
-         GRANT SET ON PARAMETER session_replication_role TO {role};\n\
+        "{}-- Create the owners' roles first.\n\
          GRANT CREATE ON DATABASE {database} TO {role}, {};\n",
+        replica_mode(server.user()),
         list(owners)
     );
     sql += &origins_role(&format!("GRANT {ORIGINS_ROLE} TO {role};\n"));
@@ -147,16 +207,39 @@ fn do_block(body: &str) -> String {
     format!("DO ${tag}$ BEGIN\n{body}\nEND ${tag}$;\n")
 }
 
-fn publication(name: Option<&str>, schemas: &str) -> String {
-    let create = |name| {
-        format!(
-            "-- UPDATE and DELETE fail on a published table without a primary key, unless it has\n\
-             -- REPLICA IDENTITY FULL. On PostgreSQL 14, list the tables with FOR TABLE.\n\
-             CREATE PUBLICATION {} FOR TABLES IN SCHEMA {schemas};\n",
-            identifier(name)
-        )
+/// PostgreSQL 14 cannot publish a schema, so there the publication lists the present tables.
+fn publication(name: Option<&str>, schemas: &[String]) -> String {
+    let Some(name) = name else {
+        return "-- The configured publication must exist. This script does not create it.\n"
+            .into();
     };
-    name.map(create).unwrap_or_default()
+    let create = format!("CREATE PUBLICATION {}", identifier(name));
+    let of_schemas = literal(&format!("{create} FOR TABLES IN SCHEMA {}", list(schemas)));
+    let (create, name) = (literal(&create), literal(name));
+    let schemas = Vec::from_iter(schemas.iter().map(|schema| literal(schema))).join(", ");
+    let statement = do_block(&format!(
+        "IF EXISTS (SELECT FROM pg_catalog.pg_publication WHERE pubname = {name}) THEN
+    RAISE NOTICE 'publication \"%\" already exists, and is left unchanged', {name};
+ELSIF {FROM_15} THEN
+    EXECUTE {of_schemas};
+ELSE
+    EXECUTE {create} || coalesce((
+        WITH listed AS (
+            SELECT c.oid::regclass
+            FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
+            WHERE relkind IN ('r', 'p') AND relpersistence = 'p' AND nspname IN ({schemas}))
+        SELECT ' FOR TABLE ' || pg_catalog.string_agg('ONLY '::text || oid::text, ', ') FROM listed
+        WHERE NOT EXISTS (
+            SELECT FROM pg_catalog.pg_partition_ancestors(oid)
+            WHERE relid <> oid AND relid IN (TABLE listed))
+    ), '');
+    RAISE WARNING 'on PostgreSQL 14, add tables created later with ALTER PUBLICATION';
+END IF;"
+    ));
+    format!(
+        "-- From here on, UPDATE and DELETE fail on a published table without a primary key,\n\
+         -- unless it has REPLICA IDENTITY FULL. \"walbraid check\" lists such tables.\n{statement}"
+    )
 }
 
 fn list(names: &[String]) -> String {
