@@ -24,7 +24,8 @@
 //! going on from it, and a heartbeat whose acknowledgement is lost may be in the log; the HINT says
 //! how it is taken away.
 //!
-//! What is made or found is printed, one line each, on standard output.
+//! What is made or found is printed, one line each, on standard output. Warnings about tables that
+//! now refuse UPDATE and DELETE come last, where they are seen.
 
 mod before;
 mod copy;
@@ -48,7 +49,8 @@ use self::create_schema::SchemaCreation;
 use self::source::SourceSetup;
 use crate::args;
 use crate::config::Config;
-use crate::report::output::line;
+use crate::report::finding;
+use crate::report::output::{block, line};
 use crate::servers::conflicts;
 use crate::servers::copied;
 use crate::servers::fan_out;
@@ -62,6 +64,20 @@ pub(crate) async fn run(config: &Config, options: &args::SetupArgs) -> Result<()
     let publisher = session::publisher(config, "walbraid setup").await?;
     let identity = fit(config, &publisher).await?;
     export::check_tables(config, &publisher).await?;
+    let publications = &config.producer.publisher.publications;
+    let warnings = walbraid_producer::identity_findings(&publisher, publications).await;
+    let warnings = warnings.or_stop("publisher")?;
+    Box::pin(set_up(config, options, publisher, identity)).await?;
+    finding::entries(&warnings, false).iter().for_each(block);
+    Ok(())
+}
+
+async fn set_up(
+    config: &Config,
+    options: &args::SetupArgs,
+    publisher: Session,
+    identity: SystemIdentity,
+) -> Result<(), Stop> {
     if let Some(export) = config.lone_export() {
         let source = SourceSetup {
             config,
@@ -262,15 +278,9 @@ impl SetupRun<'_> {
             .await
             .map_err(Failure::into_stop)?;
         let Stream {
-            name,
-            start_lsn,
-            incarnation,
-            ..
+            name, start_lsn, ..
         } = &stream;
-        made.say(
-            true,
-            &format!("stream \"{name}\" starting at {start_lsn} (incarnation {incarnation})"),
-        );
+        made.say(true, &format!("stream \"{name}\" starting at {start_lsn}"));
         Ok(())
     }
 
@@ -348,15 +358,9 @@ impl SetupRun<'_> {
             line(format_args!("{}", warning.text().trim_end()));
         }
         let Stream {
-            name,
-            start_lsn,
-            incarnation,
-            ..
+            name, start_lsn, ..
         } = stream;
-        made.say(
-            false,
-            &format!("stream \"{name}\" starting at {start_lsn} (incarnation {incarnation})"),
-        );
+        made.say(false, &format!("stream \"{name}\" starting at {start_lsn}"));
         Ok(())
     }
 }

@@ -51,12 +51,11 @@ impl SetupRun<'_> {
         if extent == SchemaExtent::All {
             let whole = WholeSchemaPlan::read(self.config).await?;
             if !whole.dumped.is_empty() {
-                pg_dump::require(self.publisher).await?;
                 creation.dumped = self.plan_dump(&tables, Some(&whole.dumped)).await?;
             }
             creation.whole = Some(whole);
         } else {
-            pg_dump::require(self.publisher).await?;
+            pg_dump::find(self.publisher).await?;
             if !copy_targets::missing(self.subscriber, &tables)
                 .await?
                 .is_empty()

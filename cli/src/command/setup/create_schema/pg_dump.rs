@@ -1,5 +1,6 @@
-//! Runs the `pg_dump` that is first in `PATH`. The password reaches it through the environment.
+//! Chooses a `pg_dump` in `PATH` and runs it. The password reaches it through the environment.
 
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use tokio::process::Command;
@@ -33,30 +34,50 @@ FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace,
 WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND c.oid >= 16384
   AND NOT (usable AND has_table_privilege(c.oid, 'SELECT'))";
 
-/// Fails unless there is a pg_dump that can dump the publisher.
-pub(super) async fn require(publisher: &Session) -> Result<(), Stop> {
+/// The pg_dump in `PATH` that has the publisher's major version, or else the first newer one.
+pub(super) async fn find(publisher: &Session) -> Result<PathBuf, Stop> {
     let sql = "SELECT current_setting('server_version_num')::int / 10000";
     let needed: i32 = publisher
         .query_one(sql, &[])
         .await
         .or_stop("publisher")?
         .get(0);
-    let hint = format!(
-        "Install pg_dump {needed} or newer (on Debian, postgresql-client-{needed}) and put it \
-         first in PATH, or create the tables yourself and omit --create-schema."
-    );
-    let version = output(Command::new("pg_dump").arg("--version")).await;
-    let version = version.map_err(|stop| stop.hint(hint.clone()))?;
+    // The default is the one that the C library searches.
+    let path = std::env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
+    // An empty entry means the current directory.
+    let programs = std::env::split_paths(&path).map(|folder| Path::new(".").join(folder));
+    let programs = programs.map(|folder| folder.join("pg_dump"));
+    let (mut newer, mut refusal) = (None, None);
+    for program in programs.filter(|program| program.is_file()) {
+        match major_version(&program).await {
+            Ok(found) if found == needed => return Ok(program),
+            Ok(found) if found > needed => _ = newer.get_or_insert(program),
+            Ok(found) => {
+                let message = format!(
+                    "pg_dump version {found} is too old for the publisher, which runs PostgreSQL \
+                     {needed}"
+                );
+                refusal.get_or_insert(Stop::new(StopKind::Usage, message));
+            }
+            Err(stop) => _ = refusal.get_or_insert(stop),
+        }
+    }
+    newer.ok_or_else(|| {
+        let absent = "--create-schema needs pg_dump, which was not found in PATH";
+        let stop = refusal.unwrap_or_else(|| Stop::new(StopKind::Usage, absent));
+        stop.hint(format!(
+            "Install pg_dump {needed} or newer (on Debian, postgresql-client-{needed}) and put it \
+             in PATH, or create the tables yourself and omit --create-schema."
+        ))
+    })
+}
+
+async fn major_version(program: &Path) -> Result<i32, Stop> {
+    let version = output(Command::new(program).arg("--version")).await?;
     let version = String::from_utf8_lossy(&version);
     let mut numbers = version.split(|letter: char| !letter.is_ascii_digit());
-    let message = match numbers.find_map(|digits| digits.parse::<i32>().ok()) {
-        Some(found) if found >= needed => return Ok(()),
-        Some(found) => format!(
-            "pg_dump version {found} is too old for the publisher, which runs PostgreSQL {needed}"
-        ),
-        None => "\"pg_dump --version\" printed no version".to_owned(),
-    };
-    Err(Stop::new(StopKind::Usage, message).hint(hint))
+    let major = numbers.find_map(|digits| digits.parse().ok());
+    major.ok_or_else(|| Stop::new(StopKind::Usage, "\"pg_dump --version\" printed no version"))
 }
 
 /// Dumps the publisher's schema, without the tables that the role cannot read.
@@ -64,7 +85,7 @@ pub(super) async fn run(
     connect: &ConnectOptions,
     publisher: &Session,
 ) -> Result<Vec<ArchiveEntry>, Stop> {
-    let mut command = Command::new("pg_dump");
+    let mut command = Command::new(find(publisher).await?);
     let (conninfo, variables) = connect.for_libpq("-c standard_conforming_strings=on");
     command
         .args(ARGUMENTS)
@@ -103,9 +124,6 @@ async fn output(command: &mut Command) -> Result<Vec<u8>, Stop> {
         Ok(output) if output.status.success() => Ok(output.stdout),
         Ok(output) => Err(failed(format!("pg_dump failed ({})", output.status))
             .detail(String::from_utf8_lossy(&output.stderr).trim())),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Err(failed(
-            "--create-schema needs pg_dump, which was not found in PATH".to_owned(),
-        )),
         Err(error) => Err(failed(format!("cannot run pg_dump: {error}"))),
     }
 }
