@@ -20,7 +20,8 @@ from .report import Failure
 
 SERVERS = ("publisher", "subscriber", "kafka", "registry")
 # Where servers live that run as a system user which cannot reach the stack's directory.
-SYSTEM_HOME = Path("/var/lib/walbraid")
+# /var/lib/walbraid belongs to the installed service, and systemd closes it to other users.
+SYSTEM_HOME = Path("/var/lib/walbraid-stack")
 
 
 def cache():

@@ -39,6 +39,9 @@ READING = (
     Package("python3-venv", "an independent reader of the log gets its libraries by it",
             module="ensurepip"),
 )
+ARCHIVING = (
+    Package("binutils", "it strips the binary and lists its libraries", "objdump"),
+)
 PACKAGING = (
     Package("dpkg-dev", "it finds the libraries that the package depends on", "dpkg-shlibdeps"),
 )
