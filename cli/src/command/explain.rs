@@ -181,8 +181,16 @@ fn sums(explained: &Explained, text: &mut String) {
         );
     }
     let reruns: u64 = explained.reruns.values().sum();
-    let of = format!(" of {} target transactions", explained.units);
-    add("ran again", count_of(reruns, explained.units) + &of);
+    // One target transaction can run again many times, which is no share of anything.
+    let times = if reruns > explained.units {
+        format!("{reruns} times, for")
+    } else {
+        format!("{} of", count_of(reruns, explained.units))
+    };
+    add(
+        "ran again",
+        format!("{times} {} target transactions", explained.units),
+    );
     let mut causes: Vec<(&String, &u64)> = explained.reruns.iter().collect();
     causes.sort_by_key(|(name, times)| (std::cmp::Reverse(**times), *name));
     for (cause, times) in causes {
@@ -348,6 +356,15 @@ public.audited: 2 transactions, 0 in \
         assert_eq!(value["transactions"]["total"], 25);
         assert_eq!(value["reruns"]["share"], 0.04);
         assert_eq!(value["tables"][1]["serial"][0]["reason"], "trigger");
+    }
+
+    #[test]
+    fn more_reruns_than_target_transactions_are_not_a_percentage() {
+        let mut lane = lane();
+        let explained = &mut lane.counted.as_mut().unwrap().explained;
+        explained.reruns.insert("lock_timeout".to_owned(), 99);
+        let text = text("shop", &lane);
+        assert!(text.contains(" 100 times, for 25 target"), "{text}");
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::process::run;
+use walbraid_tests::trouble::LANE;
 use walbraid_tests::wait::{PATIENCE, until};
 
 const TABLES: &str = "
@@ -36,6 +37,48 @@ async fn explained(pipeline: &Pipeline, transactions: u64) -> Value {
         (lane["transactions"]["total"] == transactions).then_some(lane)
     })
     .await
+}
+
+#[tokio::test]
+async fn explain_counts_a_transaction_once_however_often_it_is_retried() {
+    for workers in [1, 4] {
+        let bed = Bed::new().await;
+        bed.both(TABLES).await;
+        let subscriber = bed.subscriber().await;
+        let fails_twice = "
+            CREATE SEQUENCE attempts;
+            CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+                PERFORM pg_terminate_backend(pg_backend_pid()) WHERE nextval('public.attempts') < 3;
+                RETURN NULL;
+            END $$;
+            CREATE TRIGGER fail AFTER INSERT ON audited FOR EACH ROW EXECUTE FUNCTION fail();
+            ALTER TABLE audited ENABLE ALWAYS TRIGGER fail";
+        subscriber.run(fails_twice).await;
+        let mut config = bed.config();
+        let mut pipeline = bed
+            .pipeline_with(config.set("consumer", "workers", workers))
+            .await;
+        pipeline.consumer().expect(&[LANE]);
+        let publisher = bed.publisher().await;
+        for table in ["audited", "plain"] {
+            publisher
+                .run(&format!("INSERT INTO {table} VALUES (1)"))
+                .await;
+        }
+        pipeline.catch_up().await;
+        // The last counts are written at the end.
+        pipeline.terminate().await;
+        assert_eq!(
+            subscriber.value("SELECT last_value FROM attempts").await,
+            "3"
+        );
+        let explain = pipeline.run(&["explain", "--json"]).await.expect(0);
+        let explain: Value = serde_json::from_str(&explain.stdout).unwrap();
+        let lane = &explain["lanes"][0];
+        assert_eq!(lane["transactions"]["total"], 2, "{lane}");
+        let tables = lane["tables"].as_array().unwrap();
+        assert!(tables.iter().all(|one| one["transactions"] == 1), "{lane}");
+    }
 }
 
 #[tokio::test]

@@ -4,17 +4,19 @@
 //! it changes, and never for a row. Names are looked up when something is counted for the first
 //! time. What one connection applies in order is not looked at, and is counted apart.
 //!
-//! What is read again after a take-over is counted again.
+//! A transaction that is read again after a take-over is not counted again.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
+use walbraid_schemas::lsn::Lsn;
+
 use super::Engine;
 use crate::dependency::analyzer::{Dependence, Edge, LANE};
 use crate::dependency::footprint::{self, Footprint, Scope, SpaceId};
 use crate::keyplan::reason::SerialReason;
-use crate::transaction::unit::Unit;
+use crate::transaction::unit::{Transaction, Unit};
 
 /// How many tables, how many keys, and how many reasons are counted one by one; what comes beyond
 /// is in the sums only.
@@ -37,6 +39,10 @@ pub struct Tally {
     pub busy_us: u64,
     /// Transactions that were looked at.
     looked_at: u64,
+    /// The commit LSN of the newest transaction that was counted.
+    newest_lsn: Option<Lsn>,
+    /// Transactions up to this commit LSN were counted before the last take-over.
+    counted_until: Option<Lsn>,
     tables: HashMap<SpaceId, TableTally>,
     keys: HashMap<SpaceId, KeyTally>,
     serial: HashMap<(SpaceId, SerialReason), SerialTally>,
@@ -107,10 +113,26 @@ impl Tally {
         entries.map(|((space, reason), tally)| (*space, reason, tally))
     }
 
+    /// The units were discarded, and their transactions are going to be read again.
+    pub(super) fn expect_rereading(&mut self) {
+        self.counted_until = self.newest_lsn;
+    }
+
+    /// Counts the unit, unless all its transactions were counted before. Returns the others.
+    fn count_unit<'a>(&mut self, unit: &'a Unit) -> &'a [Transaction] {
+        let all = &unit.transactions;
+        let counted = all.partition_point(|one| Some(one.commit_lsn) <= self.counted_until);
+        let uncounted = all.get(counted..).unwrap_or_default();
+        if let Some(newest) = uncounted.last() {
+            self.units += 1;
+            self.newest_lsn = self.newest_lsn.max(Some(newest.commit_lsn));
+        }
+        uncounted
+    }
+
     /// One connection applies the unit behind those before it.
     pub(super) fn in_order(&mut self, unit: &Unit) {
-        self.units += 1;
-        self.in_order += unit.transactions.len() as u64;
+        self.in_order += self.count_unit(unit).len() as u64;
     }
 
     /// It was found what a unit touches, and whom it depends on. One that finds nothing unfinished
@@ -124,20 +146,21 @@ impl Tally {
         predecessors: &[Edge],
         finds_nothing: bool,
     ) {
-        let transactions = unit.transactions.len() as u64;
-        self.units += 1;
+        let uncounted = self.count_unit(unit);
+        if uncounted.is_empty() {
+            return;
+        }
+        let transactions = uncounted.len() as u64;
         self.transactions[dependence as usize] += transactions;
-        self.changed(unit, dependence);
+        self.changed(uncounted, dependence);
         if !finds_nothing {
-            for (space, reason) in &footprint.serial {
-                self.was_serial(unit, *space, reason, 1);
-            }
+            self.count_serial_keys(unit, footprint, uncounted.len());
         }
         match dependence {
             Dependence::NoConflict if finds_nothing => {}
             Dependence::NoConflict | Dependence::Conflict => {
-                self.serial_transactions += footprint.serial_transactions;
-                self.waited(unit, predecessors);
+                self.serial_transactions += footprint.serial_transactions.min(transactions);
+                self.waited(unit, predecessors, transactions);
             }
             Dependence::Unknown | Dependence::Barrier => {
                 self.serial_transactions += transactions;
@@ -156,8 +179,24 @@ impl Tally {
         }
     }
 
-    fn changed(&mut self, unit: &Unit, dependence: Dependence) {
-        for transaction in &unit.transactions {
+    /// The footprint does not say which transaction an entry belongs to. If only a part of the unit
+    /// is uncounted, each key is therefore counted at most once for each transaction of that part.
+    fn count_serial_keys(&mut self, unit: &Unit, footprint: &Footprint, uncounted: usize) {
+        let mut seen: HashMap<_, usize> = HashMap::new();
+        for entry @ (space, reason) in &footprint.serial {
+            if uncounted < unit.transactions.len() {
+                let times = seen.entry(entry).or_default();
+                *times += 1;
+                if *times > uncounted {
+                    continue;
+                }
+            }
+            self.was_serial(unit, *space, reason, 1);
+        }
+    }
+
+    fn changed(&mut self, transactions: &[Transaction], dependence: Dependence) {
+        for transaction in transactions {
             self.looked_at += 1;
             for plan in footprint::plans(transaction) {
                 let table = plan.table();
@@ -179,8 +218,7 @@ impl Tally {
         }
     }
 
-    fn waited(&mut self, unit: &Unit, predecessors: &[Edge]) {
-        let transactions = unit.transactions.len() as u64;
+    fn waited(&mut self, unit: &Unit, predecessors: &[Edge], transactions: u64) {
         for (place, Edge { space, .. }) in predecessors.iter().enumerate() {
             let mut before = predecessors.iter().take(place);
             if before.any(|before| before.space == *space) {

@@ -110,6 +110,7 @@ impl PendingUnits {
 
     pub(super) fn clear(&mut self) {
         self.units.clear();
+        self.tally.expect_rereading();
         self.hash.clear();
         self.dag.clear();
         self.scheduler.clear();

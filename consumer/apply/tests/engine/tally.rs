@@ -6,7 +6,7 @@ use walbraid_apply::keys::Firing;
 use walbraid_apply::pace::Workers;
 use walbraid_apply::relation::Relation;
 
-use crate::lane::{Lane, config, mapped};
+use crate::lane::{Lane, config, mapped, position};
 use crate::pool::{self, Pool};
 
 /// The tally in lines: sums, tables, keys, reasons.
@@ -152,6 +152,23 @@ fn a_unit_that_is_run_again_one_by_one_is_not_counted_again() {
     assert_eq!(lane.xids(), [[130], [140]]);
     let tally = lane.engine.tally();
     assert_eq!((tally.units, tally.in_order), (3, 5));
+}
+
+#[test]
+fn what_is_read_again_is_not_counted_again_even_in_a_unit_with_new_transactions() {
+    let mut lane = Lane::new(config());
+    for (transactions, commits) in [(3, 1), (5, 2)] {
+        lane.engine.resume(position(100));
+        lane.begin();
+        for _ in 0..transactions {
+            lane.transaction();
+        }
+        for _ in 0..commits {
+            lane.commit();
+        }
+        assert_eq!(lane.engine.tally().in_order, transactions);
+    }
+    assert_eq!(lane.xids(), [[130, 140, 150]]);
 }
 
 #[test]
