@@ -97,6 +97,40 @@ async fn the_consumer_and_doctor_name_the_transaction_that_hides_an_index() {
     assert!(!refused.contains("hunter2"), "{refused}");
 }
 
+#[tokio::test]
+async fn a_session_that_waits_for_a_lock_is_listed_once_and_not_as_a_long_transaction() {
+    let bed = Bed::new().await;
+    let (url, admin) = (&bed.subscriber_url, bed.subscriber().await);
+    admin.run("CREATE TABLE t (id int)").await;
+    let (_holder, fix) = session(url, "BEGIN; TABLE t").await;
+    let mut running = tokio::task::JoinSet::new();
+    let mut pids = Vec::new();
+    // The second statement queues behind the first.
+    for sql in ["ALTER TABLE t ADD v int", "TABLE t"] {
+        let waiter = Session::open(url).await;
+        let pid: i32 = waiter
+            .value("SELECT pg_backend_pid()")
+            .await
+            .parse()
+            .unwrap();
+        running.spawn(async move { drop(waiter.batch_execute(sql).await) });
+        until_true(&admin, &format!("SELECT pg_blocking_pids({pid}) <> '{{}}'")).await;
+        pids.push(pid);
+    }
+    let report = &servers(&doctor(url, &["--json"]).await)[0];
+    find(report, "idle_transaction", &[&fix]);
+    let [first, second] = [pids[0], pids[1]].map(|pid| {
+        let findings = report["findings"].as_array().unwrap().iter();
+        let own = Vec::from_iter(findings.filter(|one| one["pid"] == pid));
+        let kinds = Vec::from_iter(own.iter().map(|one| &one["kind"]));
+        assert_eq!(kinds, ["blocked_session"], "{report:#}");
+        own[0]
+    });
+    assert!(first["sql"].to_string().contains(&fix), "{first:#}");
+    assert!(first["holds"].to_string().contains("lock"), "{first:#}");
+    assert_eq!(second["caused_by"][0], first["object"]);
+}
+
 mod long {
     use walbraid_tests::stack::Server;
 

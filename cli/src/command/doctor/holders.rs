@@ -16,6 +16,8 @@ use crate::args::diagnosis::DoctorArgs;
 /// A holder this many transactions old is a warning, however young it is in seconds.
 pub(super) const OLD_TRANSACTIONS: i32 = 5_000_000;
 const LOCKS_LISTED_MAX: usize = 5;
+/// The kind of a transaction that is old only because it waits for a lock.
+pub(super) const LOCK_WAITER: &str = "lock_waiter";
 
 pub(super) const FEEDBACK_HINT: &str = "Run walbraid doctor --url on the standby and end its \
     oldest transaction, or set hot_standby_feedback = off there.";
@@ -24,6 +26,8 @@ pub(super) const FEEDBACK_HINT: &str = "Run walbraid doctor --url on the standby
 #[derive(Default)]
 pub(super) struct ResourceHolder {
     pub(super) finding: DoctorFinding,
+    /// The age, database, role and application of a session.
+    pub(super) facts: String,
     pub(super) gid: Option<String>,
     /// The age of its own transaction ID, if it has written.
     pub(super) xid_age: Option<i32>,
@@ -62,6 +66,10 @@ fn explain(kind: &str) -> (&'static str, &'static str) {
             "is idle and holds a session lock",
             "Release the lock or end the session.",
         ),
+        LOCK_WAITER => (
+            "is waiting for a lock",
+            "Wait for the transactions that pg_blocking_pids() reports, or end them.",
+        ),
         "cursor" => (
             "has an open cursor",
             "Close the cursor and commit. A cursor WITH HOLD needs no snapshot after COMMIT.",
@@ -82,8 +90,18 @@ fn explain(kind: &str) -> (&'static str, &'static str) {
     }
 }
 
+/// A transaction that waits for a lock is a long one only if it was before it began to wait.
+fn classify<'a>(row: &'a Row, options: &DoctorArgs) -> &'a str {
+    let before_wait: Option<f64> = row.get("seconds_before_wait");
+    let was_long = before_wait > Some(options.max_age.as_secs_f64().max(1.0));
+    match row.get("kind") {
+        "long_transaction" if row.get("waits") && !was_long => LOCK_WAITER,
+        kind => kind,
+    }
+}
+
 fn holder(row: &Row, options: &DoctorArgs) -> ResourceHolder {
-    let (kind, gid): (&str, Option<String>) = (row.get("kind"), row.get("gid"));
+    let (kind, gid): (&str, Option<String>) = (classify(row, options), row.get("gid"));
     let (pid, age): (Option<i32>, Option<i32>) = (row.get("pid"), row.get("age"));
     let seconds: Option<f64> = row.get("seconds");
     let (mut object, fix) = match (&gid, pid.unwrap_or_default()) {
@@ -98,6 +116,11 @@ fn holder(row: &Row, options: &DoctorArgs) -> ResourceHolder {
     };
     if let Some(xid) = row.get::<_, Option<&str>>("xid") {
         object = format!("{object} (xid {xid})");
+    }
+    let label = object.clone();
+    // The findings about a waiting session share its object, so that `caused_by` finds either.
+    if let (LOCK_WAITER, Some(pid)) = (kind, pid) {
+        object = format!("pid {pid}");
     }
     let named = |column: &str| {
         Some(format!(
@@ -114,8 +137,9 @@ fn holder(row: &Row, options: &DoctorArgs) -> ResourceHolder {
             .into_iter()
             .filter_map(named),
     );
+    let facts = Vec::from_iter(facts).join(", ");
     let (activity, hint) = explain(kind);
-    let message = format!("{object} {activity}: {}", Vec::from_iter(facts).join(", "));
+    let message = format!("{label} {activity}: {facts}");
     let is_old = duration >= Some(options.max_age) || age >= Some(OLD_TRANSACTIONS);
     let mut finding = DoctorFinding {
         pid,
@@ -155,6 +179,7 @@ fn holder(row: &Row, options: &DoctorArgs) -> ResourceHolder {
     let is_local = row.get("local") || xid_age.is_some();
     ResourceHolder {
         finding,
+        facts,
         gid,
         xid_age,
         is_local,

@@ -4,7 +4,7 @@ WITH locks AS MATERIALIZED (SELECT * FROM pg_locks),
 blockers AS (SELECT DISTINCT unnest(pg_blocking_pids(pid)) AS pid FROM locks WHERE NOT granted),
 owners AS (
     SELECT pid, virtualtransaction, array_agg(transactionid) AS xids,
-           bool_or(NOT granted) AS waits,
+           bool_or(NOT granted) AS waits, min(waitstart) AS waits_since,
            array_agg(mode || ' on ' || relation::regclass ORDER BY mode, relation) FILTER (
                WHERE granted AND locktype = 'relation' AND d.datname = current_database()
                  AND mode NOT IN ('AccessShareLock', 'RowShareLock', 'RowExclusiveLock',
@@ -30,6 +30,7 @@ SELECT concat_ws(' ', a.pid, CASE WHEN k.standby THEN a.backend_xmin::text
            CASE WHEN k.standby AND current_setting('track_commit_timestamp')::bool
                 THEN pg_xact_commit_timestamp(a.backend_xmin) ELSE a.xact_start END
        )::float8 AS seconds,
+       extract(epoch FROM o.waits_since - a.xact_start)::float8 AS seconds_before_wait,
        k.standby OR a.datname IS NOT DISTINCT FROM current_database() AS local,
        coalesce(o.locks, '{}') AS locks, coalesce(o.waits, false) AS waits,
        coalesce(o.locks_tables, false) OR a.pid IN (TABLE blockers) AS has_locks
@@ -46,7 +47,7 @@ WHERE a.pid <> pg_backend_pid() AND coalesce(a.leader_pid, a.pid) = a.pid
 UNION ALL
 SELECT 'prepared ' || p.transaction, 'prepared_transaction', NULL, p.gid, p.owner, p.database, NULL,
        p.transaction::text, age(p.transaction), age(p.transaction),
-       extract(epoch FROM clock_timestamp() - p.prepared)::float8, p.database = current_database(),
-       coalesce(o.locks, '{}'), false, true
+       extract(epoch FROM clock_timestamp() - p.prepared)::float8, NULL,
+       p.database = current_database(), coalesce(o.locks, '{}'), false, true
 FROM pg_prepared_xacts p
 LEFT JOIN owners o ON o.pid IS NULL AND p.transaction = ANY (o.xids)

@@ -86,11 +86,9 @@ pub(super) async fn examine(
         (other.age_transactions.cmp(&one.age_transactions))
             .then(seconds(other).total_cmp(&seconds(one)))
     });
+    let waits = waits::read(&sql, &earlier, &mut holders).await;
+    let mut waits = report.checked("lock waits", waits)?;
     let effects = [
-        (
-            "lock waits",
-            waits::read(&sql, &earlier, &mut holders).await,
-        ),
         (
             "unusable indexes",
             indexes::unusable(&sql, &mut holders).await,
@@ -104,7 +102,9 @@ pub(super) async fn examine(
             holders::overflow(&sql, &mut holders).await,
         ),
     ];
+    waits::absorb_waiters(&mut holders, &mut waits);
     report.findings = holders.into_iter().map(|holder| holder.finding).collect();
+    report.findings.extend(waits);
     for (subject, found) in effects {
         let found = report.checked(subject, found)?;
         report.findings.extend(found);

@@ -3,7 +3,7 @@
 use tokio_postgres::{Client, Error, Row};
 
 use super::finding::{DoctorFinding, FindingLevel};
-use super::holders::ResourceHolder;
+use super::holders::{LOCK_WAITER, ResourceHolder};
 
 /// `pg_blocking_pids` reports a prepared transaction as 0, so its gid is found through its locks.
 /// Another role's progress row has no command, but only concurrent builds wait for a virtual xid.
@@ -62,6 +62,25 @@ pub(super) async fn read(
         }
     }
     Ok(findings)
+}
+
+/// Moves each holder that only waits into the finding about its wait, so that it is listed once.
+pub(super) fn absorb_waiters(holders: &mut Vec<ResourceHolder>, waits: &mut [DoctorFinding]) {
+    holders.retain_mut(|holder| {
+        let waiter = &mut holder.finding;
+        let wait = waits.iter_mut().find(|wait| wait.pid == waiter.pid);
+        let Some(wait) = wait.filter(|_| waiter.kind == LOCK_WAITER) else {
+            return true;
+        };
+        if !holder.facts.is_empty() {
+            wait.message = format!("{} ({})", wait.message, holder.facts);
+        }
+        wait.level = wait.level.max(waiter.level);
+        wait.age_transactions = waiter.age_transactions;
+        wait.holds.append(&mut waiter.holds);
+        wait.cost.append(&mut waiter.cost);
+        false
+    });
 }
 
 fn describe(row: &Row) -> DoctorFinding {
