@@ -88,7 +88,7 @@ async fn observe(pipeline: &Pipeline, subscriber: &Session) -> (u64, Duration) {
     for text in [
         " 1 changed, 0 missing, 0 extra",
         "aid=\"0\"",
-        "3 of 4 tables are equal",
+        "different: 1 of 4 tables",
     ] {
         verify.wait_for_log(text).await;
     }

@@ -49,6 +49,9 @@ pub(crate) struct VerifyArgs {
     /// Sessions that read each server
     #[arg(long, short, value_name = "N", default_value_t = JOBS, value_parser = at_most(64))]
     pub(crate) jobs: u64,
+    /// Also lists the tables that are equal, and all that are skipped
+    #[arg(long)]
+    pub(crate) verbose: bool,
     /// Keys to print for each table
     #[arg(long, value_name = "N", default_value_t = MAX_KEYS)]
     pub(crate) max_keys: usize,

@@ -18,6 +18,7 @@ mod row_writer;
 mod side;
 mod snapshot;
 mod standby;
+mod verdict;
 
 use std::process::ExitCode;
 

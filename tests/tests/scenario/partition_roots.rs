@@ -34,7 +34,11 @@ async fn mixed_publications_are_checked_and_verified_under_the_root() {
     pipeline.catch_up().await;
     assert_eq!(subscriber.value("SELECT sum(id) FROM root").await, "12");
     pipeline.run(&["check"]).await.expect(0);
-    let verified = pipeline.run(&["verify"]).await.expect(0).stdout;
+    let verified = pipeline
+        .run(&["verify", "--verbose"])
+        .await
+        .expect(0)
+        .stdout;
     assert!(verified.contains("equal     public.root"), "{verified}");
     assert!(!verified.contains("public.low"), "{verified}");
     pipeline.terminate().await;

@@ -432,7 +432,11 @@ mod long {
         bed.subscriber().await.run("UPDATE t SET n = 1").await;
         for (id, code, texts) in [
             (1, 7, [" 1 changed", "changed id=\"2\"", "two-way"]),
-            (2, 0, ["2 rows", "1 were in flight", "1 of 1 tables"]),
+            (
+                2,
+                0,
+                ["2 rows", "1 were in flight", "equal: 1 table, 2 rows"],
+            ),
         ] {
             let mut process = Process::start(&pipeline.config, &["verify"]);
             process.wait_for_log("changes in flight").await;

@@ -8,8 +8,10 @@ use super::align::ServerPair;
 use super::compare::{DifferenceKind, RowDifference, TableComparison};
 use super::plan::ComparisonPlan;
 use super::standby;
+use super::verdict::VerifyTotals;
 use crate::args::diagnosis::VerifyArgs;
 use crate::report::output::{self, line, printable};
+use crate::servers::copy_targets;
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -23,6 +25,9 @@ pub(super) enum VerifyStatus {
 }
 
 const SKIPPED: &str = "its publication omits INSERT, UPDATE or DELETE; --table compares it anyway";
+
+/// Up to this many skipped tables get a line each.
+const SKIPPED_SEPARATE_MAX: usize = 3;
 
 const TWO_WAY: &str = "This stream can be two-way (publisher.origin = \"none\"). A row \
     also differs while a stream lags that verify cannot observe, or if more than 20,000 are in \
@@ -88,6 +93,15 @@ impl VerifyOutcome {
                 columns.join(", ")
             )
         })
+    }
+
+    /// Whether the table is equal, and there is nothing else to say about it.
+    fn is_unremarkable(&self) -> bool {
+        self.status == VerifyStatus::Equal
+            && self.repaired == 0
+            && self.in_flight == 0
+            && !self.is_unmarked
+            && self.error.is_none()
     }
 
     fn json(&self, options: &VerifyArgs) -> Value {
@@ -177,7 +191,7 @@ impl VerifyOutcome {
 pub(super) fn print(pair: &ServerPair<'_>, tables: &[VerifyOutcome], lsn: Lsn) {
     let options = pair.options;
     let count = |status| tables.iter().filter(|table| table.status == status).count();
-    let (equal, different) = (count(VerifyStatus::Equal), count(VerifyStatus::Different));
+    let different = count(VerifyStatus::Different);
     let notes = [
         pair.is_two_way().then_some(TWO_WAY),
         pair.is_in_doubt.get().then_some(standby::NOTE),
@@ -195,13 +209,8 @@ pub(super) fn print(pair: &ServerPair<'_>, tables: &[VerifyOutcome], lsn: Lsn) {
             "tables": Value::from_iter(tables.iter().map(|table| table.json(options))),
         }));
     }
-    for table in tables {
-        table.print(options);
-    }
-    line(format_args!(
-        "{equal} of {} tables are equal at LSN {lsn}",
-        tables.len()
-    ));
+    line(VerifyTotals::of(tables).describe(lsn));
+    print_tables(tables, options);
     for note in &notes {
         line(note);
     }
@@ -213,6 +222,43 @@ pub(super) fn print(pair: &ServerPair<'_>, tables: &[VerifyOutcome], lsn: Lsn) {
             && one.narrowing_notes().next().is_none()
     }) {
         line("One run repairs about 100,000 rows of a table. Run it again, or use resync.");
+    }
+}
+
+/// Lists the tables that need attention, worst first, and counts the others.
+fn print_tables(tables: &[VerifyOutcome], options: &VerifyArgs) {
+    let mut listed = Vec::from_iter(tables);
+    listed.sort_by_key(|table| match table.status {
+        VerifyStatus::Different => 0,
+        VerifyStatus::Pending | VerifyStatus::Error => 1,
+        VerifyStatus::Skipped => 2,
+        VerifyStatus::Equal => 3,
+    });
+    if options.verbose {
+        return listed.iter().for_each(|table| table.print(options));
+    }
+    let (counted, mut listed): (Vec<_>, Vec<_>) =
+        listed.into_iter().partition(|one| one.is_unremarkable());
+    let is_skipped = |table: &&VerifyOutcome| table.status == VerifyStatus::Skipped;
+    let skipped = Vec::from_iter(tables.iter().filter(is_skipped).map(|table| &table.name));
+    let groups_skipped = skipped.len() > SKIPPED_SEPARATE_MAX;
+    listed.retain(|table| !(groups_skipped && is_skipped(table)));
+    listed.iter().for_each(|table| table.print(options));
+    if groups_skipped {
+        line(format_args!(
+            "skipped   {} tables whose publications omit INSERT, UPDATE or DELETE; --table \
+             compares them anyway: {}",
+            skipped.len(),
+            copy_targets::list(&skipped)
+        ));
+    }
+    // Otherwise the verdict has said it.
+    if !counted.is_empty() && counted.len() < tables.len() {
+        let totals = VerifyTotals::of(counted);
+        line(format_args!(
+            "equal     the rest: {}",
+            totals.describe_equal()
+        ));
     }
 }
 
