@@ -1,20 +1,20 @@
 //! `walbraid check`: tries every server, right and setting, and changes nothing.
 //!
 //! Producer and consumer each report what they need; a server that cannot be reached is one finding
-//! and the checks of the others go on. What `setup` makes is no error while the stream is not set
-//! up, and one from then on. The exit code is that of the first error.
+//! and the checks of the others go on. What `setup` always creates is no error while the stream is
+//! not set up, and one from then on. The exit code is that of the first error.
 
 mod access;
 mod backlog;
 mod copies;
 mod ddl;
 mod export;
+mod report;
 mod routing;
 mod sequences;
 
 use std::process::ExitCode;
 
-use serde_json::{Value, json};
 use walbraid_consumer::inspect::conflicts::is_two_way;
 use walbraid_consumer::inspect::trust;
 use walbraid_producer::{inspect, lane, slot, standing, topic};
@@ -23,8 +23,6 @@ use walbraid_schemas::{Stop, StopKind};
 
 use crate::args;
 use crate::config::Config;
-use crate::report::finding;
-use crate::report::output::{block, json as print_json, line};
 use crate::servers::conflicts;
 use crate::servers::fan_out;
 use crate::servers::out_of_sync;
@@ -90,7 +88,7 @@ pub(crate) async fn run(config: &Config, options: &args::CheckArgs) -> Result<Ex
         SetUp::Unknown => findings.iter_mut().for_each(perhaps_made_by_setup),
     }
     try_kafka(config, set_up, &mut findings).await;
-    report(&findings, set_up, options);
+    report::print(findings.clone(), set_up, options);
     let first = findings.iter().find_map(Finding::stop);
     Ok(first.map_or(ExitCode::SUCCESS, |stop| ExitCode::from(stop.exit_code())))
 }
@@ -303,32 +301,4 @@ fn slot_made_by_setup(finding: &mut Finding) {
     if finding.subject == "publisher: slot" && finding.stop().is_none() {
         finding.standing = Standing::Good(NOT_THERE.to_owned());
     }
-}
-
-fn report(findings: &[Finding], set_up: SetUp, options: &args::CheckArgs) {
-    let count = |wanted: fn(&Standing) -> bool| {
-        findings
-            .iter()
-            .filter(|finding| wanted(&finding.standing))
-            .count()
-    };
-    let errors = count(|standing| matches!(standing, Standing::Error(_)));
-    let warnings = count(|standing| matches!(standing, Standing::Warning { .. }));
-    if options.json {
-        let findings: Vec<Value> = findings.iter().map(finding::json).collect();
-        let set_up = matches!(set_up, SetUp::Yes | SetUp::Otherwise);
-        print_json(&json!({
-            "errors": errors, "warnings": warnings, "set_up": set_up, "findings": findings,
-        }));
-        return;
-    }
-    finding::entries(findings, options.verbose)
-        .iter()
-        .for_each(block);
-    let plural = |count, one: &str| format!("{count} {one}{}", if count == 1 { "" } else { "s" });
-    line(format_args!(
-        "{}, {}",
-        plural(errors, "error"),
-        plural(warnings, "warning")
-    ));
 }

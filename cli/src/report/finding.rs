@@ -37,6 +37,19 @@ pub(crate) fn entries(findings: &[Finding], verbose: bool) -> Vec<String> {
     groups.iter().map(|group| entry(group, verbose)).collect()
 }
 
+/// How many problems of a level the text reports. Findings that are printed as one count once.
+pub(crate) fn count_printed(findings: &[Finding], level: &str) -> usize {
+    let (mut ungrouped, mut sizes) = (0, HashMap::new());
+    for finding in findings.iter().filter(|one| one.level() == level) {
+        match &finding.group {
+            Some(group) => *sizes.entry((&group.subject, &group.summary)).or_insert(0) += 1,
+            None => ungrouped += 1,
+        }
+    }
+    let printed = |size: usize| if size > SEPARATE_MAX { 1 } else { size };
+    ungrouped + sizes.into_values().map(printed).sum::<usize>()
+}
+
 fn entry(group: &[&Finding], verbose: bool) -> String {
     let mut text = match summary(group) {
         Some(summary) if !verbose && group.len() > SEPARATE_MAX => summary,

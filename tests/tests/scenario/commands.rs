@@ -219,7 +219,10 @@ async fn check_is_content_with_a_good_place_and_changes_nothing() {
     bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let config = bed.write(&bed.config(), "walbraid");
     let checked = run(&config, &["check"]).await.expect(0).stdout;
-    assert!(checked.ends_with("0 errors, 0 warnings\n"), "{checked}");
+    assert!(
+        checked.starts_with("ready for setup: 0 errors, 0 warnings\n"),
+        "{checked}"
+    );
     let unlogged = "ALTER TABLE t SET UNLOGGED";
     bed.subscriber().await.run(unlogged).await;
     let checked = run(&config, &["check"]).await.expect(0).stdout;

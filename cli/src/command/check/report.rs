@@ -1,0 +1,79 @@
+//! Prints the result of `check`: the verdict, then errors, warnings and the checks that passed.
+//!
+//! Before `setup`, the text counts missing tables as work to do instead of as errors. They still
+//! fail the check, because only `--create-schema` creates them and nothing says that it is used.
+
+use serde_json::{Value, json};
+use walbraid_schemas::finding::{Finding, Standing};
+
+use crate::args::CheckArgs;
+use crate::report::finding;
+use crate::report::output::{self, block, line};
+use crate::servers::copy_targets;
+use crate::servers::subscriber::SetUp;
+
+/// The group of the consumer's findings about tables that the subscriber lacks.
+const MISSING_TABLES: &str = "published tables do not exist";
+const CREATE_SCHEMA: &str = "`walbraid setup --create-schema`";
+
+pub(super) fn print(mut findings: Vec<Finding>, set_up: SetUp, options: &CheckArgs) {
+    let is_before_setup = matches!(set_up, SetUp::No | SetUp::Begun);
+    let is_to_create = |finding: &Finding| {
+        let group = finding.group.as_ref();
+        is_before_setup && group.is_some_and(|group| group.summary == MISSING_TABLES)
+    };
+    for finding in findings.iter_mut().filter(|one| is_to_create(one)) {
+        if let Standing::Error(stop) = &mut finding.standing {
+            stop.hint = Some(format!(
+                "Run {CREATE_SCHEMA}, or list the table in consumer.exclude_tables."
+            ));
+        }
+    }
+    if options.json {
+        return output::json(&json!({
+            "errors": count(&findings, "error"),
+            "warnings": count(&findings, "warning"),
+            "set_up": matches!(set_up, SetUp::Yes | SetUp::Otherwise),
+            "findings": Value::from_iter(findings.iter().map(finding::json)),
+        }));
+    }
+    let (to_create, mut others): (Vec<_>, Vec<_>) = findings.into_iter().partition(is_to_create);
+    line(describe_verdict(&others, to_create.len(), is_before_setup));
+    if !to_create.is_empty() {
+        line(format_args!(
+            "missing  subscriber: {}; run {CREATE_SCHEMA}",
+            copy_targets::count(to_create.len())
+        ));
+    }
+    if options.verbose {
+        let groups = to_create.iter().filter_map(|one| one.group.as_ref());
+        groups.for_each(|group| line(format_args!("         {}", group.object)));
+    }
+    others.sort_by_key(|finding| match finding.standing {
+        Standing::Error(_) => 0,
+        Standing::Warning { .. } => 1,
+        Standing::Good(_) => 2,
+    });
+    let entries = finding::entries(&others, options.verbose);
+    entries.iter().for_each(block);
+}
+
+fn count(findings: &[Finding], level: &str) -> usize {
+    findings.iter().filter(|one| one.level() == level).count()
+}
+
+fn describe_verdict(findings: &[Finding], to_create: usize, is_before_setup: bool) -> String {
+    let [errors, warnings] =
+        ["error", "warning"].map(|level| match finding::count_printed(findings, level) {
+            1 => format!("1 {level}"),
+            number => format!("{number} {level}s"),
+        });
+    let tables = copy_targets::count(to_create);
+    match (count(findings, "error"), to_create) {
+        (0, 0) if is_before_setup => format!("ready for setup: {errors}, {warnings}"),
+        (0, 0) => format!("passed: {errors}, {warnings}"),
+        (0, _) => format!("not set up: {tables} to create; otherwise {errors}, {warnings}"),
+        (_, 0) => format!("failed: {errors}, {warnings}"),
+        (_, _) => format!("failed: {errors}, {warnings}, {tables} to create"),
+    }
+}
