@@ -13,6 +13,7 @@
 
 mod copies;
 mod export;
+mod progress_meter;
 
 use std::cell::OnceCell;
 use std::time::{Duration, SystemTime};
@@ -26,10 +27,12 @@ use walbraid_producer::{inspect, lane, slot};
 use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::{Body, Lsn, Stop, StopKind};
 
+use self::copies::CopyOutcome;
 use self::export::ExportWait;
 use crate::args;
 use crate::config::Config;
 use crate::report::output::line;
+use crate::servers::copy_targets::count;
 use crate::servers::ddl::running::RunningSchemaChange;
 use crate::servers::out_of_sync;
 use crate::servers::progress;
@@ -52,9 +55,9 @@ pub(crate) async fn run(config: &Config, options: &args::WaitArgs) -> Result<(),
     let deadline = options.timeout.map(|timeout| Instant::now() + timeout);
     let mut lsn = options.lsn;
     if config.lone_export().is_none() {
-        let reached = wait(config, options.lsn, options.timeout).await?;
-        out_of_sync::warn(config, options.lsn.is_none()).await;
-        line(format_args!("flushed {reached}"));
+        let (reached, copies) = catch_up(config, options.lsn, options.timeout).await?;
+        let marked = out_of_sync::warn(config, options.lsn.is_none()).await;
+        line(describe_success(reached, &copies, marked));
         lsn = Some(reached);
     }
     if let Some(export) = &config.export {
@@ -63,10 +66,38 @@ pub(crate) async fn run(config: &Config, options: &args::WaitArgs) -> Result<(),
             None => publisher_lsn(config).await?,
         };
         let waiting = ExportWait::new(config, export, lsn, options.lsn.is_none());
-        Box::pin(waiting.run(deadline)).await?;
-        line(format_args!("exported {lsn}"));
+        let caveat = match Box::pin(waiting.run(deadline)).await? {
+            0 => String::new(),
+            marked => format!(", but the events of {} may be incomplete", count(marked)),
+        };
+        line(format_args!(
+            "The export has caught up to LSN {lsn}{caveat}."
+        ));
     }
     Ok(())
+}
+
+/// The closing sentence. It mentions what is wrong although the wait has succeeded.
+fn describe_success(lsn: Lsn, copies: &CopyOutcome, marked: usize) -> String {
+    let mut caveats = Vec::new();
+    match marked {
+        0 => {}
+        1 => caveats.push("1 table is out of sync".to_owned()),
+        _ => caveats.push(format!("{marked} tables are out of sync")),
+    }
+    match copies.failed_statements {
+        0 => {}
+        1 => caveats.push("1 index or constraint statement failed".to_owned()),
+        failed => caveats.push(format!("{failed} index or constraint statements failed")),
+    }
+    let rest = if !caveats.is_empty() {
+        format!(", but {}", caveats.join(" and "))
+    } else if copies.was_awaited {
+        ", and all table copies and index builds are finished".to_owned()
+    } else {
+        String::new()
+    };
+    format!("The subscriber has caught up to LSN {lsn}{rest}.")
 }
 
 /// Waits until every lane has flushed `lsn` (default: where the publisher's WAL is now).
@@ -75,13 +106,20 @@ pub(crate) async fn wait(
     lsn: Option<Lsn>,
     timeout: Option<Duration>,
 ) -> Result<Lsn, Stop> {
+    Ok(catch_up(config, lsn, timeout).await?.0)
+}
+
+async fn catch_up(
+    config: &Config,
+    lsn: Option<Lsn>,
+    timeout: Option<Duration>,
+) -> Result<(Lsn, CopyOutcome), Stop> {
     let waiting = OnceCell::new();
     let reached = async {
         let subscriber = session::subscriber(config, "walbraid wait").await?;
         let begun = CatchUpWait::begin(config, &subscriber, lsn).await?;
         let waiting = waiting.get_or_init(|| begun);
-        waiting.until_reached(subscriber).await?;
-        Ok(waiting.lsn)
+        Ok((waiting.lsn, waiting.until_reached(subscriber).await?))
     };
     let Some(timeout) = timeout else {
         return reached.await;
@@ -170,7 +208,7 @@ impl<'a> CatchUpWait<'a> {
         })
     }
 
-    async fn until_reached(&self, subscriber: Session) -> Result<(), Stop> {
+    async fn until_reached(&self, subscriber: Session) -> Result<CopyOutcome, Stop> {
         let mut session = Some(subscriber);
         let mut copies = copies::CopyWait::new(self.config, self.inventory.as_ref());
         let old_rows_end = Instant::now() + Duration::from_millis(ROW_AGE_MS);
@@ -198,7 +236,7 @@ impl<'a> CatchUpWait<'a> {
                     let counts = |lsn: &Lsn| *lsn >= self.lsn && !self.discarded.contains(lsn);
                     let is_reached = lanes.iter().all(|(_, reached)| counts(reached));
                     if copies.poll(&subscriber, is_reached).await? {
-                        return Ok(());
+                        return Ok(copies.outcome());
                     }
                     if !is_reached && std::mem::take(&mut may_be_asleep) {
                         warn_of_idle_producer();
@@ -339,7 +377,8 @@ impl<'a> CatchUpWait<'a> {
             self.lsn,
             timeout.as_secs_f64()
         );
-        let stop = Stop::new(StopKind::WaitTimedOut, message);
+        let mut stop = Stop::new(StopKind::WaitTimedOut, message)
+            .hint("Raise --timeout, or run `walbraid status` to see what holds the stream up.");
         let Some(lanes) = self.last_look().await else {
             return stop.detail("The subscriber does not respond.");
         };
@@ -351,7 +390,16 @@ impl<'a> CatchUpWait<'a> {
             .map(|(row, reached)| format!("Lane {} is at {reached}.", row.lane))
             .collect();
         detail.extend(self.describe_schema_change().await);
-        detail.extend(copies::unfinished(self.config).await);
+        let pending = copies::PendingCopies::read(self.config, self.inventory.clone()).await;
+        let is_reached = |lsn: &Lsn| *lsn >= self.lsn && !self.discarded.contains(lsn);
+        if let Some(awaited) = pending.awaited
+            && lanes.iter().all(|(_, reached)| is_reached(reached))
+        {
+            let seconds = timeout.as_secs_f64();
+            stop.message =
+                format!("stream \"{name}\" has not finished {awaited} within {seconds} s");
+        }
+        detail.extend(pending.details);
         match self.last_words().await {
             Err(stop) => return stop,
             Ok(ProducerEvidence::Nothing(why)) => {
@@ -389,6 +437,28 @@ fn because(message: String, reason: Reason) -> Stop {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_closing_sentence_does_not_hide_what_is_wrong() {
+        let check = |was_awaited, failed_statements, marked, rest: &str| {
+            let copies = CopyOutcome {
+                was_awaited,
+                failed_statements,
+            };
+            let expected = format!("The subscriber has caught up to LSN 0/10{rest}");
+            assert_eq!(describe_success(Lsn(16), &copies, marked), expected);
+        };
+        check(false, 0, 0, ".");
+        check(
+            true,
+            0,
+            0,
+            ", and all table copies and index builds are finished.",
+        );
+        check(true, 0, 1, ", but 1 table is out of sync.");
+        let both = ", but 2 tables are out of sync and 1 index or constraint statement failed.";
+        check(true, 1, 2, both);
+    }
 
     #[test]
     fn a_stop_is_told_with_what_helps_it() {

@@ -3,6 +3,7 @@
 //! The producer polls the publisher's catalog, so a mark arrives a moment after the DDL, and not at
 //! all while a process is down. These commands therefore also compare the catalog themselves.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -70,7 +71,8 @@ pub(crate) async fn read(config: &Config, subscriber: &Session) -> Result<Vec<Ma
 }
 
 /// Logs a warning for each mark, including those on their way if `ask_publisher` is set.
-pub(crate) async fn warn(config: &Config, ask_publisher: bool) {
+/// Returns the number of marked tables that it found.
+pub(crate) async fn warn(config: &Config, ask_publisher: bool) -> usize {
     let unchecked = |why: &str| tracing::warn!("could not check that tables are in sync: {why}");
     let found = async {
         let subscriber = session::subscriber(config, "walbraid wait").await?;
@@ -87,19 +89,21 @@ pub(crate) async fn warn(config: &Config, ask_publisher: bool) {
     };
     match tokio::time::timeout(LIMIT, found).await {
         Ok(Ok(Some(marks))) => {
-            for mark in marks {
+            for mark in &marks {
                 tracing::warn!(hint = REPAIR_HINT, "{mark}");
             }
+            return BTreeSet::from_iter(marks.iter().map(|mark| &mark.table)).len();
         }
         Ok(Ok(None)) => tracing::warn!(hint = UPGRADE_HINT, "{UNAVAILABLE}"),
         Ok(Err(stop)) => unchecked(&stop.message),
         Err(_) => unchecked("a server did not respond"),
     }
+    0
 }
 
 /// The stored marks, and those that `inventory` implies and that are not stored within `patience`.
 /// `None` if the subscriber's schema cannot store marks.
-async fn collect(
+pub(crate) async fn collect(
     config: &Config,
     subscriber: &Session,
     inventory: Option<Inventory>,

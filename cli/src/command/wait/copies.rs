@@ -4,7 +4,7 @@
 //! publisher's catalog, a mark, and a copy. They are read in that order, so that a table that moves
 //! on between two reads is not missed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -13,9 +13,11 @@ use walbraid_consumer::{marks, table_sync};
 use walbraid_schemas::inventory::{Inventory, TableName};
 use walbraid_schemas::{Stop, StopKind};
 
+use super::progress_meter::ProgressMeter;
 use crate::config::Config;
 use crate::report::bar::TerminalBar;
 use crate::servers::copy_progress::{CopyProgress, describe};
+use crate::servers::copy_targets::list;
 use crate::servers::session::{self, Session};
 use crate::servers::{out_of_sync, refusal};
 
@@ -24,6 +26,24 @@ const POLL: Duration = Duration::from_millis(250);
 const CATALOG_DELAY_MAX: Duration = Duration::from_secs(90);
 /// A copy that has failed this often, and once during the wait, ends the wait.
 const FAILURES_MAX: u32 = 3;
+/// How many marks a timeout describes with their reason.
+const MARKS_DESCRIBED_MAX: usize = 3;
+
+/// What a successful wait has seen of copies and their deferred statements.
+pub(super) struct CopyOutcome {
+    /// Some were unfinished during the wait.
+    pub(super) was_awaited: bool,
+    pub(super) failed_statements: usize,
+}
+
+/// The copies and marks that are left when a wait times out.
+#[derive(Default)]
+pub(super) struct PendingCopies {
+    /// What the wait needs besides the lanes, such as "the copy of public.t".
+    pub(super) awaited: Option<String>,
+    /// Sentences about the copies and the marked tables.
+    pub(super) details: Vec<String>,
+}
 
 pub(super) struct CopyWait<'a> {
     config: &'a Config,
@@ -34,6 +54,8 @@ pub(super) struct CopyWait<'a> {
     next_read: Instant,
     /// The tables seen unfinished during this wait, each with its failures before the wait.
     awaited: BTreeMap<TableName, u32>,
+    failed_statements: usize,
+    meter: ProgressMeter,
     bar: TerminalBar,
 }
 
@@ -49,20 +71,63 @@ pub(super) async fn inventory(config: &Config) -> Result<Option<Inventory>, Stop
     )
 }
 
-/// A sentence about the copies that are still running, if there are any.
-pub(super) async fn unfinished(config: &Config) -> Option<String> {
-    let read = async {
-        let subscriber = session::subscriber(config, "walbraid wait").await?;
-        CopyProgress::read(&subscriber, &config.stream).await
-    };
-    let progress = tokio::time::timeout(refusal::PATIENCE, read)
-        .await
-        .ok()?
-        .ok()?;
-    Some(format!(
-        "Table copies are not finished: {}.",
-        remaining(&progress)?
-    ))
+impl PendingCopies {
+    /// Finds nothing if the subscriber does not respond.
+    pub(super) async fn read(config: &Config, inventory: Option<Inventory>) -> Self {
+        let read = async {
+            let subscriber = session::subscriber(config, "walbraid wait").await.ok()?;
+            let progress = CopyProgress::read(&subscriber, &config.stream).await.ok()?;
+            let marks = out_of_sync::collect(config, &subscriber, inventory, Duration::ZERO).await;
+            Some(Self::describe(
+                config,
+                &progress,
+                marks.ok().flatten().unwrap_or_default(),
+            ))
+        };
+        let found = tokio::time::timeout(refusal::PATIENCE, read).await;
+        found.ok().flatten().unwrap_or_default()
+    }
+
+    fn describe(config: &Config, progress: &CopyProgress, mut marks: Vec<marks::Mark>) -> Self {
+        let is_due = |mark: &marks::Mark| {
+            table_sync::is_copied_automatically(mark, &config.consumer_options)
+        };
+        let unfinished = progress.unfinished();
+        let mut tables = BTreeSet::from_iter(unfinished.iter().map(|one| &one.table));
+        // The first copy of a table has a mark, which says nothing more than the copy does.
+        marks.sort_by_key(|mark| (tables.contains(&mark.table), !is_due(mark)));
+        tables.extend(
+            marks
+                .iter()
+                .filter(|mark| is_due(mark))
+                .map(|mark| &mark.table),
+        );
+        let awaited = match (tables.first(), tables.len()) {
+            (Some(table), 1) => Some(format!("the copy of table {table}")),
+            (Some(_), number) => Some(format!("the copies of {number} tables")),
+            (None, _) => (progress.statements_left() > 0).then(|| "its index builds".to_owned()),
+        };
+        let copies = remaining(progress);
+        let mut details =
+            Vec::from_iter(copies.map(|text| format!("Table copies are not finished: {text}.")));
+        let (described, others) = marks.split_at(marks.len().min(MARKS_DESCRIBED_MAX));
+        for mark in described {
+            let (table, reason) = (&mark.table, &mark.reason);
+            let copy = if is_due(mark) {
+                " and waits for a copy"
+            } else {
+                ""
+            };
+            details.push(format!(
+                "Table {table} is marked out of sync{copy}: {reason}."
+            ));
+        }
+        let others = Vec::from_iter(BTreeSet::from_iter(others.iter().map(|mark| &mark.table)));
+        if !others.is_empty() {
+            details.push(format!("Also marked: {}.", list(&others)));
+        }
+        Self { awaited, details }
+    }
 }
 
 fn remaining(progress: &CopyProgress) -> Option<String> {
@@ -80,7 +145,16 @@ impl<'a> CopyWait<'a> {
             reached_at: None,
             next_read: Instant::now(),
             awaited: BTreeMap::new(),
-            bar: TerminalBar::new("copying"),
+            failed_statements: 0,
+            meter: ProgressMeter::default(),
+            bar: TerminalBar::new("wait"),
+        }
+    }
+
+    pub(super) fn outcome(&self) -> CopyOutcome {
+        CopyOutcome {
+            was_awaited: self.meter.has_seen_work(),
+            failed_statements: self.failed_statements,
         }
     }
 
@@ -121,6 +195,7 @@ impl<'a> CopyWait<'a> {
         }
         for failure in progress.failed_statements() {
             self.bar.suspend(|| tracing::warn!("{failure}"));
+            self.failed_statements += 1;
         }
         Ok(true)
     }
@@ -146,9 +221,6 @@ impl<'a> CopyWait<'a> {
 
     /// Returns whether work is left. Fails if a copy keeps failing.
     fn show(&mut self, progress: &CopyProgress) -> Result<bool, Stop> {
-        let Some(message) = remaining(progress) else {
-            return Ok(false);
-        };
         for one in progress.unfinished() {
             let before = *self
                 .awaited
@@ -166,16 +238,10 @@ impl<'a> CopyWait<'a> {
                     .hint("Fix the cause. The consumer keeps retrying the copy."));
             }
         }
-        let (mut done, mut total) = (0, 0);
-        for one in progress
-            .tables
-            .iter()
-            .filter(|one| self.awaited.contains_key(&one.table))
-        {
-            done += one.rows;
-            total += one.rows_total.unwrap_or_default().max(one.rows);
+        let (percent, message) = self.meter.update(progress);
+        if self.meter.has_seen_work() {
+            self.bar.show(percent, 100, &message);
         }
-        self.bar.show(done, total, &message);
-        Ok(true)
+        Ok(remaining(progress).is_some())
     }
 }

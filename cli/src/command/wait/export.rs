@@ -51,8 +51,8 @@ impl<'a> ExportWait<'a> {
         }
     }
 
-    /// Waits, and then warns of marked tables.
-    pub(super) async fn run(mut self, deadline: Option<Instant>) -> Result<(), Stop> {
+    /// Waits, and then warns of marked tables and returns their number.
+    pub(super) async fn run(mut self, deadline: Option<Instant>) -> Result<usize, Stop> {
         match deadline {
             Some(deadline) => match timeout_at(deadline, self.await_export()).await {
                 Ok(reached) => reached?,
@@ -63,7 +63,7 @@ impl<'a> ExportWait<'a> {
         for (_, mark) in describe_marks(&self.status) {
             tracing::warn!(hint = mark.hint, "{}", mark.message);
         }
-        Ok(())
+        Ok(describe_marks(&self.status).count())
     }
 
     async fn await_export(&mut self) -> Result<(), Stop> {
@@ -165,10 +165,19 @@ impl<'a> ExportWait<'a> {
             None => "Its state topic does not exist, or was not read in time.".to_owned(),
         }];
         let tables = self.status.tables.iter();
-        if let pending @ 1.. = tables.filter(|table| table.copied_rows.is_some()).count() {
+        let pending = tables.filter(|table| table.copied_rows.is_some());
+        let pending = Vec::from_iter(pending.map(|table| &table.name));
+        if !pending.is_empty() {
+            let (tables, names) = (count(pending.len()), list(&pending));
             detail.push(format!(
-                "It waits for the existing rows of {}.",
-                count(pending)
+                "It waits for the existing rows of {tables}: {names}."
+            ));
+        }
+        let marked = Vec::from_iter(describe_marks(&self.status).map(|(name, _)| name));
+        if !marked.is_empty() {
+            detail.push(format!(
+                "The events of {} may be incomplete.",
+                list(&marked)
             ));
         }
         detail.extend(
