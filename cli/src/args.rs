@@ -6,6 +6,7 @@
 mod conflicts;
 pub(crate) mod diagnosis;
 mod export;
+pub(crate) mod help;
 pub(crate) mod install;
 pub(crate) mod schema;
 mod status;
@@ -26,6 +27,7 @@ pub(crate) use self::status::StatusArgs;
 /// commit order.
 #[derive(Debug, Parser)]
 #[command(name = "walbraid", version, max_term_width = 100)]
+#[command(help_template = help::overview(), mut_subcommands = help::add_examples)]
 pub(crate) struct CommandLine {
     /// What to do.
     #[command(subcommand)]
@@ -72,7 +74,7 @@ pub(crate) enum LogFormat {
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum CliCommand {
-    /// Writes a configuration file and prints the SQL that grants the privileges
+    /// Writes a configuration file and each server's SQL
     Init(install::InitArgs),
     /// Creates the replication slot, the topic and the walbraid schema; safe to rerun
     Setup(SetupArgs),
