@@ -1,13 +1,6 @@
 # The whole pipeline in containers: two PostgreSQL servers, Kafka, a Schema Registry, the producer,
 # two consumers that share four partitions, an exporter, and the demo's shop with its rows and load.
-#
-#   docker compose --file compose/compose.yaml up --build
-#   docker compose --file compose/compose.yaml up --detach --no-deps --scale consumer=4 consumer
-#   docker compose --file compose/compose.yaml exec producer walbraid status --config /walbraid.toml
-#   docker compose --file compose/compose.yaml down --volumes
-#
-# With `--profile monitoring` before `up`, and before `down`, there are Prometheus with the alerts of
-# monitoring/ (http://localhost:9090/alerts) and Grafana with its dashboard (http://localhost:3000/d/walbraid).
+# README.md has the commands and the addresses.
 version: "3.8"
 
 x-postgres: &postgres
@@ -130,6 +123,14 @@ services:
   exporter:
     <<: *process
     command: ["export", "--config", "/walbraid.toml"]
+    depends_on:
+      setup:
+        condition: service_completed_successfully
+  # The page of the whole stream. It stays up when the processes above stop.
+  status:
+    <<: *process
+    command: ["status", "--config", "/walbraid.toml", "--listen", "0.0.0.0:9464"]
+    ports: ["127.0.0.1:9465:9464"]
     depends_on:
       setup:
         condition: service_completed_successfully
