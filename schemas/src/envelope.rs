@@ -13,17 +13,17 @@
 
 mod change_datum;
 mod codec;
-mod form;
+mod reader;
 mod version;
+mod writer;
 
 use bytes::Bytes;
 
 pub use change_datum::{ChangeDatum, LargeChange, SHARED_BYTES_MIN};
-pub use codec::{
-    DecodeError, EncodeError, SCHEMA, decode_change, decode_with_lanes, encode, encode_with_lanes,
-};
+pub use codec::{EncodeError, SCHEMA, decode_change, decode_with_lanes, encode, encode_with_lanes};
 pub use version::{Version, decode};
 
+pub use crate::datum::DecodeError;
 use crate::{Incarnation, Lsn, Notice};
 
 /// `claim_offset` of a record that was written under no claim (setup's first heartbeat), and of

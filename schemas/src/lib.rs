@@ -9,6 +9,7 @@
 
 pub mod backoff;
 pub mod chain;
+mod datum;
 pub mod ddl;
 pub mod envelope;
 pub mod finding;

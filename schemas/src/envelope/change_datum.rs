@@ -4,11 +4,11 @@
 //! from here, so that a row is not held twice while they are written.
 
 use std::collections::VecDeque;
-use std::io::{self, Write};
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::{Change, EncodeError, OldKind, codec};
+use super::writer::write_change;
+use super::{Change, EncodeError, OldKind};
 use crate::varint;
 
 /// What has fewer bytes is copied: that costs less than a piece of its own.
@@ -24,21 +24,20 @@ pub struct ChangeDatum {
 impl ChangeDatum {
     /// The datum of `change`; [`super::decode_change`] reads it.
     pub fn of(change: &Change) -> Result<Self, EncodeError> {
-        let shared = match change {
-            Change::Insert { new, .. } => [Some(new), None],
-            Change::Update { old, new, .. } => [old.as_ref().map(|old| &old.row), Some(new)],
-            Change::Delete { old, .. } => [Some(&old.row), None],
-            Change::Truncate { .. } => [None, None],
-            Change::Message { content, .. } => [Some(content), None],
-        };
-        let mut writer = ChangeWriter {
-            shared,
-            written: Self::default(),
-            open: Vec::new(),
-        };
-        codec::write_change(change, &mut writer)?;
-        writer.close();
-        Ok(writer.written)
+        let (mut datum, mut open) = (Self::default(), Vec::new());
+        write_change(change, &mut open, |row, open| {
+            varint::write(row.len() as i64, open);
+            if row.len() < SHARED_BYTES_MIN {
+                open.extend_from_slice(row);
+            } else {
+                datum.push(std::mem::take(open).into());
+                datum.push(row.clone());
+            }
+        });
+        if !open.is_empty() {
+            datum.push(open.into());
+        }
+        Ok(datum)
     }
 
     /// Adds bytes at the end, which share their memory.
@@ -97,11 +96,7 @@ pub enum LargeChange {
 impl LargeChange {
     /// The same datum as that of a [`Change`]; `table` is the index into [`super::Part::tables`].
     pub fn into_datum(self, table: u32) -> ChangeDatum {
-        let mut writer = ChangeWriter {
-            shared: [None, None],
-            written: ChangeDatum::default(),
-            open: Vec::new(),
-        };
+        let mut writer = ChangeWriter::default();
         match self {
             Self::Insert(new) => {
                 writer.begin(0, table);
@@ -125,15 +120,14 @@ impl LargeChange {
     }
 }
 
-/// What a change is written to. A write of a whole row becomes a piece, whatever lies between is
-/// gathered.
-struct ChangeWriter<'a> {
-    shared: [Option<&'a Bytes>; 2],
+/// Gathers the bytes between the pieces of rows.
+#[derive(Default)]
+struct ChangeWriter {
     written: ChangeDatum,
     open: Vec<u8>,
 }
 
-impl ChangeWriter<'_> {
+impl ChangeWriter {
     /// The branch of the change's union, and its table.
     fn begin(&mut self, branch: i64, table: u32) {
         self.number(branch);
@@ -145,10 +139,7 @@ impl ChangeWriter<'_> {
     }
 
     fn old_row(&mut self, kind: OldKind, old: ChangeDatum) {
-        self.number(match kind {
-            OldKind::Key => 0,
-            OldKind::Full => 1,
-        });
+        self.number(kind as i64);
         self.row(old);
     }
 
@@ -167,29 +158,11 @@ impl ChangeWriter<'_> {
     }
 }
 
-impl Write for ChangeWriter<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let is_whole = |row: &&Bytes| std::ptr::eq(&row[..], bytes);
-        let row = self.shared.into_iter().flatten().find(is_whole);
-        match row.filter(|row| row.len() >= SHARED_BYTES_MIN) {
-            Some(row) => {
-                self.close();
-                self.written.push(row.clone());
-            }
-            None => self.open.extend_from_slice(bytes),
-        }
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::{OldKind, OldTuple};
     use super::*;
+    use crate::datum::write_bytes;
 
     #[test]
     fn rows_in_pieces_make_the_same_datum() {
@@ -228,7 +201,7 @@ mod tests {
             ),
         ] {
             let mut datum = Vec::new();
-            assert_eq!(codec::write_change(&change, &mut datum), Ok(()));
+            write_change(&change, &mut datum, |row, out| write_bytes(row, out));
             assert_eq!(large.into_datum(table).take(10_000), datum, "{change:?}");
         }
     }
@@ -251,7 +224,7 @@ mod tests {
             (update(large, 3 * large), 4),
         ] {
             let mut datum = Vec::new();
-            assert_eq!(codec::write_change(&change, &mut datum), Ok(()));
+            write_change(&change, &mut datum, |row, out| write_bytes(row, out));
             for step in [7, 1000, large, 10 * large] {
                 let mut pieces = ChangeDatum::of(&change).unwrap_or_default();
                 assert_eq!(pieces.len(), datum.len());

@@ -1,17 +1,16 @@
-//! The envelope as Avro bytes: serde between bytes and the structs of [`super::form`].
+//! The envelope as Avro bytes.
 //!
 //! A change that stands alone (a [`super::Fragment`]'s content) has the same bytes as inside the
 //! `changes` array: it is a datum of that array's item type.
 
-use std::io::{BufRead, Write};
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
-use serde_avro_fast::de::{DeserializerConfig, DeserializerState, read::SliceRead};
 
-use super::form::{ChangeForm, EnvelopeForm};
-use super::{Change, Envelope};
+use super::reader::{read_change, read_envelope};
+use super::writer::write_envelope;
+use super::{Change, DecodeError, Envelope};
+use crate::datum::DatumReader;
 use crate::lanes::{self, LaneInfo};
 
 /// The envelope's Avro schema, as it is registered under `<topic>-value`.
@@ -24,28 +23,6 @@ pub(super) static SCHEMA_V2: LazyLock<String> = LazyLock::new(|| {
     format!(r#"{fields}, {{"name": "lanes", "type": ["null", {info}], "default": null}}]{end}"#)
 });
 
-static ENVELOPE: LazyLock<serde_avro_fast::Schema> = LazyLock::new(|| parse(SCHEMA));
-static CHANGE: LazyLock<serde_avro_fast::Schema> = LazyLock::new(|| parse(&change_schema()));
-
-/// Why a record cannot be read.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum DecodeError {
-    /// The bytes are no datum of the schema.
-    #[error("invalid Avro datum: {0}")]
-    Datum(String),
-    /// Bytes are left behind the datum.
-    #[error("{0} bytes remain after the Avro datum")]
-    TrailingBytes(usize),
-    /// A number is outside the range of its PostgreSQL type.
-    #[error("field \"{field}\" is out of range: {value}")]
-    OutOfRange {
-        /// The field.
-        field: &'static str,
-        /// What it held.
-        value: i64,
-    },
-}
-
 /// Why a record cannot be written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot encode Avro datum: {0}")]
@@ -53,12 +30,8 @@ pub struct EncodeError(String);
 
 /// Appends the envelope's Avro datum to `out`.
 pub fn encode(envelope: &Envelope, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-    let start = out.len();
-    let written = write(&EnvelopeForm::of(envelope), &ENVELOPE, &mut *out);
-    if written.is_err() {
-        out.truncate(start);
-    }
-    written
+    write_envelope(envelope, out);
+    Ok(())
 }
 
 /// Like [`encode`], but writes version 2 if there is `info`.
@@ -76,12 +49,13 @@ pub fn encode_with_lanes(
 
 /// Decodes an envelope of any version, with the lane information that version 2 adds.
 pub fn decode_with_lanes(datum: &Bytes) -> Result<(Envelope, Option<LaneInfo>), DecodeError> {
-    let (form, rest) = read_prefix::<EnvelopeForm<'_>>(datum, &ENVELOPE)?;
-    let info = match rest.len() {
+    let mut input = DatumReader { rest: datum };
+    let envelope = read_envelope(&mut input, datum)?;
+    let info = match input.rest.len() {
         0 => None,
-        left => Some(lanes::codec::read(rest).ok_or(DecodeError::TrailingBytes(left))?),
+        left => Some(lanes::codec::read(input.rest).ok_or(DecodeError::TrailingBytes(left))?),
     };
-    Ok((form.into_envelope(datum)?, info))
+    Ok((envelope, info))
 }
 
 /// Reads a version 2 envelope without its lane information.
@@ -94,84 +68,14 @@ pub(super) fn decode_v2(datum: &Bytes) -> Result<Envelope, DecodeError> {
 
 /// Reads a version 1 envelope from its Avro datum. Rows share `datum`'s allocation.
 pub(super) fn decode_v1(datum: &Bytes) -> Result<Envelope, DecodeError> {
-    read::<EnvelopeForm<'_>>(datum, &ENVELOPE)?.into_envelope(datum)
-}
-
-/// Writes the Avro datum of one change.
-pub(super) fn write_change(change: &Change, out: impl Write) -> Result<(), EncodeError> {
-    write(&ChangeForm::of(change), &CHANGE, out)
+    let mut input = DatumReader { rest: datum };
+    let envelope = read_envelope(&mut input, datum)?;
+    input.finish().map(|()| envelope)
 }
 
 /// Reads one change from its Avro datum: what [`super::Fragment`]s make when joined.
 pub fn decode_change(datum: &Bytes) -> Result<Change, DecodeError> {
-    read::<ChangeForm<'_>>(datum, &CHANGE)?.into_change(datum)
-}
-
-fn parse(text: &str) -> serde_avro_fast::Schema {
-    match text.parse() {
-        Ok(schema) => schema,
-        Err(error) => panic!("the built-in envelope schema is invalid: {error}"),
-    }
-}
-
-/// The item type of `changes`, cut out of the envelope's schema.
-fn change_schema() -> String {
-    use serde_json::Value;
-    let field = |record: &Value, name: &str| {
-        let mut fields = record["fields"].as_array().into_iter().flatten();
-        fields
-            .find(|field| field["name"] == name)
-            .map(|field| field["type"].clone())
-    };
-    let envelope: Value = serde_json::from_str(SCHEMA).unwrap_or_default();
-    let bodies = field(&envelope, "body").unwrap_or_default();
-    let part = bodies
-        .as_array()
-        .into_iter()
-        .flatten()
-        .find(|body| body["name"] == "Part");
-    let changes = part
-        .and_then(|part| field(part, "changes"))
-        .unwrap_or_default();
-    let mut items = changes["items"].clone();
-    for record in items.as_array_mut().into_iter().flatten() {
-        record["namespace"] = envelope["namespace"].clone();
-    }
-    items.to_string()
-}
-
-fn write<T: Serialize>(
-    form: &T,
-    schema: &serde_avro_fast::Schema,
-    out: impl Write,
-) -> Result<(), EncodeError> {
-    let mut config = serde_avro_fast::ser::SerializerConfig::new(schema);
-    serde_avro_fast::to_datum(form, out, &mut config)
-        .map(|_| ())
-        .map_err(|error| EncodeError(error.to_string()))
-}
-
-fn read<'a, T: Deserialize<'a>>(
-    datum: &'a [u8],
-    schema: &serde_avro_fast::Schema,
-) -> Result<T, DecodeError> {
-    match read_prefix(datum, schema)? {
-        (form, []) => Ok(form),
-        (_, rest) => Err(DecodeError::TrailingBytes(rest.len())),
-    }
-}
-
-/// Reads a datum from the start of `datum`, and returns it with the remaining bytes.
-fn read_prefix<'a, T: Deserialize<'a>>(
-    datum: &'a [u8],
-    schema: &serde_avro_fast::Schema,
-) -> Result<(T, &'a [u8]), DecodeError> {
-    let mut config = DeserializerConfig::new(schema);
-    // Every item of every array takes at least a byte.
-    config.max_seq_size = datum.len();
-    let mut state = DeserializerState::with_config(SliceRead::new(datum), config);
-    let form = T::deserialize(state.deserializer())
-        .map_err(|error| DecodeError::Datum(error.to_string()))?;
-    let left = state.into_reader().fill_buf().map_or(0, <[u8]>::len);
-    Ok((form, datum.get(datum.len() - left..).unwrap_or_default()))
+    let mut input = DatumReader { rest: datum };
+    let change = read_change(&mut input, datum)?;
+    input.finish().map(|()| change)
 }
