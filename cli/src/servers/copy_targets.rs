@@ -203,7 +203,8 @@ pub(crate) async fn require_empty(subscriber: &Session, tables: &[TableName]) ->
     Err(Stop::new(StopKind::Usage, message)
         .detail("With snapshot.mode = \"initial\", the target tables must be empty.")
         .hint(
-            "Empty the tables, or list them in \"consumer.exclude_tables\". To replace their rows, \
+            "To keep the rows, move them elsewhere or list the tables in \
+             \"consumer.exclude_tables\". To replace them, empty the tables, or \
              run \"walbraid setup --set snapshot.mode=never\" and then \"walbraid resync --all\".",
         ))
 }

@@ -153,8 +153,8 @@ impl RecoveryAction {
             .await
             .map_err(|failure| unfinished(failure.into_stop()))?;
         line(format_args!(
-            "stream \"{}\" restarts at {} (incarnation {})",
-            new.name, new.start_lsn, new.incarnation
+            "stream \"{}\" restarts at {}",
+            new.name, new.start_lsn
         ));
         line("start the producer and the consumer if they are not running");
         Ok(())

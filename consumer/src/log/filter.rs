@@ -92,9 +92,11 @@ impl StreamRecordFilter {
         let (own, _) = self.own.as_ref()?;
         let (first, end) = ends()?;
         (first >= self.absent_from && offset + 1 >= end).then(|| {
-            let message = format!("the topic holds only records of incarnation {other}");
+            let message = "the topic holds only records of another setup of the stream";
             Stop::new(StopKind::Incarnation, message)
-                .detail(format!("The subscriber follows incarnation {own}."))
+                .detail(format!(
+                    "They belong to incarnation {other}. The subscriber follows incarnation {own}."
+                ))
                 .hint(format!(
                     "Check \"kafka.topic\". If it is correct: {RECREATE_STREAM}"
                 ))

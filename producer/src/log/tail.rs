@@ -241,10 +241,10 @@ pub(crate) fn previous_end_lsn(
         (Some(previous_end_lsn), _) => Ok(previous_end_lsn),
         (None, Some(other)) => Err(Stop::new(
             StopKind::Incarnation,
-            format!("slot \"{slot}\" belongs to incarnation {other} of the stream"),
+            format!("slot \"{slot}\" belongs to another setup of the stream"),
         )
         .detail(format!(
-            "The newest record of the lane belongs to {}.",
+            "The slot is of incarnation {other}, and the lane's newest record of {}.",
             scan.incarnation
         ))
         .hint(format!(

@@ -85,10 +85,10 @@ pub(super) fn other_incarnation(offset: i64, found: Incarnation, position: &Posi
     Refusal::Stop(
         Stop::new(
             StopKind::Incarnation,
-            format!("the lane continues with incarnation {found} of the stream at offset {offset}"),
+            format!("the topic continues with another setup of the stream at offset {offset}"),
         )
         .detail(format!(
-            "The subscriber is at {} of incarnation {}.",
+            "The record belongs to incarnation {found}. The subscriber is at {} of incarnation {}.",
             position.end_lsn, position.incarnation
         ))
         .hint(format!(
@@ -153,7 +153,8 @@ pub(super) fn gap(offset: i64, record: &Envelope, covered: Lsn) -> Refusal {
             ),
         )
         .detail(format!(
-            "The record follows a link that ends at {}, but the topic was read up to {covered}.",
+            "The record follows a transaction that ends at {}, but the topic was read up to \
+             {covered}.",
             record.previous_end_lsn
         ))
         .hint(format!(
@@ -167,7 +168,7 @@ pub(super) fn part_missing(offset: i64, part: &Part, expected: Option<u32>) -> R
         Stop::new(
             StopKind::ChainBreak,
             format!(
-                "part {} of the link at {} is missing before offset {offset}",
+                "part {} of the transaction at {} is missing before offset {offset}",
                 expected.unwrap_or(0),
                 part.commit_lsn
             ),
@@ -184,12 +185,12 @@ pub(super) fn diverged(offset: i64, record: &Envelope, position: &Position) -> R
         Stop::new(
             StopKind::ChainBreak,
             format!(
-                "record at offset {offset} contradicts the link that ends at {}",
+                "record at offset {offset} contradicts the transaction that ends at {}",
                 position.end_lsn
             ),
         )
         .detail(format!(
-            "The record covers {} to {} with the same options, but omits that link.",
+            "The record covers {} to {} with the same options, but omits that transaction.",
             record.previous_end_lsn, record.end_lsn
         ))
         .hint(format!(

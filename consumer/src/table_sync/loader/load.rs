@@ -97,9 +97,10 @@ pub(super) async fn begin(
                 StopKind::SubscriberShape,
                 "the subscriber's table already has rows",
             );
-            return Err(Failure::Definite(
-                stop.hint("Empty it, or run `walbraid resync` to replace its rows."),
-            ));
+            return Err(Failure::Definite(stop.hint(
+                "To keep them, list it in consumer.exclude_tables. `walbraid resync` \
+                 replaces them.",
+            )));
         }
         refuse_acting_keys(session, &load.plan).await?;
         delete_rows(session, &load.plan).await?;
