@@ -1,10 +1,12 @@
-//! Formats output, logs and findings.
+//! Formats output, logs and findings, and serves the status page.
 
 pub(crate) mod bar;
 pub(crate) mod finding;
 pub(crate) mod last_error;
+pub(crate) mod listener;
 pub(crate) mod log;
 pub(crate) mod output;
+pub(crate) mod page;
 pub(crate) mod prompt;
 pub(crate) mod time;
 pub(crate) mod verdict;

@@ -1,5 +1,6 @@
 //! Options of `status`.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use clap::Args;
@@ -12,6 +13,13 @@ pub(crate) struct StatusArgs {
     /// Prints JSON
     #[arg(long)]
     pub(crate) json: bool,
+    /// Also shows the WAL positions of each lane
+    #[arg(long, short)]
+    pub(crate) verbose: bool,
+    /// Serves the status page of the whole stream at this address, such as 127.0.0.1:9188, until
+    /// interrupted. It queries the servers every 5 seconds, or at the interval of --watch
+    #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["json", "verbose", "check"])]
+    pub(crate) listen: Option<SocketAddr>,
     /// Repeats the report at this interval until interrupted [default: 2]
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "2")]
     #[arg(value_parser = seconds)]

@@ -5,8 +5,6 @@
 //! signal ends the process at once; what was in flight is then done again at the next start.
 
 pub(crate) mod early;
-pub(crate) mod listener;
-mod page;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -18,8 +16,9 @@ use tokio::signal::unix::SignalKind;
 use tokio_util::sync::CancellationToken;
 use walbraid_schemas::{Stop, StopKind};
 
-use crate::command::run::listener::HttpListener;
 use crate::config::Config;
+use crate::report::listener::HttpListener;
+use crate::report::page::StatusPage;
 use crate::servers::export::require_export;
 use crate::servers::resume;
 use crate::servers::session::as_producer;
@@ -109,7 +108,7 @@ async fn run(
     shutdown: CancellationToken,
     pipeline: impl Future<Output = Result<(), Stop>>,
 ) -> Result<(), Stop> {
-    let page = Arc::new(page::StatusPage::new(&config.stream, role, registry));
+    let page = Arc::new(StatusPage::new(&config.stream, role, registry));
     let listener = match config.listen {
         Some(address) => Some(HttpListener::bind(address, page).await?),
         None => None,

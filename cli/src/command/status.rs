@@ -1,11 +1,12 @@
-//! `walbraid status`: where each lane of the stream is.
+//! `walbraid status`: whether the stream is healthy, and where each of its lanes is.
 //!
 //! Put together from what each server knows: the slot (what the producer has confirmed, whether it
 //! is read), the end of the log (what is published, the last words of a producer that stopped), the
 //! lane's row and lock on the subscriber (what is applied and flushed, whether anyone applies). The
 //! names of the JSON form are stable.
 //!
-//! What is read here is judged in `lane`.
+//! This module reads the servers. `lane` and `verdict` judge the answers, and `text`, `report` and
+//! `view` show them as text, as JSON and on the status page.
 
 mod copies;
 mod export;
@@ -13,12 +14,15 @@ mod lane;
 mod monitor;
 mod out_of_sync;
 mod prepared;
+mod report;
+mod serve;
 mod silence;
+mod text;
+mod verdict;
+mod view;
 
-use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use serde_json::{Value, json};
 use walbraid_consumer::config::LaneOrder;
 use walbraid_consumer::ddl::DdlReport;
 use walbraid_consumer::holder::Holder;
@@ -34,7 +38,7 @@ use walbraid_schemas::{Body, Lsn, Stop, StopKind};
 
 use crate::args::StatusArgs;
 use crate::config::Config;
-use crate::report::output::{json as print_json, line};
+use crate::report::output::json as print_json;
 use crate::servers::copy_progress::CopyProgress;
 use crate::servers::ddl::reports;
 use crate::servers::ddl::running::RunningSchemaChange;
@@ -45,6 +49,7 @@ use crate::servers::unknown_stream;
 use export::ExportReport;
 use lane::{LaneReport, SideLiveness};
 use prepared::{OnPublisher, PreparedSummary};
+use report::StreamReport;
 
 /// What the publisher says.
 struct PublisherStatus {
@@ -75,113 +80,45 @@ struct SubscriberStatus {
     lanes: Vec<(LaneStatus, PreparedStatus)>,
 }
 
-/// Prints the status once, or repeatedly with `--watch`.
+/// Prints the status once or repeatedly, or serves it.
 pub(crate) async fn run(config: &Config, options: &StatusArgs) -> Result<(), Stop> {
-    match options.watch {
-        Some(interval) => {
-            monitor::watch(options, interval, async || report(config, options).await).await
-        }
-        None => report(config, options).await,
+    let print = async || print_report(config, options).await;
+    match (options.listen, options.watch) {
+        (Some(address), interval) => serve::run(config, address, interval).await,
+        (None, Some(interval)) => monitor::watch(options, interval, print).await,
+        (None, None) => print().await,
     }
 }
 
 /// Prints the status. A configured server that does not answer leaves gaps and fails the command.
-async fn report(config: &Config, options: &StatusArgs) -> Result<(), Stop> {
+async fn print_report(config: &Config, options: &StatusArgs) -> Result<(), Stop> {
+    let report = read_report(config).await?;
+    monitor::begin_report(options);
+    if options.json {
+        print_json(&report.to_json());
+    } else {
+        text::print(&report, options.verbose);
+    }
+    report.away.first().cloned().map_or(Ok(()), Err)?;
+    monitor::check(options, &report.lanes, report.export.as_ref())
+}
+
+/// Queries the servers. Fails only if the stream is not set up.
+async fn read_report(config: &Config) -> Result<StreamReport<'_>, Stop> {
     let answers = ServerAnswers::ask(config).await?;
     let mut lanes = Vec::new();
     for number in 0..answers.lane_count() {
         let lane = answers.lane(number, lanes.first()).await;
         lanes.push(lane);
     }
-    let order = answers.subscriber.as_ref().map(|one| one.order.name());
-    let omitted = config.sides.omitted();
-    let (export, link_lsn) = (
-        answers.export.as_ref(),
-        lanes.iter().filter_map(|one| one.link_lsn).max(),
-    );
-    let marks = answers.subscriber.as_ref().map(|one| &one.marks[..]);
-    let copies = answers.subscriber.as_ref().map(|one| &one.copies);
-    let reports = answers.subscriber.as_ref().map(|one| &one.reports[..]);
-    let schema_change = (answers.subscriber.as_ref()).and_then(|one| one.schema_change.as_ref());
-    monitor::begin_report(options);
-    if options.json {
-        let lanes: Vec<Value> = lanes.iter().map(|lane| lane.json(&config.stream)).collect();
-        let away: Vec<&String> = answers.away.iter().map(|stop| &stop.message).collect();
-        print_json(&json!({
-            "stream": config.stream,
-            "order": order,
-            "lanes": lanes,
-            "out_of_sync": marks.map(out_of_sync::json),
-            "tables": copies.map(copies::tables_json),
-            "deferred_statements": copies.map(copies::statements_json),
-            "ddl_reports": reports.map(reports::to_json),
-            "schema_change": schema_change.map(RunningSchemaChange::to_json),
-            "export": export.map(|export| export.to_json(link_lsn)),
-            "away": away,
-            "not_configured": omitted.as_slice(),
-        }));
-    } else {
-        // Without a subscriber, a lane has nothing to show but the trouble of its producer.
-        let is_plain =
-            config.lone_export().is_some() && lanes.iter().all(|one| one.state() == "unknown");
-        if is_plain {
-            let state = if answers.publisher.is_some() {
-                "running"
-            } else {
-                "not queried"
-            };
-            line(format_args!(
-                "stream \"{}\": producer {state}",
-                config.stream
-            ));
-        } else {
-            lanes.iter().for_each(|lane| lane.print(&config.stream));
-        }
-        if lanes.len() > 1 && !is_plain {
-            line(format_args!("{}", summary(&lanes, order)));
-        }
-        schema_change.into_iter().for_each(line);
-        if let Some(progress) = copies {
-            copies::print(progress);
-        }
-        out_of_sync::print(marks.unwrap_or_default());
-        print_reports(reports.unwrap_or_default());
-        if let Some(export) = export {
-            export.print(link_lsn);
-        }
-        for stop in &answers.away {
-            line(format_args!("unavailable: {}", stop.message));
-        }
-        if let Some(side) = omitted.filter(|_| config.lone_export().is_none()) {
-            line(format_args!(
-                "the {side} was not queried: \"{side}.url\" is not set"
-            ));
-        }
-    }
-    answers.away.first().cloned().map_or(Ok(()), Err)?;
-    monitor::check(options, &lanes, export)
-}
-
-fn print_reports(reports: &[DdlReport]) {
-    reports::print(reports, "");
-    if reports.iter().any(|report| report.is_compared) {
-        line("HINT:  `walbraid schema apply` makes the schemas equal, and clears those reports.");
-    }
-}
-
-/// For example "4 lanes in total order: 3 running, 1 stopped".
-fn summary(lanes: &[LaneReport], order: Option<&str>) -> String {
-    let mut states = BTreeMap::<&str, usize>::new();
-    for lane in lanes {
-        *states.entry(lane.state()).or_default() += 1;
-    }
-    let states = Vec::from_iter(
-        states
-            .iter()
-            .map(|(state, count)| format!("{count} {state}")),
-    );
-    let order = order.map_or(String::new(), |order| format!(" in {order} order"));
-    format!("{} lanes{order}: {}", lanes.len(), states.join(", "))
+    Ok(StreamReport {
+        config,
+        lanes,
+        publisher: answers.publisher,
+        subscriber: answers.subscriber,
+        export: answers.export,
+        away: answers.away,
+    })
 }
 
 /// The answers of all servers. A server that is not configured or not reachable has none.

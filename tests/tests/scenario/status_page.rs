@@ -1,31 +1,12 @@
 //! The status page, rendered by Chromium.
 
-use tokio::process::Command;
+mod browser;
+mod stream;
+
 use walbraid_tests::bed::Bed;
 use walbraid_tests::process::Process;
-use walbraid_tests::wait::{PATIENCE, until};
 
-/// The document after its script has run.
-async fn render(url: &str) -> String {
-    let profile = tempfile::tempdir().unwrap();
-    let flags = "--headless --no-sandbox --disable-gpu --disable-quic --no-first-run \
-        --disable-background-networking --disable-component-update --disable-sync \
-        --no-proxy-server --virtual-time-budget=1000 --dump-dom";
-    let output = Command::new("chromium")
-        .args(flags.split(' '))
-        .arg(format!("--user-data-dir={}", profile.path().display()))
-        .arg(url)
-        .kill_on_drop(true)
-        .output()
-        .await
-        .expect("bin/test installs chromium");
-    assert!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
-    String::from_utf8(output.stdout).unwrap()
-}
+use self::browser::Browser;
 
 #[tokio::test]
 async fn the_status_page_shows_names_as_text_and_no_row_values() {
@@ -57,21 +38,15 @@ async fn the_status_page_shows_names_as_text_and_no_row_values() {
     let log = process.log().join("\n");
     let (_, url) = log.split_once("metrics are served at ").unwrap();
     let (url, _) = url.split_once("metrics").unwrap();
-    let page = until(
-        "both charts and the conflict are drawn",
-        PATIENCE,
-        async || {
-            let page = render(url).await;
-            (page.matches("<polyline").count() == 2
-                && page.contains("<td>update_missing</td><td>1</td>"))
-            .then_some(page)
-        },
-    )
-    .await;
+    let mut browser = Browser::open(url).await;
+    let drawn = ["Throughput: ", "Lag: ", "<td>update_missing</td><td>1</td>"];
+    let page = browser.wait_for(&drawn).await;
+    assert_eq!(page.matches("<polyline").count(), 2, "{page}");
+    browser.assert_fits().await;
     for text in [
         &bed.name,
         "<td>0</td><td>running</td>",
-        "<td>ready</td><td>1</td>",
+        "1 of 1 tables ready; rows in finished copies: 1<",
         "WARN at",
         "&lt;img src=x",
     ] {
@@ -104,9 +79,8 @@ mod long {
         let (_, url) = log.split_once("metrics are served at ").unwrap();
         let (url, _) = url.split_once("metrics").unwrap();
         let row = "<td>running</td><td>1,234</td><td>1,234</td><td>0</td><td>0</td>";
-        let has_row = async || Some(render(url).await).filter(|page| page.contains(row));
-        let page = until("the page shows the export", PATIENCE, has_row).await;
-        assert!(page.contains(r#"class="consumer" hidden"#), "{page}");
+        let page = Browser::open(url).await.wait_for(&[row]).await;
+        assert!(!page.contains("Lanes"), "{page}");
         process.terminate().await;
     }
 }

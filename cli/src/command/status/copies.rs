@@ -1,7 +1,8 @@
 //! Shows the state and progress of table copies.
 
+use indicatif::{DecimalBytes, HumanCount};
 use serde_json::{Value, json};
-use walbraid_consumer::table_sync::{Deferred, Progress};
+use walbraid_consumer::table_sync::{Deferred, Progress, State};
 
 use crate::report::output::line;
 use crate::report::time::rfc3339;
@@ -36,14 +37,27 @@ pub(super) fn statements_json(progress: &CopyProgress) -> Value {
     progress.statements.iter().map(object).collect()
 }
 
-/// Lists all tables if they are few, and otherwise those that are not ready.
+/// Counts the finished copies, with their rows and bytes.
+pub(super) fn summarize(progress: &CopyProgress) -> String {
+    let ready = (progress.tables.iter()).filter(|one| one.state == State::Ready);
+    let rows = HumanCount(ready.clone().map(|one| one.rows).sum());
+    let bytes = DecimalBytes(ready.map(|one| one.bytes).sum());
+    match rows.0 {
+        0 => progress.summary(),
+        _ => format!(
+            "{}; {rows} rows, {bytes} in finished copies",
+            progress.summary()
+        ),
+    }
+}
+
+/// Lists the tables that are not ready.
 pub(super) fn print(progress: &CopyProgress) {
-    let tables = match progress.tables.len() {
-        0 => return,
-        1..=LINES_MAX => progress.tables.iter().collect(),
-        _ => progress.unfinished(),
-    };
-    line(format_args!("table copies: {}", progress.summary()));
+    if progress.tables.is_empty() {
+        return;
+    }
+    let tables = progress.unfinished();
+    line(format_args!("table copies: {}", summarize(progress)));
     for table in tables.iter().take(LINES_MAX) {
         line(format_args!("  {}", describe(table)));
     }

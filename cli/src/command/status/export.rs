@@ -1,13 +1,17 @@
 //! The export's part of `walbraid status`.
 
+use indicatif::HumanBytes;
 use serde_json::{Value, json};
+use walbraid_consumer::reason::Reason;
 use walbraid_export::{ExportConfig, ExportStatus, ExportWatch, MARK_HINT};
 use walbraid_schemas::{Lsn, Stop};
 
-use crate::report::output::line;
 use crate::report::time::rfc3339;
 use crate::servers::copy_targets::count;
-use crate::servers::export::describe_marks;
+use crate::servers::export::{describe_marks, describe_stop};
+
+/// The number of marked tables in the text form.
+const MARKS_MAX: usize = 50;
 
 /// The export's state and liveness, as Kafka has them.
 pub(super) struct ExportReport {
@@ -41,13 +45,13 @@ impl ExportReport {
         }
     }
 
-    fn count_pending(&self) -> usize {
+    pub(super) fn count_pending(&self) -> usize {
         let tables = self.status.tables.iter();
         tables.filter(|table| table.copied_rows.is_some()).count()
     }
 
     /// The WAL between the export and the last transaction in the topic.
-    fn measure_lag(&self, link_lsn: Option<Lsn>) -> Option<u64> {
+    pub(super) fn measure_lag(&self, link_lsn: Option<Lsn>) -> Option<u64> {
         Some(link_lsn?.0.saturating_sub(self.status.exported_lsn?.0))
     }
 
@@ -72,49 +76,48 @@ impl ExportReport {
         })
     }
 
-    pub(super) fn print(&self, link_lsn: Option<Lsn>) {
+    pub(super) fn count_marked(&self) -> usize {
+        describe_marks(&self.status).count()
+    }
+
+    /// Why the export is stopped, retrying or down.
+    pub(super) fn explain(&self) -> Option<Reason> {
+        let absent = || Reason {
+            hint: Some("Start \"walbraid export\" or \"walbraid run\".".to_owned()),
+            ..Reason::of("no exporter is running")
+        };
+        let stop = describe_stop(&self.status);
+        let reason = stop.as_ref().map(Reason::from);
+        reason.or_else(|| (!self.has_exporter).then(absent))
+    }
+
+    /// The lines of the text form, without what [`Self::explain`] returns.
+    pub(super) fn describe(&self, link_lsn: Option<Lsn>, is_verbose: bool) -> Vec<String> {
         let status = &self.status;
         let mut facts = vec![self.state().to_owned(), count(status.tables.len())];
-        facts.extend(
-            status
-                .exported_lsn
-                .map(|lsn| format!("exported up to {lsn}")),
-        );
-        facts.extend(
-            self.measure_lag(link_lsn)
-                .map(|lag| format!("{lag} bytes behind the topic")),
-        );
-        line(format_args!(
-            "export \"{}\": {}",
-            self.prefix,
-            facts.join(", ")
-        ));
+        let position = status.exported_lsn.filter(|_| is_verbose);
+        facts.extend(position.map(|lsn| format!("exported up to {lsn}")));
+        let lag = self.measure_lag(link_lsn).map(HumanBytes);
+        facts.extend(lag.map(|lag| format!("{lag} behind the topic")));
+        let mut lines = vec![format!("export \"{}\": {}", self.prefix, facts.join(", "))];
         if let pending @ 1.. = self.count_pending() {
-            let rows: u64 = status
-                .tables
-                .iter()
-                .filter_map(|table| table.copied_rows)
-                .sum();
+            let rows: u64 = status.tables.iter().filter_map(|one| one.copied_rows).sum();
             let tables = count(pending);
-            line(format_args!(
+            lines.push(format!(
                 "  changes wait for the existing rows of {tables} ({rows} written)"
             ));
         }
-        if let Some(stop) = &status.stop {
-            line(format_args!("  {}: {}", stop.kind, stop.message));
-            stop.detail
-                .iter()
-                .for_each(|text| line(format_args!("  DETAIL:  {text}")));
-            stop.hint
-                .iter()
-                .for_each(|text| line(format_args!("  HINT:  {text}")));
-        } else if !self.has_exporter {
-            line("  HINT:  Start \"walbraid export\" or \"walbraid run\".");
+        let marks = describe_marks(status).take(MARKS_MAX);
+        lines.extend(marks.map(|(_, mark)| format!("  {}", mark.message)));
+        let marked = self.count_marked();
+        if let more @ 1.. = marked.saturating_sub(MARKS_MAX) {
+            lines.push(format!(
+                "  and {more} more; `walbraid status --json` lists all"
+            ));
         }
-        let marks =
-            describe_marks(status).inspect(|(_, mark)| line(format_args!("  {}", mark.message)));
-        if marks.count() > 0 {
-            line(format_args!("  HINT:  {MARK_HINT}"));
+        if marked > 0 {
+            lines.push(format!("  HINT:  {MARK_HINT}"));
         }
+        lines
     }
 }

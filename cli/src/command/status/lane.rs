@@ -1,4 +1,4 @@
-//! A lane and all that is known of it: the state it is in, why, how far it is, and its two forms.
+//! A lane and all that is known of it: the state it is in, why, how far it is, and its cells.
 //!
 //! A lane has one state, the first of these that holds: `stopped` (consumer or producer met
 //! something a person must mend, or a producer would if it were started), `down` (one of them does
@@ -7,17 +7,29 @@
 
 use std::time::{Duration, SystemTime};
 
+use indicatif::{HumanBytes, HumanCount};
 use serde_json::{Value, json};
 use walbraid_consumer::reason::Reason;
 use walbraid_consumer::status::LaneStatus;
 use walbraid_schemas::{Lsn, Notice, Stop};
 
 use super::prepared::PreparedSummary;
-use crate::report::output::line;
 use crate::report::time;
 
 /// A row that is older is not the word of a consumer that is well: it writes one every second.
 const UNHEARD_MS: u64 = 15_000;
+
+pub(super) const LANE_HEADINGS: [&str; 6] =
+    ["Lane", "State", "Since", "Lag", "Transactions", "Consumer"];
+pub(super) const POSITION_HEADINGS: [&str; 7] = [
+    "Lane",
+    "Publisher",
+    "Published",
+    "Confirmed",
+    "Applied",
+    "Flushed",
+    "Quiet until",
+];
 
 /// A lane and all that is known of it.
 #[derive(Debug, Clone)]
@@ -99,12 +111,38 @@ impl ReasonSource {
         }
     }
 
-    /// The lines of the form for people.
-    fn lines(&self) -> String {
+    /// The form for people.
+    fn into_reason(self) -> Reason {
         match self {
-            Self::Lane(reason) => reason.text(),
-            Self::Producer(reason) => format!("producer: {}", reason.text()),
+            Self::Lane(reason) => reason,
+            Self::Producer(reason) => Reason {
+                message: format!("producer: {}", reason.message),
+                ..reason
+            },
         }
+    }
+}
+
+/// Such as "1.5 s (20.00 KiB)".
+pub(super) fn describe_lag(time: Option<Duration>, bytes: Option<u64>) -> String {
+    let time = time.map(|time| match time.as_secs() {
+        0 => format!("{} ms", time.as_millis()),
+        1..60 => format!("{:.1} s", time.as_secs_f64()),
+        seconds @ 60..3_600 => format!("{} min {} s", seconds / 60, seconds % 60),
+        seconds => format!("{} h {} min", seconds / 3_600, seconds / 60 % 60),
+    });
+    match (time, bytes.map(HumanBytes)) {
+        (Some(time), Some(bytes)) => format!("{time} ({bytes})"),
+        (None, Some(bytes)) => bytes.to_string(),
+        (_, None) => "unknown".to_owned(),
+    }
+}
+
+/// The reason for a process that is not running, with the command that starts it.
+fn advise_start(message: &str, commands: &str) -> Reason {
+    Reason {
+        hint: Some(format!("Start {commands}, or \"walbraid run\".")),
+        ..Reason::of(message)
     }
 }
 
@@ -193,15 +231,15 @@ impl LaneReport {
             {
                 self.row.reason.clone().map(ReasonSource::Lane)
             }
-            (SideLiveness::No, SideLiveness::No) => {
-                own("neither the producer nor the consumer is running")
-            }
-            (SideLiveness::No, _) => own("no consumer is running"),
-            // It takes its slot when it has what it writes to.
-            (_, SideLiveness::No) => match &self.away {
-                Some(away) => own(&format!("no producer is running, or it is waiting: {away}")),
-                None => own("no producer is running"),
-            },
+            (SideLiveness::No, SideLiveness::No) => Some(ReasonSource::Lane(advise_start(
+                "neither the producer nor the consumer is running",
+                "\"walbraid produce\" and \"walbraid consume\"",
+            ))),
+            (SideLiveness::No, _) => Some(ReasonSource::Lane(advise_start(
+                "no consumer is running",
+                "\"walbraid consume\"",
+            ))),
+            (_, SideLiveness::No) => Some(ReasonSource::Lane(self.explain_absent_producer())),
             _ => match (self.unheard(), self.waits_for()) {
                 (Some(age), _) => own(&format!(
                     "the consumer holds the lane but last reported {} s ago",
@@ -231,6 +269,24 @@ impl LaneReport {
         }
     }
 
+    /// Why the lane is in its state, for people.
+    pub(super) fn explain(&self) -> Option<Reason> {
+        self.why().map(ReasonSource::into_reason)
+    }
+
+    /// Why no producer reads the slot, as far as that is known.
+    pub(super) fn explain_absent_producer(&self) -> Reason {
+        match (&self.notice, &self.refusal, &self.away) {
+            (Some(notice), ..) => notice.into(),
+            (_, Some(refusal), _) => refusal.into(),
+            // It takes its slot when it has what it writes to.
+            (.., Some(away)) => {
+                Reason::of(format!("no producer is running, or it is waiting: {away}"))
+            }
+            _ => advise_start("no producer is running", "\"walbraid produce\""),
+        }
+    }
+
     /// The consumer that holds the lane, if one does: the row names the last that did.
     fn member(&self) -> Option<&str> {
         let member = self.row.member.as_deref();
@@ -246,13 +302,13 @@ impl LaneReport {
 
     /// WAL of the publisher that the subscriber has not applied, as far as it is not known to hold
     /// nothing for this lane.
-    fn lag_bytes(&self) -> Option<u64> {
+    pub(super) fn lag_bytes(&self) -> Option<u64> {
         self.known(self.publisher?.0.bytes_since(self.seen()))
     }
 
     /// Age of the newest transaction applied, by the publisher's clock, while more is waiting in
     /// the log or the producer does not carry what the publisher commits; 0 otherwise.
-    fn lag_ms(&self) -> Option<u64> {
+    pub(super) fn lag_ms(&self) -> Option<u64> {
         let (publisher_lsn, now) = self.known(self.publisher?)?;
         let waiting = self.link_lsn.is_none_or(|link| link > self.seen());
         let follows = self.producer == SideLiveness::Yes && self.silent.is_none();
@@ -300,241 +356,44 @@ impl LaneReport {
         })
     }
 
-    /// As text, for people.
-    pub(super) fn print(&self, stream: &str) {
-        let row = &self.row;
-        let since = self.known(format!(" since {}", time::rfc3339(row.since)));
-        line(format_args!(
-            "stream {stream} lane {}: {}{}",
-            row.lane,
-            self.state(),
-            since.unwrap_or_default()
-        ));
-        if let Some(why) = self.why() {
-            let text = why.lines();
-            text.lines().for_each(|text| line(format_args!("  {text}")));
-        }
+    /// When the state began. The row's time counts only if the row is what sets the state.
+    fn since(&self) -> Option<SystemTime> {
+        let (row, state) = (&self.row, self.state());
+        let was_released =
+            state == "down" && self.consumer == SideLiveness::No && row.state == "idle";
+        let is_from_row = row.stop_kind.is_some() || state == row.state || was_released;
+        self.known(row.since).filter(|_| is_from_row)
+    }
+
+    /// The values under [`LANE_HEADINGS`].
+    pub(super) fn cells(&self) -> [String; 6] {
+        let applied = self.known(HumanCount(self.row.transactions_applied.unsigned_abs()));
+        let consumer = self.member().or(self.known("none"));
+        [
+            self.row.lane.to_string(),
+            self.state().to_owned(),
+            self.since()
+                .map_or_else(|| "unknown".to_owned(), time::rfc3339),
+            describe_lag(self.lag_ms().map(Duration::from_millis), self.lag_bytes()),
+            applied.map_or_else(|| "unknown".to_owned(), |count| count.to_string()),
+            consumer.unwrap_or("unknown").to_owned(),
+        ]
+    }
+
+    /// The values under [`POSITION_HEADINGS`].
+    pub(super) fn position_cells(&self) -> [String; 7] {
         let lsn = |lsn: Option<Lsn>| lsn.map_or_else(|| "unknown".to_owned(), |l| l.to_string());
-        let known = |value: Option<String>| value.unwrap_or_else(|| "unknown".to_owned());
-        let lag = self.lag_bytes().map(|bytes| match self.lag_ms() {
-            Some(ms) => format!("{ms} ms, {bytes} bytes"),
-            None => format!("{bytes} bytes"),
-        });
-        let applied = self.known(format!("{} applied", row.transactions_applied));
-        for (name, value) in [
-            ("publisher", lsn(self.publisher.map(|(lsn, _)| lsn))),
-            ("published", lsn(self.published_lsn)),
-            ("confirmed", lsn(self.confirmed_lsn)),
-            ("applied", lsn(self.known(row.applied_lsn))),
-            ("flushed", lsn(self.known(row.flushed_lsn))),
-            ("quiet until", lsn(self.known(row.quiet_until_lsn))),
-            ("lag", known(lag)),
-            ("transactions", known(applied)),
-            (
-                "consumer",
-                self.member()
-                    .or(self.known("none"))
-                    .unwrap_or("unknown")
-                    .to_owned(),
-            ),
-        ] {
-            line(format_args!("  {name:<12} {value}"));
-        }
-        for (number, text) in self.prepared.lines().iter().enumerate() {
-            let name = if number == 0 { "prepared" } else { "" };
-            line(format_args!("  {name:<12} {text}"));
-        }
+        [
+            self.row.lane.to_string(),
+            lsn(self.publisher.map(|(lsn, _)| lsn)),
+            lsn(self.published_lsn),
+            lsn(self.confirmed_lsn),
+            lsn(self.known(self.row.applied_lsn)),
+            lsn(self.known(self.row.flushed_lsn)),
+            lsn(self.known(self.row.quiet_until_lsn)),
+        ]
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use walbraid_schemas::StopKind;
-
-    use super::*;
-
-    fn lane() -> LaneReport {
-        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_000);
-        LaneReport {
-            row: LaneStatus {
-                lane: 0,
-                state: "running".to_owned(),
-                since: now,
-                reason: None,
-                stop_kind: None,
-                applied_lsn: Lsn(100),
-                flushed_lsn: Lsn(90),
-                quiet_until_lsn: Lsn(90),
-                applied_commit_time: Some(now - Duration::from_secs(2)),
-                transactions_applied: 7,
-                member: None,
-                age: Duration::ZERO,
-            },
-            prepared: PreparedSummary::default(),
-            consumer: SideLiveness::Yes,
-            producer: SideLiveness::Yes,
-            notice: None,
-            silent: None,
-            refusal: None,
-            away: None,
-            kafka_is_away: false,
-            published_lsn: Some(Lsn(100)),
-            link_lsn: Some(Lsn(100)),
-            confirmed_lsn: Some(Lsn(100)),
-            publisher: Some((Lsn(120), now)),
-        }
-    }
-
-    #[test]
-    fn lag_in_time_is_only_while_something_waits() {
-        let check = |change: fn(&mut LaneReport), ms| {
-            let mut lane = lane();
-            change(&mut lane);
-            assert_eq!(lane.lag_ms(), ms);
-        };
-        check(|_| {}, Some(0));
-        check(|lane| lane.link_lsn = Some(Lsn(110)), Some(2_000));
-        // The newest record is a heartbeat.
-        check(|lane| lane.published_lsn = Some(Lsn(110)), Some(0));
-        check(|lane| lane.producer = SideLiveness::No, Some(2_000));
-        check(
-            |lane| lane.silent = Some(Duration::from_secs(20)),
-            Some(2_000),
-        );
-        check(|lane| lane.link_lsn = None, Some(2_000));
-        check(|lane| lane.publisher = None, None);
-        check(
-            |lane| {
-                lane.link_lsn = Some(Lsn(110));
-                lane.row.quiet_until_lsn = Lsn(110);
-            },
-            Some(0),
-        );
-        check(
-            |lane| {
-                lane.link_lsn = Some(Lsn(110));
-                lane.row.applied_commit_time = None;
-            },
-            None,
-        );
-    }
-
-    #[test]
-    fn the_first_reason_wins() {
-        let check = |change: fn(&mut LaneReport), state: &str, reason: Option<&str>| {
-            let mut lane = lane();
-            change(&mut lane);
-            let why = lane.why().map(|why| why.text());
-            assert_eq!((lane.state(), why.as_deref()), (state, reason));
-        };
-        check(|_| {}, "running", None);
-        check(
-            |lane| lane.consumer = SideLiveness::No,
-            "down",
-            Some("no consumer is running"),
-        );
-        check(
-            |lane| lane.producer = SideLiveness::No,
-            "down",
-            Some("no producer is running"),
-        );
-        check(
-            |lane| lane.row.age = Duration::from_secs(40),
-            "retrying",
-            Some("the consumer holds the lane but last reported 40 s ago"),
-        );
-        let given_up = |lane: &mut LaneReport| {
-            lane.consumer = SideLiveness::No;
-            lane.kafka_is_away = true;
-            lane.row.state = "retrying".to_owned();
-            lane.row.reason = Some(Reason::of("Kafka: away"));
-        };
-        check(given_up, "retrying", Some("Kafka: away"));
-        let away = |lane: &mut LaneReport| lane.away = Some("registry: away".to_owned());
-        check(away, "retrying", Some("registry: away"));
-        let away_and_idle = |lane: &mut LaneReport| {
-            lane.away = Some("registry: away".to_owned());
-            lane.row.quiet_until_lsn = Lsn(120);
-        };
-        check(away_and_idle, "running", None);
-        let none_runs = |lane: &mut LaneReport| {
-            lane.producer = SideLiveness::No;
-            lane.away = Some("Kafka: away".to_owned());
-        };
-        check(
-            none_runs,
-            "down",
-            Some("no producer is running, or it is waiting: Kafka: away"),
-        );
-        let compacted = |lane: &mut LaneReport| {
-            lane.producer = SideLiveness::No;
-            let kind = StopKind::TopicMismatch;
-            lane.refusal = Some(Stop::new(kind, "topic \"t\" is compacted"));
-        };
-        check(
-            compacted,
-            "stopped",
-            Some("producer: topic \"t\" is compacted"),
-        );
-        let refused = |lane: &mut LaneReport| {
-            lane.consumer = SideLiveness::No;
-            lane.row.stop_kind = Some("row-refused".to_owned());
-            lane.row.reason = Some(Reason::of("null value"));
-        };
-        check(refused, "stopped", Some("null value"));
-        let notice = |lane: &mut LaneReport| {
-            lane.producer = SideLiveness::No;
-            lane.notice = Some(Notice {
-                kind: "slot-missing".to_owned(),
-                message: "slot \"a\" does not exist".to_owned(),
-                detail: None,
-                hint: Some("Run setup.".to_owned()),
-            });
-        };
-        check(
-            notice,
-            "stopped",
-            Some("producer: slot \"a\" does not exist\nRun setup."),
-        );
-    }
-
-    #[test]
-    fn what_helps_is_told_in_both_forms() {
-        let check = |change: fn(&mut LaneReport), lines: &str| {
-            let mut lane = lane();
-            change(&mut lane);
-            assert_eq!(lane.why().unwrap().lines(), lines);
-            let json = lane.json("shop");
-            assert_eq!(
-                (&json["detail"], &json["hint"]),
-                (&json!("So."), &json!("Do."))
-            );
-        };
-        let stopped = |lane: &mut LaneReport| {
-            lane.row.stop_kind = Some("row-refused".to_owned());
-            lane.row.reason = Some(Reason::parse("null value\nDETAIL:  So.\nHINT:  Do."));
-        };
-        check(stopped, "null value\nDETAIL:  So.\nHINT:  Do.");
-        let refused = |lane: &mut LaneReport| {
-            let stop = Stop::new(StopKind::TopicMissing, "no topic");
-            lane.refusal = Some(stop.detail("So.").hint("Do."));
-        };
-        check(refused, "producer: no topic\nDETAIL:  So.\nHINT:  Do.");
-    }
-
-    #[test]
-    fn a_consumer_that_is_gone_is_not_named_as_if_it_were_there() {
-        let check = |consumer, named: Value| {
-            let mut lane = lane();
-            lane.row.member = Some("host 7".to_owned());
-            lane.consumer = consumer;
-            let json = lane.json("shop");
-            assert_eq!(
-                (&json["consumer"], &json["last_consumer"]),
-                (&named, &json!("host 7"))
-            );
-        };
-        check(SideLiveness::Yes, json!("host 7"));
-        check(SideLiveness::No, Value::Null);
-    }
-}
+pub(super) mod tests;

@@ -1,10 +1,10 @@
-//! The status page, `/metrics` and `/health` over HTTP, for those who watch a process.
+//! The status page, `/metrics` and `/health` over HTTP, for those who watch a process or a stream.
 //!
 //! Owns the listening socket and the connections on it. `/metrics` is the registry's text,
-//! `/health` says that the pipeline runs: it tells nothing of other servers, because who restarts a
+//! `/health` says that the process runs: it tells nothing of other servers, because who restarts a
 //! process for their failures only adds one of its own.
 //!
-//! Invariant: the listener ends when the pipeline does. At the connection limit, a new connection
+//! Invariant: the listener ends when its command does. At the connection limit, a new connection
 //! replaces the oldest one, so that clients that stall cannot block the others.
 
 use std::collections::VecDeque;
@@ -47,16 +47,27 @@ pub(crate) struct HttpListener {
 impl HttpListener {
     /// Binds the address, so that a port in use is known before anything starts.
     pub(crate) async fn bind(address: SocketAddr, page: Arc<StatusPage>) -> Result<Self, Stop> {
+        let setting = if page.has_metrics() {
+            "metrics.listen"
+        } else {
+            "--listen"
+        };
         let refuse = |error: std::io::Error| {
             Stop::new(
                 StopKind::Usage,
                 format!("cannot listen on {address}: {error}"),
             )
-            .hint("Set metrics.listen to a free address. Port 0 selects any free port.")
+            .hint(format!(
+                "Set {setting} to a free address. Port 0 selects any free port."
+            ))
         };
         let socket = TcpListener::bind(address).await.map_err(refuse)?;
         let address = socket.local_addr().map_err(refuse)?;
-        tracing::info!(%address, "metrics are served at http://{address}/metrics");
+        if page.has_metrics() {
+            tracing::info!(%address, "metrics are served at http://{address}/metrics");
+        } else {
+            tracing::info!(%address, "the status page is served at http://{address}/");
+        }
         Ok(Self { socket, page })
     }
 
@@ -127,7 +138,7 @@ fn respond(method: &Method, path: &str, page: &StatusPage) -> Response<Full<Byte
         );
     }
     match path {
-        "/metrics" => {
+        "/metrics" if page.has_metrics() => {
             let mut text = String::new();
             match encode(&mut text, &page.registry) {
                 Ok(()) => answer(StatusCode::OK, METRICS, text),
@@ -143,6 +154,7 @@ fn respond(method: &Method, path: &str, page: &StatusPage) -> Response<Full<Byte
         "/page.css" => answer(StatusCode::OK, "text/css", page::STYLE.to_owned()),
         "/page.json" => answer(StatusCode::OK, "application/json", page.json()),
         "/health" => answer(StatusCode::OK, TEXT, "ok\n".to_owned()),
+        _ if !page.has_metrics() => answer(StatusCode::NOT_FOUND, TEXT, "see /\n".to_owned()),
         _ => answer(
             StatusCode::NOT_FOUND,
             TEXT,

@@ -1,9 +1,12 @@
 //! The status page: its embedded files, and the history that it plots.
 //!
-//! The page shows this process's metrics. A visit never causes a query on another server.
+//! The page shows either this process's metrics, or the whole stream as `status --listen` last read
+//! it. A request is answered from memory, and never waits for another server.
+
+mod stream;
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use prometheus_client::encoding::text::encode;
@@ -11,6 +14,7 @@ use prometheus_client::registry::Registry;
 use serde::Serialize;
 use serde_json::json;
 
+pub(crate) use self::stream::{PagePanel, PageProblem, StreamBoard, StreamHealth, StreamView};
 use crate::report::last_error;
 
 pub(super) const HTML: &str = include_str!("page/index.html");
@@ -18,7 +22,7 @@ pub(super) const SCRIPT: &str = include_str!("page/page.js");
 pub(super) const STYLE: &str = include_str!("page/page.css");
 
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_secs(3);
-/// Thirty minutes.
+/// Thirty minutes of a process.
 const SAMPLES_MAX: usize = 600;
 
 /// What the listener serves.
@@ -28,50 +32,79 @@ pub(crate) struct StatusPage {
     role: String,
     pub(super) registry: Registry,
     history: Mutex<VecDeque<MetricTotals>>,
+    /// Present if the page shows the whole stream.
+    board: Option<Arc<StreamBoard>>,
 }
 
-/// Totals over all lanes. A value is absent if the process does not have that metric.
-#[derive(Serialize)]
-struct MetricTotals {
+/// Totals over all lanes. A value is absent if it is unknown, or the process lacks that metric.
+#[derive(Default, Serialize)]
+pub(crate) struct MetricTotals {
     time_s: f64,
     produced: Option<f64>,
-    applied: Option<f64>,
+    pub(crate) applied: Option<f64>,
     producer_lag_bytes: Option<f64>,
-    lag_ms: Option<f64>,
+    pub(crate) lag_ms: Option<f64>,
     exported: Option<f64>,
     export_lag_ms: Option<f64>,
+    pub(crate) retained_bytes: Option<f64>,
+}
+
+impl MetricTotals {
+    /// A sample at the current time, with no values.
+    pub(crate) fn now() -> Self {
+        let time = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        Self {
+            time_s: time.as_secs_f64(),
+            ..Self::default()
+        }
+    }
 }
 
 impl StatusPage {
-    pub(super) fn new(stream: &str, role: &str, registry: Registry) -> Self {
+    /// The page of one process.
+    pub(crate) fn new(stream: &str, role: &str, registry: Registry) -> Self {
         Self {
             stream: stream.to_owned(),
             role: role.to_owned(),
             registry,
-            history: Mutex::default(),
+            ..Self::default()
         }
     }
 
-    /// Adds the current values to the history.
+    /// The page of a whole stream. The caller fills the board and records the history.
+    pub(crate) fn of_stream(stream: &str, board: Arc<StreamBoard>) -> Self {
+        Self {
+            board: Some(board),
+            ..Self::new(stream, "status", Registry::default())
+        }
+    }
+
+    /// Whether it is the page of a process.
+    pub(super) fn has_metrics(&self) -> bool {
+        self.board.is_none()
+    }
+
+    /// Adds the current metrics to the history.
     pub(super) fn sample(&self) {
         let mut text = String::new();
-        if encode(&mut text, &self.registry).is_err() {
+        if !self.has_metrics() || encode(&mut text, &self.registry).is_err() {
             return;
         }
         let sum = |name| values(&text, name).reduce(|sum, value| sum + value);
         let max = |name| values(&text, name).reduce(f64::max);
-        let sample = MetricTotals {
-            time_s: SystemTime::UNIX_EPOCH
-                .elapsed()
-                .unwrap_or_default()
-                .as_secs_f64(),
+        self.record(MetricTotals {
             produced: sum("walbraid_producer_transactions_total"),
             applied: sum("walbraid_consumer_transactions_total"),
             producer_lag_bytes: max("walbraid_producer_lag_bytes"),
             lag_ms: max("walbraid_consumer_lag_milliseconds"),
             exported: sum("walbraid_export_transactions_total"),
             export_lag_ms: max("walbraid_export_lag_seconds").map(|seconds| seconds * 1e3),
-        };
+            ..MetricTotals::now()
+        });
+    }
+
+    /// Adds a sample to the history, and forgets the oldest if it is full.
+    pub(crate) fn record(&self, sample: MetricTotals) {
         let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
         if history.len() == SAMPLES_MAX {
             history.pop_front();
@@ -88,6 +121,7 @@ impl StatusPage {
             "version": env!("CARGO_PKG_VERSION"),
             "history": *history,
             "last_error": last_error::get(),
+            "view": self.board.as_ref().map(|board| board.visit()),
         })
         .to_string()
     }

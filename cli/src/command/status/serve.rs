@@ -1,0 +1,97 @@
+//! `status --listen`: keeps the status page of the whole stream up to date.
+//!
+//! Invariant: the load on the servers does not depend on the number of visitors. One loop reads
+//! the state at an interval. Another compares the schemas, which reads both catalogs completely:
+//! it runs only after a visit, and pauses for several times as long as it took.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use walbraid_catalog::SchemaDifference;
+use walbraid_schemas::{Stop, StopKind};
+
+use super::{read_report, view};
+use crate::config::Config;
+use crate::report::listener::HttpListener;
+use crate::report::page::{StatusPage, StreamBoard};
+use crate::servers::schema::SchemaComparer;
+use crate::signals::Interrupts;
+
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(5);
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// A report takes less than this, even if every server lets its time limit pass.
+const REPORT_TIME_MAX: Duration = Duration::from_secs(45);
+
+const COMPARISON_TIME_MAX: Duration = Duration::from_secs(60);
+/// The pause after a comparison is this multiple of the interval, or of its duration if longer.
+const COMPARISON_PAUSE_FACTOR: u32 = 12;
+
+/// Serves the page until a signal arrives.
+pub(super) async fn run(
+    config: &Config,
+    address: SocketAddr,
+    interval: Option<Duration>,
+) -> Result<(), Stop> {
+    let interval = interval.unwrap_or(DEFAULT_INTERVAL).max(INTERVAL_MIN);
+    let mut interrupts = Interrupts::listen()?;
+    let board = Arc::new(StreamBoard::new(interval.saturating_add(REPORT_TIME_MAX)));
+    let page = Arc::new(StatusPage::of_stream(&config.stream, Arc::clone(&board)));
+    let listener = HttpListener::bind(address, Arc::clone(&page)).await?;
+    let shutdown = CancellationToken::new();
+    // It has its own task, because creating a Kafka client blocks this one.
+    let serving = tokio::spawn(listener.serve(shutdown.clone()));
+    tokio::select! {
+        () = interrupts.next() => {}
+        never = Box::pin(follow_state(config, &page, &board, interval)) => match never {},
+        never = Box::pin(follow_schemas(config, &board, interval)) => match never {},
+    }
+    shutdown.cancel();
+    let failed = |error| Stop::new(StopKind::Internal, format!("the listener failed: {error}"));
+    serving.await.map_err(failed)
+}
+
+async fn follow_state(
+    config: &Config,
+    page: &StatusPage,
+    board: &StreamBoard,
+    interval: Duration,
+) -> Infallible {
+    loop {
+        let report = read_report(config).await;
+        page.record(view::measure(report.as_ref().ok()));
+        board.publish_state(match &report {
+            Ok(report) => view::of_report(report),
+            // Such as a stream that is not set up yet.
+            Err(stop) => view::of_failure(stop),
+        });
+        sleep(interval).await;
+    }
+}
+
+async fn follow_schemas(config: &Config, board: &StreamBoard, interval: Duration) -> Infallible {
+    if !(config.sides.publisher && config.sides.subscriber) {
+        board.publish_schemas(view::of_schemas(Err("this needs the URLs of both servers")));
+        return std::future::pending().await;
+    }
+    loop {
+        board.wait_for_visit().await;
+        let began = Instant::now();
+        let compared = timeout(COMPARISON_TIME_MAX, compare_schemas(config)).await;
+        board.publish_schemas(view::of_schemas(match &compared {
+            Ok(Ok(differences)) => Ok(differences),
+            Ok(Err(stop)) => Err(&stop.message),
+            Err(_) => Err("the servers did not respond in time"),
+        }));
+        let pause = began.elapsed().max(interval);
+        sleep(pause.saturating_mul(COMPARISON_PAUSE_FACTOR)).await;
+    }
+}
+
+async fn compare_schemas(config: &Config) -> Result<Vec<SchemaDifference>, Stop> {
+    let mut comparer = SchemaComparer::open(config, "walbraid status").await?;
+    Ok(comparer.compare_once(config).await?.differences())
+}

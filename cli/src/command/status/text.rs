@@ -1,0 +1,84 @@
+//! The text form of a report: the verdict, one row per lane, and then the details.
+
+use walbraid_consumer::ddl::DdlReport;
+
+use super::lane::{LANE_HEADINGS, LaneReport, POSITION_HEADINGS};
+use super::report::StreamReport;
+use super::verdict::{StreamVerdict, describe_activity};
+use super::{copies, out_of_sync};
+use crate::report::output::{line, printable};
+use crate::servers::ddl::reports;
+
+pub(super) fn print(report: &StreamReport<'_>, is_verbose: bool) {
+    let verdict = StreamVerdict::judge(report);
+    line(verdict.headline(report));
+    line("");
+    // Without a subscriber, a lane has nothing to show but the trouble of its producer.
+    let has_lanes = report.config.lone_export().is_none();
+    if has_lanes {
+        print_table(LANE_HEADINGS, report.lanes.iter().map(LaneReport::cells));
+    }
+    if is_verbose {
+        let rows = report.lanes.iter().map(LaneReport::position_cells);
+        print_table(POSITION_HEADINGS, rows);
+    }
+    let problems = verdict.problems.iter();
+    let errors = problems.filter_map(|one| Some((&one.title, one.reason.as_ref()?.text())));
+    let errors = errors.map(|(title, text)| format!("{title}: {text}"));
+    for paragraph in errors.chain(describe_activity(&report.lanes)) {
+        print_paragraph(&paragraph);
+    }
+    line(format_args!("producer: {}", report.describe_producer()));
+    if let Some(summary) = report.summarize_lanes().filter(|_| has_lanes) {
+        line(summary);
+    }
+    for lane in &report.lanes {
+        for (number, text) in lane.prepared.lines().iter().enumerate() {
+            let start = if number == 0 { "prepared: " } else { "  " };
+            line(format_args!("{start}{text}"));
+        }
+    }
+    if let Some(subscriber) = &report.subscriber {
+        subscriber.schema_change.iter().for_each(line);
+        copies::print(&subscriber.copies);
+        out_of_sync::print(&subscriber.marks);
+        print_reports(&subscriber.reports);
+    }
+    if let Some(export) = &report.export {
+        let lines = export.describe(report.topic_lsn(), is_verbose);
+        lines.iter().for_each(line);
+    }
+}
+
+/// Indents all lines but the first, and adds an empty one.
+fn print_paragraph(text: &str) {
+    for (number, text) in text.lines().enumerate() {
+        line(format_args!(
+            "{}{text}",
+            if number == 0 { "" } else { "  " }
+        ));
+    }
+    line("");
+}
+
+/// Prints aligned columns and an empty line.
+fn print_table<const N: usize>(headings: [&str; N], rows: impl Iterator<Item = [String; N]>) {
+    let mut table = vec![headings.map(str::to_uppercase)];
+    table.extend(rows.map(|row| row.map(|cell| printable(&cell))));
+    let widths: [usize; N] = std::array::from_fn(|column| {
+        let lengths = table.iter().map(|row| row[column].chars().count());
+        lengths.max().unwrap_or_default()
+    });
+    for row in &table {
+        let pad = |(cell, width): (&String, usize)| format!("{cell:width$}  ");
+        line(String::from_iter(row.iter().zip(widths).map(pad)).trim_end());
+    }
+    line("");
+}
+
+fn print_reports(reports: &[DdlReport]) {
+    reports::print(reports, "");
+    if reports.iter().any(|report| report.is_compared) {
+        line("HINT:  `walbraid schema apply` makes the schemas equal, and clears those reports.");
+    }
+}

@@ -1,0 +1,186 @@
+//! Turns a report into what the status page shows.
+//!
+//! The page has no login, so a schema difference is shown without its values: a function's body or
+//! a default can contain a secret.
+
+use indicatif::{DecimalBytes, HumanBytes, HumanCount, HumanDuration};
+use walbraid_catalog::{DifferenceKind, SchemaDifference};
+use walbraid_consumer::marks::{Mark, REPAIR_HINT};
+use walbraid_consumer::reason::Reason;
+use walbraid_consumer::table_sync::{Progress, State};
+use walbraid_schemas::Stop;
+
+use super::lane::{LANE_HEADINGS, LaneReport};
+use super::report::StreamReport;
+use super::verdict::{StreamVerdict, describe_activity};
+use super::{SubscriberStatus, copies};
+use crate::report::page::{MetricTotals, PagePanel, PageProblem, StreamHealth, StreamView};
+use crate::servers::copy_progress::CopyProgress;
+use crate::servers::ddl::reports::MANUAL_REMEDY;
+
+/// The point that a report adds to the charts. Without a report, nothing is known.
+pub(super) fn measure(report: Option<&StreamReport<'_>>) -> MetricTotals {
+    let mut totals = MetricTotals::now();
+    if let Some(report) = report {
+        let applied = report
+            .lanes
+            .iter()
+            .map(|lane| lane.row.transactions_applied);
+        totals.applied = report
+            .subscriber
+            .as_ref()
+            .map(|_| applied.sum::<i64>() as f64);
+        totals.lag_ms = report.lag_ms().map(|ms| ms as f64);
+        totals.retained_bytes = report.retained_bytes().map(|bytes| bytes as f64);
+    }
+    totals
+}
+
+pub(super) fn of_report(report: &StreamReport<'_>) -> StreamView {
+    let verdict = StreamVerdict::judge(report);
+    let retained = report
+        .retained_bytes()
+        .map(|bytes| HumanBytes(bytes).to_string());
+    let problems = (verdict.problems.iter()).map(|one| explain(&one.title, one.reason.clone()));
+    let mut view = StreamView {
+        health: verdict.health(),
+        reason: verdict.explain(),
+        facts: vec![
+            ("Lag", report.describe_lag()),
+            (
+                "WAL retained on the publisher",
+                retained.unwrap_or_else(|| "unknown".to_owned()),
+            ),
+            ("Producer", report.describe_producer().to_owned()),
+        ],
+        problems: problems.collect(),
+        ..StreamView::default()
+    };
+    if report.config.lone_export().is_none() {
+        let unknown = || PagePanel::with_note("Unknown: the subscriber was not reached.");
+        let describe = |panel: fn(&SubscriberStatus) -> PagePanel| {
+            report.subscriber.as_ref().map_or_else(unknown, panel)
+        };
+        view.panels.extend([
+            ("lanes", describe_lanes(report)),
+            ("copies", describe(|one| describe_copies(&one.copies))),
+            ("marks", describe(|one| describe_marks(&one.marks))),
+            ("reports", describe(describe_reports)),
+        ]);
+    }
+    if let Some(export) = &report.export {
+        let notes = export.describe(report.topic_lsn(), false);
+        view.panels.insert("export", PagePanel::with_notes(notes));
+    }
+    view
+}
+
+/// The view when no report could be made.
+pub(super) fn of_failure(stop: &Stop) -> StreamView {
+    StreamView {
+        health: StreamHealth::Unhealthy,
+        reason: Some(stop.message.clone()),
+        problems: vec![explain("the state cannot be read", Some(stop.into()))],
+        ..StreamView::default()
+    }
+}
+
+/// The result of a comparison, or why there is none.
+pub(super) fn of_schemas(compared: Result<&Vec<SchemaDifference>, &str>) -> PagePanel {
+    let describe = |one: &SchemaDifference| {
+        let facts = Vec::from_iter(one.facts.iter().map(|(fact, ..)| fact.as_str()));
+        let difference = match one.kind {
+            DifferenceKind::Missing => "missing on the subscriber".to_owned(),
+            DifferenceKind::Extra => "only on the subscriber".to_owned(),
+            _ => format!("differs in {}", facts.join(", ")),
+        };
+        [one.object.to_string(), difference]
+    };
+    match compared {
+        Err(why) => PagePanel::with_note(format!("Not compared: {why}.")),
+        Ok(differences) if differences.is_empty() => PagePanel::with_note("None."),
+        Ok(differences) => PagePanel::default()
+            .table(["Object", "Difference"], differences.iter().map(describe))
+            .hint(
+                "`walbraid schema diff` shows the details, and `walbraid schema apply` changes \
+                 the subscriber. A change that is still being replicated is listed too.",
+            ),
+    }
+}
+
+fn explain(title: &str, reason: Option<Reason>) -> PageProblem {
+    let reason = reason.unwrap_or_default();
+    PageProblem {
+        title: title.to_owned(),
+        message: reason.message,
+        detail: reason.detail,
+        hint: reason.hint,
+    }
+}
+
+fn describe_lanes(report: &StreamReport<'_>) -> PagePanel {
+    let mut notes = Vec::from_iter(report.summarize_lanes());
+    notes.extend(describe_activity(&report.lanes));
+    let schema_change = report.subscriber.iter().flat_map(|one| &one.schema_change);
+    notes.extend(schema_change.map(ToString::to_string));
+    let prepared = (report.lanes.iter()).filter_map(|one| one.prepared.lines().into_iter().next());
+    notes.extend(prepared.map(|total| format!("prepared: {total}")));
+    PagePanel::with_notes(notes).table(LANE_HEADINGS, report.lanes.iter().map(LaneReport::cells))
+}
+
+fn describe_copies(progress: &CopyProgress) -> PagePanel {
+    if progress.tables.is_empty() {
+        return PagePanel::with_note("No table was copied.");
+    }
+    let describe = |one: &Progress| {
+        let mut facts = vec![one.state.name().to_owned()];
+        if one.state != State::Pending {
+            let total = one.rows_total.filter(|total| *total > one.rows);
+            let total = total.map(|total| format!(" of about {}", HumanCount(total)));
+            let rows = HumanCount(one.rows);
+            facts.push(format!("{rows}{} rows", total.unwrap_or_default()));
+            facts.push(DecimalBytes(one.bytes).to_string());
+        }
+        let left = one.time_left.filter(|_| one.state == State::Copying);
+        facts.extend(left.map(|left| format!("{} left", HumanDuration(left))));
+        facts.extend(one.error.iter().map(|error| format!("last error: {error}")));
+        [one.table.to_string(), facts.join(", ")]
+    };
+    let notes = std::iter::once(copies::summarize(progress)).chain(progress.failed_statements());
+    let rows = progress.unfinished().into_iter().map(describe);
+    PagePanel::with_notes(notes).table(["Table", "Progress"], rows)
+}
+
+fn describe_marks(marks: &[Mark]) -> PagePanel {
+    if marks.is_empty() {
+        return PagePanel::with_note("None.");
+    }
+    let describe = |mark: &Mark| {
+        let withheld = mark.withheld.as_ref();
+        let withheld =
+            withheld.map(|why| format!("; it is not copied automatically, because {why}"));
+        let reason = format!("{}{}", mark.reason, withheld.unwrap_or_default());
+        [mark.table.to_string(), reason]
+    };
+    let panel = PagePanel::default().table(["Table", "Reason"], marks.iter().map(describe));
+    panel.hint(REPAIR_HINT)
+}
+
+fn describe_reports(subscriber: &SubscriberStatus) -> PagePanel {
+    let reports = &subscriber.reports;
+    if reports.is_empty() {
+        return PagePanel::with_note("None.");
+    }
+    let rows = reports.iter().map(|one| {
+        let command = format!("{} ({})", one.command, one.object);
+        [command, one.reason.clone()]
+    });
+    let hint = if reports.iter().all(|one| one.is_compared) {
+        "`walbraid schema apply` makes the schemas equal, and clears these reports."
+    } else {
+        MANUAL_REMEDY
+    };
+    PagePanel::default()
+        .table(["Command", "Reason"], rows)
+        .hint(hint)
+}
