@@ -73,7 +73,7 @@ impl DemoServers {
         }
         let message = format!("demo needs servers: {}", missing.join(", "));
         Err(Stop::new(StopKind::Usage, message)
-            .hint("bin/demo starts its own servers; bin/stack env prints their addresses."))
+            .hint("Specify servers that the demo may write to; see \"walbraid help demo\"."))
     }
 
     /// The directory for configuration and logs, made.

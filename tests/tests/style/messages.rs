@@ -49,7 +49,8 @@ fn messages_name_no_path_in_the_checkout() {
             .split(".md")
             .skip(1)
             .any(|rest| !rest.starts_with(|one: char| one.is_alphanumeric() || one == '_'));
-        names_page || line.contains("docs/") || line.contains("compose/")
+        let paths = ["docs/", "compose/", "bin/demo", "bin/stack"];
+        names_page || paths.iter().any(|path| line.contains(path))
     };
     let mut findings = Vec::new();
     for (path, text) in product_sources() {
