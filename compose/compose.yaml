@@ -21,11 +21,14 @@ x-postgres: &postgres
     retries: 60
 
 x-walbraid: &walbraid
-  image: walbraid
+  image: walbraid-sample
   build:
     context: ..
     dockerfile: compose/Dockerfile
     network: host
+    args:
+      # The sample runs no pg_dump, so it needs only Debian's packages.
+      POSTGRES_VERSIONS: "15"
   volumes:
     - ./walbraid.toml:/walbraid.toml:ro
 
