@@ -16,6 +16,7 @@ mod export;
 mod progress_meter;
 
 use std::cell::OnceCell;
+use std::io::IsTerminal;
 use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
@@ -57,6 +58,7 @@ pub(crate) async fn run(config: &Config, options: &args::WaitArgs) -> Result<(),
     if config.lone_export().is_none() {
         let (reached, copies) = catch_up(config, options.lsn, options.timeout).await?;
         let marked = out_of_sync::warn(config, options.lsn.is_none()).await;
+        print_for_scripts("flushed", reached);
         line(describe_success(reached, &copies, marked));
         lsn = Some(reached);
     }
@@ -70,11 +72,19 @@ pub(crate) async fn run(config: &Config, options: &args::WaitArgs) -> Result<(),
             0 => String::new(),
             marked => format!(", but the events of {} may be incomplete", count(marked)),
         };
+        print_for_scripts("exported", lsn);
         line(format_args!(
             "The export has caught up to LSN {lsn}{caveat}."
         ));
     }
     Ok(())
+}
+
+/// Prints the line from which scripts read the LSN, as `wait` has no JSON form.
+fn print_for_scripts(label: &str, lsn: Lsn) {
+    if !std::io::stdout().is_terminal() {
+        line(format_args!("{label} {lsn}"));
+    }
 }
 
 /// The closing sentence. It mentions what is wrong although the wait has succeeded.

@@ -126,8 +126,10 @@ async fn a_timeout_of_wait_names_the_marked_table() {
     ] {
         assert!(message.contains(part), "{part}: {message}");
     }
-    let start = "The subscriber has caught up to LSN ";
-    assert!(said.starts_with(start) && !said.contains("but"), "{said}");
+    let (first, last) = said.split_once('\n').unwrap();
+    let lsn = first.strip_prefix("flushed ").unwrap();
+    let start = format!("The subscriber has caught up to LSN {lsn}");
+    assert!(last.starts_with(&start) && !said.contains("but"), "{said}");
 }
 
 #[tokio::test]
