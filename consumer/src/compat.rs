@@ -43,7 +43,7 @@ pub mod group {
 
 /// Re-exports from `subscriber::holder`.
 pub mod holder {
-    pub use crate::subscriber::holder::{Holder, holders};
+    pub use crate::subscriber::holder::{Holder, holders, waiting_holders};
 }
 
 /// Re-exports from `out_of_sync`.

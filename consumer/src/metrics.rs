@@ -96,6 +96,8 @@ pub struct Metrics {
     tables_out_of_sync: Family<LaneLabels, Gauge>,
     copies: CopyMetrics,
     running: Family<LaneLabels, Gauge>,
+    stopped: Family<LaneLabels, Gauge>,
+    retrying: Family<LaneLabels, Gauge>,
     workers: Family<LaneLabels, Gauge>,
     dependence: DependenceFamilies,
 }
@@ -163,6 +165,8 @@ pub struct LaneMetrics {
     pub tables_out_of_sync: Gauge,
     /// Connections that apply.
     pub workers: Gauge,
+    pub(crate) stopped: Gauge,
+    pub(crate) retrying: Gauge,
     pub(crate) copies: CopyMetrics,
     sequences: SequenceFamilies,
     ddl: DdlFamilies,
@@ -208,12 +212,15 @@ impl Metrics {
             prepared_oldest: Family::default(),
             copies: CopyMetrics::default(),
             running: Family::default(),
+            stopped: Family::default(),
+            retrying: Family::default(),
             tables_out_of_sync: Family::default(),
             workers: Family::default(),
             dependence: DependenceFamilies::default(),
         };
         let registry = registry.sub_registry_with_prefix("walbraid_consumer");
         metrics.register(registry);
+        metrics.register_states(registry);
         metrics.conflicts.register(registry);
         metrics.sequences.register(registry);
         metrics.ddl.register(registry);
@@ -304,6 +311,19 @@ impl Metrics {
             self.running.clone(),
         );
         registry.register("workers", "Apply workers of the lane", self.workers.clone());
+    }
+
+    fn register_states(&self, registry: &mut Registry) {
+        registry.register(
+            "stopped",
+            "1 while the lane is stopped at an error and this process waits for a repair",
+            self.stopped.clone(),
+        );
+        registry.register(
+            "retrying",
+            "1 while the lane retries a temporary error",
+            self.retrying.clone(),
+        );
     }
 
     fn register_old_values(&self, registry: &mut Registry) {
@@ -397,6 +417,8 @@ impl Metrics {
             tables_out_of_sync: self.tables_out_of_sync.get_or_create_owned(&labels),
             copies: self.copies.clone(),
             running: self.running.get_or_create_owned(&labels),
+            stopped: self.stopped.get_or_create_owned(&labels),
+            retrying: self.retrying.get_or_create_owned(&labels),
             workers: self.workers.get_or_create_owned(&labels),
             conflicts: self.conflicts.clone(),
             sequences: self.sequences.clone(),
@@ -427,6 +449,13 @@ impl LaneMetrics {
         self.large_bytes.set(gauge(sent.bytes));
     }
 
+    /// Sets the state of a lane that this process owns. One that retries still counts as running.
+    pub(crate) fn set_state(&self, is_stopped: bool, is_retrying: bool) {
+        self.running.set(i64::from(!is_stopped));
+        self.stopped.set(i64::from(is_stopped));
+        self.retrying.set(i64::from(is_retrying));
+    }
+
     /// The lane is this process' no longer, and its state another's to tell. What was counted
     /// stays, and how far the lane came.
     pub(crate) fn given_up(&self) {
@@ -440,6 +469,8 @@ impl LaneMetrics {
             &self.prepared_bytes,
             &self.prepared_oldest,
             &self.running,
+            &self.stopped,
+            &self.retrying,
             &self.tables_out_of_sync,
             &self.workers,
         ] {

@@ -2,10 +2,11 @@
 //!
 //! The group assigns partitions, from which the member plans its bundles of lanes. Each bundle is a
 //! task that is owned and awaited here. One that fails ends the process, after the others have
-//! finished what is in flight. `lane::isolation` describes the exceptions in dependency order.
+//! finished what is in flight. `lane::stop_retry` describes the errors that are retried instead.
 
 mod assignment;
 mod plan;
+mod standby;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,6 +25,7 @@ use walbraid_kafka::error::{classify_call, is_unknown_topic};
 use walbraid_schemas::notice::{Stop, StopKind};
 
 use self::assignment::MemberAssignment;
+use self::standby::StandbyNotice;
 use crate::config::{Config, Options};
 use crate::control::layout::{self, StoredLayout};
 use crate::control::renamed;
@@ -40,9 +42,6 @@ use crate::log::topic;
 use crate::metrics::Metrics;
 use crate::subscriber::side_session;
 use crate::table_sync::restart::StreamGeneration;
-
-/// How long a member without a lane waits before it says that it is the stand-by.
-const STANDBY_MS: u64 = 3_000;
 
 /// How long after the group is back the answer may come to what was sent while it was in trouble.
 const FENCE_GRACE_MS: u64 = 10_000;
@@ -238,44 +237,6 @@ async fn partitions(config: &Config, topic: &str) -> Result<usize, Failure> {
     let partitions = reader.partitions().await;
     reader.close().await;
     partitions
-}
-
-/// Whether a member without a lane has said that it is the stand-by.
-enum StandbyNotice {
-    /// It has a lane.
-    Works,
-    /// It has none since then; the group may be about to give it one.
-    Waits(Instant),
-    /// It has said so.
-    Told,
-}
-
-impl StandbyNotice {
-    /// Waits until it is time to say so.
-    async fn is_told(&mut self) {
-        match self {
-            Self::Works => *self = Self::Waits(Instant::now()),
-            Self::Waits(_) | Self::Told => {}
-        }
-        match self {
-            Self::Waits(since) => {
-                tokio::time::sleep_until(*since + Duration::from_millis(STANDBY_MS)).await;
-            }
-            Self::Works | Self::Told => std::future::pending().await,
-        }
-    }
-
-    fn tell(&mut self, stream: &str, reason: &str) {
-        tracing::info!(stream, "this consumer is a standby: {reason}");
-        *self = Self::Told;
-    }
-
-    fn works(&mut self, stream: &str) {
-        if matches!(self, Self::Told) {
-            tracing::info!(stream, "this standby consumer is taking over");
-        }
-        *self = Self::Works;
-    }
 }
 
 /// A bundle that runs.

@@ -1,7 +1,7 @@
 //! `walbraid skip`: discards the transaction that stopped the stream.
 
-use walbraid_consumer::conflicts;
 use walbraid_consumer::policy::Failure;
+use walbraid_consumer::{conflicts, holder};
 use walbraid_schemas::{Lsn, Stop};
 
 use crate::config::Config;
@@ -12,11 +12,16 @@ use crate::servers::{session, unknown_stream};
 pub(crate) async fn run(config: &Config, lsn: Lsn) -> Result<(), Stop> {
     let subscriber = session::writing_subscriber(config, "walbraid skip").await?;
     let stream = unknown_stream::require(config, &subscriber).await?.name;
+    let waiting = holder::waiting_holders(&subscriber, &stream).await;
+    let next = if waiting.map_err(Failure::into_stop)?.is_empty() {
+        "restart the consumer if it has exited"
+    } else {
+        "the consumer continues by itself"
+    };
     let xid = conflicts::request_skip(&subscriber, &stream, lsn).await;
     let xid = xid.map_err(Failure::into_stop)?;
     block(format_args!(
-        "transaction {xid}, committed at {lsn}, will be skipped; restart the consumer if it has \
-         exited\n\
+        "transaction {xid}, committed at {lsn}, will be skipped; {next}\n\
          Its tables will be marked out of sync. Its changes will be kept on the subscriber:\n  \
          SELECT change FROM walbraid.skipped_changes \
          WHERE stream = '{stream}' AND commit_lsn = '{lsn}' ORDER BY id;"

@@ -288,6 +288,19 @@ async fn refuse_other_publisher(config: &Config, stream: &Stream) -> Result<(), 
 }
 
 async fn refuse_consumed(subscriber: &Session, stream: &Stream) -> Result<(), Stop> {
+    let waiting = holder::waiting_holders(subscriber, &stream.name).await;
+    if let Some(Holder { lane, pid, .. }) = waiting.map_err(Failure::into_stop)?.first() {
+        let message = format!(
+            "lane {lane} of stream \"{}\" has a consumer that waits for a repair",
+            stream.name
+        );
+        return Err(Stop::new(StopKind::LaneOwnedElsewhere, message)
+            .detail(format!("Process {pid} on the subscriber is its session."))
+            .hint(
+                "To keep the stream, fix the error that `walbraid status` shows. To remove it, \
+                 stop its consumers first.",
+            ));
+    }
     let holders = holder::holders(subscriber, &stream.name).await;
     let holders = holders.map_err(Failure::into_stop)?;
     let Some(Holder { lane, pid, .. }) = holders.first() else {

@@ -67,12 +67,15 @@ impl LaneState {
     }
 
     /// Writes the state alone into the row of the lane that this owner has raised the epoch of.
+    /// `since` stays if the row has that state and reason already.
     pub(crate) async fn write(&self, sql: &Sql, owner: Uuid, member: &str) -> Result<(), Failure> {
         let reason = self.reason().map(|reason| reason.text());
         let reason = reason.map(|text| legible(sql.server_encoding(), text));
         let update = "UPDATE walbraid.lanes \
-                   SET state = $2, since = pg_catalog.clock_timestamp(), reason = $3, \
-                       stop_kind = $4, member = $5, updated_at = pg_catalog.clock_timestamp() \
+                   SET state = $2, reason = $3, stop_kind = $4, member = $5, \
+                       since = CASE WHEN state = $2 AND reason = $3 THEN since \
+                                    ELSE pg_catalog.clock_timestamp() END, \
+                       updated_at = pg_catalog.clock_timestamp() \
                    WHERE owner = $1";
         let (name, kind) = (self.name(), self.stop_kind());
         sql.execute(update, &[&owner, &name, &reason, &kind, &member])

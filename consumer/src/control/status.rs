@@ -5,7 +5,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use tokio_postgres::types::PgLsn;
+use tokio_postgres::types::{PgLsn, Type};
 use tokio_postgres::{Client, Row};
 use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Sql;
@@ -69,7 +69,7 @@ pub async fn read(client: &Client, stream: &str) -> Result<Vec<LaneStatus>, Fail
                FROM walbraid.lanes l JOIN walbraid.streams s USING (stream) \
                WHERE l.stream = $1 ORDER BY l.lane";
     client
-        .query(sql, &[&stream])
+        .query_typed(sql, &[(&stream, Type::TEXT)])
         .await?
         .iter()
         .map(lane_status)

@@ -2,7 +2,6 @@
 
 use walbraid_apply::engine::Engine;
 use walbraid_kafka::topic::SchemaScan;
-use walbraid_schemas::Stop;
 use walbraid_schemas::lanes::Layout;
 
 use crate::config::application_name;
@@ -14,6 +13,7 @@ use crate::intake::ddl_intake::DdlIntake;
 use crate::intake::mapper::RecordMapper;
 use crate::intake::sequence_writer::SequenceWriter;
 use crate::lane::context::LaneContext;
+use crate::lane::stop_retry::StopRetry;
 use crate::log::table_cache::Tables;
 use crate::metrics::DependenceMetrics;
 use crate::out_of_sync::MarkTracker;
@@ -38,8 +38,8 @@ pub(super) struct BundleState {
     pub(super) is_merged: bool,
     /// A layout from the log whose lanes the subscriber does not have yet.
     pub(super) wider: Option<Layout>,
-    /// The error at which the bundle stopped, until a retry gets past it.
-    pub(super) failure: Option<Stop>,
+    /// The attempts after an error that a person must fix.
+    pub(super) stop_retry: StopRetry,
     pub(super) reported: ReportedTotals,
 }
 
@@ -86,7 +86,7 @@ impl BundleState {
             origin_shortages: 0,
             is_merged: lane.bundle.lane_count > 1,
             wider: None,
-            failure: None,
+            stop_retry: StopRetry::default(),
             retry: Retry::new("applying the lane"),
             reported: ReportedTotals {
                 retries: Default::default(),

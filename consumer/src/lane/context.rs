@@ -11,6 +11,7 @@ use walbraid_schemas::notice::Stop;
 use crate::config::{Bundle, Config, Options, Workers};
 use crate::control::stream::{self, Stream};
 use crate::ddl::DdlContext;
+use crate::lane::held_states::HeldStates;
 use crate::lane::peers::SharedExchange;
 use crate::log::client::Clients;
 use crate::log::group::Group;
@@ -54,6 +55,8 @@ pub(crate) struct LaneContext {
     pub(crate) owner: Uuid,
     /// Wakes the loader of table copies, which runs beside lane 0.
     pub(crate) wake_loader: Arc<Notify>,
+    /// The errors that the rows show until an attempt gets past them.
+    pub(super) held: HeldStates,
     /// The origin of the engine's clock.
     born: Instant,
     /// The same instant in wall-clock time.
@@ -108,6 +111,7 @@ impl LaneContext {
             member: member_name(),
             owner: Uuid::new_v4(),
             wake_loader: Arc::default(),
+            held: HeldStates::default(),
             born: Instant::now(),
             since: SystemTime::now(),
             given_up: Arc::default(),

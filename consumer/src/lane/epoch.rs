@@ -24,10 +24,11 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use walbraid_apply::action::{Action, TakeOver};
+use walbraid_apply::action::{Action, Report, TakeOver};
 use walbraid_apply::engine::{Engine, Input, Output, Status};
 use walbraid_apply::event::Event;
 use walbraid_apply::scheduler::WorkerId;
@@ -47,6 +48,7 @@ use crate::lane::bundle_state::BundleState;
 use crate::lane::context::LaneContext;
 use crate::lane::isolation::{self, BlockWatch, Replan};
 use crate::lane::peers::PeerConnection;
+use crate::lane::stop_retry;
 use crate::log::seek::Start;
 use crate::subscriber::side_session;
 use crate::table_sync::gate;
@@ -94,8 +96,17 @@ pub(super) async fn run(
         sql = connect => sql?,
         () = stop.cancelled() => return Err(Failure::Shutdown),
     };
-    let is_current = stop.run_until_cancelled(require_current(&sql, &lane.stream, limit));
-    is_current.await.ok_or(Failure::Shutdown)??;
+    let adopt_stops = async {
+        if retained.epoch == 0 {
+            stop_retry::adopt_stops(lane, &sql).await;
+        }
+    };
+    let checks = join(require_current(&sql, &lane.stream, limit), adopt_stops);
+    let (is_current, ()) = stop
+        .run_until_cancelled(checks)
+        .await
+        .ok_or(Failure::Shutdown)?;
+    is_current?;
     let entered =
         stop.run_until_cancelled(gate::enter(&sql, &lane.stream.name, &lane.options, limit));
     let parked = entered.await.ok_or(Failure::Shutdown)??;
@@ -353,13 +364,16 @@ impl Epoch<'_> {
         }
         let status = self.engine.status();
         self.reporter.applied(status.applied_lsn, &self.pool);
+        self.retained.stop_retry.note_progress(&status);
         if self.reporter.is_due() {
             let reported = &mut self.retained.reported;
             self.reporter
                 .status(&mut self.engine, &mut self.reader, reported);
             if self.reader.is_reading() && self.began.elapsed() >= Duration::from_millis(GOOD_MS) {
                 self.retained.retry.worked();
+                self.lane.held.release_interruptions();
             }
+            self.watch_stop(&status);
             self.watch_tasks();
             self.watch_bundle(&status);
         }
@@ -368,20 +382,20 @@ impl Epoch<'_> {
         }
     }
 
-    /// Notices a lane that blocks the rest of its bundle, and a failed one that works again.
+    /// Notices that a stopped lane works again, and updates the gauges of the lanes' states.
+    fn watch_stop(&mut self, status: &Status) {
+        let changes_schema = self.settling.is_some() || Arc::strong_count(&self.settled) > 1;
+        let is_reading = self.reader.is_reading() && self.reader.error().is_none();
+        let is_idle = status.is_drained && is_reading && !changes_schema;
+        self.retained.stop_retry.check_resumed(self.lane, is_idle);
+        self.reporter.report_states();
+    }
+
+    /// Notices a lane that blocks the rest of its bundle.
     fn watch_bundle(&mut self, status: &Status) {
         let Some(ledger) = &self.reader.ledger else {
             return;
         };
-        if self
-            .retained
-            .failure
-            .take_if(|_| ledger.has_advanced())
-            .is_some()
-        {
-            tracing::info!(lane = self.lane.number, "the stopped lane has resumed");
-            self.lane.set_running(true);
-        }
         if let Some(replan) = self.blocked.check(self.lane, ledger, status) {
             self.end.get_or_insert(EpochEnd::Replan(replan));
         }
@@ -392,7 +406,7 @@ impl Epoch<'_> {
         let ledger = self.reader.ledger.as_ref();
         let applied = self.engine.status().applied_lsn;
         ledger
-            .filter(|_| isolation::is_confined(self.lane, &stop))
+            .filter(|_| isolation::is_confined(self.lane, stop.kind))
             .and_then(|ledger| isolation::isolate(self.lane, ledger, applied))
             .map_or(EpochEnd::Stopped(stop), EpochEnd::Replan)
     }
@@ -478,6 +492,9 @@ impl Epoch<'_> {
                     TakeOver::OutcomeUnknown => EpochEnd::SessionLost(reason.reason().to_owned()),
                 });
             }
+            // Every attempt at a stop would log this.
+            Action::Report(Report::Singly { .. })
+                if self.retained.stop_retry.failure().is_some() => {}
             Action::Report(report) => reporting::log_report(&report),
             Action::Stop(stop) => self.end = Some(self.stopped(*stop)),
         }

@@ -22,11 +22,12 @@ use tokio::sync::{mpsc, watch};
 use tokio_postgres::types::{PgLsn, Type};
 use walbraid_apply::event::Event;
 use walbraid_apply::scheduler::WorkerId;
-use walbraid_schemas::lsn::Lsn;
+use walbraid_schemas::{Lsn, Stop};
 
 use crate::config::Ack;
 use crate::control::state::LaneRow;
 use crate::error::{Cause, Failure, in_time};
+use crate::lane::held_states::HeldStates;
 use crate::lane::maintenance::{Maintenance, MaintenanceTask};
 use crate::lane::rows::BundleRows;
 use crate::lane::side_session::SideSession;
@@ -79,6 +80,9 @@ pub(super) struct Flusher {
     pub(super) maintenance: Maintenance,
     /// Set in a merged bundle.
     pub(super) bundle: Option<BundleRows>,
+    pub(super) held: HeldStates,
+    /// The error that this epoch retries.
+    pub(super) retried: Option<Stop>,
     pub(super) ack: Ack,
     pub(super) interval: Duration,
     /// What is durable.
@@ -129,11 +133,16 @@ impl Flusher {
                     }
                     answered = self.acknowledge().await?;
                     last = Instant::now();
+                    let applied = self.applied.borrow().lsn;
+                    if self.held.pass(applied) {
+                        // Whoever sees the transaction arrive must not find the lane stopped.
+                        self.write_row().await?;
+                    }
                 }
                 FlusherWakeup::End => {
                     let (row, bundle) = (self.row.borrow().clone(), self.bundle.as_ref());
                     self.maintenance
-                        .record_failure(&self.session, &row, bundle)
+                        .record_failure(&self.session, &row, bundle, self.retried.as_ref())
                         .await?;
                     self.acknowledge().await?;
                     self.write_row().await?;
@@ -318,13 +327,20 @@ impl Flusher {
             self.flush(&applied).await?;
             self.release_offsets();
         }
-        let row = self.row.borrow().clone();
+        self.held.pass(applied.lsn);
+        let mut row = self.row.borrow().clone();
+        let SideSession {
+            sql,
+            ownership,
+            lane,
+            ..
+        } = &self.session;
         let written = async {
             match &self.bundle {
-                Some(bundle) => bundle.write(&self.session.sql, &row, self.flushed).await,
+                Some(bundle) => bundle.write(sql, &row, &self.held, self.flushed).await,
                 None => {
-                    row.write(&self.session.sql, &self.session.ownership, self.flushed)
-                        .await
+                    (row.state, row.since) = self.held.resolve(*lane, &row);
+                    row.write(sql, ownership, self.flushed).await
                 }
             }
         };

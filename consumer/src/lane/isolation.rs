@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 use walbraid_apply::engine::Status;
-use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_schemas::{Lsn, StopKind};
 
 use crate::config::LaneOrder;
 use crate::control::layout::StoredLayout;
@@ -34,12 +34,12 @@ pub(crate) enum Replan {
 }
 
 /// Whether other lanes can continue after this error, and a change on the subscriber can fix it.
-pub(super) fn is_confined(lane: &LaneContext, stop: &Stop) -> bool {
+pub(super) fn is_confined(lane: &LaneContext, kind: StopKind) -> bool {
     use StopKind::{Conflict, MissingRight, RowRefused, SubscriberError, SubscriberShape};
     lane.bundle.order == LaneOrder::Dependency
         && lane.bundle.lane_count > 1
         && matches!(
-            stop.kind,
+            kind,
             Conflict | MissingRight | RowRefused | SubscriberError | SubscriberShape
         )
 }

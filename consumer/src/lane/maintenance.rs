@@ -3,7 +3,7 @@
 //!
 //! The flusher calls it between flushes. It must use the flusher's session, which holds the locks.
 
-use walbraid_schemas::lsn::Lsn;
+use walbraid_schemas::{Lsn, Stop};
 
 use crate::conflicts::ConflictRecorder;
 use crate::control::state::{LaneRow, LaneState};
@@ -11,6 +11,7 @@ use crate::control::status;
 use crate::diagnostics::explain::ExplainWriter;
 use crate::diagnostics::recording::requests::RecordingRequests;
 use crate::error::{Failure, in_time};
+use crate::lane::held_states::is_same_error;
 use crate::lane::rows::BundleRows;
 use crate::lane::side_session::SideSession;
 use crate::prepared::store::watch::StoreWatch;
@@ -88,10 +89,13 @@ impl Maintenance {
         session: &SideSession,
         row: &LaneRow,
         bundle: Option<&BundleRows>,
+        retried: Option<&Stop>,
     ) -> Result<(), Failure> {
         let lane = bundle.and_then(|bundle| bundle.ledger.lane_after(row.applied_lsn));
-        let retried = bundle.and_then(|bundle| bundle.failure.clone());
-        let is_retry = retried.is_some_and(|stop| row.state == LaneState::Stopped(stop));
+        let is_retry = match (&row.state, retried) {
+            (LaneState::Stopped(stop), Some(retried)) => is_same_error(stop, retried),
+            _ => false,
+        };
         let lane = lane.unwrap_or(session.lane);
         let recorded = self
             .conflicts

@@ -2,11 +2,12 @@
 
 use tokio_postgres::types::PgLsn;
 use uuid::Uuid;
-use walbraid_schemas::{Lsn, Stop};
+use walbraid_schemas::Lsn;
 use walbraid_wire::Sql;
 
 use crate::control::state::{LaneRow, LaneState, time_of};
 use crate::error::Failure;
+use crate::lane::held_states::HeldStates;
 use crate::log::lane_progress::{LaneProgress, LaneProgressMap};
 use crate::subscriber::encoding::legible;
 
@@ -14,21 +15,20 @@ use crate::subscriber::encoding::legible;
 /// lowest position of its lanes.
 const UPDATE: &str = "
 UPDATE walbraid.lanes l
-SET state = $2, since = coalesce($3, since), reason = $4, stop_kind = $5, member = $6, bundle = $7,
-    applied_lsn = p.lsn, flushed_lsn = p.lsn,
+SET state = p.state, since = p.since, reason = p.reason, stop_kind = p.stop_kind,
+    member = $6, bundle = $7, applied_lsn = p.lsn, flushed_lsn = p.lsn,
     quiet_until_lsn = greatest(p.lsn, $8::pg_lsn, CASE WHEN NOT $9::bool THEN quiet_until_lsn END),
     applied_commit_time = coalesce(p.commit_time, applied_commit_time),
     transactions_applied = p.transactions, updated_at = pg_catalog.clock_timestamp()
-FROM unnest($10::int4[], $11::pg_lsn[], $12::timestamptz[], $13::int8[])
-    AS p (id, lsn, commit_time, transactions)
+FROM unnest($2::text[], $3::timestamptz[], $4::text[], $5::text[],
+            $10::int4[], $11::pg_lsn[], $12::timestamptz[], $13::int8[])
+    AS p (state, since, reason, stop_kind, id, lsn, commit_time, transactions)
 WHERE l.id = p.id AND l.owner = $1";
 
 /// The writer of a bundle's rows.
 pub(crate) struct BundleRows {
     pub(crate) ledger: LaneProgressMap,
     pub(crate) owner: Uuid,
-    /// The error that this epoch retries. The rows show it until something is applied.
-    pub(crate) failure: Option<Stop>,
 }
 
 impl BundleRows {
@@ -37,19 +37,21 @@ impl BundleRows {
         &self,
         sql: &Sql,
         row: &LaneRow,
+        held: &HeldStates,
         flushed: Lsn,
     ) -> Result<(), Failure> {
         self.ledger.flushed(flushed);
         let lanes = self.ledger.lanes();
         let has_applied = self.ledger.has_advanced();
-        let (state, since) = match &self.failure {
-            Some(stop) if !has_applied && !matches!(row.state, LaneState::Stopped(_)) => {
-                (LaneState::Stopped(stop.clone()), None)
-            }
-            _ => (row.state.clone(), Some(row.since)),
+        let (states, since): (Vec<_>, Vec<_>) = lanes
+            .iter()
+            .map(|lane| held.resolve(lane.number, row))
+            .unzip();
+        let reason = |state: &LaneState| {
+            let large = row.large.clone().filter(|_| *state == LaneState::Running);
+            let text = state.reason().map(|reason| reason.text()).or(large);
+            text.map(|text| legible(sql.server_encoding(), text))
         };
-        let large = row.large.clone().filter(|_| state == LaneState::Running);
-        let reason = state.reason().map(|reason| reason.text()).or(large);
         let quiet = row.quiet_until_lsn.filter(|_| flushed >= row.applied_lsn);
         let reached = self.ledger.oldest_pending().max(quiet).unwrap_or(flushed);
         update_metrics(&lanes, reached);
@@ -58,10 +60,10 @@ impl BundleRows {
                 UPDATE,
                 &[
                     &self.owner,
-                    &state.name(),
+                    &Vec::from_iter(states.iter().map(LaneState::name)),
                     &since,
-                    &reason.map(|text| legible(sql.server_encoding(), text)),
-                    &state.stop_kind(),
+                    &Vec::from_iter(states.iter().map(reason)),
+                    &Vec::from_iter(states.iter().map(LaneState::stop_kind)),
                     &row.member,
                     &lanes.first().map(|lane| lane.number.cast_signed()),
                     &PgLsn::from(reached.max(flushed).0),

@@ -16,7 +16,8 @@ use crate::error::{Cause, Failure, Transient};
 use crate::lane::bundle_state::BundleState;
 use crate::lane::context::LaneContext;
 use crate::lane::epoch::{self, EpochEnd};
-use crate::lane::isolation::{self, Replan};
+use crate::lane::isolation::Replan;
+use crate::lane::stop_retry::{is_retried, waits_for_repair};
 use crate::log::group::is_given_up;
 use crate::table_sync::loader;
 
@@ -25,9 +26,6 @@ const ASK_MS: u64 = 15_000;
 
 /// Pause before the group is asked again whether the lane is ours.
 const ASK_AGAIN_MS: u64 = 1_000;
-
-/// The pause before a stopped lane is retried.
-const RETRY_STOPPED: Duration = Duration::from_secs(3);
 
 /// A lane that the group assigned to this process.
 pub(crate) struct BundleSupervisor {
@@ -68,14 +66,15 @@ impl BundleSupervisor {
     async fn epochs(&mut self, stop: CancellationToken) -> Result<Option<Replan>, Stop> {
         loop {
             let began = Instant::now();
+            self.retained.stop_retry.begin_epoch();
             let end = epoch::run(&self.context, &mut self.retained, &stop).await;
             self.context.set_running(false);
             let transient = match end {
                 Ok(EpochEnd::Finished) | Err(Failure::Shutdown) => return Ok(None),
                 Ok(EpochEnd::Replan(replan)) => return Ok(Some(replan)),
                 Ok(EpochEnd::Remerge) => continue,
-                Ok(EpochEnd::Stopped(error)) if isolation::is_confined(&self.context, &error) => {
-                    self.pause_after(error, began.elapsed(), &stop).await;
+                Ok(EpochEnd::Stopped(error)) if is_retried(&self.context, error.kind) => {
+                    self.pause_after(&error, began.elapsed(), &stop).await?;
                     continue;
                 }
                 Err(Failure::Definite(error)) if self.waits_for_origin(&error) => {
@@ -84,6 +83,10 @@ impl BundleSupervisor {
                         cause: Cause::Resources,
                         stop: error,
                     }
+                }
+                Err(Failure::Definite(error)) if waits_for_repair(&self.context, error.kind) => {
+                    self.pause_after(&error, began.elapsed(), &stop).await?;
+                    continue;
                 }
                 Ok(EpochEnd::Stopped(stop)) | Err(Failure::Definite(stop)) => return Err(stop),
                 Ok(EpochEnd::Again(reason)) => {
@@ -99,6 +102,9 @@ impl BundleSupervisor {
                 Err(Failure::Transient(transient)) => transient,
             };
             self.context.metrics.retried(transient.cause);
+            for (_, metrics) in &self.context.lane_metrics {
+                metrics.retrying.set(1 - metrics.stopped.get());
+            }
             let pause = self.retained.retry.failed(&transient);
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
@@ -115,26 +121,20 @@ impl BundleSupervisor {
             && self.retained.origin_shortages < epoch::ORIGIN_SHORTAGES_MAX
     }
 
-    /// Logs a new error and waits for the retry. A slow retry is repeated less often.
-    async fn pause_after(&mut self, error: Stop, took: Duration, stop: &CancellationToken) {
-        let mut pause = RETRY_STOPPED.max(took);
-        if self.retained.failure.as_ref() != Some(&error) {
-            pause = RETRY_STOPPED;
-            tracing::error!(
-                lanes = ?self.context.bundle.lanes,
-                kind = error.kind.name(),
-                detail = error.detail.as_deref(),
-                hint = error.hint.as_deref(),
-                "{}; retrying while the other lanes continue",
-                error.message
-            );
-        }
-        self.retained.failure = Some(error);
+    /// Waits for the next attempt after an error that a person must fix.
+    async fn pause_after(
+        &mut self,
+        error: &Stop,
+        took: Duration,
+        stop: &CancellationToken,
+    ) -> Result<(), Stop> {
         if let Some(mapper) = &mut self.retained.mapper {
             mapper.catalog.forget_relations();
         }
-        stop.run_until_cancelled(tokio::time::sleep(pause)).await;
+        let retry = &mut self.retained.stop_retry;
+        retry.pause(&self.context, error, took, stop).await?;
         self.wait_until_ours(stop).await;
+        Ok(())
     }
 
     /// Waits while the group says that the lane is another's; it will soon be revoked.

@@ -8,6 +8,10 @@ use tokio_postgres::Client;
 use crate::error::Failure;
 use crate::subscriber::fence::LOCK_CLASS;
 
+/// The first half of the lock of a consumer that waits at a stop ("walw"). The second is the id of
+/// the lane's row. It excludes nothing.
+const WAITING_CLASS: i32 = 0x7761_6c77;
+
 /// A session that holds a lane's lock.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Holder {
@@ -23,6 +27,29 @@ pub struct Holder {
 
 /// The sessions that hold locks of the stream's lanes, in the order of the lanes.
 pub async fn holders(client: &Client, stream: &str) -> Result<Vec<Holder>, Failure> {
+    read_holders(client, stream, LOCK_CLASS).await
+}
+
+/// The sessions of consumers that wait at a stopped lane, which they hold only during a retry.
+pub async fn waiting_holders(client: &Client, stream: &str) -> Result<Vec<Holder>, Failure> {
+    read_holders(client, stream, WAITING_CLASS).await
+}
+
+/// Makes the session one of the [`waiting_holders`] until it ends. It may be repeated.
+pub(crate) async fn lock_as_waiting(
+    client: &Client,
+    stream: &str,
+    lanes: &[i32],
+) -> Result<(), Failure> {
+    let sql = "SELECT pg_catalog.pg_try_advisory_lock_shared($1, id) FROM walbraid.lanes \
+               WHERE stream = $2 AND lane = ANY ($3)";
+    client
+        .execute(sql, &[&WAITING_CLASS, &stream, &lanes])
+        .await?;
+    Ok(())
+}
+
+async fn read_holders(client: &Client, stream: &str, class: i32) -> Result<Vec<Holder>, Failure> {
     let sql = "SELECT l.lane, k.pid, a.usename::text, \
                       coalesce(pg_catalog.pg_has_role(a.usesysid, 'MEMBER'), true) \
                       OR pg_catalog.pg_has_role('pg_signal_backend', 'MEMBER') \
@@ -32,8 +59,9 @@ pub async fn holders(client: &Client, stream: &str) -> Result<Vec<Holder>, Failu
                 AND k.database = (SELECT oid FROM pg_catalog.pg_database \
                                   WHERE datname = pg_catalog.current_database()) \
                LEFT JOIN pg_catalog.pg_stat_activity a ON a.pid = k.pid \
-               WHERE l.stream = $1 ORDER BY l.lane, k.pid";
-    let rows = client.query(sql, &[&stream, &LOCK_CLASS]).await?;
+               WHERE l.stream = $1 AND ($3 OR l.state = 'stopped') ORDER BY l.lane, k.pid";
+    let in_any_state = class == LOCK_CLASS;
+    let rows = client.query(sql, &[&stream, &class, &in_any_state]).await?;
     rows.iter()
         .map(|row| {
             Ok(Holder {

@@ -1,4 +1,4 @@
-//! Distinguishes a lane that has paused for a table copy from one without a consumer.
+//! Distinguishes a lane that has paused for a table copy or a repair from one without a consumer.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use walbraid_wire::Sql;
 
 use crate::control::schema::{self, SchemaFeature};
 use crate::error::Failure;
-use crate::subscriber::holder::{Holder, holders};
+use crate::subscriber::holder::{Holder, holders, waiting_holders};
 
 const RETRIES: u32 = 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -19,8 +19,16 @@ WHERE stream = $1 AND lane <> ALL ($2::int8[]) AND state = 'running'
   AND EXISTS (SELECT FROM walbraid.table_sync
               WHERE stream = $1 AND (state <> 'ready' OR finished_at > now() - interval '5 s'))";
 
-/// The sessions that hold the stream's lanes. Waits up to a second for paused lanes to resume.
+/// The sessions that hold the stream's lanes or wait at their stops, in the order of the lanes.
+/// Waits up to a second for paused lanes to resume.
 pub async fn settled_holders(sql: &Sql, stream: &str) -> Result<Vec<Holder>, Failure> {
+    let mut found = waiting_holders(sql, stream).await?;
+    found.extend(await_holders(sql, stream).await?);
+    found.sort_by_key(|holder| holder.lane);
+    Ok(found)
+}
+
+async fn await_holders(sql: &Sql, stream: &str) -> Result<Vec<Holder>, Failure> {
     if schema::supports(sql, SchemaFeature::TableSync).await? {
         for _ in 0..RETRIES {
             let found = holders(sql, stream).await?;

@@ -45,6 +45,7 @@ use tokio::sync::Notify;
 
 pub(crate) use self::context::LoaderContext;
 use self::coordinator::LoadCoordinator;
+use self::ddl::FailedDdlRetry;
 pub(crate) use self::parameter::{EncodedParameter, prepare};
 pub(crate) use self::plan::mark_narrowed;
 pub(crate) use self::sessions::redact;
@@ -58,12 +59,16 @@ pub(crate) async fn run(context: LoaderContext, wake: Arc<Notify>) -> Infallible
     let context = Arc::new(context);
     let mut retry = Retry::new("copying tables");
     let mut is_first = true;
+    let mut failed_ddl = FailedDdlRetry::default();
     loop {
-        wake.notified().await;
+        tokio::select! {
+            () = wake.notified() => {}
+            () = failed_ddl.wait() => {}
+        }
         let attempt = async {
             let coordinator = LoadCoordinator::open(&context, is_first).await?;
             is_first = false;
-            coordinator.run(&mut retry).await
+            coordinator.run(&mut retry, &mut failed_ddl).await
         };
         match Box::pin(attempt).await {
             Ok(()) => retry.worked(),

@@ -1,5 +1,7 @@
 //! `resync --all` restarts a stream that cannot continue.
 
+mod on_error;
+
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;
 use walbraid_tests::trouble::LANE;

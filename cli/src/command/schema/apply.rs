@@ -298,7 +298,7 @@ impl SchemaMigration<'_> {
         if !deferred.is_empty() {
             line(format_args!(
                 "-- statements left to the consumer, which runs them once the rows have arrived: \
-                 {}. Start it if it has stopped; `walbraid wait` returns when it is done.",
+                 {}. Start it if it has exited; `walbraid wait` returns when it is done.",
                 deferred.len()
             ));
         }

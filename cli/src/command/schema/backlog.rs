@@ -9,7 +9,7 @@ use walbraid_consumer::config::is_work_table;
 use walbraid_consumer::inspect::tail::{Start, Tail};
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::stream::Stream;
-use walbraid_consumer::{hold, table_sync};
+use walbraid_consumer::{hold, holder, table_sync};
 use walbraid_producer::inspect;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::names::OWN_SCHEMA;
@@ -92,12 +92,15 @@ impl StreamBacklog {
         servers: &SchemaComparer,
         timeout: Duration,
     ) -> Result<bool, Stop> {
+        // A consumer that waits at a stop is about to retry, and may find its cause fixed.
+        let waiting = holder::waiting_holders(&servers.subscriber, &config.stream).await;
+        let is_waiting = !waiting.map_err(Failure::into_stop)?.is_empty();
         let is_consuming = servers
             .subscriber
             .query_one(IS_CONSUMING, &[&config.stream])
             .await;
         let is_consuming: bool = is_consuming.or_stop("subscriber")?.get(0);
-        Ok(is_consuming
+        Ok((is_consuming || is_waiting)
             && wait::wait(config, Some(self.end), Some(timeout))
                 .await
                 .is_ok())

@@ -100,6 +100,16 @@ impl<'a> EpochReporter<'a> {
         }
     }
 
+    /// Sets the gauges of each lane's state to what its row shows.
+    pub(super) fn report_states(&self) {
+        let row = self.flusher.row.borrow().clone();
+        for (lane, metrics) in &self.lane.lane_metrics {
+            let (state, _) = self.lane.held.resolve(*lane, &row);
+            let is_stopped = matches!(state, LaneState::Stopped(_));
+            metrics.set_state(is_stopped, matches!(state, LaneState::Retrying { .. }));
+        }
+    }
+
     /// Reports the final state. The flusher writes it and ends.
     pub(super) fn finish(
         &mut self,
@@ -120,13 +130,16 @@ impl<'a> EpochReporter<'a> {
         self.flusher.applied = watch::Sender::new(last);
     }
 
-    /// Sets the lag in time. A transaction that is still arriving has no commit time yet.
+    /// Sets the lag in time. A transaction that is still arriving has no commit time yet, and
+    /// the engine does not have the one at which it stopped.
     fn report_lag(&self, engine: &Engine, status: &Status) {
         let is_behind = status.units + status.window_transactions > 0;
         let applied_us = status.applied_commit_time_us.filter(|_| is_behind);
         let since_us = engine.oldest_commit_time_us().or(applied_us);
         let lag_us = since_us.map_or(0, |since_us| (unix_us() - since_us).max(0));
-        self.lane.metrics.lag_ms.set(lag_us / 1_000);
+        let stopped_ms = self.lane.held.stopped_for().unwrap_or_default().as_millis();
+        let stopped_ms = i64::try_from(stopped_ms).unwrap_or(i64::MAX);
+        self.lane.metrics.lag_ms.set(stopped_ms.max(lag_us / 1_000));
     }
 
     /// Reports a wait for another lane. No large transaction runs meanwhile, so the wait takes its

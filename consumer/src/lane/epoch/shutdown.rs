@@ -9,6 +9,7 @@ use super::{Epoch, EpochEnd};
 use crate::control::state::LaneState;
 use crate::error::{Cause, Failure};
 use crate::lane::isolation::Replan;
+use crate::lane::stop_retry::{is_retried, waits_for_repair, without_restart};
 
 /// How long the last flush may take, the last offset commit, and the word why a lane is not
 /// applied: none is needed for what is right, and whoever asked for the end waits.
@@ -36,9 +37,25 @@ impl Epoch<'_> {
         self.reader.stop().await;
         self.offsets.cancel().await;
         let forget_relations = self.forget_relations || is_lost(&end);
+        let applied = self.engine.status().applied_lsn;
+        match &end {
+            Ok(EpochEnd::SessionLost(reason)) => self.lane.held.interrupt(reason, applied),
+            Err(Failure::Transient(error)) => {
+                self.lane.held.interrupt(&error.stop.message, applied);
+            }
+            _ => {}
+        }
+        let will_retry = match &end {
+            Ok(EpochEnd::Stopped(stop)) => is_retried(self.lane, stop.kind),
+            Err(Failure::Definite(stop)) => waits_for_repair(self.lane, stop.kind),
+            _ => false,
+        };
         let state = match &end {
             Ok(EpochEnd::Finished) => Some(self.given_back()),
             Ok(EpochEnd::Paused) => Some(LaneState::Running),
+            Ok(EpochEnd::Stopped(stop)) | Err(Failure::Definite(stop)) if will_retry => {
+                Some(LaneState::Stopped(without_restart(stop)))
+            }
             Ok(EpochEnd::Stopped(stop)) | Err(Failure::Definite(stop)) => {
                 Some(LaneState::Stopped(stop.clone()))
             }
@@ -56,7 +73,7 @@ impl Epoch<'_> {
             _ => self.lane.config.shutdown_timeout(),
         };
         match state {
-            Some(state) => self.finish_in_order(state, limit).await,
+            Some(state) => self.finish_in_order(state, will_retry, limit).await,
             None => self.drop_sessions().await,
         }
         let end = match self.broken() {
@@ -85,7 +102,7 @@ impl Epoch<'_> {
     }
 
     /// What is in flight is finished and flushed; the offset behind it is committed.
-    async fn finish_in_order(&mut self, state: LaneState, limit: Duration) {
+    async fn finish_in_order(&mut self, state: LaneState, will_retry: bool, limit: Duration) {
         if !self.pool.finish(limit).await && !limit.is_zero() {
             tracing::warn!(
                 lane = self.lane.number,
@@ -98,6 +115,10 @@ impl Epoch<'_> {
             Some(stop) => LaneState::Stopped(stop),
             None => state,
         };
+        if let LaneState::Stopped(stop) = &state {
+            let (lanes, applied) = (&self.lane.bundle.lanes, self.engine.status().applied_lsn);
+            self.lane.held.stop(lanes, stop, applied, will_retry);
+        }
         let reported = &mut self.retained.reported;
         self.reporter
             .finish(state, &mut self.engine, &self.pool, reported);

@@ -34,6 +34,7 @@ use crate::lane::maintenance::Maintenance;
 use crate::lane::peers::PeerConnection;
 use crate::lane::rows::BundleRows;
 use crate::lane::side_session::SideSession;
+use crate::lane::stop_retry::{waits_for_repair, without_restart};
 use crate::log::fetch::Reader;
 use crate::prepared::store::watch::StoreWatch;
 use crate::subscriber::fence::Taken;
@@ -52,6 +53,9 @@ pub(super) async fn tell_row(lane: &LaneContext, failure: &Failure, sql: Sql) {
                 true => LaneState::Retrying {
                     reason: stop.message.clone(),
                 },
+                false if waits_for_repair(lane, stop.kind) => {
+                    LaneState::Stopped(without_restart(stop))
+                }
                 false => LaneState::Stopped(stop.clone()),
             };
             state.write(&sql, lane.owner, &lane.member).await?;
@@ -117,7 +121,9 @@ impl<'a> Epoch<'a> {
                 store: StoreWatch::new(offsets.acknowledged(), age_warning, lane.metrics.clone()),
                 explainer: ExplainWriter::new(explained_seen, lane.since),
             },
-            bundle: bundle_rows(lane, retained, owned),
+            bundle: bundle_rows(lane, owned),
+            held: lane.held.clone(),
+            retried: retained.stop_retry.failure().cloned(),
             ack: lane.config.apply.ack,
             interval: Duration::from_millis(lane.flush_interval_ms()),
             flushed: taken.applied_lsn,
@@ -199,20 +205,15 @@ fn resume_engine(
     reported
         .transactions_before
         .get_or_insert(taken.transactions_applied);
-    lane.set_running(retained.failure.is_none());
+    lane.set_running(lane.held.stopped_for().is_none());
     reported.unknown_old_values = engine.status().old_values.unknown;
     engine
 }
 
-fn bundle_rows(
-    lane: &LaneContext,
-    retained: &BundleState,
-    owned: &OwnedBundle,
-) -> Option<BundleRows> {
+fn bundle_rows(lane: &LaneContext, owned: &OwnedBundle) -> Option<BundleRows> {
     Some(BundleRows {
         ledger: owned.ledger.clone()?,
         owner: lane.owner,
-        failure: retained.failure.clone(),
     })
 }
 

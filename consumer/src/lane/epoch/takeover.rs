@@ -46,7 +46,7 @@ pub(super) async fn take(
         tokio::time::sleep(REPLAN_DELAY).await;
         return Ok(ControlFlow::Break(layout));
     }
-    let mut taken = take_lane(lane, lane.number, retained.epoch, sql, stop).await?;
+    let mut taken = take_lane(lane, lane.number, retained, sql, stop).await?;
     if bundle.is_leader() && bundle.lane_count > 1 {
         in_time(
             limit,
@@ -56,7 +56,7 @@ pub(super) async fn take(
     }
     let mut all = vec![taken.clone()];
     for &number in bundle.lanes.iter().skip(1) {
-        all.push(take_lane(lane, number, retained.epoch, sql, stop).await?);
+        all.push(take_lane(lane, number, retained, sql, stop).await?);
     }
     retained.epoch = all.iter().map(|one| one.ownership.epoch).fold(0, i64::max);
     let mut rows = Vec::new();
@@ -92,7 +92,7 @@ async fn read_layout(
 async fn take_lane(
     lane: &LaneContext,
     number: u32,
-    last_epoch: i64,
+    retained: &BundleState,
     sql: &Sql,
     stop: &CancellationToken,
 ) -> Result<Taken, Failure> {
@@ -103,9 +103,11 @@ async fn take_lane(
         start_lsn: lane.stream.start_lsn,
     };
     let limit = lane.config.subscriber.answer_limit();
-    let taken = fence::take(sql, &origins, &key, lane.owner, last_epoch, limit, stop).await?;
+    let taken = fence::take(sql, &origins, &key, lane.owner, retained.epoch, limit, stop).await?;
     let (epoch, position) = (taken.ownership.epoch, taken.applied_lsn);
-    tracing::info!(stream = key.stream, lane = key.lane, epoch, %position, "lane taken");
+    if retained.stop_retry.failure().is_none() {
+        tracing::info!(stream = key.stream, lane = key.lane, epoch, %position, "lane taken");
+    }
     Ok(taken)
 }
 

@@ -12,6 +12,7 @@ use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
+use super::ddl::FailedDdlRetry;
 use super::feed::ChunkFeed;
 use super::horizon::HorizonKeeper;
 use super::job::{LoadJob, LoadOutcome};
@@ -114,7 +115,11 @@ impl<'a> LoadCoordinator<'a> {
     }
 
     /// Returns when every table is ready and the deferred DDL has run.
-    pub(super) async fn run(mut self, retry: &mut Retry) -> Result<(), Failure> {
+    pub(super) async fn run(
+        mut self,
+        retry: &mut Retry,
+        failed_ddl: &mut FailedDdlRetry,
+    ) -> Result<(), Failure> {
         let limit = self.context.answer_limit();
         let (mut tick_at, mut survey_at) = (Instant::now(), Instant::now());
         let mut expects_repairs = false;
@@ -129,7 +134,7 @@ impl<'a> LoadCoordinator<'a> {
                 let tick = (10 * began.elapsed()).clamp(TICK_MIN, TICK_MAX);
                 self.exchange().await?;
                 if !has_work && !expects_repairs {
-                    return self.finish().await;
+                    return self.finish(failed_ddl).await;
                 }
                 tick_at = Instant::now() + tick;
             }
@@ -168,7 +173,7 @@ impl<'a> LoadCoordinator<'a> {
         }
     }
 
-    async fn finish(mut self) -> Result<(), Failure> {
+    async fn finish(mut self, failed_ddl: &mut FailedDdlRetry) -> Result<(), Failure> {
         let context = self.context;
         in_time(
             context.answer_limit(),
@@ -176,7 +181,8 @@ impl<'a> LoadCoordinator<'a> {
         )
         .await?;
         if let Some(session) = self.sessions.take(context).await? {
-            ddl::run(&session.sql, &context.stream.name, None).await?;
+            ddl::run(&session.sql, context, None).await?;
+            failed_ddl.run(&session.sql, context).await?;
             self.sessions.release(session);
         }
         self.sessions.close().await;

@@ -1,8 +1,13 @@
 //! Runs the DDL that was deferred until after the first copy.
 
+use std::time::Duration;
+
+use tokio::time::Instant;
+use walbraid_schemas::backoff::BackOff;
 use walbraid_schemas::inventory::TableName;
 use walbraid_wire::Sql;
 
+use super::context::LoaderContext;
 use super::sessions::{SEARCH_PATH_HINT, redact};
 use super::store::error_text;
 use crate::error::{Cause, Failure};
@@ -18,7 +23,63 @@ const BEGIN: &str = "BEGIN; SET LOCAL lock_timeout = 1200";
 const ATTACH_LOCK: &str = "SELECT pg_advisory_xact_lock(2002873449, 0);";
 
 /// The pause after a lock timeout, in which the lanes can catch up.
-const LOCK_PAUSE: std::time::Duration = std::time::Duration::from_secs(2);
+const LOCK_PAUSE: Duration = Duration::from_secs(2);
+
+/// The pauses before a waiting consumer runs failed statements again.
+const RETRY_BACK_OFF: BackOff = BackOff {
+    first_ms: 2_000,
+    max_ms: 30_000,
+};
+
+/// A statement blocks writes to its table, so a pause lasts this many times as long as the attempt.
+const RETRY_PAUSE_FACTOR: u32 = 10;
+
+/// With `consumer.on_error = "wait"`, runs failed statements again. They keep their error until
+/// they succeed.
+#[derive(Default)]
+pub(super) struct FailedDdlRetry {
+    /// `None` if no statement has failed.
+    due_at: Option<Instant>,
+    is_due: bool,
+    attempts: u32,
+}
+
+impl FailedDdlRetry {
+    /// Waits until the statements are due. Cancel-safe.
+    pub(super) async fn wait(&mut self) {
+        let Some(due_at) = self.due_at else {
+            return std::future::pending().await;
+        };
+        tokio::time::sleep_until(due_at).await;
+        // This holds if the loader fails before it gets to the statements.
+        self.due_at = Some(Instant::now() + RETRY_BACK_OFF.pause(u32::MAX));
+        self.is_due = true;
+    }
+
+    /// Runs the failed statements if they are due, and schedules the next attempt.
+    pub(super) async fn run(&mut self, sql: &Sql, context: &LoaderContext) -> Result<(), Failure> {
+        if !context.options.waits_on_error || !self.is_due && self.due_at.is_some() {
+            return Ok(());
+        }
+        let next = "SELECT id, statement, error FROM walbraid.deferred_ddl_writer
+                    WHERE stream = $1 AND error IS NOT NULL AND id > $2 ORDER BY id LIMIT 1";
+        let (began, mut id, mut has_failed) = (Instant::now(), 0_i32, false);
+        while let Some(row) = sql.query_opt(next, &[&context.stream.name, &id]).await? {
+            id = row.try_get(0)?;
+            let (statement, error) = (row.try_get(1)?, row.try_get(2)?);
+            has_failed |= !self.is_due || !attempt(sql, context, id, statement, error).await?;
+        }
+        self.attempts = if has_failed {
+            self.attempts.saturating_add(1)
+        } else {
+            0
+        };
+        let pause = RETRY_BACK_OFF.pause(self.attempts);
+        let pause = pause.max(began.elapsed() * RETRY_PAUSE_FACTOR);
+        (self.due_at, self.is_due) = (has_failed.then(|| Instant::now() + pause), false);
+        Ok(())
+    }
+}
 
 /// Lets the statements that failed run again.
 pub(super) async fn retry_failed(sql: &Sql, stream: &str) -> Result<(), Failure> {
@@ -30,8 +91,12 @@ pub(super) async fn retry_failed(sql: &Sql, stream: &str) -> Result<(), Failure>
 
 /// Runs the statements of `table`, or all. A statement that fails is kept with its error. All
 /// statements are run only as long as every table is ready.
-pub(super) async fn run(sql: &Sql, stream: &str, table: Option<&TableName>) -> Result<(), Failure> {
-    let is_reached = is_reached_sql();
+pub(super) async fn run(
+    sql: &Sql,
+    context: &LoaderContext,
+    table: Option<&TableName>,
+) -> Result<(), Failure> {
+    let (stream, is_reached) = (&context.stream.name, is_reached_sql());
     let next = format!(
         "
         SELECT id, statement FROM walbraid.deferred_ddl_writer d
@@ -42,38 +107,57 @@ pub(super) async fn run(sql: &Sql, stream: &str, table: Option<&TableName>) -> R
     );
     let schema = table.map(|table| escaped(sql.server_encoding(), &table.schema));
     let name = table.map(|table| escaped(sql.server_encoding(), &table.name));
-    while let Some(row) = sql.query_opt(&next, &[&stream, &schema, &name]).await? {
-        let (id, statement): (i32, &str) = (row.try_get(0)?, row.try_get(1)?);
-        let is_attachment = statement.starts_with("ALTER INDEX ");
-        let lock = if is_attachment { ATTACH_LOCK } else { "" };
-        let batch = format!(
-            "{BEGIN}; {lock} {statement}\n; \
-             DELETE FROM walbraid.deferred_ddl_writer WHERE id = {id}; COMMIT"
-        );
-        let Err(failure) = sql.batch_execute(&batch).await.map_err(redact) else {
-            continue;
-        };
-        sql.batch_execute("ROLLBACK").await?;
-        match failure {
-            Failure::Transient(busy) if busy.cause == Cause::Lock => {
-                tracing::info!(statement, "deferred DDL is waiting for a lock");
-                tokio::time::sleep(LOCK_PAUSE).await;
-            }
-            Failure::Definite(stop) => {
-                let hint = "Fix the cause and restart the consumer, or delete the statement from \
-                            walbraid.deferred_ddl.";
-                // The remedies for refused rows do not apply to a constraint that is being added.
-                let hint = match stop.hint.filter(|remedy| remedy == SEARCH_PATH_HINT) {
-                    Some(remedy) => format!("{remedy} {hint}"),
-                    None => hint.to_owned(),
-                };
-                tracing::error!(statement, hint, "deferred DDL failed: {}", stop.message);
-                let update = "UPDATE walbraid.deferred_ddl_writer SET error = $2 WHERE id = $1";
-                sql.execute(update, &[&id, &error_text(sql, &stop.message, Some(&hint))])
-                    .await?;
-            }
-            other => return Err(other),
-        }
+    while let Some(row) = sql.query_opt(&next, &[stream, &schema, &name]).await? {
+        attempt(sql, context, row.try_get(0)?, row.try_get(1)?, None).await?;
     }
     Ok(())
+}
+
+/// Runs a statement once, and returns whether it succeeded. An error other than `known_error` is
+/// logged and stored.
+async fn attempt(
+    sql: &Sql,
+    context: &LoaderContext,
+    id: i32,
+    statement: &str,
+    known_error: Option<&str>,
+) -> Result<bool, Failure> {
+    let is_attachment = statement.starts_with("ALTER INDEX ");
+    let lock = if is_attachment { ATTACH_LOCK } else { "" };
+    let batch = format!(
+        "{BEGIN}; {lock} {statement}\n; \
+         DELETE FROM walbraid.deferred_ddl_writer WHERE id = {id}; COMMIT"
+    );
+    let Err(failure) = sql.batch_execute(&batch).await.map_err(redact) else {
+        return Ok(true);
+    };
+    sql.batch_execute("ROLLBACK").await?;
+    match failure {
+        Failure::Transient(busy) if busy.cause == Cause::Lock => {
+            tracing::info!(statement, "deferred DDL is waiting for a lock");
+            tokio::time::sleep(LOCK_PAUSE).await;
+        }
+        Failure::Definite(stop) => {
+            let hint = if context.options.waits_on_error {
+                "Fix the cause, and a running consumer retries by itself. To give up, delete the \
+                 statement from walbraid.deferred_ddl."
+            } else {
+                "Fix the cause and restart the consumer, or delete the statement from \
+                 walbraid.deferred_ddl."
+            };
+            // The remedies for refused rows do not apply to a constraint that is being added.
+            let hint = match stop.hint.filter(|remedy| remedy == SEARCH_PATH_HINT) {
+                Some(remedy) => format!("{remedy} {hint}"),
+                None => hint.to_owned(),
+            };
+            let error = error_text(sql, &stop.message, Some(&hint));
+            if known_error != Some(&error) {
+                tracing::error!(statement, hint, "deferred DDL failed: {}", stop.message);
+                let update = "UPDATE walbraid.deferred_ddl_writer SET error = $2 WHERE id = $1";
+                sql.execute(update, &[&id, &error]).await?;
+            }
+        }
+        other => return Err(other),
+    }
+    Ok(false)
 }

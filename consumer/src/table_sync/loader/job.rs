@@ -71,7 +71,7 @@ impl LoadJob {
                 LoadOutcome::Completed(horizon)
             }
             Self::BuildIndexes => {
-                ddl::run(session, &context.stream.name, Some(&row.name)).await?;
+                ddl::run(session, context, Some(&row.name)).await?;
                 load::analyze(session, row).await;
                 LoadOutcome::IndexesBuilt
             }

@@ -1,0 +1,286 @@
+//! Keeps a lane's row from saying `running` while an attempt has yet to get past an error.
+//!
+//! Every epoch starts out running, although it may be about to fail like the one before. The writer
+//! of the rows therefore asks here what to show:
+//!
+//! - A stop that the bundle retries stays, until something after it is applied or
+//!   `lane::stop_retry` releases it. A new bundle takes such stops from the rows.
+//! - Any stop that recurs at the same position keeps its `since`, also after a restart.
+//! - After several epochs in a row ended with a temporary error, the next one is `retrying`.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime};
+
+use walbraid_schemas::{Lsn, Stop, StopKind};
+
+use crate::control::state::{LaneRow, LaneState};
+use crate::control::status::LaneStatus;
+use crate::subscriber::encoding::legible;
+
+/// Interrupted epochs in a row after which the next one is not expected to work.
+const INTERRUPTIONS_MIN: u32 = 2;
+
+/// Whether two attempts met the same error.
+pub(super) fn is_same_error(one: &Stop, other: &Stop) -> bool {
+    (one.kind, &one.detail, &one.hint) == (other.kind, &other.detail, &other.hint)
+        && without_end_lsn(&one.message) == without_end_lsn(&other.message)
+}
+
+/// A message has the end of a large transaction only if that was read before the error came.
+fn without_end_lsn(message: &str) -> String {
+    let parts = message.split_once(", finished at ");
+    parts
+        .and_then(|(before, rest)| Some(format!("{before},{}", rest.split_once(',')?.1)))
+        .unwrap_or_else(|| message.to_owned())
+}
+
+/// The stop of one lane.
+struct HeldStop {
+    lane: u32,
+    stop: Stop,
+    since: SystemTime,
+    /// Anything that is applied beyond this is past the error.
+    position: Lsn,
+    /// Whether the row shows it during an attempt.
+    is_retried: bool,
+}
+
+/// Consecutive epochs that ended with a temporary error at one position.
+struct Interruptions {
+    count: u32,
+    reason: String,
+    since: SystemTime,
+    position: Lsn,
+}
+
+#[derive(Default)]
+struct HeldEntries {
+    stops: Vec<HeldStop>,
+    interruptions: Option<Interruptions>,
+    /// The subscriber's encoding, in which the rows hold their messages.
+    encoding: String,
+}
+
+/// The unresolved errors of a bundle's lanes. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct HeldStates(Arc<Mutex<HeldEntries>>);
+
+impl HeldStates {
+    fn lock(&self) -> MutexGuard<'_, HeldEntries> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Takes over the stops that earlier owners left in these rows.
+    pub(super) fn adopt(
+        &self,
+        rows: Vec<LaneStatus>,
+        encoding: &str,
+        is_retried: impl Fn(StopKind) -> bool,
+    ) {
+        let stops = rows.into_iter().filter_map(|row| {
+            let position = row.reached_lsn().max(row.applied_lsn);
+            let kind = row.stop_kind.as_deref().filter(|_| !row.is_of_producer());
+            let (kind, reason) = (StopKind::from_name(kind?)?, row.reason?);
+            Some(HeldStop {
+                lane: row.lane,
+                stop: Stop {
+                    kind,
+                    message: reason.message,
+                    detail: reason.detail,
+                    hint: reason.hint,
+                },
+                since: row.since,
+                position,
+                is_retried: is_retried(kind),
+            })
+        });
+        let entries = &mut *self.lock();
+        entries.stops = stops.collect();
+        encoding.clone_into(&mut entries.encoding);
+    }
+
+    /// Notes that `lanes` stopped with everything up to `applied` committed.
+    pub(super) fn stop(&self, lanes: &[u32], stop: &Stop, applied: Lsn, is_retried: bool) {
+        self.pass(applied);
+        let entries = &mut *self.lock();
+        let stored = |stop: &Stop| {
+            (
+                stop.kind,
+                legible(&entries.encoding, without_end_lsn(&stop.message)),
+            )
+        };
+        let now = SystemTime::now();
+        let stops = lanes.iter().map(|&lane| {
+            let earlier = entries.stops.iter().find(|held| held.lane == lane);
+            let same = earlier.filter(|held| stored(&held.stop) == stored(stop));
+            HeldStop {
+                lane,
+                stop: stop.clone(),
+                since: same.map_or(now, |held| held.since),
+                position: earlier.map_or(applied, |held| held.position),
+                is_retried,
+            }
+        });
+        entries.stops = stops.collect();
+        entries.interruptions = None;
+    }
+
+    /// Notes that an epoch ended with a temporary error.
+    pub(super) fn interrupt(&self, reason: &str, applied: Lsn) {
+        self.pass(applied);
+        let entries = &mut *self.lock();
+        let interruptions = entries.interruptions.get_or_insert_with(|| Interruptions {
+            count: 0,
+            reason: String::new(),
+            since: SystemTime::now(),
+            position: applied,
+        });
+        interruptions.count = interruptions.count.saturating_add(1);
+        reason.clone_into(&mut interruptions.reason);
+    }
+
+    /// Forgets the errors that `applied` is past. Returns true if there were any.
+    pub(super) fn pass(&self, applied: Lsn) -> bool {
+        let entries = &mut *self.lock();
+        let before = entries.stops.len();
+        entries.stops.retain(|held| held.position >= applied);
+        let passed = entries.interruptions.take_if(|one| one.position < applied);
+        passed.is_some() || entries.stops.len() < before
+    }
+
+    /// Forgets the stops, because an attempt has shown that their cause is gone.
+    pub(super) fn release_stops(&self) {
+        self.lock().stops.clear();
+    }
+
+    /// Forgets the temporary errors, because an epoch works.
+    pub(super) fn release_interruptions(&self) {
+        self.lock().interruptions = None;
+    }
+
+    /// For how long a lane of the bundle has been shown as stopped; `None` if none is.
+    pub(super) fn stopped_for(&self) -> Option<Duration> {
+        let entries = self.lock();
+        let shown = entries.stops.iter().filter(|held| held.is_retried);
+        Some(
+            shown
+                .map(|held| held.since)
+                .min()?
+                .elapsed()
+                .unwrap_or_default(),
+        )
+    }
+
+    /// The state to show for `lane` and its start, if the epoch's own is that of `row`.
+    pub(super) fn resolve(&self, lane: u32, row: &LaneRow) -> (LaneState, SystemTime) {
+        let entries = self.lock();
+        let held = entries.stops.iter().find(|held| held.lane == lane);
+        let interruptions = entries.interruptions.as_ref();
+        let interruptions = interruptions.filter(|one| one.count >= INTERRUPTIONS_MIN);
+        match (&row.state, held, interruptions) {
+            (LaneState::Stopped(_), Some(held), _) => (row.state.clone(), held.since),
+            (_, Some(held), _) if held.is_retried => {
+                (LaneState::Stopped(held.stop.clone()), held.since)
+            }
+            (LaneState::Running, _, Some(Interruptions { reason, since, .. })) => {
+                let reason = reason.clone();
+                (LaneState::Retrying { reason }, *since)
+            }
+            (LaneState::Retrying { .. }, _, Some(earlier)) => (row.state.clone(), earlier.since),
+            _ => (row.state.clone(), row.since),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LONG_AGO: SystemTime = SystemTime::UNIX_EPOCH;
+
+    fn shown(held: &HeldStates, lane: u32, state: LaneState) -> (&'static str, SystemTime) {
+        let row = LaneRow {
+            state,
+            since: SystemTime::now(),
+            applied_lsn: Lsn::INVALID,
+            applied_commit_time_us: None,
+            quiet_until_lsn: None,
+            transactions_applied: 0,
+            member: String::new(),
+            large: None,
+        };
+        let (state, since) = held.resolve(lane, &row);
+        (state.name(), since)
+    }
+
+    /// Lane 1 has long been stopped at LSN 10.
+    fn adopted(is_retried: bool) -> (HeldStates, Stop) {
+        let stop = Stop::new(StopKind::RowRefused, "table \"é\" refuses it");
+        let row = LaneStatus {
+            lane: 1,
+            state: "stopped".to_owned(),
+            since: LONG_AGO,
+            reason: Some(crate::control::reason::Reason::of("table \"?\" refuses it")),
+            stop_kind: Some(stop.kind.name().to_owned()),
+            applied_lsn: Lsn(5),
+            flushed_lsn: Lsn(5),
+            quiet_until_lsn: Lsn(10),
+            applied_commit_time: None,
+            transactions_applied: 0,
+            member: None,
+            age: Duration::ZERO,
+        };
+        let held = HeldStates::default();
+        held.adopt(vec![row], "LATIN2", |_| is_retried);
+        (held, stop)
+    }
+
+    #[test]
+    fn a_retried_stop_is_shown_for_its_own_lane_until_it_is_passed() {
+        let (held, _) = adopted(true);
+        assert_eq!(shown(&held, 0, LaneState::Running).0, "running");
+        assert!(!held.pass(Lsn(10)));
+        assert_eq!(shown(&held, 1, LaneState::Running), ("stopped", LONG_AGO));
+        assert_eq!(shown(&held, 1, LaneState::Idle), ("stopped", LONG_AGO));
+        assert!(held.pass(Lsn(11)));
+        assert_eq!(shown(&held, 1, LaneState::Running).0, "running");
+    }
+
+    #[test]
+    fn only_the_same_error_at_the_same_position_keeps_its_start() {
+        for (applied, message, is_kept) in [
+            (5, None, true),
+            (11, None, false),
+            (5, Some("other"), false),
+        ] {
+            let (held, mut stop) = adopted(false);
+            assert_eq!(shown(&held, 1, LaneState::Running).0, "running");
+            stop.message = message.map_or(stop.message, str::to_owned);
+            held.stop(&[1], &stop, Lsn(applied), false);
+            let (_, since) = shown(&held, 1, LaneState::Stopped(stop));
+            assert_eq!(since == LONG_AGO, is_kept, "{applied} {message:?}");
+        }
+    }
+
+    #[test]
+    fn an_error_is_the_same_whether_or_not_the_end_of_its_transaction_was_read() {
+        let stop = |end: &str, cause: &str| {
+            let message = format!("transaction 7{end}, cannot be applied: {cause}");
+            Stop::new(StopKind::RowRefused, message)
+        };
+        let complete = stop(", finished at 0/20", "a");
+        assert!(is_same_error(&complete, &stop("", "a")));
+        assert!(!is_same_error(&complete, &stop(", finished at 0/20", "b")));
+    }
+
+    #[test]
+    fn repeated_interruptions_without_progress_are_shown_as_retrying() {
+        let held = HeldStates::default();
+        for (applied, state) in [(1, "running"), (2, "running"), (2, "retrying")] {
+            held.interrupt("lost", Lsn(applied));
+            assert_eq!(shown(&held, 0, LaneState::Running).0, state);
+        }
+        assert!(held.pass(Lsn(3)));
+        assert_eq!(shown(&held, 0, LaneState::Running).0, "running");
+    }
+}

@@ -1,0 +1,262 @@
+//! Retries a bundle that stopped at an error which a change on the subscriber can fix.
+//!
+//! It does so with `consumer.on_error = "wait"`, and in dependency order, where other lanes can
+//! continue. A retry is an ordinary epoch, so the member stays in its group and keeps its lanes.
+//! Each distinct error is logged once, and `lane::held_states` keeps it in the rows.
+//!
+//! Nothing holds the lane's lock between two attempts, so table copies and `resync --all` need not
+//! wait. A session of its own holds a second lock, by which `status` and `teardown` see that the
+//! consumer is still there.
+
+use std::time::{Duration, Instant};
+
+use tokio_util::sync::CancellationToken;
+use walbraid_apply::engine::Status;
+use walbraid_schemas::backoff::BackOff;
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_wire::Sql;
+
+use crate::config::application_name;
+use crate::control::{schema, status};
+use crate::error::{Failure, in_time};
+use crate::lane::context::LaneContext;
+use crate::lane::held_states::is_same_error;
+use crate::lane::isolation;
+use crate::subscriber::{holder, side_session};
+
+/// The pauses between attempts. `walbraid wait` allows 10 s for one that follows a repair.
+const BACK_OFF: BackOff = BackOff {
+    first_ms: 1_000,
+    max_ms: 3_000,
+};
+
+/// An attempt that is slow to fail is followed by a pause of its own length, up to this.
+const SLOW_PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// How long an attempt must have nothing to apply before the error counts as fixed.
+const FIXED_AFTER_IDLE: Duration = Duration::from_secs(5);
+
+/// The ways in which hints ask for a restart, and what takes their place. Some of these hints come
+/// from released SQL functions.
+const RESTART_CLAUSES: [(&str, &str); 4] = [
+    (" Then restart the consumer.", ""),
+    (", restart the consumer,", ","),
+    (", and restart the consumer", ""),
+    (" and restart the consumer", ""),
+];
+
+/// It stays in the lane's row, so it must also be true once the consumer is gone.
+const RETRY_NOTE: &str = "A running consumer retries by itself, but reads its configuration only \
+                          at startup.";
+
+/// How the offer to skip a transaction begins. Its command must end the hint.
+const SKIP_OFFER: &str = "To discard transaction ";
+
+/// Whether a change on the subscriber can fix such an error, with no loss to the stream.
+fn is_repairable(kind: StopKind) -> bool {
+    use StopKind::{
+        Conflict, MissingRight, OriginLimit, RowRefused, SubscriberError, SubscriberShape,
+    };
+    matches!(
+        kind,
+        Conflict | MissingRight | OriginLimit | RowRefused | SubscriberError | SubscriberShape
+    )
+}
+
+/// Whether the bundle is retried after an error of this kind outside a transaction.
+pub(super) fn waits_for_repair(lane: &LaneContext, kind: StopKind) -> bool {
+    lane.options.waits_on_error && is_repairable(kind)
+}
+
+/// Whether the bundle is retried after its engine stopped with an error of this kind.
+pub(super) fn is_retried(lane: &LaneContext, kind: StopKind) -> bool {
+    waits_for_repair(lane, kind) || isolation::is_confined(lane, kind)
+}
+
+/// The error with a hint that does not ask for a restart.
+pub(super) fn without_restart(stop: &Stop) -> Stop {
+    let mut hint = stop.hint.clone().unwrap_or_default();
+    for (clause, replacement) in RESTART_CLAUSES {
+        hint = hint.replace(clause, replacement);
+    }
+    let (remedy, offer) = hint.split_at(hint.rfind(SKIP_OFFER).unwrap_or(hint.len()));
+    let hint = format!("{} {RETRY_NOTE} {offer}", remedy.trim_end());
+    stop.clone().hint(hint.trim())
+}
+
+/// Reads the stops that earlier owners left. The takeover reports whatever makes this fail.
+pub(super) async fn adopt_stops(lane: &LaneContext, sql: &Sql) {
+    let limit = lane.config.subscriber.answer_limit();
+    let rows = in_time(limit, status::read(sql, &lane.stream.name)).await;
+    let mut rows = rows.unwrap_or_default();
+    rows.retain(|row| lane.bundle.lanes.contains(&row.lane));
+    let encoding = sql.server_encoding();
+    lane.held
+        .adopt(rows, encoding, |kind| is_retried(lane, kind));
+}
+
+/// The error that a bundle waits at.
+struct AwaitedRepair {
+    stop: Stop,
+    attempts: u32,
+    /// How much of a large transaction the last attempt had sent when it failed.
+    failed_at_bytes: u64,
+    /// Holds the lock of a waiting consumer.
+    session: Option<Sql>,
+}
+
+/// The retries of one bundle.
+#[derive(Default)]
+pub(super) struct StopRetry {
+    awaited: Option<AwaitedRepair>,
+    /// How much of a large transaction this epoch has sent.
+    sent_bytes: u64,
+    /// Since when this epoch has had nothing to apply.
+    idle_since: Option<Instant>,
+}
+
+impl StopRetry {
+    /// The error at which the bundle stopped, until an attempt gets past it.
+    pub(super) fn failure(&self) -> Option<&Stop> {
+        self.awaited.as_ref().map(|awaited| &awaited.stop)
+    }
+
+    /// Notes that an epoch starts.
+    pub(super) fn begin_epoch(&mut self) {
+        (self.sent_bytes, self.idle_since) = (0, None);
+    }
+
+    /// Notes how far a large transaction is. It must see the last status before an error.
+    pub(super) fn note_progress(&mut self, status: &Status) {
+        self.sent_bytes = status.large.as_ref().map_or(0, |large| large.sent.bytes);
+    }
+
+    /// Ends the wait if this epoch is past the error: it has applied something after it, has got
+    /// clearly further in a large transaction, or has found nothing to apply.
+    pub(super) fn check_resumed(&mut self, lane: &LaneContext, is_idle: bool) {
+        self.idle_since = is_idle.then(|| self.idle_since.unwrap_or_else(Instant::now));
+        // Changes are sent ahead of their results, by no more than the engine's memory.
+        let ahead_bytes = lane.config.apply.memory_bytes as u64;
+        let is_further = (self.awaited.as_ref())
+            .is_some_and(|awaited| self.sent_bytes > awaited.failed_at_bytes + ahead_bytes);
+        if is_further || (self.idle_since).is_some_and(|at| at.elapsed() >= FIXED_AFTER_IDLE) {
+            lane.held.release_stops();
+        }
+        if lane.held.stopped_for().is_none() && self.awaited.take().is_some() {
+            tracing::info!(lane = lane.number, "the stopped lane has resumed");
+        }
+    }
+
+    /// Logs a new error and waits for the next attempt. `took` is the length of the failed epoch.
+    /// Fails if there is nothing left to wait for.
+    pub(super) async fn pause(
+        &mut self,
+        lane: &LaneContext,
+        error: &Stop,
+        took: Duration,
+        stop: &CancellationToken,
+    ) -> Result<(), Stop> {
+        let error = without_restart(error);
+        let earlier = self.awaited.take();
+        let repeated = earlier
+            .as_ref()
+            .filter(|earlier| is_same_error(&earlier.stop, &error));
+        let attempts = repeated.map_or(1, |earlier| earlier.attempts.saturating_add(1));
+        let mut pause = BACK_OFF.pause(attempts);
+        if repeated.is_some() {
+            pause = pause.max(took.min(SLOW_PAUSE_MAX));
+        } else {
+            log_stop(lane, &error);
+        }
+        for (_, metrics) in &lane.lane_metrics {
+            metrics.set_state(true, false);
+        }
+        let awaited = self.awaited.insert(AwaitedRepair {
+            stop: error,
+            attempts,
+            failed_at_bytes: self.sent_bytes,
+            session: earlier.and_then(|earlier| earlier.session),
+        });
+        let limit = lane.config.subscriber.answer_limit();
+        let announce = in_time(limit, announce_wait(lane, &mut awaited.session));
+        match stop.run_until_cancelled(announce).await {
+            Some(Err(Failure::Definite(gone))) if gone.kind == StopKind::NotSetUp => {
+                return Err(gone);
+            }
+            // The next attempt reports a subscriber that is unavailable.
+            Some(Err(failure)) => {
+                let error = failure.into_stop().message;
+                tracing::debug!(error, "could not take the lock of a waiting consumer");
+            }
+            Some(Ok(())) | None => {}
+        }
+        stop.run_until_cancelled(tokio::time::sleep(pause)).await;
+        Ok(())
+    }
+}
+
+fn log_stop(lane: &LaneContext, error: &Stop) {
+    let action = if isolation::is_confined(lane, error.kind) {
+        "retrying while the other lanes continue"
+    } else {
+        "retrying until the cause is fixed"
+    };
+    tracing::error!(
+        lanes = ?lane.bundle.lanes,
+        kind = error.kind.name(),
+        detail = error.detail.as_deref(),
+        hint = error.hint.as_deref(),
+        "{}; {action}",
+        error.message
+    );
+}
+
+/// Keeps a session that holds the lock of a waiting consumer. It also checks walbraid's own schema,
+/// whose loss an epoch reports like any missing table.
+async fn announce_wait(lane: &LaneContext, session: &mut Option<Sql>) -> Result<(), Failure> {
+    let sql = match session.take().filter(|sql| !sql.is_closed()) {
+        Some(sql) => sql,
+        None => {
+            let name = application_name(&lane.config.stream, lane.number, "waiting");
+            side_session::open(&lane.config.subscriber.side(), &name).await?
+        }
+    };
+    schema::require(&sql).await?;
+    holder::lock_as_waiting(&sql, &lane.stream.name, &lane.partitions()).await?;
+    *session = Some(sql);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use walbraid_apply::resolution::{offer_skip, skippable};
+    use walbraid_schemas::Lsn;
+
+    use super::*;
+
+    #[test]
+    fn a_hint_loses_its_restart_and_keeps_the_skip_command_last() {
+        for (hint, remedy) in [
+            ("Fix the cause and restart the consumer.", "Fix the cause."),
+            ("Do it, and restart the consumer. See.", "Do it. See."),
+            ("Do it. Then restart the consumer.", "Do it."),
+            ("Do it, restart the consumer, and see.", "Do it, and see."),
+        ] {
+            let stop = Stop::new(StopKind::RowRefused, "refused").hint(hint);
+            let expected = format!("{remedy} {RETRY_NOTE}");
+            assert_eq!(without_restart(&stop).hint, Some(expected.clone()));
+            let stop = without_restart(&offer_skip(stop, 7, Lsn(16)));
+            assert_eq!(skippable(&stop), Some((7, Lsn(16))));
+            let hint = stop.hint.unwrap();
+            assert!(hint.starts_with(&expected) && hint.ends_with("--lsn 0/10"));
+        }
+    }
+
+    #[test]
+    fn only_errors_of_the_subscriber_are_waited_for() {
+        let repairable = StopKind::ALL.iter().filter(|kind| is_repairable(**kind));
+        let mut codes = Vec::from_iter(repairable.map(|kind| kind.exit_code()));
+        codes.sort_unstable();
+        assert_eq!(codes, [12, 26, 27, 39, 40, 41]);
+    }
+}
