@@ -134,7 +134,7 @@ mod long {
             .wait_for(&[HEALTHY, "150 of 150 tables ready", retained])
             .await;
         assert!(
-            !page.contains(&schema) && !page.contains("unknown<"),
+            !page.contains(&schema) && !page.contains("<b>unknown"),
             "{page}"
         );
 
