@@ -14,7 +14,7 @@ use std::sync::mpsc as std_mpsc;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join4};
 use prometheus_client::registry::Registry;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use tokio::sync::mpsc;
@@ -218,17 +218,20 @@ async fn read(config: &Config) -> Result<StreamSetup, Failure> {
     let sql = side_session::open(&config.subscriber.side(), &name).await?;
     schema::require(&sql).await?;
     schema::try_upgrade(&sql).await?;
-    let generation = StreamGeneration::read(&sql, &config.stream).await?;
-    let stream = stream::require(&sql, &config.stream).await?;
-    let layout = layout::read(&sql, &config.stream).await?;
-    let database_oid = stream::database_oid(&sql).await?;
+    let (generation, stream, layout, database_oid) = join4(
+        StreamGeneration::read(&sql, &config.stream),
+        stream::require(&sql, &config.stream),
+        layout::read(&sql, &config.stream),
+        stream::database_oid(&sql),
+    )
+    .await;
     // Nothing was asked that could fail at its end.
     let _ = sql.close().await;
     Ok(StreamSetup {
-        generation,
-        stream,
-        database_oid,
-        layout,
+        generation: generation?,
+        stream: stream?,
+        layout: layout?,
+        database_oid: database_oid?,
     })
 }
 

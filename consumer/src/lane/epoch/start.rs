@@ -6,6 +6,7 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
+use futures_util::future::try_join;
 use tokio::sync::{mpsc, watch};
 use walbraid_apply::engine::Engine;
 use walbraid_apply::event::Event;
@@ -305,6 +306,13 @@ async fn open(
         conflicts: conflicts.inbox.clone(),
         keeps_origins: lane.options.conflicts.reads_origins(),
     };
-    let pool = WorkerPool::open(config, workers, report).await?;
+    let catalog = async {
+        // Several workers may compete with it for the last connections.
+        if let Some(mapper) = retained.mapper.as_mut().filter(|_| workers == 1) {
+            mapper.catalog.connect_early().await;
+        }
+        Ok(())
+    };
+    let (pool, ()) = try_join(WorkerPool::open(config, workers, report), catalog).await?;
     Ok((pool, reader, conflicts))
 }
