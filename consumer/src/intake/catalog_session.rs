@@ -9,9 +9,9 @@ use tokio_util::sync::CancellationToken;
 use walbraid_wire::ConnectOptions;
 
 use crate::config::Subscriber;
-use crate::error::{Failure, Retry, Trouble};
+use crate::error::{Failure, Retry, Trouble, in_time};
 use crate::metrics::LaneMetrics;
-use crate::subscriber::catalog::Session;
+use crate::subscriber::catalog::{self, Session};
 use crate::subscriber::side_session;
 
 /// How long closing the session may take.
@@ -52,6 +52,17 @@ impl CatalogSession {
         }
         let sql = side_session::open(&self.options, &self.application_name).await?;
         Session::for_lookups(sql).await
+    }
+
+    /// Opens the session before it is needed. After an error, its first user tries again.
+    pub(super) async fn open_early(&mut self) {
+        let limit = self.answer_limit;
+        let open = async {
+            let session = self.take().await?;
+            catalog::prepare_queries(&session).await?;
+            Ok(session)
+        };
+        self.session = in_time(limit, Box::pin(open)).await.ok();
     }
 
     /// Keeps the session for the next user.

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{TryFutureExt, try_join};
 use tokio::time::Instant;
 use tokio_postgres::types::Oid;
 use tokio_util::sync::CancellationToken;
@@ -77,6 +78,11 @@ impl CatalogWatcher {
             indexes: IndexWatch::default(),
             skipped: SkippedTableLog::default(),
         }
+    }
+
+    /// Connects while the workers do, so that the first table does not wait for that.
+    pub(crate) async fn connect_early(&mut self) {
+        self.session.open_early().await;
     }
 
     /// Sets the tables whose changes the next epoch parks.
@@ -158,33 +164,40 @@ impl CatalogWatcher {
         session: &catalog::Session,
         table: &Arc<Table>,
     ) -> Result<WatchedTarget, Failure> {
-        session
-            .batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
-            .await?;
+        // Joined requests are sent in their order, and share a round trip.
+        let run = |sql: &'static str| session.batch_execute(sql).err_into::<Failure>();
+        let begin = run("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY");
+        let read = catalog::read(session, &table.schema, &table.name);
+        let ((), mut found) = try_join(begin, read).await?;
         let mut watch = None;
-        let mut found = if self.rules.with_keys {
-            catalog::read_with_keys(session, &table.schema, &table.name).await?
-        } else {
-            catalog::read(session, &table.schema, &table.name).await?
-        };
         if let Some(relation) = &mut found {
+            let oid = relation.oid;
+            let keys = async {
+                if self.rules.with_keys {
+                    catalog::add_keys(session, relation).await?;
+                }
+                Ok(())
+            };
+            let ((), mut seen) = try_join(keys, session.fingerprints(&[oid])).await?;
             let name = format!("{}.{}", table.schema, table.name);
             relation.keys.declared_safe = self.rules.parallel_safe.contains(&name);
-            let oid = relation.oid;
-            let mut seen = session.fingerprints(&[oid]).await?;
             // Without a fingerprint, the relation is read again after the first check.
             watch = Some((oid, seen.remove(&oid).unwrap_or_default()));
         }
         let types: Vec<_> = table.columns.iter().map(ValueType::published).collect();
         let options = &self.rules.options;
         let target = target::map(session, options, table, &types, found.map(Arc::new)).await?;
-        if let (Some(config), Ok(mapped)) = (&self.rules.conflict_config, &target)
-            && !mapped.is_parking()
-            && !mapped.is_excluded()
-        {
-            conflicts::set_handling(session, config, options, mapped).await?;
-        }
-        session.batch_execute("COMMIT").await?;
+        // This may read after the COMMIT. The fingerprint is older, so no change goes unnoticed.
+        let handling = async {
+            if let (Some(config), Ok(mapped)) = (&self.rules.conflict_config, &target)
+                && !mapped.is_parking()
+                && !mapped.is_excluded()
+            {
+                conflicts::set_handling(session, config, options, mapped).await?;
+            }
+            Ok(())
+        };
+        try_join(handling, run("COMMIT")).await?;
         Ok(WatchedTarget { target, watch })
     }
 

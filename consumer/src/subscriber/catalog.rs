@@ -23,7 +23,7 @@ pub(crate) mod value_types;
 
 use std::collections::HashMap;
 
-use futures_util::future::try_join3;
+use futures_util::future::{try_join_all, try_join3};
 use tokio_postgres::Row;
 use tokio_postgres::types::Oid;
 use walbraid_apply::keys::Keys;
@@ -54,6 +54,12 @@ pub async fn read_with_keys(
     let Some(mut relation) = read(session, schema, name).await? else {
         return Ok(None);
     };
+    add_keys(session, &mut relation).await?;
+    Ok(Some(relation))
+}
+
+/// Completes the result of [`read`] with what its conflict keys rest on.
+pub(crate) async fn add_keys(session: &Session, relation: &mut Relation) -> Result<(), Failure> {
     let Keys { calls, acts_on, .. } = std::mem::take(&mut relation.keys);
     let keys = keys::read(session, relation.oid, &relation.columns).await?;
     relation.keys = Keys {
@@ -61,7 +67,24 @@ pub async fn read_with_keys(
         acts_on,
         ..keys
     };
-    Ok(Some(relation))
+    Ok(())
+}
+
+/// Prepares the queries that every table needs, all in one round trip.
+pub(crate) async fn prepare_queries(session: &Session) -> Result<(), Failure> {
+    let queries = [
+        CLASS,
+        COLUMNS,
+        INDEXES,
+        keys_sql::CALLS,
+        keys_sql::ROOT,
+        keys_sql::TYPES,
+        keys_sql::INDEXES,
+        keys_sql::TRUNCATES,
+        fingerprint::FINGERPRINTS,
+    ];
+    let prepared = try_join_all(queries.map(|query| session.statement(query)));
+    prepared.await.map(drop)
 }
 
 /// Reads a table without its conflict keys, which nobody needs where one worker applies, but for

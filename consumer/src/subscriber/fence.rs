@@ -41,8 +41,9 @@
 
 use std::time::Duration;
 
-use tokio_postgres::Client;
-use tokio_postgres::types::{PgLsn, Type};
+use futures_util::future::join3;
+use tokio_postgres::types::{PgLsn, ToSql, Type};
+use tokio_postgres::{Client, Row};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use walbraid_schemas::RECREATE_STREAM;
@@ -152,28 +153,40 @@ async fn raise(
 ) -> Result<Ownership, Failure> {
     let sql = "UPDATE walbraid.lanes SET epoch = greatest(epoch, $3) + 1, owner = $4 \
                WHERE stream = $1 AND lane = $2 RETURNING id, epoch";
-    client
-        .batch_execute("BEGIN; SET LOCAL synchronous_commit = local")
-        .await?;
-    let raised = client
-        .query_typed_opt(
-            sql,
-            &[
-                (&row.stream, Type::TEXT),
-                (&row.number(), Type::INT4),
-                (&last_epoch, Type::INT8),
-                (&owner, Type::UUID),
-            ],
-        )
-        .await;
-    let end = if raised.is_ok() { "COMMIT" } else { "ROLLBACK" };
-    client.batch_execute(end).await?;
-    let raised = raised?.ok_or_else(|| row.missing())?;
+    let parameters: &Parameters<'_> = &[
+        (&row.stream, Type::TEXT),
+        (&row.number(), Type::INT4),
+        (&last_epoch, Type::INT8),
+        (&owner, Type::UUID),
+    ];
+    let raised = update_durably(client, sql, parameters).await?;
+    let raised = raised.ok_or_else(|| row.missing())?;
     Ok(Ownership {
         lane_id: raised.try_get(0)?,
         epoch: raised.try_get(1)?,
         owner,
     })
+}
+
+type Parameters<'a> = [(&'a (dyn ToSql + Sync), Type)];
+
+/// Updates at most one row, and waits for the subscriber's own disk. The client sends concurrent
+/// requests in the order of their first poll, so this takes one round trip. After an error, COMMIT
+/// rolls back.
+async fn update_durably(
+    client: &Client,
+    sql: &str,
+    parameters: &Parameters<'_>,
+) -> Result<Option<Row>, Failure> {
+    let (begun, updated, committed) = join3(
+        client.batch_execute("BEGIN; SET LOCAL synchronous_commit = local"),
+        client.query_typed_opt(sql, parameters),
+        client.batch_execute("COMMIT"),
+    )
+    .await;
+    let updated = begun.and(updated)?;
+    committed?;
+    Ok(updated)
 }
 
 async fn lane_id(client: &Client, row: &LaneKey<'_>) -> Result<i32, Failure> {
@@ -243,18 +256,24 @@ async fn read(
     row: &LaneKey<'_>,
     ownership: &Ownership,
 ) -> Result<Taken, Failure> {
-    let sql = "SELECT epoch, owner, flushed_lsn, transactions_applied \
-               FROM walbraid.lanes WHERE id = $1";
-    let found = client
-        .query_typed_opt(sql, &[(&ownership.lane_id, Type::INT4)])
-        .await?
-        .ok_or_else(|| row.missing())?;
+    let lane = "SELECT epoch, owner, flushed_lsn, transactions_applied \
+                FROM walbraid.lanes WHERE id = $1";
+    let progress = "SELECT end_lsn, claim_offset, options_hash FROM walbraid.progress \
+                    WHERE lane_id = $1 ORDER BY end_lsn DESC LIMIT 1";
+    let id: &Parameters<'_> = &[(&ownership.lane_id, Type::INT4)];
+    let (found, anchor, newest) = join3(
+        client.query_typed_opt(lane, id),
+        origins.require_anchor(client),
+        client.query_typed_opt(progress, id),
+    )
+    .await;
+    let found = found?.ok_or_else(|| row.missing())?;
     let epoch: i64 = found.try_get(0)?;
     let owner: Option<Uuid> = found.try_get(1)?;
     if epoch != ownership.epoch || owner != Some(ownership.owner) {
         return Err(Failure::Fenced);
     }
-    origins.require_anchor(client).await?;
+    anchor?;
     let mut taken = Taken {
         ownership: *ownership,
         applied_lsn: row.start_lsn,
@@ -262,12 +281,7 @@ async fn read(
         options_hash: None,
         transactions_applied: found.try_get(3)?,
     };
-    let sql = "SELECT end_lsn, claim_offset, options_hash FROM walbraid.progress \
-               WHERE lane_id = $1 ORDER BY end_lsn DESC LIMIT 1";
-    if let Some(newest) = client
-        .query_typed_opt(sql, &[(&ownership.lane_id, Type::INT4)])
-        .await?
-    {
+    if let Some(newest) = newest? {
         taken.applied_lsn = Lsn(newest.try_get::<_, PgLsn>(0)?.into());
         taken.claim_offset = newest.try_get(1)?;
         taken.options_hash = newest.try_get(2)?;
@@ -309,32 +323,14 @@ async fn flush(client: &Client, ownership: &Ownership) -> Result<(), Failure> {
         owner,
     } = ownership;
     let sql = "UPDATE walbraid.lanes SET updated_at = pg_catalog.clock_timestamp() \
-               WHERE id = $1 AND epoch = $2 AND owner = $3";
-    client
-        .batch_execute("BEGIN; SET LOCAL synchronous_commit = local")
-        .await?;
-    let written = client
-        .execute_typed(
-            sql,
-            &[
-                (lane_id, Type::INT4),
-                (epoch, Type::INT8),
-                (owner, Type::UUID),
-            ],
-        )
-        .await;
-    client
-        .batch_execute(if written.is_ok() {
-            "COMMIT"
-        } else {
-            "ROLLBACK"
-        })
-        .await?;
-    if written? == 1 {
-        Ok(())
-    } else {
-        Err(Failure::Fenced)
-    }
+               WHERE id = $1 AND epoch = $2 AND owner = $3 RETURNING id";
+    let parameters: &Parameters<'_> = &[
+        (lane_id, Type::INT4),
+        (epoch, Type::INT8),
+        (owner, Type::UUID),
+    ];
+    let written = update_durably(client, sql, parameters).await?;
+    written.map(drop).ok_or(Failure::Fenced)
 }
 
 async fn release_exclusive(client: &Client, ownership: &Ownership) -> Result<(), Failure> {

@@ -133,8 +133,12 @@ impl WriterSession {
             Vec::from_iter([ownership].into_iter().chain(others).map(sql)).join(" UNION ALL ")
         };
         let (share, owned) = (for_all(share_sql), for_all(owned_sql));
-        connection.simple_query(&share).await?;
-        if connection.simple_query(&owned).await?.len() <= others.len() {
+        // The second statement takes its snapshot after the first has the locks. Each returns one
+        // row for each lane.
+        let rows = connection
+            .simple_query(&format!("{share}; {owned}"))
+            .await?;
+        if rows.len() < 2 * (others.len() + 1) {
             // Whoever took the lane ends this session too; the error of closing says nothing.
             let _ = connection.close().await;
             return Err(Failure::Fenced);

@@ -18,7 +18,7 @@
 //! 4. *That unit has also filled the socket.* A backend that waits for a lock reads nothing, so the
 //!    send does not finish. [`Worker::send_stalled`] takes the order out of turn.
 //! 5. *Steady load leaves no pause for a Sync.* The server reports its statistics to autovacuum
-//!    only then, so the pipeline is drained once a second.
+//!    only then, so the pipeline is drained every few seconds.
 //! 6. *A gateway drops an idle connection.* A Sync after 30 seconds without work detects it.
 
 use std::collections::VecDeque;
@@ -46,8 +46,8 @@ const SYNC_IDLE_MS: u64 = 20;
 /// Idle time after which a Sync checks the connection.
 const SYNC_ALIVE_MS: u64 = 30_000;
 
-/// Time without a Sync after which the pipeline is drained for one.
-const SYNC_LATEST_US: u64 = 1_000_000;
+/// Time without a Sync after which the pipeline is drained for one, which costs two round trips.
+const SYNC_LATEST_US: u64 = 5_000_000;
 
 /// The server's reply to one statement.
 #[derive(Debug)]

@@ -127,7 +127,7 @@ SELECT ARRAY (
 ///
 /// A row version is named by its xmin, but not in pg_class and pg_index, where new files count.
 /// The jsonb objects serve as lookup tables, because the session does not use hash joins.
-const FINGERPRINTS: &str = concat!(
+pub(super) const FINGERPRINTS: &str = concat!(
     wanted!(),
     ", edges (by_table) AS MATERIALIZED (
     SELECT pg_catalog.jsonb_object_agg(oid, next) FROM (

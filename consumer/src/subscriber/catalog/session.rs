@@ -76,7 +76,7 @@ impl Session {
         Ok(self.sql.query_one(&statement, parameters).await?)
     }
 
-    async fn statement(&self, query: &'static str) -> Result<Statement, Failure> {
+    pub(super) async fn statement(&self, query: &'static str) -> Result<Statement, Failure> {
         let known = self.lock().get(query).cloned();
         if let Some(statement) = known {
             return Ok(statement);
