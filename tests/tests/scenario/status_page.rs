@@ -5,8 +5,17 @@ mod stream;
 
 use walbraid_tests::bed::Bed;
 use walbraid_tests::process::Process;
+use walbraid_tests::trouble::TARGET;
 
 use self::browser::Browser;
+
+async fn open_page(process: &Process) -> Browser {
+    process.wait_for_log("metrics are served at ").await;
+    let log = process.log().join("\n");
+    let (_, url) = log.split_once("metrics are served at ").unwrap();
+    let (url, _) = url.split_once("metrics").unwrap();
+    Browser::open(url).await
+}
 
 #[tokio::test]
 async fn the_status_page_shows_names_as_text_and_no_row_values() {
@@ -35,10 +44,7 @@ async fn the_status_page_shows_names_as_text_and_no_row_values() {
     publisher.run(&format!("UPDATE {table} SET n = 2")).await;
     pipeline.run(&["wait"]).await.expect(0);
 
-    let log = process.log().join("\n");
-    let (_, url) = log.split_once("metrics are served at ").unwrap();
-    let (url, _) = url.split_once("metrics").unwrap();
-    let mut browser = Browser::open(url).await;
+    let mut browser = open_page(&process).await;
     let drawn = ["Throughput: ", "Lag: ", "<td>update_missing</td><td>1</td>"];
     let page = browser.wait_for(&drawn).await;
     assert_eq!(page.matches("<polyline").count(), 2, "{page}");
@@ -57,6 +63,29 @@ async fn the_status_page_shows_names_as_text_and_no_row_values() {
         "{page}"
     );
     process.terminate().await;
+}
+
+#[tokio::test]
+async fn the_page_of_a_process_shows_a_retrying_lane() {
+    let bed = Bed::new().await;
+    bed.both("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1)")
+        .await;
+    let mut config = bed.config();
+    config
+        .set("consumer", "lock_timeout_ms", 300)
+        .text("metrics", "listen", "127.0.0.1:0");
+    let mut pipeline = bed.pipeline_with(&config).await;
+    pipeline.consumer().expect(&[TARGET]);
+    let holder = bed.subscriber().await;
+    holder.run("BEGIN; SELECT FROM t FOR UPDATE").await;
+    bed.publisher().await.run("UPDATE t SET v = 2").await;
+
+    let mut browser = open_page(pipeline.consumer()).await;
+    let page = browser.wait_for(&[">retrying<"]).await;
+    assert!(!page.contains("<td>running</td>"), "{page}");
+    holder.run("COMMIT").await;
+    browser.wait_for(&["<td>0</td><td>running</td>"]).await;
+    pipeline.terminate().await;
 }
 
 mod long {

@@ -177,7 +177,9 @@ function showLanes(metrics) {
   const rows = [...sumBy(metrics, "consumer_running", "lane")]
     .sort(([left], [right]) => Number(left) - Number(right))
     .map(([lane, running]) => {
-      const state = running ? "running" : warning("stopped or on standby");
+      const trouble = ["stopped", "retrying"]
+        .find((name) => sumBy(metrics, `consumer_${name}`, "lane").get(lane));
+      const state = running && !trouble ? "running" : warning(trouble ?? "not running");
       return [lane, state, ...columns.map((sums) => number(sums.get(lane)))];
     });
   const headings = ["Lane", "State", "Lag (ms)", "Transactions", "Workers"];
