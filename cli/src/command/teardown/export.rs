@@ -2,19 +2,21 @@
 //!
 //! The table topics and their subjects belong to their readers, and stay.
 
-use walbraid_consumer::stream::Stream;
+use walbraid_consumer::policy::Failure;
+use walbraid_consumer::schema;
+use walbraid_consumer::stream::{self, Stream};
 use walbraid_export::{ExportConfig, ExportWatch};
 use walbraid_kafka::snapshot::Subscriber;
 use walbraid_producer::lane;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 
 use super::shared::StreamSharing;
-use super::{OnLoss, idle_publisher, remove_shared, unapplied};
+use super::{OnLoss, idle_publisher, ownership, remove_shared, unapplied};
 use crate::args::TeardownArgs;
 use crate::config::Config;
 use crate::report::output::line;
 use crate::servers::export::{require_export, roster_id};
-use crate::servers::session::Session;
+use crate::servers::session::{self, Session};
 use crate::servers::{fan_out, refusal};
 
 /// A teardown of the export that has passed its checks.
@@ -37,6 +39,14 @@ impl<'a> ExportTeardown<'a> {
             return Ok(None);
         }
         let export = require_export(config)?;
+        let leaves_stream = !options.export_only && config.lone_export().is_none();
+        if leaves_stream && !options.all_subscribers && serves_others(config, export).await? {
+            line(format_args!(
+                "kept export \"{}\", as the stream stays; teardown --export-only removes it",
+                export.events.topic_prefix
+            ));
+            return Ok(None);
+        }
         let (mut state, mut exported_lsn) = (ExportWatch::open(export).await?, None);
         if let Some(watch) = &mut state {
             if watch.has_exporter().await? {
@@ -103,6 +113,25 @@ impl<'a> ExportTeardown<'a> {
         }
         Ok(())
     }
+}
+
+/// Whether the stream outlasts this subscriber. Other configurations may have the same export.
+async fn serves_others(config: &Config, export: &ExportConfig) -> Result<bool, Stop> {
+    let subscriber = session::writing_subscriber(config, "walbraid teardown").await?;
+    ownership::require(&subscriber, &config.stream).await?;
+    let found = async {
+        match schema::version(&subscriber).await? {
+            Some(_) => stream::find_any(&subscriber, &config.stream).await,
+            None => Ok(None),
+        }
+    };
+    if let Some((stream, _)) = found.await.map_err(Failure::into_stop)? {
+        let sharing = StreamSharing::read(config, &subscriber, &stream, false).await?;
+        return Ok(!sharing.is_last());
+    }
+    // This subscriber has left already, or never joined.
+    let (id, roster) = (roster_id(export), fan_out::subscribers(config).await?);
+    Ok(roster.iter().any(|one| !one.has_left && one.id != id))
 }
 
 /// The stream, if the export is in its roster and no other subscriber needs it.

@@ -65,7 +65,7 @@ impl StreamSharing {
         }
     }
 
-    /// The export of this configuration leaves together with its subscriber.
+    /// The export of this configuration leaves together with the last subscriber.
     fn others(&self) -> impl Iterator<Item = &Subscriber> {
         let export = self.config.export.as_ref().map(roster_id);
         let is_own = move |id: &String| *id == self.id || Some(id) == export.as_ref();
