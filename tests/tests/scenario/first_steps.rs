@@ -67,6 +67,37 @@ async fn each_script_of_init_prepares_its_server_and_can_be_repeated() {
 }
 
 #[tokio::test]
+async fn the_script_for_a_migration_names_a_missing_owner_and_a_grant_that_may_differ() {
+    let bed = Bed::new().await;
+    let directory = tempfile::tempdir().unwrap();
+    let (file, owner) = (directory.path().join("shop.toml"), &bed.name);
+    let init = [
+        "init",
+        "--owner",
+        owner,
+        "--subscriber",
+        &bed.subscriber_url,
+    ];
+    run(&file, &init).await.expect(0);
+    let script = file.with_extension("subscriber.sql");
+    let (succeeded, messages) = psql(&bed.subscriber_url, &script).await;
+    assert!(
+        !succeeded && messages.contains("Create the role"),
+        "{messages}"
+    );
+
+    bed.subscriber()
+        .await
+        .run(&format!("CREATE ROLE {owner}"))
+        .await;
+    let (succeeded, messages) = psql(&bed.subscriber_url, &script).await;
+    assert!(
+        succeeded && messages.contains("make it the owner here too"),
+        "{messages}"
+    );
+}
+
+#[tokio::test]
 async fn init_overwrites_nothing_and_prints_sql_for_the_edited_configuration() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("walbraid.toml");

@@ -13,6 +13,10 @@ const FUTURE: &str = "-- For tables created later. If another role creates them,
 
 const FROM_15: &str = "pg_catalog.current_setting('server_version_num')::int >= 150000";
 
+const GRANT_DIFFERS: &str = "cutover reports this as a difference, unless the publisher has the \
+    same grant. If the role owns the database or schema there, make it the owner here too, and \
+    revoke the grant.";
+
 /// The role that holds the privileges on the replication origin functions in a migration.
 const ORIGINS_ROLE: &str = "walbraid_origins";
 
@@ -64,6 +68,15 @@ fn login_role(name: &str) -> String {
          CREATE ROLE {role} LOGIN;\n    \
          RAISE WARNING 'created role \"%\" without a password', {name}\n        \
          USING HINT = E'In psql, set one with \\\\password ROLE.';\nEND IF;"
+    ))
+}
+
+fn require_role(name: &str) -> String {
+    let name = literal(name);
+    do_block(&format!(
+        "IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = {name}) THEN\n    \
+         RAISE EXCEPTION 'owner \"%\" does not exist', {name}\n        \
+         USING HINT = 'Create the role as it is on the publisher, and run this again.';\nEND IF;"
     ))
 }
 
@@ -143,8 +156,8 @@ fn migration_publisher(
 fn migration_subscriber(server: &ConnectOptions, schemas: &[String], owners: &[String]) -> String {
     let (role, database) = (identifier(server.user()), identifier(server.database()));
     let mut sql = format!(
-        "{}-- Create the owners' roles first.\n\
-         GRANT CREATE ON DATABASE {database} TO {role}, {};\n",
+        "{}{}GRANT CREATE ON DATABASE {database} TO {role}, {};\n",
+        String::from_iter(owners.iter().map(|owner| require_role(owner))),
         replica_mode(server.user()),
         list(owners)
     );
@@ -161,7 +174,10 @@ fn migration_subscriber(server: &ConnectOptions, schemas: &[String], owners: &[S
             let (grantee, owner) = (identifier(owner), literal(owner));
             sql += &do_block(&format!(
                 "IF NOT pg_catalog.has_schema_privilege({owner}, {name}, 'CREATE') THEN\n    \
-                 GRANT USAGE, CREATE ON SCHEMA {quoted} TO {grantee};\nEND IF;"
+                 GRANT USAGE, CREATE ON SCHEMA {quoted} TO {grantee};\n    \
+                 RAISE WARNING 'granted CREATE on schema \"%\" to role \"%\"', {name}, {owner}\n\
+                 USING HINT = {};\nEND IF;",
+                literal(GRANT_DIFFERS)
             ));
         }
     }
