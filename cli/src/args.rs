@@ -54,11 +54,12 @@ pub(crate) struct GlobalArgs {
 impl GlobalArgs {
     /// The file the configuration is read from.
     pub(crate) fn file(&self) -> PathBuf {
-        let named = self
-            .config
-            .clone()
-            .or_else(|| std::env::var_os("WALBRAID_CONFIG").map(Into::into));
-        named.unwrap_or_else(|| PathBuf::from("walbraid.toml"))
+        self.config.clone().unwrap_or_else(Self::default_file)
+    }
+
+    /// The file that is read without `--config`.
+    pub(crate) fn default_file() -> PathBuf {
+        std::env::var_os("WALBRAID_CONFIG").map_or_else(|| "walbraid.toml".into(), Into::into)
     }
 }
 

@@ -54,6 +54,7 @@ pub fn main() -> ExitCode {
     let CommandLine { command, shared } = CommandLine::parse();
     let format = shared.log_format;
     log::start(format);
+    report::hint::use_configuration(&shared);
     let runtime = match tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         // As large as the main thread's. A debug build comes close to the default of 2 MiB.

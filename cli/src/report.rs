@@ -2,6 +2,7 @@
 
 pub(crate) mod bar;
 pub(crate) mod finding;
+pub(crate) mod hint;
 pub(crate) mod last_error;
 pub(crate) mod listener;
 pub(crate) mod log;

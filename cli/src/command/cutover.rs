@@ -25,6 +25,7 @@ use super::verify::{self, UnequalTable};
 use super::wait;
 use crate::args::diagnosis::{CutoverArgs, ObstacleKind, VerifyArgs};
 use crate::config::Config;
+use crate::report::hint::advice;
 use crate::report::output::line;
 use crate::report::verdict::NegativeVerdict;
 use crate::servers::ddl::reports;
@@ -81,7 +82,7 @@ fn conclude(
     outcome: Result<(), Stop>,
 ) -> Result<ExitCode, Stop> {
     for obstacle in obstacles {
-        line(obstacle.describe(&options.accepted));
+        advice(obstacle.describe(&options.accepted));
     }
     let is_clear = outcome.is_ok() && obstacles.iter().all(|one| one.is_waived(&options.accepted));
     line(match (options.check, is_clear) {

@@ -16,6 +16,7 @@ use self::request::SqlRequest;
 use crate::args::GlobalArgs;
 use crate::args::install::{InitArgs, SqlServer};
 use crate::config::{self, ConfigViolations, ServerSides};
+use crate::report::hint::shell_word;
 use crate::report::output::{block, line};
 
 const DEFAULT_SCHEMA: &str = "public";
@@ -164,27 +165,27 @@ fn next_steps(path: &Path, scripts: [&Path; 2], request: &SqlRequest) -> Vec<Str
     } else {
         "=all"
     };
-    vec![
+    let owners = (!request.owners.is_empty()).then(|| {
+        "   First create the owners' roles on the subscriber, and give its database the same \
+         owner as the publisher's."
+            .to_owned()
+    });
+    let mut steps = vec![
         format!("Wrote {file}, {publisher} and {subscriber}. Next:"),
         "1. Review the files. If you change a role or a database in the configuration, use".into(),
         format!("   \"{walbraid} init --print-sql publisher\" (or subscriber) for the new SQL."),
         "2. Run the SQL as a superuser, in each server's database:".into(),
         format!("     psql PUBLISHER_ADMIN_URL -f {publisher}"),
         format!("     psql SUBSCRIBER_ADMIN_URL -f {subscriber}"),
+    ];
+    steps.extend(owners);
+    steps.extend([
         "   Once a table without a primary key is published, UPDATE and DELETE fail on it.".into(),
         "3. Start the stream:".into(),
         format!("     {walbraid} setup --create-schema{extent}"),
         format!("     {walbraid} run"),
-    ]
-}
-
-fn shell_word(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    if text.contains(|one: char| !one.is_ascii_alphanumeric() && !"/._-".contains(one)) {
-        format!("'{}'", text.replace('\'', "'\\''"))
-    } else {
-        text.into_owned()
-    }
+    ]);
+    steps
 }
 
 /// Creates all files or none. A script that already has the right content is kept.

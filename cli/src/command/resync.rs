@@ -8,6 +8,7 @@ use walbraid_schemas::{Stop, StopKind, quote};
 
 use crate::args;
 use crate::config::Config;
+use crate::report::hint::advice;
 use crate::report::output::line;
 use crate::report::prompt;
 use crate::servers::copy_targets::{self, count, list};
@@ -57,7 +58,7 @@ pub(crate) async fn run(config: &Config, options: &args::ResyncArgs) -> Result<(
         count(tables.len()),
         list(&tables)
     ));
-    line("the producer and the consumer make the copy; \"walbraid wait\" shows its progress");
+    advice("the producer and the consumer make the copy; \"walbraid wait\" shows its progress");
     Ok(())
 }
 

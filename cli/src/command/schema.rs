@@ -15,6 +15,7 @@ use walbraid_schemas::{Stop, quote};
 
 use crate::args::schema::{SchemaCommand, SchemaDiffArgs};
 use crate::config::Config;
+use crate::report::hint::advice;
 use crate::report::output::{block, json as print_json, line, statement};
 use crate::report::verdict::NegativeVerdict;
 use crate::servers::ddl::reports;
@@ -54,7 +55,7 @@ async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<ExitCode, Sto
         reports::print(&reports, "");
         match differences.len() {
             0 => line(describe_equality(&reports)),
-            count => line(format_args!(
+            count => advice(format_args!(
                 "The subscriber differs in {count} object{}. `walbraid schema apply` changes it, \
                  and --sql prints the statements.",
                 if count == 1 { "" } else { "s" }

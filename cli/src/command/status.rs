@@ -111,6 +111,9 @@ async fn read_report(config: &Config) -> Result<StreamReport<'_>, Stop> {
         let lane = answers.lane(number, lanes.first()).await;
         lanes.push(lane);
     }
+    let applied = |lane: &LaneReport| (lane.row.applied_lsn, lane.row.applied_commit_time);
+    let applied = Vec::from_iter(lanes.iter().map(applied));
+    lanes.iter_mut().for_each(|lane| lane.note_passed(&applied));
     Ok(StreamReport {
         config,
         lanes,
@@ -246,6 +249,7 @@ impl<'a> ServerAnswers<'a> {
             published_lsn: end.and_then(|end| end.published_lsn),
             link_lsn: end.and_then(|end| end.link_lsn),
             notice,
+            passed_commit_time: None,
             confirmed_lsn: publisher.and_then(|one| one.slot.as_ref()?.confirmed_flush_lsn),
             publisher: publisher.map(|one| (one.lsn, one.now)),
         }

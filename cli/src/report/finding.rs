@@ -58,6 +58,7 @@ fn entry(group: &[&Finding], verbose: bool) -> String {
             texts.join("\n")
         }
     };
+    text = super::hint::qualify_commands(&text);
     let statements = Statement::merge(group.iter().flat_map(|one| &one.statements));
     if let (Some(first), false) = (group.first(), statements.is_empty()) {
         let server = first.subject.split(':').next().unwrap_or_default();

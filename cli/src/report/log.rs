@@ -14,6 +14,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use walbraid_schemas::{Stop, StopKind};
 
+use super::hint::qualify_commands;
 use super::last_error::LastErrorLayer;
 use super::output::{printable, printable_lines};
 use crate::args::LogFormat;
@@ -84,7 +85,11 @@ struct EscapingVisitor<'w>(DefaultVisitor<'w>);
 
 impl Visit for EscapingVisitor<'_> {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        let text = printable(&format!("{value:?}"));
+        let mut text = format!("{value:?}");
+        if field.name() == "hint" {
+            text = qualify_commands(&text);
+        }
+        let text = printable(&text);
         self.0.record_debug(field, &format_args!("{text}"));
     }
 }
@@ -95,13 +100,14 @@ pub(crate) fn stop(format: LogFormat, stop: &Stop) {
         LogFormat::Text => {
             let mut stop = stop.clone();
             stop.message = printable(&stop.message);
+            stop.hint = stop.hint.as_deref().map(qualify_commands);
             let _ = EscapedStderr.write_all(format!("{stop}\n").as_bytes());
         }
         LogFormat::Json => tracing::error!(
             stop = stop.kind.name(),
             exit_code = stop.exit_code(),
             detail = stop.detail,
-            hint = stop.hint,
+            hint = stop.hint.as_deref().map(qualify_commands),
             "{}",
             stop.message,
         ),

@@ -3,6 +3,7 @@
 use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
 use walbraid_tests::config::Config;
 use walbraid_tests::oracle;
+use walbraid_tests::process::run_under;
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY)";
 
@@ -71,6 +72,59 @@ async fn a_second_subscriber_replays_the_topic_and_outlives_the_first() {
         "{removed}"
     );
     assert!(!bed.topic.exists().await);
+}
+
+#[tokio::test]
+async fn a_subscriber_that_leaves_keeps_the_export_of_the_others() {
+    let bed = Bed::new().await;
+    bed.both(TABLE).await;
+    let mut config = bed.config();
+    config.text("export", "topic_prefix", &bed.name);
+    let mut first = bed.pipeline_with(&config).await;
+    let mut second = Further::of(&bed, |one| one.text("export", "topic_prefix", &bed.name)).await;
+    second.join().await;
+    second.pipeline.consumer().wait_for_log("lane taken").await;
+    let said = leave(&mut second.pipeline, &[]).await;
+    let again = second.pipeline.run(&["teardown"]).await.expect(0).stdout;
+    for said in [said, again] {
+        assert!(said.contains("kept export"), "{said}");
+        assert!(!said.contains(".export."), "{said}");
+    }
+
+    first.terminate().await;
+    bed.publisher().await.until_free(&bed.name).await;
+    let removed = first.run(&["teardown"]).await.expect(0).stdout;
+    assert!(
+        removed.contains(".export.") && removed.contains("removed slot"),
+        "{removed}"
+    );
+}
+
+#[tokio::test]
+async fn a_hint_names_the_configuration_if_the_default_is_another_subscribers() {
+    let bed = Bed::new().await;
+    bed.both(TABLE).await;
+    let mut first = bed.pipeline().await;
+    let mut second = Further::of(&bed, |config| config).await;
+    second.join().await;
+    let refuse = "ALTER TABLE t ADD CHECK (id > 1)";
+    second.bed.subscriber().await.run(refuse).await;
+    bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
+    second.pipeline.consumer().stops(27).await;
+
+    let file = &second.pipeline.config;
+    let named = format!("walbraid --config {} skip --lsn", file.display());
+    for (default, expected) in [
+        (&first.config, named.as_str()),
+        (file, "walbraid skip --lsn"),
+    ] {
+        let variables = [("WALBRAID_CONFIG", default.to_str().unwrap())];
+        let status = run_under(&variables, file, &["status"]).await.stdout;
+        assert!(status.contains(expected), "{status}");
+        let wait = run_under(&variables, file, &["wait"]).await.stderr;
+        assert!(wait.contains(expected), "{wait}");
+    }
+    first.terminate().await;
 }
 
 mod long {

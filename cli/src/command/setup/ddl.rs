@@ -62,6 +62,7 @@ fn ask_administrator(script: &str, role: &str, defect: &str, refusal: &str) -> S
         ))
         .hint(format!(
             "{save} Have a superuser run it in the publisher's database \
-             (`psql -v ON_ERROR_STOP=1 -f capture.sql`), and run `walbraid setup` again."
+             (`psql -v ON_ERROR_STOP=1 -f capture.sql`), and run `walbraid setup` again, with the \
+             same options."
         ))
 }

@@ -39,6 +39,8 @@ pub(super) struct LaneReport {
     pub(super) consumer: SideLiveness,
     pub(super) producer: SideLiveness,
     pub(super) notice: Option<Notice>,
+    /// The commit time of the newest transaction of any lane that this lane has passed.
+    pub(super) passed_commit_time: Option<SystemTime>,
     /// For how long a producer that runs has not followed the publisher's WAL.
     pub(super) silent: Option<Duration>,
     /// What a producer would not start for, where none runs.
@@ -315,8 +317,15 @@ impl LaneReport {
         if publisher_lsn <= self.seen() || !waiting && follows {
             return Some(0);
         }
-        let age = now.duration_since(self.row.applied_commit_time?);
+        let age = now.duration_since(self.row.applied_commit_time.max(self.passed_commit_time)?);
         Some(age.map_or(0, |age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)))
+    }
+
+    /// Notes the progress of all lanes. An idle lane is as current as the transactions that it has
+    /// passed, however old its own last one is.
+    pub(super) fn note_passed(&mut self, applied: &[(Lsn, Option<SystemTime>)]) {
+        let passed = applied.iter().filter(|(lsn, _)| *lsn <= self.seen());
+        self.passed_commit_time = passed.filter_map(|(_, time)| *time).max();
     }
 
     /// Up to where the lane is applied or known to hold nothing.

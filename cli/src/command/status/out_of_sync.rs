@@ -3,8 +3,10 @@
 use serde_json::{Value, json};
 use walbraid_consumer::marks::{Mark, REPAIR_HINT};
 
+use crate::report::hint::advice;
 use crate::report::output::line;
 use crate::report::time::rfc3339;
+use crate::servers::copy_progress::CopyProgress;
 
 /// The number of marks in the text form.
 const LINES_MAX: usize = 50;
@@ -25,7 +27,7 @@ pub(super) fn json(marks: &[Mark]) -> Value {
     marks.iter().map(object).collect()
 }
 
-pub(super) fn print(marks: &[Mark]) {
+pub(super) fn print(marks: &[Mark], copies: &CopyProgress) {
     for mark in marks.iter().take(LINES_MAX) {
         line(format_args!("{mark} (since {})", rfc3339(mark.since)));
     }
@@ -33,6 +35,17 @@ pub(super) fn print(marks: &[Mark]) {
         line(format_args!("and {more} more; --json lists all"));
     }
     if !marks.is_empty() {
-        line(format_args!("HINT:  {REPAIR_HINT}"));
+        advice(format_args!("HINT:  {}", advise(marks, copies)));
+    }
+}
+
+/// What to do about the marks.
+pub(super) fn advise(marks: &[Mark], copies: &CopyProgress) -> &'static str {
+    let unfinished = copies.unfinished();
+    let is_copied = |mark: &Mark| unfinished.iter().any(|copy| copy.table == mark.table);
+    if marks.iter().all(is_copied) {
+        "Each marked table has a copy under way. `walbraid wait` returns when they have finished."
+    } else {
+        REPAIR_HINT
     }
 }

@@ -75,6 +75,9 @@ impl StreamReport<'_> {
 
     pub(super) fn describe_producer(&self) -> &'static str {
         match self.publisher.as_ref().map(PublisherStatus::is_read) {
+            Some(SideLiveness::Yes) if self.lanes.iter().any(|lane| lane.silent.is_some()) => {
+                "connected, but not writing"
+            }
             Some(SideLiveness::Yes) => "running",
             Some(SideLiveness::No) => "not running",
             _ => "unknown",

@@ -6,6 +6,7 @@ use super::lane::{LANE_HEADINGS, LaneReport, POSITION_HEADINGS};
 use super::report::StreamReport;
 use super::verdict::{StreamVerdict, describe_activity};
 use super::{copies, out_of_sync};
+use crate::report::hint::{advice, qualify_commands};
 use crate::report::output::{line, printable};
 use crate::servers::ddl::reports;
 
@@ -41,7 +42,7 @@ pub(super) fn print(report: &StreamReport<'_>, is_verbose: bool) {
     if let Some(subscriber) = &report.subscriber {
         subscriber.schema_change.iter().for_each(line);
         copies::print(&subscriber.copies);
-        out_of_sync::print(&subscriber.marks);
+        out_of_sync::print(&subscriber.marks, &subscriber.copies);
         print_reports(&subscriber.reports);
     }
     if let Some(export) = &report.export {
@@ -52,7 +53,7 @@ pub(super) fn print(report: &StreamReport<'_>, is_verbose: bool) {
 
 /// Indents all lines but the first, and adds an empty one.
 fn print_paragraph(text: &str) {
-    for (number, text) in text.lines().enumerate() {
+    for (number, text) in qualify_commands(text).lines().enumerate() {
         line(format_args!(
             "{}{text}",
             if number == 0 { "" } else { "  " }
@@ -79,6 +80,6 @@ fn print_table<const N: usize>(headings: [&str; N], rows: impl Iterator<Item = [
 fn print_reports(reports: &[DdlReport]) {
     reports::print(reports, "");
     if reports.iter().any(|report| report.is_compared) {
-        line("HINT:  `walbraid schema apply` makes the schemas equal, and clears those reports.");
+        advice("HINT:  `walbraid schema apply` makes the schemas equal, and clears those reports.");
     }
 }

@@ -5,7 +5,7 @@
 
 use indicatif::{DecimalBytes, HumanBytes, HumanCount, HumanDuration};
 use walbraid_catalog::{DifferenceKind, SchemaDifference};
-use walbraid_consumer::marks::{Mark, REPAIR_HINT};
+use walbraid_consumer::marks::Mark;
 use walbraid_consumer::reason::Reason;
 use walbraid_consumer::table_sync::{Progress, State};
 use walbraid_schemas::Stop;
@@ -14,6 +14,7 @@ use super::lane::{LANE_HEADINGS, LaneReport};
 use super::report::StreamReport;
 use super::verdict::{StreamVerdict, describe_activity};
 use super::{SubscriberStatus, copies};
+use crate::report::hint::qualify_commands;
 use crate::report::page::{MetricTotals, PagePanel, PageProblem, StreamHealth, StreamView};
 use crate::servers::copy_progress::CopyProgress;
 use crate::servers::ddl::reports::MANUAL_REMEDY;
@@ -64,7 +65,10 @@ pub(super) fn of_report(report: &StreamReport<'_>) -> StreamView {
         view.panels.extend([
             ("lanes", describe_lanes(report)),
             ("copies", describe(|one| describe_copies(&one.copies))),
-            ("marks", describe(|one| describe_marks(&one.marks))),
+            (
+                "marks",
+                describe(|one| describe_marks(&one.marks, &one.copies)),
+            ),
             ("reports", describe(describe_reports)),
         ]);
     }
@@ -114,7 +118,7 @@ fn explain(title: &str, reason: Option<Reason>) -> PageProblem {
         title: title.to_owned(),
         message: reason.message,
         detail: reason.detail,
-        hint: reason.hint,
+        hint: reason.hint.as_deref().map(qualify_commands),
     }
 }
 
@@ -151,7 +155,7 @@ fn describe_copies(progress: &CopyProgress) -> PagePanel {
     PagePanel::with_notes(notes).table(["Table", "Progress"], rows)
 }
 
-fn describe_marks(marks: &[Mark]) -> PagePanel {
+fn describe_marks(marks: &[Mark], copies: &CopyProgress) -> PagePanel {
     if marks.is_empty() {
         return PagePanel::with_note("None.");
     }
@@ -163,7 +167,7 @@ fn describe_marks(marks: &[Mark]) -> PagePanel {
         [mark.table.to_string(), reason]
     };
     let panel = PagePanel::default().table(["Table", "Reason"], marks.iter().map(describe));
-    panel.hint(REPAIR_HINT)
+    panel.hint(super::out_of_sync::advise(marks, copies))
 }
 
 fn describe_reports(subscriber: &SubscriberStatus) -> PagePanel {

@@ -10,6 +10,7 @@ use super::plan::ComparisonPlan;
 use super::standby;
 use super::verdict::VerifyTotals;
 use crate::args::diagnosis::VerifyArgs;
+use crate::report::hint::advice;
 use crate::report::output::{self, line, printable};
 use crate::servers::copy_targets;
 
@@ -215,7 +216,7 @@ pub(super) fn print(pair: &ServerPair<'_>, tables: &[VerifyOutcome], lsn: Lsn) {
         line(note);
     }
     if different > 0 && !options.repair && !has_remedy {
-        line("Fix rows with \"walbraid verify --repair\", or a table with \"walbraid resync\".");
+        advice("Fix rows with \"walbraid verify --repair\", or a table with \"walbraid resync\".");
     } else if tables.iter().any(|one| {
         one.repaired > 0
             && one.status == VerifyStatus::Different

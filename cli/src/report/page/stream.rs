@@ -69,7 +69,7 @@ pub(crate) struct PagePanel {
     rows: Vec<Vec<String>>,
     /// The rows that were left out.
     more: usize,
-    hint: Option<&'static str>,
+    hint: Option<String>,
 }
 
 impl PagePanel {
@@ -95,8 +95,8 @@ impl PagePanel {
         self
     }
 
-    pub(crate) fn hint(mut self, hint: &'static str) -> Self {
-        self.hint = Some(hint);
+    pub(crate) fn hint(mut self, hint: &str) -> Self {
+        self.hint = Some(crate::report::hint::qualify_commands(hint));
         self
     }
 }

@@ -143,6 +143,7 @@ impl ServerFailure {
     fn remedy(&self) -> Option<&str> {
         match self.sqlstate.as_str() {
             "23503" => return Some(FOREIGN_KEY_CHECKED),
+            "23514" if self.constraint.is_some() => return Some(CHECK_REFUSED),
             "42883" => return Some(FUNCTION_NOT_FOUND),
             "55006" => return Some(TRIGGERS_PENDING),
             _ => {}
@@ -215,6 +216,10 @@ impl ServerFailure {
 
 /// The first remedy for an error that a difference between the schemas can cause.
 const MIGRATED_FIRST: &str = "If the publisher was migrated first, run `walbraid schema apply`.";
+
+/// The remedy for a row that a CHECK constraint refuses.
+const CHECK_REFUSED: &str = "If only the subscriber has the constraint, relax or drop it there, \
+     and restart the consumer.";
 
 /// What helps where a table of the subscriber's own references a truncated one.
 const TRUNCATE_REFERENCED: &str = "Drop the foreign key on the subscriber, or set \

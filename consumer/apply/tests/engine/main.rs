@@ -71,7 +71,8 @@ fn a_refused_row_stops_with_everything_named_and_no_values() {
          be applied: new row for relation \"t\" violates check constraint \
          \"positive\"\nDETAIL:  Relation: \"public\".\"t\". Constraint: \"positive\". SQLSTATE: \
          23514.\nHINT:  If the publisher was migrated first, run `walbraid schema apply`. \
-         The transaction was not applied. Fix the cause and restart the consumer."
+         If only the subscriber has the constraint, relax or drop it there, and restart the \
+         consumer."
     );
 }
 

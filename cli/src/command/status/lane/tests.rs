@@ -25,6 +25,7 @@ pub(in crate::command::status) fn lane() -> LaneReport {
         consumer: SideLiveness::Yes,
         producer: SideLiveness::Yes,
         notice: None,
+        passed_commit_time: None,
         silent: None,
         refusal: None,
         away: None,
@@ -34,6 +35,15 @@ pub(in crate::command::status) fn lane() -> LaneReport {
         confirmed_lsn: Some(Lsn(100)),
         publisher: Some((Lsn(120), now)),
     }
+}
+
+#[test]
+fn an_idle_lane_is_as_current_as_the_transactions_that_it_has_passed() {
+    let mut lane = lane();
+    let ago = |ms: u64| Some(SystemTime::UNIX_EPOCH + Duration::from_millis(1_000_000 - ms));
+    (lane.producer, lane.row.quiet_until_lsn) = (SideLiveness::No, Lsn(110));
+    lane.note_passed(&[(Lsn(110), ago(500)), (Lsn(111), ago(100))]);
+    assert_eq!(lane.lag_ms(), Some(500));
 }
 
 #[test]
