@@ -5,6 +5,22 @@ use walbraid_tests::bed::Bed;
 const NOISE: &str = "(SELECT string_agg(md5(i::text), '') FROM generate_series(1, 3000) i)";
 
 #[tokio::test]
+async fn a_row_with_an_xml_declaration_is_found_by_its_published_text() {
+    let bed = Bed::new().await;
+    bed.both(
+        "CREATE TABLE t (n int, x xml); ALTER TABLE t REPLICA IDENTITY FULL;
+         INSERT INTO t SELECT n, '<?xml version=\"1.0\"?><a/>' FROM generate_series(1, 2) n",
+    )
+    .await;
+    let mut pipeline = bed.pipeline().await;
+    let change = "DELETE FROM t WHERE n = 1; UPDATE t SET n = 3";
+    bed.publisher().await.run(change).await;
+    pipeline.catch_up().await;
+    bed.assert_equal().await;
+    pipeline.terminate().await;
+}
+
+#[tokio::test]
 async fn a_toasted_value_that_did_not_change_is_kept() {
     let bed = Bed::new().await;
     bed.both(

@@ -4,7 +4,7 @@
 //! that finds the row, and so that an index can serve; the SQL of one row, of many and of the
 //! resolver says the same ([`equal`]).
 
-use crate::sql::conversion::to_text;
+use crate::sql::conversion::to_published_text;
 use crate::sql::locator;
 use crate::table::column_map::ColumnMap;
 use crate::table::lookup::{Lookup, LookupColumn};
@@ -85,7 +85,8 @@ fn comparison(
     };
     let Some(operator) = &found.equality else {
         let operator = "OPERATOR(pg_catalog.=)".to_owned();
-        return (to_text(column, &operand), operator, to_text(column, &value));
+        let text = |value: &str| to_published_text(column, value);
+        return (text(&operand), operator, text(&value));
     };
     if let Some(collation) = found.collation.as_ref().or(column.collation.as_ref()) {
         value = format!("{value} COLLATE {collation}");

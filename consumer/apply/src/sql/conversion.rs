@@ -5,6 +5,8 @@
 
 use crate::table::relation::Column;
 
+const XML_OID: u32 = 142;
+
 /// Types whose cast to text is built in, so that it cannot be replaced: bool, "char", name, text,
 /// xml, cidr, inet, bpchar and varchar.
 const BUILTIN_TO_TEXT: [u32; 9] = [16, 18, 19, 25, 142, 650, 869, 1042, 1043];
@@ -40,12 +42,23 @@ pub(crate) fn to_text(column: &Column, value: &str) -> String {
     let text = match io_functions(column.type_oid) {
         _ if BUILTIN_TO_TEXT.contains(&column.type_oid) => format!("{value}::pg_catalog.text"),
         Some((prefix, _)) => format!("pg_catalog.textin(pg_catalog.{prefix}out({value}))"),
-        // IS NOT NULL would be false for a composite value with a NULL field.
-        None => {
-            format!("CASE WHEN {value} IS DISTINCT FROM NULL THEN pg_catalog.concat({value}) END")
-        }
+        None => output_text(value),
     };
     format!("{text} COLLATE pg_catalog.\"C\"")
+}
+
+/// Like [`to_text`], for comparison with a value that the publisher sent. The output function of
+/// xml omits a plain XML declaration, but its cast to text keeps it.
+pub(crate) fn to_published_text(column: &Column, value: &str) -> String {
+    if column.type_oid == XML_OID {
+        return format!("{} COLLATE pg_catalog.\"C\"", output_text(value));
+    }
+    to_text(column, value)
+}
+
+/// IS NOT NULL would be false for a composite value with a NULL field.
+fn output_text(value: &str) -> String {
+    format!("CASE WHEN {value} IS DISTINCT FROM NULL THEN pg_catalog.concat({value}) END")
 }
 
 /// The value that the expression `text` stands for. `type_sql` is the column's type, with or
