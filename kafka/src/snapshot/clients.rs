@@ -29,8 +29,12 @@ impl<T: Handle + FromClientConfigAndContext<LastError>> Client<T> {
         call: impl FnOnce(&T, &str) -> KafkaResult<R> + Send + 'static,
     ) -> Result<R, Error> {
         let (client, name) = (Arc::clone(self), topic.to_owned());
-        tokio::task::spawn_blocking(move || call(&client, &name))
-            .await
+        let ended = tokio::task::spawn_blocking(move || call(&client, &name)).await;
+        if ended.as_ref().is_err_and(|error| error.is_cancelled()) {
+            // The runtime is shutting down, and is about to drop the caller. Nothing has failed.
+            return std::future::pending().await;
+        }
+        ended
             .map_err(|error| Stop::new(StopKind::Internal, format!("Kafka request: {error}")))?
             .map_err(|error| classify(&error, topic))
     }
