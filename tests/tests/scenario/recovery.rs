@@ -52,7 +52,7 @@ async fn a_lost_slot_is_replaced_under_a_running_consumer() {
     pipeline
         .consumer()
         .expect(&[LANE])
-        .expect_in_log("incarnation writes to topic");
+        .expect_in_log("another setup of the stream, writes to topic");
     lose_slot(&bed, &mut pipeline).await;
     advises_resync(&pipeline, "produce", 17).await;
     pipeline.run(RESYNC).await.expect(0);
@@ -263,7 +263,7 @@ mod long {
         pipeline
             .consumer()
             .expect(&[LANE])
-            .expect_in_log("incarnation writes to topic");
+            .expect_in_log("another setup of the stream, writes to topic");
         let other = Bed::new().await;
         other.subscriber().await.run(TABLES).await;
         config
