@@ -5,5 +5,7 @@
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> std::process::ExitCode {
+    // By default, freed memory stays resident for seconds, which can add 80 MB during a backlog.
+    mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, 0);
     walbraid::main()
 }

@@ -37,7 +37,7 @@ const SMALL_FETCH_BYTES: usize = 16 * 1024;
 const FETCH_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// How many times larger a wide fetch is.
-const WIDE_FACTOR: usize = 8;
+const WIDE_FACTOR: usize = 4;
 
 /// What both clients are built from.
 #[derive(Clone, Debug)]
@@ -128,9 +128,9 @@ impl Clients {
     }
 
     /// The compressed size of a response. It fits its half of the budget up to a compression ratio
-    /// of 64, and takes twice `queue_bytes` at the highest ratio of lz4.
+    /// of 32, and takes four times `queue_bytes` at the highest ratio of lz4.
     fn fetch_bytes(&self) -> usize {
-        (self.queue_bytes / 128).clamp(SMALL_FETCH_BYTES, FETCH_BYTES_MAX)
+        (self.queue_bytes / 64).clamp(SMALL_FETCH_BYTES, FETCH_BYTES_MAX)
     }
 
     fn shared(&self, config: &mut ClientConfig) {
@@ -256,6 +256,6 @@ mod tests {
             .parse()
             .unwrap();
         let response: usize = config.get("fetch.max.bytes").unwrap().parse().unwrap();
-        assert!(queue * 1024 + response * 64 <= 16 << 20);
+        assert!(queue * 1024 + response * 32 <= 16 << 20);
     }
 }
