@@ -84,6 +84,14 @@ pub(crate) async fn remove(
     remove_from(config, without_slot, false, on_loss).await
 }
 
+/// Connects as a role that may remove the stream. `None` if the subscriber has no walbraid schema.
+async fn open_subscriber(config: &Config) -> Result<Option<Session>, Stop> {
+    let subscriber = session::writing_subscriber(config, "walbraid teardown").await?;
+    ownership::require(&subscriber, &config.stream).await?;
+    let version = schema::version(&subscriber).await;
+    Ok(version.map_err(Failure::into_stop)?.map(|_| subscriber))
+}
+
 /// Keeps the slot and the topics for other subscribers, unless `all_subscribers` is set.
 async fn remove_from(
     config: &Config,
@@ -91,16 +99,10 @@ async fn remove_from(
     all_subscribers: bool,
     on_loss: OnLoss,
 ) -> Result<Vec<String>, Stop> {
-    let subscriber = session::writing_subscriber(config, "walbraid teardown").await?;
-    ownership::require(&subscriber, &config.stream).await?;
     let mut removed = Vec::new();
-    let installed = schema::version(&subscriber)
-        .await
-        .map_err(Failure::into_stop)?
-        .is_some();
-    if !installed {
+    let Some(subscriber) = open_subscriber(config).await? else {
         return Ok(removed);
-    }
+    };
     let found = stream::find_any(&subscriber, &config.stream)
         .await
         .map_err(Failure::into_stop)?;

@@ -3,7 +3,6 @@
 //! The table topics and their subjects belong to their readers, and stay.
 
 use walbraid_consumer::policy::Failure;
-use walbraid_consumer::schema;
 use walbraid_consumer::stream::{self, Stream};
 use walbraid_export::{ExportConfig, ExportWatch};
 use walbraid_kafka::snapshot::Subscriber;
@@ -11,12 +10,12 @@ use walbraid_producer::lane;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 
 use super::shared::StreamSharing;
-use super::{OnLoss, idle_publisher, ownership, remove_shared, unapplied};
+use super::{OnLoss, idle_publisher, open_subscriber, remove_shared, unapplied};
 use crate::args::TeardownArgs;
 use crate::config::Config;
 use crate::report::output::line;
 use crate::servers::export::{require_export, roster_id};
-use crate::servers::session::{self, Session};
+use crate::servers::session::Session;
 use crate::servers::{fan_out, refusal};
 
 /// A teardown of the export that has passed its checks.
@@ -117,17 +116,12 @@ impl<'a> ExportTeardown<'a> {
 
 /// Whether the stream outlasts this subscriber. Other configurations may have the same export.
 async fn serves_others(config: &Config, export: &ExportConfig) -> Result<bool, Stop> {
-    let subscriber = session::writing_subscriber(config, "walbraid teardown").await?;
-    ownership::require(&subscriber, &config.stream).await?;
-    let found = async {
-        match schema::version(&subscriber).await? {
-            Some(_) => stream::find_any(&subscriber, &config.stream).await,
-            None => Ok(None),
+    if let Some(subscriber) = open_subscriber(config).await? {
+        let found = stream::find_any(&subscriber, &config.stream).await;
+        if let Some((stream, _)) = found.map_err(Failure::into_stop)? {
+            let sharing = StreamSharing::read(config, &subscriber, &stream, false).await?;
+            return Ok(!sharing.is_last());
         }
-    };
-    if let Some((stream, _)) = found.await.map_err(Failure::into_stop)? {
-        let sharing = StreamSharing::read(config, &subscriber, &stream, false).await?;
-        return Ok(!sharing.is_last());
     }
     // This subscriber has left already, or never joined.
     let (id, roster) = (roster_id(export), fan_out::subscribers(config).await?);
