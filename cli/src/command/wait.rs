@@ -32,7 +32,7 @@ use self::copies::CopyOutcome;
 use self::export::ExportWait;
 use crate::args;
 use crate::config::Config;
-use crate::report::output::line;
+use crate::report::output::{count_of, line};
 use crate::servers::copy_targets::count;
 use crate::servers::ddl::running::RunningSchemaChange;
 use crate::servers::out_of_sync;
@@ -95,10 +95,8 @@ fn describe_success(lsn: Lsn, copies: &CopyOutcome, marked: usize) -> String {
         1 => caveats.push("1 table is out of sync".to_owned()),
         _ => caveats.push(format!("{marked} tables are out of sync")),
     }
-    match copies.failed_statements {
-        0 => {}
-        1 => caveats.push("1 index or constraint statement failed".to_owned()),
-        failed => caveats.push(format!("{failed} index or constraint statements failed")),
+    if let failed @ 1.. = copies.failed_statements {
+        caveats.push(count_of(failed, "index or constraint statement") + " failed");
     }
     let rest = if !caveats.is_empty() {
         format!(", but {}", caveats.join(" and "))

@@ -32,6 +32,11 @@ pub(crate) fn statement(sql: &str) {
     write(&(String::from_iter(sql.split_inclusive(['\n', '\t', '\r']).map(escape)) + ";"));
 }
 
+/// Such as "1 error" or "2 errors".
+pub(crate) fn count_of(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
 /// Prints a value as indented JSON.
 pub(crate) fn json(value: &serde_json::Value) {
     block(format_args!("{value:#}"));

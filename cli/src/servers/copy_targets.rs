@@ -10,6 +10,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind, quote};
 
 use crate::config::Config;
+use crate::report::output::count_of;
 use crate::servers::copied;
 use crate::servers::session::{OrStop, Session};
 
@@ -112,7 +113,7 @@ pub(crate) fn list(names: &[impl ToString]) -> String {
 
 /// "1 table" or "2 tables".
 pub(crate) fn count(tables: usize) -> String {
-    format!("{tables} table{}", if tables == 1 { "" } else { "s" })
+    count_of(tables, "table")
 }
 
 /// Runs a query that takes the tables' schemas and names as two arrays.

@@ -8,7 +8,7 @@ use walbraid_schemas::finding::{Finding, Standing};
 
 use crate::args::CheckArgs;
 use crate::report::finding;
-use crate::report::output::{self, block, line};
+use crate::report::output::{self, block, count_of, line};
 use crate::servers::copy_targets;
 use crate::servers::subscriber::SetUp;
 
@@ -64,10 +64,7 @@ fn count(findings: &[Finding], level: &str) -> usize {
 
 fn describe_verdict(findings: &[Finding], to_create: usize, is_before_setup: bool) -> String {
     let [errors, warnings] =
-        ["error", "warning"].map(|level| match finding::count_printed(findings, level) {
-            1 => format!("1 {level}"),
-            number => format!("{number} {level}s"),
-        });
+        ["error", "warning"].map(|level| count_of(finding::count_printed(findings, level), level));
     let tables = copy_targets::count(to_create);
     match (count(findings, "error"), to_create) {
         (0, 0) if is_before_setup => format!("ready for setup: {errors}, {warnings}"),

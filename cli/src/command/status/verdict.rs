@@ -8,6 +8,7 @@ use walbraid_consumer::reason::Reason;
 
 use super::lane::{LaneReport, SideLiveness};
 use super::report::StreamReport;
+use crate::report::output::count_of;
 use crate::report::page::StreamHealth;
 use crate::servers::copy_targets::count;
 
@@ -69,7 +70,7 @@ impl StreamProblem {
 pub(super) struct StreamVerdict {
     /// The most urgent first.
     pub(super) problems: Vec<StreamProblem>,
-    /// What a healthy stream's line must not leave out.
+    /// Unfinished work, which the line of a healthy stream mentions.
     remarks: Vec<String>,
 }
 
@@ -221,10 +222,6 @@ impl StreamVerdict {
     }
 }
 
-fn count_of(number: usize, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
-}
-
 /// Lanes that have the same state for the same reason.
 struct LaneGroup<'a> {
     numbers: Vec<String>,
@@ -260,7 +257,7 @@ impl<'a> LaneGroup<'a> {
     }
 }
 
-/// What running lanes report, such as the progress of a large transaction.
+/// Describes the activity of running lanes, such as the progress of a large transaction.
 pub(super) fn describe_activity(lanes: &[LaneReport]) -> Vec<String> {
     let groups = LaneGroup::collect(lanes).into_iter();
     let describe = |group: LaneGroup<'_>| {
