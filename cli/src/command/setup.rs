@@ -24,7 +24,7 @@
 //! going on from it, and a heartbeat whose acknowledgement is lost may be in the log; the HINT says
 //! how it is taken away.
 //!
-//! What is made or found is printed, one line each, on standard output. Warnings about tables that
+//! Each object that is created or found gets a line on standard output. Warnings about tables that
 //! now refuse UPDATE and DELETE come last, where they are seen.
 
 mod before;

@@ -12,8 +12,11 @@ use clap::CommandFactory;
 use super::output::line;
 use crate::args::{CommandLine, GlobalArgs};
 
-/// What replaces "walbraid " before a command, and the commands that read a configuration.
+/// The text that replaces "walbraid " before a command, and the names of all commands but `help`.
 static REWRITE: OnceLock<(String, Vec<String>)> = OnceLock::new();
+
+/// The texts that precede a command. "The walbraid schema" is none.
+const COMMAND_LEADS: [&str; 6] = ["`", "\"", ": ", "run ", "Run ", "with "];
 
 /// Notes the configuration of this process. Called once.
 pub(crate) fn use_configuration(shared: &GlobalArgs) {
@@ -21,8 +24,8 @@ pub(crate) fn use_configuration(shared: &GlobalArgs) {
     if fs::canonicalize(default).is_ok_and(|one| fs::canonicalize(&file).ok() != Some(one)) {
         let program = format!("walbraid --config {} ", shell_word(&file));
         let command_line = CommandLine::command();
-        let names = command_line.get_subcommands().map(|one| one.get_name());
-        let names = names.filter(|name| *name != "help").map(str::to_owned);
+        let commands = command_line.get_subcommands();
+        let names = commands.map(|command| command.get_name().to_owned());
         REWRITE.get_or_init(|| (program, names.collect()));
     }
 }
@@ -40,18 +43,14 @@ pub(crate) fn advice(text: impl ToString) {
     line(qualify_commands(&text.to_string()));
 }
 
-/// A command follows a quotation mark, a colon, "run" or "with". "The walbraid schema" is none.
 fn replace_program(text: &str, program: &str, commands: &[String]) -> String {
     let mut pieces = text.split("walbraid ");
     let mut result = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
-        let word = piece.split(|one: char| one != '-' && !one.is_ascii_lowercase());
-        let is_command = word
-            .take(1)
-            .any(|word| commands.iter().any(|one| one == word))
-            && ["`", "\"", ": ", "run ", "Run ", "with "]
-                .iter()
-                .any(|before| result.ends_with(before));
+        let mut words = piece.split(|one: char| one != '-' && !one.is_ascii_lowercase());
+        let word = words.next().unwrap_or_default();
+        let is_command = commands.iter().any(|command| command == word)
+            && COMMAND_LEADS.iter().any(|lead| result.ends_with(lead));
         result.extend([if is_command { program } else { "walbraid " }, piece]);
     }
     result

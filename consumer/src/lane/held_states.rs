@@ -46,7 +46,7 @@ struct HeldStop {
 }
 
 /// Consecutive epochs that ended with a temporary error at one position.
-struct Interruptions {
+struct InterruptedEpochs {
     count: u32,
     reason: String,
     since: SystemTime,
@@ -56,7 +56,7 @@ struct Interruptions {
 #[derive(Default)]
 struct HeldEntries {
     stops: Vec<HeldStop>,
-    interruptions: Option<Interruptions>,
+    interruptions: Option<InterruptedEpochs>,
     /// The subscriber's encoding, in which the rows hold their messages.
     encoding: String,
 }
@@ -129,12 +129,14 @@ impl HeldStates {
     pub(super) fn interrupt(&self, reason: &str, applied: Lsn) {
         self.pass(applied);
         let entries = &mut *self.lock();
-        let interruptions = entries.interruptions.get_or_insert_with(|| Interruptions {
-            count: 0,
-            reason: String::new(),
-            since: SystemTime::now(),
-            position: applied,
-        });
+        let interruptions = entries
+            .interruptions
+            .get_or_insert_with(|| InterruptedEpochs {
+                count: 0,
+                reason: String::new(),
+                since: SystemTime::now(),
+                position: applied,
+            });
         interruptions.count = interruptions.count.saturating_add(1);
         reason.clone_into(&mut interruptions.reason);
     }
@@ -182,7 +184,7 @@ impl HeldStates {
             (_, Some(held), _) if held.is_retried => {
                 (LaneState::Stopped(held.stop.clone()), held.since)
             }
-            (LaneState::Running, _, Some(Interruptions { reason, since, .. })) => {
+            (LaneState::Running, _, Some(InterruptedEpochs { reason, since, .. })) => {
                 let reason = reason.clone();
                 (LaneState::Retrying { reason }, *since)
             }

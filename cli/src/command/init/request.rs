@@ -7,7 +7,7 @@ use walbraid_schemas::{Stop, StopKind};
 
 const PREFIX: &str = "# For walbraid init --print-sql: ";
 
-/// What the SQL must cover.
+/// The schemas, owners and publication that the SQL covers.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SqlRequest {

@@ -161,7 +161,7 @@ fn link_start(text: &str) -> Option<usize> {
     None
 }
 
-/// What follows a link's text, if the reader can reach its target.
+/// The URL or command that follows a link's text, if the reader can reach its target.
 fn pointer(target: &str) -> Option<String> {
     if target.contains("://") {
         return Some(format!(" ({target})"));

@@ -39,7 +39,7 @@ pub(super) fn print(marks: &[Mark], copies: &CopyProgress) {
     }
 }
 
-/// What to do about the marks.
+/// The hint for these marks.
 pub(super) fn advise(marks: &[Mark], copies: &CopyProgress) -> &'static str {
     let unfinished = copies.unfinished();
     let is_copied = |mark: &Mark| unfinished.iter().any(|copy| copy.table == mark.table);

@@ -15,7 +15,7 @@ use crate::config::Config;
 use crate::servers::ddl::reports;
 use crate::servers::ddl::running::RunningSchemaChange;
 
-/// What the servers said. A server that is not configured or not reachable has no part.
+/// The answers of all servers. A server that is not configured or not reachable has no part.
 pub(super) struct StreamReport<'a> {
     pub(super) config: &'a Config,
     pub(super) lanes: Vec<LaneReport>,

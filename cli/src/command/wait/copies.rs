@@ -29,7 +29,7 @@ const FAILURES_MAX: u32 = 3;
 /// How many marks a timeout describes with their reason.
 const MARKS_DESCRIBED_MAX: usize = 3;
 
-/// What a successful wait has seen of copies and their deferred statements.
+/// The copies and deferred statements that a successful wait has seen.
 pub(super) struct CopyOutcome {
     /// Some were unfinished during the wait.
     pub(super) was_awaited: bool,
