@@ -8,7 +8,7 @@ use walbraid_schemas::inventory::TableName;
 
 /// What to do about a marked table.
 pub const REPAIR_HINT: &str = "Run `walbraid resync SCHEMA.TABLE` to copy the table again, or \
-    repair it yourself (see `walbraid help copy-and-resync out-of-sync-tables`) and run \
+    repair it yourself (see `walbraid help out-of-sync`) and run \
     `walbraid mark-synced SCHEMA.TABLE`.";
 
 /// The cause of a mark for a column that changed a value. Its subject is the column.
