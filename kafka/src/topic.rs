@@ -6,6 +6,7 @@ mod existence;
 mod ids;
 mod schema_scan;
 mod unreadable;
+mod version;
 
 pub use access::{may_join, may_write};
 pub use creation::{TopicRefusal, create};
@@ -13,3 +14,5 @@ pub use existence::{RECHECK_DELAY, UnknownTopicCount, find_twice, watermarks};
 pub use ids::find_ids;
 pub use schema_scan::SchemaScan;
 pub use unreadable::UnreadableBatch;
+#[doc(hidden)]
+pub use version::check_version;

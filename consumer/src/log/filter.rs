@@ -6,9 +6,9 @@
 
 use bytes::Bytes;
 use rdkafka::error::KafkaError;
-use rdkafka::message::{Headers, Message};
-use walbraid_kafka::topic::UnreadableBatch;
-use walbraid_schemas::envelope::{self, Envelope, Version};
+use rdkafka::message::{BorrowedMessage, Message};
+use walbraid_kafka::topic::{UnreadableBatch, check_version};
+use walbraid_schemas::envelope::{self, Envelope};
 use walbraid_schemas::{Incarnation, RECREATE_STREAM, Stop, StopKind, frame, headers};
 
 /// The filter of one read of the topic.
@@ -68,11 +68,8 @@ impl StreamRecordFilter {
     }
 
     /// Whether this build knows the record's envelope version. If not, [`Self::error`] says so.
-    pub(crate) fn is_supported(&mut self, message: &impl Message) -> bool {
-        let mut all = message.headers().into_iter().flat_map(Headers::iter);
-        let header = all.find(|header| header.key == headers::VERSION);
-        let version = Version::of_header(header.and_then(|one| one.value), message.offset());
-        self.unsupported = version.err();
+    pub(crate) fn is_supported(&mut self, message: &BorrowedMessage<'_>) -> bool {
+        self.unsupported = check_version(message).err();
         self.unsupported.is_none()
     }
 

@@ -3,7 +3,8 @@
 //! Everything that the topic stores with a record is a field of [`FetchedRecord`].
 
 use bytes::Bytes;
-use rdkafka::message::{Headers, Message};
+use rdkafka::message::{BorrowedMessage, Message};
+use walbraid_kafka::client::read_headers;
 use walbraid_schemas::lanes::{LaneInfo, Layout};
 use walbraid_schemas::{Envelope, Stop, StopKind, envelope, frame, inventory, sequences};
 
@@ -36,19 +37,17 @@ pub(crate) struct FetchedRecord {
 
 impl FetchedRecord {
     /// Copies a record out of librdkafka, so that it can outlive the client, and decodes it.
-    pub(crate) fn from_message(message: &impl Message) -> Self {
+    pub(crate) fn from_message(message: &BorrowedMessage<'_>) -> Self {
         let payload = Bytes::copy_from_slice(message.payload().unwrap_or_default());
         let mut record = Self::decode(message.offset(), payload);
-        if record.payload.len() <= HEARTBEAT_BYTES_MAX
-            && let Some(headers) = message.headers()
-        {
-            for header in headers.iter() {
-                let list = match header.key {
+        if record.payload.len() <= HEARTBEAT_BYTES_MAX {
+            for (name, value) in read_headers(message) {
+                let list = match name {
                     inventory::HEADER => &mut record.inventory_chunks,
                     sequences::HEADER => &mut record.sequence_headers,
                     _ => continue,
                 };
-                list.extend(header.value.map(<[u8]>::to_vec));
+                list.push(value.to_vec());
             }
         }
         record

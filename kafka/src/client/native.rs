@@ -1,5 +1,5 @@
 //! The librdkafka calls that rdkafka lacks: new credentials, the reason for a refused topic,
-//! topic ids, cached end offsets, and a flush that lasts.
+//! topic ids, cached end offsets, a flush that lasts, and record headers of any name.
 //!
 //! rdkafka's token callback is no substitute: it runs only while a client is polled, which an admin
 //! client never is, and it cannot send SASL extensions.
@@ -13,6 +13,7 @@ use std::time::Duration;
 use rdkafka::admin::{AdminClient, NewTopic, TopicReplication};
 use rdkafka::client::Client;
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext, StreamConsumer};
+use rdkafka::message::BorrowedMessage;
 use rdkafka::producer::{FutureProducer, Producer, ProducerContext, ThreadedProducer};
 use rdkafka::types::{RDKafkaErrorCode, RDKafkaRespErr};
 use rdkafka::{ClientContext, bindings};
@@ -161,6 +162,38 @@ pub fn cached_end_offset(client: &impl Handle, topic: &str, partition: i32) -> O
         )
     };
     (code == RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR && end >= 0).then_some(end)
+}
+
+/// The names and values of a record's headers, without those whose name is not UTF-8 or whose
+/// value is null. A name ends at its first NUL.
+///
+/// Any program can write such headers, and rdkafka's own accessors panic at such a name.
+#[doc(hidden)]
+pub fn read_headers<'a>(
+    record: &'a BorrowedMessage<'_>,
+) -> impl Iterator<Item = (&'a str, &'a [u8])> {
+    let mut list = std::ptr::null_mut();
+    // SAFETY: the record is alive, and owns the list. The list is set only if the call succeeds.
+    let count = unsafe {
+        match bindings::rd_kafka_message_headers(record.ptr(), &raw mut list) {
+            RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR => bindings::rd_kafka_header_cnt(list),
+            _ => 0,
+        }
+    };
+    (0..count).filter_map(move |index| {
+        let (mut name, mut value, mut size) = (std::ptr::null(), std::ptr::null(), 0);
+        // SAFETY: the list, its names and its values stay unchanged while the record is borrowed.
+        // A call that sets `value` also sets its `size` and a NUL-terminated `name`.
+        unsafe {
+            let (name_out, value_out) = (&raw mut name, &raw mut value);
+            bindings::rd_kafka_header_get_all(list, index, name_out, value_out, &raw mut size);
+            if value.is_null() {
+                return None;
+            }
+            let name = CStr::from_ptr(name).to_str().ok()?;
+            Some((name, std::slice::from_raw_parts(value.cast(), size)))
+        }
+    })
 }
 
 /// Creates a topic and blocks until the broker responds. A failure includes the broker's reason,

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
-use rdkafka::message::Headers;
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 use tokio_util::sync::CancellationToken;
 use walbraid_schemas::schema_copy::Collector;
@@ -120,15 +119,9 @@ impl SchemaScan {
             match probe.poll(if is_done { Duration::ZERO } else { POLL }) {
                 Some(Ok(record)) => {
                     last_record = Instant::now();
-                    // A stray record's header name may not be UTF-8, which makes rdkafka panic.
-                    let is_ours = record.key().is_some_and(headers::is_key);
-                    for header in record
-                        .headers()
-                        .filter(|_| is_ours)
-                        .into_iter()
-                        .flat_map(Headers::iter)
-                    {
-                        found.offer(header.key, header.value.unwrap_or_default());
+                    if record.key().is_some_and(headers::is_key) {
+                        client::read_headers(&record)
+                            .for_each(|(name, value)| found.offer(name, value));
                     }
                     if record.offset() + 1 >= window.end {
                         break;

@@ -17,10 +17,10 @@ use std::time::{Duration, Instant, SystemTime};
 use bytes::Bytes;
 use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
-use rdkafka::message::{BorrowedMessage, Headers, Message};
+use rdkafka::message::{BorrowedMessage, Message};
 use rdkafka::{Offset, TopicPartitionList};
 use walbraid_kafka::client::{self, Client, Probe};
-use walbraid_kafka::topic::{UnreadableBatch, watermarks};
+use walbraid_kafka::topic::{UnreadableBatch, check_version, watermarks};
 use walbraid_schemas::lanes::LaneInfo;
 use walbraid_schemas::{Body, Envelope, Lsn, Stop, StopKind, envelope, frame, headers};
 
@@ -419,7 +419,9 @@ impl WindowRead<'_> {
                 Some(Ok(message)) => {
                     heard = Instant::now();
                     let (lane, offset) = (message.partition(), message.offset());
-                    envelope::Version::of_header(version_header(&message), offset)?;
+                    if message.key().is_some_and(headers::is_key) {
+                        check_version(&message)?;
+                    }
                     let range = &self.ranges[&lane];
                     if range.contains(&offset)
                         && let Some((found, info)) = decode(&message)
@@ -469,12 +471,6 @@ impl WindowRead<'_> {
             _ => Err(error::kafka_call(&error, self.topic)),
         }
     }
-}
-
-fn version_header<'a>(message: &'a BorrowedMessage<'_>) -> Option<&'a [u8]> {
-    message.key().filter(|key| headers::is_key(key))?;
-    let mut all = message.headers()?.iter();
-    all.find(|header| header.key == headers::VERSION)?.value
 }
 
 fn written_at(message: &BorrowedMessage<'_>) -> Option<SystemTime> {

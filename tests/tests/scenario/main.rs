@@ -26,6 +26,7 @@ mod exclusion;
 mod export;
 mod fan_out;
 mod first_steps;
+mod foreign_records;
 mod identity;
 mod installation;
 mod log;

@@ -22,7 +22,7 @@ fn help_arguments(text: &str) -> Vec<String> {
 }
 
 /// The product's sources without comments and unit tests, with continued strings joined.
-fn product_sources() -> Vec<(String, String)> {
+pub(crate) fn product_sources() -> Vec<(String, String)> {
     let is_product = |path: &str| path.contains("/src/") && !path.contains("tests");
     let code = |text: &str| {
         let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap();

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
+use rdkafka::message::BorrowedMessage;
 use rdkafka::{Message, Offset, TopicPartitionList};
 use walbraid_kafka::client;
 use walbraid_kafka::topic::{UnreadableBatch, watermarks};
@@ -173,7 +174,7 @@ pub(super) fn single_lane() -> Layout {
 }
 
 /// Returns `None` for the record of another application.
-fn decode(message: &impl Message) -> Result<Option<PartitionRecord>, Failure> {
+fn decode(message: &BorrowedMessage<'_>) -> Result<Option<PartitionRecord>, Failure> {
     let FetchedRecord {
         offset,
         envelope,
