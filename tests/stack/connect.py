@@ -20,7 +20,7 @@ NAME = "connect"
 # The worker runs no registry, so its REST API takes that port of its block.
 REST = "registry"
 JVM_OPTIONS = {
-    "test": ["-Xmx768m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"],
+    "test": ["-Xmx768m", *processes.SHORT_LIVED_JVM],
     "benchmark": ["-Xms256m", "-Xmx2g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20",
                   "-XX:InitiatingHeapOccupancyPercent=35", "-XX:MaxInlineLevel=15"],
 }

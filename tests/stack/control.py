@@ -30,6 +30,7 @@ def up(stack, versions, names=layout.SERVERS):
         for name in set(names) & {"kafka", "registry"}:
             getattr(binaries, name)()
         _side_by_side(stack, _start, names)
+        (stack.directory / "env").write_text(exports(stack), encoding="utf-8")
 
 
 def _same_versions(stack, versions):

@@ -2,8 +2,7 @@
 
 Topics are made on request only. Sessions may be short, so that tests of members that die need not
 wait for long; the broker's own is short because a broker that comes back from a crash is let in
-only when its former session is over. The node lives for minutes, so its virtual machine stops at
-its first compiler: the second takes more of two cores than the node itself.
+only when its former session is over.
 """
 
 import base64
@@ -64,8 +63,8 @@ Configuration:
 
 def _java(stack, *arguments):
     logging = stack.home / "kafka-log4j2.yaml"
-    return ["java", f"-Xmx{HEAP}", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
-            "-Xshare:auto", f"-Dlog4j2.configurationFile={logging}",
+    return ["java", f"-Xmx{HEAP}", *processes.SHORT_LIVED_JVM,
+            f"-Dlog4j2.configurationFile={logging}",
             "-cp", f"{binaries.kafka()}/libs/*", *arguments]
 
 

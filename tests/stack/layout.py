@@ -4,6 +4,7 @@ A stack is one directory D. `D/stack.json` holds what must not change over resta
 ports and the system user of the PostgreSQL servers. Everything else can be derived from it.
 
     D/stack.json    D/lock          D/NAME.pid      D/NAME.log
+    D/env           the output of `bin/stack env`
     D/tls/          a certificate authority, a server's and a client's certificate
     D/home/         data of the servers; a link where their system user cannot reach D
 """
@@ -19,7 +20,7 @@ from pathlib import Path
 from .report import Failure
 
 SERVERS = ("publisher", "subscriber", "kafka", "registry")
-# Where servers live that run as a system user which cannot reach the stack's directory.
+# Where servers and their programs live if their system user cannot reach them otherwise.
 # /var/lib/walbraid belongs to the installed service, and systemd closes it to other users.
 SYSTEM_HOME = Path("/var/lib/walbraid-stack")
 

@@ -1,10 +1,11 @@
-"""A PostgreSQL server of the stack: made by initdb, run as a system user where the caller is root.
+"""A PostgreSQL server of the stack, run as a system user if the caller is root.
 
 PostgreSQL refuses to run as root; then the user `walbraid-stack` is made and owns the data. The
 settings are those of a small, honest server: fsync stays on, nothing that a test observes is
 relaxed; limits are high enough for many streams side by side.
 """
 
+import hashlib
 import os
 import pwd
 import shutil
@@ -13,7 +14,7 @@ import socket
 import subprocess
 from collections import namedtuple
 
-from . import binaries, layout, processes
+from . import binaries, identifier, layout, processes
 from .report import Failure, say
 
 SYSTEM_USER = "walbraid-stack"
@@ -104,17 +105,17 @@ def _data(stack, name):
 
 
 def _programs(stack, name, user):
-    """The folder of the server's binaries, copied into the stack where `user` cannot reach it."""
-    major = stack.versions[name]
-    folder = binaries.postgres(major)
+    """The folder of the server's binaries, or of a copy if `user` cannot reach the cache."""
+    folder = binaries.postgres(stack.versions[name])
     if layout.reachable(folder, user.uid) or user.uid == os.geteuid():
         return folder / "bin"
-    near = stack.home / f"postgres-{major}-{name}"
-    if not near.exists():
-        part = near.with_suffix(".part")
-        shutil.rmtree(part, ignore_errors=True)
-        shutil.copytree(folder, part, symlinks=True, copy_function=_link)
-        part.rename(near)
+    near = layout.SYSTEM_HOME / folder.name
+    with layout.held(layout.SYSTEM_HOME / "lock"):
+        if not near.exists():
+            part = near.with_name(f"{near.name}.part")
+            shutil.rmtree(part, ignore_errors=True)
+            shutil.copytree(folder, part, symlinks=True, copy_function=_link)
+            part.rename(near)
     return near / "bin"
 
 
@@ -140,16 +141,38 @@ def _environment():
     return {"PATH": os.defpath, "LC_ALL": "C.UTF-8", "TZ": "UTC"}
 
 
+def _create_cluster(stack, data, programs, user):
+    """Fills `data`. initdb takes ten times as long as a copy, so its result is cached."""
+    options = ["-U", SUPERUSER, "--auth=trust", "--encoding=UTF8", "--locale=C.UTF-8", "--no-sync",
+               "--no-instructions"]
+    recipe = hashlib.sha256(repr((options, ROLES, user)).encode()).hexdigest()[:16]
+    template = layout.cache() / "clusters" / f"{programs.parent.name}-{recipe}"
+    with layout.held(template.with_name(f"{template.name}.lock")):
+        if not template.exists():
+            data.mkdir(mode=0o700)
+            os.chown(data, user.uid, user.gid)
+            _run(stack, user, [programs / "initdb", "-D", data, *options])
+            _run(stack, user, [programs / "postgres", "--single", "-D", data, "postgres"], ROLES)
+            part = template.with_name(f"{template.name}.part")
+            shutil.rmtree(part, ignore_errors=True)
+            _copy_cluster(data, part)
+            part.rename(template)
+            return
+    _copy_cluster(template, data)
+    identifier.renew(data)
+
+
+def _copy_cluster(source, target):
+    subprocess.run(["cp", "--archive", "--sparse=always", source, target], check=True)
+
+
 def _initialize(stack, name, programs, user):
     data = _data(stack, name)
     if data.exists():
         return
     part = data.with_name(f"{name}.part")
     shutil.rmtree(part, ignore_errors=True)
-    part.mkdir(mode=0o700)
-    os.chown(part, user.uid, user.gid)
-    _run(stack, user, [programs / "initdb", "-D", part, "-U", SUPERUSER, "--auth=trust",
-                       "--encoding=UTF8", "--locale=C.UTF-8", "--no-sync", "--no-instructions"])
+    _create_cluster(stack, part, programs, user)
     for file in ("ca.crt", "server.crt", "server.key"):
         shutil.copy(stack.directory / "tls" / file, part / file)
         os.chown(part / file, user.uid, user.gid)
@@ -157,7 +180,6 @@ def _initialize(stack, name, programs, user):
     (part / "pg_hba.conf").write_text(HBA, encoding="ascii")
     with open(part / "postgresql.conf", "a", encoding="utf-8") as file:
         file.write("\n".join(_settings(stack, name)) + "\n")
-    _run(stack, user, [programs / "postgres", "--single", "-D", part, "postgres"], ROLES)
     part.rename(data)
 
 

@@ -14,6 +14,11 @@ from pathlib import Path
 from .report import Failure
 
 POLL_S = 0.02
+# For a Java server that lives for minutes. The second compiler would take more of two cores than
+# the server itself, and verifying the classes delays every start.
+SHORT_LIVED_JVM = ("-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto",
+                   "-XX:-UsePerfData", "-XX:+UnlockDiagnosticVMOptions",
+                   "-XX:-BytecodeVerificationRemote")
 
 
 def _status(pid):
