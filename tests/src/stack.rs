@@ -1,26 +1,33 @@
 //! The servers a test runs on.
 //!
-//! - `shared`: one stack for all tests of a run. Nobody may stop its servers. `WALBRAID_…_URL`
-//!   name it; without them `bin/stack up` brings up the repository's own, which stays up.
+//! - `shared`: the Kafka and the registry of the whole run, with PostgreSQL servers that the test
+//!   leases (`pool`). Nobody may stop these servers. The variables of `bin/stack env` name the
+//!   stack; without them `bin/stack up` brings up the repository's own, which stays up. Without a
+//!   pool, the tests share its PostgreSQL servers too.
 //! - `exclusive`: a stack whose servers may be killed, held by one test at a time.
 //! - `own`: chosen versions of PostgreSQL around the shared Kafka, gone when the test is over.
 //!
 //! With `WALBRAID_STACK=containers` the shared stack is made of containers (`containers`).
 
 mod containers;
+mod pool;
 
 use std::collections::HashMap;
-use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use tempfile::TempDir;
-use tokio::sync::OnceCell;
 
+use self::pool::{Lease, lease_databases};
 use crate::session::Session;
+use crate::wait::until;
 use crate::workspace::root;
+
+/// How long a test waits for its turn on an exclusive stack.
+const TURN: Duration = Duration::from_secs(3_600);
 
 /// One server of a stack, by the name `bin/stack` gives it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +43,14 @@ pub enum Server {
 }
 
 impl Server {
+    const DATABASES: [Self; 2] = [Self::Publisher, Self::Subscriber];
+    const ALL: [Self; 4] = [
+        Self::Publisher,
+        Self::Subscriber,
+        Self::Kafka,
+        Self::Registry,
+    ];
+
     fn name(self) -> &'static str {
         match self {
             Self::Publisher => "publisher",
@@ -65,7 +80,7 @@ enum Keeper {
     /// Somebody else's, or left running.
     Nobody,
     /// Held by a lock until the test is over.
-    Lock(File),
+    Lock(Lease),
     /// Ended with this value.
     Directory(TempDir),
     /// Ended with the last user.
@@ -83,9 +98,17 @@ pub struct Stack {
 }
 
 impl Stack {
-    /// The stack that all tests of this run share.
+    /// The servers for a test that stops none. All calls of one test return the same servers.
     pub async fn shared() -> Self {
-        static SHARED: OnceCell<(Addresses, Option<PathBuf>)> = OnceCell::const_new();
+        let mut stack = Self::common().await;
+        if matches!(stack.keeper, Keeper::Nobody) {
+            stack.addresses = shared_servers().0;
+        }
+        stack
+    }
+
+    /// The stack that all tests of this run have in common.
+    async fn common() -> Self {
         if std::env::var("WALBRAID_STACK").is_ok_and(|kind| kind == "containers") {
             let containers = containers::Containers::shared().await;
             let addresses = containers.addresses().clone();
@@ -96,23 +119,7 @@ impl Stack {
                 configured: AtomicBool::new(false),
             };
         }
-        let (addresses, directory) = SHARED
-            .get_or_init(|| async {
-                let variables: HashMap<_, _> = std::env::vars().collect();
-                if let Some(addresses) = read_addresses(&variables) {
-                    return (
-                        addresses,
-                        variables.get("WALBRAID_STACK_DIR").map(PathBuf::from),
-                    );
-                }
-                let directory = root().join(".stack");
-                (
-                    blocking(move || up(&directory, &[])).await,
-                    Some(root().join(".stack")),
-                )
-            })
-            .await
-            .clone();
+        let (addresses, directory) = blocking(common_servers).await;
         Self {
             addresses,
             directory,
@@ -121,31 +128,29 @@ impl Stack {
         }
     }
 
-    /// The stack whose servers may be stopped and killed; all of them run.
+    /// A stack whose servers may be stopped and killed; all of them run. There are only two,
+    /// because each has its own Kafka and registry.
     pub async fn exclusive() -> Self {
         let named = std::env::var_os("WALBRAID_TEST_FAULT_DIR").map(PathBuf::from);
-        let directory = named.unwrap_or_else(|| root().join(".stack-fault"));
-        let (addresses, lock) = blocking({
-            let directory = directory.clone();
-            move || {
-                std::fs::create_dir_all(&directory).unwrap();
-                let lock = File::create(directory.join("in-use")).unwrap();
-                lock.lock().unwrap();
-                (up(&directory, &[]), lock)
-            }
+        let first = named.unwrap_or_else(|| root().join(".stack-fault"));
+        let directories = [first.clone(), first.with_extension("second")];
+        let lease = until("an exclusive stack is free", TURN, async || {
+            directories.iter().cloned().find_map(Lease::try_take)
         })
         .await;
+        let (directory, path) = (lease.directory.clone(), lease.directory.clone());
+        let addresses = blocking(move || up(&path, &Server::ALL, &[])).await;
         Self {
             addresses,
             directory: Some(directory),
-            keeper: Keeper::Lock(lock),
+            keeper: Keeper::Lock(lease),
             configured: AtomicBool::new(false),
         }
     }
 
     /// PostgreSQL servers of its own, of these major versions, with what else the tests share.
     pub async fn own(publisher: u32, subscriber: u32) -> Self {
-        let shared = Self::shared().await.addresses.clone();
+        let shared = Self::common().await.addresses.clone();
         let directory = server_directory();
         let path = directory.path().to_owned();
         let own = blocking(move || {
@@ -155,11 +160,8 @@ impl Stack {
                 &publisher,
                 "--subscriber-version",
                 &subscriber,
-                "--only",
-                "publisher",
-                "subscriber",
             ];
-            up(&path, &options)
+            up(&path, &Server::DATABASES, &options)
         })
         .await;
         let addresses = Addresses {
@@ -181,7 +183,7 @@ impl Stack {
         let shared = Self::shared().await.addresses.clone();
         let directory = server_directory();
         let path = directory.path().to_owned();
-        let own = blocking(move || up(&path, &["--only", "registry"])).await;
+        let own = blocking(move || up(&path, &[Server::Registry], &[])).await;
         Self {
             addresses: Addresses {
                 registry_url: own.registry_url,
@@ -247,10 +249,14 @@ impl Stack {
 
     /// The process id of a server of a stack made by `bin/stack`.
     pub fn pid(&self, server: Server) -> u32 {
-        let directory = self.directory.as_ref().expect("a stack made by bin/stack");
-        let path = directory.join(format!("{}.pid", server.name()));
-        let text = std::fs::read_to_string(&path).expect("the server runs");
-        text.trim().parse().expect("a process id")
+        let is_shared = matches!(self.keeper, Keeper::Nobody);
+        let directory = if is_shared && Server::DATABASES.contains(&server) {
+            shared_servers().1
+        } else {
+            self.directory.clone()
+        };
+        let directory = directory.expect("a stack made by bin/stack");
+        find_running(&directory, server).expect("the server runs")
     }
 
     /// Files of TLS, where the stack has a directory.
@@ -287,18 +293,68 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
     tokio::task::spawn_blocking(work).await.unwrap()
 }
 
-fn up(directory: &Path, options: &[&str]) -> Addresses {
-    run(directory, "up", options);
-    let variables = run(directory, "env", &[])
+/// The addresses of `Stack::shared` and the directory of its PostgreSQL servers, for tests that
+/// have no bed. Containers are not considered. Call it on the test's own thread.
+pub fn shared_servers() -> (Addresses, Option<PathBuf>) {
+    let (common, directory) = common_servers();
+    let Some((leased, directory)) = lease_databases() else {
+        return (common, directory);
+    };
+    let addresses = Addresses {
+        kafka: common.kafka,
+        registry_url: common.registry_url,
+        ..leased
+    };
+    (addresses, Some(directory))
+}
+
+fn common_servers() -> (Addresses, Option<PathBuf>) {
+    static COMMON: OnceLock<(Addresses, Option<PathBuf>)> = OnceLock::new();
+    let find = || {
+        let variables: HashMap<_, _> = std::env::vars().collect();
+        if let Some(addresses) = read_addresses(&variables) {
+            let directory = variables.get("WALBRAID_STACK_DIR").map(PathBuf::from);
+            return (addresses, directory);
+        }
+        let directory = root().join(".stack");
+        (up(&directory, &Server::ALL, &[]), Some(directory))
+    };
+    COMMON.get_or_init(find).clone()
+}
+
+/// Starts those of `servers` that do not run. If all run, no script is started.
+fn up(directory: &Path, servers: &[Server], options: &[&str]) -> Addresses {
+    let exports = directory.join("env");
+    let is_running = |server: &Server| find_running(directory, *server).is_some();
+    if !exports.exists() || !servers.iter().all(is_running) {
+        let mut options = [options, &["--only"]].concat();
+        options.extend(servers.iter().map(|server| server.name()));
+        run(directory, "up", &options);
+    }
+    let variables = std::fs::read_to_string(exports)
+        .unwrap()
         .lines()
         .filter_map(|line| line.strip_prefix("export ")?.split_once('='))
         .map(|(key, value)| (key.to_owned(), value.trim_matches('\'').to_owned()))
         .collect();
-    read_addresses(&variables).expect("bin/stack env names every server")
+    read_addresses(&variables).expect("bin/stack names every server")
+}
+
+/// The process id of a running server. Its command line contains its data folder,
+/// unlike that of a zombie or of a later process with the same id.
+fn find_running(directory: &Path, server: Server) -> Option<u32> {
+    let text = std::fs::read_to_string(directory.join(format!("{}.pid", server.name()))).ok()?;
+    let pid = text.trim().parse().ok()?;
+    let command = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).ok()?;
+    let data = directory.join("home").canonicalize().ok()?;
+    command.contains(data.to_str()?).then_some(pid)
 }
 
 fn run(directory: &Path, action: &str, options: &[&str]) -> String {
-    let output = Command::new(root().join("bin/stack"))
+    // The script needs only the standard library, and starts sooner without `site`.
+    let output = Command::new("python3")
+        .arg("-S")
+        .arg(root().join("bin/stack"))
         .arg(action)
         .arg("--dir")
         .arg(directory)

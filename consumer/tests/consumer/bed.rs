@@ -20,6 +20,7 @@ use walbraid_consumer::status::LaneStatus;
 use walbraid_consumer::stream::{self, Stream};
 use walbraid_consumer::{Config, schema, status};
 use walbraid_schemas::{Incarnation, Lsn, Stop};
+use walbraid_tests::stack::{Addresses, shared_servers};
 use walbraid_wire::{ConnectOptions, Environment, Sql, sql};
 
 use crate::log::Log;
@@ -50,9 +51,9 @@ pub(crate) struct Bed {
     pub(crate) registry: String,
 }
 
-pub(crate) fn variable(name: &str) -> String {
-    std::env::var(name)
-        .unwrap_or_else(|_| panic!("{name} is not set: eval \"$(bin/stack env)\" before"))
+/// The servers of this test.
+pub(crate) fn servers() -> Addresses {
+    shared_servers().0
 }
 
 /// The URL with another database.
@@ -77,7 +78,7 @@ impl Bed {
 
     /// The same in a database that is created with these options.
     pub(crate) async fn with(test: &str, tables: &str, options: &str) -> Self {
-        let kafka = variable("WALBRAID_KAFKA");
+        let kafka = servers().kafka;
         Self::on((test, options), tables, kafka, async |kafka, name| {
             create_topic(kafka, name).await;
         })
@@ -107,7 +108,7 @@ impl Bed {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let name = format!("c{}_{number}_{test}", std::process::id());
-        let server = variable("WALBRAID_SUBSCRIBER_URL");
+        let server = servers().subscriber_url;
         let admin = connect(&server).await;
         admin
             .batch_execute(&format!("CREATE DATABASE {name} {options}"))
@@ -116,7 +117,7 @@ impl Bed {
         let url = with_database(&server, &name);
         let sql = connect(&url).await;
         sql.batch_execute(tables).await.unwrap();
-        let registry = variable("WALBRAID_REGISTRY_URL");
+        let registry = servers().registry_url;
         make_topic(&kafka, &name).await;
         let incarnation = Incarnation(*uuid::Uuid::new_v4().as_bytes());
         schema::install(&sql).await.unwrap();
@@ -283,7 +284,7 @@ impl Bed {
 
     /// Drops what was made.
     pub(crate) async fn done(self) {
-        let server = variable("WALBRAID_SUBSCRIBER_URL");
+        let server = servers().subscriber_url;
         self.is_left().await;
         stream::remove(&self.sql, &self.name).await.unwrap();
         let left = self.value("SELECT count(*) FROM walbraid.progress").await;

@@ -6,7 +6,7 @@ use walbraid_apply::relation::Relation;
 use walbraid_consumer::catalogue::{self, Session};
 use walbraid_wire::Sql;
 
-use crate::bed::{connect, variable, with_database};
+use crate::bed::{connect, servers, with_database};
 
 /// A database of its own on the subscriber, and the session that reads the catalogue.
 struct Place {
@@ -18,7 +18,7 @@ struct Place {
 impl Place {
     async fn new(test: &str, objects: &str) -> Self {
         let database = format!("f{}_{test}", std::process::id());
-        let url = variable("WALBRAID_SUBSCRIBER_URL");
+        let url = servers().subscriber_url;
         let admin = connect(&url).await;
         let made = format!("CREATE DATABASE {database}");
         admin.batch_execute(&made).await.unwrap();
@@ -50,7 +50,7 @@ impl Place {
     }
 
     async fn done(self) {
-        let admin = connect(&variable("WALBRAID_SUBSCRIBER_URL")).await;
+        let admin = connect(&servers().subscriber_url).await;
         let dropped = format!("DROP DATABASE {} WITH (FORCE)", self.database);
         admin.batch_execute(&dropped).await.unwrap();
     }

@@ -20,7 +20,7 @@ use walbraid_consumer::catalogue;
 use walbraid_schemas::{Carrier, Change, Column, Identity, LinkKind, Lsn, Table, row};
 use walbraid_wire::Sql;
 
-use crate::bed::{connect, variable, with_database};
+use crate::bed::{connect, servers, with_database};
 use crate::scalars::SCALARS;
 use crate::texts::TEXTS;
 use crate::values::{Case, Meets, Random};
@@ -38,13 +38,13 @@ struct Servers {
 impl Servers {
     async fn new(test: &str) -> Self {
         let database = format!("k{}_{test}", std::process::id());
-        let url = variable("WALBRAID_SUBSCRIBER_URL");
+        let url = servers().subscriber_url;
         let admin = connect(&url).await;
         let made = format!("CREATE DATABASE {database}");
         admin.batch_execute(&made).await.unwrap();
         let url = with_database(&url, &database);
         let (subscriber, reader) = (connect(&url).await, connect(&url).await);
-        let publisher = connect(&variable("WALBRAID_PUBLISHER_URL")).await;
+        let publisher = connect(&servers().publisher_url).await;
         let pinned = "SET search_path = pg_catalog; SET TimeZone = 'UTC'";
         reader.batch_execute(pinned).await.unwrap();
         let text = "SET TimeZone = 'UTC'; SET DateStyle = 'ISO'; SET IntervalStyle = 'postgres';
@@ -64,7 +64,7 @@ impl Servers {
     }
 
     async fn done(self) {
-        let admin = connect(&variable("WALBRAID_SUBSCRIBER_URL")).await;
+        let admin = connect(&servers().subscriber_url).await;
         let dropped = format!("DROP DATABASE {} WITH (FORCE)", self.database);
         admin.batch_execute(&dropped).await.unwrap();
     }

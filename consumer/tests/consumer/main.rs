@@ -1,7 +1,8 @@
 //! The consumer against a real subscriber, Kafka and registry; the log is written here, record by
 //! record, with no producer.
 //!
-//! Servers are those of `bin/stack env`. Each test has a database, a topic and a group of its own.
+//! The servers are those of `walbraid_tests::stack`. Each test has its own database, topic and
+//! group.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 

@@ -4,14 +4,14 @@ use rand::prelude::*;
 use walbraid_apply::mapping::{Narrowing, ValueType};
 use walbraid_schemas::Value;
 
-use crate::bed::{connect, variable};
+use crate::bed::{connect, servers};
 
 const NUMBER: &str = "(random() * 2000 - 1000)::int * 10::numeric ^ (random() * 10 - 7)::int";
 const UNIT: &str = "('{year,month,day,hour,minute,second,milliseconds,microseconds}'::text[])";
 
 #[tokio::test]
 async fn a_value_is_narrowed_exactly_if_the_server_changes_it() {
-    let server = connect(&variable("WALBRAID_SUBSCRIBER_URL")).await;
+    let server = connect(&servers().subscriber_url).await;
     let settings = "SET DateStyle = ISO; SET IntervalStyle = postgres; SET TimeZone = UTC;
                     SELECT setseed(0.5)";
     server.batch_execute(settings).await.unwrap();

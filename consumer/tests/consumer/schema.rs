@@ -8,7 +8,7 @@ use walbraid_consumer::schema::{self, Installed, STEPS, VERSION};
 use walbraid_schemas::notice::StopKind;
 use walbraid_wire::Sql;
 
-use crate::bed::{connect, variable, with_database};
+use crate::bed::{connect, servers, with_database};
 
 /// A database of its own.
 struct Place {
@@ -23,7 +23,7 @@ impl Place {
 
     async fn with_options(test: &str, options: &str) -> Self {
         let name = format!("c{}_schema_{test}", std::process::id());
-        let server = variable("WALBRAID_SUBSCRIBER_URL");
+        let server = servers().subscriber_url;
         let create = format!("CREATE DATABASE {name} {options}");
         connect(&server).await.batch_execute(&create).await.unwrap();
         let sql = connect(&with_database(&server, &name)).await;
@@ -38,7 +38,7 @@ impl Place {
     async fn done(self, cleaning: &str) {
         self.sql.batch_execute(cleaning).await.unwrap();
         let _ = self.sql.close().await;
-        let server = variable("WALBRAID_SUBSCRIBER_URL");
+        let server = servers().subscriber_url;
         let drop = format!("DROP DATABASE {} WITH (FORCE)", self.name);
         connect(&server).await.batch_execute(&drop).await.unwrap();
     }

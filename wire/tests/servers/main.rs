@@ -1,8 +1,7 @@
 //! The connection against real servers.
 //!
-//! The servers come from the variables that `bin/stack env` prints, roles and certificates from
-//! the same stack. Nothing is skipped: without servers every test fails and says so. What a
-//! server's version does not have is a case of its own in each test, not a reason to pass.
+//! The servers, roles and certificates are those of `walbraid_tests::stack`. Nothing is skipped.
+//! What a server's version does not have is a case of its own in each test, not a reason to pass.
 #![allow(clippy::unwrap_used)]
 
 mod authentication;

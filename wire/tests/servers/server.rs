@@ -4,24 +4,23 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use walbraid_tests::stack::{Addresses, shared_servers};
 use walbraid_wire::{ConnectOptions, Connection, Environment, Error, Replication, Startup};
 
 /// No answer of a healthy server takes longer.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A variable of `bin/stack env`.
-pub(crate) fn variable(name: &str) -> String {
-    std::env::var(name).unwrap_or_else(|_| {
-        panic!("{name} is not set; run `bin/stack up` and `eval \"$(bin/stack env)\"`")
-    })
+/// The servers of this test.
+pub(crate) fn servers() -> Addresses {
+    shared_servers().0
 }
 
 pub(crate) fn publisher() -> ConnectOptions {
-    parse(&variable("WALBRAID_PUBLISHER_URL"))
+    parse(&servers().publisher_url)
 }
 
 pub(crate) fn subscriber() -> ConnectOptions {
-    parse(&variable("WALBRAID_SUBSCRIBER_URL"))
+    parse(&servers().subscriber_url)
 }
 
 /// The publisher by other parameters than its URL has, behind `host`, `port` and `dbname`.
@@ -31,7 +30,7 @@ pub(crate) fn publisher_with(parameters: &str) -> ConnectOptions {
 
 /// `host`, `port` and `dbname` of the publisher.
 pub(crate) fn publisher_place() -> String {
-    let url = variable("WALBRAID_PUBLISHER_URL");
+    let url = servers().publisher_url;
     let rest = url.split_once('@').expect("a URL with a user").1;
     let (place, database) = rest.split_once('/').expect("a URL with a database");
     let (host, port) = place.split_once(':').expect("a URL with a port");
@@ -40,7 +39,8 @@ pub(crate) fn publisher_place() -> String {
 
 /// A file of the stack.
 pub(crate) fn stack_file(relative: &str) -> PathBuf {
-    PathBuf::from(variable("WALBRAID_STACK_DIR")).join(relative)
+    let directory = shared_servers().1.expect("a stack made by bin/stack");
+    directory.join(relative)
 }
 
 /// Reads a connection string with nothing around it.

@@ -73,7 +73,7 @@ async fn settings_of_the_startup_win_over_the_options() {
 
 #[tokio::test]
 async fn over_a_unix_socket() {
-    let url = crate::server::variable("WALBRAID_PUBLISHER_URL");
+    let url = crate::server::servers().publisher_url;
     let port = url.rsplit_once(':').unwrap().1.split('/').next().unwrap();
     let directory = stack_file("home/sockets");
     let options = parse(&format!(
@@ -210,7 +210,7 @@ async fn the_next_host_is_tried() {
         .local_addr()
         .unwrap()
         .port();
-    let place = crate::server::variable("WALBRAID_PUBLISHER_URL");
+    let place = crate::server::servers().publisher_url;
     let port = place.rsplit_once(':').unwrap().1.split('/').next().unwrap();
     let text = |target: &str| {
         format!(

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use walbraid_wire::{BackendMessage, Connection, Error, SqlState, TextRow};
 
 use crate::server::{
-    connect, parse, publisher_with, run, stack_file, until_asleep, variable, within,
+    connect, parse, publisher_with, run, servers, stack_file, until_asleep, within,
 };
 
 fn authority() -> PathBuf {
@@ -86,7 +86,7 @@ async fn a_certificate_of_another_authority() {
 
 #[tokio::test]
 async fn a_certificate_for_another_name() {
-    let url = variable("WALBRAID_PUBLISHER_URL");
+    let url = servers().publisher_url;
     let port = url.rsplit_once(':').unwrap().1.split('/').next().unwrap();
     let text = |mode: &str| {
         parse(&format!(
