@@ -294,8 +294,6 @@ impl Process {
         lines
             .into_iter()
             .filter(|line| is_loud(line) && !is_expected(line))
-            // The tests of a long run leave more subjects than their shared registry lists.
-            .filter(|line| !line.contains("lists only some of its subjects"))
             .collect()
     }
 }

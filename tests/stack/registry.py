@@ -4,6 +4,7 @@ Kept at once (WRITE_DELAY=0): an id that was given to a client survives a kill. 
 machine, so whoever a script starts reaches it without the proxy that others are reached through.
 """
 
+import json
 import os
 import signal
 import urllib.error
@@ -34,7 +35,7 @@ def start(stack, name):
     folder.mkdir(exist_ok=True)
     database = f"jdbc:h2:file:{folder}/registry;WRITE_DELAY=0"
     command = [
-        "java", f"-Xmx{HEAP}", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto",
+        "java", f"-Xmx{HEAP}", *processes.SHORT_LIVED_JVM,
         "-Dquarkus.http.host=127.0.0.1", f"-Dquarkus.http.port={stack.ports[name]}",
         f"-Dregistry.datasource.url={database}", f"-Dquarkus.datasource.jdbc.url={database}",
         "-jar", next(iter(binaries.registry().glob("*-runner.jar"))),
@@ -49,6 +50,12 @@ def ready(stack):
             return answer.status == 200
     except (urllib.error.URLError, OSError):
         return False
+
+
+def count_subjects(stack):
+    """The number of subjects, including those that are marked as deleted."""
+    with urllib.request.urlopen(f"{url(stack)}/subjects?deleted=true", timeout=READY_S) as answer:
+        return len(json.load(answer))
 
 
 def url(stack):

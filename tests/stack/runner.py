@@ -1,9 +1,8 @@
-"""Runs the test executables of `bin/test` concurrently.
+"""Runs the tests of `bin/test` concurrently.
 
-Tests on servers spend much of their time waiting, so executables run in several slots. Each slot
-has its own PostgreSQL servers, because tests on one publisher delay each other: a new replication
-slot waits for all open transactions, and each walsender reads all WAL. Tests that only compute and
-have no deadlines run beside the slots at low priority, where they use the idle CPU time.
+Each test on servers is a job with its own process, so a fixed number of them runs until the end,
+whichever executables they belong to. Tests that only compute and have no deadlines run beside them
+at low priority, where they use the idle CPU time.
 """
 
 import json
@@ -12,9 +11,9 @@ import re
 import signal
 import subprocess
 import threading
-import time
+import zlib
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
@@ -22,13 +21,15 @@ from pathlib import Path
 
 # The folders of the crates that have no I/O and no clock.
 PURE_CRATES = ("schemas", "catalog", "producer/decode", "consumer/apply")
-# These start first, in this order, so that the slots finish at about the same time.
-LONGEST = ("scenario", "fault", "consumer", "producer")
+# The tests of these modules run in one process, because they share a Kafka Connect worker or take
+# turns with a topic.
+GROUPS = ("debezium::long::", "demo::")
+# Long tests start within this part of the queue, so that none runs alone at the end.
+LONG_SHARE = 0.8
 LOW_PRIORITY = 10
-PROGRESS = re.compile(r"test \S+ (- should panic )?(\.\.\. |has been running )")
-COUNTS = re.compile(
-    r"^test result: \w+\. (\d+) passed; (\d+) failed; (\d+) ignored; \d+ measured; (\d+) filtered",
-    re.MULTILINE)
+RESULT = re.compile(r"test (\S+) (?:- should panic )?\.\.\. (ok|FAILED) <([\d.]+)s>")
+SLOW = re.compile(r"test \S+ has been running ")
+COUNTS = re.compile(r"^test result: \w+\. (\d+) passed; (\d+) failed; (\d+) ignored;", re.MULTILINE)
 
 
 @dataclass(frozen=True)
@@ -45,21 +46,34 @@ class Executable:
     def needs_servers(self) -> bool:
         return not self.only_computes and self.layer != "unit"
 
+    def list_tests(self) -> list[str]:
+        listing = subprocess.run([self.path, "--list", "--format=terse"], cwd=self.crate,
+                                 stdout=subprocess.PIPE, text=True, check=True)
+        return re.findall(r"^(\S+): test$", listing.stdout, re.MULTILINE)
+
+
+@dataclass(frozen=True)
+class Job:
+    """Tests that run in one process."""
+
+    executable: Executable
+    tests: list[str]
+
 
 @dataclass(frozen=True)
 class Outcome:
-    """The counts of one executable. `problem` is a failure that is not a failed test."""
+    """The result of one job. `problem` is a failure that is not a failed test."""
 
-    executable: Executable
+    job: Job
     passed: int
     failed: int
-    filtered: int
-    seconds: float
+    seconds: dict[str, float]
+    failed_tests: list[str]
     problem: str | None
 
 
 def executables(root: Path, cargo_messages: Iterable[str]) -> list[Executable]:
-    """Lists the test executables in Cargo's JSON messages, in the order in which to start them."""
+    """Lists the test executables in Cargo's JSON messages."""
     found = []
     for message in map(json.loads, cargo_messages):
         if not (message.get("executable") and message["profile"]["test"]):
@@ -71,29 +85,49 @@ def executables(root: Path, cargo_messages: Iterable[str]) -> list[Executable]:
             layer = name if crate == root / "tests" else "parts"
         only_computes = layer == "style" or any(crate == root / pure for pure in PURE_CRATES)
         found.append(Executable(name, layer, Path(message["executable"]), crate, only_computes))
-    order = ("style", *LONGEST)
-    return sorted(found, key=lambda one: (
-        order.index(one.name) if one.name in order else len(order), one.layer, one.name))
+    return found
+
+
+def plan_jobs(tests: dict[Executable, list[str]], is_long: Callable[[str], bool],
+              whole: bool) -> list[Job]:
+    """Returns the jobs in the order in which to start them. `whole` splits no executable."""
+    jobs: dict[tuple[Executable, str], Job] = {}
+    for executable, names in tests.items():
+        for name in names:
+            group = next((group for group in GROUPS if name.startswith(group)), name)
+            key = (executable, group if executable.needs_servers and not whole else "")
+            jobs.setdefault(key, Job(executable, [])).tests.append(name)
+
+    def position(job: Job) -> tuple[float, bool]:
+        if len(job.tests) > 1:
+            return 0, job.executable.name not in ("style", "simulation")
+        # The tests of a module are equally heavy or need the same servers. A hash spreads them,
+        # and gives each run the same order.
+        spread = zlib.crc32(job.tests[0].encode()) / 2**32
+        return spread * (LONG_SHARE if is_long(job.tests[0]) else 1), True
+
+    return sorted(jobs.values(), key=position)
 
 
 class Runner:
-    """Passes `arguments` to each executable, and kills one that runs longer than `limit_s`."""
+    """Runs jobs in the environment that `prepare` returns, and kills one after `limit_s`."""
 
-    def __init__(self, arguments: list[str], limit_s: float | None) -> None:
-        self.arguments = arguments
+    def __init__(self, prepare: Callable[[], dict[str, str]], limit_s: float | None) -> None:
+        self.prepare = prepare
         self.limit_s = limit_s
-        self.lock = threading.Lock()  # guards standard output, `running` and `stopped`
+        self.lock = threading.Lock()  # guards standard output, the queues, `running` and `stopped`
         self.running: set[int] = set()
         self.stopped = False
 
-    def run(self, selected: list[Executable], slots: list[dict[str, str]]) -> list[Outcome]:
-        """Runs all executables. Each slot is given as the environment that names its servers."""
-        foreground = deque(one for one in selected if not one.only_computes)
-        background = deque(one for one in selected if one.only_computes)
-        with ThreadPoolExecutor(len(slots) + 1) as pool:
+    def run(self, jobs: list[Job], concurrency: int) -> list[Outcome]:
+        """Runs `concurrency` jobs at a time, and one more that only computes."""
+        foreground = deque(job for job in jobs if not job.executable.only_computes)
+        background = deque(job for job in jobs if job.executable.only_computes)
+        with ThreadPoolExecutor(concurrency + 1) as pool:
             try:
-                work = [pool.submit(self._drain, foreground, slot) for slot in slots]
-                work.append(pool.submit(self._drain, background, slots[0]))
+                work = [pool.submit(self._drain, foreground, background)
+                        for _ in range(concurrency)]
+                work.append(pool.submit(self._drain, background))
                 return [outcome for one in work for outcome in one.result()]
             finally:
                 with self.lock:
@@ -101,60 +135,74 @@ class Runner:
                     for pid in self.running:
                         _kill(pid)
 
-    def _drain(self, queue: deque[Executable], environment: dict[str, str]) -> list[Outcome]:
+    def _drain(self, *queues: deque[Job]) -> list[Outcome]:
         outcomes: list[Outcome] = []
-        while True:
+        while not self.stopped and any(queues):
+            environment = self.prepare()
             with self.lock:
-                if self.stopped or not queue:
-                    return outcomes
-                executable = queue.popleft()
-                process = self._start(executable, environment)
+                queue = next(filter(None, queues), None)
+                if self.stopped or queue is None:
+                    break
+                job = queue.popleft()
+                process = _start(job, environment)
                 self.running.add(process.pid)
-            outcomes.append(self._follow(executable, process))
+            outcomes.append(self._follow(job, process))
+        return outcomes
 
-    def _start(self, executable: Executable,
-               environment: dict[str, str]) -> "subprocess.Popen[str]":
-        threads = (os.cpu_count() or 1) * (1 if executable.only_computes else 2)
-        nice = ["nice", "-n", str(LOW_PRIORITY)] if executable.only_computes else []
-        process = subprocess.Popen(
-            [*nice, str(executable.path), *self.arguments], cwd=executable.crate,
-            env={"RUST_TEST_THREADS": str(threads)} | environment, stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace",
-            start_new_session=True)
-        if nice:
-            # Where Linux schedules by session, `nice` only counts within the session.
-            with suppress(OSError):
-                Path(f"/proc/{process.pid}/autogroup").write_text(str(LOW_PRIORITY), "ascii")
-        return process
-
-    def _follow(self, executable: Executable, process: "subprocess.Popen[str]") -> Outcome:
-        """Prints each test's result at once, and all other output in one piece at the end."""
-        began = time.monotonic()
+    def _follow(self, job: Job, process: "subprocess.Popen[str]") -> Outcome:
+        """Prints each test's result at once, and the other output of a failed job at its end."""
+        name = job.executable.name
         timer = threading.Timer(self.limit_s or 0, _kill, [process.pid])
         if self.limit_s:
             timer.start()
-        rest = []
+        rest, seconds, failed_tests = [], {}, []
         for line in process.stdout or ():
-            if PROGRESS.match(line):
+            if result := RESULT.search(line):
+                seconds[result[1]] = float(result[3])
+                if result[2] != "ok":
+                    failed_tests.append(result[1])
+            if result or SLOW.match(line):
                 with self.lock:
-                    print(f"{executable.name}: {line}", end="", flush=True)
+                    print(f"{name}: {line}", end="", flush=True)
             else:
                 rest.append(line)
+        timed_out = timer.finished.is_set()
         timer.cancel()
-        status, seconds, text = process.wait(), time.monotonic() - began, "".join(rest)
+        status, text = process.wait(), "".join(rest)
+        counts = COUNTS.findall(text)
+        passed, failed, ignored = map(int, counts[-1] if counts else (0, 0, 0))
+        label = f"{name} {job.tests[0]}" if len(job.tests) == 1 else name
+        problem = None
+        if self.limit_s and timed_out:
+            problem = f"{label} was stopped after {self.limit_s / 60:.0f} minutes"
+        elif ignored:
+            problem = f"{label} ignored {ignored} tests"
+        elif passed + failed != len(job.tests) or (status != 0 and failed == 0):
+            problem = f"{label} ended with status {status}"
         with self.lock:
             self.running.remove(process.pid)
-            print(f"\n== {executable.layer}: {executable.name}\n{text.strip()}\n", flush=True)
-        counts = COUNTS.findall(text)
-        passed, failed, ignored, filtered = map(int, counts[-1] if counts else (0, 0, 0, 0))
-        problem = None
-        if self.limit_s and seconds >= self.limit_s:
-            problem = f"{executable.name} was stopped after {self.limit_s / 60:.0f} minutes"
-        elif ignored:
-            problem = f"{executable.name} ignored {ignored} tests"
-        elif not counts or (status != 0 and failed == 0):
-            problem = f"{executable.name} ended with status {status}"
-        return Outcome(executable, passed, failed, filtered, seconds, problem)
+            if failed or problem:
+                print(f"\n== {job.executable.layer}: {label}\n{text.strip()}\n", flush=True)
+        return Outcome(job, passed, failed, seconds, failed_tests, problem)
+
+
+def _start(job: Job, environment: dict[str, str]) -> "subprocess.Popen[str]":
+    executable = job.executable
+    nice = ["nice", "-n", str(LOW_PRIORITY)] if executable.only_computes else []
+    # With one thread, libtest prints a test's name before the test, and other output can split the
+    # line. It reports durations only as an unstable option, which RUSTC_BOOTSTRAP permits.
+    threads = max(2, os.cpu_count() or 1)
+    options = [f"--test-threads={threads}", "-Zunstable-options", "--report-time", "--exact"]
+    process = subprocess.Popen(
+        [*nice, str(executable.path), *options, *job.tests], cwd=executable.crate,
+        env=environment | {"RUSTC_BOOTSTRAP": "1"}, stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace",
+        start_new_session=True)
+    if nice:
+        # Where Linux schedules by session, `nice` only counts within the session.
+        with suppress(OSError):
+            Path(f"/proc/{process.pid}/autogroup").write_text(str(LOW_PRIORITY), "ascii")
+    return process
 
 
 def _kill(process_group: int) -> None:
