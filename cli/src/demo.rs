@@ -93,7 +93,11 @@ pub(crate) async fn run(options: &DemoArgs) -> Result<(), Stop> {
             line(format_args!("logs are in {logs}"));
             // The first error is the one to tell.
             if let Err(second) = clean_after(&config).await {
-                tracing::warn!("could not clean up: {}", second.message);
+                tracing::warn!(
+                    event = "cleanup_failed",
+                    "could not clean up: {}",
+                    second.message
+                );
             }
             Err(stop)
         }

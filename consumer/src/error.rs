@@ -285,7 +285,13 @@ impl Retry {
         match &mut self.failing {
             None => {
                 let cause = transient.cause.name();
-                tracing::warn!(cause, "{} failed, trying again: {reason}", self.what);
+                tracing::warn!(
+                    event = "retry_started",
+                    activity = self.what,
+                    cause,
+                    "{} failed, trying again: {reason}",
+                    self.what
+                );
                 self.failing = Some(FailureStreak {
                     since: Instant::now(),
                     reason: reason.clone(),
@@ -306,6 +312,8 @@ impl Retry {
             self.trouble.set(None);
             let seconds = failing.since.elapsed().as_secs_f64();
             tracing::info!(
+                event = "retry_succeeded",
+                activity = self.what,
                 tries = self.tries,
                 "{} works again after {seconds:.1} s",
                 self.what

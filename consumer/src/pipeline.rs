@@ -106,7 +106,10 @@ async fn follow_stream(
         if !matches!(is_replaced.await, Some(Ok(true))) {
             return Err(stop);
         }
-        tracing::info!("\"walbraid resync --all\" restarted the stream; following it");
+        tracing::info!(
+            event = "stream_recreated",
+            "\"walbraid resync --all\" restarted the stream; following it"
+        );
     }
     Ok(())
 }
@@ -152,7 +155,9 @@ async fn consume(
         }
         match (left?, finished?) {
             (MembershipEnd::Asked, ()) => return Ok(()),
-            (MembershipEnd::Rejoin, ()) => tracing::info!("rejoining the consumer group"),
+            (MembershipEnd::Rejoin, ()) => {
+                tracing::info!(event = "group_rejoined", "rejoining the consumer group");
+            }
         }
     }
 }
@@ -367,7 +372,12 @@ impl MemberLanes<'_> {
                 lost,
                 released,
             } => {
-                tracing::info!(?partitions, lost, "releasing lanes");
+                tracing::info!(
+                    event = "lanes_released",
+                    ?partitions,
+                    lost,
+                    "releasing lanes"
+                );
                 self.lost |= lost;
                 for partition in partitions {
                     self.assignment.partitions.remove(&partition.unsigned_abs());
@@ -416,6 +426,7 @@ impl MemberLanes<'_> {
             && !std::mem::replace(&mut self.has_others, true)
         {
             tracing::warn!(
+                event = "extra_partitions",
                 partition,
                 lanes,
                 "topic \"{name}\" has more partitions than the stream has lanes; the others are \
@@ -434,6 +445,7 @@ impl MemberLanes<'_> {
         assignment.is_confirmed = is_confirmed;
         if is_confirmed && self.options.lane_order != layout.order {
             tracing::warn!(
+                event = "lane_order_differs",
                 hint = "Give all members the same lanes.order.",
                 "lanes.order is \"total\" here, but the member that has partition 0 uses \
                  \"dependency\": following that member"
@@ -473,7 +485,12 @@ impl MemberLanes<'_> {
     fn start(&mut self, share: BundleShare) -> Result<(), Failure> {
         let (stream, database_oid) = (&self.known.stream, &self.known.database_oid);
         for &lane in &share.bundle.lanes {
-            tracing::info!(stream = stream.name, lane, "lane assigned");
+            tracing::info!(
+                event = "lane_assigned",
+                stream = stream.name,
+                lane,
+                "lane assigned"
+            );
         }
         let mut context = LaneContext::new(
             &self.config,
@@ -518,7 +535,11 @@ impl MemberLanes<'_> {
         match end? {
             Some(Replan::Layout(layout)) => self.adopt(layout, false),
             Some(Replan::Isolate(lane)) => {
-                tracing::info!(lane, "moving a blocked or failed lane to a separate engine");
+                tracing::info!(
+                    event = "lane_isolated",
+                    lane,
+                    "moving a blocked or failed lane to a separate engine"
+                );
                 isolated.retain(|one| *one != lane);
                 isolated.push(lane);
             }

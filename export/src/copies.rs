@@ -118,6 +118,7 @@ impl<'a> CopyExporter<'a> {
             .is_some()
         {
             tracing::info!(
+                event = "export_awaits_copies",
                 "the export is waiting for table copies, which need a running producer and the \
                  end of the publisher's open transactions"
             );
@@ -165,6 +166,7 @@ impl<'a> CopyExporter<'a> {
                 Fetched::Idle => {
                     for (_, lost) in due.extract_if(|_, one| reader.has_passed(&one.manifest)) {
                         tracing::warn!(
+                            event = "export_copy_expired",
                             "the copy of table {} has expired; requesting a new one",
                             lost.table
                         );
@@ -179,7 +181,10 @@ impl<'a> CopyExporter<'a> {
         }
         writer.commit().await?;
         if tables > 0 {
-            tracing::info!("exported the existing rows of {tables} table(s)");
+            tracing::info!(
+                event = "export_copies_done",
+                "exported the existing rows of {tables} table(s)"
+            );
         }
         self.send_requests(&writer.state).await
     }

@@ -185,6 +185,7 @@ pub(crate) fn mark_table(state: &mut ExportState, table: &TableName, reason: &st
     if entry.mark.is_none() {
         entry.mark = Some(reason.to_owned());
         tracing::warn!(
+            event = "export_incomplete",
             hint = MARK_HINT,
             "the events of table {table} may be incomplete: {reason}"
         );

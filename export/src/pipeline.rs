@@ -96,7 +96,10 @@ async fn run_member(context: &SessionContext) -> Result<(), Failure> {
             context.metrics.active.set(0);
             match ended {
                 Some(ended) => return ended,
-                None => tracing::info!("the export has passed to another exporter"),
+                None => tracing::info!(
+                    event = "exporter_replaced",
+                    "the export has passed to another exporter"
+                ),
             }
         }
     };
@@ -136,7 +139,11 @@ async fn await_assignment(
     if let Ok(assigned) = timeout(STANDBY_NOTICE, await_change(config, events, true)).await {
         return assigned;
     }
-    tracing::info!("standing by in consumer group \"{}\"", config.group());
+    tracing::info!(
+        event = "exporter_standby",
+        "standing by in consumer group \"{}\"",
+        config.group()
+    );
     await_change(config, events, true).await
 }
 
@@ -197,7 +204,10 @@ async fn run_sessions(context: &SessionContext) -> Result<(), Failure> {
             Ok(SessionEnd::Shutdown) | Err(Failure::Shutdown) => return Ok(()),
             Ok(SessionEnd::Restart) => Duration::ZERO,
             Err(Failure::Fenced) => {
-                tracing::info!("Kafka has ended this exporter's transaction");
+                tracing::info!(
+                    event = "exporter_fenced",
+                    "Kafka has ended this exporter's transaction"
+                );
                 FENCED_PAUSE
             }
             Err(Failure::Transient(transient)) => {

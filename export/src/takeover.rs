@@ -58,7 +58,10 @@ pub(crate) async fn open_session<'a>(
     }
     follow_inventory(&mut state, config, inventory);
     let (prefix, lsn) = (&config.events.topic_prefix, reader.position().end_lsn());
-    tracing::info!("exporting to topics \"{prefix}.*\" after {lsn}");
+    tracing::info!(
+        event = "export_started",
+        "exporting to topics \"{prefix}.*\" after {lsn}"
+    );
     let writer = ExportWriter::new(config, metrics, producer, state).await?;
     Ok(ExportSession::new(
         context,
@@ -83,7 +86,10 @@ async fn resume_reader(
         Err(Failure::Definite(stop))
             if stop.kind == StopKind::Incarnation && config.exports_existing_rows =>
         {
-            tracing::info!("the stream has been recreated, so the export starts again");
+            tracing::info!(
+                event = "stream_recreated",
+                "the stream has been recreated, so the export starts again"
+            );
             reset_state(state);
             Ok(None)
         }

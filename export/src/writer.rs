@@ -254,6 +254,7 @@ impl<'a> ExportWriter<'a> {
         let (commit_lsn, changes) = (self.open.source.commit_lsn, self.open.changes);
         if self.open.committed_changes == 0 {
             tracing::warn!(
+                event = "export_transaction_split",
                 hint = "Raise \"export.transaction_timeout_ms\" and the brokers' \
                         transaction.max.timeout.ms to keep such a transaction whole.",
                 "the transaction at {commit_lsn} outlasts a Kafka transaction, so readers get it \

@@ -160,7 +160,12 @@ impl Producer {
                     self.metrics.retry(cause);
                     self.metrics.set_state(ProducerState::Waiting);
                     if self.trouble.is_none() {
-                        tracing::warn!("{}; trying again until it works", stop.message);
+                        tracing::warn!(
+                            event = "retry_started",
+                            activity = "producing",
+                            "{}; trying again until it works",
+                            stop.message
+                        );
                         self.trouble = Some(stop.message);
                     }
                 }
@@ -175,7 +180,11 @@ impl Producer {
     /// The trouble is over: the next one is a new one.
     fn is_well(&mut self) {
         if let Some(trouble) = self.trouble.take() {
-            tracing::info!("recovered from: {trouble}");
+            tracing::info!(
+                event = "retry_succeeded",
+                activity = "producing",
+                "recovered from: {trouble}"
+            );
         }
     }
 
@@ -323,6 +332,7 @@ impl Producer {
         }
         if session.is_behind {
             tracing::info!(
+                event = "streaming_suspended",
                 "slot \"{}\" is far behind: streaming of large transactions is off up to {}",
                 self.config.publisher.slot,
                 session.timelines.wal_end
@@ -330,6 +340,7 @@ impl Producer {
         }
         if self.omits_messages {
             tracing::info!(
+                event = "messages_omitted",
                 "logical messages from {} to {} are left out; rows are not affected",
                 session.confirmed,
                 session.timelines.wal_end
@@ -389,6 +400,7 @@ impl Producer {
             let advanced = slot::advance(&self.config.publisher, confirmed).await;
             if let Err(error) = advanced {
                 tracing::warn!(
+                    event = "slot_not_advanced",
                     "could not advance the slot to the topic's position {confirmed}: {error}"
                 );
             }
@@ -431,7 +443,10 @@ impl Producer {
         if session.facts.awaits(application) && !std::mem::replace(&mut self.told_of_commits, true)
         {
             let [message, detail, hint] = facts::AWAITED;
-            tracing::warn!("{message}. {detail} {hint}");
+            tracing::warn!(
+                event = "commits_await_producer",
+                "{message}. {detail} {hint}"
+            );
         }
     }
 
@@ -441,15 +456,20 @@ impl Producer {
             TwoPhaseDecoding::AtCommit if self.config.publisher.two_phase => {
                 if !std::mem::replace(&mut self.told_of_two_phase, true) {
                     let (message, detail, hint) = two_phase::not_switched(slot);
-                    tracing::warn!("{message}. {detail} {hint}");
+                    tracing::warn!(
+                        event = "two_phase_not_enabled",
+                        "{message}. {detail} {hint}"
+                    );
                 }
             }
             TwoPhaseDecoding::AtCommit => {}
             TwoPhaseDecoding::NotYet => tracing::info!(
+                event = "two_phase_pending",
                 "slot \"{slot}\" will decode at PREPARE once it is confirmed up to {}",
                 session.timelines.wal_end
             ),
             TwoPhaseDecoding::Switching => tracing::info!(
+                event = "two_phase_enabled",
                 "slot \"{slot}\" decodes at PREPARE from {} on",
                 session.two_phase_lsn
             ),
@@ -457,6 +477,7 @@ impl Producer {
             TwoPhaseDecoding::AtPrepare => {
                 if !std::mem::replace(&mut self.told_of_two_phase, true) {
                     tracing::warn!(
+                        event = "two_phase_setting_ignored",
                         "slot \"{slot}\" decodes at PREPARE, though \"publisher.two_phase\" is \
                          false; the setting is ignored"
                     );

@@ -29,7 +29,11 @@ pub(crate) async fn until_done<T, F: Future<Output = Result<T, ProducerFailure>>
             Err(ProducerFailure::Transient { cause, stop }) => (cause, stop),
             Ok(done) => {
                 if let Some(trouble) = trouble {
-                    tracing::info!("recovered from: {trouble}");
+                    tracing::info!(
+                        event = "retry_succeeded",
+                        activity = "producing",
+                        "recovered from: {trouble}"
+                    );
                 }
                 return Ok(done);
             }
@@ -37,7 +41,12 @@ pub(crate) async fn until_done<T, F: Future<Output = Result<T, ProducerFailure>>
         };
         metrics.retry(cause);
         if trouble.is_none() {
-            tracing::warn!("{}; trying again until it works", stop.message);
+            tracing::warn!(
+                event = "retry_started",
+                activity = "producing",
+                "{}; trying again until it works",
+                stop.message
+            );
             trouble = Some(stop.message);
         }
         pause(shutdown, backoff.pause(rand::random())).await?;

@@ -7,6 +7,7 @@
 use std::time::{Duration, Instant};
 
 use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::log::event;
 use walbraid_tests::process::{Process, peak_resident_bytes};
 use walbraid_tests::session::Session;
 use walbraid_tests::wait::until;
@@ -235,7 +236,9 @@ async fn drain(bed: &Bed, pipeline: &mut Pipeline, layout: Layout, count: u64) -
     .await;
     pipeline.start_producer();
     // pgbench_history has no primary key.
-    pipeline.producer().expect_in_log("no replica identity");
+    pipeline
+        .producer()
+        .expect_in_log(event("no_replica_identity"));
     let first = applied(&subscriber, 1).await;
     let started = Instant::now();
     applied(&subscriber, count).await;

@@ -15,7 +15,7 @@ use crate::process::{Outcome, Process, run};
 use crate::session::{Session, with_database};
 use crate::stack::Stack;
 use crate::topic::Topic;
-use crate::trouble::SLOT_IN_USE;
+use crate::trouble::{SLOT_IN_USE, TOLERANCE, Tolerance};
 use crate::wait::{PATIENCE, until};
 use crate::witness::Witness;
 
@@ -96,14 +96,16 @@ impl Bed {
         }
     }
 
-    /// Its pipelines have a witness (`witness`).
+    /// Makes this a fault test (`trouble`) whose pipelines have a witness (`witness`).
     pub fn watched(mut self) -> Self {
+        TOLERANCE.set(Tolerance::OneKafkaTimeout);
         self.is_watched = true;
         self
     }
 
-    /// They have none, though something fails, for this reason.
+    /// Makes this a fault test without a witness, for this reason.
     pub fn unwatched(self, _why: &str) -> Self {
+        TOLERANCE.set(Tolerance::OneKafkaTimeout);
         self
     }
 

@@ -1,11 +1,11 @@
 //! The harness of the tests that need real servers and the built binary.
 //!
 //! It owns: a stack (`stack`), a place of its own for each test on it (`bed`: databases, topic,
-//! slot, stream), the processes under test (`process`) and their words for what passes by itself
-//! (`trouble`), conditions with deadlines (`wait`), a TCP proxy for network faults (`proxy`), an
-//! HTTP front that refuses (`front`), a broker that lets nobody in (`login`), connections that use
-//! up a server (`walsender`), a full disk (`disk`), the comparison of both sides (`oracle`), a
-//! reader that watches an invariant (`watch`) and a load (`bank`).
+//! slot, stream), the processes under test (`process`) with their events (`log`) and temporary
+//! failures (`trouble`), conditions with deadlines (`wait`), a TCP proxy for network faults
+//! (`proxy`), an HTTP front that refuses (`front`), a broker that lets nobody in (`login`),
+//! connections that use up a server (`walsender`), a full disk (`disk`), the comparison of both
+//! sides (`oracle`), a reader that watches an invariant (`watch`) and a load (`bank`).
 //!
 //! It does not own what is tested: it speaks to walbraid only as a user does, through the binary,
 //! its configuration file, its exit codes and its logs. Failures of the harness are panics, because
@@ -23,6 +23,7 @@ pub mod connect;
 pub mod disk;
 pub mod front;
 pub mod gateway;
+pub mod log;
 pub mod login;
 pub mod oracle;
 pub mod process;

@@ -2,7 +2,7 @@
 //!
 //! A process that is dropped must have been quiet: a line of level WARN or ERROR that its test did
 //! not expect fails the test. What passes by itself is expected by its name (`trouble`), the one
-//! message of a stop by its exit code. One Kafka timeout is tolerated if the process recovers.
+//! message of a stop by its exit code. Most tests also accept a temporary failure that is over.
 
 use std::fs::File;
 use std::ops::RangeInclusive;
@@ -16,7 +16,8 @@ use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::trouble::{Trouble, find_recovered_timeout};
+use crate::log::LogPattern;
+use crate::trouble::{TOLERANCE, Tolerance, Trouble};
 use crate::wait::{PATIENCE, until};
 use crate::workspace::walbraid;
 
@@ -105,8 +106,9 @@ pub struct Process {
     child: Child,
     lines: Arc<Mutex<Vec<String>>>,
     readers: Vec<JoinHandle<()>>,
-    expected: Vec<String>,
+    expected: Vec<LogPattern>,
     troubles: Vec<Trouble>,
+    tolerance: Tolerance,
 }
 
 impl Process {
@@ -147,6 +149,7 @@ impl Process {
             readers,
             expected: Vec::new(),
             troubles: Vec::new(),
+            tolerance: TOLERANCE.get(),
         }
     }
 
@@ -181,9 +184,9 @@ impl Process {
         assert!(times.contains(&begun), "{begun} times {trouble:?}");
     }
 
-    /// Lets it write lines of level WARN or ERROR that contain `text`.
-    pub fn expect_in_log(&mut self, text: &str) -> &mut Self {
-        self.expected.push(text.to_owned());
+    /// Lets it write matching lines of level WARN or ERROR.
+    pub fn expect_in_log(&mut self, pattern: impl Into<LogPattern>) -> &mut Self {
+        self.expected.push(pattern.into());
         self
     }
 
@@ -197,9 +200,10 @@ impl Process {
         self.lines.lock().unwrap().clone()
     }
 
-    /// How many lines contain `text`.
-    pub fn count_in_log(&self, text: &str) -> usize {
-        self.count_lines(|line| line.contains(text))
+    /// How many lines match.
+    pub fn count_in_log(&self, pattern: impl Into<LogPattern>) -> usize {
+        let pattern = pattern.into();
+        self.count_lines(|line| pattern.matches(line))
     }
 
     fn count_lines(&self, counts: impl Fn(&str) -> bool) -> usize {
@@ -207,13 +211,13 @@ impl Process {
         lines.iter().filter(|line| counts(line)).count()
     }
 
-    /// Waits until it has written a line that contains `text`.
-    pub async fn wait_for_log(&self, text: &str) {
-        until(
-            &format!("{} writes {text:?}", self.name),
-            PATIENCE,
-            async || (self.count_in_log(text) > 0).then_some(()),
-        )
+    /// Waits until it has written a matching line.
+    pub async fn wait_for_log(&self, pattern: impl Into<LogPattern>) {
+        let pattern = pattern.into();
+        let what = format!("{} writes {pattern:?}", self.name);
+        until(&what, PATIENCE, async || {
+            (self.count_lines(|line| pattern.matches(line)) > 0).then_some(())
+        })
         .await;
     }
 
@@ -284,17 +288,16 @@ impl Process {
         let is_expected = |line: &str| {
             // What a process says of the tables that it finds is no trouble of its own.
             line.contains(" WARN walbraid::command::run::early: ")
-                || self.expected.iter().any(|text| line.contains(text))
+                || self.expected.iter().any(|pattern| pattern.matches(line))
                 || self.troubles.iter().any(|trouble| trouble.begins(line))
         };
-        let mut lines = self.log();
-        if let Some(place) = find_recovered_timeout(&lines) {
-            lines.remove(place);
-        }
-        lines
-            .into_iter()
-            .filter(|line| is_loud(line) && !is_expected(line))
-            .collect()
+        let lines = self.log();
+        let accepted = self.tolerance.find_accepted(&lines);
+        let is_finding = |(position, line): &(usize, String)| {
+            is_loud(line) && !is_expected(line) && !accepted.contains(position)
+        };
+        let findings = lines.into_iter().enumerate().filter(is_finding);
+        findings.map(|(_, line)| line).collect()
     }
 }
 

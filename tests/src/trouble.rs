@@ -1,38 +1,31 @@
-//! The words in which walbraid tells of what passes by itself: one WARN when it begins, however
-//! often it is tried meanwhile, and one INFO when it is over.
+//! Temporary failures. walbraid logs one WARN when one begins, however often it retries, and one
+//! INFO when it is over.
 //!
-//! A test names the troubles that it makes; every other loud line fails it. See `process`.
+//! A fault test declares the failures that it causes, and any other fails it, except for one Kafka
+//! timeout. Other tests accept every failure that the process recovered from, because a busy
+//! machine causes them. See `process`.
 
+use std::cell::Cell;
+
+use crate::log::read_field;
 use crate::process::is_loud;
 
-/// One kind of trouble: what the lines speak of, and a part of each of the two.
+/// One kind of temporary failure: its two events, and their `activity` field if they have one.
 #[derive(Clone, Copy, Debug)]
 pub struct Trouble {
-    what: &'static str,
     begins: &'static str,
     is_over: &'static str,
+    activity: Option<&'static str>,
 }
 
 /// Producer: what ends a claim, or keeps it from beginning.
-pub const CARRYING: Trouble = Trouble {
-    what: "",
-    begins: "; trying again until it works",
-    is_over: "recovered from: ",
-};
+pub const CARRYING: Trouble = retried("producing");
 
 /// Producer: Kafka takes no records, or not the claim.
-pub const ACKNOWLEDGEMENT: Trouble = Trouble {
-    what: "",
-    begins: "Kafka does not acknowledge ",
-    is_over: "Kafka acknowledge",
-};
+pub const ACKNOWLEDGEMENT: Trouble = between("kafka_unacknowledged", "kafka_acknowledged");
 
 /// Producer: the slot is held, by another or by a walsender of its own that is left over.
-pub const SLOT_IN_USE: Trouble = Trouble {
-    what: "",
-    begins: "is in use; waiting until its walsender exits",
-    is_over: "is free",
-};
+pub const SLOT_IN_USE: Trouble = between("slot_in_use", "slot_free");
 
 /// Consumer: a server that is needed at the start.
 pub const START: Trouble = retried("reading the stream's setup");
@@ -53,42 +46,101 @@ pub const LANE: Trouble = retried("applying the lane");
 pub const CATALOGUE: Trouble = retried("reading the subscriber's catalog");
 
 /// Consumer: the oldest transaction does not go through.
-pub const TARGET: Trouble = Trouble {
-    what: "",
-    begins: "retrying a target transaction: ",
-    is_over: "a target transaction succeeded after retries",
-};
+pub const TARGET: Trouble = between("apply_retry_started", "apply_retry_succeeded");
 
-const fn retried(what: &'static str) -> Trouble {
+/// Any activity that is retried.
+const RETRY: Trouble = between("retry_started", "retry_succeeded");
+
+/// Consumer: the subscriber's lock waits cannot be queried.
+const LOCK_QUERY: Trouble = between("lock_query_failed", "lock_query_succeeded");
+
+/// Every kind.
+pub const ALL: [Trouble; 5] = [RETRY, ACKNOWLEDGEMENT, SLOT_IN_USE, TARGET, LOCK_QUERY];
+
+const fn between(begins: &'static str, is_over: &'static str) -> Trouble {
     Trouble {
-        what,
-        begins: " failed, trying again: ",
-        is_over: " works again after ",
+        begins,
+        is_over,
+        activity: None,
     }
 }
 
-/// The position of the first warning about a Kafka request that timed out, if the process then
-/// recovered. A busy machine can cause one in any test; a second one is a finding.
-pub(crate) fn find_recovered_timeout(lines: &[String]) -> Option<usize> {
-    let is_timeout = |line: &str| line.contains("Kafka") && line.contains("Local: Timed out");
-    let first = lines
-        .iter()
-        .position(|line| is_loud(line) && is_timeout(line))?;
-    let mut troubles = [START, LOG, GROUP, CARRYING].into_iter();
-    let trouble = troubles.find(|trouble| trouble.begins(&lines[first]))?;
-    let has_recovered = lines[first..].iter().any(|line| trouble.is_over(line));
-    has_recovered.then_some(first)
+const fn retried(activity: &'static str) -> Trouble {
+    Trouble {
+        activity: Some(activity),
+        ..RETRY
+    }
+}
+
+/// Which temporary failures a test accepts without declaring them, if the process recovered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Tolerance {
+    /// All of them.
+    Recovered,
+    /// The first Kafka request that timed out.
+    OneKafkaTimeout,
+}
+
+thread_local! {
+    /// The tolerance of the test that runs on this thread.
+    pub(crate) static TOLERANCE: Cell<Tolerance> = const { Cell::new(Tolerance::Recovered) };
+}
+
+impl Tolerance {
+    /// The positions of the warnings that it accepts.
+    pub(crate) fn find_accepted(self, lines: &[String]) -> Vec<usize> {
+        let recovered = find_recovered(lines);
+        if self == Self::Recovered {
+            return recovered;
+        }
+        let is_timeout = |line: &String| {
+            RETRY.begins(line) && line.contains("Kafka") && line.contains("Local: Timed out")
+        };
+        let first = lines.iter().position(is_timeout);
+        Vec::from_iter(first.filter(|first| recovered.contains(first)))
+    }
+}
+
+/// The positions of the warnings that were followed by their recovery. Each recovery ends one.
+fn find_recovered(lines: &[String]) -> Vec<usize> {
+    let mut recovered = Vec::new();
+    for trouble in ALL {
+        let mut open = Vec::new();
+        for (position, line) in lines.iter().enumerate() {
+            let is_same = |begun: &usize| {
+                read_field(&lines[*begun], "activity") == read_field(line, "activity")
+            };
+            if trouble.begins(line) {
+                open.push(position);
+            } else if trouble.is_over(line)
+                && let Some(index) = open.iter().position(is_same)
+            {
+                recovered.push(open.remove(index));
+            }
+        }
+    }
+    recovered
 }
 
 impl Trouble {
+    /// Its two events.
+    pub fn events(&self) -> [&'static str; 2] {
+        [self.begins, self.is_over]
+    }
+
     /// Whether this line says that it begins.
     pub fn begins(&self, line: &str) -> bool {
-        is_loud(line) && line.contains(self.what) && line.contains(self.begins)
+        is_loud(line) && self.matches(self.begins, line)
     }
 
     /// Whether this line says that it is over.
     pub fn is_over(&self, line: &str) -> bool {
-        !is_loud(line) && line.contains(self.what) && line.contains(self.is_over)
+        !is_loud(line) && self.matches(self.is_over, line)
+    }
+
+    fn matches(&self, event: &str, line: &str) -> bool {
+        read_field(line, "event") == Some(event)
+            && (self.activity.is_none() || read_field(line, "activity") == self.activity)
     }
 }
 
@@ -96,30 +148,47 @@ impl Trouble {
 mod tests {
     use super::*;
 
+    fn failure(activity: &str, why: &str) -> String {
+        format!("WARN w: {why} event=\"retry_started\" activity=\"{activity}\"")
+    }
+
+    fn recovery(activity: &str) -> String {
+        format!("INFO w: it works event=\"retry_succeeded\" activity=\"{activity}\"")
+    }
+
     #[test]
-    fn only_a_timeout_that_passed_is_tolerated() {
-        let warning = |why: &str| format!("WARN w: reading from Kafka failed, trying again: {why}");
-        let recovery = "INFO w: reading from Kafka works again after 0.1 s".to_owned();
-        let lines = [warning("(Local: Timed out)"), recovery.clone()];
-        assert_eq!(find_recovered_timeout(&lines), Some(0));
-        assert_eq!(find_recovered_timeout(&lines[..1]), None);
-        let refused = [warning("(Local: Broker transport failure)"), recovery];
-        assert_eq!(find_recovered_timeout(&refused), None);
+    fn only_failures_that_passed_are_tolerated() {
+        let check = |lines: &[&String], generally: &[usize], in_fault_tests: &[usize]| {
+            let lines = Vec::from_iter(lines.iter().copied().cloned());
+            assert_eq!(Tolerance::Recovered.find_accepted(&lines), generally);
+            let accepted = Tolerance::OneKafkaTimeout.find_accepted(&lines);
+            assert_eq!(accepted, in_fault_tests);
+        };
+        let timeout = &failure("a", "Kafka (Local: Timed out)");
+        let refusal = &failure("a", "Kafka (Local: Broker transport failure)");
+        let (over, other_is_over) = (&recovery("a"), &recovery("b"));
+        check(&[timeout, over], &[0], &[0]);
+        check(&[timeout], &[], &[]);
+        check(&[over, timeout], &[], &[]);
+        check(&[timeout, other_is_over], &[], &[]);
+        check(&[refusal, over], &[0], &[]);
+        check(&[timeout, over, timeout, over], &[0, 2], &[0]);
+        check(&[refusal, refusal, over], &[0], &[]);
     }
 
     #[test]
     fn each_trouble_is_known_by_its_two_lines() {
-        let check = |trouble: Trouble, line, begins, is_over| {
+        let check = |trouble: Trouble, line: &str, begins, is_over| {
             assert_eq!(trouble.begins(line), begins, "{trouble:?} {line}");
             assert_eq!(trouble.is_over(line), is_over, "{trouble:?} {line}");
         };
-        let line = "2026-01-01T00:00:00.000000Z  WARN w: applying the lane failed, trying again: x";
+        let line = &failure("applying the lane", "lost");
         check(LANE, line, true, false);
         check(LOG, line, false, false);
-        let line = "2026-01-01T00:00:00.000000Z  INFO w: applying the lane works again after 1.0 s";
+        let line = &recovery("applying the lane");
         check(LANE, line, false, true);
         check(TARGET, line, false, false);
-        let line = "2026-01-01T00:00:00.000000Z  INFO w: slot \"a\" is free";
+        let line = "INFO w: slot \"a\" is free event=\"slot_free\"";
         check(SLOT_IN_USE, line, false, true);
     }
 }

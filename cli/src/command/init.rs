@@ -98,6 +98,7 @@ fn print_sql(shared: &GlobalArgs, options: &InitArgs, server: SqlServer) -> Resu
     let recorded = SqlRequest::from_comment(&text.flatten().unwrap_or_default())?;
     if recorded.is_none() && options.schemas.is_empty() {
         tracing::warn!(
+            event = "schemas_assumed",
             hint = "Pass --schema for each replicated schema, and --owner for a migration.",
             "the configuration was not written by init, so the SQL covers only schema \"public\""
         );

@@ -117,6 +117,7 @@ async fn run(
     let serving = listener.map(|listener| tokio::spawn(listener.serve(listening.clone())));
     let signals = tokio::spawn(signals(shutdown)?);
     tracing::info!(
+        event = "process_started",
         version = env!("CARGO_PKG_VERSION"),
         "walbraid {role} starts"
     );
@@ -128,10 +129,10 @@ async fn run(
         Some(serving) => Some(serving.await),
         None => None,
     } {
-        tracing::error!(%error, "metrics listener failed");
+        tracing::error!(event = "metrics_listener_failed", %error, "metrics listener failed");
     }
     if ended.is_ok() {
-        tracing::info!("walbraid {role} ended");
+        tracing::info!(event = "process_ended", "walbraid {role} ended");
     }
     ended
 }
@@ -148,10 +149,16 @@ fn signals(shutdown: CancellationToken) -> Result<impl Future<Output = ()>, Stop
                 _ = interrupt.recv() => {}
             }
             if asked {
-                tracing::warn!("received a second signal; exiting immediately");
+                tracing::warn!(
+                    event = "shutdown_forced",
+                    "received a second signal; exiting immediately"
+                );
                 std::process::exit(i32::from(StopKind::Internal.exit_code()));
             }
-            tracing::info!("shutdown requested; finishing work in progress");
+            tracing::info!(
+                event = "shutdown_requested",
+                "shutdown requested; finishing work in progress"
+            );
             shutdown.cancel();
             asked = true;
         }

@@ -59,7 +59,10 @@ async fn print(config: &Config, options: &diagnosis::Tail) -> Result<(), Stop> {
         tokio::task::consume_budget().await;
     }
     if printer.printed == 0 {
-        tracing::info!("the topic has no matching transaction");
+        tracing::info!(
+            event = "no_matching_transaction",
+            "the topic has no matching transaction"
+        );
     }
     write(printer.abandon()).map(drop)
 }

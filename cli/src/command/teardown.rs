@@ -151,7 +151,7 @@ async fn remove_from(
             removed.push(format!("stream \"{}\" with its origins", stream.name));
         }
     } else if let Some(hint) = unknown_stream::suggestion(config, &subscriber).await {
-        tracing::warn!("{hint}");
+        tracing::warn!(event = "stream_unknown", "{hint}");
     }
     if schema::remove(&subscriber)
         .await
@@ -264,6 +264,7 @@ fn subjects_are_ours(whose: TopicOwnership, made_topic: bool, ready: bool) -> bo
 /// A slot holds WAL for as long as it stands.
 fn warn_of_slot(stream: &Stream) {
     tracing::warn!(
+        event = "slot_not_removed",
         "slot \"{}\" was not removed: if it still exists on the old publisher and is inactive, \
          remove it there with pg_drop_replication_slot",
         stream.slot

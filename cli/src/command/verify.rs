@@ -76,6 +76,7 @@ pub(crate) async fn unequal_tables(
     // A change that is on its way to both servers can still make a marked table differ.
     if clears_marks && let Err(stop) = directions.wait(&pair).await {
         tracing::warn!(
+            event = "marks_not_cleared",
             detail = stop.detail,
             "marks are not cleared: {}",
             stop.message

@@ -152,6 +152,7 @@ fn unanswered(stream: &str, timeout: Duration) -> Stop {
 /// An idle producer with `origin = "none"` reports its position only if the publisher asks it to.
 fn warn_of_idle_producer() {
     tracing::warn!(
+        event = "heartbeat_not_requested",
         hint = "Set publisher.url, so that this command can request a heartbeat.",
         "if the stream is idle, this wait can last until the producer's next heartbeat \
          (producer.heartbeat_idle_interval_ms)"

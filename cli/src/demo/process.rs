@@ -168,7 +168,11 @@ impl DemoProcess {
         }
         let limit = Duration::from_millis(END_TIMEOUT_MS);
         if tokio::time::timeout(limit, child.wait()).await.is_err() {
-            tracing::warn!(role = self.role, "process did not exit in time; killing it");
+            tracing::warn!(
+                event = "process_killed",
+                role = self.role,
+                "process did not exit in time; killing it"
+            );
             let _ = child.kill().await;
         }
     }

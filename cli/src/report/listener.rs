@@ -64,9 +64,15 @@ impl HttpListener {
         let socket = TcpListener::bind(address).await.map_err(refuse)?;
         let address = socket.local_addr().map_err(refuse)?;
         if page.has_metrics() {
-            tracing::info!(%address, "metrics are served at http://{address}/metrics");
+            tracing::info!(
+                event = "metrics_served", %address,
+                "metrics are served at http://{address}/metrics"
+            );
         } else {
-            tracing::info!(%address, "the status page is served at http://{address}/");
+            tracing::info!(
+                event = "status_page_served", %address,
+                "the status page is served at http://{address}/"
+            );
         }
         Ok(Self { socket, page })
     }

@@ -104,6 +104,7 @@ pub(crate) fn stop(format: LogFormat, stop: &Stop) {
             let _ = EscapedStderr.write_all(format!("{stop}\n").as_bytes());
         }
         LogFormat::Json => tracing::error!(
+            event = "command_failed",
             stop = stop.kind.name(),
             exit_code = stop.exit_code(),
             detail = stop.detail,
@@ -124,7 +125,13 @@ pub(crate) fn invalid(format: LogFormat, invalid: &ConfigViolations) {
             let exit_code = StopKind::Usage.exit_code();
             let stop = StopKind::Usage.name();
             for violation in invalid.violations() {
-                tracing::error!(stop, exit_code, file = invalid.file(), "{violation}");
+                tracing::error!(
+                    event = "configuration_invalid",
+                    stop,
+                    exit_code,
+                    file = invalid.file(),
+                    "{violation}"
+                );
             }
         }
     }

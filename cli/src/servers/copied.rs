@@ -55,6 +55,7 @@ pub(crate) async fn warn(
                     continue;
                 }
                 tracing::warn!(
+                    event = "row_counts_differ",
                     "table {name} has {left} rows on the publisher and {right} on the \
                      subscriber; nothing is copied: only changes after the slot's creation are \
                      replicated"
@@ -66,14 +67,21 @@ pub(crate) async fn warn(
         }
     }
     if let more @ 1.. = differ.saturating_sub(NAMED_MAX) {
-        tracing::warn!("the row counts of {more} more tables differ");
+        tracing::warn!(
+            event = "row_counts_differ",
+            "the row counts of {more} more tables differ"
+        );
     }
     if differ > 0 {
-        tracing::warn!("to copy existing rows, run \"walbraid resync --all\"");
+        tracing::warn!(
+            event = "copy_advised",
+            "to copy existing rows, run \"walbraid resync --all\""
+        );
     }
     if let Some((name, stop)) = uncounted.first() {
         let (tables, reason) = (uncounted.len(), &stop.message);
         tracing::warn!(
+            event = "rows_not_counted",
             tables,
             "rows of table {name} could not be counted ({reason}): nothing is copied, so verify \
              that both sides hold the same rows"
@@ -89,6 +97,7 @@ pub(crate) async fn warn_of_filtered(config: &Config, publisher: &Session) -> Re
     let filtered = filtered.or_stop("publisher")?;
     if !filtered.is_empty() {
         tracing::warn!(
+            event = "row_filters_found",
             "published tables have row filters: copy only matching rows, because changes to \
              other rows are not replicated: {}",
             filtered.join(", ")
@@ -126,6 +135,7 @@ pub(crate) async fn warn_of_rewritten(
         let counted = (rows(publisher, &name).await, rows(subscriber, &name).await);
         if let (Ok(1..), Ok(0)) = counted {
             tracing::warn!(
+                event = "table_rewritten",
                 "table {name} was rewritten during the copy (by ALTER TABLE or TRUNCATE) and is \
                  empty on the subscriber: unless it was truncated, copy its rows manually"
             );

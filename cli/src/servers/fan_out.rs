@@ -179,6 +179,7 @@ pub(crate) async fn register_entry(config: &Config, entry: Subscriber) -> Result
         .await
     {
         tracing::warn!(
+            event = "shared_slot_not_recorded",
             "could not record in the schema registry that the slot is shared ({}); a teardown \
              that may not read topic \"{}\" will drop the slot",
             error.stop.message,

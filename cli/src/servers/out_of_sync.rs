@@ -73,7 +73,12 @@ pub(crate) async fn read(config: &Config, subscriber: &Session) -> Result<Vec<Ma
 /// Logs a warning for each mark, including those on their way if `ask_publisher` is set.
 /// Returns the number of marked tables that it found.
 pub(crate) async fn warn(config: &Config, ask_publisher: bool) -> usize {
-    let unchecked = |why: &str| tracing::warn!("could not check that tables are in sync: {why}");
+    let unchecked = |why: &str| {
+        tracing::warn!(
+            event = "marks_not_checked",
+            "could not check that tables are in sync: {why}"
+        );
+    };
     let found = async {
         let subscriber = session::subscriber(config, "walbraid wait").await?;
         let inventory = match ask_publisher {
@@ -90,11 +95,15 @@ pub(crate) async fn warn(config: &Config, ask_publisher: bool) -> usize {
     match tokio::time::timeout(LIMIT, found).await {
         Ok(Ok(Some(marks))) => {
             for mark in &marks {
-                tracing::warn!(hint = REPAIR_HINT, "{mark}");
+                tracing::warn!(event = "table_out_of_sync", hint = REPAIR_HINT, "{mark}");
             }
             return BTreeSet::from_iter(marks.iter().map(|mark| &mark.table)).len();
         }
-        Ok(Ok(None)) => tracing::warn!(hint = UPGRADE_HINT, "{UNAVAILABLE}"),
+        Ok(Ok(None)) => tracing::warn!(
+            event = "marks_unavailable",
+            hint = UPGRADE_HINT,
+            "{UNAVAILABLE}"
+        ),
         Ok(Err(stop)) => unchecked(&stop.message),
         Err(_) => unchecked("a server did not respond"),
     }

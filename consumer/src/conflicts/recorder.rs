@@ -152,6 +152,7 @@ impl ConflictRecorder {
         };
         if !std::mem::replace(&mut self.has_warned, true) {
             tracing::warn!(
+                event = "conflicts_not_recorded",
                 "could not write conflict records or feedback: {}",
                 stop.message
             );

@@ -99,7 +99,12 @@ impl TombstonePruner {
             match in_time(self.config.subscriber.answer_limit(), self.round()).await {
                 Ok(()) => last_error = None,
                 Err(Failure::Definite(stop)) if last_error.as_ref() != Some(&stop) => {
-                    tracing::warn!(hint = stop.hint, "tombstone maintenance: {}", stop.message);
+                    tracing::warn!(
+                        event = "tombstone_maintenance_failed",
+                        hint = stop.hint,
+                        "tombstone maintenance: {}",
+                        stop.message
+                    );
                     last_error = Some(stop);
                 }
                 Err(other) => {
@@ -165,6 +170,7 @@ impl TombstonePruner {
             }
             if has_expired && !self.has_expired {
                 tracing::warn!(
+                    event = "tombstones_expired",
                     stream,
                     hint = "Check the streams in both directions, and conflicts.feedback_slots.",
                     "conflicts.max_retention removed tombstones that a peer had not confirmed"

@@ -108,7 +108,10 @@ pub(crate) async fn add_lanes(
         .await?
         > 0
     {
-        tracing::info!(stream, %since, "the stream now has {lane_count} lanes");
+        tracing::info!(
+            event = "lane_count_changed", stream, %since,
+            "the stream now has {lane_count} lanes"
+        );
     }
     Ok(())
 }

@@ -32,12 +32,14 @@ pub(crate) async fn follow(
         return Err(Failure::Definite(stop.detail(detail)));
     }
     tracing::info!(
+        event = "topic_renamed",
         "the stream has moved from topic \"{}\" to \"{topic}\"",
         stream.topic
     );
     *stream = configured;
     if let Err(failure) = in_time(config.subscriber.answer_limit(), store(config)).await {
         tracing::warn!(
+            event = "topic_name_not_stored",
             "cannot store the new topic name: {}; as the owner of walbraid.streams, set topic to \
              \"{topic}\" and topic_made to false, or check and setup will report the old name",
             failure.into_stop().message

@@ -180,10 +180,14 @@ pub(crate) async fn try_upgrade(client: &Client) -> Result<(), Failure> {
     };
     client.batch_execute("BEGIN").await?;
     match finish(client, install_in_transaction(client).await).await {
-        Ok(_) => tracing::info!("upgraded schema \"walbraid\" to version {VERSION}"),
+        Ok(_) => tracing::info!(
+            event = "schema_upgraded",
+            "upgraded schema \"walbraid\" to version {VERSION}"
+        ),
         Err(failure) => {
             let stop = failure.into_stop();
             tracing::warn!(
+                event = "schema_not_upgraded",
                 hint = UPGRADE_HINT,
                 "{}: schema \"walbraid\" could not be upgraded: {}",
                 shortcomings(found),

@@ -212,7 +212,10 @@ impl CopyLedger {
             let (schema, name) = key(table);
             session.query(RESTART, &[&stream, &schema, &name]).await?;
             if !self.unready.contains(table) {
-                tracing::info!("table {table} is copied again: {reason}");
+                tracing::info!(
+                    event = "table_copy_repeated",
+                    "table {table} is copied again: {reason}"
+                );
                 let tables = std::slice::from_ref(table);
                 table_sync::request(session, stream, tables, Reason::OutOfSync).await?;
             }

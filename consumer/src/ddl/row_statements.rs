@@ -117,6 +117,7 @@ impl<'a> ChangePipeline<'a> {
         let name = TableName::new(table.schema.as_str(), table.name.as_str());
         if self.missing_rows > 0 {
             tracing::warn!(
+                event = "row_missing",
                 changes = self.missing_rows,
                 "skipped changes of table {name} because their rows are missing"
             );

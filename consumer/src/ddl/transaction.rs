@@ -202,9 +202,15 @@ impl DdlTransaction {
         context.metrics.changes.inc_by(changes);
         context.metrics.reports.inc_by(self.reports.len() as u64);
         context.metrics.copies.inc_by(copies);
-        tracing::info!(xid, changes, first, "applied schema changes");
+        tracing::info!(
+            event = "ddl_applied",
+            xid,
+            changes,
+            first,
+            "applied schema changes"
+        );
         for report in &self.reports {
-            tracing::info!("{report}");
+            tracing::info!(event = "ddl_reported", "{report}");
         }
         Ok(self.session)
     }

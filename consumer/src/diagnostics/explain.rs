@@ -288,7 +288,10 @@ impl ExplainWriter {
                     "Run walbraid setup, or grant the privileges in \
                      \"walbraid help privileges\".",
                 );
-                tracing::warn!("could not save statistics for walbraid explain: {stop}");
+                tracing::warn!(
+                    event = "statistics_not_saved",
+                    "could not save statistics for walbraid explain: {stop}"
+                );
                 Ok(())
             }
             Err(other) => Err(other),

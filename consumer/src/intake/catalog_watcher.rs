@@ -228,6 +228,7 @@ impl CatalogWatcher {
         };
         if changed > 0 {
             tracing::info!(
+                event = "tables_reloaded",
                 changed,
                 "table definitions changed on the subscriber; reloading"
             );

@@ -57,7 +57,11 @@ impl IndexWatch {
         self.reported.retain(|index| {
             let is_hidden = rows.iter().any(|row| row.get::<_, &str>("index") == index);
             if !is_hidden {
-                tracing::info!(index, "the index no longer waits for older transactions");
+                tracing::info!(
+                    event = "index_usable",
+                    index,
+                    "the index no longer waits for older transactions"
+                );
             }
             is_hidden
         });
@@ -67,6 +71,7 @@ impl IndexWatch {
                 && self.reported.insert(index.to_owned())
             {
                 tracing::warn!(
+                    event = "index_unusable",
                     "each UPDATE and DELETE scans table {table}: index {index} has indcheckxmin \
                      set and is unusable until these transactions end: {older}; \
                      run \"walbraid doctor\" for details"

@@ -483,6 +483,7 @@ impl RecordMapper {
         let metrics = &self.catalog.session.metrics;
         if part.number == 0 {
             tracing::info!(
+                event = "transaction_skipped",
                 stream,
                 xid = part.xid,
                 "skipping a transaction as requested"

@@ -77,7 +77,10 @@ impl SequenceWriter {
         let (mut has_values, mut updates) = (false, RowUpdates::new());
         for header in records.iter().flat_map(|record| &record.sequence_headers) {
             let Some(batch) = SequenceBatch::decode(header) else {
-                tracing::warn!("ignoring a damaged header with sequence values");
+                tracing::warn!(
+                    event = "sequence_header_damaged",
+                    "ignoring a damaged header with sequence values"
+                );
                 continue;
             };
             if batch.starts_round {

@@ -23,8 +23,12 @@ impl SkippedTableLog {
             return;
         }
         match options.excludes(&table.schema, &table.name) {
-            true => tracing::info!("skipping table {name}: it matches consumer.exclude_tables"),
+            true => tracing::info!(
+                event = "table_skipped",
+                "skipping table {name}: it matches consumer.exclude_tables"
+            ),
             false => tracing::warn!(
+                event = "table_skipped",
                 "skipping table {name}: it is named like the work table of a maintenance tool and \
                  does not exist on the subscriber; list it in consumer.exclude_tables to silence \
                  this warning"

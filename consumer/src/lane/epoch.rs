@@ -340,6 +340,7 @@ impl Epoch<'_> {
             MapperOutput::TablesChanged => self.step(Event::TablesChanged),
             MapperOutput::OutOfRange => {
                 tracing::info!(
+                    event = "offset_expired",
                     lane = self.lane.number,
                     "the next offset is no longer in the topic"
                 );

@@ -143,7 +143,11 @@ impl StopRetry {
             lane.held.release_stops();
         }
         if lane.held.stopped_for().is_none() && self.awaited.take().is_some() {
-            tracing::info!(lane = lane.number, "the stopped lane has resumed");
+            tracing::info!(
+                event = "lane_resumed",
+                lane = lane.number,
+                "the stopped lane has resumed"
+            );
         }
     }
 
@@ -196,12 +200,14 @@ impl StopRetry {
 }
 
 fn log_stop(lane: &LaneContext, error: &Stop) {
-    let action = if isolation::is_confined(lane, error.kind) {
+    let is_confined = isolation::is_confined(lane, error.kind);
+    let action = if is_confined {
         "retrying while the other lanes continue"
     } else {
         "retrying until the cause is fixed"
     };
     tracing::error!(
+        event = "lane_stopped", is_confined,
         lanes = ?lane.bundle.lanes,
         kind = error.kind.name(),
         detail = error.detail.as_deref(),

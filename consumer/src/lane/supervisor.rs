@@ -91,6 +91,7 @@ impl BundleSupervisor {
                 Ok(EpochEnd::Stopped(stop)) | Err(Failure::Definite(stop)) => return Err(stop),
                 Ok(EpochEnd::Again(reason)) => {
                     tracing::info!(
+                        event = "lane_retaken",
                         lane = self.context.number,
                         "the lane is taken again: {reason}"
                     );
@@ -143,6 +144,7 @@ impl BundleSupervisor {
         while self.is_given_up(stop).await {
             if !told {
                 tracing::info!(
+                    event = "lane_reassigned",
                     lane = self.context.number,
                     "the group assigned the lane to another member"
                 );

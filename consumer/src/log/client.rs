@@ -179,6 +179,7 @@ impl ReaderContext {
     pub(crate) fn passes_over(&self, topic: &str, offset: i64) {
         if !self.told_of_foreign.swap(true, Ordering::Relaxed) {
             tracing::warn!(
+                event = "foreign_record",
                 "another application, or another setup of the stream, writes to topic \
                  \"{topic}\": skipping record {offset} and any other foreign records"
             );

@@ -175,7 +175,10 @@ impl Tables {
         self.recovered.merge(found);
         if is_copy && !std::mem::replace(&mut self.has_warned, true) {
             let id = wanted.schema_id;
-            tracing::warn!("schema {id} is missing from the registry; using its copy in the topic");
+            tracing::warn!(
+                event = "schema_recovered",
+                "schema {id} is missing from the registry; using its copy in the topic"
+            );
         }
         self.recovered
             .get(wanted.fingerprint)

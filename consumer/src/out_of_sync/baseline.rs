@@ -88,7 +88,10 @@ impl Baseline {
             return Ok(None);
         };
         let baseline = serde_json::from_slice(row.try_get(0)?).inspect_err(|error| {
-            tracing::warn!(stream, %error, "ignoring a damaged row of walbraid.inventories");
+            tracing::warn!(
+                event = "inventory_damaged", stream, %error,
+                "ignoring a damaged row of walbraid.inventories"
+            );
         });
         Ok(baseline.ok())
     }

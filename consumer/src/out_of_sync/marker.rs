@@ -295,12 +295,20 @@ impl MarkTracker {
     fn report(&mut self, marks: Vec<Mark>) {
         let known: HashSet<_> = self.reported.iter().map(Mark::key).collect();
         for mark in marks.iter().filter(|mark| !known.contains(&mark.key())) {
-            tracing::warn!(cause = mark.cause, hint = REPAIR_HINT, "{mark}");
+            tracing::warn!(
+                event = "table_out_of_sync",
+                cause = mark.cause,
+                hint = REPAIR_HINT,
+                "{mark}"
+            );
         }
         let before: HashSet<_> = self.reported.iter().map(|mark| &mark.table).collect();
         let tables: HashSet<_> = marks.iter().map(|mark| &mark.table).collect();
         for table in before.difference(&tables) {
-            tracing::info!("table {table} is no longer marked out of sync");
+            tracing::info!(
+                event = "table_in_sync",
+                "table {table} is no longer marked out of sync"
+            );
         }
         self.tables_marked
             .set(i64::try_from(tables.len()).unwrap_or(i64::MAX));

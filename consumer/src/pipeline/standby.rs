@@ -33,13 +33,21 @@ impl StandbyNotice {
     }
 
     pub(super) fn tell(&mut self, stream: &str, reason: &str) {
-        tracing::info!(stream, "this consumer is a standby: {reason}");
+        tracing::info!(
+            event = "consumer_standby",
+            stream,
+            "this consumer is a standby: {reason}"
+        );
         *self = Self::Told;
     }
 
     pub(super) fn works(&mut self, stream: &str) {
         if matches!(self, Self::Told) {
-            tracing::info!(stream, "this standby consumer is taking over");
+            tracing::info!(
+                event = "consumer_taking_over",
+                stream,
+                "this standby consumer is taking over"
+            );
         }
         *self = Self::Works;
     }

@@ -158,7 +158,10 @@ impl PendingValue {
             self.is_reported = true;
             let name = quote::readable(&name.schema, &name.name);
             let text = &reason.text;
-            tracing::warn!("cannot set sequence {name} to the publisher's value: {text}");
+            tracing::warn!(
+                event = "sequence_not_set",
+                "cannot set sequence {name} to the publisher's value: {text}"
+            );
         }
     }
 }

@@ -228,8 +228,11 @@ async fn lock_exclusively(
         }
         if round % ROUNDS_BEFORE_WARNING == 0 {
             let (stream, lane) = (row.stream, row.lane);
-            tracing::warn!(stream, lane, pids = ?held, "sessions of the previous owner did not \
-                 terminate");
+            tracing::warn!(
+                event = "sessions_not_terminated", stream, lane, pids = ?held,
+                "sessions of the previous owner did not \
+                 terminate"
+            );
         }
         tokio::select! {
             () = tokio::time::sleep(Duration::from_millis(ROUND_MS)) => {}

@@ -117,14 +117,20 @@ impl LockMonitorTask {
                 Ok((session, waits)) => {
                     self.session = Some(session);
                     if std::mem::take(&mut self.is_told) {
-                        tracing::info!("lock waits on the subscriber can be queried again");
+                        tracing::info!(
+                            event = "lock_query_succeeded",
+                            "lock waits on the subscriber can be queried again"
+                        );
                     }
                     let _ = events.send(Event::Blocked { waits });
                 }
                 Err(failure) => {
                     let message = failure.into_stop().message;
                     if !std::mem::replace(&mut self.is_told, true) {
-                        tracing::warn!("could not query lock waits on the subscriber: {message}");
+                        tracing::warn!(
+                            event = "lock_query_failed",
+                            "could not query lock waits on the subscriber: {message}"
+                        );
                     }
                 }
             }

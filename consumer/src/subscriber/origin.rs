@@ -167,6 +167,7 @@ impl LaneOrigins {
         {
             for origin in self.names(client).await? {
                 tracing::warn!(
+                    event = "origin_not_dropped",
                     origin,
                     "this role may not drop the replication origin; call \
                      pg_replication_origin_drop as a superuser"

@@ -77,7 +77,12 @@ pub(crate) async fn run(context: LoaderContext, wake: Arc<Notify>) -> Infallible
                 tokio::time::sleep(retry.failed(&transient)).await;
             }
             Err(Failure::Definite(stop)) => {
-                tracing::error!(hint = stop.hint, "cannot copy tables: {}", stop.message);
+                tracing::error!(
+                    event = "table_copy_failed",
+                    hint = stop.hint,
+                    "cannot copy tables: {}",
+                    stop.message
+                );
                 let stored = store::fail_all(&context, &stop);
                 // The error is in the log even if it cannot be stored.
                 let _ = in_time(context.answer_limit(), stored).await;

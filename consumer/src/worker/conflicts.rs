@@ -97,8 +97,10 @@ impl ConflictReporter {
             }
         );
         match &resolved.note {
-            Some(detail) => tracing::warn!(stream, detail, "{message}"),
-            None => tracing::info!(stream, "{message}"),
+            Some(detail) => {
+                tracing::warn!(event = "conflict_resolved", stream, detail, "{message}");
+            }
+            None => tracing::info!(event = "conflict_resolved", stream, "{message}"),
         }
     }
 }

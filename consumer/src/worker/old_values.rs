@@ -174,6 +174,7 @@ fn tell(works: &mut bool, failure: Option<(Failure, &str)>) {
             let stop = failure.into_stop();
             let reason = stop.kind.name();
             tracing::info!(
+                event = "old_values_unreadable",
                 table,
                 reason,
                 "old values cannot be read; tables that need them are applied serially"
@@ -182,7 +183,10 @@ fn tell(works: &mut bool, failure: Option<(Failure, &str)>) {
             *works = false;
         }
         None if !*works => {
-            tracing::info!("old values can be read again");
+            tracing::info!(
+                event = "old_values_readable",
+                "old values can be read again"
+            );
             *works = true;
         }
         _ => {}

@@ -253,7 +253,12 @@ impl WorkerPool {
             tracing::debug!(lane, "cannot add a worker: {message}");
         } else {
             let hint = hint.unwrap_or_default();
-            tracing::warn!(lane, hint, "cannot add a worker: {message}");
+            tracing::warn!(
+                event = "worker_not_added",
+                lane,
+                hint,
+                "cannot add a worker: {message}"
+            );
         }
     }
 

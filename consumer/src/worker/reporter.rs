@@ -61,14 +61,14 @@ impl WorkerReporter {
                 xid, commit_lsn, ..
             } = source(place.transaction);
             let (message, detail) = (missing.message(self.server_version), missing.detail());
-            tracing::warn!(stream, xid, %commit_lsn, detail, "{message}");
+            tracing::warn!(event = "row_missing", stream, xid, %commit_lsn, detail, "{message}");
         }
         if let Some(gid) = &summary.orphan {
             let SourceCommit {
                 xid, commit_lsn, ..
             } = source(0);
             tracing::warn!(
-                stream, ?gid, xid, %commit_lsn,
+                event = "prepared_transaction_orphaned", stream, ?gid, xid, %commit_lsn,
                 "an orphaned prepared transaction is dropped from the store: the publisher has \
                  reused its gid without sending its COMMIT PREPARED or ROLLBACK PREPARED"
             );
@@ -77,6 +77,7 @@ impl WorkerReporter {
         let more = summary.counts.missing().saturating_sub(named);
         if more > 0 {
             tracing::warn!(
+                event = "more_rows_missing",
                 stream,
                 "{more} more rows were not found in the same target transaction"
             );

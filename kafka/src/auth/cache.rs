@@ -56,7 +56,10 @@ impl CachedToken {
             let old = previous.and_then(|entry| entry.token.ok());
             if let Some(old) = old.filter(|old| old.expires_at_ms > now_ms) {
                 if failures == 1 {
-                    tracing::warn!("could not renew the bearer token, retrying: {error}");
+                    tracing::warn!(
+                        event = "token_not_renewed",
+                        "could not renew the bearer token, retrying: {error}"
+                    );
                 }
                 token = Ok(old);
             }

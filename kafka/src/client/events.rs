@@ -36,10 +36,16 @@ pub fn log_line(verbosity: Verbosity, level: Level, facility: &str, message: &st
         };
     match level {
         Level::Emerg | Level::Alert | Level::Critical if is_shown => {
-            tracing::error!(target: "librdkafka", facility, "librdkafka: {message}");
+            tracing::error!(
+                target: "librdkafka", event = "librdkafka", facility,
+                "librdkafka: {message}"
+            );
         }
         Level::Error | Level::Warning | Level::Notice if is_shown => {
-            tracing::info!(target: "librdkafka", facility, "librdkafka: {message}");
+            tracing::info!(
+                target: "librdkafka", event = "librdkafka", facility,
+                "librdkafka: {message}"
+            );
         }
         _ => tracing::debug!(target: "librdkafka", facility, "librdkafka: {message}"),
     }

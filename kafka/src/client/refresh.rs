@@ -40,7 +40,10 @@ fn follow_password(client: &Weak<impl Handle>, user: &str, password: &Secret) {
             last = Some(current.clone());
             if let Err(reason) = current.and_then(|new| native::set_password(&*client, user, &new))
             {
-                tracing::info!("keeping the previous Kafka password: {reason}");
+                tracing::info!(
+                    event = "password_not_reloaded",
+                    "keeping the previous Kafka password: {reason}"
+                );
             }
         }
         std::thread::sleep(INTERVAL);

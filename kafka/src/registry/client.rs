@@ -115,6 +115,7 @@ impl RegistryClient {
                 .swap(true, Ordering::Relaxed)
         {
             tracing::warn!(
+                event = "compatibility_not_set",
                 "compatibility of subject \"{subject}\" could not be set to NONE ({}); columns can \
                  be added and dropped, but the registry may refuse a change of type",
                 error.stop.message
@@ -237,6 +238,7 @@ impl RegistryClient {
         } = self.table_subjects().await?;
         if is_truncated {
             tracing::warn!(
+                event = "subject_list_truncated",
                 "schema registry lists only some of its subjects: those of tables that are no \
                  longer published may remain, as \"{topic}.schema.table\""
             );

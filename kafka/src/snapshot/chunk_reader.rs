@@ -102,7 +102,11 @@ impl ChunkReader {
                     return Ok(Fetched::Chunk(chunk));
                 }
                 Ok(None) => {}
-                Err(error) => tracing::warn!("{error} in topic \"{}\"", self.topic),
+                Err(error) => tracing::warn!(
+                    event = "chunk_damaged",
+                    "{error} in topic \"{}\"",
+                    self.topic
+                ),
             }
         }
         if self.last_record.elapsed() > SILENCE {

@@ -73,10 +73,12 @@ impl ClaimSteps<'_> {
         let (count, slot) = (plan.lanes, &self.config.publisher.slot);
         match plan.is_draining {
             true => tracing::info!(
+                event = "routing_kept",
                 "keeping the previous lanes and routing of topic \"{topic}\" up to {}",
                 session.timelines.wal_end
             ),
             false => tracing::info!(
+                event = "lanes_claimed",
                 "claimed {count} lanes of topic \"{topic}\"; slot \"{slot}\" is at {confirmed}"
             ),
         }

@@ -273,7 +273,11 @@ impl SessionOpening<'_> {
             match self.try_start(facts, asked).await {
                 Ok(started) => {
                     if wait.began {
-                        tracing::info!("slot \"{}\" is free", self.config.publisher.slot);
+                        tracing::info!(
+                            event = "slot_free",
+                            "slot \"{}\" is free",
+                            self.config.publisher.slot
+                        );
                     }
                     return Ok(started);
                 }
@@ -311,7 +315,11 @@ impl SessionOpening<'_> {
     ) -> Result<(StartedReplication, SystemIdentity, PublisherTimelines), Error> {
         let publisher = &self.config.publisher;
         if failover::enable_failover(self.sql, publisher).await? {
-            tracing::info!("enabled failover on slot \"{}\"", publisher.slot);
+            tracing::info!(
+                event = "failover_enabled",
+                "enabled failover on slot \"{}\"",
+                publisher.slot
+            );
         }
         let receive_buffer_bytes = Some(self.config.limits.receive_buffer_bytes);
         let mut connection = connect(publisher, receive_buffer_bytes).await?;
@@ -355,7 +363,10 @@ impl SessionOpening<'_> {
             return Err(slot::in_use(name, holder.as_ref()).into());
         }
         if !std::mem::replace(&mut wait.began, true) {
-            tracing::warn!("slot \"{name}\" is in use; waiting until its walsender exits");
+            tracing::warn!(
+                event = "slot_in_use",
+                "slot \"{name}\" is in use; waiting until its walsender exits"
+            );
         }
         retry::pause(self.shutdown, wait.backoff.pause(rand::random())).await
     }

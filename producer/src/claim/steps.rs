@@ -171,6 +171,7 @@ impl ClaimSteps<'_> {
             claimed.number = chain::claim_number(claim_offset, location.highest_claim);
         }
         tracing::info!(
+            event = "lanes_claimed",
             "claimed lane {} of topic \"{}\" at offset {claim_offset}; slot \"{slot}\" is at {}",
             self.config.kafka.lane,
             self.config.kafka.topic,

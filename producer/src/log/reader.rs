@@ -328,7 +328,10 @@ impl LaneReader {
     pub(crate) async fn close(self) {
         let ending = tokio::task::spawn_blocking(move || drop(self));
         if let Ok(Err(error)) = tokio::time::timeout(CLOSE_TIMEOUT, ending).await {
-            tracing::error!("Kafka client could not be closed: {error}");
+            tracing::error!(
+                event = "kafka_client_not_closed",
+                "Kafka client could not be closed: {error}"
+            );
         }
     }
 

@@ -168,7 +168,10 @@ async fn acknowledged(
             report = writer.report() => report,
             () = &mut stalled, if must && !warned => {
                 warned = true;
-                tracing::warn!("Kafka does not acknowledge a record; waiting until it does");
+                tracing::warn!(
+                    event = "kafka_unacknowledged",
+                    "Kafka does not acknowledge a record; waiting until it does"
+                );
                 continue;
             }
         };
@@ -177,7 +180,10 @@ async fn acknowledged(
                 sequence, offset, ..
             } => {
                 if warned {
-                    tracing::info!("Kafka acknowledged the record");
+                    tracing::info!(
+                        event = "kafka_acknowledged",
+                        "Kafka acknowledged the record"
+                    );
                 }
                 return Ok((sequence, offset));
             }

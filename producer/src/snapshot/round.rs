@@ -90,8 +90,16 @@ impl CopyRound {
         export.release().await?;
         match &work.attempts[..] {
             [] => return Ok(()),
-            [one] => tracing::info!("copying table {} as of {lsn}", one.job.table),
-            all => tracing::info!("copying {} tables as of {lsn}", all.len()),
+            [one] => tracing::info!(
+                event = "table_read_started",
+                "copying table {} as of {lsn}",
+                one.job.table
+            ),
+            all => tracing::info!(
+                event = "table_read_started",
+                "copying {} tables as of {lsn}",
+                all.len()
+            ),
         }
         self.announce(&work, lsn, &offsets).await?;
 
@@ -149,6 +157,7 @@ impl CopyRound {
                 sessions.push(export.import(&self.context.publisher).await?);
             }
             tracing::info!(
+                event = "copy_sessions_limited",
                 "the publisher accepted {} of {count} sessions",
                 sessions.len()
             );

@@ -53,8 +53,14 @@ pub(super) async fn run(context: Arc<CopierContext>) {
         if last_error.replace(message.clone()).as_ref() != Some(message) {
             let hint = hint.as_deref().unwrap_or_default();
             match error.is_temporary || *kind == StopKind::TopicMissing {
-                true => tracing::info!("table copies are paused: {message}"),
-                false => tracing::warn!("table copies are paused: {message}. {hint}"),
+                true => tracing::info!(
+                    event = "table_copies_paused",
+                    "table copies are paused: {message}"
+                ),
+                false => tracing::warn!(
+                    event = "table_copies_paused",
+                    "table copies are paused: {message}. {hint}"
+                ),
             }
         }
         sleep(pause_after(&error)).await;
@@ -250,7 +256,10 @@ impl CopyService {
         } = error;
         let message = &failure.message;
         if is_temporary && request.failures < REPORT_FROM_ATTEMPT {
-            tracing::info!("restarting the copy of table {table}: {message}");
+            tracing::info!(
+                event = "table_read_restarted",
+                "restarting the copy of table {table}: {message}"
+            );
             return;
         }
         let entry = self.control.ledger().get(id, &table);
@@ -262,8 +271,14 @@ impl CopyService {
             .as_deref()
             .unwrap_or("The copy will be retried.");
         match failure.kind {
-            FailureKind::NotPublished => tracing::info!("{message}, so it is not copied"),
-            _ => tracing::warn!("could not copy table {table}: {message}. {hint}"),
+            FailureKind::NotPublished => tracing::info!(
+                event = "table_read_canceled",
+                "{message}, so it is not copied"
+            ),
+            _ => tracing::warn!(
+                event = "table_read_failed",
+                "could not copy table {table}: {message}. {hint}"
+            ),
         }
         let fail = Message::Fail {
             request: id,
@@ -295,6 +310,7 @@ impl CopyService {
             let is_lasting = !error.is_temporary && error.stop.kind != StopKind::TopicMissing;
             if is_lasting && !std::mem::replace(&mut self.has_trim_failed, true) {
                 tracing::warn!(
+                    event = "chunks_not_deleted",
                     "could not delete used chunks, so they stay until they expire: {}. The \
                      producer needs DELETE on the snapshot topic.",
                     error.stop.message

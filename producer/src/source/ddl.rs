@@ -129,6 +129,7 @@ pub(crate) async fn read_key(
             .is_some_and(|one| !one.is_enabled)
         {
             tracing::warn!(
+                event = "capture_disabled",
                 hint = "Run `walbraid setup` to enable them, and then `walbraid schema diff`.",
                 "the event triggers of the DDL capture are disabled; schema changes are missed"
             );

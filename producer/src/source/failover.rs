@@ -89,7 +89,11 @@ pub(crate) async fn log_warnings(publisher: &Publisher) -> Result<(), Error> {
     let sql = connect::sql(publisher).await?;
     for warning in failover_findings(&sql, publisher).await? {
         let (message, _, hint) = warning.parts();
-        tracing::warn!("{message}. {}", hint.unwrap_or_default());
+        tracing::warn!(
+            event = "failover_at_risk",
+            "{message}. {}",
+            hint.unwrap_or_default()
+        );
     }
     sql.close().await
 }

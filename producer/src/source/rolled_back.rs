@@ -47,6 +47,7 @@ async fn connected(settings: &Publisher) -> Result<Sql, Error> {
             Err(error) if error.sqlstate() == Some(SqlState::TOO_MANY_CONNECTIONS) => {
                 if !told {
                     tracing::warn!(
+                        event = "savepoint_check_delayed",
                         "waiting for a connection to the publisher, to check which savepoints \
                          of a transaction were rolled back: {error}"
                     );

@@ -42,6 +42,7 @@ pub(crate) async fn until_free(
         }
         metrics.set_state(ProducerState::Standby);
         tracing::info!(
+            event = "producer_standby",
             pid = holder.pid,
             "this producer stands by: another producer holds slot \"{name}\""
         );
@@ -49,6 +50,9 @@ pub(crate) async fn until_free(
     while holder().await.map_err(failed)?.is_some() {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    tracing::info!("slot \"{name}\" is free; this producer takes over");
+    tracing::info!(
+        event = "producer_taking_over",
+        "slot \"{name}\" is free; this producer takes over"
+    );
     sql.close().await.map_err(failed)
 }

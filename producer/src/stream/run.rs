@@ -516,6 +516,7 @@ impl<'a> ReplicationLoop<'a> {
         self.watcher.relation(relation.oid, name);
         if self.names.is_taken_over(relation) && !self.ddl.is_on() {
             tracing::warn!(
+                event = "table_replaced",
                 "table {} was replaced on the publisher (dropped and recreated, or renamed); \
                  the subscriber's table keeps the rows of both",
                 relation.qualified_name()
@@ -573,7 +574,10 @@ impl<'a> ReplicationLoop<'a> {
         match tokio::time::timeout(limit, self.lane.wind_down(dead_end)).await {
             Ok(ended) => ended?,
             Err(_) => {
-                tracing::info!("ended with records that Kafka did not acknowledge in time");
+                tracing::info!(
+                    event = "shutdown_unacknowledged",
+                    "ended with records that Kafka did not acknowledge in time"
+                );
             }
         }
         self.feedback.tell(self.received);

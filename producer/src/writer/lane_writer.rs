@@ -525,7 +525,10 @@ impl ClaimedLanes {
         self.stall.question.put_off();
         self.stall.trouble = None;
         if std::mem::take(&mut self.stall.warned) {
-            tracing::info!("Kafka acknowledges records again");
+            tracing::info!(
+                event = "kafka_acknowledged",
+                "Kafka acknowledges records again"
+            );
             self.metrics.set_state(ProducerState::Streaming);
         }
     }
@@ -553,6 +556,7 @@ impl ClaimedLanes {
             // Of a broker that refuses a record for want of copies in sync the client says nothing.
             .unwrap_or("no error was reported, perhaps too few replicas are in sync");
         tracing::warn!(
+            event = "kafka_unacknowledged",
             "Kafka does not acknowledge records ({trouble}); {} are pending, trying until it does",
             self.pending()
         );

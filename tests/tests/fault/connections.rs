@@ -4,6 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use walbraid_tests::bed::Bed;
 use walbraid_tests::gateway::Gateway;
+use walbraid_tests::log::event;
 use walbraid_tests::trouble::{CARRYING, CATALOGUE, LANE, SLOT_IN_USE, TARGET};
 use walbraid_tests::wait::{PATIENCE, until};
 
@@ -111,7 +112,7 @@ async fn running_processes_retry_a_refused_login_and_reread_the_password() {
     pipeline
         .consumer()
         .expect_in_log(refused)
-        .expect_in_log("could not query lock waits");
+        .expect_in_log(event("lock_query_failed"));
     bed.both(&format!("ALTER ROLE {role} PASSWORD 'second-secret'"))
         .await;
     bed.both(&format!(

@@ -4,13 +4,13 @@ use serde_json::json;
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;
 use walbraid_tests::front::Front;
+use walbraid_tests::log::event;
 use walbraid_tests::process::run;
 use walbraid_tests::registry::set_compatibility;
 use walbraid_tests::service::Service;
 use walbraid_tests::trouble::{CARRYING, SCHEMA};
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY)";
-const RECOVERED: &str = "using its copy in the topic";
 
 async fn hosted() -> (Bed, Service, Config) {
     let bed = Bed::new().await.unwatched("the tests count subjects");
@@ -30,7 +30,7 @@ fn start_producer(pipeline: &mut Pipeline) {
     pipeline.start_producer();
     pipeline
         .producer()
-        .expect_in_log("could not be set to NONE");
+        .expect_in_log(event("compatibility_not_set"));
 }
 
 async fn start(bed: &Bed, config: &Config) -> Pipeline {
@@ -139,8 +139,8 @@ async fn recovers_from_a_wipe(reuse_ids: bool) {
     pipeline
         .consumer()
         .expect(&[SCHEMA])
-        .expect_in_log(RECOVERED)
-        .wait_for_log(RECOVERED)
+        .expect_in_log(event("schema_recovered"))
+        .wait_for_log(event("schema_recovered"))
         .await;
     start_producer(&mut pipeline);
     publish(

@@ -2,6 +2,7 @@
 
 use walbraid_tests::bank;
 use walbraid_tests::bed::Bed;
+use walbraid_tests::log::event;
 use walbraid_tests::process::Process;
 use walbraid_tests::stack::{Server, Stack};
 use walbraid_tests::trouble::{ACKNOWLEDGEMENT, CARRYING, GROUP, LANE, LOG, START};
@@ -24,8 +25,10 @@ async fn kafka_killed_and_back_under_load() {
     });
     bed.stack.kill(Server::Kafka).await;
     load.await.unwrap();
-    let warning = "Kafka does not acknowledge records";
-    pipeline.producer().wait_for_log(warning).await;
+    pipeline
+        .producer()
+        .wait_for_log(event("kafka_unacknowledged"))
+        .await;
     bed.stack.start(Server::Kafka).await;
     pipeline.catch_up().await;
     bed.assert_equal().await;
@@ -51,7 +54,10 @@ async fn nothing_is_confirmed_that_kafka_has_not_acknowledged() {
     bed.stack.stop(Server::Kafka).await;
     let before = publisher.value("SELECT pg_current_wal_insert_lsn()").await;
     publisher.run("INSERT INTO t VALUES (1)").await;
-    pipeline.producer().wait_for_log("afka").await;
+    pipeline
+        .producer()
+        .wait_for_log(event("kafka_unacknowledged"))
+        .await;
     let confirmed = format!(
         "SELECT confirmed_flush_lsn <= '{before}' FROM pg_replication_slots WHERE slot_name = '{}'",
         bed.name
@@ -83,7 +89,10 @@ async fn kafka_down_when_the_processes_start() {
     pipeline.producer().expect(&[CARRYING]);
     pipeline.consumer().expect(&[START]);
     bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
-    pipeline.producer().wait_for_log("WARN").await;
+    pipeline
+        .producer()
+        .wait_for_log(event("retry_started"))
+        .await;
     bed.stack.start(Server::Kafka).await;
     pipeline.catch_up().await;
     bed.assert_equal().await;
@@ -129,7 +138,10 @@ async fn a_broker_that_takes_less_than_before_gets_smaller_records_or_a_named_st
     pipeline.producer = None;
     bed.topic.configure("max.message.bytes", "1000000").await;
     pipeline.start_producer();
-    pipeline.producer().wait_for_log("claimed lane").await;
+    pipeline
+        .producer()
+        .wait_for_log(event("lanes_claimed"))
+        .await;
     pipeline.catch_up().await;
     bed.assert_equal().await;
     pipeline.terminate().await;
@@ -147,13 +159,13 @@ async fn partitions_that_are_added_to_the_topic_are_left_alone() {
     bed.topic.grow(3).await;
     pipeline.restart_producer().await;
     pipeline.restart_consumer().await;
-    let warning = "more partitions than the stream has lanes";
-    pipeline.consumer().expect_in_log(warning);
+    pipeline.consumer().expect_in_log(event("extra_partitions"));
     // Another member makes the group give out all that there is.
     let mut other = Process::start(&pipeline.config, &["consume"]);
-    other.expect_in_log(warning);
+    other.expect_in_log(event("extra_partitions"));
     until("the others are assigned", PATIENCE, async || {
-        let told = other.count_in_log(warning) + pipeline.consumer().count_in_log(warning);
+        let told = other.count_in_log(event("extra_partitions"))
+            + pipeline.consumer().count_in_log(event("extra_partitions"));
         (told > 0).then_some(())
     })
     .await;
@@ -184,12 +196,16 @@ async fn a_member_replaced_in_an_outage_joins_anew_and_one_replaced_without_stop
     publisher.run("INSERT INTO t VALUES (1)").await;
     pipeline.catch_up().await;
     bed.stack.stop(Server::Kafka).await;
-    let trouble = "consumer group membership failed";
-    pipeline.consumer().wait_for_log(trouble).await;
+    pipeline
+        .consumer()
+        .wait_for_log(event("retry_started").with("consumer group membership"))
+        .await;
     bed.stack.start(Server::Kafka).await;
     let _other = bed.topic.join(&group, NAME).await;
-    let anew = "rejoining the consumer group";
-    pipeline.consumer().wait_for_log(anew).await;
+    pipeline
+        .consumer()
+        .wait_for_log(event("group_rejoined"))
+        .await;
     // The group may be back before it refuses the member.
     pipeline.consumer().recovers(GROUP, 1..=2).await;
     assert_eq!(pipeline.consumer().count_in_log("Timed out"), 0);

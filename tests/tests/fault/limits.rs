@@ -4,6 +4,7 @@
 //! whose servers may be stopped.
 
 use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::log::event;
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::Stack;
 use walbraid_tests::trouble::SLOT_IN_USE;
@@ -72,7 +73,10 @@ async fn a_publisher_without_logical_wal_a_free_slot_or_a_free_walsender_is_refu
     assert!(message.contains("walsender"), "{message}");
     free(taken, &publisher).await;
     pipeline.start_producer();
-    pipeline.producer().wait_for_log("claimed lane").await;
+    pipeline
+        .producer()
+        .wait_for_log(event("lanes_claimed"))
+        .await;
     pipeline.start_consumer();
     pipeline.catch_up().await;
 
@@ -86,8 +90,7 @@ async fn a_publisher_without_logical_wal_a_free_slot_or_a_free_walsender_is_refu
     pipeline
         .producer()
         .expect_in_log("exceeds \"max_wal_senders\"");
-    let waits = "is in use; waiting until its walsender exits";
-    pipeline.producer().wait_for_log(waits).await;
+    pipeline.producer().wait_for_log(event("slot_in_use")).await;
     frozen.kill().await;
     publisher.run("INSERT INTO t VALUES (2)").await;
     pipeline.catch_up().await;
@@ -208,7 +211,7 @@ async fn a_start_with_too_few_origins_goes_on_with_those_that_there_are() {
 
     leave_origins(&subscriber, 3).await;
     pipeline.start_consumer();
-    pipeline.consumer().expect_in_log("cannot add a worker");
+    pipeline.consumer().expect_in_log(event("worker_not_added"));
     pipeline.catch_up().await;
     bed.assert_equal().await;
     let workers = format!(

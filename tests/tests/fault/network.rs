@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use walbraid_tests::bank;
 use walbraid_tests::bed::Bed;
+use walbraid_tests::log::event;
 use walbraid_tests::proxy::Proxy;
 use walbraid_tests::session::with_port;
 use walbraid_tests::trouble::{CARRYING, CATALOGUE, LANE};
@@ -86,7 +87,7 @@ async fn answer_lost(workers: u32) {
     pipeline
         .consumer()
         .expect(&[LANE, CATALOGUE])
-        .expect_in_log("could not query lock waits");
+        .expect_in_log(event("lock_query_failed"));
     pipeline.catch_up().await;
     subscriber.run("SELECT pg_advisory_lock(7)").await;
     let publisher = bed.publisher().await;
@@ -110,8 +111,10 @@ async fn answer_lost(workers: u32) {
     })
     .await;
     proxy.cut();
-    let lost = "applying the lane failed";
-    pipeline.consumer().wait_for_log(lost).await;
+    pipeline
+        .consumer()
+        .wait_for_log(event("retry_started").with("applying the lane"))
+        .await;
     proxy.pass(Duration::ZERO);
     pipeline.catch_up().await;
     bed.assert_equal().await;

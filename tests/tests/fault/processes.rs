@@ -6,6 +6,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use walbraid_tests::bank;
 use walbraid_tests::bed::Bed;
+use walbraid_tests::log::event;
 use walbraid_tests::process::Process;
 use walbraid_tests::trouble::{LANE, SLOT_IN_USE};
 use walbraid_tests::wait::moment;
@@ -110,7 +111,7 @@ async fn a_second_producer_does_no_harm() {
         let url = bed.publisher_url.clone();
         async move { bank::load(&url, 1, 2, 200).await }
     });
-    second.wait_for_log("slot").await;
+    second.wait_for_log(event("slot_in_use")).await;
     pipeline.producer.take().unwrap().kill().await;
     load.await.unwrap();
     if !second.is_running() {

@@ -2,6 +2,7 @@
 
 use walbraid_tests::bank;
 use walbraid_tests::bed::{Bed, PUBLICATION};
+use walbraid_tests::log::event;
 use walbraid_tests::stack::{Server, Stack};
 use walbraid_tests::trouble::{CARRYING, SLOT_IN_USE};
 use walbraid_tests::wait::{PATIENCE, until};
@@ -39,8 +40,10 @@ async fn a_publisher_that_is_a_stand_by_is_waited_for_until_it_is_promoted() {
     bed.stack.start(Server::Publisher).await;
     pipeline.start_producer();
     pipeline.producer().expect(&[CARRYING]);
-    let waits = "publisher is a standby; trying again";
-    pipeline.producer().wait_for_log(waits).await;
+    pipeline
+        .producer()
+        .wait_for_log(event("retry_started").with("standby"))
+        .await;
     for command in ["check", "setup", "teardown"] {
         let refused = pipeline.run(&[command]).await.expect(10);
         let said = refused.stdout + &refused.stderr;
@@ -238,7 +241,10 @@ async fn a_publication_that_is_renamed_goes_on_under_its_new_name() {
     // No update that the walsender hears tells of the newest row.
     config.set("producer", "status_interval_ms", 60_000);
     let mut pipeline = bed.pipeline_with(&config).await;
-    pipeline.producer().wait_for_log("claimed lane").await;
+    pipeline
+        .producer()
+        .wait_for_log(event("lanes_claimed"))
+        .await;
     let publisher = bed.publisher().await;
     for id in 0..20 {
         publisher.run(&format!("INSERT INTO t VALUES ({id})")).await;
@@ -280,7 +286,10 @@ async fn a_publication_that_is_newer_than_the_wal_that_is_read_is_added_once_tha
 
     pipeline.config = former;
     pipeline.start_producer();
-    pipeline.producer().wait_for_log("claimed lane").await;
+    pipeline
+        .producer()
+        .wait_for_log(event("lanes_claimed"))
+        .await;
     pipeline.catch_up().await;
     pipeline.producer.take().unwrap().terminate().await;
     pipeline.config = both;

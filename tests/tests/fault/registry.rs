@@ -2,6 +2,7 @@
 
 use walbraid_tests::bed::Bed;
 use walbraid_tests::front::Front;
+use walbraid_tests::log::event;
 use walbraid_tests::process::run;
 use walbraid_tests::registry::set_compatibility;
 use walbraid_tests::stack::{Server, Stack};
@@ -22,7 +23,10 @@ async fn a_new_table_waits_for_the_registry() {
     pipeline.producer().expect(&[CARRYING]);
     bed.stack.kill(Server::Registry).await;
     publisher.run("INSERT INTO b VALUES (1)").await;
-    pipeline.producer().wait_for_log("egistry").await;
+    pipeline
+        .producer()
+        .wait_for_log(event("retry_started").with("egistry"))
+        .await;
     publisher.run("INSERT INTO a VALUES (2)").await;
     bed.stack.start(Server::Registry).await;
     pipeline.catch_up().await;
@@ -44,7 +48,10 @@ async fn a_consumer_that_knows_no_schema_waits_for_the_registry() {
     pipeline.restart_consumer().await;
     pipeline.consumer().expect(&[SCHEMA]);
     publisher.run("INSERT INTO a VALUES (3)").await;
-    pipeline.consumer().wait_for_log("egistry").await;
+    pipeline
+        .consumer()
+        .wait_for_log(event("retry_started").with("egistry"))
+        .await;
     bed.stack.start(Server::Registry).await;
     pipeline.catch_up().await;
     bed.assert_equal().await;
@@ -162,7 +169,7 @@ async fn a_schema_that_the_registry_refuses_stops_by_its_subject_and_goes_on_whe
     // Said once for each subject, when it is made.
     pipeline
         .producer()
-        .expect_in_log("could not be set to NONE");
+        .expect_in_log(event("compatibility_not_set"));
     let publisher = bed.publisher().await;
     publisher.run("INSERT INTO t VALUES (1, 1)").await;
     pipeline.catch_up().await;
@@ -184,8 +191,8 @@ async fn a_schema_that_the_registry_refuses_stops_by_its_subject_and_goes_on_whe
     pipeline.start_producer();
     pipeline
         .producer()
-        .expect_in_log("could not be set to NONE")
-        .wait_for_log("claimed lane")
+        .expect_in_log(event("compatibility_not_set"))
+        .wait_for_log(event("lanes_claimed"))
         .await;
     pipeline.catch_up().await;
 
@@ -198,7 +205,10 @@ async fn a_schema_that_the_registry_refuses_stops_by_its_subject_and_goes_on_whe
     }
     registry.pass();
     pipeline.start_producer();
-    pipeline.producer().wait_for_log("claimed lane").await;
+    pipeline
+        .producer()
+        .wait_for_log(event("lanes_claimed"))
+        .await;
     pipeline.catch_up().await;
     bed.assert_equal().await;
     pipeline.terminate().await;

@@ -38,7 +38,7 @@ mod long {
             let mut pipeline = bed.pipeline_with(&config).await;
             pipeline.catch_up().await;
             let producer = pipeline.producer();
-            producer.expect(&[CARRYING]).expect_in_log("trying again");
+            producer.expect(&[CARRYING]);
             let load = [(); 2].map(|()| tokio::spawn(write_until_error(bed.publisher_url.clone())));
             let subscriber = bed.subscriber().await;
             until("the load has arrived", 5 * PATIENCE, async || {

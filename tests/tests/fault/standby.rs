@@ -1,6 +1,7 @@
 //! Standby processes, and slots that the publisher's standbys can take over.
 
 use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::log::event;
 use walbraid_tests::process::Process;
 use walbraid_tests::trouble::SLOT_IN_USE;
 
@@ -25,7 +26,7 @@ async fn a_standby_consumer_takes_over_without_waiting_for_the_session_timeout()
     let mut pipeline = bed.pipeline_with(&config).await;
     replicate_a_row(&bed, &pipeline).await;
     let standby = Process::start(&pipeline.config, &["consume"]);
-    standby.wait_for_log("this consumer").await;
+    standby.wait_for_log(event("consumer_standby")).await;
     pipeline
         .consumer
         .replace(standby)
@@ -51,7 +52,7 @@ async fn a_second_producer_stands_by_and_takes_over() {
     for crashes in [false, true] {
         let mut standby = Process::start(&pipeline.config, &["produce"]);
         standby.expect(&[SLOT_IN_USE]);
-        standby.wait_for_log("this producer stands by").await;
+        standby.wait_for_log(event("producer_standby")).await;
         replicate_a_row(&bed, &pipeline).await;
         let active = pipeline.producer.replace(standby).unwrap();
         match crashes {
@@ -84,8 +85,8 @@ async fn failover_set_after_setup_is_reported_and_then_enabled() {
             pipeline.start_producer();
             pipeline
                 .producer()
-                .expect_in_log(UNPROTECTED)
-                .wait_for_log(UNPROTECTED)
+                .expect_in_log(event("failover_at_risk").with(UNPROTECTED))
+                .wait_for_log(event("failover_at_risk").with(UNPROTECTED))
                 .await;
         }
         let enabled =

@@ -1,6 +1,7 @@
 //! Definite failures: one message in PostgreSQL's form, an exit code of their own, nothing lost.
 
 use walbraid_tests::bed::Bed;
+use walbraid_tests::log::event;
 use walbraid_tests::process::{Process, run};
 use walbraid_tests::wait::{PATIENCE, until};
 
@@ -83,7 +84,7 @@ async fn a_table_or_column_that_is_missing_stops_and_goes_on_when_it_is_there() 
     assert!(message.contains("add the columns"), "{message}");
     subscriber.run("ALTER TABLE t ADD v int").await;
     pipeline.start_consumer();
-    pipeline.consumer().wait_for_log("lane taken").await;
+    pipeline.consumer().wait_for_log(event("lane_taken")).await;
     pipeline.catch_up().await;
     bed.assert_equal().await;
     pipeline.terminate().await;
@@ -117,7 +118,9 @@ async fn what_was_renamed_on_the_publisher_is_to_be_renamed_and_not_made() {
         ),
     ] {
         // A table is marked until the subscriber has repeated the DDL.
-        pipeline.consumer().expect_in_log("is out of sync");
+        pipeline
+            .consumer()
+            .expect_in_log(event("table_out_of_sync"));
         publisher.run(rename).await;
         publisher
             .run(&format!(
@@ -128,7 +131,9 @@ async fn what_was_renamed_on_the_publisher_is_to_be_renamed_and_not_made() {
         assert!(message.contains(hint), "{message}");
         bed.subscriber().await.run(rename).await;
         pipeline.start_consumer();
-        pipeline.consumer().expect_in_log("is out of sync");
+        pipeline
+            .consumer()
+            .expect_in_log(event("table_out_of_sync"));
         pipeline.catch_up().await;
         bed.assert_equal().await;
     }
@@ -172,7 +177,9 @@ async fn a_row_that_is_missing_is_logged_and_skipped_or_stops() {
     pipeline.consumer.take().unwrap().terminate().await;
     pipeline.config = config;
     pipeline.start_consumer();
-    pipeline.consumer().expect_in_log("is out of sync");
+    pipeline
+        .consumer()
+        .expect_in_log(event("table_out_of_sync"));
     publisher
         .run("BEGIN; UPDATE t SET v = 9 WHERE id = 1; UPDATE t SET v = 9 WHERE id = 2; COMMIT")
         .await;
@@ -184,8 +191,10 @@ async fn a_row_that_is_missing_is_logged_and_skipped_or_stops() {
     assert_eq!(subscriber.value("SELECT v FROM t WHERE id = 1").await, "0");
     subscriber.run("INSERT INTO t VALUES (2, 0)").await;
     pipeline.start_consumer();
-    pipeline.consumer().expect_in_log("is out of sync");
-    pipeline.consumer().wait_for_log("lane taken").await;
+    pipeline
+        .consumer()
+        .expect_in_log(event("table_out_of_sync"));
+    pipeline.consumer().wait_for_log(event("lane_taken")).await;
     pipeline.catch_up().await;
     bed.assert_equal().await;
     pipeline.terminate().await;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use walbraid_tests::bank;
 use walbraid_tests::bed::Bed;
 use walbraid_tests::disk::FullDisk;
+use walbraid_tests::log::event;
 use walbraid_tests::process::Process;
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::{Server, Stack};
@@ -50,9 +51,9 @@ async fn a_crash_that_takes_back_commits_leaves_neither_hole_nor_double() {
         pipeline
             .consumer()
             .expect(&[LANE, CATALOGUE])
-            .expect_in_log("could not query lock waits");
+            .expect_in_log(event("lock_query_failed"));
         for number in 1..=CRASHES / 2 {
-            pipeline.consumer().wait_for_log("lane taken").await;
+            pipeline.consumer().wait_for_log(event("lane_taken")).await;
             let there = crash(&bed, None).await;
             let position = taken_at(pipeline.consumer(), 1 + number).await;
             taken_back += usize::from(is_before(&bed, &position, &there).await);
@@ -72,7 +73,7 @@ async fn a_crash_that_takes_back_commits_leaves_neither_hole_nor_double() {
         pipeline
             .consumer()
             .expect(&[LANE, CATALOGUE])
-            .expect_in_log("could not query lock waits");
+            .expect_in_log(event("lock_query_failed"));
         let position = taken_at(pipeline.consumer(), 1).await;
         taken_back += usize::from(is_before(&bed, &position, &there).await);
     }
@@ -123,8 +124,8 @@ async fn taken_at(consumer: &Process, times: usize) -> String {
     let what = format!("the lane is taken {times} times");
     until(&what, PATIENCE, async || {
         let log = consumer.log();
-        let taken = log.iter().rev().find(|line| line.contains("lane taken"));
-        let line = taken.filter(|_| consumer.count_in_log("lane taken") >= times)?;
+        let taken = Vec::from_iter(log.iter().filter(|line| event("lane_taken").matches(line)));
+        let line = taken.last().filter(|_| taken.len() >= times)?;
         Some(line.split_once("position=")?.1.to_owned())
     })
     .await
@@ -140,7 +141,7 @@ async fn our_sessions_ended_again_and_again() {
     pipeline
         .consumer()
         .expect(&[LANE, CATALOGUE])
-        .expect_in_log("could not query lock waits");
+        .expect_in_log(event("lock_query_failed"));
     bank::open(&bed.publisher().await).await;
     pipeline.catch_up().await;
     let load = tokio::spawn({
@@ -188,8 +189,10 @@ async fn a_row_locked_by_somebody_else_is_waited_for() {
         .run("BEGIN; SELECT FROM t WHERE id = 1 FOR UPDATE")
         .await;
     publisher.run("UPDATE t SET v = 1").await;
-    let again = "retrying a target transaction";
-    pipeline.consumer().wait_for_log(again).await;
+    pipeline
+        .consumer()
+        .wait_for_log(event("apply_retry_started"))
+        .await;
     holder.run("COMMIT").await;
     pipeline.catch_up().await;
     bed.assert_equal().await;

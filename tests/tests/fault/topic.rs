@@ -4,6 +4,7 @@ use rdkafka::message::{Header, OwnedHeaders, OwnedMessage};
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::{ClientConfig, Message};
 use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::log::event;
 use walbraid_tests::topic::Topic;
 use walbraid_tests::wait::PATIENCE;
 
@@ -180,7 +181,7 @@ async fn a_topic_that_expired_after_it_was_read_needs_no_new_copy() {
     expire(&bed).await;
     insert(&bed).await;
     pipeline.start_consumer();
-    pipeline.consumer().wait_for_log("lane taken").await;
+    pipeline.consumer().wait_for_log(event("lane_taken")).await;
     pipeline.run(&["check"]).await.expect(0);
     pipeline.start_producer();
     assert_replicates(&bed, &mut pipeline).await;

@@ -3,6 +3,7 @@
 
 use walbraid_tests::bed::Bed;
 use walbraid_tests::config::Config;
+use walbraid_tests::log::event;
 use walbraid_tests::stack::{Server, Stack};
 use walbraid_tests::wait::{PATIENCE, until};
 
@@ -51,7 +52,9 @@ async fn every_command_works_and_check_says_what_is_disabled() {
     let (role, mut config) = owner(&bed).await;
     config.set("consumer", "workers", 3);
     let mut pipeline = bed.pipeline_with(&config).await;
-    pipeline.consumer().expect_in_log(WARNING);
+    pipeline
+        .consumer()
+        .expect_in_log(event("origins_not_permitted"));
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     for id in 0..50 {
         publisher.run(&format!("INSERT INTO t VALUES ({id})")).await;
@@ -59,7 +62,12 @@ async fn every_command_works_and_check_says_what_is_disabled() {
     pipeline.catch_up().await;
     bed.assert_equal().await;
     assert!(!has_origins(&bed).await);
-    assert_eq!(pipeline.consumer().count_in_log(WARNING), 1);
+    assert_eq!(
+        pipeline
+            .consumer()
+            .count_in_log(event("origins_not_permitted")),
+        1
+    );
     pipeline.run(&["status"]).await.expect(0);
     let report = pipeline.run(&["check"]).await.expect(0).stdout;
     for text in [WARNING, "two-way", "GRANT EXECUTE ON FUNCTION"] {
@@ -78,7 +86,7 @@ async fn every_command_works_and_check_says_what_is_disabled() {
     let (grant, _) = grant.split_once(';').unwrap();
     subscriber.run(&format!("GRANT EXECUTE{grant}")).await;
     pipeline.start_consumer();
-    pipeline.consumer().wait_for_log("lane taken").await;
+    pipeline.consumer().wait_for_log(event("lane_taken")).await;
     pipeline.reason_of("running").await;
     pipeline.catch_up().await;
     bed.assert_equal().await;
@@ -130,7 +138,9 @@ async fn what_is_reported_as_flushed_survives_a_crash() {
     }
     subscriber.run("SELECT pg_reload_conf()").await;
     let mut pipeline = bed.pipeline_with(&config).await;
-    pipeline.consumer().expect_in_log(WARNING);
+    pipeline
+        .consumer()
+        .expect_in_log(event("origins_not_permitted"));
     bed.publisher().await.run("INSERT INTO t VALUES (1)").await;
     let is_flushed = "SELECT EXISTS (SELECT FROM t, walbraid.lanes
         WHERE flushed_lsn >= (SELECT max(end_lsn) FROM walbraid.progress))";

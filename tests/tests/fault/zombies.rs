@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 
 use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
 use walbraid_tests::config::Config;
+use walbraid_tests::log::event;
 use walbraid_tests::oracle;
 use walbraid_tests::process::Process;
 use walbraid_tests::session::Session;
@@ -106,7 +107,7 @@ async fn freeze(bed: &Bed, pipeline: &mut Pipeline, workers: usize) -> Frozen {
 impl Frozen {
     /// Lets it go on beside a new owner: it ends with its code, and no row is of its making.
     async fn wakes_up_and_does_no_harm(mut self, publisher: &Session, pipeline: &mut Pipeline) {
-        pipeline.consumer().wait_for_log("lane taken").await;
+        pipeline.consumer().wait_for_log(event("lane_taken")).await;
         self.holder.run("COMMIT").await;
         write(publisher, 20..40).await;
         pipeline.catch_up().await;

@@ -2,6 +2,7 @@
 //! pipeline, so that each costs little.
 
 use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::log::event;
 
 /// What is made on each side, and what is done then.
 pub(crate) struct Case {
@@ -86,7 +87,9 @@ pub(crate) async fn check_every_writer(bed: &Bed, cases: &'static [Case]) {
         WHERE relnamespace = 'public'::regnamespace AND relkind = 'r'); END $$";
     make(bed, cases).await;
     let mut pipeline = bed.pipeline().await;
-    pipeline.consumer().expect_in_log("out of sync");
+    pipeline
+        .consumer()
+        .expect_in_log(event("table_out_of_sync"));
     work(bed, &pipeline, cases).await;
     let subscriber = bed.subscriber().await;
     for writer in [["verify", "--repair"], ["resync", "--all"]] {

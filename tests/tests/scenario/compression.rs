@@ -2,6 +2,7 @@
 
 mod long {
     use walbraid_tests::bed::Bed;
+    use walbraid_tests::log::event;
     use walbraid_tests::process::peak_resident_bytes;
     use walbraid_tests::proxy::Proxy;
 
@@ -34,7 +35,6 @@ mod long {
 
     /// Random values, then 320 MB of repetitive ones, then random ones again.
     async fn read_at_a_distance(partitions: u32) {
-        const WIDENED: &str = "fetching more at a time";
         let bed = Bed::new().await;
         bed.both("CREATE TABLE t (id serial PRIMARY KEY, v text)")
             .await;
@@ -67,7 +67,7 @@ mod long {
         pipeline.start_consumer();
         pipeline.run(&["wait", "--timeout", "300"]).await.expect(0);
 
-        assert!(pipeline.consumer().count_in_log(WIDENED) >= 2);
+        assert!(pipeline.consumer().count_in_log(event("fetch_widened")) >= 2);
         let bytes = peak_resident_bytes(pipeline.consumer().pid()).unwrap();
         assert!(bytes < 200_000 * 1024, "the consumer used {bytes} bytes");
         let digest = "SELECT md5(string_agg(id || md5(v), '' ORDER BY id)) FROM t";

@@ -17,6 +17,7 @@ use std::net::{TcpListener, TcpStream};
 
 use serde_json::{Value, json};
 use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::log::event;
 use walbraid_tests::session::Session;
 use walbraid_tests::wait::{PATIENCE, until};
 
@@ -60,7 +61,9 @@ async fn skip_error(pipeline: &mut Pipeline, code: i32, expected: &str) -> Strin
     assert!(refusal.contains(lsn), "{refusal}");
     pipeline.run(&["skip", "--lsn", lsn]).await.expect(0);
     pipeline.start_consumer();
-    pipeline.consumer().expect_in_log("is out of sync");
+    pipeline
+        .consumer()
+        .expect_in_log(event("table_out_of_sync"));
     lsn.to_owned()
 }
 
@@ -77,7 +80,7 @@ async fn a_duplicate_key_stops_the_stream_until_it_is_skipped() {
     pipeline
         .consumer()
         .expect_in_log("_missing")
-        .expect_in_log("did not find row");
+        .expect_in_log(event("row_missing"));
     publisher
         .run("UPDATE t SET v = 'secret'; DELETE FROM t")
         .await;

@@ -4,6 +4,7 @@ mod client;
 
 use serde_json::json;
 use walbraid_tests::bed::Bed;
+use walbraid_tests::log::event;
 
 use self::client::Client;
 
@@ -225,7 +226,10 @@ mod long {
             )
             .await;
         pipeline.start_producer();
-        pipeline.producer().wait_for_log("claimed").await;
+        pipeline
+            .producer()
+            .wait_for_log(event("lanes_claimed"))
+            .await;
         for kind in ["statement", "transaction", "idle_in_transaction_session"] {
             publisher
                 .run(&format!(
@@ -272,7 +276,9 @@ mod long {
         let (client, tables) = (Client::new(&bed).await, ["denied", "policed", "by_column"]);
         client.send("request", &tables).await;
         pipeline.start_producer();
-        pipeline.producer().expect_in_log("could not copy table");
+        pipeline
+            .producer()
+            .expect_in_log(event("table_read_failed"));
         for refused in client
             .histories(&tables[..2], |one| one.failure["kind"] == "denied")
             .await

@@ -1,6 +1,7 @@
 //! `setup --copy`: the rows that are there before a stream begins.
 
 use walbraid_tests::bed::{Bed, PUBLICATION};
+use walbraid_tests::log::event;
 use walbraid_tests::process::{Process, run, signal_process};
 use walbraid_tests::wait::{PATIENCE, until};
 
@@ -100,7 +101,7 @@ async fn a_copy_that_is_cut_off_does_not_pass_for_a_whole_one() {
     let mut setup = Process::start(&pipeline.config, &["setup", "--copy", "sleep 300; true"]);
     setup.wait_for_log("copying the rows").await;
     signal_process(setup.pid(), "TERM");
-    setup.expect_in_log("waiting for the --copy command");
+    setup.expect_in_log(event("copy_command_awaited"));
     assert!(setup.stops(2).await.contains("interrupted"));
     assert_eq!(publisher.value(SLOTS).await, "0");
 
@@ -109,8 +110,8 @@ async fn a_copy_that_is_cut_off_does_not_pass_for_a_whole_one() {
     let mut setup = Process::start(&pipeline.config, &["setup", "--copy", deaf]);
     setup.wait_for_log("deaf").await;
     signal_process(setup.pid(), "TERM");
-    setup.wait_for_log("waiting for the --copy command").await;
-    setup.expect_in_log("waiting for the --copy command");
+    setup.wait_for_log(event("copy_command_awaited")).await;
+    setup.expect_in_log(event("copy_command_awaited"));
     signal_process(setup.pid(), "TERM");
     assert!(setup.stops(2).await.contains("interrupted"));
     assert_eq!(publisher.value(SLOTS).await, "0");

@@ -3,6 +3,7 @@
 pub(crate) mod long {
     use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::clients::Client;
+    use walbraid_tests::log::event;
     use walbraid_tests::process::{Outcome, run_under};
     use walbraid_tests::stack::Stack;
 
@@ -92,8 +93,10 @@ pub(crate) mod long {
             assert!(again.contains("already set up"), "{again}");
             pipeline.start_producer();
             pipeline.start_consumer();
-            pipeline.producer().expect_in_log("no replica identity");
-            pipeline.consumer().expect_in_log("no usable index");
+            pipeline
+                .producer()
+                .expect_in_log(event("no_replica_identity"));
+            pipeline.consumer().expect_in_log(event("no_usable_index"));
             pipeline.catch_up().await;
             bed.assert_equal().await;
             assert_same_definitions(&bed).await;
@@ -110,8 +113,8 @@ pub(crate) mod long {
             pipeline.start_consumer();
             pipeline
                 .consumer()
-                .expect_in_log("out of sync")
-                .expect_in_log("no usable index");
+                .expect_in_log(event("table_out_of_sync"))
+                .expect_in_log(event("no_usable_index"));
             pipeline.catch_up().await;
             bed.assert_equal().await;
             assert_same_definitions(&bed).await;
@@ -231,7 +234,9 @@ pub(crate) mod long {
             .await;
         pipeline.start_producer();
         pipeline.start_consumer();
-        pipeline.producer().expect_in_log("no replica identity");
+        pipeline
+            .producer()
+            .expect_in_log(event("no_replica_identity"));
         pipeline.catch_up().await;
         assert_same_definitions(&bed).await;
     }

@@ -8,6 +8,7 @@ mod trust;
 
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;
+use walbraid_tests::log::event;
 use walbraid_tests::session::Session;
 
 const SUBSCRIBER_SHAPE: i32 = 26;
@@ -149,7 +150,9 @@ mod long {
         let bed = Bed::new().await;
         bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
-        pipeline.consumer().expect_in_log("is out of sync");
+        pipeline
+            .consumer()
+            .expect_in_log(event("table_out_of_sync"));
         pipeline.catch_up().await;
         let script = "ALTER EVENT TRIGGER walbraid_ddl_drop DISABLE
             DROP TABLE t
@@ -158,7 +161,7 @@ mod long {
         migrate(&bed.publisher().await, script).await;
         pipeline
             .consumer()
-            .wait_for_log("table public.t is out of sync")
+            .wait_for_log(event("table_out_of_sync").with("table public.t "))
             .await;
         pipeline
             .consumer()

@@ -14,6 +14,7 @@ mod long {
     use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
     use walbraid_tests::config::Config;
     use walbraid_tests::connect::{ConnectWorker, ConnectorConfig};
+    use walbraid_tests::log::event;
     use walbraid_tests::oracle;
     use walbraid_tests::process::Process;
     use walbraid_tests::wait::until;
@@ -138,7 +139,7 @@ mod long {
             config.set("export", key, value);
         }
         let (pipeline, mut process) = start_export(&bed, &config).await;
-        process.expect_in_log("published tables have no replica identity");
+        process.expect_in_log(event("no_replica_identity"));
 
         for line in include_str!("debezium/changes.sql").lines() {
             publisher.run(line).await;

@@ -3,6 +3,7 @@
 use serde_json::Value;
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;
+use walbraid_tests::log::event;
 use walbraid_tests::process::run;
 use walbraid_tests::session::Session;
 use walbraid_tests::wait::{PATIENCE, until};
@@ -140,7 +141,10 @@ mod long {
         let lsn = publisher.value("SELECT pg_current_wal_lsn()").await;
         bed.until_confirmed(&lsn).await;
         pipeline.restart_producer().await;
-        pipeline.producer().wait_for_log("recovered the keys").await;
+        pipeline
+            .producer()
+            .wait_for_log(event("routing_keys_recovered"))
+            .await;
     }
 
     #[tokio::test]

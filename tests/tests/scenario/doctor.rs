@@ -6,6 +6,7 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use walbraid_tests::bed::Bed;
+use walbraid_tests::log::event;
 use walbraid_tests::process::{Outcome, run};
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::Stack;
@@ -84,10 +85,12 @@ async fn the_consumer_and_doctor_name_the_transaction_that_hides_an_index() {
         "indcheckxmin",
         &["t_pkey", "broken HOT chains", &xid, &fix],
     );
-    let consumer = pipeline.consumer().expect_in_log("indcheckxmin");
-    consumer.wait_for_log(&xid).await;
+    let consumer = pipeline.consumer().expect_in_log(event("index_unusable"));
+    consumer
+        .wait_for_log(event("index_unusable").with(&xid))
+        .await;
     assert_eq!(
-        consumer.count_in_log("index public.t_pkey has indcheckxmin"),
+        consumer.count_in_log(event("index_unusable").with("public.t_pkey")),
         1
     );
     pipeline.terminate().await;

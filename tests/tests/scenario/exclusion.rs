@@ -1,6 +1,7 @@
 //! Published tables that are not applied: `consumer.exclude_tables`, and work tables.
 
 use walbraid_tests::bed::Bed;
+use walbraid_tests::log::event;
 
 #[tokio::test]
 async fn work_tables_are_skipped_unless_the_subscriber_has_them() {
@@ -11,9 +12,7 @@ async fn work_tables_are_skipped_unless_the_subscriber_has_them() {
     )
     .await;
     let mut pipeline = bed.pipeline().await;
-    pipeline
-        .consumer()
-        .expect_in_log("the work table of a maintenance tool");
+    pipeline.consumer().expect_in_log(event("table_skipped"));
     pipeline.catch_up().await;
     let publisher = bed.publisher().await;
     for step in [
@@ -38,7 +37,7 @@ async fn work_tables_are_skipped_unless_the_subscriber_has_them() {
         .await;
     pipeline.catch_up().await;
     bed.assert_equal().await;
-    assert_eq!(pipeline.consumer().count_in_log("skipping table"), 3);
+    assert_eq!(pipeline.consumer().count_in_log(event("table_skipped")), 3);
 
     pipeline.consumer().expect_in_log("log_book");
     publisher

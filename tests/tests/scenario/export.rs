@@ -10,6 +10,7 @@ use serde_json::Value;
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::committed::CommittedReader;
 use walbraid_tests::config::Config;
+use walbraid_tests::log::event;
 use walbraid_tests::process::Process;
 use walbraid_tests::topic::Topic;
 
@@ -245,7 +246,10 @@ mod long {
         assert_eq!(events(&bed, "late").await, ["r 1 a", "u 1 b"]);
 
         publisher.run("DROP TABLE p1").await;
-        process.expect_in_log(MARKED).wait_for_log(MARKED).await;
+        process
+            .expect_in_log(event("export_incomplete"))
+            .wait_for_log(event("export_incomplete"))
+            .await;
         assert!(
             wait(&pipeline)
                 .await

@@ -2,6 +2,7 @@
 
 use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
 use walbraid_tests::config::Config;
+use walbraid_tests::log::event;
 use walbraid_tests::oracle;
 use walbraid_tests::process::run_under;
 
@@ -83,7 +84,11 @@ async fn a_subscriber_that_leaves_keeps_the_export_of_the_others() {
     let mut first = bed.pipeline_with(&config).await;
     let mut second = Further::of(&bed, |one| one.text("export", "topic_prefix", &bed.name)).await;
     second.join().await;
-    second.pipeline.consumer().wait_for_log("lane taken").await;
+    second
+        .pipeline
+        .consumer()
+        .wait_for_log(event("lane_taken"))
+        .await;
     let said = leave(&mut second.pipeline, &[]).await;
     let again = second.pipeline.run(&["teardown"]).await.expect(0).stdout;
     for said in [said, again] {
@@ -156,13 +161,17 @@ mod long {
             .await;
         let cutover = ["cutover", "--verify", "--quiet-period", "0"];
         for pipeline in [&mut first, &mut second.pipeline] {
-            pipeline.consumer().expect_in_log("out of sync");
+            pipeline
+                .consumer()
+                .expect_in_log(event("table_out_of_sync"));
             pipeline.consumer().stops(26).await;
             let refused = pipeline.run(&cutover).await.expect(4).stdout;
             assert!(refused.contains("schema:public.added"), "{refused}");
             pipeline.run(&["schema", "apply", "--yes"]).await.expect(0);
             pipeline.start_consumer();
-            pipeline.consumer().expect_in_log("out of sync");
+            pipeline
+                .consumer()
+                .expect_in_log(event("table_out_of_sync"));
             pipeline.catch_up().await;
             pipeline.run(&cutover).await.expect(0);
         }

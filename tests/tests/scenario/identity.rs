@@ -1,6 +1,7 @@
 //! Replica identity and values that were not sent because they did not change.
 
 use walbraid_tests::bed::Bed;
+use walbraid_tests::log::event;
 
 const NOISE: &str = "(SELECT string_agg(md5(i::text), '') FROM generate_series(1, 3000) i)";
 
@@ -250,11 +251,18 @@ async fn tables_whose_rows_cannot_be_found_well_are_told_before_the_first_row() 
     }
     pipeline.start_producer();
     pipeline.start_consumer();
-    pipeline.producer().wait_for_log(refused).await;
-    let hidden = "refuse UPDATE and DELETE on them: public.made, public.made_key";
-    pipeline.producer().wait_for_log(hidden).await;
-    let slow = "reads the whole table: public.full, public.keyed";
-    pipeline.consumer().wait_for_log(slow).await;
+    pipeline
+        .producer()
+        .wait_for_log(event("no_replica_identity").with(refused))
+        .await;
+    pipeline
+        .producer()
+        .wait_for_log(event("identity_not_published").with(": public.made, public.made_key"))
+        .await;
+    pipeline
+        .consumer()
+        .wait_for_log(event("no_usable_index").with(": public.full, public.keyed"))
+        .await;
     // All the same it arrives, and the publisher refuses what it said.
     let publisher = bed.publisher().await;
     publisher
@@ -305,8 +313,10 @@ async fn a_partition_keeps_its_identity_when_its_root_becomes_full() {
                 public.root";
     assert!(check.contains(told), "{check}");
     assert!(!check.contains("have no replica identity"), "{check}");
-    let told = "may stop the stream: public.keyless, public.root";
-    pipeline.producer().wait_for_log(told).await;
+    pipeline
+        .producer()
+        .wait_for_log(event("partition_identity_differs").with(": public.keyless, public.root"))
+        .await;
     publisher
         .run(
             "INSERT INTO root SELECT i, 0, 'n' FROM generate_series(1, 199) i;

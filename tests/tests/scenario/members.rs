@@ -4,6 +4,7 @@ mod long;
 mod tenants;
 
 use self::tenants::{DEPENDENCY, IS_PREFIX, TOTAL, Tenants};
+use walbraid_tests::log::event;
 use walbraid_tests::watch::Watch;
 
 #[tokio::test]
@@ -26,7 +27,8 @@ async fn total_order_merges_all_lanes_and_a_second_member_says_why_it_is_idle() 
     let prefix = Watch::start(&stream.bed.subscriber_url, IS_PREFIX).await;
     let load = stream.load();
     let members = [stream.member(&[]), stream.member(&[TOTAL])];
-    let idle = tenants::one_logs(&members, "standby: with lanes.order = \"total\"").await;
+    let standby = event("consumer_standby").with("with lanes.order = \"total\",");
+    let idle = tenants::one_logs(&members, standby).await;
     assert!(idle.count_in_log("partition 0 applies all lanes") > 0);
     load.stop().await;
     stream.pipeline.catch_up().await;

@@ -3,6 +3,7 @@
 use std::net::TcpListener;
 
 use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::log::event;
 
 use crate::out_of_sync::until_metric;
 use crate::table_checks::problems;
@@ -83,7 +84,9 @@ async fn only_values_that_change_mark_their_table() {
     let before = status(&pipeline).await;
     assert!(!before.contains(MARKED), "{before}");
 
-    pipeline.consumer().expect_in_log(MARKED);
+    pipeline
+        .consumer()
+        .expect_in_log(event("table_out_of_sync").with("narrowed"));
     publisher.run(&insert(3)).await;
     pipeline.catch_up().await;
     assert_eq!(subscriber.value("SELECT count(*) FROM t").await, "2");
@@ -112,7 +115,9 @@ async fn a_mark_survives_restarts_until_the_narrowing_is_declared() {
         .run("ALTER TABLE quote ALTER price TYPE numeric(14, 6)")
         .await;
     let mut pipeline = bed.pipeline().await;
-    pipeline.consumer().expect_in_log(MARKED);
+    pipeline
+        .consumer()
+        .expect_in_log(event("table_out_of_sync").with("narrowed"));
     // The row is larger than a Kafka record.
     publisher
         .run(
@@ -128,8 +133,8 @@ async fn a_mark_survives_restarts_until_the_narrowing_is_declared() {
     until_metric(address, "1").await;
     pipeline
         .consumer()
-        .expect_in_log(MARKED)
-        .wait_for_log(MARKED)
+        .expect_in_log(event("table_out_of_sync").with("narrowed"))
+        .wait_for_log(event("table_out_of_sync").with("narrowed"))
         .await;
     for command in ["status", "check"] {
         let report = pipeline.run(&[command]).await.stdout;
@@ -149,13 +154,15 @@ async fn a_mark_survives_restarts_until_the_narrowing_is_declared() {
     assert!(!declared.contains(MARKED), "{declared}");
     assert_eq!(problems(&pipeline, 0).await.len(), 1, "due is not declared");
 
-    pipeline.consumer().expect_in_log(MARKED);
+    pipeline
+        .consumer()
+        .expect_in_log(event("table_out_of_sync").with("narrowed"));
     publisher
         .run("UPDATE quote SET due = '2025-03-01 17:45', note = repeat('x', 9000000)")
         .await;
     pipeline
         .consumer()
-        .wait_for_log("may have been rounded")
+        .wait_for_log(event("table_out_of_sync").with("may have been rounded"))
         .await;
     pipeline.terminate().await;
 }

@@ -9,13 +9,11 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use serde_json::Value;
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;
+use walbraid_tests::log::event;
 use walbraid_tests::stack::Stack;
 use walbraid_tests::wait::{PATIENCE, until};
 
 use self::cases::{CASES, Case};
-
-const REPLACED: &str = "was replaced";
-const MARKED: &str = "is out of sync";
 
 /// The stored marks, each as `schema.table:cause`.
 async fn marks(pipeline: &Pipeline) -> BTreeSet<String> {
@@ -44,9 +42,11 @@ async fn until_marks(pipeline: &Pipeline, expected: &[&str]) {
 
 fn start(pipeline: &mut Pipeline) {
     pipeline.start_producer();
-    pipeline.producer().expect_in_log(REPLACED);
+    pipeline.producer().expect_in_log(event("table_replaced"));
     pipeline.start_consumer();
-    pipeline.consumer().expect_in_log(MARKED);
+    pipeline
+        .consumer()
+        .expect_in_log(event("table_out_of_sync"));
 }
 
 /// Runs all cases, and returns the marks found and the marks expected.
@@ -99,7 +99,7 @@ async fn run_cases(is_running: bool) -> [BTreeSet<String>; 2] {
     expected.insert("added.b:added".to_owned());
     pipeline
         .consumer()
-        .wait_for_log("table added.b is out of sync")
+        .wait_for_log(event("table_out_of_sync").with("table added.b "))
         .await;
     let found = marks(&pipeline).await;
     pipeline.terminate().await;
@@ -172,7 +172,10 @@ async fn report_and_clear(bed: Bed) {
     let words = "table public.invoice is out of sync";
     let waited = pipeline.run(&["wait"]).await.expect(0).stderr;
     assert!(waited.contains(words), "{waited}");
-    pipeline.consumer().wait_for_log(words).await;
+    pipeline
+        .consumer()
+        .wait_for_log(event("table_out_of_sync").with("table public.invoice "))
+        .await;
     pipeline.terminate().await;
 
     pipeline.start_producer();
@@ -181,8 +184,8 @@ async fn report_and_clear(bed: Bed) {
     pipeline.start_consumer();
     pipeline
         .consumer()
-        .expect_in_log(MARKED)
-        .wait_for_log(words)
+        .expect_in_log(event("table_out_of_sync"))
+        .wait_for_log(event("table_out_of_sync").with("table public.invoice "))
         .await;
     until_metric(address, "1").await;
     for command in ["status", "check"] {
@@ -282,7 +285,10 @@ async fn a_producer_without_select_notices_ddl_from_while_it_was_down() {
     let report = pipeline.run(&["check"]).await.stdout;
     assert!(report.contains("public.invoice is out of sync"), "{report}");
     start(&mut pipeline);
-    pipeline.consumer().wait_for_log(MARKED).await;
+    pipeline
+        .consumer()
+        .wait_for_log(event("table_out_of_sync"))
+        .await;
     assert_eq!(
         Vec::from_iter(marks(&pipeline).await),
         ["public.invoice:added"]
@@ -332,7 +338,10 @@ async fn add_after_upgrade(bed: &Bed, pipeline: &mut Pipeline) {
     })
     .await;
     bed.publisher().await.run(ADD_INVOICE).await;
-    pipeline.consumer().wait_for_log(MARKED).await;
+    pipeline
+        .consumer()
+        .wait_for_log(event("table_out_of_sync"))
+        .await;
 }
 
 #[tokio::test]
@@ -369,7 +378,9 @@ async fn a_consumer_that_cannot_upgrade_the_schema_runs_and_stores_its_marks_lat
     pipeline.config = bed.write(&config, "unprivileged");
     add_after_upgrade(&bed, &mut pipeline).await;
     let words = "cannot store out-of-sync marks";
-    pipeline.consumer().expect_in_log(words);
+    pipeline
+        .consumer()
+        .expect_in_log(event("schema_not_upgraded"));
     bed.publisher()
         .await
         .run("INSERT INTO customer VALUES (1)")

@@ -7,6 +7,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::Value;
 use tokio::task::JoinSet;
 use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::log::event;
 use walbraid_tests::session::Session;
 use walbraid_tests::wait::{PATIENCE, until};
 use walbraid_tests::watch::Watch;
@@ -297,7 +298,7 @@ async fn parallel_apply_while_a_unique_index_is_added() {
     let mut pipeline = LOAD.written(&bed).await;
     let watch = LOAD.watch(&bed).await;
     pipeline.start_consumer();
-    pipeline.consumer().wait_for_log("lane taken").await;
+    pipeline.consumer().wait_for_log(event("lane_taken")).await;
     let subscriber = bed.subscriber().await;
     subscriber
         .run("CREATE UNIQUE INDEX CONCURRENTLY unique_address ON mail (address)")

@@ -1,6 +1,7 @@
 //! Partitioned tables that are published by their root and have keys only on their partitions.
 
 use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::log::event;
 
 use crate::table_checks::problems;
 
@@ -23,7 +24,9 @@ async fn start(bed: &Bed) -> Pipeline {
     let mut pipeline = bed
         .pipeline_with(bed.config().set("consumer", "workers", 4))
         .await;
-    pipeline.producer().expect_in_log("replica identity");
+    pipeline
+        .producer()
+        .expect_in_log(event("no_replica_identity"));
     pipeline
 }
 

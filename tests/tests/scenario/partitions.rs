@@ -1,6 +1,7 @@
 //! Partitioned tables: their partitions come and go, and rows move between them.
 
 use walbraid_tests::bed::Bed;
+use walbraid_tests::log::event;
 
 use crate::case::Step::{Both, Run};
 use crate::case::{Case, alike, apart, check, check_every_writer, make, work};
@@ -124,7 +125,7 @@ async fn partitions_come_and_go_while_they_are_published_by_root() {
     // The producer does not poll after every ATTACH and DETACH.
     pipeline
         .consumer()
-        .expect_in_log("table public.ev is out of sync");
+        .expect_in_log(event("table_out_of_sync").with("table public.ev "));
     work(&bed, &pipeline, ALIKE).await;
     bed.assert_equal().await;
     pipeline.terminate().await;

@@ -1,6 +1,7 @@
 //! Publications that show a part: of the rows, the columns, the tables, the operations.
 
 use walbraid_tests::bed::Bed;
+use walbraid_tests::log::event;
 use walbraid_tests::oracle;
 
 use crate::case::Step::{Both, Run};
@@ -176,7 +177,10 @@ async fn publications_that_contradict_each_other_are_refused_before_there_is_a_s
     pipeline.run(&["setup"]).await.expect(0);
 
     pipeline.start_producer();
-    pipeline.producer().wait_for_log("claimed lane").await;
+    pipeline
+        .producer()
+        .wait_for_log(event("lanes_claimed"))
+        .await;
     publisher
         .run("ALTER PUBLICATION part SET TABLE t (id)")
         .await;

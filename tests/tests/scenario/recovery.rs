@@ -4,6 +4,7 @@ mod on_error;
 
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;
+use walbraid_tests::log::event;
 use walbraid_tests::trouble::LANE;
 
 /// Without a key, a repeated change shows as an extra row.
@@ -52,7 +53,7 @@ async fn a_lost_slot_is_replaced_under_a_running_consumer() {
     pipeline
         .consumer()
         .expect(&[LANE])
-        .expect_in_log("another setup of the stream, writes to topic");
+        .expect_in_log(event("foreign_record"));
     lose_slot(&bed, &mut pipeline).await;
     advises_resync(&pipeline, "produce", 17).await;
     pipeline.run(RESYNC).await.expect(0);
@@ -203,11 +204,10 @@ mod long {
         walbraid_tests::process::run(&admin, RESYNC).await.expect(0);
         pipeline.restart_producer().await;
         converges(&bed, &pipeline).await;
-        let warning = "needs DELETE on the snapshot topic";
         pipeline
             .producer()
-            .expect_in_log(warning)
-            .wait_for_log(warning)
+            .expect_in_log(event("chunks_not_deleted"))
+            .wait_for_log(event("chunks_not_deleted"))
             .await;
         pipeline.terminate().await;
 
@@ -241,11 +241,10 @@ mod long {
         control.end_after(6).await;
         snapshot.delete_before(snapshot.end_after(2).await).await;
         pipeline.start_consumer();
-        let warning = "chunks of the copy have expired";
         pipeline
             .consumer()
-            .expect_in_log(warning)
-            .wait_for_log(warning)
+            .expect_in_log(event("table_copy_failed").with("expired"))
+            .wait_for_log(event("table_copy_failed").with("expired"))
             .await;
         converges(&bed, &pipeline).await;
         pipeline.terminate().await;
@@ -263,7 +262,7 @@ mod long {
         pipeline
             .consumer()
             .expect(&[LANE])
-            .expect_in_log("another setup of the stream, writes to topic");
+            .expect_in_log(event("foreign_record"));
         let other = Bed::new().await;
         other.subscriber().await.run(TABLES).await;
         config

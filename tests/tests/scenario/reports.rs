@@ -4,6 +4,7 @@ use std::path::Path;
 
 use serde_json::Value;
 use walbraid_tests::bed::Bed;
+use walbraid_tests::log::event;
 use walbraid_tests::process::run;
 use walbraid_tests::wait::{PATIENCE, until};
 
@@ -153,7 +154,9 @@ async fn wait_waits_for_index_builds_and_says_that_one_failed() {
     blocker.run("BEGIN; LOCK busy").await;
     pipeline.start_producer();
     pipeline.start_consumer();
-    pipeline.consumer().expect_in_log("statement");
+    pipeline
+        .consumer()
+        .expect_in_log(event("deferred_ddl_failed"));
     until("the table is copied", PATIENCE, async || {
         let is_ready = "SELECT bool_and(state = 'ready') FROM walbraid.table_sync";
         subscriber.holds(is_ready).await.then_some(())

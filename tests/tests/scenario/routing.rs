@@ -4,6 +4,7 @@ mod long {
     use walbraid_tests::bank;
     use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
     use walbraid_tests::config::Config;
+    use walbraid_tests::log::event;
     use walbraid_tests::trouble::{CARRYING, SLOT_IN_USE};
     use walbraid_tests::wait::{PATIENCE, until};
 
@@ -34,9 +35,7 @@ mod long {
         let mut config = bed.config();
         config.text("lanes", "order", "dependency");
         let mut pipeline = bed.pipeline_with(&config).await;
-        pipeline
-            .consumer()
-            .expect_in_log("more partitions than the stream has lanes");
+        pipeline.consumer().expect_in_log(event("extra_partitions"));
         bank::open(&bed.publisher().await).await;
         pipeline.catch_up().await;
         for (seed, partitions, key) in [(1, 2, "id"), (2, 2, "balance"), (3, 5, "id")] {
@@ -51,11 +50,11 @@ mod long {
                 } else {
                     pipeline.restart_producer().await;
                 }
-                let claimed = format!("claimed {partitions} lanes");
+                let claimed = event("lanes_claimed").with(&format!(" {partitions} lanes"));
                 pipeline
                     .producer()
                     .expect(&[CARRYING])
-                    .wait_for_log(&claimed)
+                    .wait_for_log(claimed)
                     .await;
             };
             tokio::join!(bank::load(&bed.publisher_url, seed, 2, 300), change);

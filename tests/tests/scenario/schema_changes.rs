@@ -5,6 +5,7 @@ pub(crate) mod random;
 
 use serde_json::Value;
 use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
+use walbraid_tests::log::event;
 
 /// Each difference as "difference kind name".
 async fn differences(pipeline: &Pipeline) -> Vec<String> {
@@ -36,7 +37,9 @@ async fn a_publisher_that_was_migrated_first_needs_one_command() {
     )
     .await;
     let mut pipeline = bed.pipeline().await;
-    pipeline.consumer().expect_in_log("out of sync");
+    pipeline
+        .consumer()
+        .expect_in_log(event("table_out_of_sync"));
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     for step in [
         "ALTER TABLE first ADD v int; INSERT INTO first VALUES (1, 1)",
@@ -72,7 +75,7 @@ async fn a_publisher_that_was_migrated_first_needs_one_command() {
     pipeline.start_consumer();
     pipeline
         .consumer()
-        .expect_in_log("out of sync")
+        .expect_in_log(event("table_out_of_sync"))
         .expect_in_log("fleeting");
     pipeline.producer().expect_in_log("fleeting");
     pipeline.catch_up().await;

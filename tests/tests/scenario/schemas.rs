@@ -1,6 +1,7 @@
 //! The schemas of a table that changes, in a registry whose own rule is to refuse such changes.
 
 use walbraid_tests::bed::Bed;
+use walbraid_tests::log::event;
 use walbraid_tests::registry::set_compatibility;
 
 /// Changes that are incompatible for Avro, each on both sides.
@@ -23,10 +24,12 @@ async fn a_table_changes_in_any_way_whatever_compatibility_its_subject_had() {
         let subject = format!("{}.public.t", bed.topic.name);
         let mut pipeline = bed.pipeline().await;
         // A table is marked until the subscriber has repeated the DDL.
-        pipeline.consumer().expect_in_log("is out of sync");
+        pipeline
+            .consumer()
+            .expect_in_log(event("table_out_of_sync"));
         pipeline
             .producer()
-            .expect_in_log("table public.t was replaced");
+            .expect_in_log(event("table_replaced").with("table public.t "));
         let publisher = bed.publisher().await;
         publisher.run("INSERT INTO t (id) VALUES (1)").await;
         for (number, change) in CHANGES.iter().enumerate() {

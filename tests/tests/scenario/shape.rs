@@ -1,6 +1,7 @@
 //! Tables that are not the same on both sides, or change while the pipeline runs.
 
 use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::log::event;
 
 #[tokio::test]
 async fn columns_are_matched_by_name() {
@@ -165,7 +166,9 @@ async fn a_table_that_changes_in_the_middle_of_a_transaction() {
         .await;
     let mut pipeline = bed.pipeline().await;
     // The producer may see both columns that are named b.
-    pipeline.consumer().expect_in_log("had columns replaced");
+    pipeline
+        .consumer()
+        .expect_in_log(event("table_out_of_sync").with("had columns replaced"));
     let publisher = bed.publisher().await;
     publisher
         .run(

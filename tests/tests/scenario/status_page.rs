@@ -4,13 +4,14 @@ mod browser;
 mod stream;
 
 use walbraid_tests::bed::Bed;
+use walbraid_tests::log::event;
 use walbraid_tests::process::Process;
 use walbraid_tests::trouble::TARGET;
 
 use self::browser::Browser;
 
 async fn open_page(process: &Process) -> Browser {
-    process.wait_for_log("metrics are served at ").await;
+    process.wait_for_log(event("metrics_served")).await;
     let log = process.log().join("\n");
     let (_, url) = log.split_once("metrics are served at ").unwrap();
     let (url, _) = url.split_once("metrics").unwrap();

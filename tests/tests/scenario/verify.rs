@@ -4,6 +4,7 @@ mod conversions;
 
 use serde_json::{Value, json};
 use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::log::event;
 
 /// The report's tables by name.
 async fn verify(pipeline: &Pipeline, options: &[&str], code: i32) -> Value {
@@ -242,7 +243,9 @@ mod long {
         let mut config = bed.config();
         config.set("publisher", "publication", r#"["everything", "inserts"]"#);
         let mut pipeline = bed.pipeline_with(&config).await;
-        pipeline.consumer().expect_in_log("out of sync");
+        pipeline
+            .consumer()
+            .expect_in_log(event("table_out_of_sync"));
         publisher
             .run(
                 "INSERT INTO t SELECT unnest('{a,B,ä,x}'::text[]),
@@ -439,7 +442,7 @@ mod long {
             ),
         ] {
             let mut process = Process::start(&pipeline.config, &["verify"]);
-            process.wait_for_log("changes in flight").await;
+            process.wait_for_log(event("differences_rechecked")).await;
             // This has the effect of the opposite stream.
             publisher
                 .run(&format!("UPDATE t SET n = 1 WHERE id = {id}"))

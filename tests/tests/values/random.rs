@@ -15,6 +15,7 @@ use tokio::task::JoinSet;
 use tokio_postgres::Error;
 use tokio_postgres::error::SqlState;
 use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::log::event;
 use walbraid_tests::oracle;
 use walbraid_tests::session::Session;
 
@@ -237,7 +238,9 @@ async fn random_schemas_with_random_values_and_statements() {
     bed.both(&format!("{EXTENSIONS}; {COLLATION}")).await;
     let mut pipeline = bed.pipeline().await;
     // A table is marked until the subscriber has repeated the DDL.
-    pipeline.consumer().expect_in_log("is out of sync");
+    pipeline
+        .consumer()
+        .expect_in_log(event("table_out_of_sync"));
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
     let mut tally = Tally::default();
     let began = std::time::Instant::now();

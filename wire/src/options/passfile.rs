@@ -38,7 +38,11 @@ pub(crate) fn look_up(file: &Path, wanted: PassfileKey<'_>) -> Option<String> {
     };
     if let Some(problem) = problem {
         if is_news(&UNUSED, file) {
-            tracing::warn!("password file \"{}\" {problem}", file.display());
+            tracing::warn!(
+                event = "password_file_ignored",
+                "password file \"{}\" {problem}",
+                file.display()
+            );
         }
         return None;
     }

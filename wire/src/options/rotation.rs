@@ -82,6 +82,7 @@ impl CredentialRotation {
                 // Callers log only the first error of an outage, usually the lost connection.
                 if !std::mem::replace(&mut state.is_refused, true) {
                     tracing::warn!(
+                        event = "login_refused",
                         "login refused by {server}: {message}; each retry rereads the password"
                     );
                 }

@@ -223,7 +223,11 @@ impl ReplicationReceiver {
         if self.warned.as_ref() != Some(&notice.message) {
             let detail = notice.detail.map(|detail| format!(". {detail}"));
             let detail = detail.as_deref().unwrap_or_default();
-            tracing::warn!("publisher: {}{detail}", notice.message);
+            tracing::warn!(
+                event = "publisher_warning",
+                "publisher: {}{detail}",
+                notice.message
+            );
             self.warned = Some(notice.message);
         }
     }
@@ -233,7 +237,10 @@ impl ReplicationReceiver {
         if matches!(message, ReplicationMessage::XLogData(_))
             && let Some(warning) = self.warned.take()
         {
-            tracing::info!("publisher resumed sending after a warning: {warning}");
+            tracing::info!(
+                event = "publisher_resumed",
+                "publisher resumed sending after a warning: {warning}"
+            );
         }
     }
 

@@ -51,6 +51,7 @@ pub(crate) async fn of_publisher(config: &Config) {
         let tables = tables.or_stop("publisher")?;
         if !tables.is_empty() {
             tracing::warn!(
+                event = "no_replica_identity",
                 "published tables have no replica identity, so the publisher refuses UPDATE and \
                  DELETE on them: {}",
                 some(&tables)
@@ -60,6 +61,7 @@ pub(crate) async fn of_publisher(config: &Config) {
         let tables = tables.or_stop("publisher")?;
         if !tables.is_empty() {
             tracing::warn!(
+                event = "identity_not_published",
                 "published tables have columns in their replica identity that are not published, \
                  so the publisher may refuse UPDATE and DELETE on them: {}",
                 some(&tables)
@@ -69,6 +71,7 @@ pub(crate) async fn of_publisher(config: &Config) {
         let tables = tables.or_stop("publisher")?;
         if !tables.is_empty() {
             tracing::warn!(
+                event = "partition_identity_differs",
                 "partitions have a different replica identity from their root, so an UPDATE or \
                  DELETE may stop the stream: {}",
                 some(&tables)
@@ -87,6 +90,7 @@ pub(crate) async fn of_subscriber(config: &Config) {
         let names = tables::scanned_in_full(config, &publisher, subscriber).await?;
         if !names.is_empty() {
             tracing::warn!(
+                event = "no_usable_index",
                 "published tables have no usable index on the subscriber, so each UPDATE and \
                  DELETE reads the whole table: {}",
                 some(&names)

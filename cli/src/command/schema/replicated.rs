@@ -64,6 +64,7 @@ impl ReplicatedDdl {
     pub(super) fn warn_of_pending(&self) {
         if self.may_be_pending() {
             tracing::warn!(
+                event = "stream_not_running",
                 hint = "If you can, start the stream first. If it stops at one of them later, \
                         pass over that transaction with `walbraid skip`.",
                 "the stream is not running, so schema changes may still be on their way; they \

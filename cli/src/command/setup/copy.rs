@@ -120,7 +120,10 @@ async fn run(command: &str, snapshot: &str, interrupts: &mut Interrupts) -> Resu
         biased;
         () = interrupts.next() => {
             // What it started would go on writing rows behind our back.
-            tracing::warn!("interrupted: waiting for the --copy command to exit");
+            tracing::warn!(
+                event = "copy_command_awaited",
+                "interrupted: waiting for the --copy command to exit"
+            );
             send("TERM", group).await;
             tokio::select! {
                 _ = shell.wait() => {}

@@ -105,6 +105,7 @@ impl SetupRun<'_> {
         }
         if !outcome.differing.is_empty() {
             tracing::warn!(
+                event = "objects_differ",
                 hint =
                     "`walbraid schema diff` shows how, and `walbraid schema apply` changes them.",
                 "objects still differ from the publisher's: {}",
@@ -145,10 +146,15 @@ impl SetupRun<'_> {
             ),
         }
         for (what, objects) in &plan.omitted {
-            tracing::warn!("did not create {what}: {}", list(objects));
+            tracing::warn!(
+                event = "objects_not_created",
+                "did not create {what}: {}",
+                list(objects)
+            );
         }
         if !plan.opaque.is_empty() {
             tracing::warn!(
+                event = "dependencies_unknown",
                 hint = "Use --create-schema=all, or create those objects yourself.",
                 "PostgreSQL does not record what these functions use, so that was not created: {}",
                 list(&plan.opaque)
@@ -156,6 +162,7 @@ impl SetupRun<'_> {
         }
         if !plan.invokers.is_empty() {
             tracing::warn!(
+                event = "security_definer_removed",
                 hint = "To restore one, give it its owner with ALTER ROUTINE ... OWNER TO, and \
                         then run ALTER ROUTINE ... SECURITY DEFINER.",
                 "created SECURITY DEFINER functions as SECURITY INVOKER, because they belong to \

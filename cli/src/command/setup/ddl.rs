@@ -34,6 +34,7 @@ impl SourceSetup<'_> {
         made.say(true, what);
         if status.is_some_and(|status| !status.is_enabled) {
             tracing::warn!(
+                event = "capture_disabled",
                 hint = "Run `walbraid schema diff` to find them.",
                 "the DDL capture was disabled, so schema changes may have been missed"
             );

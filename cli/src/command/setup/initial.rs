@@ -60,6 +60,7 @@ impl SetupRun<'_> {
         let marked = marked.await.map_err(Failure::into_stop)?;
         if !marked.is_empty() {
             tracing::warn!(
+                event = "copy_older_than_stream",
                 hint = "Start all streams, and run `walbraid verify` for this one. Resync the \
                         tables that differ.",
                 "marked out of sync, because the copy is older than this stream: {}",

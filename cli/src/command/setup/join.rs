@@ -64,6 +64,7 @@ impl SetupRun<'_> {
             && BTreeSet::from_iter(&written) != configured
         {
             tracing::warn!(
+                event = "publications_differ",
                 "\"publisher.publication\" differs from the producer's ({}), which decides what \
                  the topic holds; select this subscriber's tables with \"consumer.exclude_tables\"",
                 written.join(", ")

@@ -72,6 +72,7 @@ impl SourceSetup<'_> {
             }
             if !told {
                 tracing::warn!(
+                    event = "slot_release_awaited",
                     "slot \"{name}\" is held by another session; waiting for it to be \
                                 released"
                 );

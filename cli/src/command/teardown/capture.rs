@@ -43,6 +43,7 @@ pub(super) async fn remove(publisher: &Session) -> Result<Option<String>, Stop> 
          BEGIN;\n{REMOVE_CAPTURE}\nCOMMIT;"
     ));
     tracing::warn!(
+        event = "capture_not_removed",
         hint = "Have a superuser run the statements on standard output.",
         "the {what} was not removed: {refusal}"
     );

@@ -135,7 +135,10 @@ pub(super) async fn confirm(stream: &str, losses: &[String], yes: bool) -> Resul
     }
     let losses = losses.join("; ");
     if yes || !prompt::is_interactive() {
-        tracing::warn!("{losses}; after teardown they will never be applied");
+        tracing::warn!(
+            event = "changes_not_applied",
+            "{losses}; after teardown they will never be applied"
+        );
         return Ok(());
     }
     let question = format!(

@@ -29,6 +29,7 @@ pub(super) async fn mark_tables(
         table_sync::mark_undrained(subscriber, &stream.name, &config.consumer_options).await;
     if let count @ 1.. = marked.map_err(Failure::into_stop)?.len() {
         tracing::warn!(
+            event = "stream_not_drained",
             hint = "If this node stays in the mesh, run `walbraid verify` for the remaining \
                     streams into it. That clears the marks of equal tables; resync the others.",
             "stream \"{}\" may not have drained, so its tables ({count}) are marked out of sync",

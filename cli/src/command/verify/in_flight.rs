@@ -45,7 +45,10 @@ pub(super) async fn clear(
     if !tables.iter().any(is_different) {
         return Ok(());
     }
-    tracing::info!("checking whether the differences are changes in flight");
+    tracing::info!(
+        event = "differences_rechecked",
+        "checking whether the differences are changes in flight"
+    );
     let mut idle_rounds = 0;
     for round in 0..ROUNDS_MAX {
         let has_suspects = tables

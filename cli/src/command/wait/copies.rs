@@ -194,7 +194,8 @@ impl<'a> CopyWait<'a> {
             return Ok(false);
         }
         for failure in progress.failed_statements() {
-            self.bar.suspend(|| tracing::warn!("{failure}"));
+            self.bar
+                .suspend(|| tracing::warn!(event = "table_copy_failed", "{failure}"));
             self.failed_statements += 1;
         }
         Ok(true)

@@ -61,7 +61,12 @@ impl<'a> ExportWait<'a> {
             None => self.await_export().await?,
         }
         for (_, mark) in describe_marks(&self.status) {
-            tracing::warn!(hint = mark.hint, "{}", mark.message);
+            tracing::warn!(
+                event = "export_incomplete",
+                hint = mark.hint,
+                "{}",
+                mark.message
+            );
         }
         Ok(describe_marks(&self.status).count())
     }

@@ -177,7 +177,10 @@ impl RecordingRequests {
                     "Run walbraid setup, or grant the privileges in \
                      \"walbraid help privileges\".",
                 );
-                tracing::warn!("transactions cannot be recorded for walbraid dag: {stop}");
+                tracing::warn!(
+                    event = "recording_failed",
+                    "transactions cannot be recorded for walbraid dag: {stop}"
+                );
                 Ok(())
             }
             other => other,

@@ -229,7 +229,11 @@ impl<'a> EpochReporter<'a> {
             let due = Duration::from_millis(LARGE_MS);
             if self.large_at.get_or_insert_with(Instant::now).elapsed() >= due {
                 self.large_at = Some(Instant::now());
-                tracing::info!(lane = self.lane.number, "{text}");
+                tracing::info!(
+                    event = "large_transaction_progress",
+                    lane = self.lane.number,
+                    "{text}"
+                );
             }
         } else {
             self.large_at = None;
@@ -296,6 +300,7 @@ pub(super) fn log_report(report: &Report) {
         } => {
             let cause = cause.name();
             tracing::warn!(
+                event = "apply_retry_started",
                 cause, xid, %commit_lsn, pause_ms, "retrying a target transaction: {message}"
             );
         }
@@ -305,7 +310,7 @@ pub(super) fn log_report(report: &Report) {
             message,
         } => {
             tracing::info!(
-                xid, %commit_lsn,
+                event = "batch_split", xid, %commit_lsn,
                 "retrying a batch with a statement for each change: {message}"
             );
         }
@@ -315,7 +320,7 @@ pub(super) fn log_report(report: &Report) {
             commit_lsn,
         } => {
             tracing::info!(
-                xid, %commit_lsn,
+                event = "nothing_prepared", xid, %commit_lsn,
                 "COMMIT PREPARED {gid:?} has nothing to apply: no change was prepared"
             );
         }
@@ -326,6 +331,7 @@ pub(super) fn log_report(report: &Report) {
         } => {
             let cause = cause.name();
             tracing::info!(
+                event = "apply_retry_succeeded",
                 cause,
                 attempts,
                 for_ms,

@@ -105,6 +105,7 @@ impl Epoch<'_> {
     async fn finish_in_order(&mut self, state: LaneState, will_retry: bool, limit: Duration) {
         if !self.pool.finish(limit).await && !limit.is_zero() {
             tracing::warn!(
+                event = "shutdown_timed_out",
                 lane = self.lane.number,
                 "transactions in flight did not finish in time"
             );

@@ -258,6 +258,7 @@ async fn worker_origins(
     }
     if retained.origin_shortages >= ORIGIN_SHORTAGES_MAX && !lane.options.needs_origins() {
         tracing::warn!(
+            event = "no_free_origin",
             lane = lane.number,
             hint = "Run fewer members, or raise max_active_replication_origins \
                     (max_replication_slots before PostgreSQL 18) on the subscriber.",

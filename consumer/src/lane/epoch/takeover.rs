@@ -106,7 +106,10 @@ async fn take_lane(
     let taken = fence::take(sql, &origins, &key, lane.owner, retained.epoch, limit, stop).await?;
     let (epoch, position) = (taken.ownership.epoch, taken.applied_lsn);
     if retained.stop_retry.failure().is_none() {
-        tracing::info!(stream = key.stream, lane = key.lane, epoch, %position, "lane taken");
+        tracing::info!(
+            event = "lane_taken", stream = key.stream, lane = key.lane, epoch, %position,
+            "lane taken"
+        );
     }
     Ok(taken)
 }

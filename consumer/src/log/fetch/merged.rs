@@ -116,7 +116,12 @@ impl Reader {
         let found = search.await?;
         if found.has_skipped {
             let (lane, offset) = (self.partition, found.start.offset);
-            tracing::info!(lane, offset, "skipping the heartbeats of an idle lane");
+            tracing::info!(
+                event = "heartbeats_skipped",
+                lane,
+                offset,
+                "skipping the heartbeats of an idle lane"
+            );
         }
         Ok(found)
     }

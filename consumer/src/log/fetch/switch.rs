@@ -107,7 +107,10 @@ impl ClientSwitch {
         let moved = opened.and_then(|wide| source.move_to(Arc::clone(&wide)).map(|()| wide));
         self.wide = match moved {
             Ok(wide) => {
-                tracing::info!("round trips to Kafka limit the rate: fetching more at a time");
+                tracing::info!(
+                    event = "fetch_widened",
+                    "round trips to Kafka limit the rate: fetching more at a time"
+                );
                 WideState::Reading(wide)
             }
             Err(error) => {

@@ -168,6 +168,7 @@ impl StoreWatch {
             let (bytes, age_s): (i64, f64) = (row.try_get(2)?, row.try_get(3)?);
             if !self.told.contains(&(gid.clone(), xid)) {
                 tracing::warn!(
+                    event = "prepared_transaction_old",
                     gid = ?gid,
                     xid,
                     bytes,

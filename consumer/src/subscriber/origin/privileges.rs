@@ -54,6 +54,7 @@ impl OriginPrivileges {
     pub fn warn(&self) {
         if !self.are_sufficient() {
             tracing::warn!(
+                event = "origins_not_permitted",
                 detail = DISABLED,
                 "role {} may not execute the replication origin functions; walbraid applies \
                  without replication origins",

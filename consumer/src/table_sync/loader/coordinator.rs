@@ -266,7 +266,12 @@ impl<'a> LoadCoordinator<'a> {
                 }
                 Some(failure) if table.reported.as_ref() != Some(&failure.message) => {
                     let (name, hint) = (&table.row.name, failure.hint.as_deref());
-                    tracing::warn!(hint, "cannot copy table {name}: {}", failure.message);
+                    tracing::warn!(
+                        event = "table_copy_failed",
+                        hint,
+                        "cannot copy table {name}: {}",
+                        failure.message
+                    );
                     let error = store::error_text(&self.sql, &failure.message, hint);
                     let update = table.row.update("error = $1, failures = failures + 1");
                     self.sql.execute(&update, &[&error]).await?;
@@ -385,8 +390,8 @@ impl<'a> LoadCoordinator<'a> {
                 let error = failure.into_stop().message;
                 let message = "postponing the pause of the lanes for a table copy";
                 match self.failed_pauses {
-                    0..3 => tracing::info!(error, "{message}"),
-                    _ => tracing::warn!(error, "{message}"),
+                    0..3 => tracing::info!(event = "lane_pause_postponed", error, "{message}"),
+                    _ => tracing::warn!(event = "lane_pause_postponed", error, "{message}"),
                 }
                 for table in tables {
                     table.postpone_handover();
@@ -441,13 +446,18 @@ impl<'a> LoadCoordinator<'a> {
         self.first_failed.extend(snapshot.map(|lsn| (next, lsn)));
         if snapshot.is_some_and(|lsn| lsn > self.lanes.reached) {
             let reason = &stop.message;
-            tracing::info!(reason, "the copy of table {name} waits for schema changes");
+            tracing::info!(
+                event = "table_copy_delayed",
+                reason,
+                "the copy of table {name} waits for schema changes"
+            );
             self.delayed.insert(next, Instant::now() + EARLY_COPY_DELAY);
             return store::restart(&self.sql, &table.row, next, None).await;
         }
         let delay = COPY_BACK_OFF.pause(table.row.failures + 1);
         let (hint, retry_in_s) = (&stop.hint, delay.as_secs());
         tracing::warn!(
+            event = "table_copy_failed",
             hint,
             retry_in_s,
             "cannot copy table {name}: {}",
@@ -460,7 +470,11 @@ impl<'a> LoadCoordinator<'a> {
 
 /// Lets the next handover drop the table's state and parked changes.
 async fn abandon(sql: &Sql, row: &mut SyncRow, reason: &str) -> Result<(), Failure> {
-    tracing::info!("not copying table {}: {reason}", row.name);
+    tracing::info!(
+        event = "table_copy_canceled",
+        "not copying table {}: {reason}",
+        row.name
+    );
     (row.state, row.snapshot_lsn) = (State::CatchingUp, None);
     Ok(sql
         .batch_execute(&row.update("state = 'catching_up', snapshot_lsn = NULL"))

@@ -134,7 +134,11 @@ async fn attempt(
     sql.batch_execute("ROLLBACK").await?;
     match failure {
         Failure::Transient(busy) if busy.cause == Cause::Lock => {
-            tracing::info!(statement, "deferred DDL is waiting for a lock");
+            tracing::info!(
+                event = "deferred_ddl_blocked",
+                statement,
+                "deferred DDL is waiting for a lock"
+            );
             tokio::time::sleep(LOCK_PAUSE).await;
         }
         Failure::Definite(stop) => {
@@ -152,7 +156,13 @@ async fn attempt(
             };
             let error = error_text(sql, &stop.message, Some(&hint));
             if known_error != Some(&error) {
-                tracing::error!(statement, hint, "deferred DDL failed: {}", stop.message);
+                tracing::error!(
+                    event = "deferred_ddl_failed",
+                    statement,
+                    hint,
+                    "deferred DDL failed: {}",
+                    stop.message
+                );
                 let update = "UPDATE walbraid.deferred_ddl_writer SET error = $2 WHERE id = $1";
                 sql.execute(update, &[&id, &error]).await?;
             }

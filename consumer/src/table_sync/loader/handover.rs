@@ -79,6 +79,7 @@ pub(super) async fn run(
     for table in tables.iter().filter(|table| table.is_outpaced) {
         is_outpaced = true;
         tracing::info!(
+            event = "lanes_paused",
             "table {} changes about as fast as its parked changes are applied; pausing all lanes \
              until it is ready",
             table.row.name
@@ -148,7 +149,11 @@ async fn finish(
     for table in tables {
         table.is_obsolete = true;
         if ready.contains(&table.row.id) {
-            tracing::info!("table {} is copied and ready", table.row.name);
+            tracing::info!(
+                event = "table_ready",
+                "table {} is copied and ready",
+                table.row.name
+            );
         }
     }
     Ok(())

@@ -134,6 +134,7 @@ impl HorizonKeeper {
             }
             let reason = round.barrier.awaited();
             tracing::info!(
+                event = "horizon_not_awaited",
                 reason,
                 "copying without waiting longer for the other streams"
             );

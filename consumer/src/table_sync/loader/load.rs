@@ -216,7 +216,12 @@ pub(super) async fn analyze(session: &Session, row: &SyncRow) {
     );
     if let Err(error) = session.batch_execute(&analyze).await {
         let sqlstate = error.code().map(|state| state.code());
-        tracing::info!(sqlstate, "could not analyze table {}", row.name);
+        tracing::info!(
+            event = "table_not_analyzed",
+            sqlstate,
+            "could not analyze table {}",
+            row.name
+        );
     }
 }
 

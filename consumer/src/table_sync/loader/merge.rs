@@ -78,7 +78,11 @@ pub(super) async fn begin_locked(session: &Session, load: &TableLoad) -> Result<
         match session.batch_execute(&begin).await.map_err(Failure::from) {
             Err(Failure::Transient(busy)) if busy.cause == Cause::Lock => {
                 session.batch_execute("ROLLBACK").await?;
-                tracing::info!("the copy of table {} waits for a lock", load.plan.name);
+                tracing::info!(
+                    event = "table_copy_blocked",
+                    "the copy of table {} waits for a lock",
+                    load.plan.name
+                );
                 tokio::time::sleep(LOCK_PAUSE).await;
             }
             begun => return begun,

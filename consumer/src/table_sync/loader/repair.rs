@@ -75,6 +75,7 @@ pub(super) async fn request(
             continue;
         }
         tracing::warn!(
+            event = "table_out_of_sync",
             hint = REPAIR_HINT,
             "table {table} is out of sync, but is not copied automatically, because {why}"
         );

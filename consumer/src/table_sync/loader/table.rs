@@ -166,7 +166,10 @@ impl SyncTable {
         match done {
             LoadOutcome::Begun(load, lsn) => {
                 let reason = self.row.reason.name();
-                tracing::info!(reason, snapshot = %lsn, "copying table {}", self.row.name);
+                tracing::info!(
+                    event = "table_copy_started", reason, snapshot = %lsn,
+                    "copying table {}", self.row.name
+                );
                 self.row.state = State::Copying;
                 self.row.is_partial = load.is_direct;
                 self.row.copy = Some(Uuid::from_bytes(load.copy.0));

@@ -137,7 +137,11 @@ impl InventoryPoller {
                     tracing::debug!(error, "could not list the published tables");
                     let is_lasting = failing_since.get_or_insert(polled_at).elapsed() >= LIMIT;
                     if is_lasting && !std::mem::replace(&mut warned, true) {
-                        tracing::warn!(error, "cannot track the published tables; retrying");
+                        tracing::warn!(
+                            event = "inventory_not_read",
+                            error,
+                            "cannot track the published tables; retrying"
+                        );
                     }
                 } else {
                     (failing_since, warned) = (None, false);

@@ -111,7 +111,11 @@ impl SequencePoller {
                     let since = *failing_since.get_or_insert_with(Instant::now);
                     if since.elapsed() >= FAILURE_GRACE && !has_warned {
                         has_warned = true;
-                        tracing::warn!(error, "cannot read the publisher's sequences; retrying");
+                        tracing::warn!(
+                            event = "sequences_not_read",
+                            error,
+                            "cannot read the publisher's sequences; retrying"
+                        );
                     }
                 }
             }
@@ -147,6 +151,7 @@ impl SequencePoller {
         }) = unreadable.iter().find(is_new)
         {
             tracing::warn!(
+                event = "sequence_not_permitted",
                 unreadable = unreadable.len(),
                 "permission denied for sequence {}, so its value is not replicated; `walbraid \
                  check` lists all such sequences. On the publisher, run: {}",

@@ -79,6 +79,7 @@ impl ReplicationLoop<'_> {
             self.metrics.ddl.rejected.inc();
             if !std::mem::replace(&mut self.ddl.has_warned, true) {
                 tracing::warn!(
+                    event = "ddl_message_unsigned",
                     xid,
                     hint = "If the capture was removed and installed again since this transaction, \
                             run `walbraid schema diff`.",

@@ -65,7 +65,10 @@ impl RoutingState {
             && table.columns.iter().all(|column| column.name != key)
         {
             let name = relation.qualified_name();
-            tracing::info!("table {name} has no published column \"{key}\"; routing it by table");
+            tracing::info!(
+                event = "routing_key_missing",
+                "table {name} has no published column \"{key}\"; routing it by table"
+            );
         }
         self.shapes.push((relation.clone(), reference));
         self.described();

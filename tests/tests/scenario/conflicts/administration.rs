@@ -11,6 +11,7 @@ mod long {
     use rand::seq::{IndexedRandom, SliceRandom};
     use rand::{RngExt, SeedableRng};
     use walbraid_tests::config::Config;
+    use walbraid_tests::log::event;
     use walbraid_tests::session::Session;
     use walbraid_tests::stack::Stack;
     use walbraid_tests::wait::moment;
@@ -110,7 +111,7 @@ mod long {
                 self.mesh
                     .start(from, to)
                     .consumer()
-                    .expect_in_log("is out of sync");
+                    .expect_in_log(event("table_out_of_sync"));
             }
         }
 

@@ -4,6 +4,7 @@ mod long {
     use std::time::Duration;
 
     use walbraid_tests::config::Config;
+    use walbraid_tests::log::event;
     use walbraid_tests::process::Process;
     use walbraid_tests::session::Session;
     use walbraid_tests::stack::Stack;
@@ -41,7 +42,7 @@ mod long {
     fn start_marking(mesh: &mut Mesh, from: usize, to: usize) {
         mesh.start(from, to)
             .consumer()
-            .expect_in_log("is out of sync");
+            .expect_in_log(event("table_out_of_sync"));
     }
 
     async fn stop_consumer(mesh: &mut Mesh, from: usize, to: usize) {
@@ -412,7 +413,7 @@ mod long {
             .stops(3);
         assert!(error.contains("did not catch up"), "{error}");
         let mut verify = Process::start(&mesh.stream(A, B).config, &["verify"]);
-        verify.wait_for_log("changes in flight").await;
+        verify.wait_for_log(event("differences_rechecked")).await;
         mesh.start(late.0, late.1);
         assert_eq!(verify.end().await, 0, "{:?}", verify.log());
     }

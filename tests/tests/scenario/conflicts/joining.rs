@@ -3,6 +3,7 @@
 use futures_util::future::join_all;
 use walbraid_tests::bed::{Bed, PUBLICATION};
 use walbraid_tests::config::Config;
+use walbraid_tests::log::event;
 use walbraid_tests::trouble::SLOT_IN_USE;
 
 use super::mesh::{A, Mesh};
@@ -63,7 +64,7 @@ impl JoiningNode {
                 pipeline
                     .producer()
                     .expect(&[SLOT_IN_USE])
-                    .expect_in_log("have no replica identity");
+                    .expect_in_log(event("no_replica_identity"));
                 mesh.streams.insert(pair, pipeline);
             }
         }

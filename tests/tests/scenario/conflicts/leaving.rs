@@ -2,6 +2,7 @@
 
 mod long {
     use walbraid_tests::bed::Bed;
+    use walbraid_tests::log::event;
     use walbraid_tests::stack::Stack;
 
     use crate::conflicts::mesh::{A, B, C, Mesh};
@@ -31,7 +32,7 @@ mod long {
         b.run("INSERT INTO t VALUES (1)").await;
         for (from, to) in [(A, B), (B, A)] {
             let consumer = mesh.start(from, to).consumer();
-            consumer.expect_in_log("is out of sync");
+            consumer.expect_in_log(event("table_out_of_sync"));
         }
         mesh.stream(A, B).run(&["verify"]).await.expect(0);
         assert_eq!(rows(&b, MARKS).await, "");

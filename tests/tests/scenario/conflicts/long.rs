@@ -1,6 +1,7 @@
 //! One-way conflict scenarios that restart the consumer or start servers.
 
 use walbraid_tests::bed::{Bed, PUBLICATION};
+use walbraid_tests::log::event;
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::Stack;
 use walbraid_tests::wait::{PATIENCE, until};
@@ -84,7 +85,9 @@ async fn compare_with_native(version: u32) {
         config.text("conflicts", conflict, "skip");
     }
     let mut pipeline = bed.pipeline_with(&config).await;
-    pipeline.consumer().expect_in_log("is out of sync");
+    pipeline
+        .consumer()
+        .expect_in_log(event("table_out_of_sync"));
     let (name, url) = (&other.name, &bed.publisher_url);
     let retain = if version >= 19 {
         ", retain_dead_tuples"
@@ -312,7 +315,9 @@ async fn what_cannot_converge_fails_check_and_stops_the_stream() {
     subscriber.run("ALTER TABLE t ALTER v TYPE bigint").await;
     pipeline.start_producer();
     pipeline.start_consumer();
-    pipeline.consumer().expect_in_log("is out of sync");
+    pipeline
+        .consumer()
+        .expect_in_log(event("table_out_of_sync"));
     let message = pipeline.consumer().stops(40).await;
     assert!(message.contains("ALTER TABLE rewrote"), "{message}");
 }
@@ -402,11 +407,13 @@ async fn a_stopped_lane_resumes_after_skip() {
     }
     pipeline
         .consumer()
-        .wait_for_log("walbraid skip --lsn")
+        .wait_for_log(event("lane_stopped").with("walbraid skip --lsn"))
         .await;
     let records = recorded(&pipeline).await;
     let lsn = records[0]["remote_commit_lsn"].as_str().unwrap();
-    pipeline.consumer().expect_in_log("is out of sync");
+    pipeline
+        .consumer()
+        .expect_in_log(event("table_out_of_sync"));
     pipeline.run(&["skip", "--lsn", lsn]).await.expect(0);
     until_holds(
         &subscriber,
@@ -464,7 +471,9 @@ async fn copied_rows_lose_and_any_role_leaves_tombstones() {
         .await;
     pipeline.start_producer();
     pipeline.start_consumer();
-    pipeline.consumer().expect_in_log("is out of sync");
+    pipeline
+        .consumer()
+        .expect_in_log(event("table_out_of_sync"));
     pipeline.catch_up().await;
     assert_eq!(rows(&subscriber, "t").await, "(1,2)");
     assert_eq!(

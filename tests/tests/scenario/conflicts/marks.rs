@@ -1,6 +1,7 @@
 //! A skipped transaction and an UPDATE that finds no row mark their tables.
 
 use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::log::event;
 
 use super::{rows, skip_error};
 
@@ -8,10 +9,9 @@ const MARKS: &str = "(SELECT table_name, cause FROM walbraid.out_of_sync)";
 
 fn expect_warnings(pipeline: &mut Pipeline) {
     for warning in [
-        "_missing",
-        "did not find row",
-        "out of sync",
-        "no usable index",
+        "_missing".into(),
+        event("row_missing"),
+        event("table_out_of_sync"),
     ] {
         pipeline.consumer().expect_in_log(warning);
     }

@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};
 use walbraid_tests::config::Config;
+use walbraid_tests::log::event;
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::Stack;
 use walbraid_tests::trouble::{SLOT_IN_USE, TARGET};
@@ -69,8 +70,11 @@ impl Mesh {
             pipeline
                 .producer()
                 .expect(&[SLOT_IN_USE])
-                .expect_in_log("have no replica identity");
-            pipeline.producer().wait_for_log("producer starts").await;
+                .expect_in_log(event("no_replica_identity"));
+            pipeline
+                .producer()
+                .wait_for_log(event("process_started").with("producer"))
+                .await;
             streams.insert((from, to), pipeline);
         }
         Self {

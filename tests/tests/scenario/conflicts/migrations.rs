@@ -1,6 +1,7 @@
 //! A migration that a peer's rows cross marks its table.
 
 mod long {
+    use walbraid_tests::log::event;
     use walbraid_tests::stack::Stack;
 
     use crate::conflicts::mesh::{A, B, Mesh};
@@ -19,7 +20,7 @@ mod long {
         .await;
         for (from, to) in [(A, B), (B, A)] {
             let consumer = mesh.start(from, to).consumer();
-            consumer.expect_in_log("is out of sync");
+            consumer.expect_in_log(event("table_out_of_sync"));
         }
         mesh.drain().await;
         mesh

@@ -7,6 +7,7 @@ mod long {
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
     use walbraid_tests::bed::PUBLICATION;
+    use walbraid_tests::log::event;
     use walbraid_tests::session::Session;
     use walbraid_tests::stack::Stack;
     use walbraid_tests::wait::moment;
@@ -165,14 +166,14 @@ mod long {
         a.run("INSERT INTO t VALUES (3, 0); DELETE FROM t").await;
         mesh.start(B, A)
             .consumer()
-            .expect_in_log("conflicts.max_retention removed");
+            .expect_in_log(event("tombstones_expired"));
         mesh.until_pruned(A).await;
         mesh.stream(B, A).start_producer();
         for error in ["the row may have been deleted", "inserting into public.t"] {
             skip_error(mesh.stream(B, A), 40, error).await;
             mesh.stream(B, A)
                 .consumer()
-                .expect_in_log("conflicts.max_retention removed");
+                .expect_in_log(event("tombstones_expired"));
         }
         mesh.drain().await;
         assert_eq!(mesh.agreed("t").await, "(2,2)");
@@ -260,7 +261,7 @@ mod long {
         mesh.start(B, A)
             .consumer()
             .expect_in_log("conflict=update_missing")
-            .expect_in_log("is out of sync");
+            .expect_in_log(event("table_out_of_sync"));
         mesh.drain().await;
         assert_eq!(mesh.agreed("t").await, "");
         let marked = a.value("SELECT cause FROM walbraid.out_of_sync").await;

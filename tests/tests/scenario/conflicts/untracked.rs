@@ -2,6 +2,7 @@
 
 mod long {
     use walbraid_tests::bed::{Bed, PUBLICATION};
+    use walbraid_tests::log::event;
     use walbraid_tests::session::Session;
     use walbraid_tests::stack::Stack;
 
@@ -34,7 +35,7 @@ mod long {
         mesh.drain().await;
         for (from, to) in [(A, B), (B, A)] {
             let consumer = mesh.stream(from, to).consumer();
-            consumer.expect_in_log("is out of sync");
+            consumer.expect_in_log(event("table_out_of_sync"));
         }
         let producer = mesh.stream(A, B).producer.take();
         producer.unwrap().terminate().await;
@@ -127,7 +128,7 @@ mod long {
         race(&a, &b, "late", 1).await;
         for (from, to) in [(A, B), (B, A)] {
             let consumer = mesh.start(from, to).consumer();
-            consumer.expect_in_log("is out of sync");
+            consumer.expect_in_log(event("table_out_of_sync"));
         }
         resume(&mut mesh).await;
         assert_eq!(rows(&b, MARKED).await, "(early)");
@@ -203,7 +204,9 @@ mod long {
         race(&a, &b, "t", 1).await;
         pipeline.start_producer();
         pipeline.start_consumer();
-        pipeline.consumer().expect_in_log("is out of sync");
+        pipeline
+            .consumer()
+            .expect_in_log(event("table_out_of_sync"));
         pipeline.catch_up().await;
         assert_eq!(rows(&b, MARKED).await, "(t)");
         let refusal = "the table belongs to role postgres";

@@ -3,6 +3,7 @@
 mod long {
     use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::clients::Client;
+    use walbraid_tests::log::event;
     use walbraid_tests::wait::{PATIENCE, until};
 
     use crate::create_schema::long::{bed, create};
@@ -65,7 +66,7 @@ mod long {
         migrate(&bed.publisher().await, script).await;
         pipeline.start_producer();
         let consumer = pipeline.consumer();
-        consumer.wait_for_log("waits for schema changes").await;
+        consumer.wait_for_log(event("table_copy_delayed")).await;
         let failures = "SELECT sum(failures) FROM walbraid.table_sync";
         assert_eq!(subscriber.value(failures).await, "0");
         blocker.run("ROLLBACK").await;

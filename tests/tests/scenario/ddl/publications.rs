@@ -2,6 +2,7 @@
 
 mod long {
     use walbraid_tests::bed::{Bed, PUBLICATION};
+    use walbraid_tests::log::event;
 
     use crate::ddl::{assert_same, copied_again, migrate, replicating};
 
@@ -46,12 +47,14 @@ mod long {
             ) n (name)
             WHERE name IN ('secret', 'secret_index', 'unused')";
         assert_eq!(subscriber.value(leaked).await, "0");
-        pipeline.consumer().expect_in_log("is out of sync");
+        pipeline
+            .consumer()
+            .expect_in_log(event("table_out_of_sync"));
         let leave = format!("ALTER PUBLICATION {PUBLICATION} DROP TABLE t; DROP TABLE t");
         bed.publisher().await.run(&leave).await;
         pipeline
             .consumer()
-            .wait_for_log("table public.t is out of sync")
+            .wait_for_log(event("table_out_of_sync").with("table public.t "))
             .await;
         assert_eq!(subscriber.value("SELECT count(*) FROM t").await, "1");
         pipeline.terminate().await;

@@ -2,6 +2,7 @@
 
 mod long {
     use walbraid_tests::bed::Bed;
+    use walbraid_tests::log::event;
 
     use crate::ddl::{assert_same, migrate, replicating, with_lanes};
 
@@ -42,7 +43,7 @@ mod long {
         assert_eq!(
             pipeline
                 .consumer()
-                .count_in_log("schema changes is read again"),
+                .count_in_log(event("lane_retaken").with("schema changes")),
             1
         );
         pipeline.terminate().await;

@@ -2,6 +2,7 @@
 
 mod long {
     use walbraid_tests::bed::{Bed, PUBLICATION};
+    use walbraid_tests::log::event;
     use walbraid_tests::session::Session;
 
     use crate::ddl::{SUBSCRIBER_SHAPE, assert_same, migrate, replicating, reports};
@@ -153,7 +154,7 @@ mod long {
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
         pipeline
             .producer()
-            .expect_in_log("that the capture did not sign");
+            .expect_in_log(event("ddl_message_unsigned"));
         assert!(
             session
                 .try_rows("SELECT * FROM walbraid_ddl.secret")
@@ -177,7 +178,10 @@ mod long {
             }
         }
         assert_same(&bed, &pipeline).await;
-        pipeline.producer().wait_for_log("did not sign").await;
+        pipeline
+            .producer()
+            .wait_for_log(event("ddl_message_unsigned"))
+            .await;
         pipeline.terminate().await;
     }
 
@@ -195,11 +199,13 @@ mod long {
             DROP CAST (bytea AS text)
             ALTER TABLE t ALTER a TYPE int USING a + 1";
         migrate(&publisher, script).await;
-        pipeline.consumer().expect_in_log("is out of sync");
+        pipeline
+            .consumer()
+            .expect_in_log(event("table_out_of_sync"));
         pipeline.start_producer();
         pipeline
             .producer()
-            .expect_in_log("cannot send a logical message");
+            .expect_in_log(event("retry_started").with("logical message"));
         pipeline
             .consumer()
             .wait_for_log("had to skip logical messages")

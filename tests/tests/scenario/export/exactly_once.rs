@@ -7,6 +7,7 @@ mod long {
     use rand::{RngExt, SeedableRng};
     use walbraid_tests::bed::Bed;
     use walbraid_tests::committed::CommittedReader;
+    use walbraid_tests::log::event;
     use walbraid_tests::session::Session;
     use walbraid_tests::trouble::{CARRYING, SLOT_IN_USE};
     use walbraid_tests::wait::{PATIENCE, moment, until};
@@ -156,7 +157,7 @@ mod long {
         let frozen = start(&pipeline, "export");
         wait(&pipeline).await;
         let standby = start(&pipeline, "export");
-        standby.wait_for_log("standing by").await;
+        standby.wait_for_log(event("exporter_standby")).await;
 
         publisher.run(&insert(1, ROWS, "'a'")).await;
         let table = topic(&bed, "t");
@@ -166,14 +167,14 @@ mod long {
         publisher.run(&insert(ROWS + 1, 1, "'a'")).await;
         wait(&pipeline).await;
         frozen.resume();
-        frozen.wait_for_log("standing by").await;
+        frozen.wait_for_log(event("exporter_standby")).await;
         publisher.run(&insert(ROWS + 2, 1, "'a'")).await;
         wait(&pipeline).await;
         let expected = (1..=ROWS + 2).map(|id| format!("c {id} a"));
         let expected = Vec::from_iter(["r 0 a".to_owned()].into_iter().chain(expected));
         assert!(events(&bed, "t").await == expected);
         for mut process in [frozen, standby] {
-            process.expect_in_log("the export failed, trying again");
+            process.expect_in_log(event("retry_started").with("the export"));
             process.terminate().await;
         }
         pipeline.terminate().await;
@@ -205,8 +206,8 @@ mod long {
         exporter.kill().await;
         exporter = start(&pipeline, "export");
         exporter
-            .expect_in_log("outlasts a Kafka transaction")
-            .expect_in_log("trying again");
+            .expect_in_log(event("export_transaction_split"))
+            .expect_in_log(event("retry_started"));
         wait(&pipeline).await;
 
         // Pauses make the transaction slow, however fast the machine is.
@@ -225,10 +226,12 @@ mod long {
             (reader.find_stable_offset() > before + 100).then_some(())
         };
         until("a part is committed", PATIENCE, is_split).await;
-        exporter.wait_for_log("outlasts a Kafka transaction").await;
+        exporter
+            .wait_for_log(event("export_transaction_split"))
+            .await;
         exporter.kill().await;
         exporter = start(&pipeline, "export");
-        exporter.expect_in_log("trying again");
+        exporter.expect_in_log(event("retry_started"));
         wait(&pipeline).await;
 
         let mut events = read_more(&reader, Vec::new()).await;

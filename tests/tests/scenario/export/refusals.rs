@@ -3,11 +3,12 @@
 mod long {
     use serde_json::Value;
     use walbraid_tests::bed::{Bed, Pipeline};
+    use walbraid_tests::log::event;
     use walbraid_tests::process::run;
     use walbraid_tests::registry::set_compatibility;
     use walbraid_tests::wait::{PATIENCE, until};
 
-    use crate::export::{MARKED, TABLE, alone, events, start, status, topic, wait};
+    use crate::export::{TABLE, alone, events, start, status, topic, wait};
 
     #[tokio::test]
     async fn a_value_or_a_row_that_does_not_fit_stops_the_export_until_a_setting_allows_it() {
@@ -180,7 +181,9 @@ mod long {
         }
         let pipeline = bed.set_up(&alone(&bed)).await;
         let mut process = start(&pipeline, "run");
-        process.expect_in_log(MARKED).expect_in_log("trying again");
+        process
+            .expect_in_log(event("export_incomplete"))
+            .expect_in_log(event("retry_started"));
         wait(&pipeline).await;
         publisher
             .run(
@@ -202,7 +205,9 @@ mod long {
         })
         .await;
         deleted.create(1).await;
-        process.wait_for_log("its topic was deleted").await;
+        process
+            .wait_for_log(event("export_incomplete").with("its topic was deleted"))
+            .await;
         wait(&pipeline).await;
         let expected = [
             "back: some changes were published under another name",
@@ -247,12 +252,12 @@ mod long {
         state.name = format!("{}.export.{}", state.name, bed.name);
         state.delete().await;
         publisher.run("DELETE FROM t").await;
-        exporter.expect_in_log("trying again");
+        exporter.expect_in_log(event("retry_started"));
         assert_eq!(exporter.end_within(3 * PATIENCE).await, 20);
         exporter.expect_in_log("does not exist");
 
         let mut exporter = start(&pipeline, "export");
-        exporter.expect_in_log(MARKED);
+        exporter.expect_in_log(event("export_incomplete"));
         assert!(
             wait(&pipeline)
                 .await
@@ -292,7 +297,7 @@ mod long {
 
         pipeline.run(&["export", "--reset"]).await.expect(0);
         let mut exporter = start(&pipeline, "export");
-        exporter.expect_in_log(MARKED);
+        exporter.expect_in_log(event("export_incomplete"));
         assert!(wait(&pipeline).await.contains("the export was reset"));
         assert_eq!(events(&bed, "t").await, ["r 1 a", "r 2 a", "r 3 b"]);
         exporter.terminate().await;

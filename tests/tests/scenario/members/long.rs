@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use walbraid_tests::bank;
 use walbraid_tests::bed::Bed;
+use walbraid_tests::log::event;
 use walbraid_tests::process::Process;
 use walbraid_tests::stack::{Server, Stack};
 use walbraid_tests::trouble::{CARRYING, SLOT_IN_USE};
@@ -134,19 +135,19 @@ async fn members_that_disagree_follow_the_one_with_partition_zero() {
     let mut members = Vec::new();
     for order in [TOTAL, DEPENDENCY] {
         let mut member = stream.member(&[order]);
-        member.expect_in_log("following that member");
+        member.expect_in_log(event("lane_order_differs"));
         members.push(member);
         stream.pipeline.catch_up().await;
     }
-    one_logs(&members, "partition 0").await;
+    one_logs(&members, "partition 0".into()).await;
     stream.pipeline.catch_up().await;
     members.remove(0).terminate().await;
     stream.until_applied_by(&[&members[0]]).await;
     members.push(stream.member(&[TOTAL]));
-    members[1].expect_in_log("following that member");
+    members[1].expect_in_log(event("lane_order_differs"));
     let is_total = "SELECT lane_order = 'total' FROM walbraid.lanes WHERE lane = 0";
     until("the new member leads or follows", PATIENCE, async || {
-        let follows = members[1].count_in_log("following that member") > 0;
+        let follows = members[1].count_in_log(event("lane_order_differs")) > 0;
         (follows || stream.subscriber.holds(is_total).await).then_some(())
     })
     .await;
@@ -158,8 +159,8 @@ async fn members_that_disagree_follow_the_one_with_partition_zero() {
 async fn a_failed_or_blocked_lane_does_not_hold_up_lanes_that_share_its_engine() {
     let stream = Tenants::start(4).await;
     let mut member = stream.member(&[DEPENDENCY, "consumer.workers_total=2"]);
-    member.expect_in_log("other lanes continue");
-    member.expect_in_log("retrying a target transaction");
+    member.expect_in_log(event("lane_stopped").with("is_confined=true"));
+    member.expect_in_log(event("apply_retry_started"));
     let write = async |tenants: &[(u32, u32)]| {
         for (a, b) in tenants {
             stream.publisher.run(&format!("CALL move({a}, {b})")).await;
@@ -208,7 +209,7 @@ async fn a_failed_or_blocked_lane_does_not_hold_up_lanes_that_share_its_engine()
 async fn two_failed_lanes_of_one_engine_stop_and_recover_separately() {
     let stream = Tenants::start(4).await;
     let mut member = stream.member(&[DEPENDENCY, "consumer.workers_total=1"]);
-    member.expect_in_log("other lanes continue");
+    member.expect_in_log(event("lane_stopped").with("is_confined=true"));
     let insert = async |tenant: u32, id: u32| {
         let sql = format!("INSERT INTO note VALUES ({tenant}, {id})");
         stream.publisher.run(&sql).await;
@@ -264,8 +265,8 @@ async fn a_conflict_in_a_lane_that_is_behind_can_be_skipped_in_either_order() {
     };
     let mut member = stream.member(&[DEPENDENCY]);
     member
-        .expect_in_log("other lanes continue")
-        .expect_in_log("skip");
+        .expect_in_log(event("lane_stopped").with("is_confined=true"))
+        .expect_in_log(event("table_out_of_sync"));
     skip(1).await;
     stream
         .until("SELECT count(*) = 2 FROM walbraid.failed_transactions")
@@ -273,11 +274,11 @@ async fn a_conflict_in_a_lane_that_is_behind_can_be_skipped_in_either_order() {
     stream.until("SELECT count(*) = 4 FROM note").await;
     member.terminate().await;
     let mut member = stream.member(&[TOTAL]);
-    member.expect_in_log("is out of sync");
+    member.expect_in_log(event("table_out_of_sync"));
     assert_ne!(member.expect_in_log("ERROR").end().await, 0);
     skip(2).await;
     let mut member = stream.member(&[TOTAL]);
-    member.expect_in_log("skip");
+    member.expect_in_log(event("table_out_of_sync"));
     stream.until_applied_by(&[&member]).await;
     stream.finish([member]).await;
 }
@@ -288,7 +289,7 @@ async fn lanes_are_added_under_load_until_they_outnumber_workers_and_origins() {
     let settings = [DEPENDENCY, "consumer.workers_total=2"];
     let mut members = [stream.member(&settings), stream.member(&settings)];
     for member in &mut members {
-        member.expect_in_log("more partitions than");
+        member.expect_in_log(event("extra_partitions"));
     }
     let load = stream.load();
     for lanes in [3, 64] {
@@ -339,13 +340,13 @@ async fn lanes_added_while_no_consumer_runs_appear_in_status_and_keep_total_orde
     stream
         .pipeline
         .producer()
-        .wait_for_log("claimed 3 lanes")
+        .wait_for_log(event("lanes_claimed").with(" 3 lanes"))
         .await;
     let load = stream.load();
     let lanes = stream.status().await;
     assert_eq!(lanes[2]["applied_lsn"], lanes[0]["applied_lsn"]);
     let mut member = stream.member(&[]);
-    member.expect_in_log("more partitions than");
+    member.expect_in_log(event("extra_partitions"));
     stream.until("SELECT count(*) > 50 FROM entry").await;
     load.stop().await;
     stream.pipeline.catch_up().await;
@@ -367,7 +368,7 @@ async fn a_restart_skips_the_heartbeats_of_an_idle_lane_but_not_its_next_transac
     stream.publisher.run("CALL move(0, 0)").await;
     stream.publisher.run("CALL move(1, 1)").await;
     let member = stream.member(&[]);
-    member.wait_for_log("skipping the heartbeats").await;
+    member.wait_for_log(event("heartbeats_skipped")).await;
     stream.pipeline.run(&["check"]).await.expect(0);
     stream.finish([member]).await;
 }
@@ -410,7 +411,7 @@ async fn sixteen_lanes_survive_crashes_of_a_subscriber_with_default_limits() {
         watch.finish().await;
         bed.assert_equal().await;
         for mut member in members {
-            assert_eq!(member.count_in_log("no replication origin is free"), 0);
+            assert_eq!(member.count_in_log(event("no_free_origin")), 0);
             member.expect_in_log("WARN");
             member.terminate().await;
         }

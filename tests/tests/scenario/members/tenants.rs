@@ -8,6 +8,7 @@ use serde_json::Value;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::log::LogPattern;
 use walbraid_tests::process::Process;
 use walbraid_tests::session::Session;
 use walbraid_tests::trouble::LANE;
@@ -177,10 +178,12 @@ impl Tenants {
     }
 }
 
-/// Waits until one of the members has logged `text`.
-pub(super) async fn one_logs<'a>(members: &'a [Process], text: &str) -> &'a Process {
-    until(text, PATIENCE, async || {
-        members.iter().find(|one| one.count_in_log(text) > 0)
+/// Waits until one of the members has logged a matching line.
+pub(super) async fn one_logs(members: &[Process], pattern: LogPattern) -> &Process {
+    until(&format!("{pattern:?}"), PATIENCE, async || {
+        members
+            .iter()
+            .find(|one| one.count_in_log(pattern.clone()) > 0)
     })
     .await
 }

@@ -5,6 +5,7 @@ use std::net::TcpStream;
 
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;
+use walbraid_tests::log::{LogPattern, event};
 use walbraid_tests::process::Process;
 use walbraid_tests::session::Session;
 use walbraid_tests::trouble::{LANE, TARGET};
@@ -13,7 +14,10 @@ use walbraid_tests::wait::{PATIENCE, until};
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, v int)";
 const REFUSE: &str = "ALTER TABLE t ADD CONSTRAINT small CHECK (v < 10)";
 const ACCEPT: &str = "ALTER TABLE t DROP CONSTRAINT small";
-const WAITS: &str = "retrying until the cause is fixed";
+/// The error of a consumer whose lanes all wait for a repair.
+fn waits() -> LogPattern {
+    event("lane_stopped").with("is_confined=false")
+}
 
 /// Keeps every version of the lanes' rows, so that no state is too brief to be seen.
 const HISTORY: &str = "
@@ -47,7 +51,7 @@ async fn eventually(session: &Session, sql: &str) {
 
 /// Waits until the process serves this value of a gauge of lane 0.
 async fn await_gauge(process: &Process, name: &str, value: u8) {
-    process.wait_for_log("metrics are served at").await;
+    process.wait_for_log(event("metrics_served")).await;
     let log = process.log().join("\n");
     let (_, url) = log.split_once("metrics are served at http://").unwrap();
     let (address, _) = url.split_once('/').unwrap();
@@ -108,7 +112,7 @@ async fn run_keeps_producing_while_its_consumer_waits_and_resumes_after_the_repa
     let pipeline = bed.set_up(&waiting(&bed)).await;
     subscriber.run(&format!("{HISTORY}; {REFUSE}")).await;
     let mut process = Process::start(&pipeline.config, &["run"]);
-    process.expect_in_log(WAITS);
+    process.expect_in_log(waits());
     publisher.run("INSERT INTO t VALUES (1, 1)").await;
     publisher.run("INSERT INTO t VALUES (2, 20)").await;
     let reason = await_stop(&pipeline, &subscriber, "\"small\"").await;
@@ -131,8 +135,8 @@ async fn run_keeps_producing_while_its_consumer_waits_and_resumes_after_the_repa
     await_gauge(&process, "running", 1).await;
     let mut log = process.log();
     log.retain(|line| line.contains("walbraid_consumer"));
-    let stop = log.iter().position(|line| line.contains(WAITS)).unwrap();
-    let is_quiet = matches!(&log[stop + 1..], [line] if line.contains("has resumed"));
+    let stop = log.iter().position(|line| waits().matches(line)).unwrap();
+    let is_quiet = matches!(&log[stop + 1..], [line] if event("lane_resumed").matches(line));
     assert!(is_quiet, "{log:#?}");
     bed.assert_equal().await;
     process.terminate().await;
@@ -220,7 +224,9 @@ mod long {
             .set("kafka", "partitions", 2)
             .text("lanes", "order", "dependency");
         let mut pipeline = bed.pipeline_with(&config).await;
-        pipeline.consumer().expect_in_log("other lanes continue");
+        pipeline
+            .consumer()
+            .expect_in_log(event("lane_stopped").with("is_confined=true"));
         subscriber.run(&format!("{HISTORY}; {REFUSE}")).await;
         bed.publisher()
             .await
@@ -239,7 +245,7 @@ mod long {
         let mut config = waiting(&bed);
         config.set("kafka", "partitions", 3);
         let mut pipeline = bed.pipeline_with(&config).await;
-        pipeline.consumer().expect_in_log(WAITS);
+        pipeline.consumer().expect_in_log(waits());
         subscriber.run(&format!("{HISTORY}; {REFUSE}")).await;
         for id in 1..=12 {
             publisher
@@ -248,10 +254,10 @@ mod long {
         }
         await_attempts(&subscriber, 2).await;
         let mut second = Process::start(&pipeline.config, &["consume"]);
-        second.expect_in_log(WAITS);
+        second.expect_in_log(waits());
         await_attempts(&subscriber, 4).await;
         pipeline.consumer.take().unwrap().terminate().await;
-        second.wait_for_log(WAITS).await;
+        second.wait_for_log(waits()).await;
         assert_steady(&subscriber).await;
         subscriber.run(ACCEPT).await;
         pipeline.catch_up().await;
@@ -271,7 +277,7 @@ mod long {
         let mut pipeline = bed
             .pipeline_with(config.set("consumer", "memory_bytes", 16 << 20))
             .await;
-        pipeline.consumer().expect(&[TARGET]).expect_in_log(WAITS);
+        pipeline.consumer().expect(&[TARGET]).expect_in_log(waits());
         subscriber.run(&format!("{HISTORY}; {REFUSE}")).await;
         let large = "INSERT INTO t SELECT i, i, repeat('x', 20000) FROM generate_series(1, 3000) i;
             INSERT INTO last VALUES (1)";
@@ -281,10 +287,13 @@ mod long {
         let holder = bed.subscriber().await;
         holder.run("BEGIN; INSERT INTO last VALUES (1)").await;
         subscriber.run(ACCEPT).await;
-        pipeline.consumer().wait_for_log("has resumed").await;
+        pipeline
+            .consumer()
+            .wait_for_log(event("lane_resumed"))
+            .await;
         holder.run("ROLLBACK").await;
         pipeline.catch_up().await;
-        assert_eq!(pipeline.consumer().count_in_log(WAITS), 1);
+        assert_eq!(pipeline.consumer().count_in_log(waits()), 1);
         pipeline.terminate().await;
     }
 
@@ -295,7 +304,9 @@ mod long {
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let mut pipeline = bed.pipeline_with(&waiting(&bed)).await;
         let consumer = pipeline.consumer();
-        consumer.expect_in_log(WAITS).expect_in_log("out of sync");
+        consumer
+            .expect_in_log(waits())
+            .expect_in_log(event("table_out_of_sync"));
         subscriber.run("INSERT INTO t VALUES (1, 0), (2, 0)").await;
         publisher.run("INSERT INTO t VALUES (1, 1)").await;
         publisher.run("INSERT INTO t VALUES (2, 2)").await;
@@ -332,7 +343,7 @@ mod long {
         pipeline.consumer().expect(&[LANE]);
         pipeline.catch_up().await;
         bed.assert_equal().await;
-        assert_eq!(pipeline.consumer().count_in_log(WAITS), 4);
+        assert_eq!(pipeline.consumer().count_in_log(waits()), 4);
         pipeline.terminate().await;
     }
 
@@ -341,14 +352,14 @@ mod long {
         let bed = Bed::new().await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         let mut pipeline = bed.pipeline_with(&waiting(&bed)).await;
-        pipeline.consumer().expect_in_log(WAITS);
+        pipeline.consumer().expect_in_log(waits());
         publisher
             .run(&format!("{TABLE}; INSERT INTO t VALUES (1, 1)"))
             .await;
         await_stop(&pipeline, &subscriber, "does not exist").await;
         pipeline.producer.take().unwrap().terminate().await;
         publisher.until_free(&bed.name).await;
-        pipeline.consumer().wait_for_log(WAITS).await;
+        pipeline.consumer().wait_for_log(waits()).await;
         for _ in 0..5 {
             pipeline.run(&["teardown", "--yes"]).await.stops(31);
         }
@@ -371,7 +382,7 @@ mod long {
         subscriber.run(&revoke).await;
         pipeline.start_producer();
         pipeline.start_consumer();
-        pipeline.consumer().expect_in_log(WAITS);
+        pipeline.consumer().expect_in_log(waits());
         await_stop(&pipeline, &subscriber, "session_replication_role").await;
         await_attempts(&subscriber, 2).await;
         assert_steady(&subscriber).await;
@@ -392,7 +403,7 @@ mod long {
             .run(&format!("GRANT INSERT ON t TO {role}"))
             .await;
         pipeline.catch_up().await;
-        assert_eq!(pipeline.consumer().count_in_log(WAITS), 2);
+        assert_eq!(pipeline.consumer().count_in_log(waits()), 2);
         pipeline.terminate().await;
     }
 
@@ -413,16 +424,20 @@ mod long {
         subscriber.run(deferred).await;
         pipeline.start_producer();
         pipeline.start_consumer();
-        let failed = "deferred DDL failed";
         pipeline
             .consumer()
-            .expect_in_log(WAITS)
-            .expect_in_log(failed);
+            .expect_in_log(waits())
+            .expect_in_log(event("deferred_ddl_failed"));
         eventually(&subscriber, "SELECT last_value >= 2 FROM attempts").await;
         subscriber.run("UPDATE divisor SET n = 1").await;
         let is_done = "SELECT NOT EXISTS (TABLE walbraid.deferred_ddl)";
         eventually(&subscriber, is_done).await;
-        assert_eq!(pipeline.consumer().count_in_log(failed), 1);
+        assert_eq!(
+            pipeline
+                .consumer()
+                .count_in_log(event("deferred_ddl_failed")),
+            1
+        );
         pipeline.catch_up().await;
 
         let view = "CREATE VIEW own AS SELECT v FROM t";
@@ -435,7 +450,7 @@ mod long {
         subscriber.run("DROP VIEW own").await;
         pipeline.catch_up().await;
         assert!(subscriber.holds("SELECT v = 1e12 FROM t").await);
-        assert_eq!(pipeline.consumer().count_in_log(WAITS), 1);
+        assert_eq!(pipeline.consumer().count_in_log(waits()), 1);
         pipeline.terminate().await;
     }
 }

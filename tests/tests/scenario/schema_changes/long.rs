@@ -2,6 +2,7 @@
 //! missing privileges.
 
 use walbraid_tests::bed::Bed;
+use walbraid_tests::log::event;
 use walbraid_tests::wait::{PATIENCE, until};
 
 use super::{NONE, differences};
@@ -27,7 +28,9 @@ async fn a_migration_that_only_changes_values_is_an_obstacle_until_the_table_is_
         .run("ALTER TABLE rounded ALTER v TYPE numeric(5, 1)")
         .await;
     let mut pipeline = bed.pipeline().await;
-    pipeline.consumer().expect_in_log("out of sync");
+    pipeline
+        .consumer()
+        .expect_in_log(event("table_out_of_sync"));
     publisher
         .run("INSERT INTO rounded VALUES (1, 1.25); TRUNCATE emptied")
         .await;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;
+use walbraid_tests::log::event;
 use walbraid_tests::process::Process;
 use walbraid_tests::wait::{PATIENCE, moment, until};
 use walbraid_tests::watch::Watch;
@@ -163,7 +164,10 @@ async fn copied_and_parked_rows_raise_their_sequences_before_the_table_is_ready(
         .text("snapshot", "mode", "initial")
         .set("snapshot", "max_bytes_per_second", 1_000_000);
     let mut pipeline = without_polls(&bed, &config).await;
-    pipeline.consumer().wait_for_log("table public.t").await;
+    pipeline
+        .consumer()
+        .wait_for_log(event("table_copy_started").with("public.t"))
+        .await;
     publisher.run("INSERT INTO t VALUES (90000)").await;
     pipeline.catch_up().await;
     bed.assert_equal().await;
@@ -331,12 +335,18 @@ async fn missing_privileges_are_reported_with_the_grants_that_fix_them() {
         .text("publisher", "url", &login(&bed.publisher_url))
         .text("subscriber", "url", &login(&bed.subscriber_url));
     let mut pipeline = bed.pipeline_with(&config).await;
-    let (unreadable, unset) = ("is not replicated", "cannot set sequence public.by_client");
-    let without_origins = "without replication origins";
-    pipeline.producer().expect_in_log(unreadable);
-    pipeline.producer().wait_for_log(unreadable).await;
+    let unset = event("sequence_not_set").with("public.by_client");
+    pipeline
+        .producer()
+        .expect_in_log(event("sequence_not_permitted"));
+    pipeline
+        .producer()
+        .wait_for_log(event("sequence_not_permitted"))
+        .await;
     let consumer = pipeline.consumer();
-    consumer.expect_in_log(without_origins).expect_in_log(unset);
+    consumer
+        .expect_in_log(event("origins_not_permitted"))
+        .expect_in_log(unset.clone());
     let report = pipeline.run(&["check"]).await.expect(12).stdout;
     let grant = grants(&report, "GRANT SELECT ON SEQUENCE");
     publisher.run(&grant).await;
@@ -349,7 +359,9 @@ async fn missing_privileges_are_reported_with_the_grants_that_fix_them() {
     assert!(subscriber.holds("SELECT count(*) = 0 FROM t").await);
     subscriber.run(&grants(&report, "UPDATE ON SEQUENCE")).await;
     pipeline.start_consumer();
-    pipeline.consumer().expect_in_log(without_origins);
+    pipeline
+        .consumer()
+        .expect_in_log(event("origins_not_permitted"));
     pipeline.catch_up().await;
     assert!(last_value(&subscriber, "t_id_seq").await >= 1);
     until_value(&subscriber, "by_client", 77).await;

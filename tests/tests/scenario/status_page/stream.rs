@@ -4,6 +4,7 @@ use std::path::Path;
 
 use serde_json::Value;
 use walbraid_tests::bed::Bed;
+use walbraid_tests::log::event;
 use walbraid_tests::process::{Process, run};
 use walbraid_tests::wait::{PATIENCE, until};
 
@@ -15,7 +16,7 @@ const SERVED: &str = "the status page is served at ";
 async fn serve(config: &Path) -> (Process, String) {
     let arguments = ["status", "--listen", "127.0.0.1:0", "--watch", "1"];
     let process = Process::start(config, &arguments);
-    process.wait_for_log(SERVED).await;
+    process.wait_for_log(event("status_page_served")).await;
     let log = process.log().join("\n");
     let (_, rest) = log.split_once(SERVED).unwrap();
     let url = rest.split_whitespace().next().unwrap().to_owned();

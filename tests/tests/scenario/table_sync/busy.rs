@@ -5,6 +5,7 @@ mod long {
     use std::time::Duration;
 
     use walbraid_tests::bed::{Bed, Pipeline};
+    use walbraid_tests::log::event;
     use walbraid_tests::session::Session;
     use walbraid_tests::wait::moment;
 
@@ -75,13 +76,16 @@ mod long {
         };
         let copy = async {
             drop(latch);
-            pipeline.consumer().wait_for_log("pausing all lanes").await;
+            pipeline
+                .consumer()
+                .wait_for_log(event("lanes_paused"))
+                .await;
             until_table(&subscriber, "t", "state = 'ready'").await;
             is_ready.store(true, Ordering::Relaxed);
         };
         tokio::join!(load, copy);
         assert_synchronized(&bed, &pipeline).await;
-        assert_eq!(pipeline.consumer().count_in_log("pausing all lanes"), 1);
+        assert_eq!(pipeline.consumer().count_in_log(event("lanes_paused")), 1);
     }
 
     #[tokio::test]
@@ -119,8 +123,8 @@ mod long {
         let (mut pipeline, latch) = hold_replay(&bed).await;
         pipeline
             .consumer()
-            .expect_in_log("conflict detected")
-            .expect_in_log("is out of sync");
+            .expect_in_log(event("row_missing"))
+            .expect_in_log(event("table_out_of_sync"));
         subscriber.run("DELETE FROM t WHERE id = 30000").await;
         publisher
             .run("UPDATE t SET v = 'folded' WHERE id BETWEEN 29000 AND 31000")

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use walbraid_tests::bank;
 use walbraid_tests::bed::Bed;
+use walbraid_tests::log::event;
 use walbraid_tests::process::Process;
 use walbraid_tests::session::Session;
 use walbraid_tests::wait::{PATIENCE, moment, until};
@@ -47,7 +48,10 @@ async fn a_new_consumer_resumes_by_chunk_and_a_new_producer_starts_again() {
     frozen.expect_in_log("").pause();
     drop(blocker);
     pipeline.start_consumer();
-    pipeline.consumer().wait_for_log("copying table").await;
+    pipeline
+        .consumer()
+        .wait_for_log(event("table_copy_started"))
+        .await;
     frozen.resume();
     assert_synchronized(&bed, &pipeline).await;
     let is_kept = format!("SELECT count(*) > 0 FROM bulk WHERE xmin::text = '{loaded_by}'");
@@ -89,7 +93,7 @@ async fn kills_under_load(partitions: u32, order: &str) {
     }
     let mut pipeline = bed.pipeline_with(&config).await;
     let mut second = Process::start(&pipeline.config, &["consume"]);
-    second.expect_in_log("trying again");
+    second.expect_in_log(event("retry_started"));
     let enough = AtomicBool::new(false);
     let load = async {
         while !enough.load(Ordering::Relaxed) {
@@ -106,7 +110,7 @@ async fn kills_under_load(partitions: u32, order: &str) {
                 resync(&pipeline, "--all").await;
             }
             for stage in ["rows > 0", "state = 'catching_up'"] {
-                pipeline.consumer().expect_in_log("trying again");
+                pipeline.consumer().expect_in_log(event("retry_started"));
                 until_table(
                     &subscriber,
                     "bulk",
@@ -117,7 +121,7 @@ async fn kills_under_load(partitions: u32, order: &str) {
                 pipeline.restart_consumer().await;
                 // The older consumer is killed next.
                 std::mem::swap(pipeline.consumer(), &mut second);
-                second.expect_in_log("trying again");
+                second.expect_in_log(event("retry_started"));
             }
             pipeline.catch_up().await;
             assert!(subscriber.holds(bank::INVARIANT).await);
@@ -191,7 +195,7 @@ async fn a_truncate_and_a_renamed_column_during_a_copy_are_followed() {
 
     pipeline
         .consumer()
-        .expect_in_log("cannot copy table public.b");
+        .expect_in_log(event("table_copy_failed").with("public.b"));
     let blocker = bed.subscriber().await;
     blocker.run("BEGIN; ALTER TABLE b RENAME v TO w").await;
     resync(&pipeline, "public.b").await;
@@ -234,7 +238,9 @@ async fn marked_tables_are_copied_unless_a_copy_cannot_help() {
         "metrics",
     );
     pipeline.start_consumer();
-    pipeline.consumer().expect_in_log("is out of sync");
+    pipeline
+        .consumer()
+        .expect_in_log(event("table_out_of_sync"));
     pipeline.catch_up().await;
     publisher
         .run("ALTER PUBLICATION everything ADD TABLE late, skipped")
@@ -249,7 +255,7 @@ async fn marked_tables_are_copied_unless_a_copy_cannot_help() {
         subscriber.value(marks).await,
         "gone removed, price narrowed"
     );
-    assert_eq!(pipeline.consumer().count_in_log("is copied and ready"), 2);
+    assert_eq!(pipeline.consumer().count_in_log(event("table_ready")), 2);
     until("the metrics show the copy", PATIENCE, async || {
         let (mut socket, mut text) = (TcpStream::connect(address).ok()?, String::new());
         socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").ok()?;
@@ -295,8 +301,8 @@ async fn a_two_way_table_is_copied_only_on_request_and_under_an_origin() {
         .await;
     pipeline
         .consumer()
-        .expect_in_log("is out of sync")
-        .wait_for_log("is out of sync")
+        .expect_in_log(event("table_out_of_sync"))
+        .wait_for_log(event("table_out_of_sync"))
         .await;
     resync(&pipeline, "public.t").await;
     pipeline.catch_up().await;
@@ -334,7 +340,9 @@ async fn a_failed_copy_is_retried_and_deferred_ddl_outlasts_server_timeouts() {
         .await;
     pipeline.start_producer();
     pipeline.start_consumer();
-    pipeline.consumer().expect_in_log("cannot copy table");
+    pipeline
+        .consumer()
+        .expect_in_log(event("table_copy_failed"));
     until_table(&subscriber, "good", "state = 'ready'").await;
     subscriber
         .run(&format!("ALTER DATABASE {name} RESET ALL"))

@@ -2,6 +2,7 @@
 
 mod long {
     use walbraid_tests::bed::Bed;
+    use walbraid_tests::log::event;
 
     use super::super::{block_writes, initial, resync, until_table, until_true};
 
@@ -44,7 +45,9 @@ mod long {
         }
         pipeline.start_producer();
         pipeline.start_consumer();
-        pipeline.consumer().expect_in_log("is out of sync");
+        pipeline
+            .consumer()
+            .expect_in_log(event("table_out_of_sync"));
         pipeline.catch_up().await;
         publisher
             .run("ALTER PUBLICATION everything DROP TABLE copied, ruled, merged")
@@ -109,7 +112,9 @@ mod long {
         let latch = block_writes(&bed, "latch").await;
         pipeline.start_producer();
         pipeline.start_consumer();
-        pipeline.consumer().expect_in_log("is out of sync");
+        pipeline
+            .consumer()
+            .expect_in_log(event("table_out_of_sync"));
         until_table(&subscriber, "t", "state = 'catching_up'").await;
         publisher
             .run("UPDATE t SET v = 'remote'; INSERT INTO t VALUES (5, 'remote')")

@@ -1,5 +1,7 @@
 //! A copy that the subscriber refuses names a remedy, and the remedy works.
 
+use walbraid_tests::log::event;
+
 use super::*;
 
 #[tokio::test]
@@ -27,7 +29,9 @@ async fn a_refused_copy_ends_after_the_remedy_that_its_error_gives() {
         )
         .await;
     let mut pipeline = bed.pipeline_with(&initial(&bed)).await;
-    pipeline.consumer().expect_in_log("cannot copy table");
+    pipeline
+        .consumer()
+        .expect_in_log(event("table_copy_failed"));
     for (table, error, remedy) in [
         (
             "old",

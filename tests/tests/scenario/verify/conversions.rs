@@ -1,6 +1,7 @@
 //! Columns whose types differ, users' casts, refused repairs, and the marks that `verify` clears.
 
 use walbraid_tests::bed::Bed;
+use walbraid_tests::log::event;
 
 use super::verify;
 
@@ -73,7 +74,9 @@ async fn values_are_compared_and_repaired_without_casts_and_a_loss_is_a_differen
             .await;
     }
     let mut pipeline = bed.pipeline().await;
-    pipeline.consumer().expect_in_log("out of sync");
+    pipeline
+        .consumer()
+        .expect_in_log(event("table_out_of_sync"));
     let report = verify(&pipeline, &["--repair", "--yes"], 0).await;
     for (number, (.., lost)) in TYPES.iter().enumerate() {
         assert_eq!(report[format!("t{number}")]["repaired"], 1, "t{number}");

@@ -244,7 +244,11 @@ impl<'a> ReplayPass<'a> {
                 // The loader retries what can last, because it notices a superseded request.
                 let cause = match cause {
                     RetryCause::Deadlock | RetryCause::Serialization => {
-                        tracing::info!(cause = cause.name(), "retrying parked changes: {message}");
+                        tracing::info!(
+                            event = "parked_changes_retried",
+                            cause = cause.name(),
+                            "retrying parked changes: {message}"
+                        );
                         return Ok(());
                     }
                     RetryCause::Cancelled => Cause::Cancel,

@@ -133,6 +133,7 @@ impl RecoveryTask {
         let (router, catalog, summary) = recovered
             .inspect_err(|reason| {
                 tracing::info!(
+                    event = "routing_keys_lost",
                     "recovered no keys from the topic, because {reason}; new transactions wait \
                      for all lanes to reach {}",
                     self.last_link_lsn
@@ -144,6 +145,7 @@ impl RecoveryTask {
             .map(|(lane, lsn)| format!("{lane} at {lsn}"))
             .collect();
         tracing::info!(
+            event = "routing_keys_recovered",
             "recovered the keys of {} transactions from the topic in {} ms; new transactions wait \
              for their dependencies, and for lanes {}",
             summary.links,
