@@ -1,5 +1,5 @@
-//! The public Rust API of release dd11ea2, and in `dfd883b` that of the next release. The compiler
-//! checks this module.
+//! The public Rust API of release dd11ea2, and in `dfd883b` and `b9a24964` that of the later
+//! releases. The compiler checks this module.
 //!
 //! The patterns are exhaustive wherever a caller's could be, so a new field or variant fails here
 //! as it would in the caller. Add a new `#[non_exhaustive]` type instead; never edit these lists.
@@ -31,7 +31,11 @@ macro_rules! methods {
     };
 }
 
+#[macro_use]
+mod checks;
+
 mod apply;
+mod b9a24964;
 mod consumer;
 mod decode;
 mod dfd883b;

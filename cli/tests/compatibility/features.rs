@@ -1,4 +1,4 @@
-//! The JSON fields, metrics and routes of dfd883b that the single lane in `interface` does not
+//! The JSON fields, metrics and routes since dfd883b that the single lane in `interface` does not
 //! show: those of several lanes, copies, marks, conflicts, `verify`, `tail` and the status page.
 
 use std::collections::BTreeSet;
@@ -11,8 +11,8 @@ use walbraid_tests::session::with_database;
 use walbraid_tests::stack::Stack;
 use walbraid_tests::wait::{PATIENCE, until};
 
-use crate::DFD883B;
-use crate::offered::{add_fields, assert_offered, get, json, metrics, missing};
+use crate::SINCE_DFD883B;
+use crate::offered::{add_fields, assert_offered, assert_routes, get, json, metrics, missing};
 
 const FIELDS: &str = "feature-json-fields.txt";
 const METRICS: &str = "feature-metrics.txt";
@@ -83,17 +83,6 @@ async fn fixed_fields(bed: &Bed, pipeline: &Pipeline) -> BTreeSet<String> {
     fields
 }
 
-async fn routes(process: &Process) -> BTreeSet<String> {
-    let mut served = BTreeSet::new();
-    for line in DFD883B.read("routes.txt").lines() {
-        let (route, _) = line.split_once(' ').unwrap();
-        let response = get(process, route).await;
-        let content_type = response.headers()["content-type"].to_str().unwrap();
-        served.insert(format!("{route} {content_type}"));
-    }
-    served
-}
-
 #[tokio::test]
 async fn released_json_fields_metrics_and_routes_of_later_features_are_served() {
     // Copies wait for the open transactions of the whole server, so the servers are not shared.
@@ -113,7 +102,9 @@ async fn released_json_fields_metrics_and_routes_of_later_features_are_served() 
     write(&bed).await;
     pipeline.catch_up().await;
     let mut fields = fixed_fields(&bed, &pipeline).await;
-    assert_offered(DFD883B, "routes.txt", &routes(&process).await);
+    for release in SINCE_DFD883B {
+        assert_routes(release, "routes.txt", &process).await;
+    }
 
     // A row lock keeps the copy in flight, and the deferred statement waits for the copy.
     let holder = bed.subscriber().await;
@@ -133,12 +124,16 @@ async fn released_json_fields_metrics_and_routes_of_later_features_are_served() 
         let page = get(&process, "/page.json").await.json().await.unwrap();
         add_fields("page", &page, &mut fields);
         served.extend(metrics(&process).await);
-        let is_complete = missing(DFD883B, FIELDS, &fields).is_empty()
-            && missing(DFD883B, METRICS, &served).is_empty();
+        let is_complete = SINCE_DFD883B.into_iter().all(|release| {
+            missing(release, FIELDS, &fields).is_empty()
+                && missing(release, METRICS, &served).is_empty()
+        });
         (is_complete || Instant::now() > deadline).then_some(())
     })
     .await;
-    assert_offered(DFD883B, FIELDS, &fields);
-    assert_offered(DFD883B, METRICS, &served);
+    for release in SINCE_DFD883B {
+        assert_offered(release, FIELDS, &fields);
+        assert_offered(release, METRICS, &served);
+    }
     process.terminate().await;
 }

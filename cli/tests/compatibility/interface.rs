@@ -13,7 +13,7 @@ use walbraid_tests::wait::{PATIENCE, until};
 use walbraid_tests::workspace::root;
 
 use crate::offered::{add_fields, assert_offered, json, metrics};
-use crate::{DFD883B, RELEASES};
+use crate::{RELEASES, SINCE_DFD883B};
 
 /// Makes the changes of one table serial.
 const TRIGGER: &str = "
@@ -50,13 +50,20 @@ fn released_exit_codes_keep_their_names() {
     }
 }
 
+/// The command of a line of `commands.txt`, with its subcommand if it has one.
+fn command_of(line: &str) -> String {
+    let words = if line.starts_with("schema ") { 2 } else { 1 };
+    Vec::from_iter(line.split(' ').take(words)).join(" ")
+}
+
 #[tokio::test]
 async fn released_flags_keep_their_defaults() {
     let lines = released_lines("commands.txt");
-    let commands = BTreeSet::from_iter(lines.iter().filter_map(|line| line.split(' ').next()));
+    let commands = BTreeSet::from_iter(lines.iter().map(|line| command_of(line)));
     let mut defaults = BTreeSet::new();
     for command in commands {
-        let help = run(Path::new("unused.toml"), &[command, "-h"]).await;
+        let arguments = Vec::from_iter(command.split(' ').chain(["-h"]));
+        let help = run(Path::new("unused.toml"), &arguments).await;
         let help = help.expect(0).stdout;
         // A description can wrap anywhere. Only the line that declares a flag is barely indented.
         let (mut flag, mut previous) = ("", "");
@@ -73,7 +80,9 @@ async fn released_flags_keep_their_defaults() {
             }
         }
     }
-    assert_offered(DFD883B, "flag-defaults.txt", &defaults);
+    for release in SINCE_DFD883B {
+        assert_offered(release, "flag-defaults.txt", &defaults);
+    }
 }
 
 /// The page of the manual that has the table of keys, wherever it is below `folder`.
@@ -100,7 +109,9 @@ fn released_configuration_keys_keep_their_defaults() {
     };
     let rows = page.lines().filter(|line| line.starts_with("| `"));
     let defaults = rows.map(key_and_default).collect();
-    assert_offered(DFD883B, "key-defaults.txt", &defaults);
+    for release in SINCE_DFD883B {
+        assert_offered(release, "key-defaults.txt", &defaults);
+    }
 }
 
 #[tokio::test]

@@ -64,6 +64,18 @@ pub(crate) async fn get(process: &Process, route: &str) -> reqwest::Response {
     response.await.unwrap().error_for_status().unwrap()
 }
 
+/// Fails unless the process serves each route of the list with its content type.
+pub(crate) async fn assert_routes(release: Release, list: &str, process: &Process) {
+    let mut served = BTreeSet::new();
+    for line in release.read(list).lines() {
+        let (route, _) = line.split_once(' ').unwrap();
+        let response = get(process, route).await;
+        let content_type = response.headers()["content-type"].to_str().unwrap();
+        served.insert(format!("{route} {content_type}"));
+    }
+    assert_offered(release, list, &served);
+}
+
 async fn text(process: &Process, route: &str) -> String {
     get(process, route).await.text().await.unwrap()
 }

@@ -1,30 +1,57 @@
-//! Puts what a release stored in the registry and in Kafka back on the test's servers.
+//! Puts what a release stored in the registry, Kafka and the subscriber back on the test's servers.
 
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use serde_json::{Value, json};
+use walbraid_tests::bed::Bed;
+use walbraid_tests::session::Session;
 use walbraid_tests::topic::Topic;
 use walbraid_tests::wait::{PATIENCE, until};
 
 use crate::Release;
 
+/// Undoes what a dump and the passing of time do to the fixture, but an upgrade does not: the
+/// tables have new OIDs, and the tombstones and conflict records would have expired.
+const AS_IF_IN_PLACE: &str = "
+    UPDATE walbraid.tombstones t SET relation = restored FROM dumped d
+    WHERE d.relation = t.relation;
+    UPDATE walbraid.table_sync t SET relation = restored FROM dumped d
+    WHERE d.relation = t.relation;
+    UPDATE walbraid.found_empty t SET relation = restored FROM dumped d
+    WHERE d.relation = t.relation;
+    UPDATE walbraid.inventories SET baseline = (
+        SELECT convert_to(jsonb_set(stored, '{copies}', (
+            SELECT jsonb_object_agg(key, restored::oid::int8)
+            FROM jsonb_each_text(stored -> 'copies') JOIN dumped ON relation = value::oid
+        ))::text, 'UTF8')
+        FROM CAST(convert_from(baseline, 'UTF8') AS jsonb) AS stored);
+    UPDATE walbraid.tombstones SET created_at = now();
+    UPDATE walbraid.conflicts SET detected_at = now()";
+
 pub(crate) fn json_lines(release: Release, name: &str) -> Vec<Value> {
-    let parse = |line| serde_json::from_str(line).unwrap();
-    release.read(name).lines().map(parse).collect()
+    renamed_lines(release, name, &[])
 }
 
-fn from_hex(value: &Value) -> Vec<u8> {
+/// The lines of a JSON file, in which the first name of each pair is replaced by the second.
+pub(crate) fn renamed_lines(release: Release, name: &str, names: &[(&str, &str)]) -> Vec<Value> {
+    let replace = |text: String, (old, new): &(&str, &str)| text.replace(old, new);
+    let text = names.iter().fold(release.read(name), replace);
+    let parse = |line| serde_json::from_str(line).unwrap();
+    text.lines().map(parse).collect()
+}
+
+pub(crate) fn from_hex(value: &Value) -> Vec<u8> {
     let text = value.as_str().unwrap();
     let byte = |at| u8::from_str_radix(&text[at..at + 2], 16).unwrap();
     (0..text.len()).step_by(2).map(byte).collect()
 }
 
 /// An empty registry assigns the original ids if the schemas arrive in the original order.
-pub(crate) async fn restore_schemas(release: Release, registry_url: &str) {
+pub(crate) async fn restore_schemas(schemas: &[Value], registry_url: &str) {
     let client = reqwest::Client::new();
-    for schema in json_lines(release, "schemas.jsonl") {
+    for schema in schemas {
         let subject = schema["subject"].as_str().unwrap();
         let request = client.post(format!("{registry_url}/subjects/{subject}/versions"));
         let response = request.json(&json!({ "schema": schema["schema"] })).send();
@@ -33,15 +60,22 @@ pub(crate) async fn restore_schemas(release: Release, registry_url: &str) {
     }
 }
 
-/// The bytes in the member `text`, or else in the hexadecimal member `hex`.
-fn bytes(record: &Value, text: &str, hex: &str) -> Vec<u8> {
-    let text = record[text].as_str();
-    text.map_or_else(|| from_hex(&record[hex]), Vec::from)
+/// The bytes in the member `text`, or else in the hexadecimal member `hex`. A tombstone has none.
+fn bytes(record: &Value, text: &str, hex: &str) -> Option<Vec<u8>> {
+    let text = record[text].as_str().map(Vec::from);
+    text.or_else(|| record.get(hex).map(from_hex))
 }
 
 fn partition(record: &Value) -> i32 {
     let number = record["partition"].as_i64().unwrap_or(0);
     number.try_into().unwrap()
+}
+
+/// The topic whose name is that of `topic` followed by `suffix`.
+pub(crate) fn side_topic(topic: &Topic, suffix: &str) -> Topic {
+    let mut side = topic.clone();
+    side.name += suffix;
+    side
 }
 
 /// Creates the topic. The records get their original offsets, because they start at offset 0.
@@ -61,18 +95,28 @@ pub(crate) async fn restore_records(topic: &Topic, partitions: i32, records: &[V
                 value: value.as_str(),
             });
         }
-        let key = bytes(record, "key", "binary_key");
+        let key = bytes(record, "key", "binary_key").unwrap();
         let value = bytes(record, "text", "value");
-        let record = FutureRecord::to(&topic.name)
+        let mut record = FutureRecord::to(&topic.name)
             .partition(partition(record))
             .key(&key)
-            .payload(&value)
             .headers(headers);
+        record.payload = value.as_deref();
         deliveries.push(producer.send_result(record).unwrap());
     }
     for delivery in deliveries {
         delivery.await.unwrap().unwrap();
     }
+}
+
+/// Restores the dump of the subscriber for the bed's topic.
+pub(crate) async fn restore_subscriber(release: Release, bed: &Bed) -> Session {
+    let restoring = bed.subscriber().await;
+    restoring.run(&release.read("subscriber.sql")).await;
+    restoring.run(AS_IF_IN_PLACE).await;
+    let rename = format!("UPDATE walbraid.streams SET topic = '{}'", bed.topic.name);
+    restoring.run(&rename).await;
+    restoring
 }
 
 /// Commits the offsets of the release's consumer group for `group`.

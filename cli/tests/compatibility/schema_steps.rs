@@ -4,7 +4,7 @@
 
 use walbraid_consumer::schema::STEPS;
 
-use crate::DFD883B;
+use crate::{B9A24964, DFD883B};
 
 /// 64-bit FNV-1a, which does not depend on the code under test.
 fn checksum(text: &str) -> u64 {
@@ -15,17 +15,19 @@ fn checksum(text: &str) -> u64 {
 
 #[test]
 fn released_schema_steps_never_change_in_place() {
-    let pinned = DFD883B.read("schema-steps.txt");
-    let pinned = Vec::from_iter(pinned.lines());
-    assert_eq!(pinned.len(), 4);
-    for (index, pinned) in pinned.into_iter().enumerate() {
-        let (version, step) = (index + 1, STEPS[index]);
-        assert_eq!(
-            format!("{version} {} {:016x}", step.len(), checksum(step)),
-            pinned,
-            "the SQL of version {version} of the walbraid schema is released and must not change, \
-             not even in a comment. Restore it, and make the change in version 5, with a migration \
-             from version 4."
-        );
+    for (release, steps) in [(DFD883B, 4), (B9A24964, 5)] {
+        let pinned = release.read("schema-steps.txt");
+        let pinned = Vec::from_iter(pinned.lines());
+        assert_eq!(pinned.len(), steps);
+        for (index, pinned) in pinned.into_iter().enumerate() {
+            let (version, step) = (index + 1, STEPS[index]);
+            assert_eq!(
+                format!("{version} {} {:016x}", step.len(), checksum(step)),
+                pinned,
+                "the SQL of version {version} of the walbraid schema is released and must not \
+                 change, not even in a comment. Restore it, and make the change in version 6, with \
+                 a migration from version 5."
+            );
+        }
     }
 }

@@ -9,7 +9,10 @@ use walbraid_tests::session::Session;
 use walbraid_tests::stack::Stack;
 use walbraid_tests::wait::{PATIENCE, until};
 
-use crate::restore::{json_lines, restore_offsets, restore_records, restore_schemas};
+use crate::restore::{
+    json_lines, renamed_lines, restore_offsets, restore_records, restore_schemas,
+    restore_subscriber, side_topic,
+};
 use crate::{DD11EA2, DFD883B};
 
 const PENDING: &str = "SELECT coalesce(string_agg(gid, ' ' ORDER BY gid), '')
@@ -18,7 +21,8 @@ const PENDING: &str = "SELECT coalesce(string_agg(gid, ' ' ORDER BY gid), '')
 #[tokio::test]
 async fn a_released_stream_with_pending_prepared_transactions_is_resumed() {
     let bed = Bed::on(Stack::with_empty_registry().await).await;
-    restore_schemas(DD11EA2, &bed.stack.addresses.registry_url).await;
+    let schemas = json_lines(DD11EA2, "schemas.jsonl");
+    restore_schemas(&schemas, &bed.stack.addresses.registry_url).await;
     restore_records(&bed.topic, 1, &json_lines(DD11EA2, "records.jsonl")).await;
     bed.subscriber()
         .await
@@ -52,24 +56,6 @@ async fn a_released_stream_with_pending_prepared_transactions_is_resumed() {
     assert_eq!(subscriber.value(PENDING).await, "stays");
 }
 
-/// Undoes what a dump and the passing of time do to the fixture, but an upgrade does not: the
-/// tables have new OIDs, and the tombstones and conflict records would have expired.
-const AS_IF_IN_PLACE: &str = "
-    UPDATE walbraid.tombstones t SET relation = restored FROM dumped d
-    WHERE d.relation = t.relation;
-    UPDATE walbraid.table_sync t SET relation = restored FROM dumped d
-    WHERE d.relation = t.relation;
-    UPDATE walbraid.found_empty t SET relation = restored FROM dumped d
-    WHERE d.relation = t.relation;
-    UPDATE walbraid.inventories SET baseline = (
-        SELECT convert_to(jsonb_set(stored, '{copies}', (
-            SELECT jsonb_object_agg(key, restored::oid::int8)
-            FROM jsonb_each_text(stored -> 'copies') JOIN dumped ON relation = value::oid
-        ))::text, 'UTF8')
-        FROM CAST(convert_from(baseline, 'UTF8') AS jsonb) AS stored);
-    UPDATE walbraid.tombstones SET created_at = now();
-    UPDATE walbraid.conflicts SET detected_at = now()";
-
 /// A dump also loses the origin of each row, which would make the next update a conflict.
 const AS_IF_REPLICATED: &str = "
     SELECT pg_replication_origin_session_setup(min(roname)) FROM walbraid.stream_origins
@@ -93,26 +79,20 @@ const ROWS: &str = r#"SELECT string_agg(r, E'\n' ORDER BY r COLLATE "C") FROM (
 /// Restores the topics and the subscriber of dfd883b, with the bed's name as the consumer group.
 async fn restore_dfd883b(bed: &Bed) -> Session {
     let restore = async |suffix: &str, partitions, records: Vec<Value>| {
-        let mut topic = bed.topic.clone();
-        topic.name += suffix;
-        restore_records(&topic, partitions, &records).await;
+        restore_records(&side_topic(&bed.topic, suffix), partitions, &records).await;
     };
-    let mut control = json_lines(DFD883B, "control.jsonl");
-    for record in &mut control {
-        let text = record["text"].as_str().unwrap();
-        record["text"] = text.replace("walbraid.released", &bed.name).into();
-    }
+    let control = renamed_lines(
+        DFD883B,
+        "control.jsonl",
+        &[("walbraid.released", &bed.name)],
+    );
     tokio::join!(
         restore("", 3, json_lines(DFD883B, "records.jsonl")),
         restore(".control", 1, control),
         restore(".snapshot", 2, json_lines(DFD883B, "snapshot.jsonl")),
     );
-    let restoring = bed.subscriber().await;
-    restoring.run(&DFD883B.read("subscriber.sql")).await;
-    restoring.run(AS_IF_IN_PLACE).await;
+    let restoring = restore_subscriber(DFD883B, bed).await;
     restoring.run(AS_IF_REPLICATED).await;
-    let rename = format!("UPDATE walbraid.streams SET topic = '{}'", bed.topic.name);
-    restoring.run(&rename).await;
     bed.subscriber().await
 }
 
@@ -199,7 +179,8 @@ async fn resume_dfd883b(bed: &Bed, subscriber: &Session, order: &str) {
 #[tokio::test]
 async fn a_released_stream_with_lanes_copies_and_conflicts_is_resumed() {
     let stack = Stack::with_empty_registry().await;
-    restore_schemas(DFD883B, &stack.addresses.registry_url).await;
+    let schemas = json_lines(DFD883B, "schemas.jsonl");
+    restore_schemas(&schemas, &stack.addresses.registry_url).await;
     let as_it_was = async {
         let bed = Bed::on(stack.between(&stack, &stack)).await;
         let subscriber = restore_dfd883b(&bed).await;

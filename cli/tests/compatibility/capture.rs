@@ -1,0 +1,49 @@
+//! The current build works with the DDL capture that release b9a24964 installed on a publisher.
+
+use walbraid_tests::bed::Bed;
+use walbraid_tests::config::Config;
+
+use crate::B9A24964;
+
+/// Turns on the replication of schema changes and sequences.
+pub(crate) fn replicate_ddl_and_sequences(config: &mut Config) -> &mut Config {
+    config
+        .text("snapshot", "mode", "initial")
+        .text("ddl", "mode", "replicate")
+        .text("sequences", "mode", "replicate")
+}
+
+#[tokio::test]
+async fn schema_changes_are_replicated_through_a_released_capture_and_after_setup() {
+    let bed = Bed::new().await;
+    bed.both("CREATE TABLE t (id serial PRIMARY KEY)").await;
+    let publisher = bed.publisher().await;
+    publisher.run("INSERT INTO t DEFAULT VALUES").await;
+
+    // Without `ddl.mode`, the current build installs no capture of its own.
+    let mut config = bed.config();
+    bed.set_up(config.text("snapshot", "mode", "initial")).await;
+    publisher.run(&B9A24964.read("capture.sql")).await;
+    let mut pipeline = bed.not_set_up(replicate_ddl_and_sequences(&mut config));
+
+    for name in ["before_setup", "after_setup"] {
+        pipeline.start_producer();
+        pipeline.start_consumer();
+        if name == "before_setup" {
+            // A later build warns until `setup` has replaced the capture.
+            pipeline.producer().expect_in_log("capture");
+        }
+        pipeline.catch_up().await;
+        let migration = format!(
+            "ALTER TABLE t ADD {name} int DEFAULT 7; INSERT INTO t ({name}) VALUES (8);
+             CREATE TABLE {name} (id int PRIMARY KEY); INSERT INTO {name} VALUES (1)"
+        );
+        publisher.run(&migration).await;
+        pipeline.catch_up().await;
+        bed.assert_equal().await;
+        pipeline.run(&["schema", "diff"]).await.expect(0);
+        pipeline.terminate().await;
+        publisher.until_free(&bed.name).await;
+        pipeline.run(&["setup"]).await.expect(0);
+    }
+}
