@@ -117,7 +117,10 @@ async fn install_in_transaction(client: &Client) -> Result<Installed, Failure> {
     client.query_one(INSTALL_LOCK, &[]).await?;
     let found = version(client).await?;
     let (from, installed) = match found {
-        None => (0, Installed::Made),
+        None => {
+            drop_if_unused(client).await?;
+            (0, Installed::Made)
+        }
         Some(VERSION) => return Ok(Installed::Found),
         Some(older @ 1..VERSION) => (older.unsigned_abs(), Installed::Upgraded),
         Some(other) => return Err(Failure::Definite(unknown_version(other))),
@@ -142,21 +145,18 @@ pub(crate) async fn supports(client: &Client, feature: SchemaFeature) -> Result<
     Ok(read_version(client).await? >= Some(feature.required_version()))
 }
 
-async fn read_version(client: &Client) -> Result<Option<i32>, Error> {
+async fn has_version_table(client: &Client) -> Result<bool, Error> {
     let exists = "SELECT pg_catalog.to_regclass('walbraid.version') IS NOT NULL";
-    if !client
-        .query_typed_one(exists, &[])
-        .await?
-        .try_get::<_, bool>(0)?
-    {
+    client.query_typed_one(exists, &[]).await?.try_get(0)
+}
+
+/// A dump without data restores the schema without a version, which counts as no schema.
+async fn read_version(client: &Client) -> Result<Option<i32>, Error> {
+    if !has_version_table(client).await? {
         return Ok(None);
     }
-    Ok(Some(
-        client
-            .query_typed_one("SELECT version FROM walbraid.version", &[])
-            .await?
-            .try_get(0)?,
-    ))
+    let select = "SELECT pg_catalog.max(version) FROM walbraid.version";
+    client.query_typed_one(select, &[]).await?.try_get(0)
 }
 
 /// Fails unless a stream can run on the installed schema.
@@ -223,7 +223,12 @@ pub async fn remove(client: &Client) -> Result<bool, Failure> {
 
 async fn remove_in_transaction(client: &Client) -> Result<bool, Failure> {
     client.query_one(INSTALL_LOCK, &[]).await?;
-    if version(client).await?.is_none() {
+    drop_if_unused(client).await
+}
+
+/// Drops the schema if it exists and holds no stream.
+async fn drop_if_unused(client: &Client) -> Result<bool, Failure> {
+    if !has_version_table(client).await? {
         return Ok(false);
     }
     let empty = "SELECT NOT EXISTS (SELECT FROM walbraid.streams)";
