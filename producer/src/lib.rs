@@ -40,7 +40,9 @@ pub use config::{Config, Options};
 pub use finding::{Concern, Finding, Standing};
 pub use pipeline::{run, run_with_options};
 pub use snapshot::describe_tables;
-pub use source::ddl::{CaptureStatus, REMOVE_CAPTURE, capture_script, capture_status};
+pub use source::ddl::{
+    CaptureStatus, REMOVE_CAPTURE, REPLICA_IDENTITIES, capture_script, capture_status,
+};
 pub use source::failover::{enable_failover, failover_findings};
 pub use source::inventory::take_inventory;
 pub use source::sequences::{PublishedSequence, published_sequences};

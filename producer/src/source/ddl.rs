@@ -3,6 +3,8 @@
 //! One capture serves all streams of a database. It keeps a *shadow* of the catalog, compares the
 //! objects that a command touched with it, and describes those that changed. Every role can emit a
 //! logical message, so the capture signs its own.
+//!
+//! The capture never fails a command. A dump omits its key, without which it captures nothing.
 
 pub(crate) mod signature;
 
@@ -17,12 +19,30 @@ use crate::source::connect;
 
 const SCRIPT: &str = concat!(
     include_str!("ddl/start.sql"),
+    include_str!("ddl/key.sql"),
     include_str!("ddl/coverage.sql"),
     include_str!("ddl/shadow.sql"),
     include_str!("ddl/describe.sql"),
+    include_str!("ddl/keyless.sql"),
     include_str!("ddl/capture.sql"),
     include_str!("ddl/finish.sql"),
 );
+
+/// The end of a query that describes the replica identity of each table in the CTE `published (id,
+/// root, publication)`. `root` is the ancestor under whose name the table is published, and
+/// `publication` the row of `pg_publication` as JSON.
+///
+/// | Column | Meaning |
+/// |---|---|
+/// | `lacks_key` | The table or its root has no key that can serve as the replica identity. |
+/// | `has_hidden_column` | The identity, or else FULL, has an unpublished generated column. |
+/// | `former` | The identity that walbraid replaced with FULL. |
+/// | `set_full`, `set_former` | The statements that replace it and restore it. |
+///
+/// `former` is kept in a comment on the table's row type. That follows a rename, ends with the
+/// table, survives a crash and the capture, and appears in no dump.
+#[doc(hidden)]
+pub const REPLICA_IDENTITIES: &str = include_str!("ddl/identities.sql");
 
 /// Removes the capture, for all streams of the database.
 pub const REMOVE_CAPTURE: &str = "\
@@ -44,8 +64,17 @@ SELECT obj_description(n.oid, 'pg_namespace'),
     ARRAY(SELECT rolname::text FROM pg_roles r, pg_class c
           WHERE (c.relnamespace, c.relname) = (n.oid, 'secret') AND rolcanlogin AND NOT rolsuper
               AND rolname <> current_user AND has_table_privilege(r.oid, c.oid, 'SELECT')
-          ORDER BY 1)
+          ORDER BY 1),
+    coalesce((SELECT pg_relation_size(oid) > 0 FROM pg_class
+              WHERE (relnamespace, relname) = (n.oid, 'secret')), false),
+    coalesce((SELECT obj_description(oid, 'pg_proc')::text[] FROM pg_proc
+              WHERE (pronamespace, proname) = (n.oid, 'keep_identities')), '{}')
 FROM pg_namespace n WHERE nspname = $1";
+
+/// The start of the comment with which 0.2.0 labels the capture's schema.
+const LABEL_OF_0_2_0: &str = "walbraid's DDL capture, ";
+
+const NO_KEY: &str = "has no signing key, as in a restored database";
 
 /// The state of an installed capture.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -59,15 +88,23 @@ pub struct CaptureStatus {
     pub is_granted: bool,
     /// Other roles that can log in and read the signing key, and so could forge schema changes.
     pub key_readers: Vec<String>,
+    /// Whether it has a signing key. A restored database has none.
+    pub has_key: bool,
+    /// Whether it is the capture of 0.2.0, with which a dump of the database cannot be restored.
+    pub breaks_restores: bool,
+    /// The publications whose tables it gives REPLICA IDENTITY FULL while they have no key.
+    pub keyless_publications: Vec<String>,
 }
 
 fn script() -> String {
-    SCRIPT.replace("{objects}", &walbraid_catalog::listed_objects())
+    SCRIPT
+        .replace("{objects}", &walbraid_catalog::listed_objects())
+        .replace("{identities}", REPLICA_IDENTITIES.trim_end())
 }
 
 fn version() -> String {
     format!(
-        "walbraid's DDL capture, {:016x}",
+        "walbraid's DDL capture 2, {:016x}",
         fingerprint::of(&script())
     )
 }
@@ -85,11 +122,15 @@ pub async fn capture_status(sql: &Sql) -> Result<Option<CaptureStatus>, Error> {
     let Some(row) = sql.query_opt(STATUS, &[&CAPTURE_SCHEMA]).await? else {
         return Ok(None);
     };
+    let installed: Option<&str> = row.try_get(0)?;
     Ok(Some(CaptureStatus {
-        is_current: row.try_get::<_, Option<String>>(0)? == Some(version()),
+        is_current: installed == Some(&version()),
         is_enabled: row.try_get(1)?,
         is_granted: row.try_get(2)?,
         key_readers: row.try_get(3)?,
+        has_key: row.try_get(4)?,
+        breaks_restores: installed.is_some_and(|label| label.starts_with(LABEL_OF_0_2_0)),
+        keyless_publications: row.try_get(5)?,
     }))
 }
 
@@ -122,32 +163,26 @@ pub(crate) async fn read_key(
             SELECT FROM pg_event_trigger t JOIN pg_proc p ON p.oid = t.evtfoid
             WHERE evtname = 'walbraid_ddl_end' AND pronamespace = to_regnamespace('walbraid_ddl')";
         if sql.query_typed(select, &[]).await?.is_empty() {
-            return Ok(None);
+            return Ok(Err("is not installed on the publisher"));
         }
-        if capture_status(&sql)
-            .await?
-            .is_some_and(|one| !one.is_enabled)
-        {
-            tracing::warn!(
+        match capture_status(&sql).await? {
+            Some(status) if !status.has_key => return Ok(Err(NO_KEY)),
+            Some(status) if !status.is_enabled => tracing::warn!(
                 event = "capture_disabled",
                 hint = "Run `walbraid setup` to enable them, and then `walbraid schema diff`.",
                 "the event triggers of the DDL capture are disabled; schema changes are missed"
-            );
+            ),
+            _ => {}
         }
-        let select = "SELECT walbraid_ddl.connect_producer($1, $2),
-                             (pg_current_wal_insert_lsn() - '0/0')::int8";
-        let row = sql
-            .query_one(select, &[&settings.slot, &skips_messages])
-            .await?;
-        let key = SigningKey::new(row.try_get(0)?, row.try_get(1)?);
+        let key = connect_producer(&sql, &settings.slot, skips_messages).await?;
         sql.close().await?;
-        Ok::<_, Error>(Some(key))
+        Ok::<_, Error>(key.ok_or(NO_KEY))
     };
     let hint = "Run `walbraid setup`, or set \"ddl.mode\" to \"off\".";
     match read.await {
-        Ok(Some(key)) => Ok(key),
-        Ok(None) => {
-            let message = "the DDL capture is not installed on the publisher";
+        Ok(Ok(key)) => Ok(key),
+        Ok(Err(defect)) => {
+            let message = format!("the DDL capture {defect}");
             Err(Stop::new(StopKind::Publication, message).hint(hint).into())
         }
         Err(error) if error.sqlstate() == Some(SqlState::INSUFFICIENT_PRIVILEGE) => {
@@ -156,4 +191,29 @@ pub(crate) async fn read_key(
         }
         Err(error) => Err(error::publisher(&error)),
     }
+}
+
+/// A provider makes a database read-only when its disk is full, and only the producer can free the
+/// WAL. The session therefore overrides that default if the call has to write a row: to note
+/// skipped messages, or with the capture of 0.2.0.
+async fn connect_producer(
+    sql: &Sql,
+    slot: &str,
+    skips_messages: bool,
+) -> Result<Option<SigningKey>, Error> {
+    let call = async || {
+        let select = "SELECT walbraid_ddl.connect_producer($1, $2),
+                             (pg_current_wal_insert_lsn() - '0/0')::int8";
+        Ok::<_, Error>(sql.query_one(select, &[&slot, &skips_messages]).await?)
+    };
+    let row = match call().await {
+        Err(error) if error.sqlstate() == Some(SqlState::READ_ONLY_SQL_TRANSACTION) => {
+            let writable = "SET default_transaction_read_only = off";
+            sql.batch_execute(writable).await?;
+            call().await?
+        }
+        row => row?,
+    };
+    let (key, read_at): (Option<Vec<u8>>, i64) = (row.try_get(0)?, row.try_get(1)?);
+    Ok(key.map(|key| SigningKey::new(key, read_at)))
 }

@@ -266,16 +266,34 @@ BEGIN
 END
 $$;
 
--- An error here must not fail the application's command, so it becomes a loss that subscribers mark.
+-- No error here fails the application's command. One of the capture becomes a loss, for which
+-- subscribers mark their tables. A read-only transaction changes nothing that is replicated.
 CREATE OR REPLACE FUNCTION walbraid_ddl.capture() RETURNS event_trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-    PERFORM walbraid_ddl.handle_event(tg_event, tg_tag, current_setting('TimeZone'));
-EXCEPTION
-    WHEN serialization_failure OR lock_not_available OR deadlock_detected THEN RAISE;
-    WHEN OTHERS THEN
+    IF current_setting('transaction_read_only')::boolean THEN
+        RETURN;
+    END IF;
+    BEGIN
+        IF walbraid_ddl.read_key() IS NOT NULL THEN
+            PERFORM walbraid_ddl.handle_event(tg_event, tg_tag, current_setting('TimeZone'));
+        END IF;
+    EXCEPTION WHEN OTHERS THEN
         RAISE WARNING 'walbraid could not capture this command: %', SQLERRM;
-        PERFORM walbraid_ddl.emit(jsonb_build_object('tag', tg_tag,
-            'loss', format('the capture failed with SQLSTATE %s', SQLSTATE)));
+        DECLARE
+            loss jsonb := jsonb_build_object('tag', tg_tag,
+                'loss', format('the capture failed with SQLSTATE %s', SQLSTATE));
+        BEGIN
+            PERFORM walbraid_ddl.emit_signed(loss, pg_current_xact_id()::xid);
+        EXCEPTION WHEN OTHERS THEN
+            RAISE WARNING 'walbraid could not report that to its subscribers: %', SQLERRM;
+        END;
+    END;
+    -- The application depends on this even in a restored database, which has no key.
+    BEGIN
+        PERFORM walbraid_ddl.keep_identities(tg_event, tg_tag);
+    EXCEPTION WHEN OTHERS THEN
+        RAISE WARNING 'walbraid could not adjust a replica identity: %', SQLERRM;
+    END;
 END
 $$;

@@ -1,24 +1,31 @@
 -- The functions that a producer calls, the privileges, and the event triggers.
 
--- Returns the signing key. A producer that must skip logical messages says so first. Its next call
--- then reports the loss, if a command can have been among them.
+-- Returns the signing key, or NULL. A producer that must skip logical messages says so first. Its
+-- next call then reports the loss, if a command can have been among them. Any other call also works
+-- in a database that takes no writes.
 CREATE OR REPLACE FUNCTION walbraid_ddl.connect_producer(slot text, skips_messages boolean)
 RETURNS bytea LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
 DECLARE
+    key bytea := walbraid_ddl.read_key();
     since int8;
 BEGIN
+    IF key IS NULL THEN
+        RETURN NULL;
+    END IF;
     BEGIN
         PERFORM walbraid_ddl.refresh_shadow();
-    EXCEPTION WHEN lock_not_available THEN
-        -- Another session is rebuilding it.
+    EXCEPTION WHEN lock_not_available OR read_only_sql_transaction OR insufficient_resources THEN
+        -- Another session is rebuilding it, or the next command will.
     END;
     IF skips_messages THEN
         INSERT INTO walbraid_ddl.shadow
         SELECT 0, 0, hashtext(slot), -2, to_jsonb((restart_lsn - '0/0')::int8)
         FROM pg_replication_slots WHERE slot_name = slot
         ON CONFLICT DO NOTHING;
-    ELSE
+    ELSIF EXISTS (
+        SELECT FROM walbraid_ddl.shadow WHERE (class, id, sub) = (0, hashtext(slot)::oid, -2))
+    THEN
         DELETE FROM walbraid_ddl.shadow WHERE (class, id, sub) = (0, hashtext(slot)::oid, -2)
         RETURNING facts::int8 INTO since;
         IF since <= (SELECT last_value FROM walbraid_ddl.last_change) THEN
@@ -26,7 +33,7 @@ BEGIN
                 'loss', 'the producer had to skip logical messages'));
         END IF;
     END IF;
-    RETURN (SELECT key FROM walbraid_ddl.secret);
+    RETURN key;
 END
 $$;
 
@@ -34,7 +41,8 @@ $$;
 CREATE OR REPLACE FUNCTION walbraid_ddl.read_state() RETURNS int8
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
-    IF (SELECT count(*) FROM pg_event_trigger
+    IF walbraid_ddl.read_key() IS NULL OR (
+        SELECT count(*) FROM pg_event_trigger
         WHERE starts_with(evtname, 'walbraid_ddl_') AND evtenabled = 'A') <> 4
     OR EXISTS (
         SELECT FROM (
@@ -87,7 +95,7 @@ $$;
 
 -- Any role's pg_dump locks and reads these. They hold nothing that the catalog does not show.
 GRANT USAGE ON SCHEMA walbraid_ddl TO PUBLIC;
-GRANT SELECT ON walbraid_ddl.shadow, walbraid_ddl.last_change TO PUBLIC;
+GRANT SELECT ON walbraid_ddl.shadow, walbraid_ddl.probe, walbraid_ddl.last_change TO PUBLIC;
 GRANT EXECUTE ON FUNCTION walbraid_ddl.connect_producer, walbraid_ddl.read_state TO {role};
 COMMENT ON SCHEMA walbraid_ddl IS {version};
 

@@ -141,30 +141,6 @@ BEGIN
 END
 $$;
 
--- Signs and emits a document. A streamed message does not name its subtransaction, so the signed
--- bytes do.
-CREATE OR REPLACE FUNCTION walbraid_ddl.emit(document jsonb) RETURNS void LANGUAGE plpgsql AS $$
-DECLARE
-    own oid := pg_current_xact_id()::xid::text::oid;
-    subtransaction int8;
-    signed bytea;
-BEGIN
-    INSERT INTO walbraid_ddl.shadow VALUES (0, 0, own, -1, '{}')
-    RETURNING xmin::text::int8 INTO subtransaction;
-    DELETE FROM walbraid_ddl.shadow WHERE (class, id, sub) = (0, own, -1);
-    document := document || jsonb_build_object(
-        'format', 1, 'major', current_setting('server_version_num')::integer / 10000);
-    signed := int8send(own::int8) || int8send(subtransaction)
-        || convert_to(jsonb_strip_nulls(document)::text, 'UTF8');
-    PERFORM pg_logical_emit_message(true, 'walbraid.ddl',
-        sha256(substr(key, 65) || sha256(substr(key, 1, 64) || signed)) || signed)
-    FROM walbraid_ddl.secret;
-    IF document -> 'subjects' <> 'null' THEN
-        PERFORM setval('walbraid_ddl.last_change', (pg_current_wal_insert_lsn() - '0/0')::int8);
-    END IF;
-END
-$$;
-
 -- Rebuilds a shadow that a crash has emptied or that is outdated. Returns whether it did.
 CREATE OR REPLACE FUNCTION walbraid_ddl.refresh_shadow() RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE

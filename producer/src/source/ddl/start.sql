@@ -1,4 +1,5 @@
 -- The capture's schema and its state. The script can be run again, and then keeps the key.
+-- It has no logged table, which would stop other subscriptions to FOR ALL TABLES.
 SET LOCAL search_path = pg_catalog, pg_temp;
 SET LOCAL client_min_messages = warning;
 
@@ -20,9 +21,9 @@ DROP EVENT TRIGGER IF EXISTS walbraid_ddl_end;
 
 CREATE SCHEMA IF NOT EXISTS walbraid_ddl;
 
--- A logged table would stop other subscriptions to FOR ALL TABLES.
-CREATE MATERIALIZED VIEW IF NOT EXISTS walbraid_ddl.secret AS
-    SELECT string_agg(uuid_send(gen_random_uuid()), '') AS key FROM generate_series(1, 8);
+-- A row is written here only to learn the id of its subtransaction. Nothing reads the table, so it
+-- causes no conflict between serializable transactions.
+CREATE UNLOGGED TABLE IF NOT EXISTS walbraid_ddl.probe ();
 
 -- The WAL position of the last command that was captured.
 CREATE SEQUENCE IF NOT EXISTS walbraid_ddl.last_change MINVALUE 0 START 0;
