@@ -24,7 +24,7 @@ use std::path::Path;
 use walbraid_wire::{ConnectOptions, Environment};
 
 pub(crate) use sides::ServerSides;
-pub(crate) use validated::Config;
+pub(crate) use validated::{Config, KeylessTables};
 
 /// One thing that is wrong with what was typed.
 #[derive(Debug, Clone, PartialEq, Eq)]

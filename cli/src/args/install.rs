@@ -52,6 +52,10 @@ pub(crate) struct InitArgs {
     #[arg(conflicts_with_all = ["stream", "publisher", "subscriber", "kafka", "registry"])]
     #[arg(conflicts_with = "publication")]
     pub(crate) print_sql: Option<SqlServer>,
+    /// With --print-sql, prints the SQL that removes what that server's script added; run it after
+    /// teardown
+    #[arg(long, requires = "print_sql")]
+    pub(crate) undo: bool,
 }
 
 /// The server that a script of `init` is for.

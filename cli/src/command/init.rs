@@ -1,8 +1,11 @@
 //! `walbraid init`: writes a first configuration file and each server's SQL, or prints that SQL
-//! again. It connects to no server, and overwrites no file.
+//! again, or its undo. It connects to no server, and overwrites no file.
 
 mod grants;
+mod publication;
 mod request;
+mod script;
+mod undo;
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, IsTerminal, Write};
@@ -25,7 +28,7 @@ const DEFAULT_SCHEMA: &str = "public";
 pub(crate) fn run(shared: &GlobalArgs, options: &InitArgs) -> Result<(), Stop> {
     match options.print_sql {
         Some(server) => print_sql(shared, options, server),
-        None => write_files(&shared.file(), options),
+        None => write_files(shared, options),
     }
 }
 
@@ -36,7 +39,8 @@ struct NewFile {
     mode: u32,
 }
 
-fn write_files(path: &Path, options: &InitArgs) -> Result<(), Stop> {
+fn write_files(shared: &GlobalArgs, options: &InitArgs) -> Result<(), Stop> {
+    let path = &shared.file();
     let name = format!(
         "walbraid_{}",
         options.stream.to_lowercase().replace(['-', '.'], "_")
@@ -47,7 +51,10 @@ fn write_files(path: &Path, options: &InitArgs) -> Result<(), Stop> {
         ..SqlRequest::default()
     };
     let request = apply_options(recorded, options);
-    let text = configuration(options, &name, &request);
+    // This key shapes the publisher's script, so the file must hold it too.
+    let mut settings = shared.settings.iter().rev();
+    let keyless_tables = settings.find_map(|one| one.strip_prefix("publisher.keyless_tables="));
+    let text = configuration(options, &name, &request, keyless_tables);
     let environment = Environment::of_process();
     let parsed = config::parse("init", &text, [], &[], &environment, ServerSides::BOTH);
     let config = parsed.map_err(|invalid| {
@@ -57,7 +64,11 @@ fn write_files(path: &Path, options: &InitArgs) -> Result<(), Stop> {
     let servers = [SqlServer::Publisher, SqlServer::Subscriber];
     let [publisher, subscriber] = servers.map(|server| NewFile {
         path: path.with_extension(format!("{}.sql", server.name())),
-        text: grants::script(server, &config, &request),
+        text: script::for_psql(
+            server,
+            &config,
+            &grants::statements(server, &config, &request),
+        ),
         mode: 0o644,
     });
     let steps = next_steps(path, [&publisher.path, &subscriber.path], &request);
@@ -108,7 +119,12 @@ fn print_sql(shared: &GlobalArgs, options: &InitArgs, server: SqlServer) -> Resu
     request
         .publication
         .take_if(|name| !publications.contains(name));
-    let script = grants::script(server, &config, &request);
+    let statements = if options.undo {
+        grants::undo_statements(server, &config, &request)
+    } else {
+        grants::statements(server, &config, &request)
+    };
+    let script = script::for_psql(server, &config, &statements);
     if io::stdout().is_terminal() {
         block(script.trim_end());
         return Ok(());
@@ -137,8 +153,17 @@ fn refuse(message: &str, invalid: &ConfigViolations) -> Stop {
     Stop::new(StopKind::Usage, message).detail(problems.join("\n"))
 }
 
-fn configuration(options: &InitArgs, slot: &str, request: &SqlRequest) -> String {
+fn configuration(
+    options: &InitArgs,
+    slot: &str,
+    request: &SqlRequest,
+    keyless_tables: Option<&str>,
+) -> String {
     let quoted = |text: &str| toml::Value::String(text.to_owned()).to_string();
+    let keyless_tables = match keyless_tables {
+        Some(value) => format!("keyless_tables = {}", quoted(value)),
+        None => "# keyless_tables = \"full\"".to_owned(),
+    };
     format!(
         include_str!("init/template.txt"),
         request = request.to_comment(),
@@ -146,6 +171,7 @@ fn configuration(options: &InitArgs, slot: &str, request: &SqlRequest) -> String
         publisher = quoted(&options.publisher),
         publication = quoted(options.publication.as_deref().unwrap_or(slot)),
         slot = quoted(slot),
+        keyless_tables = keyless_tables,
         kafka = quoted(&options.kafka),
         topic = quoted(&format!("walbraid.{}", options.stream)),
         registry = quoted(&options.registry),
@@ -181,7 +207,7 @@ fn next_steps(path: &Path, scripts: [&Path; 2], request: &SqlRequest) -> Vec<Str
     ];
     steps.extend(owners);
     steps.extend([
-        "   Once a table without a primary key is published, UPDATE and DELETE fail on it.".into(),
+        "   The first stops if publishing would make UPDATE and DELETE fail on a table.".into(),
         "3. Start the stream:".into(),
         format!("     {walbraid} setup --create-schema{extent}"),
         format!("     {walbraid} run"),

@@ -11,6 +11,7 @@ use crate::config::Config;
 use crate::report::hint::advice;
 use crate::report::output::line;
 use crate::report::prompt;
+use crate::servers::capture::{self, CAPTURE_NAME};
 use crate::servers::copy_targets::{self, count, list};
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::{recovery, unknown_stream};
@@ -37,6 +38,9 @@ pub(crate) async fn run(config: &Config, options: &args::ResyncArgs) -> Result<(
         consequence = format!("{} {consequence}", recovery.consequence(&stream));
     }
     prompt::confirm("resync", &consequence, options.yes).await?;
+    if options.all && config.sides.publisher {
+        repair_capture(config).await?;
+    }
     if !marks::is_available(&subscriber)
         .await
         .map_err(Failure::into_stop)?
@@ -59,6 +63,17 @@ pub(crate) async fn run(config: &Config, options: &args::ResyncArgs) -> Result<(
         list(&tables)
     ));
     advice("the producer and the consumer make the copy; \"walbraid wait\" shows its progress");
+    Ok(())
+}
+
+/// A restored publisher has no working capture. It must have one before the new slot starts.
+async fn repair_capture(config: &Config) -> Result<(), Stop> {
+    let publisher = session::primary(config, APPLICATION).await?;
+    let defect = capture::find_defect(config, &publisher).await?;
+    if let Some(defect) = defect.filter(|defect| defect.stops_replication()) {
+        capture::install(config, &publisher, defect, "resync --all --yes").await?;
+        line(format_args!("installed the {CAPTURE_NAME}"));
+    }
     Ok(())
 }
 

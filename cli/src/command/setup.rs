@@ -59,15 +59,19 @@ use crate::servers::resume;
 use crate::servers::session::{self, OrStop, Session};
 use crate::signals::Interrupts;
 
+/// The schema holds row values, so its tables cannot be readable for every role that takes backups.
+const BACKUP_NOTE: &str = "to back up the subscriber, run pg_dump as a superuser or a member of \
+    pg_read_all_data, or add --exclude-schema=walbraid; see \"walbraid help backups\"";
+
 /// Runs setup.
 pub(crate) async fn run(config: &Config, options: &args::SetupArgs) -> Result<(), Stop> {
     let publisher = session::publisher(config, "walbraid setup").await?;
     let identity = fit(config, &publisher).await?;
     export::check_tables(config, &publisher).await?;
+    Box::pin(set_up(config, options, &publisher, identity)).await?;
     let publications = &config.producer.publisher.publications;
     let warnings = walbraid_producer::identity_findings(&publisher, publications).await;
     let warnings = warnings.or_stop("publisher")?;
-    Box::pin(set_up(config, options, publisher, identity)).await?;
     finding::entries(&warnings, false).iter().for_each(block);
     Ok(())
 }
@@ -75,13 +79,13 @@ pub(crate) async fn run(config: &Config, options: &args::SetupArgs) -> Result<()
 async fn set_up(
     config: &Config,
     options: &args::SetupArgs,
-    publisher: Session,
+    publisher: &Session,
     identity: SystemIdentity,
 ) -> Result<(), Stop> {
     if let Some(export) = config.lone_export() {
         let source = SourceSetup {
             config,
-            publisher: &publisher,
+            publisher,
             identity: &identity,
         };
         return Box::pin(source.set_up_lone_export(export, options)).await;
@@ -92,7 +96,7 @@ async fn set_up(
         config,
         copy: options.copy.as_deref(),
         schema_extent: options.create_schema,
-        publisher: &publisher,
+        publisher,
         subscriber: &subscriber,
         identity,
     };
@@ -101,7 +105,9 @@ async fn set_up(
     let mut plan = setup.plan_schema().await?;
 
     let mut made = SetupProgress::default();
-    setup.source().install_capture(&mut made).await?;
+    if setup.source().prepare_publisher(&mut made).await? {
+        plan = setup.plan_schema().await?;
+    }
     match joinable {
         Some(joinable) => {
             setup
@@ -115,6 +121,9 @@ async fn set_up(
     }
     export::create_topics(config, &mut made).await?;
     made.conclude();
+    if !made.nothing {
+        line(BACKUP_NOTE);
+    }
     Ok(())
 }
 

@@ -13,6 +13,7 @@
 mod capture;
 mod export;
 mod ownership;
+mod report;
 mod shared;
 mod unapplied;
 mod undrained;
@@ -26,6 +27,7 @@ use walbraid_producer::{lane, slot, topic};
 use walbraid_schemas::{Stop, StopKind};
 
 use self::export::ExportTeardown;
+use self::report::TeardownReport;
 use self::shared::StreamSharing;
 use crate::args::TeardownArgs;
 use crate::config::Config;
@@ -45,32 +47,36 @@ pub(crate) enum OnLoss {
     Ignore,
 }
 
-/// Removes the stream and says what was removed.
+/// Removes the stream, and reports what was removed and what remains.
 pub(crate) async fn run(config: &Config, options: &TeardownArgs) -> Result<(), Stop> {
     let on_loss = if options.yes {
         OnLoss::Warn
     } else {
         OnLoss::Ask
     };
-    let export = ExportTeardown::prepare(config, options, on_loss).await?;
-    let mut removed = Vec::new();
-    if !options.export_only && config.lone_export().is_none() {
-        let (without_slot, all) = (options.without_slot, options.all_subscribers);
-        removed = remove_from(config, without_slot, all, on_loss).await?;
-    }
-    if let Some(export) = export {
-        Box::pin(export.remove(&mut removed)).await?;
-    }
-    removed
-        .iter()
-        .for_each(|what| line(format_args!("removed {what}")));
-    if removed.is_empty() && (options.export_only || config.lone_export().is_some()) {
-        line("nothing to remove: the export is not set up");
-    } else if removed.is_empty() {
+    let mut report = TeardownReport::default();
+    let export = ExportTeardown::prepare(config, options, on_loss, &mut report).await?;
+    let has_subscriber = !options.export_only && config.lone_export().is_none();
+    let removal = async {
+        if has_subscriber {
+            let (without_slot, all) = (options.without_slot, options.all_subscribers);
+            remove_from(config, without_slot, all, on_loss, &mut report).await?;
+        }
+        match export {
+            Some(export) => Box::pin(export.remove(&mut report)).await,
+            None => Ok(()),
+        }
+    };
+    let outcome = Box::pin(removal).await;
+    report.print();
+    outcome?;
+    if report.removed.is_empty() && has_subscriber {
         line(format_args!(
-            "nothing to remove: stream \"{}\" does not exist on this subscriber",
+            "-- nothing to remove: stream \"{}\" does not exist on this subscriber",
             config.stream
         ));
+    } else if report.removed.is_empty() {
+        line("-- nothing to remove: the export is not set up");
     }
     Ok(())
 }
@@ -81,15 +87,22 @@ pub(crate) async fn remove(
     without_slot: bool,
     on_loss: OnLoss,
 ) -> Result<Vec<String>, Stop> {
-    remove_from(config, without_slot, false, on_loss).await
+    let mut report = TeardownReport::default();
+    remove_from(config, without_slot, false, on_loss, &mut report).await?;
+    Ok(report.removed)
 }
 
-/// Connects as a role that may remove the stream. `None` if the subscriber has no walbraid schema.
-async fn open_subscriber(config: &Config) -> Result<Option<Session>, Stop> {
+/// Connects as a role that may remove the stream. Also returns the stream, if the subscriber has
+/// it, and whether its setup was finished.
+async fn open_subscriber(config: &Config) -> Result<(Session, Option<(Stream, bool)>), Stop> {
     let subscriber = session::writing_subscriber(config, "walbraid teardown").await?;
     ownership::require(&subscriber, &config.stream).await?;
     let version = schema::version(&subscriber).await;
-    Ok(version.map_err(Failure::into_stop)?.map(|_| subscriber))
+    if version.map_err(Failure::into_stop)?.is_none() {
+        return Ok((subscriber, None));
+    }
+    let found = stream::find_any(&subscriber, &config.stream).await;
+    Ok((subscriber, found.map_err(Failure::into_stop)?))
 }
 
 /// Keeps the slot and the topics for other subscribers, unless `all_subscribers` is set.
@@ -98,14 +111,9 @@ async fn remove_from(
     without_slot: bool,
     all_subscribers: bool,
     on_loss: OnLoss,
-) -> Result<Vec<String>, Stop> {
-    let mut removed = Vec::new();
-    let Some(subscriber) = open_subscriber(config).await? else {
-        return Ok(removed);
-    };
-    let found = stream::find_any(&subscriber, &config.stream)
-        .await
-        .map_err(Failure::into_stop)?;
+    report: &mut TeardownReport,
+) -> Result<(), Stop> {
+    let (subscriber, found) = open_subscriber(config).await?;
     if let Some((stream, ready)) = found {
         let mut sharing =
             StreamSharing::read(config, &subscriber, &stream, all_subscribers).await?;
@@ -138,28 +146,34 @@ async fn remove_from(
                 Some(&subscriber),
                 (&stream, ready),
                 &sharing,
-                &mut removed,
+                report,
             )
             .await?;
         } else {
-            line(sharing.kept(&stream));
+            report.kept.push(sharing.kept(&stream));
         }
         if stream::remove(&subscriber, &stream.name)
             .await
             .map_err(Failure::into_stop)?
         {
-            removed.push(format!("stream \"{}\" with its origins", stream.name));
+            let what = format!("stream \"{}\" with its origins", stream.name);
+            report.removed.push(what);
+            report.note_subscriber();
         }
     } else if let Some(hint) = unknown_stream::suggestion(config, &subscriber).await {
         tracing::warn!(event = "stream_unknown", "{hint}");
     }
+    let schema_name = "schema \"walbraid\" on the subscriber";
     if schema::remove(&subscriber)
         .await
         .map_err(Failure::into_stop)?
     {
-        removed.push("schema \"walbraid\" on the subscriber".to_owned());
+        report.removed.push(schema_name.to_owned());
+    } else if !report.removed.is_empty() {
+        let kept = format!("{schema_name}: other streams use it");
+        report.kept.push(kept);
     }
-    Ok(removed)
+    Ok(())
 }
 
 /// A session with the stream's publisher, provided that nothing is reading the slot.
@@ -182,7 +196,7 @@ async fn remove_shared(
     subscriber: Option<&Session>,
     (stream, ready): (&Stream, bool),
     sharing: &StreamSharing,
-    removed: &mut Vec<String>,
+    report: &mut TeardownReport,
 ) -> Result<(), Stop> {
     match publisher {
         Some(publisher) => {
@@ -190,12 +204,20 @@ async fn remove_shared(
                 .await
                 .or_stop("publisher")?
             {
-                removed.push(format!("slot \"{}\"", stream.slot));
+                report.removed.push(format!("slot \"{}\"", stream.slot));
             }
-            removed.extend(capture::remove(publisher).await?);
+            capture::remove(publisher, report).await?;
         }
-        None => warn_of_slot(stream),
+        None => {
+            warn_of_slot(stream);
+            let kept = format!(
+                "slot \"{}\" and any DDL capture on the publisher",
+                stream.slot
+            );
+            report.kept.push(kept);
+        }
     }
+    report.note_publisher(config, publisher).await?;
     let mut producer = config.producer.clone();
     producer.kafka.topic.clone_from(&stream.topic);
     let mut made = sharing.inherits_topic();
@@ -218,14 +240,22 @@ async fn remove_shared(
         let named = subjects
             .into_iter()
             .map(|name| format!("subject \"{name}\""));
-        removed.extend(named);
+        report.removed.extend(named);
     }
-    if made && whose != TopicOwnership::Foreign && topic::drop(&producer.kafka).await? {
-        removed.push(format!("topic \"{}\"", stream.topic));
+    let topic_name = format!("topic \"{}\"", stream.topic);
+    if whose == TopicOwnership::Foreign {
+        let kept = format!("{topic_name}: it holds another stream");
+        report.kept.push(kept);
+        return Ok(());
     }
-    if whose != TopicOwnership::Foreign {
-        removed.extend(sharing.remove_side_topics(subscriber, stream).await?);
+    if made && topic::drop(&producer.kafka).await? {
+        report.removed.push(topic_name);
+    } else if !made && topic::find(&producer.kafka).await?.is_some() {
+        let kept = format!("{topic_name}: setup did not create it");
+        report.kept.push(kept);
     }
+    let side_topics = sharing.remove_side_topics(subscriber, stream).await?;
+    report.removed.extend(side_topics);
     Ok(())
 }
 

@@ -156,6 +156,12 @@ const KEYS: &[ConfigKey] = &[
         Default("30000"),
         "ms",
     ),
+    key(
+        "publisher.keyless_tables",
+        Choice(&["refuse", "full"]),
+        Optional,
+        "",
+    ),
     key("kafka.topic", Text, Required, ""),
     key("kafka.partitions", int(1, 64), Default("1"), "partitions"),
     key(

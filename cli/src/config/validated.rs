@@ -25,6 +25,7 @@ use walbraid_producer::config::{self as producer, RECORD_BYTES_MIN};
 use walbraid_schemas::Stop;
 use walbraid_wire::{ConnectOptions, Environment};
 
+pub(crate) use self::replication::KeylessTables;
 use super::ConfigViolation;
 use super::kafka::{self, KafkaProperties};
 use super::key::{self, KeyPresence};
@@ -54,6 +55,8 @@ pub(crate) struct Config {
     pub(crate) consumer: consumer::Config,
     /// The consumer's further settings.
     pub(crate) consumer_options: consumer::Options,
+    /// `None` is like [`KeylessTables::Refuse`], but leaves the DDL capture's setting as it is.
+    pub(crate) keyless_tables: Option<KeylessTables>,
     /// The export, if there is one.
     pub(crate) export: Option<ExportConfig>,
     /// Where metrics and health are served, if anywhere.
@@ -105,6 +108,7 @@ pub(crate) fn validate(
     let mut consumer_options = check.consumer_options();
     consumer_options.snapshot = snapshot::settings(&mut check);
     replication::read_modes(&mut check, &mut consumer_options);
+    let keyless_tables = replication::read_keyless_tables(&mut check);
     let listen = check.listen();
     let mut producer_options = producer::Options::default();
     producer_options.snapshot = consumer_options.snapshot.clone();
@@ -147,6 +151,7 @@ pub(crate) fn validate(
         },
         stream,
         sides: check.sides,
+        keyless_tables,
         export: None,
         listen,
     };

@@ -1,41 +1,171 @@
-//! The DDL capture on the publisher, as `setup`, `check` and `teardown` see and change it.
+//! The DDL capture on the publisher, as the commands see and install it.
 
-use tokio_postgres::error::SqlState;
+use std::io::{self, IsTerminal};
+
 use tokio_postgres::types::PgLsn;
-use walbraid_producer::CaptureStatus;
 use walbraid_producer::config::Publisher;
+use walbraid_producer::{CaptureStatus, capture_script, capture_status};
 use walbraid_schemas::ddl::PREFIX;
-use walbraid_schemas::{Lsn, Stop, quote};
+use walbraid_schemas::{Lsn, Stop, StopKind, quote};
 
+use super::keyless;
+use super::script::run_script;
 use super::session::{OrStop, Session};
+use crate::config::{Config, KeylessTables};
+use crate::report::output;
 
-/// The reason why a producer cannot use the capture. The text completes "the capture ...".
-pub(crate) fn find_defect(status: Option<&CaptureStatus>) -> Option<&'static str> {
-    match status {
-        None => Some("is not installed"),
-        Some(status) if !status.is_current => Some("is from another release of walbraid"),
-        Some(status) if !status.is_enabled => Some("has disabled event triggers"),
-        Some(status) if !status.is_granted => Some("is not granted to the publisher's role"),
-        Some(_) => None,
+/// The capture, as the output of a command names it.
+pub(crate) const CAPTURE_NAME: &str = "DDL capture (schema \"walbraid_ddl\") on the publisher";
+
+/// Selects the database's pgoutput slots. The publisher does not know which of them are walbraid's,
+/// so any of them may need the capture.
+pub(crate) const SLOTS_OF_DATABASE: &str = "SELECT slot_name FROM pg_replication_slots
+    WHERE database = current_database() AND plugin = 'pgoutput' AND NOT temporary";
+
+/// Selects a row if the database has a capture that setup has installed.
+pub(crate) const INSTALLED_CAPTURE: &str = "SELECT FROM pg_namespace WHERE nspname = 'walbraid_ddl'
+    AND starts_with(obj_description(oid, 'pg_namespace'), 'walbraid')";
+
+/// The reason why the capture must be installed again.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum CaptureDefect {
+    Missing,
+    NoKey,
+    Disabled,
+    NotGranted,
+    BreaksRestores,
+    Outdated,
+    OtherKeylessSetting,
+}
+
+impl CaptureDefect {
+    /// The gravest defect of a capture, for a stream that replicates DDL.
+    pub(crate) fn find(config: &Config, status: Option<&CaptureStatus>) -> Option<Self> {
+        let Some(status) = status else {
+            return Some(Self::Missing);
+        };
+        let has_other_setting = config.keyless_tables.is_some_and(|wanted| {
+            let mut publications = config.producer.publisher.publications.iter();
+            let is_full = wanted == KeylessTables::Full;
+            publications.any(|name| status.keyless_publications.contains(name) != is_full)
+        });
+        let defects = [
+            (!status.has_key, Self::NoKey),
+            (!status.is_enabled, Self::Disabled),
+            (!status.is_granted, Self::NotGranted),
+            (status.breaks_restores, Self::BreaksRestores),
+            (!status.is_current, Self::Outdated),
+            (has_other_setting, Self::OtherKeylessSetting),
+        ];
+        let mut defects = defects.into_iter();
+        defects.find_map(|(is_present, defect)| is_present.then_some(defect))
+    }
+
+    /// Whether schema changes cannot be replicated until it is repaired.
+    pub(crate) fn stops_replication(self) -> bool {
+        matches!(
+            self,
+            Self::Missing | Self::NoKey | Self::Disabled | Self::NotGranted
+        )
+    }
+
+    /// The text that completes "the capture ...".
+    pub(crate) fn describe(self) -> &'static str {
+        match self {
+            Self::Missing => "is not installed",
+            Self::NoKey => "has no signing key, as in a restored database",
+            Self::Disabled => "has disabled event triggers",
+            Self::NotGranted => "is not granted to the publisher's role",
+            Self::BreaksRestores => {
+                "is from walbraid 0.2.0, so a dump of the publisher cannot be restored"
+            }
+            Self::Outdated => "is from another release of walbraid",
+            Self::OtherKeylessSetting => "does not follow \"publisher.keyless_tables\"",
+        }
     }
 }
 
-/// Runs a script in one transaction. If the role lacks a privilege, nothing changes, and the
-/// result is the server's message.
-pub(crate) async fn run_script(publisher: &Session, script: &str) -> Result<Option<String>, Stop> {
-    let transaction = format!("BEGIN READ WRITE;\n{script}\nCOMMIT");
-    let Err(error) = publisher.batch_execute(&transaction).await else {
-        return Ok(None);
+/// The remedy for [`CaptureDefect::BreaksRestores`].
+pub(crate) const REPLACE_CAPTURE_HINT: &str = "Run `walbraid setup` to replace it, and then take \
+    a new backup. `walbraid help upgrading` says how to restore an earlier one.";
+
+/// Reads the capture, and finds its gravest defect. A stream that does not replicate DDL cares only
+/// whether the capture harms the database.
+pub(crate) async fn find_defect(
+    config: &Config,
+    publisher: &Session,
+) -> Result<Option<CaptureDefect>, Stop> {
+    let status = capture_status(publisher).await.or_stop("publisher")?;
+    if config.producer_options.replicates_ddl {
+        return Ok(CaptureDefect::find(config, status.as_ref()));
+    }
+    let is_harmful = status.is_some_and(|status| status.breaks_restores);
+    Ok(is_harmful.then_some(CaptureDefect::BreaksRestores))
+}
+
+/// Installs the capture, or repairs every defect. If the role may not, nothing changes, standard
+/// output gets the SQL for a superuser, and the error says to repeat `command`.
+pub(crate) async fn install(
+    config: &Config,
+    publisher: &Session,
+    defect: CaptureDefect,
+    command: &str,
+) -> Result<(), Stop> {
+    let role = publisher.query_one("SELECT current_user", &[]).await;
+    let role: String = role.or_stop("publisher")?.get(0);
+    let publications = &config.producer.publisher.publications;
+    let mut script = capture_script(&role);
+    let sets_full = config.keyless_tables == Some(KeylessTables::Full);
+    if config.keyless_tables.is_some() {
+        script += &keyless::configure_capture(publications, sets_full);
+    }
+    if let Some(refusal) = run_script(publisher, &script).await? {
+        if sets_full {
+            script += &keyless::set_full_statement(publications);
+        }
+        return Err(ask_administrator(&script, &role, defect, &refusal, command));
+    }
+    if matches!(defect, CaptureDefect::NoKey | CaptureDefect::Disabled) {
+        tracing::warn!(
+            event = "capture_was_inactive",
+            hint = "Run `walbraid schema diff` to find them.",
+            "the DDL capture was inactive, so schema changes may have been missed"
+        );
+    }
+    Ok(())
+}
+
+/// Prints the script, unless it would only flood a terminal.
+fn ask_administrator(
+    script: &str,
+    role: &str,
+    defect: CaptureDefect,
+    refusal: &str,
+    command: &str,
+) -> Stop {
+    let save = if io::stdout().is_terminal() {
+        "Save the SQL"
+    } else {
+        // The application's DDL waits while the script waits for a lock.
+        output::block(format_args!(
+            "-- Installs walbraid's DDL capture. Run it as a superuser, in the publisher's \
+             database.\nBEGIN READ WRITE;\nSET LOCAL lock_timeout = '3s';\n{}\nCOMMIT;",
+            script.trim_end()
+        ));
+        "The SQL is on standard output: save it"
     };
-    let refusal = error
-        .as_db_error()
-        .filter(|error| *error.code() == SqlState::INSUFFICIENT_PRIVILEGE);
-    let Some(refusal) = refusal else {
-        return Err(error).or_stop("publisher");
-    };
-    let rollback = publisher.batch_execute("ROLLBACK").await;
-    rollback.or_stop("publisher")?;
-    Ok(Some(refusal.message().to_owned()))
+    let message = format!("role \"{role}\" may not install the DDL capture on the publisher");
+    Stop::new(StopKind::MissingRight, message)
+        .detail(format!(
+            "The capture {}, and its event triggers need a superuser ({refusal}). Nothing was \
+             changed.",
+            defect.describe()
+        ))
+        .hint(format!(
+            "{save} with `walbraid {command} > capture.sql`. Have a superuser run it in the \
+             publisher's database (`psql -v ON_ERROR_STOP=1 -f capture.sql`), and run `walbraid \
+             {command}` again, with the same options."
+        ))
 }
 
 /// Whether the first messages of an idle slot include a schema change after `applied`. It may

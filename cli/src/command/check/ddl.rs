@@ -11,7 +11,7 @@ use walbraid_schemas::{Stop, StopKind};
 
 use super::{NOT_THERE, unchecked};
 use crate::config::Config;
-use crate::servers::capture::find_defect;
+use crate::servers::capture::{CaptureDefect, REPLACE_CAPTURE_HINT};
 use crate::servers::copy_progress::CopyProgress;
 use crate::servers::copy_targets::{self, list};
 use crate::servers::ddl::catch_up::{DDL_SCHEMA_VERSION, SettledComparison};
@@ -52,13 +52,13 @@ FROM current_database() name WHERE NOT has_database_privilege(name, 'CREATE') OR
 /// Other checks report a server that cannot be reached.
 pub(super) async fn findings(config: &Config, is_set_up: bool) -> Vec<Finding> {
     let mut findings = Vec::new();
-    if !config.consumer_options.replicates_ddl {
-        return findings;
-    }
     let publisher = session::publisher(config, "walbraid check").await.ok();
     if let Some(publisher) = &publisher {
         let found = check_publisher(config, publisher, is_set_up).await;
         findings.extend(found.unwrap_or_else(|stop| vec![Finding::error(CAPTURE, stop)]));
+    }
+    if !config.consumer_options.replicates_ddl {
+        return findings;
     }
     let Ok(subscriber) = session::subscriber(config, "walbraid check").await else {
         return findings;
@@ -78,29 +78,22 @@ async fn check_publisher(
     is_set_up: bool,
 ) -> Result<Vec<Finding>, Stop> {
     let status = capture_status(publisher).await.or_stop("publisher")?;
+    let mut findings = Vec::new();
+    if status.as_ref().is_some_and(|status| status.breaks_restores) {
+        let message = format!("the capture {}", CaptureDefect::BreaksRestores.describe());
+        findings.push(Finding::warning(CAPTURE, message, REPLACE_CAPTURE_HINT));
+    }
+    if !config.consumer_options.replicates_ddl {
+        return Ok(findings);
+    }
     let select = "SELECT current_setting('is_superuser')::bool";
     let is_superuser = publisher.query_one(select, &[]).await;
     let is_superuser: bool = is_superuser.or_stop("publisher")?.get(0);
-    let hint = if is_superuser {
-        "Run `walbraid setup`."
-    } else {
-        "Run `walbraid setup`, which prints the SQL for a superuser."
-    };
-    let defect = find_defect(status.as_ref()).map(|defect| format!("the capture {defect}"));
-    let error = |kind, message| Finding::error(CAPTURE, Stop::new(kind, message).hint(hint));
-    let mut findings = vec![match (defect, &status) {
-        (None, _) => Finding::good(CAPTURE, "installed"),
-        (Some(_), None) if !is_set_up && is_superuser => Finding::good(CAPTURE, NOT_THERE),
-        (Some(message), _) if !is_set_up => Finding::warning(CAPTURE, message, hint),
-        (Some(message), Some(status)) if status.is_enabled && status.is_granted => {
-            Finding::warning(CAPTURE, message, hint)
-        }
-        (Some(message), Some(status)) if status.is_enabled => {
-            error(StopKind::MissingRight, message)
-        }
-        (Some(message), _) => error(StopKind::Publication, message)
-            .detail("Schema changes are missed; `walbraid schema diff` finds them afterwards."),
-    }];
+    match CaptureDefect::find(config, status.as_ref()) {
+        None => findings.push(Finding::good(CAPTURE, "installed")),
+        Some(CaptureDefect::BreaksRestores) => {}
+        Some(defect) => findings.push(judge_defect(defect, is_set_up, is_superuser)),
+    }
     if let Some(status) = status.filter(|status| !status.key_readers.is_empty()) {
         let readers = status.key_readers.join(", ");
         let message = format!("other roles can read the capture's signing key: {readers}");
@@ -121,6 +114,23 @@ async fn check_publisher(
         ));
     }
     Ok(findings)
+}
+
+fn judge_defect(defect: CaptureDefect, is_set_up: bool, is_superuser: bool) -> Finding {
+    let hint = if is_superuser {
+        "Run `walbraid setup`."
+    } else {
+        "Run `walbraid setup`, which prints the SQL for a superuser."
+    };
+    let message = format!("the capture {}", defect.describe());
+    let error = |kind, message| Finding::error(CAPTURE, Stop::new(kind, message).hint(hint));
+    match defect {
+        CaptureDefect::Missing if !is_set_up && is_superuser => Finding::good(CAPTURE, NOT_THERE),
+        _ if !is_set_up || !defect.stops_replication() => Finding::warning(CAPTURE, message, hint),
+        CaptureDefect::NotGranted => error(StopKind::MissingRight, message),
+        _ => error(StopKind::Publication, message)
+            .detail("Schema changes are missed; `walbraid schema diff` finds them afterwards."),
+    }
 }
 
 async fn check_privileges(

@@ -9,10 +9,11 @@
 use std::future::Future;
 use std::time::Duration;
 
-use walbraid_producer::publication;
+use walbraid_producer::{capture_status, publication};
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::Config;
+use crate::servers::capture::{CaptureDefect, REPLACE_CAPTURE_HINT};
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::tables;
 
@@ -42,10 +43,19 @@ pub(crate) async fn alongside<T>(
     }
 }
 
-/// Warns of published tables whose changes the publisher may refuse.
+/// Warns of a capture that harms backups, and of tables whose changes the publisher may refuse.
 pub(crate) async fn of_publisher(config: &Config) {
     in_a_moment(async {
         let publisher = reached(session::publisher(config, "walbraid produce")).await?;
+        let status = capture_status(&publisher).await.or_stop("publisher")?;
+        if status.is_some_and(|status| status.breaks_restores) {
+            tracing::warn!(
+                event = "capture_breaks_restores",
+                hint = REPLACE_CAPTURE_HINT,
+                "the DDL capture {}",
+                CaptureDefect::BreaksRestores.describe()
+            );
+        }
         let names = &config.producer.publisher.publications;
         let tables = publication::unidentified(&publisher, names).await;
         let tables = tables.or_stop("publisher")?;

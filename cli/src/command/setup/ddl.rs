@@ -1,69 +1,37 @@
-//! Installs the DDL capture on the publisher, under `ddl.mode = "replicate"`.
+//! Prepares the publisher's database: the DDL capture, and the tables that have no key.
 //!
-//! This is setup's first change. The capture therefore precedes the slot and the baseline
+//! These are setup's first changes. The capture therefore precedes the slot and the baseline
 //! inventory, and if the role may not install it, standard output holds nothing but the SQL.
 
-use std::io::{self, IsTerminal};
-
-use walbraid_producer::{capture_script, capture_status};
-use walbraid_schemas::{Stop, StopKind};
+use walbraid_schemas::Stop;
 
 use super::{SetupProgress, SourceSetup};
-use crate::report::output;
-use crate::servers::capture;
-use crate::servers::session::OrStop;
+use crate::config::KeylessTables;
+use crate::report::output::count_of;
+use crate::servers::capture::{self, CAPTURE_NAME};
+use crate::servers::keyless;
 
 impl SourceSetup<'_> {
-    /// Installs, updates, enables or grants the capture, whichever it needs.
-    pub(super) async fn install_capture(&self, made: &mut SetupProgress) -> Result<(), Stop> {
-        if !self.config.producer_options.replicates_ddl {
-            return Ok(());
+    /// Returns whether it changed the definition of a table.
+    pub(super) async fn prepare_publisher(&self, made: &mut SetupProgress) -> Result<bool, Stop> {
+        let (config, publisher) = (self.config, self.publisher);
+        match capture::find_defect(config, publisher).await? {
+            Some(defect) => {
+                capture::install(config, publisher, defect, "setup").await?;
+                made.say(true, CAPTURE_NAME);
+            }
+            None if config.producer_options.replicates_ddl => made.say(false, CAPTURE_NAME),
+            None => {}
         }
-        let what = "DDL capture (schema \"walbraid_ddl\") on the publisher";
-        let status = capture_status(self.publisher).await.or_stop("publisher")?;
-        let Some(defect) = capture::find_defect(status.as_ref()) else {
-            made.say(false, what);
-            return Ok(());
-        };
-        let role = self.publisher.query_one("SELECT current_user", &[]).await;
-        let role: String = role.or_stop("publisher")?.get(0);
-        let script = capture_script(&role);
-        if let Some(refusal) = capture::run_script(self.publisher, &script).await? {
-            return Err(ask_administrator(&script, &role, defect, &refusal));
+        if config.keyless_tables != Some(KeylessTables::Full) {
+            return Ok(false);
         }
-        made.say(true, what);
-        if status.is_some_and(|status| !status.is_enabled) {
-            tracing::warn!(
-                event = "capture_disabled",
-                hint = "Run `walbraid schema diff` to find them.",
-                "the DDL capture was disabled, so schema changes may have been missed"
-            );
+        let changed = keyless::set_full(publisher, &config.producer.publisher.publications).await?;
+        if changed > 0 {
+            let tables = count_of(changed, "published table");
+            let what = format!("REPLICA IDENTITY FULL on {tables} without a key");
+            made.say(true, &what);
         }
-        Ok(())
+        Ok(changed > 0)
     }
-}
-
-/// Prints the script, unless it would only flood a terminal.
-fn ask_administrator(script: &str, role: &str, defect: &str, refusal: &str) -> Stop {
-    let save = if io::stdout().is_terminal() {
-        "Save the SQL with `walbraid setup > capture.sql`."
-    } else {
-        output::block(format_args!(
-            "-- Installs walbraid's DDL capture. Run it as a superuser, in the publisher's \
-             database.\nBEGIN;\n{}\nCOMMIT;",
-            script.trim_end()
-        ));
-        "The SQL is on standard output: save it with `walbraid setup > capture.sql`."
-    };
-    let message = format!("role \"{role}\" may not install the DDL capture on the publisher");
-    Stop::new(StopKind::MissingRight, message)
-        .detail(format!(
-            "The capture {defect}, and its event triggers need a superuser ({refusal}). Nothing \
-             was changed."
-        ))
-        .hint(format!(
-            "{save} Have a superuser run it in the publisher's database \
-             (`psql -v ON_ERROR_STOP=1 -f capture.sql`), and run `walbraid setup` again, with the \
-             same options."
-        ))
 }

@@ -80,10 +80,13 @@ impl SourceSetup<'_> {
                     newest.envelope.incarnation,
                 ));
             }
-            (Some(slot), Some(_)) => self.join_stream(export, &slot, own, &mut made).await?,
+            (Some(slot), Some(_)) => {
+                self.prepare_publisher(&mut made).await?;
+                self.join_stream(export, &slot, own, &mut made).await?;
+            }
             (Some(_), None) if own.is_none() => return Err(foreign_slot(config)),
             (_, None) => {
-                self.install_capture(&mut made).await?;
+                self.prepare_publisher(&mut made).await?;
                 let created = self.create_stream(export, own, &mut made).await;
                 created.map_err(|stop| made.left(stop, false))?;
             }

@@ -2,18 +2,17 @@
 //!
 //! The table topics and their subjects belong to their readers, and stay.
 
-use walbraid_consumer::policy::Failure;
-use walbraid_consumer::stream::{self, Stream};
+use walbraid_consumer::stream::Stream;
 use walbraid_export::{ExportConfig, ExportWatch};
 use walbraid_kafka::snapshot::Subscriber;
 use walbraid_producer::lane;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 
+use super::report::TeardownReport;
 use super::shared::StreamSharing;
 use super::{OnLoss, idle_publisher, open_subscriber, remove_shared, unapplied};
 use crate::args::TeardownArgs;
 use crate::config::Config;
-use crate::report::output::line;
 use crate::servers::export::{require_export, roster_id};
 use crate::servers::session::Session;
 use crate::servers::{fan_out, refusal};
@@ -33,6 +32,7 @@ impl<'a> ExportTeardown<'a> {
         config: &'a Config,
         options: &TeardownArgs,
         on_loss: OnLoss,
+        report: &mut TeardownReport,
     ) -> Result<Option<Self>, Stop> {
         if config.export.is_none() && !options.export_only {
             return Ok(None);
@@ -40,8 +40,8 @@ impl<'a> ExportTeardown<'a> {
         let export = require_export(config)?;
         let leaves_stream = !options.export_only && config.lone_export().is_none();
         if leaves_stream && !options.all_subscribers && serves_others(config, export).await? {
-            line(format_args!(
-                "kept export \"{}\", as the stream stays; teardown --export-only removes it",
+            report.kept.push(format!(
+                "export \"{}\", as the stream stays; teardown --export-only removes it",
                 export.events.topic_prefix
             ));
             return Ok(None);
@@ -71,7 +71,7 @@ impl<'a> ExportTeardown<'a> {
         if config.lone_export().is_some() && !options.export_only {
             let newest = ends.first().and_then(|end| end.newest.as_ref());
             let incarnation = newest.map(|newest| newest.envelope.incarnation);
-            stream = find_own_stream(config, export, options, incarnation).await?;
+            stream = find_own_stream(config, export, options, incarnation, report).await?;
         }
         if let Some(((stream, _, Some(publisher)), lsn)) = stream.as_ref().zip(exported_lsn) {
             let accounted = lsn.max(link_lsn.unwrap_or_default());
@@ -86,20 +86,21 @@ impl<'a> ExportTeardown<'a> {
         }))
     }
 
-    /// Adds what it removes to `removed`.
-    pub(super) async fn remove(self, removed: &mut Vec<String>) -> Result<(), Stop> {
+    pub(super) async fn remove(self, report: &mut TeardownReport) -> Result<(), Stop> {
         let (config, export) = (self.config, self.export);
         if let Some(state) = self.state {
             state.remove_export(export).await?;
-            removed.push(format!("topic \"{}\"", export.state_topic()));
+            report
+                .removed
+                .push(format!("topic \"{}\"", export.state_topic()));
             let prefix = &export.events.topic_prefix;
-            line(format_args!(
-                "kept the table topics \"{prefix}.*\" and their subjects"
+            report.kept.push(format!(
+                "the table topics \"{prefix}.*\" and their subjects"
             ));
         }
         if let Some((stream, sharing, publisher)) = &self.stream {
             let publisher = publisher.as_ref();
-            return remove_shared(config, publisher, None, (stream, true), sharing, removed).await;
+            return remove_shared(config, publisher, None, (stream, true), sharing, report).await;
         }
         // The last user stays in the roster, so that a later teardown can remove the slot.
         let (roster, id) = (fan_out::roster(config), roster_id(export));
@@ -108,7 +109,9 @@ impl<'a> ExportTeardown<'a> {
         if let Some(mut entry) = own.into_iter().next().filter(|_| !others.is_empty()) {
             entry.has_left = true;
             roster.write(&[entry]).await?;
-            removed.push("the export's entry in the list of subscribers".to_owned());
+            report
+                .removed
+                .push("the export's entry in the list of subscribers".to_owned());
         }
         Ok(())
     }
@@ -116,12 +119,9 @@ impl<'a> ExportTeardown<'a> {
 
 /// Whether the stream outlasts this subscriber. Other configurations may have the same export.
 async fn serves_others(config: &Config, export: &ExportConfig) -> Result<bool, Stop> {
-    if let Some(subscriber) = open_subscriber(config).await? {
-        let found = stream::find_any(&subscriber, &config.stream).await;
-        if let Some((stream, _)) = found.map_err(Failure::into_stop)? {
-            let sharing = StreamSharing::read(config, &subscriber, &stream, false).await?;
-            return Ok(!sharing.is_last());
-        }
+    if let (subscriber, Some((stream, _))) = open_subscriber(config).await? {
+        let sharing = StreamSharing::read(config, &subscriber, &stream, false).await?;
+        return Ok(!sharing.is_last());
     }
     // This subscriber has left already, or never joined.
     let (id, roster) = (roster_id(export), fan_out::subscribers(config).await?);
@@ -134,6 +134,7 @@ async fn find_own_stream(
     export: &ExportConfig,
     options: &TeardownArgs,
     incarnation: Option<Incarnation>,
+    report: &mut TeardownReport,
 ) -> Result<Option<(Stream, StreamSharing, Option<Session>)>, Stop> {
     let (id, roster) = (roster_id(export), fan_out::subscribers(config).await?);
     let own = roster.iter().find(|one| one.id == id && !one.has_left);
@@ -151,7 +152,7 @@ async fn find_own_stream(
     };
     let sharing = StreamSharing::of_export(config, id, roster, options.all_subscribers);
     if !sharing.is_last() {
-        line(sharing.kept(&stream));
+        report.kept.push(sharing.kept(&stream));
         return Ok(None);
     }
     let publisher = match options.without_slot {

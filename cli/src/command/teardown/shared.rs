@@ -127,7 +127,7 @@ impl StreamSharing {
             others => format!("they serve {}", list(others)),
         };
         format!(
-            "kept slot \"{}\" and topic \"{}\": {reason}",
+            "slot \"{}\" and topic \"{}\": {reason}",
             stream.slot, stream.topic
         )
     }

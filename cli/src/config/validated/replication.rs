@@ -1,8 +1,24 @@
-//! Validates the `[ddl]` and `[sequences]` sections, which add to what a stream replicates.
+//! Validates the keys that add to what a stream replicates: DDL, sequences and keyless tables.
 
 use walbraid_consumer::config::Options;
 
 use super::ConfigValidator;
+
+/// What to do about a table that would be published without a replica identity.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum KeylessTables {
+    /// Do not publish.
+    Refuse,
+    /// Give it REPLICA IDENTITY FULL.
+    Full,
+}
+
+pub(super) fn read_keyless_tables(check: &mut ConfigValidator) -> Option<KeylessTables> {
+    match check.optional("publisher.keyless_tables")?.as_str() {
+        "full" => Some(KeylessTables::Full),
+        _ => Some(KeylessTables::Refuse),
+    }
+}
 
 /// Sets the modes in `options`, whose other fields must already be set.
 pub(super) fn read_modes(check: &mut ConfigValidator, options: &mut Options) {

@@ -1,0 +1,60 @@
+WITH object (kind, name, id, space, owner, acl, defaults) AS (
+    SELECT 'DATABASE', quote_ident(datname), oid, NULL::oid, datdba, datacl, NULL
+    FROM pg_database WHERE datname = current_database()
+    UNION ALL SELECT 'SCHEMA', quote_ident(nspname), oid, oid, nspowner, nspacl, NULL
+    FROM pg_namespace
+    UNION ALL SELECT CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, oid::regclass::text,
+        oid, relnamespace, relowner, relacl, NULL
+    FROM pg_class WHERE relacl IS NOT NULL
+    UNION ALL SELECT 'FUNCTION', oid::regprocedure::text, oid, pronamespace, proowner, proacl, NULL
+    FROM pg_proc WHERE starts_with(proname, 'pg_replication_origin_')
+        OR pronamespace = to_regnamespace('walbraid_ddl')
+    UNION ALL SELECT CASE defaclobjtype WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, NULL,
+        nullif(defaclnamespace, 0), n.oid, 0, defaclacl,
+        format('ALTER DEFAULT PRIVILEGES FOR ROLE %s IN SCHEMA %I ', defaclrole::regrole, nspname)
+    FROM pg_default_acl JOIN pg_namespace n ON defaclnamespace IN (0, n.oid)
+    WHERE defaclobjtype IN ('r', 'S')
+), entry (step, scope, id, statement, is_default, is_needed) AS (
+    SELECT 'A', concat_ws(' ', current_database(), kind, privilege_type, rolname, nspname), id,
+        concat(defaults, format('REVOKE %s ON %s FROM %I', privilege_type,
+            coalesce(kind || ' ' || name, kind || 'S'), rolname), (
+            -- REVOKE also takes the privileges on single columns.
+            SELECT format('; GRANT %s (%s) ON %s TO %I', a.privilege_type,
+                string_agg(quote_ident(attname), ', '), name, rolname)
+            FROM pg_attribute, aclexplode(attacl) c
+            WHERE attrelid = id AND kind = 'TABLE' AND defaults IS NULL AND NOT attisdropped
+                AND (c.grantee, c.privilege_type) = (a.grantee, a.privilege_type)
+            HAVING count(*) > 0)),
+        defaults IS NOT NULL, id IS NULL OR kind = 'SCHEMA' AND EXISTS (
+            SELECT FROM pg_class WHERE (relnamespace, relowner) = (id, grantee))
+    FROM object LEFT JOIN pg_namespace n ON n.oid = space, aclexplode(acl) a
+    JOIN pg_roles r ON r.oid = grantee WHERE grantee <> owner
+    UNION ALL SELECT 'B', concat_ws(' ', current_database(), 'PUBLICATION', pubname), oid,
+        format('DROP PUBLICATION %I', pubname), false, false
+    FROM pg_publication
+    UNION ALL SELECT 'B', concat_ws(' ', current_database(), 'NEW SCHEMA', nspname), oid,
+        format('DROP SCHEMA %I', nspname), false,
+        EXISTS (SELECT FROM pg_depend WHERE (refclassid, refobjid, deptype) = (n.tableoid, n.oid, 'n'))
+    FROM pg_namespace n
+    UNION ALL SELECT 'C ' || role_name, 'REPLICATION ' || role_name, NULL,
+        format('ALTER ROLE %I NOREPLICATION', role_name), false, false
+    FROM pg_roles WHERE rolname = role_name AND rolreplication
+    UNION ALL SELECT 'C ' || role_name, 'PARAMETER ' || role_name, NULL,
+        format('REVOKE SET ON PARAMETER session_replication_role FROM %I', role_name), false, false
+    WHERE sets_parameter
+    UNION ALL SELECT 'C ' || role_name, concat_ws(' ', 'MEMBER', role_name, pg_get_userbyid(roleid)),
+        NULL, format('REVOKE %s FROM %I', roleid::regrole, role_name), false, false
+    FROM pg_auth_members WHERE pg_get_userbyid(member) = role_name
+    UNION ALL SELECT CASE rolname WHEN role_name THEN 'C ' ELSE 'D ' END || rolname,
+        'ROLE ' || rolname, oid, format('DROP ROLE %I', rolname), false, false
+    FROM pg_roles
+), hashed AS (
+    -- An entry is recognized by its name or by its OID. Default privileges that existed before
+    -- vouch for their whole scope, because they cover the tables that were created since.
+    SELECT step, statement, is_needed, starts_with(scope, 'ROLE ') AS is_last,
+        hashtextextended(scope, 0) AS scope, is_default,
+        ARRAY[hashtextextended(scope || statement, 0), hashtextextended(
+            CASE WHEN is_default THEN scope ELSE concat(scope, ' ', id) END, 0)] AS keys
+    FROM entry)
+SELECT coalesce(jsonb_agg(h), '[]') INTO additions FROM hashed h
+WHERE (scopes || coalesce(ledger -> 'scripts' -> script_name, '[]')) @> to_jsonb(scope);

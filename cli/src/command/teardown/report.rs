@@ -1,0 +1,87 @@
+//! What a teardown removed, and what it leaves.
+//!
+//! The report is valid SQL: each line is a comment, apart from the statements for a superuser.
+
+use walbraid_producer::publication;
+use walbraid_schemas::Stop;
+
+use crate::config::Config;
+use crate::report::hint::qualify_commands;
+use crate::report::output::{block, line};
+use crate::servers::copy_targets::list;
+use crate::servers::keyless;
+use crate::servers::session::{OrStop, Session};
+
+/// The outcome of a teardown. Each entry completes "removed ..." or "kept ...".
+#[derive(Debug, Default)]
+pub(super) struct TeardownReport {
+    pub(super) removed: Vec<String>,
+    pub(super) kept: Vec<String>,
+    /// The statements that the publisher's role may not run.
+    pub(super) for_superuser: Option<&'static str>,
+}
+
+impl TeardownReport {
+    /// Names what stays on the publisher once the slot is gone. `publisher` is `None` if that
+    /// server is not to be asked.
+    pub(super) async fn note_publisher(
+        &mut self,
+        config: &Config,
+        publisher: Option<&Session>,
+    ) -> Result<(), Stop> {
+        let mut publications = config.producer.publisher.publications.clone();
+        let mut consequence = "a published table without a replica identity".to_owned();
+        if let Some(publisher) = publisher {
+            let select =
+                "SELECT pubname::text FROM pg_publication WHERE pubname = ANY ($1::text[])";
+            let rows = publisher.query(select, &[&publications]).await;
+            publications = Vec::from_iter(rows.or_stop("publisher")?.iter().map(|row| row.get(0)));
+            let refusing = publication::unidentified(publisher, &publications).await;
+            let refusing = refusing.or_stop("publisher")?;
+            if !refusing.is_empty() {
+                consequence = format!("{consequence}, such as {}", list(&refusing));
+            }
+            let replaced = keyless::list_replaced(publisher).await?;
+            if !replaced.is_empty() {
+                let tables = list(&replaced);
+                self.kept.push(format!("REPLICA IDENTITY FULL on {tables}"));
+            }
+        }
+        for name in publications {
+            self.kept.push(format!(
+                "publication \"{name}\": while it exists, UPDATE and DELETE fail on {consequence}"
+            ));
+        }
+        self.kept.push(describe_role("publisher"));
+        Ok(())
+    }
+
+    /// Names what stays on the subscriber once the stream is gone.
+    pub(super) fn note_subscriber(&mut self) {
+        let tables = "the replicated tables and their rows on the subscriber";
+        self.kept
+            .extend([tables.to_owned(), describe_role("subscriber")]);
+    }
+
+    pub(super) fn print(&self) {
+        for what in &self.removed {
+            line(format_args!("-- removed {what}"));
+        }
+        for what in &self.kept {
+            line(format_args!("-- kept {what}"));
+        }
+        if let Some(statements) = self.for_superuser {
+            block(format_args!(
+                "-- Run this as a superuser, in the publisher's database:\n\
+                 BEGIN READ WRITE;\n{statements}\nCOMMIT;"
+            ));
+        }
+    }
+}
+
+fn describe_role(server: &str) -> String {
+    qualify_commands(&format!(
+        "the role and its privileges on the {server}; to remove what init's script added there, \
+         run the output of \"walbraid init --print-sql {server} --undo\""
+    ))
+}
