@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use tokio::process::Command;
 
+use crate::process::Outcome;
 use crate::workspace::root;
 
 /// A program such as `pg_dump`.
@@ -17,17 +18,16 @@ pub struct Client {
 impl Client {
     /// The newest available version of the program.
     pub async fn find(name: &str) -> Self {
-        let mut python = Command::new("python3");
-        python
-            .args(["-B", "-m", "stack.clients", name])
-            .env("PYTHONPATH", root().join("tests"));
-        let output = python.output().await.unwrap();
-        assert!(
-            output.status.success(),
-            "{}",
-            String::from_utf8_lossy(&output.stderr)
-        );
-        let text = String::from_utf8(output.stdout).unwrap();
+        Self::ask(&[name]).await
+    }
+
+    /// The program in a whole installation of PostgreSQL, of that version if it is available.
+    pub async fn find_version(name: &str, major: u32) -> Self {
+        Self::ask(&[name, &major.to_string()]).await
+    }
+
+    async fn ask(arguments: &[&str]) -> Self {
+        let text = run_module("stack.clients", arguments).await;
         let (major, path) = text.trim_end().split_once(' ').unwrap();
         Self {
             major: major.parse().unwrap(),
@@ -40,4 +40,41 @@ impl Client {
         let rest = std::env::var("PATH").unwrap_or_default();
         format!("{}:{rest}", self.path.parent().unwrap().display())
     }
+
+    /// Runs a shell script with the programs of this version, until its first error.
+    pub async fn shell(&self, script: &str, variables: &[(&str, &str)]) -> Outcome {
+        let directory = tempfile::tempdir().unwrap();
+        let mut shell = Command::new("bash");
+        shell
+            .args(["-e", "-o", "pipefail", "-c", script])
+            .current_dir(directory.path())
+            .env("PATH", self.search_path())
+            .env("PSQLRC", "/dev/null")
+            .envs(variables.iter().copied());
+        let output = shell.output().await.unwrap();
+        Outcome {
+            code: output.status.code().unwrap(),
+            stdout: String::from_utf8(output.stdout).unwrap(),
+            stderr: String::from_utf8(output.stderr).unwrap(),
+        }
+    }
+
+    /// The dump of a database, without the lines that differ between two dumps of it.
+    pub async fn dump(&self, url: &str, options: &str) -> String {
+        let script = format!(r#"pg_dump {options} "$URL" | grep -vE '^(\\(un)?restrict|--|$)'"#);
+        self.shell(&script, &[("URL", url)]).await.expect(0).stdout
+    }
+}
+
+/// Runs a module of `tests/stack`, and returns its output.
+pub(crate) async fn run_module(module: &str, arguments: &[&str]) -> String {
+    let mut python = Command::new("python3");
+    python
+        .args(["-B", "-m", module])
+        .args(arguments)
+        .env("PYTHONPATH", root().join("tests"));
+    let output = python.output().await.unwrap();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{errors}");
+    String::from_utf8(output.stdout).unwrap()
 }

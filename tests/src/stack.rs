@@ -11,6 +11,7 @@
 
 mod containers;
 mod pool;
+mod replacement;
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};

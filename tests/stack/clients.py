@@ -1,12 +1,14 @@
 """Finds or installs a PostgreSQL client program, which the servers' binaries do not include.
 
-    python3 -m stack.clients pg_dump|pgbench
+    python3 -m stack.clients pg_dump|pgbench [MAJOR]
 
 Prints the program's major version and its path. It prefers a version that is as new as the default
 servers: an installed one, or conda-forge's if micromamba is available. Otherwise it takes the
-distribution's, and the caller must use servers of that version.
+distribution's, and the caller must use servers of that version. With MAJOR, the program is
+part of a whole installation, of that version if possible.
 """
 
+import os
 import re
 import shutil
 import subprocess
@@ -16,6 +18,8 @@ from pathlib import Path
 from . import binaries, layout, packages
 from .report import Failure, say
 
+DEBIAN = Path("/usr/lib/postgresql")
+
 
 def _major(program: Path) -> int:
     result = subprocess.run([program, "--version"], capture_output=True, text=True, check=False)
@@ -23,33 +27,62 @@ def _major(program: Path) -> int:
     return int(number[0]) if number else 0
 
 
-def _newest(name: str, cached: Path) -> tuple[int, Path]:
-    paths = [cached / "bin" / name, *Path("/usr/lib/postgresql").glob(f"*/bin/{name}")]
+def _fetch(major: int) -> Path:
+    """The folder of conda-forge's build, which is missing if micromamba is.
+
+    Under root, it is where the servers' system user can run it.
+    """
+    home: Path = layout.SYSTEM_HOME if os.geteuid() == 0 else layout.cache()
+    folder = home / f"postgres-clients-{major}"
+    if not (folder / "bin/pg_upgrade").exists() and shutil.which("micromamba"):
+        say(f"fetching {folder.name}")
+        shutil.rmtree(folder, ignore_errors=True)
+        create = ["micromamba", "create", "-q", "-y", "-p", str(folder), "-c", "conda-forge"]
+        subprocess.run([*create, f"postgresql={major}"], stdout=sys.stderr, check=False)
+    return folder
+
+
+def _newest(name: str, *folders: Path) -> tuple[int, Path]:
+    paths = [*(one / "bin" / name for one in folders), *DEBIAN.glob(f"*/bin/{name}")]
     if found := shutil.which(name):
         paths.append(Path(found))
-    return max(((_major(path), path) for path in paths if path.exists()), default=(0, cached))
+    return max(((_major(path), path) for path in paths if path.exists()), default=(0, Path(name)))
 
 
 def find(name: str) -> tuple[int, Path]:
     """The major version and path of the newest available program."""
-    wanted = binaries.DEFAULT_POSTGRES
-    cached = layout.cache() / f"postgres-clients-{wanted}"
     with layout.held(layout.cache() / "lock"):
-        if _newest(name, cached)[0] < wanted and shutil.which("micromamba"):
-            say(f"fetching {cached.name}")
-            shutil.rmtree(cached, ignore_errors=True)
-            create = ["micromamba", "create", "-q", "-y", "-p", str(cached), "-c", "conda-forge"]
-            subprocess.run([*create, f"postgresql={wanted}"], stdout=sys.stderr, check=False)
-        if _newest(name, cached)[0] == 0:
+        major, path = _newest(name)
+        if major < binaries.DEFAULT_POSTGRES:
+            major, path = _newest(name, _fetch(binaries.DEFAULT_POSTGRES))
+        if major == 0:
             packages.require([packages.Package("postgresql-client", f"it has {name}", name)])
-        major, path = _newest(name, cached)
+            major, path = _newest(name)
     if major < min(binaries.POSTGRES):
         raise Failure(f"{name} {min(binaries.POSTGRES)} or newer is needed: install PostgreSQL")
     return major, path
 
 
+def installation(major: int) -> tuple[int, Path]:
+    """The version and the `bin` folder of a whole installation, of `major` if possible."""
+    with layout.held(layout.cache() / "lock"):
+        folder = DEBIAN / str(major)
+        if not (folder / "bin/pg_upgrade").exists():
+            folder = _fetch(major)
+        if (folder / "bin/pg_upgrade").exists():
+            return major, folder / "bin"
+        if _newest("pg_upgrade")[0] == 0:
+            packages.require([packages.Package("postgresql", "it has pg_upgrade", "pg_upgrade")])
+        major, path = _newest("pg_upgrade")
+    return major, path.parent
+
+
 if __name__ == "__main__":
     try:
-        print(*find(sys.argv[1]))
+        if len(sys.argv) > 2:
+            version, programs = installation(int(sys.argv[2]))
+            print(version, programs / sys.argv[1])
+        else:
+            print(*find(sys.argv[1]))
     except Failure as failure:
         sys.exit(f"stack: {failure}")

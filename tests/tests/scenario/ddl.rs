@@ -29,14 +29,14 @@ fn with_lanes(mut config: Config, order: &str) -> Config {
 }
 
 /// Runs each line by itself.
-async fn migrate(session: &Session, script: &str) {
+pub(crate) async fn migrate(session: &Session, script: &str) {
     for line in script.lines().map(str::trim).filter(|one| !one.is_empty()) {
         session.run(line).await;
     }
 }
 
 /// The rows and the schemas are equal, and no table is marked.
-async fn assert_same(bed: &Bed, pipeline: &Pipeline) {
+pub(crate) async fn assert_same(bed: &Bed, pipeline: &Pipeline) {
     pipeline.catch_up().await;
     bed.assert_equal().await;
     pipeline.run(&["schema", "diff"]).await.expect(0);

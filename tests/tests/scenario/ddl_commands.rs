@@ -9,7 +9,7 @@ use crate::ddl::replicating;
 const HAS_CAPTURE: &str = "SELECT to_regnamespace('walbraid_ddl') IS NOT NULL";
 const TABLE: &str = "CREATE TABLE t (id serial PRIMARY KEY, name text)";
 
-fn as_role(url: &str, role: &str) -> String {
+pub(crate) fn as_role(url: &str, role: &str) -> String {
     let (scheme, rest) = url.split_once("://").unwrap();
     format!(
         "{scheme}://{role}:secret@{}",
@@ -17,7 +17,7 @@ fn as_role(url: &str, role: &str) -> String {
     )
 }
 
-fn assert_has(text: &str, parts: &[&str]) {
+pub(crate) fn assert_has(text: &str, parts: &[&str]) {
     for part in parts {
         assert!(text.contains(part), "no {part:?} in:\n{text}");
     }
@@ -53,8 +53,7 @@ async fn an_ordinary_role_gets_the_sql_that_installs_and_removes_the_capture() {
     let kept = pipeline.run(&["teardown"]).await.expect(0);
     assert_has(&kept.stderr, &["was not removed"]);
     assert!(publisher.holds(HAS_CAPTURE).await);
-    let script = kept.stdout.split_inclusive("COMMIT;").next().unwrap();
-    publisher.run(script).await;
+    publisher.run(&kept.stdout).await;
     assert!(!publisher.holds(HAS_CAPTURE).await);
 }
 

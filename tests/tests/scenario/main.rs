@@ -5,6 +5,8 @@
 #![allow(clippy::unwrap_used)]
 
 mod advice;
+mod backups;
+mod capture;
 mod case;
 mod check;
 mod commands;
@@ -29,6 +31,8 @@ mod first_steps;
 mod foreign_records;
 mod identity;
 mod installation;
+mod keyless;
+mod leaving;
 mod log;
 mod logical_messages;
 mod members;

@@ -1,0 +1,6 @@
+CREATE TYPE mood AS ENUM ('good', 'bad');
+CREATE TABLE items (id int PRIMARY KEY, name text);
+CREATE TABLE moods (id mood PRIMARY KEY);
+CREATE TABLE events (id int PRIMARY KEY) PARTITION BY RANGE (id);
+CREATE TABLE events_0 PARTITION OF events FOR VALUES FROM (0) TO (100);
+CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM items;

@@ -1,0 +1,239 @@
+//! Publishing a table without a key never makes the application's writes fail unannounced.
+
+use walbraid_tests::bed::{Bed, PUBLICATION};
+use walbraid_tests::clients::Client;
+use walbraid_tests::config::Config;
+use walbraid_tests::log::event;
+use walbraid_tests::session::Session;
+use walbraid_tests::stack::Stack;
+
+use crate::ddl::{assert_same, migrate, replicating};
+use crate::ddl_commands::assert_has;
+use crate::leaving::InitializedStream;
+
+/// The first five tables have no replica identity, each for another reason.
+const TABLES: &str = r#"
+    CREATE TABLE "no ""key" (id int);
+    CREATE TABLE deferred (id int PRIMARY KEY DEFERRABLE);
+    CREATE TABLE silent (id int PRIMARY KEY); ALTER TABLE silent REPLICA IDENTITY NOTHING;
+    CREATE TABLE orphan (id int NOT NULL); CREATE UNIQUE INDEX gone ON orphan (id);
+    ALTER TABLE orphan REPLICA IDENTITY USING INDEX gone; DROP INDEX gone;
+    CREATE TABLE parent (id int) PARTITION BY LIST (id);
+    CREATE SCHEMA elsewhere; CREATE TABLE elsewhere.part PARTITION OF parent DEFAULT;
+    CREATE TABLE keyed (id int PRIMARY KEY); CREATE UNLOGGED TABLE unlogged (id int);
+    CREATE TABLE elsewhere.unpublished (id int)"#;
+const DELETES: &str = r#"DELETE FROM "no ""key"; DELETE FROM deferred; DELETE FROM silent;
+    DELETE FROM orphan; DELETE FROM parent"#;
+const FULL_TABLES: &str = "SELECT coalesce(string_agg(relname, ' ' ORDER BY relname), '')
+    FROM pg_class WHERE relreplident = 'f' AND relnamespace::regnamespace::text <> 'walbraid'";
+
+async fn check_publisher_script(bed: &Bed) {
+    let (programs, publisher) = (Client::find("psql").await, bed.publisher().await);
+    let stream = InitializedStream::new(bed, &programs, &bed.name, &[]).await;
+    publisher.run(TABLES).await;
+    let refused = stream.run_script("publisher", &[]).await.expect(3).stderr;
+    assert_has(&refused, &["on 5 table(s)", "keyless_tables = \"full\""]);
+    publisher.run(DELETES).await;
+    let is_untouched = format!("SELECT to_regrole('{}') IS NULL", bed.name);
+    assert!(publisher.holds(&is_untouched).await);
+
+    let statements = refused
+        .lines()
+        .filter(|line| line.starts_with("ALTER TABLE"));
+    let statements = String::from_iter(statements);
+    let expected = "deferred no \"key orphan part silent";
+    publisher.run(&format!("BEGIN; {statements}")).await;
+    assert_eq!(publisher.value(FULL_TABLES).await, expected);
+    publisher.run("ROLLBACK").await;
+
+    let full = ["--set=publisher.keyless_tables=full"];
+    stream.run_script("publisher", &full).await.expect(0);
+    assert_eq!(publisher.value(FULL_TABLES).await, expected);
+    publisher.run(DELETES).await;
+    stream.run_script("publisher", &["--undo"]).await.expect(0);
+    assert_eq!(publisher.value(FULL_TABLES).await, "");
+}
+
+#[tokio::test]
+async fn the_script_refuses_tables_without_an_identity_or_gives_them_one() {
+    check_publisher_script(&Bed::new().await).await;
+}
+
+#[tokio::test]
+async fn the_script_refuses_a_table_that_full_identity_does_not_help() {
+    let (bed, programs) = (Bed::new().await, Client::find("psql").await);
+    let full = ["--set=publisher.keyless_tables=full"];
+    let stream = InitializedStream::new(&bed, &programs, &bed.name, &full).await;
+    let publisher = bed.publisher().await;
+    publisher
+        .run(
+            "CREATE TABLE sums (a int, b int GENERATED ALWAYS AS (a + 1) STORED);
+             CREATE TABLE codes (a int, b int GENERATED ALWAYS AS (a + 1) STORED PRIMARY KEY);
+             CREATE TABLE fine (a int PRIMARY KEY, b int GENERATED ALWAYS AS (a + 1) STORED)",
+        )
+        .await;
+    let refused = stream.run_script("publisher", &[]).await.expect(3).stderr;
+    assert_has(&refused, &["on 2 table(s)", "public.sums", "public.codes"]);
+    publisher.run("DELETE FROM sums; DELETE FROM codes").await;
+}
+
+fn with_full_identity(bed: &Bed) -> Config {
+    let mut config = replicating(bed);
+    config.text("publisher", "keyless_tables", "full");
+    config
+}
+
+/// Each migration, and the tables that have REPLICA IDENTITY FULL after it.
+const MIGRATIONS: &[(&str, &str)] = &[
+    ("UPDATE old SET id = 2", "old"),
+    ("ALTER TABLE old ADD PRIMARY KEY (id)", ""),
+    (
+        "CREATE TABLE t (id int, a int); INSERT INTO t VALUES (1, 1); UPDATE t SET a = 2",
+        "t",
+    ),
+    (
+        "ALTER TABLE t RENAME TO u; ALTER TABLE u ADD PRIMARY KEY (id)",
+        "",
+    ),
+    (
+        "ALTER TABLE u DROP CONSTRAINT u_pkey; UPDATE u SET a = 3",
+        "u",
+    ),
+    ("ALTER TABLE u ADD PRIMARY KEY (a); UPDATE u SET id = 4", ""),
+    ("ALTER TABLE u DROP a; UPDATE u SET id = 5", "u"),
+    (
+        "CREATE UNIQUE INDEX i ON u (id); ALTER TABLE u REPLICA IDENTITY USING INDEX i",
+        "",
+    ),
+    ("DROP INDEX i; UPDATE u SET id = 6", "u"),
+    (
+        "ALTER TABLE u ADD PRIMARY KEY (id) DEFERRABLE; DELETE FROM u",
+        "u",
+    ),
+    (
+        "DROP TABLE u; CREATE TABLE c AS SELECT 1 AS id; UPDATE c SET id = 2",
+        "c",
+    ),
+    ("ALTER TABLE c REPLICA IDENTITY FULL", "c"),
+    ("ALTER TABLE c ADD PRIMARY KEY (id)", "c"),
+    (
+        "DROP TABLE c; CREATE TABLE p (id int NOT NULL) PARTITION BY LIST (id)",
+        "",
+    ),
+    (
+        "CREATE TABLE p1 PARTITION OF p DEFAULT; INSERT INTO p VALUES (1); DELETE FROM p",
+        "p1",
+    ),
+    ("ALTER TABLE p ADD PRIMARY KEY (id)", ""),
+    (
+        "CREATE DOMAIN code AS int; CREATE TABLE d (k code PRIMARY KEY, a int)",
+        "",
+    ),
+    (
+        "INSERT INTO d VALUES (1, 1); DROP DOMAIN code CASCADE; UPDATE d SET a = 2",
+        "d",
+    ),
+    ("DROP TABLE d; CREATE TEMPORARY TABLE scratch (id int)", ""),
+];
+
+async fn check_capture(bed: &Bed) {
+    let (publisher, owner) = (bed.publisher().await, &bed.name);
+    publisher
+        .run(&format!(
+            "CREATE ROLE {owner}; GRANT CREATE ON SCHEMA public TO {owner}; SET ROLE {owner};
+             CREATE TABLE old (id int); INSERT INTO old VALUES (1)"
+        ))
+        .await;
+    let grant = format!("CREATE ROLE {owner}; GRANT CREATE ON SCHEMA public TO {owner}");
+    bed.subscriber().await.run(&grant).await;
+    let mut config = with_full_identity(bed);
+    config
+        .text("ddl", "trusted_roles", owner)
+        .set("kafka", "partitions", 2);
+    let mut pipeline = bed.not_set_up(&config);
+    pipeline
+        .run(&["setup", "--create-schema=all"])
+        .await
+        .expect(0);
+    pipeline.start_producer();
+    pipeline.start_consumer();
+    assert_same(bed, &pipeline).await;
+    for (migration, expected) in MIGRATIONS {
+        publisher.run(migration).await;
+        assert_eq!(publisher.value(FULL_TABLES).await, *expected, "{migration}");
+    }
+    assert_same(bed, &pipeline).await;
+    let reports = "SELECT count(*) FROM walbraid.ddl_reports";
+    assert_eq!(bed.subscriber().await.value(reports).await, "0");
+    pipeline.terminate().await;
+}
+
+#[tokio::test]
+async fn the_capture_keeps_full_identity_exactly_while_a_table_has_no_key() {
+    check_capture(&Bed::new().await).await;
+}
+
+/// Whether a new table without a key takes a DELETE.
+async fn takes_deletes(publisher: &Session) -> bool {
+    let attempt = "CREATE TABLE attempt (id int); DELETE FROM attempt; DROP TABLE attempt";
+    publisher.try_rows(attempt).await.is_ok()
+}
+
+#[tokio::test]
+async fn only_an_explicit_setting_changes_the_capture() {
+    let bed = Bed::new().await;
+    let (publisher, pipeline) = (bed.publisher().await, bed.set_up(&replicating(&bed)).await);
+    assert!(!takes_deletes(&publisher).await);
+    let full = "--set=publisher.keyless_tables=full";
+    let report = pipeline.run(&["check", full]).await.expect(0).stdout;
+    assert_has(&report, &["does not follow \"publisher.keyless_tables\""]);
+    for (setup, expected) in [
+        (&["setup", full][..], true),
+        (&["setup"], true),
+        (&["setup", "--set=publisher.keyless_tables=refuse"], false),
+    ] {
+        pipeline.run(setup).await.expect(0);
+        assert_eq!(takes_deletes(&publisher).await, expected, "{setup:?}");
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_script_and_the_capture_work_on_14() {
+        let stack = Stack::own(14, 14).await;
+        check_publisher_script(&Bed::on(stack.between(&stack, &stack)).await).await;
+        check_capture(&Bed::on(stack).await).await;
+    }
+
+    #[tokio::test]
+    async fn a_table_that_joins_a_publication_through_its_root_gets_full_identity() {
+        let bed = Bed::new().await;
+        let publisher = bed.publisher().await;
+        let script = format!(
+            "DROP PUBLICATION {PUBLICATION}
+             CREATE PUBLICATION {PUBLICATION} WITH (publish_via_partition_root)
+             CREATE TABLE p (id int NOT NULL, a int) PARTITION BY LIST (id)
+             CREATE TABLE p1 PARTITION OF p (PRIMARY KEY (id)) DEFAULT
+             CREATE TABLE unpublished (id int)
+             INSERT INTO p VALUES (1, 1), (2, 2)"
+        );
+        migrate(&publisher, &script).await;
+        let mut pipeline = bed.pipeline_with(&with_full_identity(&bed)).await;
+        pipeline
+            .consumer()
+            .expect_in_log(event("table_out_of_sync"));
+        publisher
+            .run(&format!("ALTER PUBLICATION {PUBLICATION} ADD TABLE p"))
+            .await;
+        assert_eq!(publisher.value(FULL_TABLES).await, "p p1");
+        pipeline.catch_up().await;
+        publisher
+            .run("UPDATE p SET a = 3 WHERE id = 1; DELETE FROM p WHERE id = 2")
+            .await;
+        pipeline.catch_up().await;
+        bed.assert_equal().await;
+        pipeline.terminate().await;
+    }
+}

@@ -1,0 +1,220 @@
+//! After `teardown` and the undo of `init`'s scripts, the servers are as they were.
+
+use std::path::PathBuf;
+
+use tempfile::TempDir;
+use walbraid_tests::bed::{Bed, PUBLICATION};
+use walbraid_tests::clients::Client;
+use walbraid_tests::process::{Outcome, run};
+
+use crate::backups::bed_for;
+use crate::ddl_commands::{as_role, assert_has};
+
+/// A configuration that `init` wrote for a bed, whose role has the bed's name.
+pub(crate) struct InitializedStream<'a> {
+    bed: &'a Bed,
+    programs: &'a Client,
+    file: PathBuf,
+    _directory: TempDir,
+}
+
+impl<'a> InitializedStream<'a> {
+    pub(crate) async fn new(
+        bed: &'a Bed,
+        programs: &'a Client,
+        name: &str,
+        options: &[&str],
+    ) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("walbraid.toml");
+        let line = format!(
+            "init --stream {name} --publisher {} --subscriber {} --kafka {} --registry {}",
+            as_role(&bed.publisher_url, &bed.name),
+            as_role(&bed.subscriber_url, &bed.name),
+            bed.topic.kafka,
+            bed.stack.addresses.registry_url
+        );
+        let arguments = Vec::from_iter(line.split(' ').chain(options.iter().copied()));
+        run(&file, &arguments).await.expect(0);
+        let drop = format!("DROP PUBLICATION IF EXISTS {PUBLICATION}");
+        bed.publisher().await.run(&drop).await;
+        Self {
+            bed,
+            programs,
+            file,
+            _directory: directory,
+        }
+    }
+
+    async fn run(&self, arguments: &[&str]) -> Outcome {
+        run(&self.file, arguments).await
+    }
+
+    async fn psql(&self, server: &str, script: &str) -> Outcome {
+        let url = if server == "publisher" {
+            &self.bed.publisher_url
+        } else {
+            &self.bed.subscriber_url
+        };
+        let path = self.file.with_extension("sql");
+        std::fs::write(&path, script).unwrap();
+        let variables = [("URL", &**url), ("SCRIPT", path.to_str().unwrap())];
+        let psql = r#"psql -q -v ON_ERROR_STOP=1 -f "$SCRIPT" "$URL""#;
+        self.programs.shell(psql, &variables).await
+    }
+
+    /// Runs the output of `init --print-sql` as a superuser.
+    pub(crate) async fn run_script(&self, server: &str, options: &[&str]) -> Outcome {
+        let print = [&["init", "--print-sql", server], options].concat();
+        let script = self.run(&print).await.expect(0).stdout;
+        self.psql(server, &script).await
+    }
+}
+
+/// The dumps of both databases' schemas and of the roles.
+async fn dump_servers(bed: &Bed, programs: &Client) -> String {
+    let mut dumps = String::new();
+    for url in [&bed.publisher_url, &bed.subscriber_url] {
+        dumps += &programs.dump(url, "--schema-only --create").await;
+        let roles = r#"pg_dumpall --roles-only -d "$URL" | grep -v restrict"#;
+        dumps += &programs
+            .shell(roles, &[("URL", url)])
+            .await
+            .expect(0)
+            .stdout;
+    }
+    dumps
+}
+
+fn assert_same_lines(before: &str, after: &str) {
+    let only = |one: &str, other: &str| {
+        let lines = one
+            .lines()
+            .filter(|line| !other.lines().any(|it| it == *line));
+        Vec::from_iter(lines).join("\n")
+    };
+    let (lost, left) = (only(before, after), only(after, before));
+    assert!(before == after, "lost:\n{lost}\nleft:\n{left}");
+}
+
+const APPLICATION: &str = r#"
+    CREATE SCHEMA "a'b $$"; CREATE TABLE "a'b $$".t (id serial PRIMARY KEY);
+    CREATE TABLE items (id serial PRIMARY KEY, name text); CREATE TABLE tags (item int);
+    CREATE TABLE chosen (item int); ALTER TABLE chosen REPLICA IDENTITY FULL;
+    CREATE TABLE silent (id int PRIMARY KEY); ALTER TABLE silent REPLICA IDENTITY NOTHING"#;
+const OPTIONS: [&str; 3] = [
+    "--schema=public",
+    "--schema=a'b $$",
+    "--set=publisher.keyless_tables=full",
+];
+
+async fn leave_after_replicating_ddl(programs: &Client, options: &[&str]) {
+    let bed = bed_for(programs).await;
+    let role = &bed.name;
+    bed.both(&format!("CREATE ROLE app; {APPLICATION}")).await;
+    let stream = InitializedStream::new(&bed, programs, role, &[&OPTIONS, options].concat()).await;
+    let before = dump_servers(&bed, programs).await;
+    for server in ["publisher", "subscriber", "publisher"] {
+        stream.run_script(server, &[]).await.expect(0);
+    }
+    bed.both(&format!("ALTER ROLE {role} PASSWORD 'secret'"))
+        .await;
+    if programs.major < 15 {
+        let promote = format!("ALTER ROLE {role} SUPERUSER");
+        bed.subscriber().await.run(&promote).await;
+    }
+    let setup = ["setup", "--set=ddl.mode=replicate"];
+    let capture = stream.run(&setup).await.expect(12).stdout;
+    stream.psql("publisher", &capture).await.expect(0);
+    stream.run(&setup).await.expect(0);
+    for server in ["publisher", "subscriber"] {
+        let refused = stream.run_script(server, &["--undo"]).await.expect(3);
+        assert_has(&refused.stderr, &["Run walbraid teardown first"]);
+    }
+
+    let said = stream.run(&["teardown", "--yes"]).await.expect(0).stdout;
+    let remains = [
+        "kept DDL capture",
+        "kept publication \"walbraid_",
+        "kept REPLICA IDENTITY FULL on public.silent, public.tags",
+        "init --print-sql publisher --undo",
+        "init --print-sql subscriber --undo",
+    ];
+    assert_has(&said, &remains);
+    stream.psql("publisher", &said).await.expect(0);
+    for server in ["publisher", "subscriber"] {
+        let undone = stream.run_script(server, &["--undo"]).await.expect(0);
+        assert_eq!(undone.stderr, "");
+    }
+    assert_same_lines(&before, &dump_servers(&bed, programs).await);
+}
+
+#[tokio::test]
+async fn nothing_remains_of_a_replica() {
+    leave_after_replicating_ddl(&Client::find("pg_dump").await, &[]).await;
+}
+
+#[tokio::test]
+async fn the_undo_keeps_what_the_role_had_before_and_what_another_stream_needs() {
+    let programs = Client::find("pg_dump").await;
+    let bed = bed_for(&programs).await;
+    let role = &bed.name;
+    bed.both(&format!(
+        "{APPLICATION}; CREATE ROLE {role} LOGIN; COMMENT ON ROLE {role} IS E'two\\nlines';
+         GRANT SELECT ON tags TO {role}; GRANT SELECT (name) ON items TO {role};
+         ALTER TABLE chosen OWNER TO {role};
+         ALTER DEFAULT PRIVILEGES IN SCHEMA \"a'b $$\" GRANT SELECT ON TABLES TO {role};
+         GRANT SELECT ON \"a'b $$\".t TO {role}"
+    ))
+    .await;
+    let first = InitializedStream::new(&bed, &programs, "first", &OPTIONS).await;
+    let options = ["--schema=public", "--schema=extra", OPTIONS[2]];
+    let second = InitializedStream::new(&bed, &programs, "second", &options).await;
+    bed.publisher().await.run("CREATE SCHEMA extra").await;
+    let before = dump_servers(&bed, &programs).await;
+    let servers = ["publisher", "subscriber"];
+    for (stream, server) in [&first, &second]
+        .into_iter()
+        .flat_map(|one| servers.map(|s| (one, s)))
+    {
+        stream.run_script(server, &[]).await.expect(0);
+    }
+    let later = "\"a'b $$\".later";
+    bed.both(&format!(
+        "ALTER TABLE tags RENAME TO labels; CREATE TABLE {later} (id int PRIMARY KEY)"
+    ))
+    .await;
+    for server in servers {
+        first.run_script(server, &["--undo"]).await.expect(0);
+    }
+    let publisher = bed.publisher().await;
+    let still_works = format!(
+        "DELETE FROM labels; SELECT has_table_privilege('{role}', 'items', 'SELECT')
+         AND rolreplication FROM pg_roles WHERE rolname = '{role}'"
+    );
+    assert!(publisher.holds(&still_works).await);
+    for server in [servers, servers].concat() {
+        second.run_script(server, &["--undo"]).await.expect(0);
+    }
+    let reads = format!("SELECT has_table_privilege('{role}', $n${later}$n$, 'SELECT')");
+    assert!(publisher.holds(&reads).await);
+    bed.both(&format!(
+        "ALTER TABLE labels RENAME TO tags; DROP TABLE {later}"
+    ))
+    .await;
+    assert_same_lines(&before, &dump_servers(&bed, &programs).await);
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn nothing_remains_of_a_migration() {
+        leave_after_replicating_ddl(&Client::find("pg_dump").await, &["--owner=app"]).await;
+    }
+
+    #[tokio::test]
+    async fn nothing_remains_on_14() {
+        leave_after_replicating_ddl(&Client::find_version("pg_dump", 14).await, &[]).await;
+    }
+}
