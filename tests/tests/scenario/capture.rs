@@ -47,9 +47,6 @@ async fn the_capture_of_0_2_0_is_reported_and_replaced_without_losing_its_backlo
         .wait_for_log(event("capture_breaks_restores"))
         .await;
     pipeline.terminate().await;
-    publisher
-        .run("ALTER TABLE t ADD a int; INSERT INTO t VALUES (1, 1)")
-        .await;
     for mode in ["ddl.mode=replicate", "ddl.mode=off"] {
         let report = pipeline
             .run(&["check", "--set", mode])
@@ -58,6 +55,9 @@ async fn the_capture_of_0_2_0_is_reported_and_replaced_without_losing_its_backlo
             .stdout;
         assert_has(&report, &["a dump of the publisher cannot be restored"]);
     }
+    publisher
+        .run("ALTER TABLE t ADD a int; INSERT INTO t VALUES (1, 1)")
+        .await;
     let key = publisher.value(KEY).await;
     let made = pipeline.run(&["setup"]).await.expect(0).stdout;
     assert_has(&made, &["created DDL capture"]);
@@ -65,11 +65,11 @@ async fn the_capture_of_0_2_0_is_reported_and_replaced_without_losing_its_backlo
         .run("REFRESH MATERIALIZED VIEW walbraid_ddl.secret")
         .await;
     assert_eq!(publisher.value(KEY).await, key);
-    let report = pipeline.run(&["check"]).await.expect(0).stdout;
-    assert!(!report.contains("cannot be restored"), "{report}");
     pipeline.start_producer();
     pipeline.start_consumer();
     assert_same(&bed, &pipeline).await;
+    let report = pipeline.run(&["check"]).await.expect(0).stdout;
+    assert!(!report.contains("cannot be restored"), "{report}");
     pipeline.terminate().await;
 }
 

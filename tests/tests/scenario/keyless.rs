@@ -211,9 +211,10 @@ mod long {
     async fn a_table_that_joins_a_publication_through_its_root_gets_full_identity() {
         let bed = Bed::new().await;
         let publisher = bed.publisher().await;
+        bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
         let script = format!(
             "DROP PUBLICATION {PUBLICATION}
-             CREATE PUBLICATION {PUBLICATION} WITH (publish_via_partition_root)
+             CREATE PUBLICATION {PUBLICATION} FOR TABLE t WITH (publish_via_partition_root)
              CREATE TABLE p (id int NOT NULL, a int) PARTITION BY LIST (id)
              CREATE TABLE p1 PARTITION OF p (PRIMARY KEY (id)) DEFAULT
              CREATE TABLE unpublished (id int)

@@ -111,7 +111,8 @@ const OPTIONS: [&str; 3] = [
 async fn leave_after_replicating_ddl(programs: &Client, options: &[&str]) {
     let bed = bed_for(programs).await;
     let role = &bed.name;
-    bed.both(&format!("CREATE ROLE app; {APPLICATION}")).await;
+    let owner = format!("CREATE ROLE app; ALTER DATABASE {role} OWNER TO app; SET ROLE app");
+    bed.both(&format!("{owner}; {APPLICATION}")).await;
     let stream = InitializedStream::new(&bed, programs, role, &[&OPTIONS, options].concat()).await;
     let before = dump_servers(&bed, programs).await;
     for server in ["publisher", "subscriber", "publisher"] {

@@ -29,6 +29,12 @@ WITH object (kind, name, id, space, owner, acl, defaults) AS (
             SELECT FROM pg_class WHERE (relnamespace, relowner) = (id, grantee))
     FROM object LEFT JOIN pg_namespace n ON n.oid = space, aclexplode(acl) a
     JOIN pg_roles r ON r.oid = grantee WHERE grantee <> owner
+    -- A role that has become an owner in a schema needs its privileges on it. This entry records
+    -- that it was one before.
+    UNION ALL SELECT DISTINCT 'A', concat_ws(' ', current_database(), 'SCHEMA', privilege,
+        pg_get_userbyid(relowner), nspname), 0::oid, '', false, true
+    FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace,
+        unnest(ARRAY['USAGE', 'CREATE']) privilege
     UNION ALL SELECT 'B', concat_ws(' ', current_database(), 'PUBLICATION', pubname), oid,
         format('DROP PUBLICATION %I', pubname), false, false
     FROM pg_publication
@@ -51,7 +57,8 @@ WITH object (kind, name, id, space, owner, acl, defaults) AS (
 ), hashed AS (
     -- An entry is recognized by its name or by its OID. Default privileges that existed before
     -- vouch for their whole scope, because they cover the tables that were created since.
-    SELECT step, statement, is_needed, starts_with(scope, 'ROLE ') AS is_last,
+    SELECT step, statement, starts_with(scope, 'ROLE ') AS is_last, is_needed
+            AND NOT (ledger -> 'before') @> to_jsonb(hashtextextended(scope || ' 0', 0)) AS is_needed,
         hashtextextended(scope, 0) AS scope, is_default,
         ARRAY[hashtextextended(scope || statement, 0), hashtextextended(
             CASE WHEN is_default THEN scope ELSE concat(scope, ' ', id) END, 0)] AS keys

@@ -15,8 +15,8 @@ BEGIN
     LOOP
         IF recorded IS NULL THEN
             RAISE WARNING 'removed no privilege and no publication' USING
-                DETAIL = 'There is no record of what the script added: it was undone already, or '
-                    E'is from an earlier release. It may have added what these remove:\n'
+                DETAIL = E'There is no record of what the script added: it was undone already, '
+                    'or is from an earlier release. It may have added what these remove:\n'
                     || one.statements,
                 HINT = 'Run those that you want.';
             RETURN;
