@@ -103,14 +103,16 @@ pub(crate) async fn find_defect(
     Ok(is_harmful.then_some(CaptureDefect::BreaksRestores))
 }
 
-/// Installs the capture, or repairs every defect. If the role may not, nothing changes, standard
-/// output gets the SQL for a superuser, and the error says to repeat `command`.
+/// Installs the capture, or repairs every defect, and returns whether it did.
+///
+/// If the role may not, nothing changes, standard output gets the SQL for a superuser, and the
+/// error says to repeat `command`. A stream that does not replicate DDL only warns.
 pub(crate) async fn install(
     config: &Config,
     publisher: &Session,
     defect: CaptureDefect,
     command: &str,
-) -> Result<(), Stop> {
+) -> Result<bool, Stop> {
     let role = publisher.query_one("SELECT current_user", &[]).await;
     let role: String = role.or_stop("publisher")?.get(0);
     let publications = &config.producer.publisher.publications;
@@ -120,6 +122,15 @@ pub(crate) async fn install(
         script += &keyless::configure_capture(publications, sets_full);
     }
     if let Some(refusal) = run_script(publisher, &script).await? {
+        if !config.producer_options.replicates_ddl {
+            tracing::warn!(
+                event = "capture_not_replaced",
+                hint = "Run `walbraid setup` with a superuser in publisher.url.",
+                "the DDL capture {}, and was not replaced: {refusal}",
+                defect.describe()
+            );
+            return Ok(false);
+        }
         if sets_full {
             script += &keyless::set_full_statement(publications);
         }
@@ -132,7 +143,7 @@ pub(crate) async fn install(
             "the DDL capture was inactive, so schema changes may have been missed"
         );
     }
-    Ok(())
+    Ok(true)
 }
 
 /// Prints the script, unless it would only flood a terminal.

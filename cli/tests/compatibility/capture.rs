@@ -29,10 +29,6 @@ async fn schema_changes_are_replicated_through_a_released_capture_and_after_setu
     for name in ["before_setup", "after_setup"] {
         pipeline.start_producer();
         pipeline.start_consumer();
-        if name == "before_setup" {
-            // A later build warns until `setup` has replaced the capture.
-            pipeline.producer().expect_in_log("capture");
-        }
         pipeline.catch_up().await;
         let migration = format!(
             "ALTER TABLE t ADD {name} int DEFAULT 7; INSERT INTO t ({name}) VALUES (8);

@@ -58,6 +58,13 @@ async fn the_capture_of_0_2_0_is_reported_and_replaced_without_losing_its_backlo
     publisher
         .run("ALTER TABLE t ADD a int; INSERT INTO t VALUES (1, 1)")
         .await;
+    // A stream without replicated DDL does not depend on a superuser.
+    let role = &bed.name;
+    let create = format!("CREATE ROLE {role} LOGIN REPLICATION PASSWORD 'secret'");
+    publisher.run(&create).await;
+    let url = format!("--set=publisher.url={}", as_role(&bed.publisher_url, role));
+    let warned = pipeline.run(&["setup", "--set=ddl.mode=off", &url]).await;
+    assert_has(&warned.expect(0).stderr, &["capture_not_replaced"]);
     let key = publisher.value(KEY).await;
     let made = pipeline.run(&["setup"]).await.expect(0).stdout;
     assert_has(&made, &["created DDL capture"]);

@@ -17,8 +17,8 @@ impl SourceSetup<'_> {
         let (config, publisher) = (self.config, self.publisher);
         match capture::find_defect(config, publisher).await? {
             Some(defect) => {
-                capture::install(config, publisher, defect, "setup").await?;
-                made.say(true, CAPTURE_NAME);
+                let is_installed = capture::install(config, publisher, defect, "setup").await?;
+                made.say(is_installed, CAPTURE_NAME);
             }
             None if config.producer_options.replicates_ddl => made.say(false, CAPTURE_NAME),
             None => {}
