@@ -7,6 +7,7 @@ mod request;
 mod script;
 mod undo;
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -51,10 +52,7 @@ fn write_files(shared: &GlobalArgs, options: &InitArgs) -> Result<(), Stop> {
         ..SqlRequest::default()
     };
     let request = apply_options(recorded, options);
-    // This key shapes the publisher's script, so the file must hold it too.
-    let mut settings = shared.settings.iter().rev();
-    let keyless_tables = settings.find_map(|one| one.strip_prefix("publisher.keyless_tables="));
-    let text = configuration(options, &name, &request, keyless_tables);
+    let text = configuration(options, &name, &request, &shared.settings);
     let environment = Environment::of_process();
     let parsed = config::parse("init", &text, [], &[], &environment, ServerSides::BOTH);
     let config = parsed.map_err(|invalid| {
@@ -157,13 +155,23 @@ fn configuration(
     options: &InitArgs,
     slot: &str,
     request: &SqlRequest,
-    keyless_tables: Option<&str>,
+    settings: &[String],
 ) -> String {
     let quoted = |text: &str| toml::Value::String(text.to_owned()).to_string();
-    let keyless_tables = match keyless_tables {
-        Some(value) => format!("keyless_tables = {}", quoted(value)),
-        None => "# keyless_tables = \"full\"".to_owned(),
+    let mut given = BTreeMap::from_iter(settings.iter().filter_map(|one| one.split_once('=')));
+    let mut write_key = |key: &str, text: &str, example: &str| match given.remove(key) {
+        Some(value) => format!("{text} = {}", quoted(value)),
+        None => format!("# {} = {}", text.replace('\n', "\n# "), quoted(example)),
     };
+    let keyless_tables = write_key("publisher.keyless_tables", "keyless_tables", "full");
+    let ddl = write_key("ddl.mode", "[ddl]\nmode", "replicate");
+    for key in given.keys() {
+        tracing::warn!(
+            event = "setting_not_written",
+            hint = "Add it to the configuration file.",
+            "init does not write key \"{key}\""
+        );
+    }
     format!(
         include_str!("init/template.txt"),
         request = request.to_comment(),
@@ -172,6 +180,7 @@ fn configuration(
         publication = quoted(options.publication.as_deref().unwrap_or(slot)),
         slot = quoted(slot),
         keyless_tables = keyless_tables,
+        ddl = ddl,
         kafka = quoted(&options.kafka),
         topic = quoted(&format!("walbraid.{}", options.stream)),
         registry = quoted(&options.registry),

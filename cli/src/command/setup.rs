@@ -61,7 +61,7 @@ use crate::signals::Interrupts;
 
 /// The schema holds row values, so its tables cannot be readable for every role that takes backups.
 const BACKUP_NOTE: &str = "to back up the subscriber, run pg_dump as a superuser or a member of \
-    pg_read_all_data, or add --exclude-schema=walbraid; see \"walbraid help backups\"";
+    pg_read_all_data, or add --exclude-schema=walbraid as \"walbraid help backups\" shows";
 
 /// Runs setup.
 pub(crate) async fn run(config: &Config, options: &args::SetupArgs) -> Result<(), Stop> {

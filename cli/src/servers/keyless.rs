@@ -162,9 +162,15 @@ END;",
 /// removes them.
 pub(crate) fn configure_capture(publications: &[String], sets_full: bool) -> String {
     do_block(&format!(
-        "EXECUTE format('COMMENT ON FUNCTION walbraid_ddl.keep_identities IS %L', ARRAY(
-    SELECT unnest(obj_description('walbraid_ddl.keep_identities'::regproc, 'pg_proc')::text[])
-    {} SELECT unnest({}) ORDER BY 1));",
+        "DECLARE labels text := (
+    SELECT string_agg(quote_literal(name), ', ' ORDER BY name) FROM (
+        SELECT enumlabel FROM pg_enum
+        WHERE enumtypid = to_regtype('walbraid_ddl.keyless_publication')
+        {} SELECT unnest({})::name) listed (name));
+BEGIN
+    DROP TYPE IF EXISTS walbraid_ddl.keyless_publication;
+    EXECUTE format('CREATE TYPE walbraid_ddl.keyless_publication AS ENUM (%s)', labels);
+END;",
         if sets_full { "UNION" } else { "EXCEPT" },
         text_array(publications)
     ))

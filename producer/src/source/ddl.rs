@@ -30,17 +30,17 @@ const SCRIPT: &str = concat!(
 
 /// The end of a query that describes the replica identity of each table in the CTE `published (id,
 /// root, publication)`. `root` is the ancestor under whose name the table is published, and
-/// `publication` the row of `pg_publication` as JSON.
+/// `publication` the row of `pg_publication` as JSON, with any column list as `columns`.
 ///
 /// | Column | Meaning |
 /// |---|---|
 /// | `lacks_key` | The table or its root has no key that can serve as the replica identity. |
-/// | `has_hidden_column` | The identity, or else FULL, has an unpublished generated column. |
+/// | `has_hidden_column` | The identity, or else FULL, has a column that is not published. |
 /// | `former` | The identity that walbraid replaced with FULL. |
-/// | `set_full`, `set_former` | The statements that replace it and restore it. |
+/// | `set_full`, `set_former`, `forget_former` | The statements that replace, restore, forget it. |
 ///
-/// `former` is kept in a comment on the table's row type. That follows a rename, ends with the
-/// table, survives a crash and the capture, and appears in no dump.
+/// `former` is the last line of the comment on the table's row type. That follows a rename, ends
+/// with the table, survives a crash and the capture, and appears in no dump.
 #[doc(hidden)]
 pub const REPLICA_IDENTITIES: &str = include_str!("ddl/identities.sql");
 
@@ -67,8 +67,8 @@ SELECT obj_description(n.oid, 'pg_namespace'),
           ORDER BY 1),
     coalesce((SELECT pg_relation_size(oid) > 0 FROM pg_class
               WHERE (relnamespace, relname) = (n.oid, 'secret')), false),
-    coalesce((SELECT obj_description(oid, 'pg_proc')::text[] FROM pg_proc
-              WHERE (pronamespace, proname) = (n.oid, 'keep_identities')), '{}')
+    ARRAY(SELECT enumlabel::text FROM pg_type t JOIN pg_enum ON enumtypid = t.oid
+          WHERE (typnamespace, typname) = (n.oid, 'keyless_publication'))
 FROM pg_namespace n WHERE nspname = $1";
 
 /// The start of the comment with which 0.2.0 labels the capture's schema.

@@ -126,6 +126,10 @@ async fn the_owner_backs_up_and_restores_as_the_manual_says() {
             "{dump}"
         );
         assert_usable(&programs, &copy, owner, "the owner's dump").await;
+        let bare = r#"pg_dump -Fc "$FROM" | pg_restore --no-comments -1 -d "$TO""#;
+        let copy = Session::open(&copy_with(&programs, bare, url).await).await;
+        copy.run("CREATE TABLE keyless (id int); DELETE FROM keyless")
+            .await;
     }
 }
 

@@ -182,7 +182,9 @@ async fn takes_deletes(publisher: &Session) -> bool {
 #[tokio::test]
 async fn only_an_explicit_setting_changes_the_capture() {
     let bed = Bed::new().await;
-    let (publisher, pipeline) = (bed.publisher().await, bed.set_up(&replicating(&bed)).await);
+    let publisher = bed.publisher().await;
+    let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
+    pipeline.catch_up().await;
     assert!(!takes_deletes(&publisher).await);
     let full = "--set=publisher.keyless_tables=full";
     let report = pipeline.run(&["check", full]).await.expect(0).stdout;
@@ -195,6 +197,31 @@ async fn only_an_explicit_setting_changes_the_capture() {
         pipeline.run(setup).await.expect(0);
         assert_eq!(takes_deletes(&publisher).await, expected, "{setup:?}");
     }
+    assert_same(&bed, &pipeline).await;
+    let reports = "SELECT count(*) FROM walbraid.ddl_reports";
+    assert_eq!(bed.subscriber().await.value(reports).await, "0");
+    pipeline.terminate().await;
+}
+
+#[tokio::test]
+async fn the_capture_warns_if_a_column_list_defeats_full_identity() {
+    let bed = Bed::new().await;
+    bed.both("CREATE TABLE t (id int PRIMARY KEY, hidden int)")
+        .await;
+    let publish = format!(
+        "DROP PUBLICATION {PUBLICATION}; CREATE PUBLICATION {PUBLICATION} FOR TABLE t (id)"
+    );
+    bed.publisher().await.run(&publish).await;
+    bed.set_up(&with_full_identity(&bed)).await;
+    let migration = r#"psql "$URL" -c 'ALTER TABLE t DROP CONSTRAINT t_pkey'"#;
+    let programs = Client::find("psql").await;
+    let outcome = programs
+        .shell(migration, &[("URL", &bed.publisher_url)])
+        .await;
+    assert_has(
+        &outcome.expect(0).stderr,
+        &["fail on published table public.t"],
+    );
 }
 
 mod long {

@@ -100,6 +100,7 @@ fn assert_same_lines(before: &str, after: &str) {
 const APPLICATION: &str = r#"
     CREATE SCHEMA "a'b $$"; CREATE TABLE "a'b $$".t (id serial PRIMARY KEY);
     CREATE TABLE items (id serial PRIMARY KEY, name text); CREATE TABLE tags (item int);
+    COMMENT ON TYPE tags IS 'of the user';
     CREATE TABLE chosen (item int); ALTER TABLE chosen REPLICA IDENTITY FULL;
     CREATE TABLE silent (id int PRIMARY KEY); ALTER TABLE silent REPLICA IDENTITY NOTHING"#;
 const OPTIONS: [&str; 3] = [
@@ -113,7 +114,8 @@ async fn leave_after_replicating_ddl(programs: &Client, options: &[&str]) {
     let role = &bed.name;
     let owner = format!("CREATE ROLE app; ALTER DATABASE {role} OWNER TO app; SET ROLE app");
     bed.both(&format!("{owner}; {APPLICATION}")).await;
-    let stream = InitializedStream::new(&bed, programs, role, &[&OPTIONS, options].concat()).await;
+    let options = [&OPTIONS, options, &["--set=ddl.mode=replicate"]].concat();
+    let stream = InitializedStream::new(&bed, programs, role, &options).await;
     let before = dump_servers(&bed, programs).await;
     for server in ["publisher", "subscriber", "publisher"] {
         stream.run_script(server, &[]).await.expect(0);
@@ -124,7 +126,7 @@ async fn leave_after_replicating_ddl(programs: &Client, options: &[&str]) {
         let promote = format!("ALTER ROLE {role} SUPERUSER");
         bed.subscriber().await.run(&promote).await;
     }
-    let setup = ["setup", "--set=ddl.mode=replicate"];
+    let setup = ["setup"];
     let capture = stream.run(&setup).await.expect(12).stdout;
     stream.psql("publisher", &capture).await.expect(0);
     stream.run(&setup).await.expect(0);
@@ -148,6 +150,8 @@ async fn leave_after_replicating_ddl(programs: &Client, options: &[&str]) {
         assert_eq!(undone.stderr, "");
     }
     assert_same_lines(&before, &dump_servers(&bed, programs).await);
+    let note = "SELECT obj_description('tags'::regtype, 'pg_type')";
+    assert_eq!(bed.publisher().await.value(note).await, "of the user");
 }
 
 #[tokio::test]

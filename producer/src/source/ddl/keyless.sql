@@ -1,5 +1,6 @@
 -- publisher.keyless_tables = "full": a published table has REPLICA IDENTITY FULL while it has no
--- key. The comment on this function lists the publications to which that applies.
+-- key. That applies to the publications that are labels of enum walbraid_ddl.keyless_publication,
+-- which every kind of dump keeps.
 CREATE OR REPLACE FUNCTION walbraid_ddl.keep_identities(event text, tag text) RETURNS void
 LANGUAGE plpgsql SET jit = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
@@ -12,8 +13,10 @@ BEGIN
     IF event <> 'ddl_command_end' AND (event <> 'sql_drop' OR tag = 'ALTER TABLE') THEN
         RETURN;
     END IF;
-    publications := obj_description('walbraid_ddl.keep_identities'::regproc, 'pg_proc');
-    IF coalesce(publications, '{}') = '{}' THEN
+    publications := ARRAY(
+        SELECT enumlabel FROM pg_enum
+        WHERE enumtypid = (SELECT to_regtype('walbraid_ddl.keyless_publication')));
+    IF publications = '{}' THEN
         RETURN;
     ELSIF event = 'sql_drop' THEN
         tables := ARRAY(
@@ -41,7 +44,7 @@ BEGIN
             UNION SELECT inhrelid
             FROM tree, LATERAL (SELECT inhrelid FROM pg_inherits WHERE inhparent = id OFFSET 0) i
         ), published (id, root, publication) AS (
-            SELECT id, (covering ->> 'root')::oid, to_jsonb(p)
+            SELECT id, (covering ->> 'root')::oid, to_jsonb(p) || covering
             FROM tree, LATERAL (
                 SELECT relkind FROM pg_class
                 WHERE oid = id AND oid >= 16384 AND relkind IN ('r', 'p') AND relpersistence = 'p'
@@ -61,13 +64,14 @@ BEGIN
             regexp_replace(lower(current_query() COLLATE "C"), '[\s"]+', ' ', 'g'),
             regexp_replace(lower(one.relname || ' replica identity full'), '[\s"]+', ' ', 'g')) > 0
         THEN
-            EXECUTE format('COMMENT ON TYPE %s IS NULL', one.row_type);
+            EXECUTE one.forget_former;
         ELSIF NOT one.lacks_key AND one.former = 'DEFAULT' THEN
             EXECUTE one.set_former;
         END IF;
         IF one.has_hidden_column AND one.is_full AND one.lacks_key THEN
             RAISE WARNING 'UPDATE and DELETE fail on published table %', one.name USING
-                DETAIL = 'It has no key, and REPLICA IDENTITY FULL includes a generated column.',
+                DETAIL = 'It has no key, and REPLICA IDENTITY FULL includes columns that are not '
+                    'published: generated ones, or those outside a column list.',
                 HINT = 'Add a primary key.';
         END IF;
     END LOOP;
