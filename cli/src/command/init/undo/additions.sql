@@ -32,7 +32,7 @@ WITH object (kind, name, id, space, owner, acl, defaults) AS (
     -- A role that has become an owner in a schema needs its privileges on it. This entry records
     -- that it was one before.
     UNION ALL SELECT DISTINCT 'A', concat_ws(' ', current_database(), 'SCHEMA', privilege,
-        pg_get_userbyid(relowner), nspname), 0::oid, '', false, true
+        pg_get_userbyid(relowner), nspname), 0::oid, '-- is an owner', false, true
     FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace,
         unnest(ARRAY['USAGE', 'CREATE']) privilege
     UNION ALL SELECT 'B', concat_ws(' ', current_database(), 'PUBLICATION', pubname), oid,
