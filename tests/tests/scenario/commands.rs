@@ -65,7 +65,9 @@ async fn teardown_of_a_stream_of_another_publisher_is_refused_or_leaves_the_slot
         .expect(0);
     let left = format!("slot \"{}\" was not removed", bed.name);
     assert!(ended.stderr.contains(&left), "{}", ended.stderr);
-    assert!(!ended.stdout.contains("slot"), "{}", ended.stdout);
+    let said = &ended.stdout;
+    assert!(!said.contains("removed slot"), "{said}");
+    assert!(said.contains("kept slot"), "{said}");
     let slots = format!(
         "SELECT count(*) FROM pg_replication_slots WHERE database = '{}'",
         bed.name
