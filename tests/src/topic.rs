@@ -61,11 +61,15 @@ impl Topic {
 
     /// Removes it, if it is there.
     pub async fn delete(&self) {
-        drop(
-            self.admin()
-                .delete_topics(&[&self.name], &AdminOptions::new())
-                .await,
-        );
+        let (admin, options) = (self.admin(), AdminOptions::new());
+        if admin.delete_topics(&[&self.name], &options).await.is_err() {
+            return;
+        }
+        // The broker lists the topic for a moment after the controller has deleted it.
+        until("the topic is gone", PATIENCE, async || {
+            (!self.exists().await).then_some(())
+        })
+        .await;
     }
 
     /// Deletes it together with the topics for table copies and fan-out.
