@@ -92,6 +92,7 @@ async fn a_kind_that_is_not_carried_is_reported() {
 
 mod long {
     use walbraid_tests::stack::Stack;
+    use walbraid_tests::wait::{PATIENCE, until};
 
     use super::*;
 
@@ -190,7 +191,7 @@ mod long {
     }
 
     #[tokio::test]
-    async fn a_command_with_an_outdated_snapshot_fails_instead_of_being_lost() {
+    async fn a_command_with_an_outdated_snapshot_succeeds_and_its_loss_is_marked() {
         let bed = Bed::new().await;
         bed.both("CREATE TABLE t (id int PRIMARY KEY, a int)").await;
         let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
@@ -199,12 +200,24 @@ mod long {
             .run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
             .await;
         other.run("ALTER TABLE t ADD b int").await;
-        let error = early
-            .try_rows("ALTER TABLE t ALTER b SET DEFAULT 1")
-            .await
-            .unwrap_err();
-        assert_eq!(error.code().unwrap().code(), "40001");
-        early.run("ROLLBACK").await;
+        pipeline.catch_up().await;
+        let marked = event("table_out_of_sync");
+        pipeline.consumer().expect_in_log(marked.clone());
+        early
+            .run("ALTER TABLE t ALTER b SET DEFAULT 1; COMMIT")
+            .await;
+        pipeline.consumer().wait_for_log(marked.with("40001")).await;
+        let is_repaired = "SELECT NOT EXISTS (TABLE walbraid.out_of_sync)";
+        until("the table is copied again", PATIENCE, async || {
+            let subscriber = bed.subscriber().await;
+            subscriber.holds(is_repaired).await.then_some(())
+        })
+        .await;
+        pipeline.catch_up().await;
+        assert_eq!(reports(&bed).await, "ALTER TABLE: unknown objects");
+        pipeline.run(&["schema", "diff"]).await.expect(7);
+        let apply = ["schema", "apply", "--yes", "--forget-reports"];
+        pipeline.run(&apply).await.expect(0);
         assert_same(&bed, &pipeline).await;
         pipeline.terminate().await;
     }
