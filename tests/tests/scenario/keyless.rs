@@ -183,6 +183,7 @@ async fn takes_deletes(publisher: &Session) -> bool {
 async fn only_an_explicit_setting_changes_the_capture() {
     let bed = Bed::new().await;
     let publisher = bed.publisher().await;
+    bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
     let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
     pipeline.catch_up().await;
     assert!(!takes_deletes(&publisher).await);
