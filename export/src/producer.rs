@@ -135,8 +135,10 @@ impl TransactionalProducer {
             self.send_record(record).await?;
         }
         let commit = |client: &KafkaProducer| {
-            // The library's own wait for deliveries sleeps for 100 ms at a time.
-            while client.flush(Duration::ZERO).is_err() {
+            // The library's own wait for deliveries sleeps for 100 ms at a time. If records outlast
+            // their timeout without a report, the commit fails instead of waiting for ever.
+            let began = Instant::now();
+            while client.flush(Duration::ZERO).is_err() && began.elapsed() < DELIVERY_TIMEOUT {
                 std::thread::sleep(QUEUE_POLL);
             }
             client.commit_transaction(DELIVERY_TIMEOUT)
