@@ -4,6 +4,7 @@ mod access;
 mod creation;
 mod existence;
 mod ids;
+mod reader;
 mod schema_scan;
 mod unreadable;
 mod version;
@@ -12,6 +13,8 @@ pub use access::{may_join, may_write};
 pub use creation::{TopicRefusal, create};
 pub use existence::{RECHECK_DELAY, UnknownTopicCount, find_twice, watermarks};
 pub use ids::find_ids;
+#[doc(hidden)]
+pub use reader::{RangeReader, ReadError, WHOLE_PARTITION};
 pub use schema_scan::SchemaScan;
 pub use unreadable::UnreadableBatch;
 #[doc(hidden)]

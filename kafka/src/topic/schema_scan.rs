@@ -3,24 +3,23 @@
 //! A copy is normally close to the records that use it, so the search reads growing windows around
 //! a given offset until it finds the copy or has covered the partition.
 
-use std::ops::Range;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rdkafka::consumer::Consumer;
-use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
-use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
+use rdkafka::error::KafkaResult;
+use rdkafka::message::BorrowedMessage;
+use rdkafka::{ClientConfig, Message};
 use tokio_util::sync::CancellationToken;
 use walbraid_schemas::schema_copy::Collector;
 use walbraid_schemas::{Stop, StopKind, headers};
 
 use super::existence::watermarks;
+use super::reader::RangeReader;
 use crate::client::{self, LastError, Probe};
 use crate::error::{Error, classify_call};
 
 const FIRST_RADIUS_RECORDS: i64 = 256;
 const RADIUS_GROWTH: i64 = 8;
-const POLL: Duration = Duration::from_millis(100);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -80,64 +79,40 @@ impl SchemaScan {
     }
 
     fn search(&self, wanted: i64, near: i64, cancel: &CancellationToken) -> KafkaResult<Collector> {
-        let probe: Arc<Probe> = client::create(&self.config, LastError::default())?;
+        let probe = client::create::<_, Probe>(&self.config, LastError::default())?;
+        let mut reader = RangeReader::new(probe, &self.topic, READ_TIMEOUT).skipping_unreadable();
         let mut found = Collector::default();
-        let is_done = |found: &Collector| found.get(wanted).is_some() || cancel.is_cancelled();
         let mut radius = FIRST_RADIUS_RECORDS;
         loop {
-            let (first, end) = watermarks(&probe, &self.topic, self.partition, METADATA_TIMEOUT)?;
+            let (first, end) = watermarks(
+                reader.client(),
+                &self.topic,
+                self.partition,
+                METADATA_TIMEOUT,
+            )?;
             let near = near.min(end).max(first);
             let window = (near - radius).max(first)..near.saturating_add(radius).min(end);
-            if !window.is_empty() {
-                self.read(&probe, &window, &mut found, is_done)?;
+            reader.assign([(self.partition, window.clone())], false)?;
+            while found.get(wanted).is_none()
+                && let Some(record) = reader.next_blocking(cancel)?
+            {
+                collect_copies(&record, &mut found);
             }
-            if is_done(&found) || window == (first..end) {
+            // Other tables are needed next.
+            while let Ok(Some(record)) = reader.next_fetched() {
+                collect_copies(&record, &mut found);
+            }
+            reader.client().unassign()?;
+            if found.get(wanted).is_some() || window == (first..end) {
                 return Ok(found);
             }
             radius = radius.saturating_mul(RADIUS_GROWTH);
         }
     }
+}
 
-    /// After the wanted copy it reads the records already fetched: other tables are needed next.
-    fn read(
-        &self,
-        probe: &Probe,
-        window: &Range<i64>,
-        found: &mut Collector,
-        is_done: impl Fn(&Collector) -> bool,
-    ) -> KafkaResult<()> {
-        let mut assignment = TopicPartitionList::new();
-        assignment.add_partition_offset(
-            &self.topic,
-            self.partition,
-            Offset::Offset(window.start),
-        )?;
-        probe.assign(&assignment)?;
-        let mut last_record = Instant::now();
-        loop {
-            let is_done = is_done(found);
-            match probe.poll(if is_done { Duration::ZERO } else { POLL }) {
-                Some(Ok(record)) => {
-                    last_record = Instant::now();
-                    if record.key().is_some_and(headers::is_key) {
-                        client::read_headers(&record)
-                            .for_each(|(name, value)| found.offer(name, value));
-                    }
-                    if record.offset() + 1 >= window.end {
-                        break;
-                    }
-                }
-                Some(Err(KafkaError::PartitionEOF(_))) => break,
-                _ if is_done => break,
-                Some(Err(error)) if !classify_call(&error, None).is_temporary => return Err(error),
-                _ if last_record.elapsed() > READ_TIMEOUT => {
-                    return Err(KafkaError::MessageConsumption(
-                        RDKafkaErrorCode::OperationTimedOut,
-                    ));
-                }
-                _ => {}
-            }
-        }
-        probe.unassign()
+fn collect_copies(record: &BorrowedMessage<'_>, found: &mut Collector) {
+    if record.key().is_some_and(headers::is_key) {
+        client::read_headers(record).for_each(|(name, value)| found.offer(name, value));
     }
 }
