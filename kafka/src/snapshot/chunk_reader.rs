@@ -10,7 +10,7 @@ use rdkafka::{Message, Offset};
 use tokio::time::{Instant, timeout_at};
 use walbraid_schemas::snapshot::{Chunk, ChunkHeader, Joiner, Manifest, PieceKey};
 
-use super::clients::{self, REQUEST_TIMEOUT, SideTopicConsumer, check_read_error, partition_list};
+use super::clients::{self, REQUEST_TIMEOUT, SideTopicReader, classify_read, partition_list};
 use super::topics::SideTopics;
 use crate::client::limit_fetch;
 use crate::error::Error;
@@ -32,10 +32,9 @@ pub enum Fetched {
 
 /// A reader of the snapshot topic.
 pub struct ChunkReader {
-    reader: SideTopicConsumer,
+    reader: SideTopicReader,
     topic: String,
-    /// The next offset of each partition.
-    positions: Vec<i64>,
+    partitions: usize,
     joiner: Joiner,
     idle_at: Option<Instant>,
     last_record: Instant,
@@ -58,13 +57,13 @@ impl ChunkReader {
         } else {
             config.set("max.partition.fetch.bytes", "2097152");
         }
-        let start: Vec<_> = offsets.iter().copied().map(Offset::Offset).collect();
-        let reader = clients::read(&config, topics.snapshot(), &start)?;
-        reader.replicas(topics.snapshot()).await?;
+        let ranges = offsets.iter().map(|start| *start..*start);
+        let reader = clients::open_reader(&config, topics.snapshot(), ranges, true)?;
+        reader.client().replicas(topics.snapshot()).await?;
         Ok(Self {
             reader,
             topic: topics.snapshot().to_owned(),
-            positions: offsets.to_vec(),
+            partitions: offsets.len(),
             joiner: Joiner::default(),
             idle_at: None,
             last_record: Instant::now(),
@@ -78,19 +77,13 @@ impl ChunkReader {
         loop {
             // Skipping other subscribers' chunks must not starve the runtime.
             tokio::task::coop::consume_budget().await;
-            let record = match timeout_at(idle_at, self.reader.recv()).await {
-                Ok(Ok(record)) => record,
-                Ok(Err(error)) => {
-                    check_read_error(&error, &self.topic, &self.positions)?;
-                    continue;
-                }
-                Err(_) => break,
+            let received = timeout_at(idle_at, self.reader.receive()).await;
+            let received = received.unwrap_or(Ok(None));
+            let Some(record) = received.map_err(|error| classify_read(error, &self.topic))? else {
+                break;
             };
             self.last_record = Instant::now();
             let (partition, offset) = (record.partition(), record.offset());
-            if let Some(position) = self.positions.get_mut(partition as usize) {
-                *position = offset + 1;
-            }
             let key = record.key().and_then(PieceKey::decode);
             let Some(key) = key.filter(|key| wanted(&key.header)) else {
                 continue;
@@ -120,21 +113,22 @@ impl ChunkReader {
     /// Whether no further chunk of this manifest can arrive.
     pub fn has_passed(&self, manifest: &Manifest) -> bool {
         manifest.spans.iter().all(|span| {
-            let position = self.positions.get(span.partition as usize);
-            position.is_none_or(|position| *position >= span.end)
+            let position = self.reader.position(span.partition);
+            position.is_none_or(|position| position >= span.end)
         })
     }
 
     async fn skip_deleted(&mut self) -> Result<(), Error> {
-        let wanted = vec![Offset::Beginning; self.positions.len()];
-        let list = self.reader.call(&self.topic, move |reader, topic| {
-            reader.offsets_for_times(partition_list(topic, &wanted)?, REQUEST_TIMEOUT)
-        });
+        let wanted = vec![Offset::Beginning; self.partitions];
+        let list = self
+            .reader
+            .client()
+            .call(&self.topic, move |reader, topic| {
+                reader.offsets_for_times(partition_list(topic, &wanted)?, REQUEST_TIMEOUT)
+            });
         for element in list.await?.elements() {
-            if let Offset::Offset(first) = element.offset()
-                && let Some(position) = self.positions.get_mut(element.partition() as usize)
-            {
-                *position = first.max(*position);
+            if let Offset::Offset(first) = element.offset() {
+                self.reader.skip_deleted(element.partition(), first);
             }
         }
         Ok(())

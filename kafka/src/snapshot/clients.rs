@@ -1,10 +1,11 @@
 //! Creates the clients of the side topics, and keeps their blocking calls off the runtime.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use rdkafka::config::FromClientConfigAndContext;
-use rdkafka::consumer::{Consumer, StreamConsumer};
+use rdkafka::consumer::StreamConsumer;
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use walbraid_schemas::{Stop, StopKind};
@@ -12,9 +13,10 @@ use walbraid_schemas::{Stop, StopKind};
 pub(super) use crate::client::Client;
 use crate::client::{self, Handle, LastError};
 use crate::error::{Error, classify_call};
-use crate::topic::UnreadableBatch;
+use crate::topic::{RangeReader, ReadError, UnreadableBatch};
 
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl<T: Handle + FromClientConfigAndContext<LastError>> Client<T> {
     pub(super) fn new(config: &ClientConfig) -> Result<Self, Error> {
@@ -60,19 +62,18 @@ impl<T: Handle + FromClientConfigAndContext<LastError>> Client<T> {
     }
 }
 
-/// A consumer that joins no group.
-pub(super) type SideTopicConsumer = Client<StreamConsumer<LastError>>;
+pub(super) type SideTopicReader = RangeReader<StreamConsumer<LastError>>;
 
-/// Starts reading `topic` at one offset per partition.
-pub(super) fn read(
+/// Starts reading one range per partition, and past them if `follows` is set.
+pub(super) fn open_reader(
     config: &ClientConfig,
     topic: &str,
-    offsets: &[Offset],
-) -> Result<SideTopicConsumer, Error> {
-    let reader = SideTopicConsumer::new(config)?;
-    partition_list(topic, offsets)
-        .and_then(|list| reader.assign(&list))
-        .map_err(|error| classify(&error, topic))?;
+    ranges: impl IntoIterator<Item = Range<i64>>,
+    follows: bool,
+) -> Result<SideTopicReader, Error> {
+    let mut reader = SideTopicReader::new(Client::new(config)?, topic, READ_TIMEOUT);
+    let assigned = reader.assign((0..).zip(ranges), follows);
+    assigned.map_err(|error| classify(&error, topic))?;
     Ok(reader)
 }
 
@@ -84,26 +85,20 @@ pub(super) fn partition_list(topic: &str, offsets: &[Offset]) -> KafkaResult<Top
     Ok(list)
 }
 
-/// Fails unless the reader recovers from this error by itself. `next` has the offset that it has
-/// reached in each partition.
-pub(super) fn check_read_error(error: &KafkaError, topic: &str, next: &[i64]) -> Result<(), Error> {
-    if let Some(cause) = UnreadableBatch::cause(error) {
+/// Classifies a failed read of the control topic or the snapshot topic.
+pub(super) fn classify_read(error: ReadError, topic: &str) -> Error {
+    if let ReadError::Unreadable(error, positions) = &error
+        && let Some(cause) = UnreadableBatch::cause(error)
+    {
         let message = format!("cannot read a record batch of topic \"{topic}\": {cause}");
         let position = |(partition, offset)| format!("offset {offset} of partition {partition}");
-        let positions: Vec<String> = next.iter().enumerate().map(position).collect();
-        return Err(Stop::new(StopKind::Undecodable, message)
+        let positions: Vec<String> = positions.iter().map(position).collect();
+        return Stop::new(StopKind::Undecodable, message)
             .detail(format!("Reading had reached {}.", positions.join(", ")))
             .hint("Delete that topic, then run \"walbraid setup\" and resync unfinished tables.")
-            .into());
+            .into();
     }
-    let classified = classify(error, topic).retrying_login();
-    match error.rdkafka_error_code() {
-        // librdkafka looks up the group's coordinator although it never joins.
-        Some(Code::GroupAuthorizationFailed) => Ok(()),
-        Some(Code::AutoOffsetReset | Code::Fatal) => Err(classified),
-        _ if classified.is_temporary => Ok(()),
-        _ => Err(classified),
-    }
+    classify(&error.into(), topic)
 }
 
 /// Classifies an error, with the hints that apply to a side topic.

@@ -3,28 +3,24 @@
 use std::ops::Range;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
-use std::time::Duration;
 
+use rdkafka::Message as _;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
-use rdkafka::{Message as _, Offset};
 use walbraid_schemas::Incarnation;
 use walbraid_schemas::snapshot::{Ledger, Message};
 
-use super::clients::{self, SideTopicConsumer, check_read_error, classify};
+use super::clients::{self, SideTopicReader, classify, classify_read};
 use super::topics::SideTopics;
 use super::writer::Writer;
 use crate::error::Error;
 
-const READ_TIMEOUT: Duration = Duration::from_secs(60);
-
 /// A connection to the control topic, with the ledger of one incarnation.
 pub struct Control {
-    reader: SideTopicConsumer,
+    reader: SideTopicReader,
     writer: Writer,
     topic: String,
     key: String,
     ledger: Ledger,
-    next_offset: i64,
     is_used: bool,
 }
 
@@ -33,14 +29,13 @@ impl Control {
     pub async fn open(topics: &SideTopics, incarnation: Incarnation) -> Result<Self, Error> {
         let writer = Writer::for_control(topics)?;
         let offsets = writer.offsets().await?.swap_remove(0);
-        let start = [Offset::Offset(offsets.start)];
+        let config = topics.reader_config();
         let mut control = Self {
-            reader: clients::read(&topics.reader_config(), topics.control(), &start)?,
+            reader: clients::open_reader(&config, topics.control(), [offsets.clone()], true)?,
             writer,
             topic: topics.control().to_owned(),
             key: Message::key(incarnation),
             ledger: Ledger::default(),
-            next_offset: offsets.start,
             is_used: false,
         };
         control.read_to(offsets.end).await?;
@@ -87,12 +82,14 @@ impl Control {
         for value in values {
             receipts.push(self.writer.send(0, self.key.as_bytes(), &value).await?);
         }
-        let mut end = self.next_offset;
+        let position = self.reader.position(0).unwrap_or_default();
+        let mut end = position;
         for receipt in receipts {
             let (_, offset) = receipt.acknowledged().await?;
-            if offset < self.next_offset {
+            if offset < position {
                 // The topic has been recreated.
-                return Err(self.error(Code::OffsetOutOfRange));
+                let error = KafkaError::MessageConsumption(Code::OffsetOutOfRange);
+                return Err(classify(&error, &self.topic));
             }
             end = offset + 1;
         }
@@ -100,31 +97,22 @@ impl Control {
     }
 
     async fn read_to(&mut self, end: i64) -> Result<(), Error> {
-        while self.next_offset < end {
-            let read = tokio::time::timeout(READ_TIMEOUT, self.read_one()).await;
-            read.map_err(|_| self.error(Code::OperationTimedOut))??;
+        self.reader.set_end(0, end);
+        while !self.reader.is_at_end() {
+            self.read_one().await?;
         }
         Ok(())
     }
 
     async fn read_one(&mut self) -> Result<(), Error> {
-        let record = loop {
-            match self.reader.recv().await {
-                Ok(record) => break record,
-                Err(error) => check_read_error(&error, &self.topic, &[self.next_offset])?,
-            }
-        };
-        self.next_offset = record.offset() + 1;
-        if record.key() == Some(self.key.as_bytes())
+        let received = self.reader.receive().await;
+        if let Some(record) = received.map_err(|error| classify_read(error, &self.topic))?
+            && record.key() == Some(self.key.as_bytes())
             && let Some(message) = record.payload().and_then(Message::decode)
         {
             self.is_used = true;
             self.ledger.apply(message);
         }
         Ok(())
-    }
-
-    fn error(&self, code: Code) -> Error {
-        classify(&KafkaError::MessageConsumption(code), &self.topic)
     }
 }

@@ -5,7 +5,6 @@
 //! group offsets cannot serve as this list, because they expire.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
@@ -13,13 +12,12 @@ use rdkafka::{Message, Offset};
 use serde::{Deserialize, Serialize};
 use walbraid_schemas::StopKind;
 
-use super::clients::{self, Client, REQUEST_TIMEOUT, check_read_error, partition_list};
+use super::clients::{self, Client, READ_TIMEOUT, REQUEST_TIMEOUT, partition_list};
 use super::topics::{SideTopicAdmin, SideTopics, options, until_propagated, visible, with_reason};
 use super::writer::Writer;
 use crate::client::Probe;
 use crate::error::{Error, classify_call};
-
-const READ_TIMEOUT: Duration = Duration::from_secs(60);
+use crate::topic::{ReadError, WHOLE_PARTITION};
 
 /// A present or former subscriber.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -84,27 +82,16 @@ impl Roster {
         config
             .set("enable.partition.eof", "true")
             .set("fetch.wait.max.ms", "10");
-        let reader = clients::read(&config, &self.name, &[Offset::Beginning])?;
+        let mut reader = clients::open_reader(&config, &self.name, [WHOLE_PARTITION], false)?;
+        let failed = |error: ReadError| self.error(&error.into());
         let mut latest = BTreeMap::new();
-        let deadline = tokio::time::Instant::now() + READ_TIMEOUT;
-        loop {
-            match tokio::time::timeout_at(deadline, reader.recv()).await {
-                Ok(Ok(record)) => {
-                    let value = record.payload().unwrap_or_default();
-                    if let Ok(subscriber) = serde_json::from_slice::<Subscriber>(value) {
-                        latest.insert(subscriber.id.clone(), subscriber);
-                    }
-                }
-                Ok(Err(KafkaError::PartitionEOF(_))) => return Ok(latest.into_values().collect()),
-                Ok(Err(error)) => {
-                    check_read_error(&error, &self.name, &[]).map_err(|_| self.error(&error))?;
-                }
-                Err(_) => {
-                    let late = KafkaError::MessageConsumption(Code::OperationTimedOut);
-                    return Err(self.error(&late));
-                }
+        while let Some(record) = reader.receive().await.map_err(failed)? {
+            let value = record.payload().unwrap_or_default();
+            if let Ok(subscriber) = serde_json::from_slice::<Subscriber>(value) {
+                latest.insert(subscriber.id.clone(), subscriber);
             }
         }
+        Ok(latest.into_values().collect())
     }
 
     /// Adds or replaces subscribers, and creates the topic if it is missing.
