@@ -10,19 +10,17 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use rdkafka::consumer::Consumer;
-use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{BorrowedMessage, Message};
-use rdkafka::{Offset, TopicPartitionList};
+use tokio_util::sync::CancellationToken;
 use walbraid_kafka::client::{self, Client, Probe};
-use walbraid_kafka::topic::{UnreadableBatch, check_version, watermarks};
+use walbraid_kafka::topic::{RangeReader, watermarks};
 use walbraid_schemas::lanes::LaneInfo;
-use walbraid_schemas::{Body, Envelope, Lsn, Stop, StopKind, envelope, frame, headers};
+use walbraid_schemas::{Body, Envelope, Lsn, Stop, StopKind, envelope, frame};
 
 use crate::config::Kafka;
 use crate::error::{self, ProducerFailure};
@@ -34,7 +32,6 @@ use crate::log::publish::CLOSE_TIMEOUT;
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a question about the topic waits.
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(2);
-const POLL: Duration = Duration::from_millis(100);
 
 /// How many records are looked at for the newest one of ours: few, as they may be large; then more,
 /// and many where somebody else wrote into the topic.
@@ -180,7 +177,7 @@ impl LaneReader {
         timeout: Duration,
     ) -> Result<u32, ProducerFailure> {
         let topic = self.topic.clone();
-        self.blocking(move |consumer, _| {
+        self.blocking(move |consumer| {
             let metadata = consumer
                 .fetch_metadata(Some(&topic), timeout)
                 .map_err(|error| error::kafka_call(&error, &topic))?;
@@ -197,7 +194,7 @@ impl LaneReader {
         }
         let (topic, lane, patience) = (self.topic.clone(), self.lane, self.patience);
         let (low, high) = self
-            .blocking(move |consumer, _| {
+            .blocking(move |consumer| {
                 client::request(consumer, &topic, |consumer| {
                     watermarks(consumer, &topic, lane, patience)
                 })
@@ -305,19 +302,17 @@ impl LaneReader {
         if ranges.is_empty() {
             return Ok(gathered);
         }
-        let (topic, patience) = (self.topic.clone(), self.patience);
-        let reading = Arc::clone(&self.reading);
-        self.blocking(move |consumer, cancelled| {
+        let mut reader = RangeReader::new(Arc::clone(&self.consumer), &self.topic, self.patience);
+        let (reading, cancel) = (Arc::clone(&self.reading), CancellationToken::new());
+        let _guard = cancel.clone().drop_guard();
+        self.blocking(move |_| {
             // One that nobody waits for any more ends soon, and takes its assignment away.
             let _alone = reading.lock().unwrap_or_else(PoisonError::into_inner);
-            let read = WindowRead {
-                consumer,
-                cancelled,
-                topic: &topic,
-                ranges,
-                patience,
-            };
-            read.run(|lane, found, info| each(&mut gathered, lane, found, info))?;
+            reader.read_lanes(ranges, &cancel, |record| {
+                if let Some((found, info)) = decode(record) {
+                    each(&mut gathered, record.partition(), found, info);
+                }
+            })?;
             Ok(gathered)
         })
         .await?
@@ -335,144 +330,19 @@ impl LaneReader {
         }
     }
 
-    /// Runs a call of librdkafka that blocks; it ends soon after the caller lost interest.
+    /// Runs a call of librdkafka that blocks.
     async fn blocking<T: Send + 'static>(
         &self,
-        call: impl FnOnce(&Probe, &AtomicBool) -> T + Send + 'static,
+        call: impl FnOnce(&Probe) -> T + Send + 'static,
     ) -> Result<T, ProducerFailure> {
-        let cancelled = Arc::new(AtomicBool::new(false));
-        let guard = CancelOnDrop(Arc::clone(&cancelled));
         let consumer = Arc::clone(&self.consumer);
-        let result = tokio::task::spawn_blocking(move || call(&consumer, &cancelled)).await;
-        drop(guard);
+        let result = tokio::task::spawn_blocking(move || call(&consumer)).await;
         result.map_err(|error| {
             ProducerFailure::Definite(Stop::new(
                 StopKind::Internal,
                 format!("could not read the topic: {error}"),
             ))
         })
-    }
-}
-
-struct CancelOnDrop(Arc<AtomicBool>);
-
-impl Drop for CancelOnDrop {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
-struct WindowRead<'a> {
-    consumer: &'a Probe,
-    cancelled: &'a AtomicBool,
-    topic: &'a str,
-    /// What is left to read, by partition.
-    ranges: BTreeMap<i32, Range<i64>>,
-    patience: Duration,
-}
-
-impl WindowRead<'_> {
-    fn run(
-        mut self,
-        mut each: impl FnMut(i32, Found, Option<LaneInfo>),
-    ) -> Result<(), ProducerFailure> {
-        if self.read_ranges(&mut each)?.is_none() {
-            return Ok(());
-        }
-        // The error does not name its partition, so the rest is read one partition at a time.
-        for (lane, range) in std::mem::take(&mut self.ranges) {
-            self.ranges = [(lane, range)].into();
-            if let Some(error) = self.read_ranges(&mut each)?
-                && let Some(rest) = self.ranges.get(&lane)
-                && let Some(stop) = UnreadableBatch::stop(&error, self.topic, lane, rest.start)
-            {
-                return Err(stop.into());
-            }
-        }
-        Ok(())
-    }
-
-    fn read_ranges(
-        &mut self,
-        each: impl FnMut(i32, Found, Option<LaneInfo>),
-    ) -> Result<Option<KafkaError>, ProducerFailure> {
-        let topic = self.topic;
-        let failed = |error: KafkaError| error::kafka_call(&error, topic);
-        let mut assignment = TopicPartitionList::new();
-        for (lane, range) in &self.ranges {
-            assignment
-                .add_partition_offset(topic, *lane, Offset::Offset(range.start))
-                .map_err(failed)?;
-        }
-        self.consumer.assign(&assignment).map_err(failed)?;
-        let result = self.records(each);
-        self.consumer.unassign().map_err(failed)?;
-        result
-    }
-
-    /// Returns the error of an unreadable batch, which may lie beyond the ranges.
-    fn records(
-        &mut self,
-        mut each: impl FnMut(i32, Found, Option<LaneInfo>),
-    ) -> Result<Option<KafkaError>, ProducerFailure> {
-        let mut heard = Instant::now();
-        while !self.cancelled.load(Ordering::Relaxed) {
-            match self.consumer.poll(POLL) {
-                Some(Ok(message)) if !self.ranges.contains_key(&message.partition()) => {}
-                Some(Ok(message)) => {
-                    heard = Instant::now();
-                    let (lane, offset) = (message.partition(), message.offset());
-                    if message.key().is_some_and(headers::is_key) {
-                        check_version(&message)?;
-                    }
-                    let range = &self.ranges[&lane];
-                    if range.contains(&offset)
-                        && let Some((found, info)) = decode(&message)
-                    {
-                        each(lane, found, info);
-                    }
-                    let rest = range.start.max(offset + 1)..range.end;
-                    match rest.is_empty() {
-                        true => self.ranges.remove(&lane),
-                        false => self.ranges.insert(lane, rest),
-                    };
-                }
-                Some(Err(KafkaError::PartitionEOF(lane))) => {
-                    self.ranges.remove(&lane);
-                }
-                Some(Err(error)) if UnreadableBatch::cause(&error).is_some() => {
-                    return Ok(Some(error));
-                }
-                Some(Err(error)) => self.bearable(error)?,
-                None => {}
-            }
-            if self.ranges.is_empty() {
-                return Ok(None);
-            }
-            if heard.elapsed() > self.patience {
-                let code = RDKafkaErrorCode::OperationTimedOut;
-                let reason = format!("no record within {} s", self.patience.as_secs_f64());
-                return Err(error::kafka(code, &reason, self.topic));
-            }
-        }
-        Err(ProducerFailure::Shutdown)
-    }
-
-    /// Errors that the client mends by itself, or that do not matter without a group.
-    fn bearable(&self, error: KafkaError) -> Result<(), ProducerFailure> {
-        match error.rdkafka_error_code() {
-            Some(
-                RDKafkaErrorCode::BrokerTransportFailure
-                | RDKafkaErrorCode::AllBrokersDown
-                | RDKafkaErrorCode::GroupAuthorizationFailed
-                | RDKafkaErrorCode::Resolve
-                | RDKafkaErrorCode::SSL
-                | RDKafkaErrorCode::Authentication
-                | RDKafkaErrorCode::OperationTimedOut
-                | RDKafkaErrorCode::PollExceeded,
-            ) => Ok(()),
-            _ => Err(error::kafka_call(&error, self.topic)),
-        }
     }
 }
 
