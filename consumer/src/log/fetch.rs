@@ -17,14 +17,13 @@ use std::time::{Duration, Instant};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 use rdkafka::message::Message;
-use rdkafka::{Offset, TopicPartitionList};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use walbraid_kafka::client;
 use walbraid_kafka::error::is_unknown_topic;
 use walbraid_kafka::topic::{
-    RECHECK_DELAY, UnknownTopicCount, UnreadableBatch, find_twice, watermarks,
+    RECHECK_DELAY, RangeReader, ReadError, UnknownTopicCount, find_twice, watermarks,
 };
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::{Envelope, Incarnation};
@@ -52,7 +51,7 @@ const BATCHES_MAX: usize = 4;
 const POLL_MS: u64 = 100;
 
 /// How long a look at one record waits for it.
-const LOOK_MS: u64 = 5_000;
+const LOOK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a request to Kafka is repeated, and the time limits of its first and longest attempts.
 ///
@@ -468,37 +467,28 @@ impl RecordProbe {
         incarnation: Incarnation,
         offset: i64,
     ) -> Result<Option<(i64, Envelope)>, Failure> {
-        if offset >= self.end {
-            return Ok(None);
-        }
-        let mut list = TopicPartitionList::new();
-        list.add_partition_offset(&self.topic, self.partition, Offset::Offset(offset))?;
-        self.consumer.assign(&list)?;
+        let mut reader = RangeReader::new(Arc::clone(&self.consumer), &self.topic, LOOK_TIMEOUT);
+        reader.assign([(self.partition, offset..self.end)], false)?;
         let started = Instant::now();
-        while started.elapsed() < Duration::from_millis(LOOK_MS) {
-            if self.given_up.is_cancelled() {
-                return Err(Failure::Shutdown);
-            }
-            match self.consumer.poll(Duration::from_millis(POLL_MS)) {
-                Some(Ok(message)) => {
+        let error = loop {
+            match reader.next_blocking(&self.given_up) {
+                Ok(Some(message)) => {
                     let seen = filter::envelope_of(&message)
-                        .filter(|record| locate::is_landmark(incarnation, record))
-                        .map(|record| (message.offset(), record));
-                    if seen.is_some() || message.offset() + 1 >= self.end {
-                        return Ok(seen);
+                        .filter(|record| locate::is_landmark(incarnation, record));
+                    if seen.is_some() || started.elapsed() > LOOK_TIMEOUT {
+                        return Ok(seen.map(|record| (message.offset(), record)));
                     }
                 }
-                // Retention went past it while it was looked for: nothing stands there.
-                Some(Err(error)) if is_out_of_range(&error) => return Ok(None),
-                // The search continues earlier, and the fetch reports the batch if it reaches it.
-                Some(Err(error)) if UnreadableBatch::cause(&error).is_some() => return Ok(None),
-                Some(Err(error)) => match self.consumer.context().failure(error) {
-                    Failure::Transient(_) => {}
-                    definite => return Err(definite),
-                },
-                None => {}
+                // The search continues earlier, and the fetch reports a batch if it reaches it.
+                Ok(None) | Err(ReadError::Unreadable(..)) => return Ok(None),
+                Err(ReadError::Cancelled) => return Err(Failure::Shutdown),
+                Err(error) => break error,
             }
+        };
+        match self.consumer.context().failure(error.into()) {
+            // The look has timed out, or retention has removed the offset.
+            Failure::Transient(_) => Ok(None),
+            definite => Err(definite),
         }
-        Ok(None)
     }
 }
