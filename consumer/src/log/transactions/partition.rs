@@ -2,14 +2,14 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use rdkafka::Message;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::message::BorrowedMessage;
-use rdkafka::{Message, Offset, TopicPartitionList};
 use walbraid_kafka::client;
-use walbraid_kafka::topic::{UnreadableBatch, watermarks};
+use walbraid_kafka::topic::{RangeReader, watermarks};
 use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Stop, StopKind, headers};
@@ -19,7 +19,6 @@ use crate::log::client::{Clients, ReaderContext};
 use crate::log::record::FetchedRecord;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
-const POLL: Duration = Duration::from_millis(2);
 
 pub(super) struct PartitionRecord {
     pub(super) offset: i64,
@@ -30,12 +29,10 @@ pub(super) struct PartitionRecord {
 }
 
 pub(super) struct PartitionReader {
-    consumer: Arc<BaseConsumer<ReaderContext>>,
-    topic: String,
+    reader: RangeReader<BaseConsumer<ReaderContext>>,
     number: i32,
     /// The offsets that the partition had when it was opened.
     pub(super) offsets: Range<i64>,
-    next: i64,
     pub(super) follows: bool,
     retry: Retry,
 }
@@ -48,14 +45,12 @@ impl PartitionReader {
         let (topic, number) = (topic.to_owned(), lane.cast_signed());
         let open = tokio::task::spawn_blocking(move || {
             let ends = watermarks(&consumer, &topic, number, TIMEOUT);
-            let (next, end) = ends.map_err(|error| consumer.context().failure(error))?;
+            let (first, end) = ends.map_err(|error| consumer.context().failure(error))?;
             let retry = Retry::new("reading from Kafka");
             Ok(Self {
-                consumer,
-                topic,
+                reader: RangeReader::new(consumer, &topic, TIMEOUT),
                 number,
-                offsets: next..end,
-                next,
+                offsets: first..end,
                 follows: false,
                 retry,
             })
@@ -65,48 +60,41 @@ impl PartitionReader {
 
     /// Continues at `offset`, and past the initial end if `follows` is set.
     pub(super) fn seek(&mut self, offset: i64, follows: bool) -> Result<(), Failure> {
-        (self.next, self.follows) = (offset, follows);
-        let mut list = TopicPartitionList::new();
-        list.add_partition_offset(&self.topic, self.number, Offset::Offset(offset))?;
-        Ok(self.consumer.assign(&list)?)
+        self.follows = follows;
+        let range = (self.number, offset..self.offsets.end);
+        Ok(self.reader.assign([range], follows)?)
     }
 
     /// The next record. Waits only for those that existed when the partition was opened.
     pub(super) async fn read(&mut self) -> Result<Option<PartitionRecord>, Failure> {
-        let mut since = Instant::now();
-        while self.follows || self.next < self.offsets.end {
-            let polled = self.consumer.poll(Duration::ZERO);
-            match polled.map(|polled| polled.map(|one| (one.offset(), decode(&one)))) {
-                Some(Ok((offset, record))) => {
-                    (self.next, since) = (offset + 1, Instant::now());
+        let client = Arc::clone(self.reader.client());
+        let mut refusal = None;
+        let error = loop {
+            let tolerates = |error: &KafkaError| {
+                match client.context().failure(error.clone()) {
+                    Failure::Transient(transient) => _ = self.retry.failed(&transient),
+                    definite => refusal = Some(definite),
+                }
+                refusal.is_none()
+            };
+            match self.reader.next_tolerating(tolerates).await {
+                Ok(Some(message)) => {
                     self.retry.worked();
-                    if let Some(record) = record? {
+                    if let Some(record) = decode(&message)? {
                         return Ok(Some(record));
                     }
                 }
-                // The last offsets can be transaction markers of a mirror.
-                Some(Err(KafkaError::PartitionEOF(_))) => self.next = self.offsets.end,
-                Some(Err(error)) => match self.failure(error) {
-                    Failure::Transient(transient) => _ = self.retry.failed(&transient),
-                    definite => return Err(definite),
-                },
-                None if self.next >= self.offsets.end => break,
-                None if since.elapsed() < TIMEOUT => tokio::time::sleep(POLL).await,
-                None => {
-                    let (topic, next) = (&self.topic, self.next);
-                    let message = format!("Kafka did not send record {next} of topic \"{topic}\"");
-                    return Err(Failure::definite(StopKind::KafkaUnreachable, message));
-                }
+                Ok(None) => return Ok(None),
+                Err(error) => break error,
             }
-        }
-        Ok(None)
-    }
-
-    fn failure(&self, error: KafkaError) -> Failure {
-        match UnreadableBatch::stop(&error, &self.topic, self.number, self.next) {
-            Some(stop) => Failure::Definite(stop),
-            None => self.consumer.context().failure(error),
-        }
+        };
+        let topic = self.reader.topic();
+        let stop = error.describe_batch(topic).unwrap_or_else(|| {
+            let next = self.reader.position(self.number).unwrap_or_default();
+            let message = format!("Kafka did not send record {next} of topic \"{topic}\"");
+            Stop::new(StopKind::KafkaUnreachable, message)
+        });
+        Err(refusal.unwrap_or(Failure::Definite(stop)))
     }
 
     /// The last heartbeat or part of the newest writer among the last records.
@@ -138,11 +126,11 @@ impl PartitionReader {
     ) -> Result<i64, Failure> {
         self.seek(offset, false)?;
         while !lsn.is_invalid()
-            && let Some(PartitionRecord { envelope, .. }) = self.read().await?
+            && let Some(record) = self.read().await?
         {
-            match envelope.end_lsn {
-                end if end.is_invalid() || envelope.incarnation != incarnation => {}
-                end if end < lsn => offset = self.next,
+            match record.envelope.end_lsn {
+                end if end.is_invalid() || record.envelope.incarnation != incarnation => {}
+                end if end < lsn => offset = record.offset + 1,
                 _ => break,
             }
         }
