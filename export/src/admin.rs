@@ -60,7 +60,7 @@ impl ExportWatch {
         {
             return Ok(None);
         }
-        let (reader, mut state) = (StateReader::open(config)?, ExportState::default());
+        let (mut reader, mut state) = (StateReader::open(config)?, ExportState::default());
         reader.read_all(&mut state).await?;
         Ok(Some(Self {
             reader,

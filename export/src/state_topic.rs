@@ -1,37 +1,28 @@
 //! Reads the committed records of the state topic, and writes those that need no transaction.
 
-use std::time::{Duration, Instant};
+use std::borrow::Cow;
+use std::time::Duration;
 
+use rdkafka::Message;
 use rdkafka::consumer::Consumer;
-use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
+use rdkafka::error::KafkaError;
 use rdkafka::producer::{FutureProducer, FutureRecord};
-use rdkafka::{Message, Offset, TopicPartitionList};
 use walbraid_kafka::Error;
 use walbraid_kafka::client::{self, Client, LastError, Probe};
 use walbraid_kafka::error::classify_call;
+use walbraid_kafka::topic::{RangeReader, WHOLE_PARTITION};
 
 use crate::config::ExportConfig;
 use crate::state::{ExportState, OWNER_KEY, StateRecord};
 use crate::topics::{REQUEST_TIMEOUT, with_privileges};
 
-const POLL: Duration = Duration::from_millis(2);
 /// Reading fails after this long without a record.
 const SILENCE: Duration = Duration::from_secs(30);
 
 /// A reader of the state topic, from its first record on.
 pub(crate) struct StateReader {
-    consumer: Client<Probe>,
+    reader: RangeReader<Probe>,
     topic: String,
-}
-
-/// The result of one poll.
-#[derive(PartialEq)]
-enum PollOutcome {
-    Nothing,
-    End,
-    Record,
-    /// The value of an owner record.
-    Owner(Vec<u8>),
 }
 
 impl StateReader {
@@ -42,92 +33,64 @@ impl StateReader {
             .set("queued.max.messages.kbytes", "4096")
             .set("fetch.queue.backoff.ms", "5")
             .set("fetch.wait.max.ms", "100");
-        let open = || {
-            let consumer =
-                Client::from(client::create::<_, Probe>(&settings, LastError::default())?);
-            let mut list = TopicPartitionList::new();
-            list.add_partition_offset(&topic, 0, Offset::Beginning)?;
-            consumer.assign(&list).map(|()| consumer)
-        };
-        let consumer = open().map_err(|error| classify_call(&error, Some(&topic)))?;
-        Ok(Self { consumer, topic })
+        let failed = |error| classify_call(&error, Some(&topic));
+        let probe = client::create::<_, Probe>(&settings, LastError::default()).map_err(failed)?;
+        let mut reader = RangeReader::new(probe, &topic, SILENCE).skipping_unreadable();
+        reader
+            .assign([(0, WHOLE_PARTITION)], true)
+            .map_err(failed)?;
+        Ok(Self { reader, topic })
     }
 
     /// Reads to the end of the topic.
-    pub(crate) async fn read_all(&self, state: &mut ExportState) -> Result<(), Error> {
-        self.read_until(state, PollOutcome::End).await
+    pub(crate) async fn read_all(&mut self, state: &mut ExportState) -> Result<(), Error> {
+        let failed = |error| classify(error, &self.topic);
+        while let Some(record) = self.reader.next().await.map_err(failed)? {
+            state.apply(&read_key(&record), record.payload())?;
+        }
+        Ok(())
     }
 
     /// Reads up to the owner record with this value. No earlier exporter can write after it.
     pub(crate) async fn read_to_owner(
-        &self,
+        &mut self,
         state: &mut ExportState,
         owner: &[u8],
     ) -> Result<(), Error> {
-        self.read_until(state, PollOutcome::Owner(owner.to_vec()))
-            .await
-    }
-
-    async fn read_until(&self, state: &mut ExportState, goal: PollOutcome) -> Result<(), Error> {
-        let mut heard = Instant::now();
+        let failed = |error| classify(error, &self.topic);
         loop {
-            match self.poll(|key, value| Ok(state.apply(key, value)?))? {
-                outcome if outcome == goal => return Ok(()),
-                PollOutcome::Nothing if heard.elapsed() > SILENCE => {
-                    return Err(
-                        self.classify(&KafkaError::MessageConsumption(Code::OperationTimedOut))
-                    );
+            // The topic's end can come first: the record is visible only after its commit marker.
+            self.reader.set_end(0, WHOLE_PARTITION.end);
+            if let Some(record) = self.reader.next().await.map_err(failed)? {
+                let key = read_key(&record);
+                state.apply(&key, record.payload())?;
+                if key == OWNER_KEY && record.payload() == Some(owner) {
+                    return Ok(());
                 }
-                PollOutcome::Nothing => tokio::time::sleep(POLL).await,
-                _ => heard = Instant::now(),
             }
         }
     }
 
     /// Takes the fetched records. It applies all of them, or only those of other processes.
     pub(crate) fn read_fetched(
-        &self,
+        &mut self,
         state: &mut ExportState,
         is_owner: bool,
     ) -> Result<(), Error> {
-        let mut apply = |key: &str, value: Option<&[u8]>| {
+        let failed = |error| classify(error, &self.topic);
+        while let Some(record) = self.reader.next_fetched().map_err(failed)? {
             if is_owner {
-                state.apply_foreign(key, value)?;
+                state.apply_foreign(&read_key(&record), record.payload())?;
             } else {
-                state.apply(key, value)?;
-            }
-            Ok(())
-        };
-        while self.poll(&mut apply)? != PollOutcome::Nothing {}
-        Ok(())
-    }
-
-    fn poll(
-        &self,
-        apply: impl FnOnce(&str, Option<&[u8]>) -> Result<(), Error>,
-    ) -> Result<PollOutcome, Error> {
-        match self.consumer.poll(Duration::ZERO) {
-            None => Ok(PollOutcome::Nothing),
-            Some(Err(KafkaError::PartitionEOF(_))) => Ok(PollOutcome::End),
-            Some(Err(error)) => match self.classify(&error).retrying_login() {
-                // librdkafka reconnects by itself.
-                error if error.is_temporary => Ok(PollOutcome::Nothing),
-                error => Err(error),
-            },
-            Some(Ok(record)) => {
-                let key = String::from_utf8_lossy(record.key().unwrap_or_default());
-                apply(&key, record.payload())?;
-                Ok(match record.payload() {
-                    Some(owner) if key == OWNER_KEY => PollOutcome::Owner(owner.to_vec()),
-                    _ => PollOutcome::Record,
-                })
+                state.apply(&read_key(&record), record.payload())?;
             }
         }
+        Ok(())
     }
 
     /// Whether the export's consumer group has a member.
     pub(crate) async fn has_member(&self, group: String) -> Result<bool, Error> {
-        let consumer = std::sync::Arc::clone(&self.consumer);
+        let consumer = std::sync::Arc::clone(self.reader.client());
         let request = move || {
             let list = consumer.fetch_group_list(Some(&group), REQUEST_TIMEOUT)?;
             // The state suffices. A group without members is "Empty" or "Dead".
@@ -136,12 +99,16 @@ impl StateReader {
         };
         let response = tokio::task::spawn_blocking(request).await;
         let response = response.unwrap_or(Err(KafkaError::Canceled));
-        response.map_err(|error| self.classify(&error))
+        response.map_err(|error| classify(error, &self.topic))
     }
+}
 
-    fn classify(&self, error: &KafkaError) -> Error {
-        with_privileges(classify_call(error, Some(&self.topic)))
-    }
+fn read_key(record: &impl Message) -> Cow<'_, str> {
+    String::from_utf8_lossy(record.key().unwrap_or_default())
+}
+
+fn classify(error: impl Into<KafkaError>, topic: &str) -> Error {
+    with_privileges(classify_call(&error.into(), Some(topic)))
 }
 
 /// Writes records outside a transaction, and waits for their acknowledgement.
@@ -150,7 +117,7 @@ pub(crate) async fn write_records(
     records: &[StateRecord],
 ) -> Result<(), Error> {
     let topic = config.state_topic();
-    let failed = |error| with_privileges(classify_call(&error, Some(&topic)));
+    let failed = |error: KafkaError| classify(error, &topic);
     let mut settings = config.configure_writing();
     settings
         .set("enable.idempotence", "false")

@@ -5,17 +5,18 @@
 //! rows may no longer exist.
 
 use std::collections::{BTreeSet, HashMap};
+use std::ops::Range;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use rdkafka::consumer::Consumer;
-use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
-use rdkafka::{Offset, TopicPartitionList};
+use rdkafka::error::KafkaResult;
+use tokio_util::sync::CancellationToken;
 use walbraid_consumer::policy::Failure;
 use walbraid_debezium::topic_name;
+use walbraid_kafka::Error;
 use walbraid_kafka::client::{self, Client, LastError, Probe};
 use walbraid_kafka::error::classify_call;
-use walbraid_kafka::topic::RECHECK_DELAY;
+use walbraid_kafka::topic::{RECHECK_DELAY, RangeReader, WHOLE_PARTITION, watermarks};
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 
@@ -148,11 +149,10 @@ impl<'a> TableTopics<'a> {
                 self.reader.insert(reader.into())
             }
         };
-        let reader = Arc::clone(reader);
-        let read = move || {
-            let found = read_first_record(&reader, &topic);
-            found.map_err(|error| with_privileges(classify_call(&error, Some(&topic))).into())
-        };
+        let reader = RangeReader::new(Arc::clone(reader), &topic, 6 * REQUEST_TIMEOUT);
+        let cancel = CancellationToken::new();
+        let _guard = cancel.clone().drop_guard();
+        let read = move || Ok(read_first_record(reader.skipping_unreadable(), &cancel)?);
         tokio::task::spawn_blocking(read)
             .await
             .unwrap_or(Err(Failure::Shutdown))
@@ -160,34 +160,34 @@ impl<'a> TableTopics<'a> {
 }
 
 /// Whether any partition has a committed record.
-fn read_first_record(reader: &Probe, topic: &str) -> KafkaResult<bool> {
-    let metadata = reader.fetch_metadata(Some(topic), REQUEST_TIMEOUT)?;
-    let mut list = TopicPartitionList::new();
+fn read_first_record(
+    mut reader: RangeReader<Probe>,
+    cancel: &CancellationToken,
+) -> Result<bool, Error> {
+    let topic = reader.topic().to_owned();
+    let failed = |error| with_privileges(classify_call(&error, Some(&topic)));
+    let ranges = find_used_partitions(reader.client(), &topic).map_err(failed)?;
+    reader.assign(ranges, false).map_err(failed)?;
+    let found = reader.next_blocking(cancel).map(|first| first.is_some());
+    reader.client().unassign().map_err(failed)?;
+    found.map_err(|error| {
+        // The next session looks at the topic again.
+        let mut error = failed(error.into());
+        error.is_temporary = true;
+        error
+    })
+}
+
+fn find_used_partitions(client: &Probe, topic: &str) -> KafkaResult<Vec<(i32, Range<i64>)>> {
+    let metadata = client.fetch_metadata(Some(topic), REQUEST_TIMEOUT)?;
+    let mut ranges = Vec::new();
     for partition in metadata.topics().iter().flat_map(|one| one.partitions()) {
-        let (first, end) =
-            walbraid_kafka::topic::watermarks(reader, topic, partition.id(), REQUEST_TIMEOUT)?;
+        let (first, end) = watermarks(client, topic, partition.id(), REQUEST_TIMEOUT)?;
         if first < end {
-            list.add_partition_offset(topic, partition.id(), Offset::Beginning)?;
+            ranges.push((partition.id(), WHOLE_PARTITION));
         }
     }
-    if list.count() == 0 {
-        return Ok(false);
-    }
-    reader.assign(&list)?;
-    let (mut unread, deadline) = (list.count(), Instant::now() + 6 * REQUEST_TIMEOUT);
-    let found = loop {
-        match reader.poll(Duration::from_millis(100)) {
-            Some(Ok(_)) => break Ok(true),
-            Some(Err(KafkaError::PartitionEOF(_))) if unread == 1 => break Ok(false),
-            Some(Err(KafkaError::PartitionEOF(_))) => unread -= 1,
-            _ if Instant::now() > deadline => {
-                break Err(KafkaError::MessageConsumption(Code::OperationTimedOut));
-            }
-            _ => {}
-        }
-    };
-    reader.unassign()?;
-    found
+    Ok(ranges)
 }
 
 fn name_topic(config: &ExportConfig, table: &TableName) -> String {

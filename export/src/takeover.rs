@@ -26,7 +26,7 @@ pub(crate) async fn open_session<'a>(
     producer: &'a TransactionalProducer,
 ) -> Result<ExportSession<'a>, Failure> {
     let (config, metrics) = (&context.config, &context.metrics);
-    let (state_reader, mut state) = (StateReader::open(config)?, ExportState::default());
+    let (mut state_reader, mut state) = (StateReader::open(config)?, ExportState::default());
     let owner = format!("\"{}\"", uuid::Uuid::new_v4()).into_bytes();
     producer
         .commit(&[(OWNER_KEY.to_owned(), Some(owner.clone()))])
