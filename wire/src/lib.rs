@@ -29,6 +29,8 @@ pub use error::remedy::no_pooler;
 pub use error::server_error::{ServerError, Severity};
 pub use error::server_version::ServerVersion;
 pub use error::sqlstate::SqlState;
+#[doc(hidden)]
+pub use net::shared_socket::ClientPause;
 pub use options::connect_options::ConnectOptions;
 pub use options::environment::Environment;
 pub use protocol::message::{

@@ -21,8 +21,11 @@ use tokio_postgres::{AsyncMessage, Client, Config, NoTls};
 
 use crate::error::Error;
 use crate::error::server_version::ServerVersion;
+use crate::net::shared_socket::{ClientPause, SharedSocket, SocketLender};
 use crate::net::transport::{ReadHalf, WriteHalf};
 use crate::options::connect_options::ConnectOptions;
+use crate::protocol::receiver::Receiver;
+use crate::protocol::sender::Sender;
 use crate::session::cancel::CancelToken;
 use crate::session::connection::Connection;
 use crate::session::startup::Startup;
@@ -35,6 +38,7 @@ pub struct Sql {
     encoding: String,
     pid: i32,
     cancel: CancelToken,
+    lender: SocketLender,
 }
 
 /// Connects a client; the settings (name, value) hold for its session.
@@ -59,9 +63,9 @@ impl Connection {
         let (read, unread) = self.receiver.into_half();
         let mut greeting = greeting(&self.parameters, pid);
         greeting.put(unread);
+        let (socket, lender) = SharedSocket::new(read, self.sender.into_half());
         let stream = GreetingStream {
-            read,
-            write: self.sender.into_half(),
+            socket,
             greeting: greeting.freeze(),
             greeted: false,
         };
@@ -86,6 +90,7 @@ impl Connection {
             encoding,
             pid,
             cancel,
+            lender,
         })
     }
 }
@@ -110,6 +115,27 @@ impl Sql {
     /// What cancels the statement that runs on this session, from anywhere.
     pub fn cancel_token(&self) -> CancelToken {
         self.cancel.clone()
+    }
+
+    /// The two halves for a pipeline on this session. They may be used only during a
+    /// [`Self::pause_client`], which must last until the pipeline has read its ReadyForQuery.
+    #[doc(hidden)]
+    pub fn share_halves(&self) -> Result<(Receiver, Sender), Error> {
+        let socket = self.lend_socket()?;
+        let receiver = Receiver::new(ReadHalf::Shared(socket.clone()), BytesMut::new());
+        Ok((receiver, Sender::new(WriteHalf::Shared(socket))))
+    }
+
+    /// Waits until the client has all its replies, and keeps it off the socket.
+    #[doc(hidden)]
+    pub async fn pause_client(&self) -> Result<ClientPause, Error> {
+        // A dropped statement is closed in the background. This reply follows those.
+        self.batch_execute("").await?;
+        Ok(self.lend_socket()?.pause_client())
+    }
+
+    fn lend_socket(&self) -> Result<SharedSocket, Error> {
+        self.lender.lend().ok_or(Error::Closed { source: None })
     }
 
     /// Ends the session and waits for the end.
@@ -184,8 +210,7 @@ fn greeting(parameters: &BTreeMap<String, String>, pid: i32) -> BytesMut {
 /// The stream of a session that stands, with a greeting before it. What the client says before it
 /// reads the greeting is its startup packet, which nobody wants any more.
 struct GreetingStream {
-    read: ReadHalf,
-    write: WriteHalf,
+    socket: SharedSocket,
     greeting: Bytes,
     greeted: bool,
 }
@@ -203,7 +228,7 @@ impl AsyncRead for GreetingStream {
             buffer.put_slice(&this.greeting.split_to(count));
             return Poll::Ready(Ok(()));
         }
-        Pin::new(&mut this.read).poll_read(cx, buffer)
+        Pin::new(&mut this.socket).poll_read(cx, buffer)
     }
 }
 
@@ -217,14 +242,14 @@ impl AsyncWrite for GreetingStream {
         if !this.greeted {
             return Poll::Ready(Ok(bytes.len()));
         }
-        Pin::new(&mut this.write).poll_write(cx, bytes)
+        Pin::new(&mut this.socket).poll_write(cx, bytes)
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().write).poll_flush(cx)
+        Pin::new(&mut self.get_mut().socket).poll_flush(cx)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().write).poll_shutdown(cx)
+        Pin::new(&mut self.get_mut().socket).poll_shutdown(cx)
     }
 }

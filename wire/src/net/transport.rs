@@ -14,6 +14,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream, tcp, unix};
 use tokio_rustls::client::TlsStream;
 
+use crate::net::shared_socket::SharedSocket;
+
 /// A socket that carries one session.
 pub(crate) enum SessionTransport {
     Tcp(TcpStream),
@@ -54,6 +56,7 @@ pub(crate) enum ReadHalf {
     Tcp(tcp::OwnedReadHalf),
     Tls(tokio::io::ReadHalf<TlsStream<TcpStream>>),
     Unix(unix::OwnedReadHalf),
+    Shared(SharedSocket),
 }
 
 /// The half that writes.
@@ -61,6 +64,7 @@ pub(crate) enum WriteHalf {
     Tcp(tcp::OwnedWriteHalf),
     Tls(tokio::io::WriteHalf<TlsStream<TcpStream>>),
     Unix(unix::OwnedWriteHalf),
+    Shared(SharedSocket),
 }
 
 /// Passes the polls of an enum of streams on to the stream it holds.
@@ -110,5 +114,5 @@ macro_rules! pass_write {
 
 pass_read!(SessionTransport, Tcp, Tls, Unix);
 pass_write!(SessionTransport, Tcp, Tls, Unix);
-pass_read!(ReadHalf, Tcp, Tls, Unix);
-pass_write!(WriteHalf, Tcp, Tls, Unix);
+pass_read!(ReadHalf, Tcp, Tls, Unix, Shared);
+pass_write!(WriteHalf, Tcp, Tls, Unix, Shared);
