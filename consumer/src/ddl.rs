@@ -1,16 +1,17 @@
 //! Applies transactions that hold schema changes, and keeps the reports of what was not carried.
 //!
 //! Such a transaction runs alone, on one session, after every lane has applied what precedes it.
-//! Its rows are mapped on that session, because no other can see its uncommitted DDL. It commits
-//! together with its progress row, its reports, and the copies that it calls for.
+//! Its rows are mapped on that session and written by a worker that shares it, because no other
+//! session can see the uncommitted DDL. It commits together with its progress row, its reports, and
+//! the copies that it calls for.
 
 mod context;
 mod copies;
 mod describe;
 mod foreign_keys;
 mod reports;
-mod row_statements;
-mod rows;
+mod row_mapper;
+mod row_worker;
 mod schema_change;
 mod steps;
 mod transaction;
@@ -18,6 +19,7 @@ mod transaction;
 pub(crate) use self::context::{DdlContext, DdlSession};
 pub use self::reports::{DdlReport, clear_reports, read_reports};
 pub(crate) use self::reports::{last_applied, report_skipped};
+pub(crate) use self::row_worker::DdlFailure;
 pub(crate) use self::transaction::{DdlTransaction, LinkEnd};
 
 /// The end of the `application_name` of the session that applies schema changes.

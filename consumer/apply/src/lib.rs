@@ -32,5 +32,7 @@ pub mod worker;
 
 pub use change::copy_filter::CopyFilter;
 pub use compat::*;
+#[doc(hidden)]
+pub use transaction::parked::park as park_changes;
 pub use transaction::parked::{Parked, unpack as unpack_parked};
 pub use worker::replay::ReplayStatements;

@@ -6,9 +6,12 @@ use walbraid_catalog::SubscriberRules;
 use walbraid_schemas::{Stop, StopKind, quote};
 
 use super::SESSION_PURPOSE;
+use super::row_worker::RowWorker;
 use crate::config::{Config, Options, application_name};
+use crate::conflicts::ConflictInbox;
 use crate::control::schema::{self, SchemaFeature, UPGRADE_HINT};
 use crate::error::{Failure, in_time};
+use crate::metrics::LaneMetrics;
 use crate::metrics::ddl::DdlMetrics;
 use crate::subscriber::catalog::Session;
 use crate::subscriber::fence::{LOCK_CLASS, Ownership, owned_sql, share_sql};
@@ -26,17 +29,23 @@ pub(crate) struct DdlContext {
     /// The replication origin, if changes must be applied under one.
     pub(crate) origin: Option<String>,
     pub(crate) metrics: DdlMetrics,
+    pub(crate) lane_metrics: LaneMetrics,
 }
 
 /// A session that may write to the lanes of one epoch.
 pub(crate) struct DdlSession {
     pub(crate) sql: Session,
     pub(super) rules: SubscriberRules,
+    pub(super) worker: RowWorker,
 }
 
 impl DdlSession {
     /// Opens the session. No timeout ends a statement, because an index build can take hours.
-    pub(crate) async fn open(context: &DdlContext, lanes: &[Ownership]) -> Result<Self, Failure> {
+    pub(crate) async fn open(
+        context: &DdlContext,
+        lanes: &[Ownership],
+        conflicts: &ConflictInbox,
+    ) -> Result<Self, Failure> {
         let subscriber = &context.config.subscriber;
         let name = application_name(&context.config.stream, context.lane, SESSION_PURPOSE);
         let lock_timeout = subscriber.lock_timeout_ms.to_string();
@@ -75,6 +84,7 @@ impl DdlSession {
                 .clone_from(&context.options.trusted_roles);
             rules.is_two_way = is_two_way(&context.options);
             Ok(Self {
+                worker: RowWorker::new(&session, context, &rules.role, conflicts)?,
                 sql: session,
                 rules,
             })

@@ -86,6 +86,11 @@ impl CopyLedger {
         self.unready.contains(table) || self.stale.contains_key(table)
     }
 
+    /// Whether the table is copied after the commit, so that its rows can be left out.
+    pub(super) fn is_stale(&self, table: &TableName) -> bool {
+        self.stale.contains_key(table)
+    }
+
     pub(super) fn has_unready(&self) -> bool {
         !(self.unready.is_empty() && self.stale.is_empty())
     }
@@ -137,7 +142,9 @@ impl CopyLedger {
     }
 
     pub(super) fn mark(&mut self, mark: Mark) {
-        self.marks.push(mark);
+        if !self.marks.contains(&mark) {
+            self.marks.push(mark);
+        }
     }
 
     /// The table was dropped, or is no longer published under this name.

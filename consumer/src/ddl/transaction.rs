@@ -3,26 +3,25 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio_postgres::types::PgLsn;
 use walbraid_apply::prepared::Wanted;
-use walbraid_apply::unit::Ending;
+use walbraid_apply::unit::{Ending, Transaction};
 use walbraid_catalog::{former_name, label_subject, omit_tables};
 use walbraid_schemas::ddl::{EarlyRows, SchemaChange};
-use walbraid_schemas::envelope::decode_change;
+use walbraid_schemas::envelope::{LinkKind, decode_change};
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::{Change, Lsn, Part, StopKind, Table};
+use walbraid_schemas::{Change, Part, StopKind, Table};
 
 use super::context::{DdlContext, DdlSession};
 use super::copies::CopyLedger;
 use super::reports::{DdlReport, set_last_applied};
-use super::rows::{RowBatch, RowWriter};
+use super::row_mapper::{RowBatch, RowMapper};
+use super::row_worker::{DdlAttempt, DdlFailure};
 use super::schema_change::ChangeApplier;
 use crate::config::is_work_table;
 use crate::conflicts;
 use crate::error::Failure;
 use crate::prepared::store;
 use crate::sequences;
-use crate::table_sync::loader::redact;
 
 /// The schemas in which pg_repack and pg_reorg keep their work objects.
 const WORK_SCHEMAS: [&str; 2] = ["repack", "reorg"];
@@ -38,11 +37,10 @@ pub(crate) struct LinkEnd {
 
 /// An open transaction. Dropping it closes the session, which rolls it back.
 pub(crate) struct DdlTransaction {
-    pub(crate) session: DdlSession,
-    /// The xid, commit LSN and commit time.
-    source: (u32, Lsn, i64),
+    session: DdlSession,
+    attempt: DdlAttempt,
     copies: CopyLedger,
-    rows: RowWriter,
+    rows: RowMapper,
     reports: Vec<DdlReport>,
     /// The running commands that write rows before their description.
     open_commands: Vec<EarlyRows>,
@@ -55,16 +53,32 @@ pub(crate) struct DdlTransaction {
 impl DdlTransaction {
     /// Begins the transaction that `part` commits or belongs to.
     pub(crate) async fn begin(
-        session: DdlSession,
+        mut session: DdlSession,
         context: &DdlContext,
         part: &Part,
-    ) -> Result<Self, Failure> {
-        session.sql.batch_execute("BEGIN").await?;
+        is_rerun: bool,
+    ) -> Result<Self, DdlFailure> {
+        let transaction = Transaction {
+            kind: LinkKind::Transaction,
+            xid: part.xid,
+            commit_lsn: part.commit_lsn,
+            commit_time_us: part.commit_time_us,
+            gid: part.gid.as_deref().map(Arc::from),
+            origin: None,
+            pieces: Vec::new(),
+            first_offset: 0,
+            ending: None,
+        };
+        let attempt = DdlAttempt {
+            transaction,
+            is_rerun,
+        };
+        session.worker.begin(&session.sql, &attempt).await?;
         Ok(Self {
             copies: CopyLedger::read(&session.sql, &context.config.stream).await?,
             session,
-            source: (part.xid, part.commit_lsn, part.commit_time_us),
-            rows: RowWriter::default(),
+            attempt,
+            rows: RowMapper::default(),
             reports: Vec::new(),
             open_commands: Vec::new(),
             fragment: Vec::new(),
@@ -78,7 +92,9 @@ impl DdlTransaction {
         context: &DdlContext,
         part: &Part,
         tables: &[Arc<Table>],
-    ) -> Result<(), Failure> {
+        record_bytes: usize,
+    ) -> Result<(), DdlFailure> {
+        let size_bytes = record_bytes + self.fragment.len();
         let joined = self.join_fragment(part)?;
         let mut rest = joined
             .as_ref()
@@ -91,11 +107,19 @@ impl DdlTransaction {
                 let batch = RowBatch {
                     changes: &rest[..end],
                     tables,
-                    source: self.source,
+                    transaction: &self.attempt.transaction,
+                    size_bytes,
                     creates_tables: !self.open_commands.is_empty(),
                 };
-                let (session, copies) = (&self.session.sql, &mut self.copies);
-                self.rows.write(session, context, copies, batch).await?;
+                let DdlSession { sql, worker, .. } = &mut self.session;
+                let piece = self.rows.map_batch(sql, context, &mut self.copies, batch);
+                let piece = piece.await?;
+                if let Some(error) = piece.mapping_error() {
+                    return Err(self.attempt.refuse_mapping(&context.config.stream, error));
+                }
+                if !piece.changes().is_empty() {
+                    worker.write(sql, &self.attempt, piece).await?;
+                }
             }
             let Some((_, change)) = next else { break };
             let change = change.map_err(Failure::Definite)?;
@@ -145,6 +169,13 @@ impl DdlTransaction {
             if is_written || subject.checksum.is_some() {
                 self.rows.written.insert(subject.table_name());
             }
+            // An older snapshot may lack a backfill that a new constraint relies on.
+            if let Some(target) = &subject.target
+                && !subject.is_needed
+                && self.rows.parked.contains(target)
+            {
+                self.copies.restart(target);
+            }
         }
         if self.summary.1 == 0 {
             let subject = change.subjects.last().map(label_subject);
@@ -156,7 +187,7 @@ impl DdlTransaction {
             session: &self.session.sql,
             context,
             change: &change,
-            commit_lsn: self.source.1,
+            commit_lsn: self.attempt.transaction.commit_lsn,
             copies: &mut self.copies,
             reports: &mut self.reports,
             provisional: &mut self.rows.provisional,
@@ -166,12 +197,14 @@ impl DdlTransaction {
 
     /// Commits with the progress row, and returns the session.
     pub(crate) async fn commit(
-        self,
+        mut self,
         context: &DdlContext,
-        end: &LinkEnd,
-    ) -> Result<DdlSession, Failure> {
+        end: LinkEnd,
+    ) -> Result<DdlSession, DdlFailure> {
         let (sql, stream) = (&self.session.sql, &context.config.stream);
-        let (xid, commit_lsn, commit_time_us) = self.source;
+        let Transaction {
+            xid, commit_lsn, ..
+        } = self.attempt.transaction;
         if context.options.replicates_sequences {
             sequences::raise_past_rows(sql, &Vec::from_iter(self.rows.written)).await?;
         }
@@ -184,20 +217,10 @@ impl DdlTransaction {
         if let Some((lane_id, wanted)) = &end.prepared {
             store::mark_applied(sql, *lane_id, wanted, &end.ending).await?;
         }
-        let position = &end.ending.position;
-        let end_lsn = PgLsn::from(position.end_lsn.0);
-        if context.origin.is_some() {
-            let setup = "SELECT FROM pg_replication_origin_xact_setup(
-                             $1, 'epoch'::timestamptz + $2::int8 * interval '1 microsecond')";
-            sql.query(setup, &[&end_lsn, &commit_time_us]).await?;
-        }
-        let progress =
-            "INSERT INTO walbraid.progress (lane_id, end_lsn, claim_offset, options_hash)
-                        VALUES ($1, $2, $3, $4)";
-        let (claim, options) = (position.claim_offset, position.options_hash);
-        sql.query(progress, &[&end.lane_id, &end_lsn, &claim, &options])
+        let worker = &mut self.session.worker;
+        worker
+            .commit(sql, &self.attempt, end.lane_id, end.ending)
             .await?;
-        sql.batch_execute("COMMIT").await.map_err(redact)?;
         let (first, changes) = self.summary;
         context.metrics.changes.inc_by(changes);
         context.metrics.reports.inc_by(self.reports.len() as u64);

@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use walbraid_schemas::Lsn;
 use walbraid_schemas::chain::{Position, Reader, Start};
+use walbraid_schemas::{Lsn, StopKind};
 
+use crate::conflicts::ConflictInbox;
 use crate::ddl::{DdlContext, DdlSession, DdlTransaction};
+use crate::error::Failure;
 use crate::log::lane_progress::LaneProgressMap;
 use crate::subscriber::fence::Ownership;
 
@@ -36,6 +38,24 @@ pub(crate) struct OwnedLanes {
     pub(crate) leader_id: i32,
     pub(crate) ledger: Option<LaneProgressMap>,
     pub(crate) has_peers: bool,
+    pub(crate) conflicts: ConflictInbox,
+}
+
+impl OwnedLanes {
+    /// The row id of the lane of the link that ends at `offset`, and its position in that lane.
+    pub(super) fn locate_link(
+        &self,
+        offset: i64,
+        position: Position,
+    ) -> Result<(i32, Position), Failure> {
+        let found = match &self.ledger {
+            Some(ledger) => ledger.link_position(offset),
+            None => self.ownerships.first().map(|lane| (lane.lane_id, position)),
+        };
+        found.ok_or_else(|| {
+            Failure::definite(StopKind::Internal, "a schema change has no lane".to_owned())
+        })
+    }
 }
 
 /// Where the mapper is in relation to a transaction with schema changes.
@@ -56,6 +76,8 @@ pub(crate) struct DdlIntake {
     pub(super) chain: Option<Reader>,
     /// The transactions that are known to hold schema changes, and are not applied yet.
     pub(super) xids: HashSet<u32>,
+    /// The commit LSN of the last transaction that needed a rerun with conflict detection.
+    pub(super) rerun_lsn: Option<Lsn>,
     pub(super) phase: DdlPhase,
     pub(super) used_at: Instant,
     /// The highest barrier that the peers are known to have passed.
@@ -71,6 +93,7 @@ impl DdlIntake {
             lanes: OwnedLanes::default(),
             chain: None,
             xids: HashSet::new(),
+            rerun_lsn: None,
             phase: DdlPhase::Idle(None),
             used_at: Instant::now(),
             floor: Lsn::INVALID,

@@ -35,7 +35,7 @@ impl MarkWriter {
     /// Queues a mark for each column that would change a value of `part`, or that its rows lack.
     pub(super) fn check_part(&mut self, part: &Part, targets: &[Target]) {
         if let Some(old_shape) = &mut self.old_shape {
-            for mark in old_shape.check_part(part, targets) {
+            for mark in old_shape.check_changes(&part.changes, targets) {
                 self.tracker.repeat_mark(mark);
             }
         }

@@ -140,6 +140,7 @@ impl LaneContext {
             lane: self.number,
             origin: (self.options.needs_origins()).then(|| origins.schema_changes()),
             metrics: self.metrics.ddl(),
+            lane_metrics: self.metrics.clone(),
         }
     }
 

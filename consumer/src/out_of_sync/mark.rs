@@ -58,15 +58,6 @@ impl Mark {
         }
     }
 
-    /// The mark that the subscriber's `walbraid.mark_at_commit` writes for a worker.
-    pub(crate) fn missed_update(table: TableName, seen_lsn: Lsn) -> Self {
-        let reason = "an UPDATE found no row on the subscriber and was skipped";
-        Self {
-            seen_lsn: Some(seen_lsn),
-            ..Self::new(table, "update_missing", reason)
-        }
-    }
-
     /// The same mark for one column or partition.
     #[must_use]
     pub fn about(mut self, subject: impl Into<String>) -> Self {

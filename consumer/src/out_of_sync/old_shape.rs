@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use walbraid_apply::mapping::{Mapped, Target};
-use walbraid_schemas::envelope::{Change, Part};
+use walbraid_schemas::envelope::Change;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote;
 use walbraid_wire::Sql;
@@ -35,8 +35,8 @@ pub(crate) struct OldShapeDetector {
 }
 
 impl OldShapeDetector {
-    /// The marks for the tables to which `part` writes rows that lack a column.
-    pub(crate) fn check_part(&mut self, part: &Part, targets: &[Target]) -> Vec<Mark> {
+    /// The marks for the tables to which `changes` write rows that lack a column.
+    pub(crate) fn check_changes(&mut self, changes: &[Change], targets: &[Target]) -> Vec<Mark> {
         let mut marks = Vec::new();
         for (index, target) in (0..).zip(targets) {
             let writes = |change: &Change| {
@@ -46,7 +46,7 @@ impl OldShapeDetector {
             if let Ok(mapped) = target
                 && !mapped.is_excluded()
                 && !mapped.is_parking()
-                && part.changes.iter().any(writes)
+                && changes.iter().any(writes)
             {
                 let (relation, sent) = (mapped.relation(), mapped.columns());
                 self.written

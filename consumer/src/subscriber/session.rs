@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_wire::{
-    CancelToken, ConnectOptions, Connection, Error, Receiver, Sender, ServerVersion, SqlState,
+    CancelToken, ConnectOptions, Connection, Error, Receiver, Sender, ServerVersion, Sql, SqlState,
     Startup, TransactionStatus, no_pooler,
 };
 
@@ -158,9 +158,9 @@ impl WriterSession {
             take(&mut connection, &setup).await?;
         }
         let mut session = Self::new(connection, config, role, origin);
-        session
-            .prepare_frame(ownership, config.other_lanes.is_some())
-            .await?;
+        session.prepare_control();
+        session.prepare_progress(ownership.lane_id, config.other_lanes.is_some());
+        session.sync().await?;
         Ok(session)
     }
 
@@ -168,6 +168,24 @@ impl WriterSession {
     pub(crate) async fn open_unfenced(config: &SessionConfig) -> Result<Self, Failure> {
         let (connection, role) = connect(config).await?;
         Ok(Self::new(connection, config, role, None))
+    }
+
+    /// A session on the socket of `sql`, to be used while that client is paused. The caller has
+    /// pinned, fenced and given it `origin`. A worker leaves its timeouts as they are.
+    pub(crate) fn share(sql: &Sql, role: &str, origin: Option<&str>) -> Result<Self, Failure> {
+        let (receiver, sender) = sql.share_halves()?;
+        Ok(Self {
+            receiver,
+            sender,
+            cancel: sql.cancel_token(),
+            process_id: sql.backend_pid(),
+            role: role.to_owned(),
+            version: sql.server_version(),
+            encoding: sql.server_encoding().to_owned(),
+            statement_timeout_ms: 0,
+            lock_timeout_ms: 0,
+            origin: origin.map(|origin| origin.replace('\'', "''")),
+        })
     }
 
     fn new(
@@ -212,12 +230,8 @@ impl WriterSession {
         sender.parse(COMMIT, "COMMIT", &[]);
     }
 
-    async fn prepare_frame(
-        &mut self,
-        ownership: &Ownership,
-        is_merged: bool,
-    ) -> Result<(), Failure> {
-        self.prepare_control();
+    /// Queues the Parse of [`PROGRESS`] and, in a merged bundle, of [`MERGED_PROGRESS`].
+    pub(crate) fn prepare_progress(&mut self, lane_id: i32, is_merged: bool) {
         let sender = &mut self.sender;
         let set_origin = match self.origin {
             Some(_) => " FROM pg_catalog.pg_replication_origin_xact_setup($1, $2)",
@@ -237,12 +251,8 @@ impl WriterSession {
                 "unnest($3::int4[]), unnest($4::pg_lsn[]), unnest($5::int8[]), unnest($6::int8[])",
             );
         } else {
-            parse(
-                PROGRESS,
-                &format!("{}, $1, $3::int8, $4::int8", ownership.lane_id),
-            );
+            parse(PROGRESS, &format!("{lane_id}, $1, $3::int8, $4::int8"));
         }
-        self.sync().await.map(|_| ())
     }
 
     /// Sends Sync, with whatever is before it, and reads up to its ReadyForQuery.

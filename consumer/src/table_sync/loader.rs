@@ -28,7 +28,6 @@ mod horizon;
 mod job;
 mod load;
 mod merge;
-mod parameter;
 mod parked;
 mod plan;
 mod repair;
@@ -46,9 +45,7 @@ use tokio::sync::Notify;
 pub(crate) use self::context::LoaderContext;
 use self::coordinator::LoadCoordinator;
 use self::ddl::FailedDdlRetry;
-pub(crate) use self::parameter::{EncodedParameter, prepare};
 pub(crate) use self::plan::mark_narrowed;
-pub(crate) use self::sessions::redact;
 use crate::error::{Failure, Retry, in_time};
 
 /// The pause after a permanent error that affects all tables, such as a missing Kafka ACL.

@@ -32,6 +32,17 @@ use crate::worker::sink::SessionSink;
 /// Time after which a send that has not finished is reported to the worker as stalled.
 const STALL_MS: u64 = 20;
 
+/// What a worker's units hold.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum WorkerRole {
+    /// A lane's transactions.
+    Lane,
+    /// Parked changes, which a lane has counted already. They end as `worker::parked` describes.
+    Replay,
+    /// The rows of a transaction with schema changes. A lane counts the transaction afterwards.
+    SchemaChanges,
+}
+
 /// What a worker is, besides its session.
 pub(crate) struct WorkerConfig {
     pub(crate) id: WorkerId,
@@ -39,8 +50,7 @@ pub(crate) struct WorkerConfig {
     pub(crate) ledger: Option<LaneProgressMap>,
     /// The row id of lane 0.
     pub(crate) lane_id: i32,
-    /// The units hold parked changes, and end as `worker::parked` describes.
-    pub(crate) is_replay: bool,
+    pub(crate) role: WorkerRole,
     pub(crate) on_missing: OnMissing,
     pub(crate) truncate_cascade: bool,
     /// How long the subscriber may leave without an answer what takes it moments.
@@ -124,7 +134,7 @@ impl WorkerDriver {
             stream: config.stream.clone(),
             server_version: session.version.number(),
             metrics: config.metrics.clone(),
-            is_replay: config.is_replay,
+            role: config.role,
             conflicts: ConflictReporter::new(config.conflicts.clone()),
             events,
         };
@@ -160,6 +170,17 @@ impl WorkerDriver {
         Ok(self.sink.session)
     }
 
+    /// Works until the worker needs its next order, and ends with a Sync. The inbox must be closed.
+    pub(crate) async fn run_order(&mut self, order: Order) -> Result<(), Failure> {
+        self.worker.accept(order);
+        self.work().await?;
+        self.sync().await
+    }
+
+    pub(crate) fn session(&mut self) -> &mut WriterSession {
+        &mut self.sink.session
+    }
+
     async fn work(&mut self) -> Result<(), Failure> {
         loop {
             self.read_replies()?;
@@ -189,7 +210,7 @@ impl WorkerDriver {
         u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
 
-    fn accept(&mut self, message: PoolMessage) {
+    pub(crate) fn accept(&mut self, message: PoolMessage) {
         match message {
             PoolMessage::Order(order) => self.worker.accept(order),
             PoolMessage::ExamineUntil(lsn) => self.worker.examine_until(lsn),

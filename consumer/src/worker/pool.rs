@@ -30,7 +30,7 @@ use crate::subscriber::fence::Ownership;
 use crate::subscriber::locks::LockMonitor;
 use crate::subscriber::origin::LaneOrigins;
 use crate::subscriber::session::{SessionConfig, WriterSession};
-use crate::worker::driver::{PoolMessage, WorkerConfig, WorkerDriver};
+use crate::worker::driver::{PoolMessage, WorkerConfig, WorkerDriver, WorkerRole};
 use crate::worker::loss::SessionErrorSlot;
 use crate::worker::old_values::OldValues;
 
@@ -198,7 +198,7 @@ impl WorkerPool {
             stream: plan.stream.clone(),
             ledger: plan.bundle.ledger.clone(),
             lane_id: plan.bundle.leader_id,
-            is_replay: false,
+            role: WorkerRole::Lane,
             on_missing: plan.on_missing,
             truncate_cascade: plan.truncate_cascade,
             answer_limit: plan.answer_limit,

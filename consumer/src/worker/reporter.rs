@@ -7,6 +7,7 @@ use walbraid_apply::worker::{SourceCommit, Summary};
 use crate::control::state::unix_us;
 use crate::metrics::LaneMetrics;
 use crate::worker::conflicts::ConflictReporter;
+use crate::worker::driver::WorkerRole;
 
 /// The destinations of one worker's reports.
 pub(super) struct WorkerReporter {
@@ -14,8 +15,7 @@ pub(super) struct WorkerReporter {
     /// The subscriber's `server_version_num`, which decides the wording of conflicts.
     pub(super) server_version: u32,
     pub(super) metrics: LaneMetrics,
-    /// The units hold parked changes, which a lane has counted already.
-    pub(super) is_replay: bool,
+    pub(super) role: WorkerRole,
     pub(super) conflicts: ConflictReporter,
     pub(super) events: mpsc::UnboundedSender<Event>,
 }
@@ -28,15 +28,17 @@ impl WorkerReporter {
 
     pub(super) fn applied(&mut self, summary: &Summary) {
         self.conflicts.applied(summary, &self.stream, &self.metrics);
-        if !self.is_replay {
-            self.count(summary);
+        if self.role == WorkerRole::Lane {
+            self.count_transactions(summary);
+        }
+        if self.role != WorkerRole::Replay {
+            self.count_rows(summary);
         }
         self.warn(summary);
     }
 
-    fn count(&self, summary: &Summary) {
-        let (metrics, counts) = (&self.metrics, &summary.counts);
-        let transactions = &summary.transactions;
+    fn count_transactions(&self, summary: &Summary) {
+        let (metrics, transactions) = (&self.metrics, &summary.transactions);
         metrics.units.inc();
         metrics.transactions.inc_by(transactions.len() as u64);
         metrics.group_size.observe(transactions.len() as f64);
@@ -44,6 +46,10 @@ impl WorkerReporter {
         for commit_time_us in transactions.iter().filter_map(|one| one.commit_time_us) {
             metrics.took(now_us.saturating_sub(commit_time_us));
         }
+    }
+
+    fn count_rows(&self, summary: &Summary) {
+        let (metrics, counts) = (&self.metrics, &summary.counts);
         metrics.inserts.inc_by(counts.inserts);
         metrics.updates.inc_by(counts.updates);
         metrics.deletes.inc_by(counts.deletes);

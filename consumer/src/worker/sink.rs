@@ -19,6 +19,7 @@ use crate::prepared::statements::StoreStatements;
 use crate::subscriber::session::{
     BEGIN, COMMIT, MERGED_PROGRESS, PROGRESS, PRUNE, WriterSession, commit_time,
 };
+use crate::worker::driver::WorkerRole;
 use crate::worker::parked::ParkedRange;
 use crate::worker::reporter::WorkerReporter;
 
@@ -154,7 +155,8 @@ impl Sink for SessionSink {
     }
 
     fn begin_unit(&mut self, unit: &Unit) {
-        self.parked = self.reporter.is_replay.then(|| ParkedRange::of(unit));
+        let is_replay = self.reporter.role == WorkerRole::Replay;
+        self.parked = is_replay.then(|| ParkedRange::of(unit));
         self.begin(unit.id);
     }
 

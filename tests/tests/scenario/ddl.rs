@@ -3,6 +3,7 @@
 mod copies;
 mod publications;
 mod random;
+mod rows;
 mod transactions;
 mod trust;
 

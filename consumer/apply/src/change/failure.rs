@@ -94,6 +94,16 @@ impl Failure {
         }
     }
 
+    /// The SQLSTATE, if the subscriber reported the failure.
+    #[doc(hidden)]
+    pub fn sqlstate(&self) -> Option<&str> {
+        match self {
+            Self::Server { error, .. } => Some(&error.sqlstate),
+            Self::Batch { error, .. } => error.as_ref().map(|error| error.sqlstate.as_str()),
+            Self::Missing { .. } | Self::Build { .. } => None,
+        }
+    }
+
     /// The stop that the failure of this transaction is.
     pub fn stop(&self, kind: StopKind, stream: &str, transaction: &Transaction) -> Stop {
         let stop = match self {

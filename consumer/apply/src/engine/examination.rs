@@ -54,18 +54,11 @@ impl Engine {
 
     /// Turns detection on for the unit's next attempt, and returns whether that changes anything.
     pub(super) fn starts_examining(&mut self, unit: &Unit, failure: &Failure) -> bool {
-        let (Failure::Server { error, .. }
-        | Failure::Batch {
-            error: Some(error), ..
-        }) = failure
-        else {
-            return false;
-        };
         // Folding alone violates an index if rows swap unique values. Plain statements rule that
         // out at a fraction of the cost of detection.
         let may_be_folded =
             matches!(failure, Failure::Batch { .. }) && Sharing::of(unit, false).folds(unit);
-        let starts = error.sqlstate == UNIQUE_VIOLATION
+        let starts = failure.sqlstate() == Some(UNIQUE_VIOLATION)
             && !may_be_folded
             && self.pending.examine_until.is_some()
             && self.examines(unit).is_none();

@@ -66,7 +66,7 @@ impl Engine {
             return;
         };
         let read_again = fallen.must_read_again;
-        match verdict(failure) {
+        match failure_verdict(failure) {
             Verdict::Desynchronized if self.is_first_doubt(&fallen.unit) => {
                 self.take_over(TakeOver::OutcomeUnknown, actions);
             }
@@ -319,7 +319,8 @@ impl Engine {
     }
 }
 
-fn verdict(failure: &Failure) -> Verdict {
+/// What a failure says about its unit.
+pub fn failure_verdict(failure: &Failure) -> Verdict {
     match failure {
         Failure::Server { error, .. } => retry_rule::verdict(&error.sqlstate),
         Failure::Batch {

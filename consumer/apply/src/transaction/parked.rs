@@ -39,7 +39,7 @@ pub(super) fn has_parked(targets: &[Target]) -> bool {
 }
 
 /// Rewrites the changes of part number `part` of the transaction that commits at `commit_lsn`.
-pub(super) fn park(
+pub fn park(
     changes: Vec<Change>,
     targets: &[Target],
     (commit_lsn, part): (Lsn, u32),

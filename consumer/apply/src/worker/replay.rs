@@ -1,8 +1,8 @@
-//! Chooses the statements for changes that are applied without the engine: the rows of a
-//! transaction that also has schema changes.
+//! Chooses the statement for one change, for library users that apply changes without a worker.
+//! It is released API, which walbraid itself does not use.
 //!
-//! A worker can rerun a transaction to examine a collision. This caller cannot, so on a table with
-//! conflict handling every change gets a guarded statement.
+//! A worker can rerun a transaction to examine a collision. Such a caller cannot, so on a table
+//! with conflict handling every change gets a guarded statement.
 
 use std::collections::HashMap;
 use std::sync::Arc;

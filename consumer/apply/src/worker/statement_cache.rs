@@ -69,6 +69,7 @@ impl StatementCache {
     }
 }
 
+/// tokio-postgres, which may share the session, names its statements `s` and a number.
 fn name_of(id: u64) -> String {
-    format!("s{id}")
+    format!("w{id}")
 }

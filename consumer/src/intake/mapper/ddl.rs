@@ -12,6 +12,8 @@
 //!    maps such a link only after the peers have reached that floor, with fresh mappings.
 //! 3. *The process ends between the commit and the engine's own progress row.* The transaction has
 //!    written one itself.
+//! 4. *A batch fails, or a row violates a unique index.* The mapper remembers the commit LSN, and
+//!    has the epoch start again for a rerun.
 
 use std::sync::Arc;
 
@@ -20,14 +22,14 @@ use tokio::time::Instant;
 use walbraid_apply::prepared::Wanted;
 use walbraid_apply::resolution::offer_skip;
 use walbraid_apply::unit::Ending;
+use walbraid_schemas::Lsn;
 use walbraid_schemas::chain::{Position, Verdict};
 use walbraid_schemas::ddl::SchemaChange;
 use walbraid_schemas::envelope::{Body, Envelope, LinkKind, Part};
-use walbraid_schemas::{Lsn, StopKind};
 
 use super::outlet::MapperOutlet;
 use super::{MapperOutput, RecordMapper};
-use crate::ddl::{self, DdlSession, DdlTransaction, LinkEnd};
+use crate::ddl::{self, DdlFailure, DdlSession, DdlTransaction, LinkEnd};
 use crate::error::{Failure, in_time};
 use crate::intake::ddl_intake::{DdlIntake, DdlPhase, SettleRequest, SettledGuard};
 use crate::intake::prepared_reader::{PreparedItem, PreparedReader, PreparedRequest};
@@ -162,8 +164,17 @@ impl RecordMapper {
                 return Err(end_epoch(None, outlet).await);
             }
             _ => {
-                self.apply_record(record, position, requests, outlet)
-                    .await?;
+                let commit_lsn = part.commit_lsn;
+                match self.apply_record(record, position, requests, outlet).await {
+                    Ok(()) => {}
+                    Err(DdlFailure::Other(failure)) => return Err(failure),
+                    Err(DdlFailure::NeedsRerun) => {
+                        if let Some(ddl) = &mut self.ddl {
+                            ddl.rerun_lsn = Some(commit_lsn);
+                        }
+                        return Err(end_epoch(None, outlet).await);
+                    }
+                }
                 if let Some(part) = part_mut(record) {
                     (part.kind, part.gid, part.fragment) = (LinkKind::Ddl, None, None);
                     (part.tables, part.changes) = Default::default();
@@ -307,7 +318,7 @@ impl RecordMapper {
         position: Option<Position>,
         requests: &mut Requests,
         outlet: &mut MapperOutlet,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), DdlFailure> {
         let (envelope, part) = part_of(record).ok_or(Failure::Shutdown)?;
         let mut guard = None;
         if part.number == 0 {
@@ -331,15 +342,17 @@ impl RecordMapper {
             (DdlPhase::Idle(session), Some(guard)) => {
                 let session = match session {
                     Some(session) => *session,
-                    None => Box::pin(DdlSession::open(context, &lanes.ownerships)).await?,
+                    None => {
+                        let (owned, conflicts) = (&lanes.ownerships, &lanes.conflicts);
+                        Box::pin(DdlSession::open(context, owned, conflicts)).await?
+                    }
                 };
                 context.metrics.running.set(1);
-                (
-                    Box::new(DdlTransaction::begin(session, context, part).await?),
-                    guard,
-                )
+                let is_rerun = ddl.rerun_lsn == Some(part.commit_lsn);
+                let begun = DdlTransaction::begin(session, context, part, is_rerun).await?;
+                (Box::new(begun), guard)
             }
-            _ => return Err(end_epoch(None, outlet).await),
+            _ => return Err(end_epoch(None, outlet).await.into()),
         };
         let prepared = part.gid.as_deref().map(|gid| PreparedRequest {
             lane_id: lanes.leader_id,
@@ -360,19 +373,7 @@ impl RecordMapper {
             ddl.phase = DdlPhase::Open(transaction, guard);
             return Ok(());
         };
-        let own = ddl
-            .lanes
-            .ownerships
-            .first()
-            .map(|lane| (lane.lane_id, position));
-        let merged = ddl
-            .lanes
-            .ledger
-            .as_ref()
-            .map(|all| all.link_position(record.offset));
-        let (lane_id, position) = merged.unwrap_or(own).ok_or_else(|| {
-            Failure::definite(StopKind::Internal, "a schema change has no lane".to_owned())
-        })?;
+        let (lane_id, position) = ddl.lanes.locate_link(record.offset, position)?;
         let ending = Ending {
             end_lsn: position.end_lsn,
             commit_time_us: part.commit_time_us,
@@ -387,13 +388,13 @@ impl RecordMapper {
             ending,
             prepared,
         };
-        let session = transaction.commit(&ddl.context, &end).await?;
+        let session = transaction.commit(&ddl.context, end).await?;
         ddl.close();
         ddl.xids.remove(&part.xid);
         // Only one session can use an origin, and the next transaction may be another lane's.
         let is_reusable = ddl.context.origin.is_none();
         ddl.phase = DdlPhase::Idle(is_reusable.then(|| Box::new(session)));
-        self.reload_mappings(outlet).await
+        Ok(self.reload_mappings(outlet).await?)
     }
 
     async fn apply_stored(
@@ -401,7 +402,7 @@ impl RecordMapper {
         transaction: &mut DdlTransaction,
         request: &PreparedRequest,
         outlet: &mut MapperOutlet,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), DdlFailure> {
         let mut reader = PreparedReader::new(request);
         loop {
             match reader.next(&mut self.catalog.session, &outlet.stop).await? {
@@ -414,7 +415,7 @@ impl RecordMapper {
                     self.ddl
                         .as_mut()
                         .map(|ddl| ddl.xids.remove(&request.wanted.xid));
-                    return Err(end_epoch(None, outlet).await);
+                    return Err(end_epoch(None, outlet).await.into());
                 }
             }
         }
@@ -425,7 +426,7 @@ impl RecordMapper {
         transaction: &mut DdlTransaction,
         record: &FetchedRecord,
         outlet: &mut MapperOutlet,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), DdlFailure> {
         let decoded = record.envelope.as_ref();
         decoded.map_err(|error| self.undecodable(record.offset, error))?;
         let (Some(ddl), Some((_, part))) = (&self.ddl, part_of(record)) else {
@@ -437,7 +438,10 @@ impl RecordMapper {
             let metrics = &self.catalog.session.metrics;
             tables.push(self.tables.get(reference, &outlet.stop, metrics).await?);
         }
-        transaction.apply(&ddl.context, part, &tables).await
+        let size_bytes = record.payload.len();
+        transaction
+            .apply(&ddl.context, part, &tables, size_bytes)
+            .await
     }
 }
 

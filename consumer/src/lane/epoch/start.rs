@@ -152,6 +152,7 @@ impl<'a> Epoch<'a> {
                 leader_id: owned.leader_id,
                 ledger: ledger.clone(),
                 has_peers: lane.bundle.has_peers(),
+                conflicts: flusher.maintenance.conflicts.inbox.clone(),
             };
         }
         let reader = LogReader::new(reader, position, ledger.clone(), retained.mapper.take());

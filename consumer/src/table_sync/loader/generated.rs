@@ -3,13 +3,14 @@
 //! COPY cannot compare the generated values with the published ones. Each row is therefore written
 //! by the INSERT that streaming uses, which does.
 
+use bytes::BytesMut;
 use futures_util::{StreamExt, stream};
+use tokio_postgres::types::{Format, IsNull, Kind, ToSql, Type, to_sql_checked};
 use walbraid_apply::generated::GUARD_SQLSTATE;
 use walbraid_apply::mapping::Mapped;
 use walbraid_apply::statement::{Mask, Operation, Shape};
 use walbraid_schemas::{Stop, StopKind};
 
-use super::parameter::{EncodedParameter, prepare};
 use super::sessions::redact;
 use crate::error::Failure;
 use crate::subscriber::catalog::Session;
@@ -28,10 +29,12 @@ pub(super) async fn insert(
         absent: Mask::default(),
         nulls: Mask::default(),
     });
-    let prepared = prepare(session, &statement).await?;
+    let by_oid = |oid: &u32| Type::new(String::new(), *oid, Kind::Simple, String::new());
+    let types = Vec::from_iter(statement.parameter_types().iter().map(by_oid));
+    let prepared = session.prepare_typed(statement.sql(), &types).await?;
     let mut replies = stream::iter(rows)
         .map(|row| {
-            let values = Vec::from_iter(row.into_iter().map(EncodedParameter::text));
+            let values = Vec::from_iter(row.into_iter().map(TextParameter));
             session.execute_raw(&prepared, values)
         })
         .buffered(PIPELINE_MAX);
@@ -39,6 +42,30 @@ pub(super) async fn insert(
         reply.map_err(|error| failure(mapped, error))?;
     }
     Ok(())
+}
+
+/// A parameter of any type that is already in PostgreSQL's text format.
+#[derive(Debug)]
+struct TextParameter(Option<Vec<u8>>);
+
+impl ToSql for TextParameter {
+    fn to_sql(
+        &self,
+        _: &Type,
+        out: &mut BytesMut,
+    ) -> Result<IsNull, Box<dyn std::error::Error + Sync + Send>> {
+        self.0.to_sql(&Type::BYTEA, out)
+    }
+
+    fn accepts(_: &Type) -> bool {
+        true
+    }
+
+    fn encode_format(&self, _: &Type) -> Format {
+        Format::Text
+    }
+
+    to_sql_checked!();
 }
 
 fn failure(mapped: &Mapped, error: tokio_postgres::Error) -> Failure {

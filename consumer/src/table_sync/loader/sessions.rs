@@ -285,7 +285,7 @@ fn take_origin_sql(origin: &str) -> String {
 }
 
 /// Converts the error of a statement on the user's rows, leaving out their values.
-pub(crate) fn redact(error: tokio_postgres::Error) -> Failure {
+pub(super) fn redact(error: tokio_postgres::Error) -> Failure {
     let message = error.as_db_error().map(|error| {
         let error = Some(ServerFailure {
             sqlstate: error.code().code().to_owned(),

@@ -22,7 +22,7 @@ use crate::conflicts::ConflictInbox;
 use crate::error::{Cause, Failure};
 use crate::subscriber::session::WriterSession;
 use crate::table_sync::loader::parked::{ParkedChanges, ParkedCursor, ReplayContext};
-use crate::worker::driver::{PoolMessage, WorkerConfig, WorkerDriver};
+use crate::worker::driver::{PoolMessage, WorkerConfig, WorkerDriver, WorkerRole};
 use crate::worker::loss::SessionErrorSlot;
 
 /// How much work the engine is given ahead, by its own measurement. More would prolong the turn.
@@ -85,7 +85,7 @@ impl<'a> ReplayPass<'a> {
             stream: loader.stream.name.clone(),
             ledger: None,
             lane_id: 0,
-            is_replay: true,
+            role: WorkerRole::Replay,
             on_missing: loader.config.apply.on_missing,
             truncate_cascade: false,
             answer_limit: loader.answer_limit(),
