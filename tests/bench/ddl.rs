@@ -1,18 +1,21 @@
-//! `ddl`: what replicated DDL and sequences cost the stream and the publisher, and how soon a new
-//! column is on the subscriber.
+//! `ddl`: what replicated DDL and sequences cost the stream and the publisher, how soon a new
+//! column is on the subscriber, and what a backfill costs in a transaction with DDL.
 
 use std::time::{Duration, Instant};
 
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;
 use walbraid_tests::session::Session;
+use walbraid_tests::stack::Server;
 use walbraid_tests::wait::until;
 
 use crate::backlog::watch;
+use crate::machine::Reading;
 use crate::small;
 use crate::summary::Samples;
 
 const TRANSACTIONS: u64 = 60_000;
+const BACKFILL_ROWS: u32 = 400_000;
 const TABLES: u32 = 1_000;
 /// Tables per transaction. Many more would overflow the server's lock table.
 const BATCH_TABLES: usize = 100;
@@ -23,6 +26,7 @@ const LONGEST: Duration = Duration::from_secs(120);
 const THROUGHPUT_FLOOR: f64 = 0.9;
 const COMMAND_CEILING_MS: f64 = 10.0;
 const VISIBLE_CEILING_MS: f64 = 1_000.0;
+const BACKFILL_CEILING: f64 = 1.3;
 
 /// `#` stands for the number of the repeat.
 const COMMANDS: [&str; 8] = [
@@ -36,9 +40,10 @@ const COMMANDS: [&str; 8] = [
     "DROP TABLE new#",
 ];
 
-/// Returns whether all three figures are within their limits.
+/// Returns whether all four figures are within their limits.
 pub(crate) async fn run(rounds: u32, percent: u32) -> bool {
     let ratio = compare_throughput(rounds, TRANSACTIONS * u64::from(percent) / 100).await;
+    let backfill = compare_backfills(rounds, BACKFILL_ROWS * percent / 100).await;
     let tables = (TABLES * percent / 100).max(REPEATS);
     let (plain, captured) = (create_tables(tables).await, create_tables(tables).await);
     let mut pipeline = captured
@@ -53,7 +58,14 @@ pub(crate) async fn run(rounds: u32, percent: u32) -> bool {
          takes {extra_ms:.1} ms more (ceiling {COMMAND_CEILING_MS} ms), and a new column is \
          visible within {visible_ms:.0} ms (ceiling {VISIBLE_CEILING_MS} ms)"
     );
-    ratio >= THROUGHPUT_FLOOR && extra_ms <= COMMAND_CEILING_MS && visible_ms <= VISIBLE_CEILING_MS
+    println!(
+        "ddl: a backfill in a transaction with DDL takes {backfill:.2}× the CPU time of the \
+         consumer and the subscriber (ceiling {BACKFILL_CEILING}×)"
+    );
+    backfill <= BACKFILL_CEILING
+        && ratio >= THROUGHPUT_FLOOR
+        && extra_ms <= COMMAND_CEILING_MS
+        && visible_ms <= VISIBLE_CEILING_MS
 }
 
 fn configure(bed: &Bed, mode: &str) -> Config {
@@ -102,6 +114,46 @@ async fn compare_throughput(rounds: u32, transactions: u64) -> f64 {
     let [off, on] = &rates;
     println!("transactions/s: off {off}, replicate {on}");
     on.over(off).median()
+}
+
+/// The median CPU time of an UPDATE of all rows in a transaction with DDL, relative to one without.
+async fn compare_backfills(rounds: u32, rows: u32) -> f64 {
+    let bed = Bed::new().await;
+    bed.both(
+        "CREATE TABLE filled (id int PRIMARY KEY, amount int, note text)
+         WITH (autovacuum_enabled = off)",
+    )
+    .await;
+    let publisher = bed.publisher().await;
+    let fill = format!("INSERT INTO filled SELECT i, 0, i FROM generate_series(1, {rows}) i");
+    publisher.run(&fill).await;
+    let mut pipeline = bed.pipeline_with(&configure(&bed, "replicate")).await;
+    pipeline.catch_up().await;
+    let roots = [pipeline.consumer().pid(), bed.stack.pid(Server::Subscriber)];
+    let mut seconds: [Samples; 2] = Default::default();
+    for round in 1..=rounds {
+        let change = format!("ALTER TABLE filled ALTER amount SET DEFAULT {round};");
+        for place in [round as usize % 2, (round as usize + 1) % 2] {
+            bed.both("VACUUM ANALYZE filled").await;
+            let (name, ddl) = [("without", ""), ("with", change.as_str())][place];
+            let backfill = format!("{ddl} UPDATE filled SET amount = amount + 1");
+            let before = Reading::take();
+            publisher.run(&backfill).await;
+            pipeline.catch_up().await;
+            let after = Reading::take();
+            let [consumer, subscriber] =
+                roots.map(|pid| after.cpu_seconds(pid) - before.cpu_seconds(pid));
+            println!(
+                "round {round}: a backfill {name} DDL takes {consumer:.2} CPU seconds in the \
+                 consumer and {subscriber:.2} in the subscriber"
+            );
+            seconds[place].push(consumer + subscriber);
+        }
+    }
+    bed.assert_equal().await;
+    pipeline.terminate().await;
+    let [without, with] = &seconds;
+    with.over(without).median()
 }
 
 async fn create_tables(tables: u32) -> Bed {
