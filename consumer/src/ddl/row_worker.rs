@@ -218,6 +218,7 @@ impl DdlAttempt {
             xid, commit_lsn, ..
         } = self.transaction;
         tracing::info!(
+            event = "ddl_rows_retried",
             xid, %commit_lsn,
             "retrying a transaction with a statement for each change: {}", failure.message()
         );

@@ -3,6 +3,7 @@
 mod long {
     use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::config::Config;
+    use walbraid_tests::log::event;
     use walbraid_tests::wait::{PATIENCE, until};
 
     use crate::ddl::{assert_same, copied_again, replicating};
@@ -68,8 +69,8 @@ mod long {
             config.text("conflicts", "insert_exists", "apply_remote")
         })
         .await;
-        for text in ["is out of sync", "update_missing", "did not find row"] {
-            pipeline.consumer().expect_in_log(text);
+        for name in ["table_out_of_sync", "conflict_resolved", "row_missing"] {
+            pipeline.consumer().expect_in_log(event(name));
         }
         write_after_ddl(&bed, "UPDATE a SET v = 'new'; UPDATE b SET v = 'new'").await;
         let counts = "SELECT count(*) FROM (TABLE a UNION ALL TABLE b) t WHERE v = 'new'";
