@@ -5,8 +5,19 @@
 //! preserved bit for bit, except for a NaN's payload, which PostgreSQL's text form lacks.
 //!
 //! Parsing is strict: it rejects any form that PostgreSQL does not write.
+//!
+//! The hidden submodules tokenize the other types for walbraid's own crates. They accept any text
+//! without a panic.
+
+#[doc(hidden)]
+pub mod escape;
+#[doc(hidden)]
+pub mod input;
+#[doc(hidden)]
+pub mod temporal;
 
 use std::fmt::Write as _;
+use std::str::FromStr;
 
 use bytes::BufMut;
 
@@ -40,54 +51,28 @@ pub fn parse_int(text: &[u8]) -> Result<i64, TextError> {
 
 /// A float4, correctly rounded.
 pub fn parse_float4(text: &[u8]) -> Result<f32, TextError> {
-    match float_form(text, "real")? {
-        FloatText::NaN => Ok(f32::NAN),
-        FloatText::Infinity => Ok(f32::INFINITY),
-        FloatText::NegativeInfinity => Ok(f32::NEG_INFINITY),
-        FloatText::Finite(text) => {
-            finite(text.parse().ok().filter(|value: &f32| value.is_finite()))
-        }
-    }
+    parse_float(text, "real")
 }
 
 /// A float8, correctly rounded.
 pub fn parse_float8(text: &[u8]) -> Result<f64, TextError> {
-    match float_form(text, "double precision")? {
-        FloatText::NaN => Ok(f64::NAN),
-        FloatText::Infinity => Ok(f64::INFINITY),
-        FloatText::NegativeInfinity => Ok(f64::NEG_INFINITY),
-        FloatText::Finite(text) => {
-            finite(text.parse().ok().filter(|value: &f64| value.is_finite()))
-        }
+    parse_float(text, "double precision")
+}
+
+fn parse_float<F>(text: &[u8], carrier: &'static str) -> Result<F, TextError>
+where
+    F: FromStr + Into<f64> + Copy,
+{
+    let is_named = matches!(text, b"NaN" | b"Infinity" | b"-Infinity");
+    let plain = |byte: &u8| byte.is_ascii_digit() || matches!(byte, b'.' | b'-' | b'+' | b'e');
+    if !is_named && !text.iter().all(plain) {
+        return Err(TextError { carrier });
     }
-}
-
-fn finite<T>(value: Option<T>) -> Result<T, TextError> {
-    value.ok_or(TextError {
-        carrier: "floating point",
-    })
-}
-
-enum FloatText<'a> {
-    NaN,
-    Infinity,
-    NegativeInfinity,
-    Finite(&'a str),
-}
-
-fn float_form<'a>(text: &'a [u8], carrier: &'static str) -> Result<FloatText<'a>, TextError> {
-    match text {
-        b"NaN" => Ok(FloatText::NaN),
-        b"Infinity" => Ok(FloatText::Infinity),
-        b"-Infinity" => Ok(FloatText::NegativeInfinity),
-        _ => {
-            let plain =
-                |byte: &u8| byte.is_ascii_digit() || matches!(byte, b'.' | b'-' | b'+' | b'e');
-            if !text.iter().all(plain) {
-                return Err(TextError { carrier });
-            }
-            Ok(FloatText::Finite(parse_utf8(text)?))
-        }
+    match parse_utf8(text)?.parse::<F>() {
+        Ok(value) if is_named || f64::is_finite(value.into()) => Ok(value),
+        _ => Err(TextError {
+            carrier: "floating point",
+        }),
     }
 }
 
@@ -99,14 +84,16 @@ pub fn parse_utf8(text: &[u8]) -> Result<&str, TextError> {
 }
 
 /// The hexadecimal digits of a bytea's text form; an even number of bytes.
-pub(crate) fn bytea_digits(text: &[u8]) -> Result<&[u8], TextError> {
+#[doc(hidden)]
+pub fn bytea_digits(text: &[u8]) -> Result<&[u8], TextError> {
     text.strip_prefix(b"\\x")
         .filter(|digits| digits.len() % 2 == 0)
         .ok_or(TextError { carrier: "bytea" })
 }
 
 /// Appends the bytes that the digits stand for.
-pub(crate) fn put_bytea(digits: &[u8], out: &mut impl BufMut) -> Result<(), TextError> {
+#[doc(hidden)]
+pub fn put_bytea(digits: &[u8], out: &mut impl BufMut) -> Result<(), TextError> {
     let digit = |byte: u8| match byte {
         b'0'..=b'9' => Some(byte - b'0'),
         b'a'..=b'f' => Some(byte - b'a' + 10),
@@ -131,9 +118,9 @@ pub fn write(value: Value<'_>, out: &mut String) -> bool {
         Value::Bool(value) => out.push(if value { 't' } else { 'f' }),
         Value::Int(value) => push(out, format_args!("{value}")),
         Value::Float4(value) if value.is_finite() => push(out, format_args!("{value:e}")),
-        Value::Float4(value) => out.push_str(not_finite(value.into())),
+        Value::Float4(value) => out.push_str(name_non_finite(value.into())),
         Value::Float8(value) if value.is_finite() => push(out, format_args!("{value:e}")),
-        Value::Float8(value) => out.push_str(not_finite(value)),
+        Value::Float8(value) => out.push_str(name_non_finite(value)),
         Value::Text(value) => out.push_str(value),
         Value::Bytes(value) => {
             const DIGITS: [char; 16] = [
@@ -155,7 +142,9 @@ fn push(out: &mut String, text: std::fmt::Arguments<'_>) {
     let _ = out.write_fmt(text);
 }
 
-fn not_finite(value: f64) -> &'static str {
+/// The spelling of NaN or an infinity, which is the same in PostgreSQL and in Java.
+#[doc(hidden)]
+pub fn name_non_finite(value: f64) -> &'static str {
     if value.is_nan() {
         "NaN"
     } else if value > 0.0 {

@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use walbraid_schemas::Value;
+use walbraid_schemas::text::name_non_finite;
 
 use crate::DecimalMode;
 use crate::field_type::{ArrayPlaceholder, ArrayType, FieldType, MONEY_SCALE, TimeUnit};
@@ -10,7 +11,7 @@ use crate::parse::array::{ArrayReader, push_hstore_json};
 use crate::parse::binary::{push_bits, push_hex, read_srid};
 use crate::parse::decimal::{DecimalText, strip_currency};
 use crate::parse::{ValueProblem, parse_number, temporal};
-use crate::writer::{ValuePresence, ValueSyntax, ValueWriter, name_non_finite, push_integer};
+use crate::writer::{ValuePresence, ValueSyntax, ValueWriter, push_integer};
 
 /// The text that Debezium writes in place of an unchanged TOAST value.
 const PLACEHOLDER: &[u8] = b"__debezium_unavailable_value";

@@ -4,6 +4,7 @@ use std::io::Write;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use walbraid_schemas::text::name_non_finite;
 
 use crate::EventFormat;
 
@@ -220,17 +221,6 @@ impl ValueWriter<'_> {
 pub(crate) struct OpenArray {
     start: usize,
     length: i64,
-}
-
-/// The spelling of NaN or an infinity, which is the same in Java and in PostgreSQL.
-pub(crate) fn name_non_finite(value: f64) -> &'static str {
-    if value.is_nan() {
-        "NaN"
-    } else if value > 0.0 {
-        "Infinity"
-    } else {
-        "-Infinity"
-    }
 }
 
 fn push_varint(out: &mut Vec<u8>, value: i64) {

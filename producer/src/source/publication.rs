@@ -160,6 +160,9 @@ pub async fn contradictory(client: &Client, names: &[String]) -> Result<Option<S
 /// The published tables whose rows are updated or deleted, and all that is below them, each with
 /// the columns of its identity. Of a partitioned table the partitions are asked, for they log. The
 /// published columns are read through the row as JSON: 14 has no list of them.
+///
+/// `ddl/identities.sql` decides which tables need REPLICA IDENTITY FULL, so it also counts a root
+/// that has no key. The publisher accepts updates of such a table if its partitions have keys.
 const IDENTITIES: &str = "\
 with published (oid, name, columns) as (
     select distinct c.oid,

@@ -14,5 +14,6 @@ mod publisher;
 mod random;
 mod samples;
 mod snapshot;
+mod text;
 mod versions;
 mod writer;

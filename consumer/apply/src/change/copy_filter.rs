@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use walbraid_schemas::row::{ReadError, Value};
+use walbraid_schemas::text::escape::unescape_copy_field;
 
 use crate::change::batch::copy_row;
 use crate::change::binding::BuildError;
@@ -96,7 +97,9 @@ impl CopyFilter {
                         carrier: column.carrier,
                     },
                 };
-                let text = unescape(field, &mut scratch).ok_or_else(invalid)?;
+                let text = unescape_copy_field(field, &mut scratch)
+                    .and_then(|text| str::from_utf8(text).ok())
+                    .ok_or_else(invalid)?;
                 if let Ok(at) = narrowings.binary_search_by_key(&place, |(place, _)| *place)
                     && narrowings[at].1.changes(Value::Text(text))
                 {
@@ -112,25 +115,4 @@ impl CopyFilter {
         }
         Ok(())
     }
-}
-
-/// Reverses the escapes that COPY TO writes.
-fn unescape<'a>(field: &[u8], out: &'a mut Vec<u8>) -> Option<&'a str> {
-    out.clear();
-    let mut bytes = field.iter().copied();
-    while let Some(byte) = bytes.next() {
-        out.push(match byte {
-            b'\\' => match bytes.next()? {
-                b'b' => 0x08,
-                b't' => b'\t',
-                b'n' => b'\n',
-                b'v' => 0x0b,
-                b'f' => 0x0c,
-                b'r' => b'\r',
-                other => other,
-            },
-            other => other,
-        });
-    }
-    std::str::from_utf8(out).ok()
 }

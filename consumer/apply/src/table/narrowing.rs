@@ -7,12 +7,12 @@
 //! A value that the subscriber rejects is not narrowed: it stops the stream with an error.
 
 mod decimal;
-mod elements;
 mod json;
 mod limit;
 mod temporal;
 
 use walbraid_schemas::row::Value;
+use walbraid_schemas::text::input::{split_array, split_composite, split_range};
 
 use self::limit::ValueLimit;
 use crate::table::value_type::ValueType;
@@ -83,23 +83,20 @@ impl Narrowing {
         }
     }
 
+    /// The gaps between elements arrive as empty strings, which no type narrows.
     fn changes_text(&self, text: &str) -> bool {
         match &self.0 {
             NarrowingForm::Scalar(limit) => limit.changes(text),
             NarrowingForm::Array(element) => {
-                elements::of_array(text).any(|text| element.changes_text(&text))
+                split_array(text).any(|text| element.changes_text(&text))
             }
-            NarrowingForm::Range(bound) => {
-                elements::of_range(text).any(|text| bound.changes_text(&text))
-            }
+            NarrowingForm::Range(bound) => split_range(text).any(|text| bound.changes_text(&text)),
             NarrowingForm::Composite(fields) => {
-                elements::of_composite(text)
-                    .zip(fields)
-                    .any(|(text, field)| {
-                        field
-                            .as_ref()
-                            .is_some_and(|field| field.changes_text(&text))
-                    })
+                split_composite(text).zip(fields).any(|(text, field)| {
+                    field
+                        .as_ref()
+                        .is_some_and(|field| field.changes_text(&text))
+                })
             }
         }
     }

@@ -9,6 +9,8 @@
 
 use std::fmt::Write;
 
+use walbraid_schemas::text::name_non_finite;
+
 /// Appends an integer.
 pub fn write_integer(value: i64, out: &mut Vec<u8>) {
     let mut digits = [0_u8; 20];
@@ -105,14 +107,8 @@ const MIDPOINTS_FLOAT8: (f64, f64) = (281_474_976_710_656.0, 1e41);
 const MIDPOINTS_FLOAT4: (f32, f32) = (524_288.0, 1e21);
 
 fn special(value: f64, out: &mut Vec<u8>) -> bool {
-    let text: &[u8] = if value.is_nan() {
-        b"NaN"
-    } else if value.is_infinite() {
-        if value > 0.0 {
-            b"Infinity"
-        } else {
-            b"-Infinity"
-        }
+    let text: &[u8] = if !value.is_finite() {
+        name_non_finite(value).as_bytes()
     } else if value == 0.0 {
         if value.is_sign_negative() {
             b"-0"

@@ -1,5 +1,7 @@
 //! Arrays and `hstore` values, which quote their elements in the same way.
 
+use walbraid_schemas::text::escape::{ElementToken, take_element, take_quoted};
+
 use super::ValueProblem;
 use crate::writer::push_json_string;
 
@@ -34,16 +36,11 @@ impl<'a> ArrayReader<'a> {
     where
         'a: 'b,
     {
-        let element = if self.rest.first() == Some(&b'"') {
-            Some(take_quoted(&mut self.rest, buffer)?)
-        } else {
-            let length = self
-                .rest
-                .iter()
-                .take_while(|byte| !self.delimiters.contains(byte));
-            let (element, rest) = self.rest.split_at(length.count());
-            self.rest = rest;
-            (element != b"NULL").then_some(element)
+        let is_delimiter = |byte: &u8| self.delimiters.contains(byte);
+        let element = match take_element(&mut self.rest, is_delimiter, false, buffer) {
+            Some(ElementToken::Bare(b"NULL")) => None,
+            Some(ElementToken::Bare(text) | ElementToken::Quoted(text)) => Some(text),
+            None => return Err(ValueProblem::Malformed),
         };
         match self.rest {
             [] => {}
@@ -62,16 +59,20 @@ pub(crate) fn push_hstore_json(
     buffer: &mut Vec<u8>,
     out: &mut Vec<u8>,
 ) -> Result<(), ValueProblem> {
+    let mut push_quoted = |rest: &mut &[u8], out: &mut Vec<u8>| {
+        let text = take_quoted(rest, false, buffer).ok_or(ValueProblem::Malformed);
+        text.map(|text| push_json_string(out, text))
+    };
     out.push(b'{');
     while !rest.is_empty() {
-        push_json_string(out, take_quoted(&mut rest, buffer)?);
+        push_quoted(&mut rest, out)?;
         out.push(b':');
         rest = rest.strip_prefix(b"=>").ok_or(ValueProblem::Malformed)?;
         if let Some(after) = rest.strip_prefix(b"NULL") {
             out.extend_from_slice(b"null");
             rest = after;
         } else {
-            push_json_string(out, take_quoted(&mut rest, buffer)?);
+            push_quoted(&mut rest, out)?;
         }
         match rest {
             [] => {}
@@ -84,28 +85,4 @@ pub(crate) fn push_hstore_json(
     }
     out.push(b'}');
     Ok(())
-}
-
-/// Takes a double-quoted string from the front of `rest`, and unescapes it into `buffer`.
-fn take_quoted<'b>(rest: &mut &[u8], buffer: &'b mut Vec<u8>) -> Result<&'b [u8], ValueProblem> {
-    buffer.clear();
-    let mut inside = rest.strip_prefix(b"\"").ok_or(ValueProblem::Malformed)?;
-    loop {
-        let plain = inside
-            .iter()
-            .take_while(|byte| !matches!(byte, b'"' | b'\\'))
-            .count();
-        buffer.extend_from_slice(&inside[..plain]);
-        match &inside[plain..] {
-            [b'"', after @ ..] => {
-                *rest = after;
-                return Ok(buffer);
-            }
-            [b'\\', escaped, after @ ..] => {
-                buffer.push(*escaped);
-                inside = after;
-            }
-            _ => return Err(ValueProblem::Malformed),
-        }
-    }
 }

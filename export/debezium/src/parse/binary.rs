@@ -1,21 +1,15 @@
 //! Values that become bytes: `bytea`, bit strings and PostGIS geometries.
 
+use walbraid_schemas::text::put_bytea;
+
 use super::ValueProblem;
 
 /// Appends the bytes of a text of hexadecimal digits.
 pub(crate) fn push_hex(digits: &[u8], out: &mut Vec<u8>) -> Result<(), ValueProblem> {
-    let (pairs, []) = digits.as_chunks::<2>() else {
+    if !digits.len().is_multiple_of(2) {
         return Err(ValueProblem::Malformed);
-    };
-    let parse = |digit: u8| {
-        char::from(digit)
-            .to_digit(16)
-            .ok_or(ValueProblem::Malformed)
-    };
-    for &[high, low] in pairs {
-        out.push((parse(high)? << 4 | parse(low)?) as u8);
     }
-    Ok(())
+    put_bytea(digits, out).map_err(|_| ValueProblem::Malformed)
 }
 
 /// Appends a bit string as a little-endian number without high zero bytes.

@@ -2,6 +2,7 @@
 //!
 //! Copied rows then take the same path as changes, so one value gives one event in both.
 
+use walbraid_schemas::text::escape::unescape_copy_field;
 use walbraid_schemas::{Stop, StopKind, Table, row};
 
 use crate::names::quote_table;
@@ -23,7 +24,7 @@ pub(crate) fn convert_line(
         let refuse_column = || refuse(format!("Column \"{}\" has no valid value.", column.name));
         match fields.next().ok_or_else(refuse_column)? {
             b"\\N" => row::write_null(out),
-            field => unescape(field, buffer)
+            field => unescape_copy_field(field, buffer)
                 .and_then(|text| row::write_text(column.carrier, text, out).ok())
                 .ok_or_else(refuse_column)?,
         }
@@ -35,29 +36,4 @@ pub(crate) fn convert_line(
         ));
     }
     Ok(())
-}
-
-/// Reverses the escapes that COPY TO writes.
-fn unescape<'a>(field: &'a [u8], buffer: &'a mut Vec<u8>) -> Option<&'a [u8]> {
-    if !field.contains(&b'\\') {
-        return Some(field);
-    }
-    buffer.clear();
-    let mut bytes = field.iter();
-    while let Some(&byte) = bytes.next() {
-        buffer.push(match byte {
-            b'\\' => match bytes.next()? {
-                b'b' => 0x08,
-                b't' => b'\t',
-                b'n' => b'\n',
-                b'v' => 0x0b,
-                b'f' => 0x0c,
-                b'r' => b'\r',
-                b'\\' => b'\\',
-                _ => return None,
-            },
-            _ => byte,
-        });
-    }
-    Some(buffer)
 }

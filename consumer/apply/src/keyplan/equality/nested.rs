@@ -3,7 +3,7 @@
 //! As strict as [`super::scalar`]: the form is that of the type's own output function. Quotes are
 //! taken off, so that how a value had to be quoted does not matter.
 
-use std::borrow::Cow;
+use walbraid_schemas::text::escape::{ElementToken, take_element};
 
 use super::digest::KeyDigest;
 use super::kind::EqualityKind;
@@ -16,7 +16,7 @@ const INFINITE: u64 = 3;
 /// `{1,NULL,"x"}`, `[0:1]={…}`: equal if lower bounds, lengths and elements are.
 pub(crate) fn array(text: &[u8], element: &EqualityKind, digest: &mut KeyDigest) -> Option<()> {
     let mut rest = bounds(text, digest)?;
-    let mut depth = 0_usize;
+    let (mut depth, mut buffer) = (0_usize, Vec::new());
     // What stands before: a brace, a comma, or an element, which is written as a quote.
     let mut before = b',';
     loop {
@@ -29,24 +29,13 @@ pub(crate) fn array(text: &[u8], element: &EqualityKind, digest: &mut KeyDigest)
             b'}' if before != b',' => depth -= 1,
             b',' if !begins => {}
             _ if !begins => return None,
-            b'"' => {
-                let (value, after) = quoted(rest, false)?;
-                digest.word(VALUE);
-                element.text(&value, digest)?;
-                (before, rest) = (b'"', after);
-                continue;
-            }
             _ => {
                 let ends = |byte: &u8| matches!(byte, b',' | b'}');
-                let value = &rest[..rest.iter().position(ends)?];
-                plain(value)?;
-                if value == b"NULL" {
-                    digest.word(NULL);
-                } else {
-                    digest.word(VALUE);
-                    element.text(value, digest)?;
+                match take_element(&mut rest, ends, false, &mut buffer)? {
+                    ElementToken::Bare(b"NULL") => digest.word(NULL),
+                    token => add_value(token, element, digest)?,
                 }
-                (before, rest) = (b'"', &rest[value.len()..]);
+                before = b'"';
                 continue;
             }
         }
@@ -83,36 +72,13 @@ fn plain(value: &[u8]) -> Option<()> {
     (fits && !value.contains(&0x0b)).then_some(())
 }
 
-/// Takes a quoted value off: `\` in front of a byte stands for the byte, and so may a doubled
-/// quote.
-fn quoted(text: &[u8], doubles: bool) -> Option<(Cow<'_, [u8]>, &[u8])> {
-    let inner = text.strip_prefix(b"\"")?;
-    let special = |byte: &u8| matches!(byte, b'"' | b'\\');
-    let first = inner.iter().position(special)?;
-    if inner[first] == b'"' && !(doubles && inner.get(first + 1) == Some(&b'"')) {
-        return Some((Cow::Borrowed(&inner[..first]), &inner[first + 1..]));
-    }
-    let mut value = Vec::with_capacity(inner.len());
-    let mut rest = inner;
-    loop {
-        let (&byte, tail) = rest.split_first()?;
-        let after = tail.split_first();
-        rest = match (byte, after) {
-            (b'"', Some((b'"', after))) if doubles => {
-                value.push(b'"');
-                after
-            }
-            (b'"', _) => return Some((Cow::Owned(value), tail)),
-            (b'\\', Some((&escaped, after))) => {
-                value.push(escaped);
-                after
-            }
-            _ => {
-                value.push(byte);
-                tail
-            }
-        };
-    }
+fn add_value(token: ElementToken<'_>, kind: &EqualityKind, digest: &mut KeyDigest) -> Option<()> {
+    let value = match token {
+        ElementToken::Quoted(value) => value,
+        ElementToken::Bare(value) => plain(value).map(|()| value)?,
+    };
+    digest.word(VALUE);
+    kind.text(value, digest)
 }
 
 /// `[1,5)`, `(,"a b"]`, `empty`.
@@ -152,21 +118,11 @@ fn one_range<'a>(text: &'a [u8], kind: &EqualityKind, digest: &mut KeyDigest) ->
     Some(rest)
 }
 
-fn bound<'a>(text: &'a [u8], kind: &EqualityKind, digest: &mut KeyDigest) -> Option<&'a [u8]> {
-    if text.first() == Some(&b'"') {
-        let (value, rest) = quoted(text, true)?;
-        digest.word(VALUE);
-        kind.text(&value, digest)?;
-        return Some(rest);
-    }
+fn bound<'a>(mut rest: &'a [u8], kind: &EqualityKind, digest: &mut KeyDigest) -> Option<&'a [u8]> {
     let ends = |byte: &u8| matches!(byte, b',' | b')' | b']');
-    let (value, rest) = text.split_at(text.iter().position(ends)?);
-    if value.is_empty() {
-        digest.word(INFINITE);
-    } else {
-        plain(value)?;
-        digest.word(VALUE);
-        kind.text(value, digest)?;
+    match take_element(&mut rest, ends, true, &mut Vec::new())? {
+        ElementToken::Bare([]) => digest.word(INFINITE),
+        token => add_value(token, kind, digest)?,
     }
     Some(rest)
 }

@@ -7,6 +7,8 @@
 use std::net::IpAddr;
 use std::str::from_utf8;
 
+use walbraid_schemas::text::{bytea_digits, put_bytea};
+
 use super::digest::KeyDigest;
 
 /// A decimal without a plus sign and without zeros in front.
@@ -66,15 +68,11 @@ pub(crate) fn char(text: &[u8]) -> Option<&[u8]> {
 
 /// `\x` and pairs of digits.
 pub(crate) fn bytea(text: &[u8], digest: &mut KeyDigest) -> Option<()> {
-    let digits = text.strip_prefix(b"\\x")?;
-    let (pairs, rest) = digits.as_chunks::<2>();
-    let mut bytes = Vec::with_capacity(pairs.len());
-    for &[high, low] in pairs {
-        let digit = |byte| char::from(byte).to_digit(16);
-        bytes.push((digit(high)? * 16 + digit(low)?) as u8);
-    }
+    let digits = bytea_digits(text).ok()?;
+    let mut bytes = Vec::with_capacity(digits.len() / 2);
+    put_bytea(digits, &mut bytes).ok()?;
     digest.bytes(&bytes);
-    rest.is_empty().then_some(())
+    Some(())
 }
 
 /// A numeric, `scale` digits behind the point at most: sign, place of the first digit, digits

@@ -1,10 +1,12 @@
 //! Splits the text form of an array, range or composite value into its unquoted elements.
 //!
-//! NULLs and the gaps between delimiters come out as empty strings, which no type narrows.
+//! It validates nothing, because the text can be any string that a column receives as input. The
+//! gaps between delimiters come out as empty strings.
 
 use std::borrow::Cow;
 
-pub(super) fn of_array(text: &str) -> impl Iterator<Item = Cow<'_, str>> {
+/// The elements of all dimensions, without NULLs.
+pub fn split_array(text: &str) -> impl Iterator<Item = Cow<'_, str>> {
     // Explicit bounds, as in `[0:1]={1,2}`, precede the first brace.
     let body = text.split_once('{').map_or("", |(_, body)| body);
     split(body, b"{},")
@@ -12,13 +14,15 @@ pub(super) fn of_array(text: &str) -> impl Iterator<Item = Cow<'_, str>> {
         .map(unquote)
 }
 
-pub(super) fn of_range(text: &str) -> impl Iterator<Item = Cow<'_, str>> {
+/// The bounds of a range or multirange.
+pub fn split_range(text: &str) -> impl Iterator<Item = Cow<'_, str>> {
     split(text, b"{}[](),")
         .filter(|raw| *raw != "empty")
         .map(unquote)
 }
 
-pub(super) fn of_composite(text: &str) -> impl Iterator<Item = Cow<'_, str>> {
+/// The fields in order. NULL is an empty string.
+pub fn split_composite(text: &str) -> impl Iterator<Item = Cow<'_, str>> {
     split(text.strip_prefix('(').unwrap_or_default(), b"),").map(unquote)
 }
 
