@@ -50,10 +50,18 @@ impl Options {
         patterns.any(|pattern| pattern.matches_table(schema, table))
     }
 
-    /// Whether the subscriber's changes flow back to the publisher.
+    /// Whether the subscriber's own writes may be replicated to the publisher. A stream that only
+    /// filters by origin looks the same. Ask this before overwriting local rows.
+    #[doc(hidden)]
+    pub fn may_be_two_way(&self) -> bool {
+        self.require_origins || !self.conflicts.feedback_slots.is_empty()
+    }
+
+    /// Whether the conflict settings confirm [`Self::may_be_two_way`]. Ask this before doing work
+    /// that only two-way replication needs.
     pub(crate) fn is_two_way(&self) -> bool {
         let settings = &self.conflicts;
-        !settings.feedback_slots.is_empty() || self.require_origins && settings.reads_origins()
+        self.may_be_two_way() && (!settings.feedback_slots.is_empty() || settings.reads_origins())
     }
 
     /// Whether the stream has the table's local deletes tracked.

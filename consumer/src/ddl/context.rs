@@ -19,7 +19,6 @@ use crate::subscriber::origin::create_sql;
 use crate::subscriber::session::{APPLY_SETTINGS, TEXT_SETTINGS};
 use crate::subscriber::side_session;
 use crate::table_sync::gate::lock_requests;
-use crate::table_sync::writers::is_two_way;
 
 /// The settings and metrics of DDL replication. They are fixed while a bundle is assigned.
 pub(crate) struct DdlContext {
@@ -82,7 +81,7 @@ impl DdlSession {
             rules
                 .trusted_roles
                 .clone_from(&context.options.trusted_roles);
-            rules.is_two_way = is_two_way(&context.options);
+            rules.is_two_way = context.options.may_be_two_way();
             Ok(Self {
                 worker: RowWorker::new(&session, context, &rules.role, conflicts)?,
                 sql: session,

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use walbraid_schemas::inventory::TableName;
 use walbraid_wire::Sql;
 
-use super::writers::is_two_way;
 use crate::config::Options;
 use crate::error::Failure;
 use crate::out_of_sync::{self, Mark};
@@ -97,7 +96,7 @@ pub fn is_copied_automatically(mark: &Mark, options: &Options) -> bool {
     is_repairable
         && options.snapshot.initial
         && mark.withheld.is_none()
-        && !is_two_way(options)
+        && !options.may_be_two_way()
         && !options.excludes(&mark.table.schema, &mark.table.name)
 }
 

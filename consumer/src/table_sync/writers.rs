@@ -22,11 +22,6 @@ pub(crate) fn has_conflict_rules(options: &Options, schema: &str, table: &str) -
     options.conflicts.rules_for(schema, table) != Rules::default()
 }
 
-/// Whether the subscriber's own writes are replicated to the publisher.
-pub(crate) fn is_two_way(options: &Options) -> bool {
-    options.require_origins || !options.conflicts.feedback_slots.is_empty()
-}
-
 /// The tables that other streams and native subscriptions write to.
 pub(crate) struct OtherWriters {
     tables: HashSet<TableName>,
@@ -58,7 +53,7 @@ impl OtherWriters {
 
     /// Why the table may have other writers.
     pub(crate) fn of(&self, table: &TableName, options: &Options) -> Option<&'static str> {
-        if is_two_way(options) {
+        if options.may_be_two_way() {
             Some("it is replicated both ways")
         } else if has_conflict_rules(options, &table.schema, &table.name) {
             Some("conflict settings apply to it")

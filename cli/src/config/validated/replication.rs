@@ -25,7 +25,7 @@ pub(super) fn read_modes(check: &mut ConfigValidator, options: &mut Options) {
     options.replicates_ddl = check.text("ddl.mode") == "replicate";
     options.trusted_roles = check.list("ddl.trusted_roles");
     options.replicates_sequences = check.text("sequences.mode") == "replicate";
-    let is_two_way = options.require_origins || !options.conflicts.feedback_slots.is_empty();
+    let is_two_way = options.may_be_two_way();
     // A two-way stream marks a table instead of copying it.
     if options.replicates_ddl && !options.snapshot.initial && !is_two_way {
         let message = "\"ddl.mode\" = \"replicate\" needs \"snapshot.mode\" = \"initial\"";

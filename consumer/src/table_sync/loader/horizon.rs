@@ -17,7 +17,6 @@ use super::context::LoaderContext;
 use super::table::{SyncTable, SyncTables};
 use crate::control::schema::{self, SchemaFeature};
 use crate::error::Failure;
-use crate::table_sync::writers::is_two_way;
 use crate::table_sync::{PeerBarrier, Reason, State};
 
 /// How long a copy waits for streams that make no progress.
@@ -85,7 +84,7 @@ pub(super) struct HorizonKeeper {
 impl HorizonKeeper {
     pub(super) async fn open(sql: &Sql, context: &LoaderContext) -> Result<Self, Failure> {
         Ok(Self {
-            is_available: is_two_way(&context.options)
+            is_available: context.options.may_be_two_way()
                 && schema::supports(sql, SchemaFeature::Horizons).await?,
             round: None,
         })

@@ -21,7 +21,6 @@ use super::store::SyncRow;
 use crate::error::Failure;
 use crate::subscriber::catalog::Session;
 use crate::table_sync::Reason;
-use crate::table_sync::writers::is_two_way;
 
 /// A foreign key whose ON DELETE action would change another table even in replica mode.
 const ACTING_KEY: &str = "
@@ -150,7 +149,7 @@ pub(super) async fn complete(
     load: &TableLoad,
 ) -> Result<Option<CopyHorizon>, Failure> {
     let (mut condition, mut horizon) = (None, row.horizon);
-    if row.is_staged() && is_two_way(&context.options) {
+    if row.is_staged() && context.options.may_be_two_way() {
         merge::begin_locked(session, load).await?;
     } else {
         session.batch_execute("BEGIN").await?;
@@ -166,7 +165,7 @@ pub(super) async fn complete(
             let merge = CopyMerge::plan(session, context, row, load, *horizon).await?;
             (condition, *horizon) = merge.make_room(session, context, row, load).await?;
         } else {
-            if is_two_way(&context.options) {
+            if context.options.may_be_two_way() {
                 merge::mark_untracked(session, context, row, load).await?;
             }
             if replaces {
