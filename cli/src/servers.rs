@@ -19,6 +19,7 @@ pub(crate) mod schema;
 pub(crate) mod scope;
 pub(crate) mod script;
 pub(crate) mod session;
+pub(crate) mod stream_state;
 pub(crate) mod subscriber;
 pub(crate) mod tables;
 pub(crate) mod unknown_stream;

@@ -23,7 +23,7 @@ use self::obstacle::CutoverObstacle;
 use self::relations::CutoverScope;
 use super::verify::{self, UnequalTable};
 use super::wait;
-use crate::args::diagnosis::{CutoverArgs, ObstacleKind, VerifyArgs};
+use crate::args::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver, VerifyArgs};
 use crate::config::Config;
 use crate::report::hint::advice;
 use crate::report::output::line;
@@ -84,19 +84,32 @@ fn conclude(
     for obstacle in obstacles {
         advice(obstacle.describe(&options.accepted));
     }
-    let is_clear = outcome.is_ok() && obstacles.iter().all(|one| one.is_waived(&options.accepted));
-    line(match (options.check, is_clear) {
+    let is_clear = is_clear(obstacles, &options.accepted, &outcome);
+    line(describe_verdict(options.check, is_clear));
+    outcome.map(|()| match is_clear {
+        true => ExitCode::SUCCESS,
+        false => NegativeVerdict::Unsafe.into(),
+    })
+}
+
+/// Whether every step has run, and every obstacle is waived.
+fn is_clear(
+    found: &[CutoverObstacle],
+    accepted: &[ObstacleWaiver],
+    outcome: &Result<(), Stop>,
+) -> bool {
+    outcome.is_ok() && found.iter().all(|one| one.is_waived(accepted))
+}
+
+fn describe_verdict(is_rehearsal: bool, is_clear: bool) -> &'static str {
+    match (is_rehearsal, is_clear) {
         (true, true) => "The rehearsal passed. Stop the writes, and run cutover without --check.",
         (true, false) => "The rehearsal failed. Nothing was changed.",
         (false, true) => {
             "It is safe to switch to the subscriber. Do not write to the publisher again."
         }
         (false, false) => "It is NOT safe to switch.",
-    });
-    outcome.map(|()| match is_clear {
-        true => ExitCode::SUCCESS,
-        false => NegativeVerdict::Unsafe.into(),
-    })
+    }
 }
 
 impl CutoverProcedure<'_> {
@@ -205,5 +218,47 @@ impl CutoverProcedure<'_> {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_switch_is_safe_only_if_every_step_ran_and_every_obstacle_is_waived() {
+        use ObstacleKind::{Index, Rows};
+        let found = ["a", "b"].map(|name| CutoverObstacle::new(Rows, name, ""));
+        let waive = |kind, name: Option<&str>| ObstacleWaiver {
+            kind,
+            name: name.map(str::to_owned),
+        };
+        let failed = Err(Stop::new(StopKind::WaitTimedOut, "late"));
+        for (count, accepted, outcome, expected) in [
+            (0, vec![], Ok(()), true),
+            (0, vec![], failed.clone(), false),
+            (1, vec![], Ok(()), false),
+            (1, vec![waive(Index, None)], Ok(()), false),
+            (1, vec![waive(Rows, Some("a"))], Ok(()), true),
+            (2, vec![waive(Rows, Some("a"))], Ok(()), false),
+            (2, vec![waive(Rows, None)], Ok(()), true),
+            (2, vec![waive(Rows, None)], failed, false),
+        ] {
+            let is_clear = is_clear(&found[..count], &accepted, &outcome);
+            assert_eq!(is_clear, expected, "{count} {accepted:?} {outcome:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_clear_cutover_is_called_safe() {
+        for (is_rehearsal, is_clear, start) in [
+            (false, true, "It is safe to switch to the subscriber."),
+            (false, false, "It is NOT safe to switch."),
+            (true, true, "The rehearsal passed."),
+            (true, false, "The rehearsal failed. Nothing was changed."),
+        ] {
+            let verdict = describe_verdict(is_rehearsal, is_clear);
+            assert!(verdict.starts_with(start), "{verdict}");
+        }
     }
 }

@@ -25,16 +25,13 @@ use std::time::SystemTime;
 
 use walbraid_consumer::config::LaneOrder;
 use walbraid_consumer::ddl::DdlReport;
-use walbraid_consumer::holder::Holder;
 use walbraid_consumer::marks::{self, Mark};
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::status::{self, LaneStatus, PreparedStatus};
 use walbraid_consumer::stream::Stream;
-use walbraid_consumer::table_sync::settled_holders;
 use walbraid_producer::inspect;
-use walbraid_producer::lane::{LaneEnd, inspect_all};
-use walbraid_producer::slot::{self, Slot};
-use walbraid_schemas::{Body, Lsn, Stop, StopKind};
+use walbraid_producer::lane::inspect_all;
+use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::args::StatusArgs;
 use crate::config::Config;
@@ -45,9 +42,10 @@ use crate::servers::ddl::running::RunningSchemaChange;
 use crate::servers::progress;
 use crate::servers::refusal;
 use crate::servers::session::{self, OrStop};
+use crate::servers::stream_state::{SlotState, StreamAnswer, StreamState, find_notice};
 use crate::servers::unknown_stream;
 use export::ExportReport;
-use lane::{LaneReport, SideLiveness};
+use lane::LaneReport;
 use prepared::{OnPublisher, PreparedSummary};
 use report::StreamReport;
 
@@ -55,29 +53,19 @@ use report::StreamReport;
 struct PublisherStatus {
     lsn: Lsn,
     now: SystemTime,
-    slot: Option<Slot>,
     prepared: Vec<OnPublisher>,
-}
-
-impl PublisherStatus {
-    /// Whether a producer reads the slot.
-    fn is_read(&self) -> SideLiveness {
-        let slot = self.slot.as_ref();
-        slot.is_some_and(|slot| slot.active_pid.is_some()).into()
-    }
 }
 
 /// The subscriber's record of the stream.
 struct SubscriberStatus {
     stream: Stream,
     order: LaneOrder,
-    /// The consumers' sessions, of all lanes.
-    holders: Vec<Holder>,
     marks: Vec<Mark>,
     copies: CopyProgress,
     reports: Vec<DdlReport>,
     schema_change: Option<RunningSchemaChange>,
-    lanes: Vec<(LaneStatus, PreparedStatus)>,
+    /// Lane 0 stores the prepared transactions of all lanes.
+    prepared: PreparedStatus,
 }
 
 /// Prints the status once or repeatedly, or serves it.
@@ -105,46 +93,24 @@ async fn print_report(config: &Config, options: &StatusArgs) -> Result<(), Stop>
 
 /// Queries the servers. Fails only if the stream is not set up.
 async fn read_report(config: &Config) -> Result<StreamReport<'_>, Stop> {
-    let answers = ServerAnswers::ask(config).await?;
-    let mut lanes = Vec::new();
-    for number in 0..answers.lane_count() {
-        let lane = answers.lane(number, lanes.first()).await;
-        lanes.push(lane);
+    let mut report = StreamReport::ask_servers(config).await?;
+    for number in 0..report.lane_count() {
+        let lane = report.read_lane(number).await;
+        report.lanes.push(lane);
     }
     let applied = |lane: &LaneReport| (lane.row.applied_lsn, lane.row.applied_commit_time);
-    let applied = Vec::from_iter(lanes.iter().map(applied));
-    lanes.iter_mut().for_each(|lane| lane.note_passed(&applied));
-    Ok(StreamReport {
-        config,
-        lanes,
-        publisher: answers.publisher,
-        subscriber: answers.subscriber,
-        export: answers.export,
-        away: answers.away,
-    })
+    let applied = Vec::from_iter(report.lanes.iter().map(applied));
+    for lane in &mut report.lanes {
+        lane.note_passed(&applied);
+    }
+    Ok(report)
 }
 
-/// The answers of all servers. A server that is not configured or not reachable has none.
-struct ServerAnswers<'a> {
-    config: &'a Config,
-    subscriber: Option<SubscriberStatus>,
-    publisher: Option<PublisherStatus>,
-    export: Option<ExportReport>,
-    /// The stream's slot.
-    slot: String,
-    /// The end of each lane.
-    ends: Result<Vec<LaneEnd>, Stop>,
-    /// Why the registry cannot be used, if it cannot.
-    registry_away: Option<Stop>,
-    /// The errors of all servers.
-    away: Vec<Stop>,
-}
-
-impl<'a> ServerAnswers<'a> {
+impl<'a> StreamReport<'a> {
     /// Queries all servers at once, so that the timeouts of unreachable ones do not add up.
-    async fn ask(config: &'a Config) -> Result<Self, Stop> {
+    async fn ask_servers(config: &'a Config) -> Result<Self, Stop> {
         let sides = config.sides;
-        let mut slot = config.producer.publisher.slot.clone();
+        let slot = &config.producer.publisher.slot;
         // Creating the Kafka and HTTP clients blocks. They come first, so that this time does not
         // count against the databases' timeouts.
         let (ends, registry_away, export, subscriber, mut publisher) = tokio::join!(
@@ -152,20 +118,25 @@ impl<'a> ServerAnswers<'a> {
             unreachable_registry(config),
             Box::pin(ask_export(config)),
             promptly("subscriber", sides.subscriber, ask_subscriber(config)),
-            promptly("publisher", sides.publisher, ask_publisher(config, &slot)),
+            promptly("publisher", sides.publisher, ask_publisher(config, slot)),
         );
         match &subscriber {
             Err(stop) if stop.kind == StopKind::NotSetUp => return Err(stop.clone()),
             // The slot that setup recorded counts, whatever the configuration says now.
-            Ok(Some(found)) if found.stream.slot != slot && matches!(publisher, Ok(Some(_))) => {
-                slot.clone_from(&found.stream.slot);
-                publisher = promptly("publisher", true, ask_publisher(config, &slot)).await;
+            Ok(Some((found, _)))
+                if found.stream.slot != *slot && matches!(publisher, Ok(Some(_))) =>
+            {
+                let ask = ask_publisher(config, &found.stream.slot);
+                publisher = promptly("publisher", true, ask).await;
             }
             _ => {}
         }
         let mut away = Vec::new();
         let subscriber = subscriber.map_err(|stop| away.push(stop)).ok().flatten();
         let publisher = publisher.map_err(|stop| away.push(stop)).ok().flatten();
+        let ((subscriber, state), (publisher, slot)) = (subscriber.unzip(), publisher.unzip());
+        let mut state = state.unwrap_or_default();
+        state.slot = slot;
         away.extend(ends.as_ref().err().cloned());
         away.extend(registry_away.clone());
         // If Kafka is unreachable, that is reported once.
@@ -175,7 +146,8 @@ impl<'a> ServerAnswers<'a> {
             subscriber,
             publisher,
             export: export.ok().flatten(),
-            slot,
+            state,
+            lanes: Vec::new(),
             ends,
             registry_away,
             away,
@@ -184,7 +156,7 @@ impl<'a> ServerAnswers<'a> {
 
     /// The lanes that the topic or the subscriber has, whatever the configuration says.
     fn lane_count(&self) -> u32 {
-        let rows = self.subscriber.as_ref().map(|one| one.lanes.len());
+        let rows = self.subscriber.as_ref().map(|_| self.state.lanes.len());
         let known = rows.max(self.ends.as_ref().ok().map(Vec::len));
         known.map_or(
             self.config.producer.kafka.partitions.unsigned_abs(),
@@ -192,31 +164,29 @@ impl<'a> ServerAnswers<'a> {
         )
     }
 
-    /// Everything that is known about one lane. The producer is only examined for the `first`.
-    async fn lane(&self, number: u32, first: Option<&LaneReport>) -> LaneReport {
+    /// Everything that is known about one lane. The producer is only examined for the first.
+    async fn read_lane(&self, number: u32) -> LaneReport {
+        let (state, first) = (&self.state, self.lanes.first());
         let (subscriber, publisher) = (self.subscriber.as_ref(), self.publisher.as_ref());
         let kafka_away = self.ends.as_ref().err();
         let end = self.ends.iter().flatten().nth(number as usize);
-        let producer = publisher.map_or(SideLiveness::Unknown, PublisherStatus::is_read);
+        let producer = state.is_producer_alive();
         let intervals = &self.config.producer.intervals;
         let silent = match (producer, publisher, end) {
             _ if first.is_some() => first.and_then(|first| first.silent),
-            (SideLiveness::Yes, Some(publisher), Some(end)) => {
+            (StreamAnswer::Yes, Some(publisher), Some(end)) => {
                 silence::of_producer(self.config, publisher.lsn, end).await
             }
             (_, None, Some(end)) => silence::of_topic(intervals, end),
             _ => None,
         };
-        let notice = end.and_then(|end| match &end.newest.as_ref()?.envelope.body {
-            Body::Notice(notice) => Some(notice.clone()),
-            _ => None,
-        });
+        let notice = end.and_then(find_notice).cloned();
         let refusal = match (producer, &notice) {
-            (SideLiveness::Yes, _) | (_, Some(_)) => None,
+            (StreamAnswer::Yes, _) | (_, Some(_)) => None,
             _ if first.is_some() => first.and_then(|first| first.refusal.clone()),
             _ => self.refusal(kafka_away).await,
         };
-        let found = subscriber.and_then(|one| one.lanes.iter().find(|(row, _)| row.lane == number));
+        let found = state.lanes.iter().find(|row| row.lane == number);
         // An added lane has no row until the consumer reaches its start. Until then it is as far
         // as lane 0.
         let unregistered = || match first {
@@ -227,40 +197,33 @@ impl<'a> ServerAnswers<'a> {
             },
             None => lane::unknown_row(number),
         };
-        let (row, prepared) = found
-            .cloned()
-            .unwrap_or_else(|| (unregistered(), PreparedStatus::default()));
-        let held = found.map_or(0, |_| number);
-        let is_held =
-            |one: &SubscriberStatus| one.holders.iter().any(|one| one.lane == held).into();
+        let prepared = subscriber.filter(|_| number == 0);
         let away = kafka_away.or(self.registry_away.as_ref());
         LaneReport {
-            consumer: subscriber.map_or(SideLiveness::Unknown, is_held),
+            consumer: state.is_consumer_alive(number),
             producer,
             silent,
             refusal,
             away: away.map(|stop| stop.message.clone()),
             kafka_is_away: kafka_away.is_some(),
             prepared: PreparedSummary {
-                status: prepared,
+                status: prepared.map(|one| one.prepared.clone()).unwrap_or_default(),
                 on_publisher: publisher.map(|one| one.prepared.clone()),
             },
-            row,
+            row: found.cloned().unwrap_or_else(unregistered),
             published_lsn: end.and_then(|end| end.published_lsn),
             link_lsn: end.and_then(|end| end.link_lsn),
             notice,
             passed_commit_time: None,
-            confirmed_lsn: publisher.and_then(|one| one.slot.as_ref()?.confirmed_flush_lsn),
+            confirmed_lsn: state.slot.as_ref().and_then(SlotState::confirmed_lsn),
             publisher: publisher.map(|one| (one.lsn, one.now)),
         }
     }
 
     /// Why a producer would not start, if it would not.
     async fn refusal(&self, kafka_away: Option<&Stop>) -> Option<Stop> {
-        let database = self.config.producer.publisher.connect.database();
-        let unfit = |one: &PublisherStatus| slot::unfit(one.slot.as_ref(), &self.slot, database);
         let kafka_answers = kafka_away.is_none_or(|stop| stop.kind != StopKind::KafkaUnreachable);
-        match self.publisher.as_ref().and_then(unfit) {
+        match self.state.slot.as_ref().and_then(|slot| slot.unfit.clone()) {
             None if kafka_answers => refusal::of_topic(self.config).await,
             unfit => unfit,
         }
@@ -291,37 +254,29 @@ async fn promptly<T>(
         .map(Some)
 }
 
-async fn ask_subscriber(config: &Config) -> Result<SubscriberStatus, Stop> {
+async fn ask_subscriber(config: &Config) -> Result<(SubscriberStatus, StreamState), Stop> {
     let session = session::subscriber(config, "walbraid status").await?;
     let stream = unknown_stream::require(config, &session).await?;
-    let holders = settled_holders(&session, &stream.name).await;
-    let rows = status::read(&session, &stream.name).await;
-    let rows = rows.map_err(Failure::into_stop)?;
+    let mut state = StreamState::read_consumers(&session, &stream.name).await?;
     let positions = progress::applied_by_lane(&session, &stream.name).await?;
-    let mut lanes = Vec::new();
-    for mut row in rows {
+    for row in &mut state.lanes {
         // The row may be a second old.
         let applied = positions.get(&row.lane).copied();
         row.applied_lsn = row.applied_lsn.max(applied.unwrap_or_default());
-        // Lane 0 stores the prepared transactions of all lanes.
-        let prepared = match row.lane {
-            0 => status::prepared(&session, &stream.name, 0).await,
-            _ => Ok(PreparedStatus::default()),
-        };
-        lanes.push((row, prepared.map_err(Failure::into_stop)?));
     }
+    let prepared = status::prepared(&session, &stream.name, 0).await;
     let marks = marks::read(&session, &stream.name).await;
     let order = status::order(&session, &stream.name).await;
-    Ok(SubscriberStatus {
+    let status = SubscriberStatus {
         order: order.map_err(Failure::into_stop)?,
         copies: CopyProgress::read(&session, &stream.name).await?,
         reports: reports::read(config, &session).await?,
         schema_change: RunningSchemaChange::read(&session, &stream.name).await?,
         marks: marks.map_err(Failure::into_stop)?,
+        prepared: prepared.map_err(Failure::into_stop)?,
         stream,
-        holders: holders.map_err(Failure::into_stop)?,
-        lanes,
-    })
+    };
+    Ok((status, state))
 }
 
 async fn ask_export(config: &Config) -> Result<Option<ExportReport>, Stop> {
@@ -347,15 +302,12 @@ async fn unreachable_registry(config: &Config) -> Option<Stop> {
     config.reach_registry().await.err()
 }
 
-async fn ask_publisher(config: &Config, slot: &str) -> Result<PublisherStatus, Stop> {
+async fn ask_publisher(config: &Config, slot: &str) -> Result<(PublisherStatus, SlotState), Stop> {
     let publisher = session::primary(config, "walbraid status").await?;
     let (lsn, now) = inspect::wal_position(&publisher)
         .await
         .or_stop("publisher")?;
-    Ok(PublisherStatus {
-        lsn,
-        now,
-        slot: slot::inspect(&publisher, slot).await.or_stop("publisher")?,
-        prepared: prepared::on_publisher(&publisher).await?,
-    })
+    let slot = SlotState::read(config, &publisher, slot).await?;
+    let prepared = prepared::on_publisher(&publisher).await?;
+    Ok((PublisherStatus { lsn, now, prepared }, slot))
 }

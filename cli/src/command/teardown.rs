@@ -16,7 +16,6 @@ mod ownership;
 mod report;
 mod shared;
 mod unapplied;
-mod undrained;
 
 use walbraid_consumer::holder::{self, Holder};
 use walbraid_consumer::policy::Failure;
@@ -34,7 +33,9 @@ use crate::config::Config;
 use crate::report::output::line;
 use crate::servers::copied;
 use crate::servers::fan_out::SHARED;
+use crate::servers::refusal::PATIENCE;
 use crate::servers::session::{self, OrStop, Session};
+use crate::servers::stream_state::StreamState;
 use crate::servers::unknown_stream;
 
 /// What to do about unapplied transactions.
@@ -128,12 +129,19 @@ async fn remove_from(
         };
         refuse_consumed(&subscriber, &stream).await?;
         if ready && on_loss != OnLoss::Ignore {
-            let losses = unapplied::find(config, publisher.as_ref(), &subscriber, &stream).await?;
+            let publisher = publisher.as_ref();
+            let state =
+                StreamState::read_backlog(config, publisher, &subscriber, &stream, PATIENCE)
+                    .await?;
+            let describe = |finding| unapplied::describe_loss(&stream, finding);
+            let losses = Vec::from_iter(state.backlog().iter().filter_map(describe));
             unapplied::confirm(&stream.name, &losses, on_loss == OnLoss::Warn).await?;
             // A consumer may have started while the question was open.
             refuse_consumed(&subscriber, &stream).await?;
-            let publisher = publisher.as_ref();
-            undrained::mark_tables(config, publisher, &subscriber, &stream, &losses).await?;
+            // Even an open prepared transaction counts, as it can commit after the teardown.
+            if !state.backlog().is_empty() {
+                unapplied::mark_tables(config, &subscriber).await?;
+            }
         }
         if !sharing.is_last() {
             sharing.leave(&subscriber, &stream).await?;

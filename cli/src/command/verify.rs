@@ -5,7 +5,6 @@
 //! neither keys nor collations matter.
 
 mod align;
-mod at_rest;
 mod compare;
 mod conversion;
 mod directions;
@@ -62,7 +61,7 @@ pub(crate) async fn unequal_tables(
     options: &VerifyArgs,
     clears_marks: bool,
 ) -> Result<Vec<UnequalTable>, Stop> {
-    if options.repair && config.consumer_options.require_origins {
+    if options.repair && config.consumer_options.may_be_two_way() {
         return Err(Stop::new(StopKind::Usage, "cannot repair a two-way stream")
             .detail("A difference can be a local change that has not reached the other node.")
             .hint("Stop writes, run walbraid verify, and update the rows that it lists."));
@@ -90,7 +89,7 @@ pub(crate) async fn unequal_tables(
     }
     let mut tables = plan::read(&pair).await?;
     let mut lsn = compare_pending(&pair, &mut tables, aligned).await?;
-    if pair.is_two_way() {
+    if pair.may_be_two_way() {
         in_flight::clear(&pair, &directions, &mut tables).await?;
     }
     let differs = |tables: &[VerifyOutcome]| {

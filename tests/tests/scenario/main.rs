@@ -69,3 +69,4 @@ mod truncate;
 mod values;
 mod verify;
 mod versions;
+mod wait;

@@ -9,37 +9,26 @@ use walbraid_consumer::config::is_work_table;
 use walbraid_consumer::inspect::tail::{Start, Tail};
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::stream::Stream;
-use walbraid_consumer::{hold, holder, table_sync};
+use walbraid_consumer::{hold, table_sync};
 use walbraid_producer::inspect;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::names::OWN_SCHEMA;
-use walbraid_schemas::{Lsn, Stop, Table, quote};
+use walbraid_schemas::{Lsn, Stop, Table};
 
 use crate::command::wait;
 use crate::config::Config;
 use crate::servers::schema::SchemaComparer;
 use crate::servers::session::OrStop;
+use crate::servers::stream_state::{BacklogFinding, SlotState, StreamState};
 
 /// How long a running stream gets to show that it has no backlog.
 const CATCH_UP: Duration = Duration::from_secs(3);
-
-/// Whether the slot holds no row change. It fails while a producer uses the slot.
-const SLOT_IS_DRAINED: &str = "
-SELECT count(*) < 1000
-       AND NOT coalesce(bool_or(chr(get_byte(data, 0)) IN ('I', 'U', 'D', 'T')), false)
-FROM pg_logical_slot_peek_binary_changes(
-    $1, $2, 1000, 'proto_version', '1', 'publication_names', $3)";
-
-/// A consumer updates the rows of its lanes every second.
-const IS_CONSUMING: &str = "
-SELECT coalesce(bool_or(state NOT IN ('idle', 'stopped')
-                        AND updated_at > now() - interval '5 s'), false)
-FROM walbraid.lanes WHERE stream = $1";
 
 /// What lies between the subscriber's progress and the publisher's present position.
 pub(super) struct StreamBacklog {
     /// The publisher's position.
     pub(super) end: Lsn,
+    /// No rows are on their way. Schema changes may be.
     pub(super) is_empty: bool,
     /// The table definitions of the changes that are in the topic.
     shapes: Vec<Arc<Table>>,
@@ -63,21 +52,17 @@ impl StreamBacklog {
         if backlog.await_end(config, servers, CATCH_UP).await? {
             return Ok(backlog);
         }
-        // The slot comes first: what has left it since is found in the topic.
-        let publications = config.producer.publisher.publications.iter();
-        let names = Vec::from_iter(publications.map(|name| quote::identifier(name))).join(",");
-        let limit = tokio_postgres::types::PgLsn::from(end.0);
-        let peeked = servers
-            .publisher
-            .query_one(SLOT_IS_DRAINED, &[&stream.slot, &limit, &names])
-            .await;
         let progress = hold::progress(&servers.subscriber, &stream.name).await;
         let applied = progress.or_stop("subscriber")?.into_values().min();
-        let shapes = read_shapes(config, applied.unwrap_or(stream.start_lsn), end).await;
+        let applied = applied.unwrap_or(stream.start_lsn);
+        // The slot comes first: what has left it since is found in the topic.
+        let slot = SlotState::read(config, &servers.publisher, &stream.slot).await?;
+        let in_slot = (slot.peek(config, &servers.publisher, applied, Duration::ZERO)).await?;
+        let shapes = read_shapes(config, applied, end).await;
         backlog.shapes = shapes.map_err(Failure::into_stop)?;
         let copies = table_sync::read(&servers.subscriber, &stream.name).await;
         let copies = copies.map_err(Failure::into_stop)?;
-        backlog.is_empty = peeked.is_ok_and(|row| row.get(0))
+        backlog.is_empty = matches!(in_slot, None | Some(BacklogFinding::SchemaChangesInSlot))
             && backlog.shapes.is_empty()
             && copies
                 .iter()
@@ -92,15 +77,8 @@ impl StreamBacklog {
         servers: &SchemaComparer,
         timeout: Duration,
     ) -> Result<bool, Stop> {
-        // A consumer that waits at a stop is about to retry, and may find its cause fixed.
-        let waiting = holder::waiting_holders(&servers.subscriber, &config.stream).await;
-        let is_waiting = !waiting.map_err(Failure::into_stop)?.is_empty();
-        let is_consuming = servers
-            .subscriber
-            .query_one(IS_CONSUMING, &[&config.stream])
-            .await;
-        let is_consuming: bool = is_consuming.or_stop("subscriber")?.get(0);
-        Ok((is_consuming || is_waiting)
+        let state = StreamState::read_consumers(&servers.subscriber, &config.stream).await?;
+        Ok(state.may_advance()
             && wait::wait(config, Some(self.end), Some(timeout))
                 .await
                 .is_ok())

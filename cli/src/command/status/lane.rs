@@ -15,6 +15,7 @@ use walbraid_schemas::{Lsn, Notice, Stop};
 
 use super::prepared::PreparedSummary;
 use crate::report::time;
+use crate::servers::stream_state::StreamAnswer;
 
 /// A row that is older is not the word of a consumer that is well: it writes one every second.
 const UNHEARD_MS: u64 = 15_000;
@@ -36,8 +37,8 @@ pub(super) const POSITION_HEADINGS: [&str; 7] = [
 pub(super) struct LaneReport {
     pub(super) row: LaneStatus,
     pub(super) prepared: PreparedSummary,
-    pub(super) consumer: SideLiveness,
-    pub(super) producer: SideLiveness,
+    pub(super) consumer: StreamAnswer,
+    pub(super) producer: StreamAnswer,
     pub(super) notice: Option<Notice>,
     /// The commit time of the newest transaction of any lane that this lane has passed.
     pub(super) passed_commit_time: Option<SystemTime>,
@@ -56,30 +57,6 @@ pub(super) struct LaneReport {
     pub(super) confirmed_lsn: Option<Lsn>,
     /// Where the publisher's WAL is, and its clock.
     pub(super) publisher: Option<(Lsn, SystemTime)>,
-}
-
-/// Whether a side runs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum SideLiveness {
-    Yes,
-    No,
-    Unknown,
-}
-
-impl SideLiveness {
-    fn known(self) -> Option<bool> {
-        match self {
-            Self::Yes => Some(true),
-            Self::No => Some(false),
-            Self::Unknown => None,
-        }
-    }
-}
-
-impl From<bool> for SideLiveness {
-    fn from(runs: bool) -> Self {
-        if runs { Self::Yes } else { Self::No }
-    }
 }
 
 /// Whose reason it is.
@@ -177,8 +154,8 @@ impl LaneReport {
     pub(super) fn state(&self) -> &str {
         if self.row.stop_kind.is_some() || self.notice.is_some() || self.refusal.is_some() {
             "stopped"
-        } else if self.producer == SideLiveness::No
-            || self.consumer == SideLiveness::No && !self.waits_for_kafka()
+        } else if self.producer == StreamAnswer::No
+            || self.consumer == StreamAnswer::No && !self.waits_for_kafka()
         {
             "down"
         } else if self.unheard().is_some()
@@ -198,7 +175,7 @@ impl LaneReport {
 
     /// For how long the consumer, whose sessions are there, has not written the lane's row.
     fn unheard(&self) -> Option<Duration> {
-        let held = self.consumer == SideLiveness::Yes;
+        let held = self.consumer == StreamAnswer::Yes;
         (held && self.row.age >= Duration::from_millis(UNHEARD_MS)).then_some(self.row.age)
     }
 
@@ -212,7 +189,7 @@ impl LaneReport {
     /// For how long the producer has not followed, while the consumer knows of no trouble.
     fn lags_behind(&self) -> Option<Duration> {
         self.silent
-            .filter(|_| self.row.state == "running" || self.consumer == SideLiveness::Unknown)
+            .filter(|_| self.row.state == "running" || self.consumer == StreamAnswer::Unknown)
     }
 
     /// Why it is in that state, where there is more to say.
@@ -228,20 +205,20 @@ impl LaneReport {
         }
         let own = |text: &str| Some(ReasonSource::Lane(Reason::of(text)));
         match (self.consumer, self.producer) {
-            (SideLiveness::No, SideLiveness::Yes | SideLiveness::Unknown)
+            (StreamAnswer::No, StreamAnswer::Yes | StreamAnswer::Unknown)
                 if self.waits_for_kafka() =>
             {
                 self.row.reason.clone().map(ReasonSource::Lane)
             }
-            (SideLiveness::No, SideLiveness::No) => Some(ReasonSource::Lane(advise_start(
+            (StreamAnswer::No, StreamAnswer::No) => Some(ReasonSource::Lane(advise_start(
                 "neither the producer nor the consumer is running",
                 "\"walbraid produce\" and \"walbraid consume\"",
             ))),
-            (SideLiveness::No, _) => Some(ReasonSource::Lane(advise_start(
+            (StreamAnswer::No, _) => Some(ReasonSource::Lane(advise_start(
                 "no consumer is running",
                 "\"walbraid consume\"",
             ))),
-            (_, SideLiveness::No) => Some(ReasonSource::Lane(self.explain_absent_producer())),
+            (_, StreamAnswer::No) => Some(ReasonSource::Lane(self.explain_absent_producer())),
             _ => match (self.unheard(), self.waits_for()) {
                 (Some(age), _) => own(&format!(
                     "the consumer holds the lane but last reported {} s ago",
@@ -261,9 +238,9 @@ impl LaneReport {
                          in synchronized_standby_slots",
                         silent.as_secs()
                     )),
-                    None if self.consumer == SideLiveness::Unknown => {
+                    None if self.consumer == StreamAnswer::Unknown => {
                         own("the producer is running; the consumer's state is unknown")
-                            .filter(|_| self.producer == SideLiveness::Yes)
+                            .filter(|_| self.producer == StreamAnswer::Yes)
                     }
                     None => self.row.reason.clone().map(ReasonSource::Lane),
                 },
@@ -292,7 +269,7 @@ impl LaneReport {
     /// The consumer that holds the lane, if one does: the row names the last that did.
     fn member(&self) -> Option<&str> {
         let member = self.row.member.as_deref();
-        member.filter(|_| self.consumer == SideLiveness::Yes)
+        member.filter(|_| self.consumer == StreamAnswer::Yes)
     }
 
     /// The name of what it stopped for.
@@ -313,7 +290,7 @@ impl LaneReport {
     pub(super) fn lag_ms(&self) -> Option<u64> {
         let (publisher_lsn, now) = self.known(self.publisher?)?;
         let waiting = self.link_lsn.is_none_or(|link| link > self.seen());
-        let follows = self.producer == SideLiveness::Yes && self.silent.is_none();
+        let follows = self.producer == StreamAnswer::Yes && self.silent.is_none();
         if publisher_lsn <= self.seen() || !waiting && follows {
             return Some(0);
         }
@@ -369,7 +346,7 @@ impl LaneReport {
     fn since(&self) -> Option<SystemTime> {
         let (row, state) = (&self.row, self.state());
         let was_released =
-            state == "down" && self.consumer == SideLiveness::No && row.state == "idle";
+            state == "down" && self.consumer == StreamAnswer::No && row.state == "idle";
         let is_from_row = row.stop_kind.is_some() || state == row.state || was_released;
         self.known(row.since).filter(|_| is_from_row)
     }

@@ -5,23 +5,30 @@ use std::time::Duration;
 
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
+use walbraid_producer::lane::LaneEnd;
 use walbraid_schemas::{Lsn, Stop};
 
 use super::export::ExportReport;
-use super::lane::{LaneReport, SideLiveness, describe_lag};
+use super::lane::{LaneReport, describe_lag};
 use super::verdict::StreamVerdict;
 use super::{PublisherStatus, SubscriberStatus, copies, out_of_sync};
 use crate::config::Config;
 use crate::servers::ddl::reports;
 use crate::servers::ddl::running::RunningSchemaChange;
+use crate::servers::stream_state::{StreamAnswer, StreamState};
 
 /// The answers of all servers. A server that is not configured or not reachable has no part.
 pub(super) struct StreamReport<'a> {
     pub(super) config: &'a Config,
+    pub(super) state: StreamState,
+    /// The end of each lane.
+    pub(super) ends: Result<Vec<LaneEnd>, Stop>,
     pub(super) lanes: Vec<LaneReport>,
     pub(super) publisher: Option<PublisherStatus>,
     pub(super) subscriber: Option<SubscriberStatus>,
     pub(super) export: Option<ExportReport>,
+    /// Why the registry cannot be used, if it cannot.
+    pub(super) registry_away: Option<Stop>,
     /// The errors of the servers that failed.
     pub(super) away: Vec<Stop>,
 }
@@ -46,7 +53,7 @@ impl StreamReport<'_> {
     /// The WAL that the publisher keeps for the stream's slot.
     pub(super) fn retained_bytes(&self) -> Option<u64> {
         let publisher = self.publisher.as_ref()?;
-        let restart_lsn = publisher.slot.as_ref()?.restart_lsn?;
+        let restart_lsn = self.state.slot.as_ref()?.row.as_ref()?.restart_lsn?;
         Some(publisher.lsn.0.saturating_sub(restart_lsn.0))
     }
 
@@ -74,13 +81,13 @@ impl StreamReport<'_> {
     }
 
     pub(super) fn describe_producer(&self) -> &'static str {
-        match self.publisher.as_ref().map(PublisherStatus::is_read) {
-            Some(SideLiveness::Yes) if self.lanes.iter().any(|lane| lane.silent.is_some()) => {
+        match self.state.is_producer_alive() {
+            StreamAnswer::Yes if self.lanes.iter().any(|lane| lane.silent.is_some()) => {
                 "connected, but not writing"
             }
-            Some(SideLiveness::Yes) => "running",
-            Some(SideLiveness::No) => "not running",
-            _ => "unknown",
+            StreamAnswer::Yes => "running",
+            StreamAnswer::No => "not running",
+            StreamAnswer::Unknown => "unknown",
         }
     }
 

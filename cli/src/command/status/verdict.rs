@@ -6,11 +6,12 @@
 use indicatif::HumanBytes;
 use walbraid_consumer::reason::Reason;
 
-use super::lane::{LaneReport, SideLiveness};
+use super::lane::LaneReport;
 use super::report::StreamReport;
 use crate::report::output::count_of;
 use crate::report::page::StreamHealth;
 use crate::servers::copy_targets::count;
+use crate::servers::stream_state::StreamAnswer;
 
 /// The length of a message in the verdict's line.
 const SUMMARY_CHARS_MAX: usize = 100;
@@ -141,7 +142,7 @@ impl StreamVerdict {
         }
         // A consumer's stop must not hide that WAL accumulates on the publisher.
         let hides_producer =
-            |lane: &LaneReport| lane.producer == SideLiveness::No && lane.row.stop_kind.is_some();
+            |lane: &LaneReport| lane.producer == StreamAnswer::No && lane.row.stop_kind.is_some();
         if lanes.iter().all(hides_producer) && !lanes.iter().any(|lane| lane.row.is_of_producer()) {
             let reason = lanes.first().map(LaneReport::explain_absent_producer);
             self.add(ProblemKind::Down, "the producer is down", reason);
@@ -157,7 +158,11 @@ impl StreamVerdict {
             let title = format!("the {side} was not queried");
             self.add(ProblemKind::Unknown, title, Some(reason));
         }
-        let slot = report.publisher.as_ref().and_then(|one| one.slot.as_ref());
+        let slot = report
+            .state
+            .slot
+            .as_ref()
+            .and_then(|slot| slot.row.as_ref());
         if slot.is_some_and(|slot| slot.wal_status.as_deref() == Some("unreserved")) {
             let reason = Reason {
                 message: "it retains more WAL than max_slot_wal_keep_size allows".to_owned(),
@@ -269,8 +274,70 @@ pub(super) fn describe_activity(lanes: &[LaneReport]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use walbraid_schemas::{Stop, StopKind};
+    use walbraid_wire::Environment;
+
     use super::*;
     use crate::command::status::lane::tests::lane;
+    use crate::config::{self, ServerSides};
+    use crate::servers::stream_state::StreamState;
+    use crate::servers::stream_state::tests::slot;
+
+    #[test]
+    fn a_stream_is_healthy_only_if_every_server_answered_and_nothing_is_wrong() {
+        let check = |has_publisher: bool, change: fn(&mut StreamReport<'_>), expected: &str| {
+            let text = r#"stream = "shop"
+                publisher = { url = "postgres://p/shop", publication = "shop", slot = "shop" }
+                kafka = { "bootstrap.servers" = "127.0.0.1:9092", topic = "shop" }
+                registry = { url = "http://127.0.0.1:8081" }
+                subscriber = { url = "postgres://s/shop" }"#;
+            let user = Environment::empty().with_user("me");
+            let mut config = config::parse("", text, [], &[], &user, ServerSides::BOTH).unwrap();
+            config.sides.publisher = has_publisher;
+            let mut report = StreamReport {
+                config: &config,
+                state: StreamState::default(),
+                ends: Ok(Vec::new()),
+                lanes: vec![lane()],
+                publisher: None,
+                subscriber: None,
+                export: None,
+                registry_away: None,
+                away: Vec::new(),
+            };
+            change(&mut report);
+            let headline = StreamVerdict::judge(&report).headline(&report);
+            assert!(headline.starts_with(expected), "{headline}");
+        };
+        check(
+            true,
+            |_| {},
+            r#"stream "shop" is healthy: lag 0 ms (20 B), "#,
+        );
+        check(
+            false,
+            |_| {},
+            r#"the health of stream "shop" is unknown: the publisher was not queried: "#,
+        );
+        check(
+            false,
+            |report| report.lanes[0].consumer = StreamAnswer::No,
+            r#"stream "shop" is not healthy: lane 0 is down: no consumer is running (and 1 more"#,
+        );
+        check(
+            true,
+            |report| report.away = vec![Stop::new(StopKind::KafkaUnreachable, "no broker")],
+            r#"stream "shop" is not healthy: unavailable: no broker; lag "#,
+        );
+        check(
+            true,
+            |report| {
+                let row = report.state.slot.insert(slot(true)).row.as_mut();
+                row.unwrap().wal_status = Some("unreserved".to_owned());
+            },
+            r#"stream "shop" is not healthy: the slot is at risk: "#,
+        );
+    }
 
     fn stop(lane: &mut LaneReport, message: &str) {
         lane.row.stop_kind = Some("row-refused".to_owned());
@@ -320,7 +387,7 @@ mod tests {
         check(
             |lane| {
                 stop(lane, "null value");
-                lane.producer = SideLiveness::No;
+                lane.producer = StreamAnswer::No;
             },
             unhealthy,
             &[

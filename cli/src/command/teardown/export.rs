@@ -15,6 +15,7 @@ use crate::args::TeardownArgs;
 use crate::config::Config;
 use crate::servers::export::{require_export, roster_id};
 use crate::servers::session::Session;
+use crate::servers::stream_state::SlotState;
 use crate::servers::{fan_out, refusal};
 
 /// A teardown of the export that has passed its checks.
@@ -75,7 +76,9 @@ impl<'a> ExportTeardown<'a> {
         }
         if let Some(((stream, _, Some(publisher)), lsn)) = stream.as_ref().zip(exported_lsn) {
             let accounted = lsn.max(link_lsn.unwrap_or_default());
-            losses.extend(unapplied::in_slot(config, publisher, stream, accounted).await?);
+            let slot = SlotState::read(config, publisher, &stream.slot).await?;
+            let found = (slot.peek(config, publisher, accounted, refusal::PATIENCE)).await?;
+            losses.extend(found.and_then(|found| unapplied::describe_loss(stream, &found)));
         }
         unapplied::confirm(&config.stream, &losses, on_loss == OnLoss::Warn).await?;
         Ok(Some(Self {

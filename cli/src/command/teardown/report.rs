@@ -3,6 +3,7 @@
 //! The report is valid SQL: each line is a comment, apart from the statements for a superuser.
 
 use walbraid_producer::publication;
+use walbraid_producer::publisher::facts;
 use walbraid_schemas::Stop;
 
 use crate::config::Config;
@@ -32,10 +33,10 @@ impl TeardownReport {
         let mut publications = config.producer.publisher.publications.clone();
         let mut consequence = "a published table without a replica identity".to_owned();
         if let Some(publisher) = publisher {
-            let select =
-                "SELECT pubname::text FROM pg_publication WHERE pubname = ANY ($1::text[])";
-            let rows = publisher.query(select, &[&publications]).await;
-            publications = Vec::from_iter(rows.or_stop("publisher")?.iter().map(|row| row.get(0)));
+            let facts = facts(publisher).await.or_stop("publisher")?;
+            let found = publication::existing(publisher, &facts, &publications).await;
+            publications =
+                Vec::from_iter(found.or_stop("publisher")?.into_iter().map(|it| it.name));
             let refusing = publication::unidentified(publisher, &publications).await;
             let refusing = refusing.or_stop("publisher")?;
             if !refusing.is_empty() {

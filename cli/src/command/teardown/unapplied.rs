@@ -1,130 +1,37 @@
 //! Transactions that a teardown would discard before they reach the subscriber's tables.
 //!
-//! They can wait in the slot, in the topic or in the store of prepared transactions. A place that
-//! cannot be inspected counts as a possible loss. At a terminal the user must confirm; elsewhere
-//! the command warns and continues, so that scripts keep working.
+//! A place that cannot be inspected counts as a possible loss. At a terminal the user must confirm;
+//! elsewhere the command warns and continues, so that scripts keep working.
 
 use walbraid_consumer::policy::Failure;
-use walbraid_consumer::status;
 use walbraid_consumer::stream::Stream;
-use walbraid_producer::config::Kafka;
-use walbraid_producer::{inspect, lane, slot};
-use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_consumer::table_sync;
+use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::Config;
 use crate::report::prompt;
-use crate::servers::session::{OrStop, Session};
-use crate::servers::{capture, progress, refusal};
+use crate::servers::session::Session;
+use crate::servers::stream_state::BacklogFinding;
 
-/// Describes each place that holds, or may hold, unapplied transactions.
-pub(super) async fn find(
-    config: &Config,
-    publisher: Option<&Session>,
-    subscriber: &Session,
-    stream: &Stream,
-) -> Result<Vec<String>, Stop> {
-    let mut losses = Vec::new();
-    let mut kafka = config.producer.kafka.clone();
-    kafka.topic.clone_from(&stream.topic);
-    let ends = match lane::inspect_all(&kafka, refusal::PATIENCE).await {
-        Err(stop) if stop.kind == StopKind::TopicMissing => vec![Ok(None)],
-        Err(stop) => vec![Err(stop)],
-        Ok(ends) => ends.into_iter().map(|end| Ok(Some(end))).collect(),
-    };
-    // The slot still holds whatever the shortest lane lacks.
-    let (mut last_link, mut shortest) = (stream.start_lsn, Lsn(u64::MAX));
-    for (lane, end) in (0..).zip(ends) {
-        let written = end.iter().flatten().find_map(|end| end.published_lsn);
-        match in_lane(subscriber, &kafka, stream, lane, end, &mut losses).await {
-            Ok(lsn) => {
-                last_link = last_link.max(lsn);
-                shortest = shortest.min(lsn.max(written.unwrap_or_default()));
-            }
-            Err(stop) => losses.push(format!(
-                "lane {lane} may hold unapplied transactions ({})",
-                stop.message
-            )),
+/// `None` for a place in which the teardown discards nothing.
+pub(super) fn describe_loss(stream: &Stream, finding: &BacklogFinding) -> Option<String> {
+    let slot = format!("slot \"{}\"", stream.slot);
+    let topic = format!("topic \"{}\"", stream.topic);
+    let maybe = |place: &str, why: &str| format!("{place} may hold unapplied transactions ({why})");
+    Some(match finding {
+        BacklogFinding::RowsInSlot => format!("{slot} holds unapplied transactions"),
+        BacklogFinding::SchemaChangesInSlot => maybe(&slot, "it holds schema changes"),
+        BacklogFinding::SlotUnread(why) => maybe(&slot, why),
+        BacklogFinding::TopicUnread(stop) => maybe(&topic, &stop.message),
+        BacklogFinding::InTopic { from, to } => {
+            format!("{topic} holds unapplied transactions from {from} to {to}")
         }
-    }
-    let accounted = last_link.min(shortest);
-    if let Some(publisher) = publisher {
-        losses.extend(in_slot(config, publisher, stream, accounted).await?);
-    }
-    Ok(losses)
-}
-
-/// Returns the position up to which transactions are applied or in the topic.
-async fn in_lane(
-    subscriber: &Session,
-    kafka: &Kafka,
-    stream: &Stream,
-    number: u32,
-    end: Result<Option<lane::LaneEnd>, Stop>,
-    losses: &mut Vec<String>,
-) -> Result<Lsn, Stop> {
-    let applied = progress::applied(subscriber, &stream.name, number).await?;
-    let applied = applied.unwrap_or_default().max(stream.start_lsn);
-    let prepared = status::prepared(subscriber, &stream.name, number).await;
-    if let count @ 1.. = prepared.map_err(Failure::into_stop)?.transactions {
-        losses.push(format!(
-            "the subscriber stores unapplied prepared transactions ({count})"
-        ));
-    }
-    let Some(end) = end? else {
-        return Ok(applied);
-    };
-    let is_own = end
-        .newest
-        .is_some_and(|newest| newest.envelope.incarnation == stream.incarnation);
-    let Some(last) = end.link_lsn.filter(|last| is_own && *last > applied) else {
-        return Ok(applied);
-    };
-    // Two-way streams exchange messages until they stop. No table lacks anything without them.
-    let place = (stream.incarnation, number);
-    if lane::has_only_messages_after(kafka, place, applied, refusal::PATIENCE).await? {
-        return Ok(applied);
-    }
-    losses.push(format!(
-        "topic \"{}\" holds unapplied transactions from {applied} to {last}",
-        stream.topic
-    ));
-    Ok(last)
-}
-
-pub(super) async fn in_slot(
-    config: &Config,
-    publisher: &Session,
-    stream: &Stream,
-    accounted: Lsn,
-) -> Result<Option<String>, Stop> {
-    let name = &stream.slot;
-    let mut settings = config.producer.publisher.clone();
-    settings.slot.clone_from(name);
-    let found = slot::inspect(publisher, name).await.or_stop("publisher")?;
-    // A missing or invalidated slot has nothing left to lose.
-    if slot::unfit(found.as_ref(), name, settings.connect.database()).is_some() {
-        return Ok(None);
-    }
-    let limit = format!("SET statement_timeout = {}", refusal::PATIENCE.as_millis());
-    publisher.batch_execute(&limit).await.or_stop("publisher")?;
-    let has_changes = inspect::slot_has_changes(publisher, &settings, accounted).await;
-    let mut has_ddl = Ok(false);
-    if config.producer_options.replicates_ddl && matches!(has_changes, Ok(Some(false))) {
-        has_ddl = capture::slot_has_schema_changes(publisher, &settings, accounted).await;
-    }
-    publisher
-        .batch_execute("SET statement_timeout = 0")
-        .await
-        .or_stop("publisher")?;
-    let maybe = |why: &str| format!("slot \"{name}\" may hold unapplied transactions ({why})");
-    Ok(match has_changes.or_stop("publisher") {
-        Ok(Some(false)) => match has_ddl.or_stop("publisher") {
-            Ok(has_ddl) => has_ddl.then(|| maybe("it holds schema changes")),
-            Err(stop) => Some(maybe(&stop.message)),
-        },
-        Ok(Some(true)) => Some(format!("slot \"{name}\" holds unapplied transactions")),
-        Ok(None) => Some(maybe("its backlog is too long to inspect")),
-        Err(stop) => Some(maybe(&stop.message)),
+        BacklogFinding::Prepared { count, .. } => {
+            format!("the subscriber stores unapplied prepared transactions ({count})")
+        }
+        BacklogFinding::Lost(_)
+        | BacklogFinding::ForeignTopic
+        | BacklogFinding::PublisherNotAsked => return None,
     })
 }
 
@@ -151,5 +58,78 @@ pub(super) async fn confirm(stream: &str, losses: &[String], yes: bool) -> Resul
             "To apply the transactions first, run the producer and the consumer until \"walbraid \
              wait\" returns.",
         )),
+    }
+}
+
+/// In a mesh, marks the tables of a stream that may not have drained, for the other streams.
+pub(super) async fn mark_tables(config: &Config, subscriber: &Session) -> Result<(), Stop> {
+    let stream = &config.stream;
+    let marked = table_sync::mark_undrained(subscriber, stream, &config.consumer_options).await;
+    if let count @ 1.. = marked.map_err(Failure::into_stop)?.len() {
+        tracing::warn!(
+            event = "stream_not_drained",
+            hint = "If this node stays in the mesh, run `walbraid verify` for the remaining \
+                    streams into it. That clears the marks of equal tables; resync the others.",
+            "stream \"{stream}\" may not have drained, so its tables ({count}) are marked out of \
+             sync"
+        );
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use walbraid_schemas::{Incarnation, Lsn};
+
+    use super::*;
+
+    #[test]
+    fn a_loss_is_certain_possible_or_none() {
+        let stream = Stream {
+            name: "shop".to_owned(),
+            incarnation: Incarnation([0; 16]),
+            publisher_system_identifier: String::new(),
+            publisher_database: String::new(),
+            slot: "s".to_owned(),
+            topic: "t".to_owned(),
+            start_lsn: Lsn(1),
+        };
+        let stop = Stop::new(StopKind::KafkaUnreachable, "no broker");
+        let (from, to) = (Lsn(1), Lsn(16));
+        let prepared = BacklogFinding::Prepared {
+            count: 2,
+            may_be_committed: false,
+        };
+        for (finding, expected) in [
+            (
+                BacklogFinding::RowsInSlot,
+                Some(r#"slot "s" holds unapplied transactions"#),
+            ),
+            (
+                BacklogFinding::SchemaChangesInSlot,
+                Some(r#"slot "s" may hold unapplied transactions (it holds schema changes)"#),
+            ),
+            (
+                BacklogFinding::SlotUnread("timeout".to_owned()),
+                Some(r#"slot "s" may hold unapplied transactions (timeout)"#),
+            ),
+            (
+                BacklogFinding::InTopic { from, to },
+                Some(r#"topic "t" holds unapplied transactions from 0/1 to 0/10"#),
+            ),
+            (
+                BacklogFinding::TopicUnread(stop.clone()),
+                Some(r#"topic "t" may hold unapplied transactions (no broker)"#),
+            ),
+            (
+                prepared,
+                Some("the subscriber stores unapplied prepared transactions (2)"),
+            ),
+            (BacklogFinding::Lost(stop), None),
+            (BacklogFinding::ForeignTopic, None),
+            (BacklogFinding::PublisherNotAsked, None),
+        ] {
+            assert_eq!(describe_loss(&stream, &finding).as_deref(), expected);
+        }
     }
 }

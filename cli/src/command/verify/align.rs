@@ -10,15 +10,16 @@ use tokio::time::{Instant, sleep};
 use walbraid_consumer::hold::{self, Answer, Phase, Progress, Request};
 use walbraid_consumer::marks::UPGRADE_HINT;
 use walbraid_consumer::queries;
-use walbraid_producer::slot;
+use walbraid_consumer::stream::Stream;
 use walbraid_schemas::{Lsn, Stop, StopKind, quote};
 
 use super::side::{PageMeter, VerifySide};
+use super::snapshot;
 use super::standby::{self, StandbyWait, StandbyWaiters};
-use super::{at_rest, snapshot};
 use crate::args::diagnosis::VerifyArgs;
 use crate::config::Config;
 use crate::servers::session::{self, OrStop, Session};
+use crate::servers::stream_state::{BacklogFinding, SlotState, StreamAnswer, StreamState};
 use crate::servers::{progress, unknown_stream};
 
 const POLL: Duration = Duration::from_millis(15);
@@ -58,6 +59,7 @@ const LOCKED: AlignmentAbort =
 pub(super) struct ServerPair<'a> {
     pub(super) config: &'a Config,
     pub(super) options: &'a VerifyArgs,
+    stream: Stream,
     pub(super) publisher: VerifySide,
     pub(super) subscriber: VerifySide,
     pub(super) meter: PageMeter,
@@ -88,7 +90,7 @@ impl<'a> ServerPair<'a> {
                 options.jobs
             ),
         )?;
-        unknown_stream::require(config, &control).await?;
+        let stream = unknown_stream::require(config, &control).await?;
         if !hold::is_available(&control).await.or_stop("subscriber")? {
             let message = "cannot verify: schema \"walbraid\" is out of date";
             return Err(Stop::new(StopKind::NotSetUp, message).hint(UPGRADE_HINT));
@@ -104,6 +106,7 @@ impl<'a> ServerPair<'a> {
         Ok(Self {
             config,
             options,
+            stream,
             publisher,
             subscriber,
             meter,
@@ -115,9 +118,8 @@ impl<'a> ServerPair<'a> {
         })
     }
 
-    /// Whether the subscriber's own writes may be replicated to the publisher.
-    pub(super) fn is_two_way(&self) -> bool {
-        self.config.consumer_options.require_origins
+    pub(super) fn may_be_two_way(&self) -> bool {
+        self.config.consumer_options.may_be_two_way()
     }
 
     pub(super) fn sides(&self) -> [&VerifySide; 2] {
@@ -185,15 +187,9 @@ impl<'a> ServerPair<'a> {
     }
 
     async fn stopped_process(&self) -> Result<Option<&'static str>, Stop> {
-        let slot = slot::inspect(&self.source, &self.config.producer.publisher.slot).await;
-        if slot
-            .or_stop("publisher")?
-            .is_none_or(|slot| slot.active_pid.is_none())
-        {
-            return Ok(Some("producer"));
-        }
-        let is_consumed = queries::is_every_lane_consumed(&self.control, &self.config.stream).await;
-        Ok((!is_consumed.or_stop("subscriber")?).then_some("consumer"))
+        let mut state = StreamState::read_consumers(&self.control, &self.stream.name).await?;
+        state.slot = Some(SlotState::read(self.config, &self.source, &self.stream.slot).await?);
+        Ok(state.find_stopped_process())
     }
 
     async fn progress(&self, session: &Session) -> Result<Progress, Stop> {
@@ -209,15 +205,20 @@ impl<'a> ServerPair<'a> {
             .then_some(())
             .ok_or(LOCKED)?;
         self.publisher.begin(None).await?;
-        let progress = self.progress(self.subscriber.main()).await?;
-        match at_rest::is_drained(self.config, &self.source, self.subscriber.main(), &progress)
-            .await?
-        {
-            true => Ok(progress),
-            false => Err(AlignmentAbort::Retry(
-                "The stream is stopped and may have unapplied transactions.",
-            )),
+        let (source, snapshot) = (Some(&self.source), self.subscriber.main());
+        let state =
+            StreamState::read_backlog(self.config, source, snapshot, &self.stream, Duration::ZERO)
+                .await?;
+        for finding in state.backlog() {
+            if let BacklogFinding::Lost(stop) | BacklogFinding::TopicUnread(stop) = finding {
+                return Err(stop.clone().into());
+            }
         }
+        if state.is_drained() != StreamAnswer::Yes {
+            let why = "The stream is stopped and may have unapplied transactions.";
+            return Err(AlignmentAbort::Retry(why));
+        }
+        Ok(self.progress(snapshot).await?)
     }
 
     async fn align_running(&self, lock: Option<&str>) -> Result<Progress, AlignmentAbort> {

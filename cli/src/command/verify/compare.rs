@@ -209,7 +209,7 @@ pub(super) async fn table(
     }
     found.differences.sort_by_key(|one| (one.kind, one.places));
     let listed = found.differences.len().min(pair.options.max_keys);
-    let is_rechecked = pair.is_two_way() && found.can_be_rechecked();
+    let is_rechecked = pair.may_be_two_way() && found.can_be_rechecked();
     if !pair.options.repair && !is_rechecked {
         found.differences.truncate(listed);
         found.differences.shrink_to_fit();

@@ -2,17 +2,16 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
-use tokio_postgres::types::PgLsn;
 use walbraid_consumer::config::Rules;
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::table_sync::PeerBarrier;
 use walbraid_producer::inspect;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_schemas::{Stop, StopKind};
 
 use super::align::ServerPair;
 use crate::servers::session::OrStop;
+use crate::servers::stream_state::{StreamAnswer, StreamState, WalTarget, poll_within};
 
 const POLL: Duration = Duration::from_millis(100);
 
@@ -23,28 +22,23 @@ SELECT walbraid.node_of(NULL), coalesce(array_agg(slot_name::text), '{}'),
            SELECT unnest(feedback_slots) FROM walbraid.tracking_writer)), false)
 FROM pg_replication_slots WHERE database = current_database()";
 
-/// The publisher's stream from that subscriber that is furthest behind.
+/// The publisher's streams from that subscriber.
 const OPPOSITE: &str = "
-SELECT stream, greatest(l.flushed_lsn, l.quiet_until_lsn, s.start_lsn)
-FROM walbraid.lanes l JOIN walbraid.streams s USING (stream)
-WHERE publisher_system_identifier || '/' || publisher_database = $1 AND slot = ANY ($2)
-ORDER BY 2 LIMIT 1";
+SELECT DISTINCT stream FROM walbraid.lanes JOIN walbraid.streams USING (stream)
+WHERE publisher_system_identifier || '/' || publisher_database = $1 AND slot = ANY ($2)";
 
 /// How the progress of the other streams can be observed.
 pub(super) enum OtherDirections {
     /// The nodes report their positions to the subscriber.
     Reported,
-    /// The publisher's role can read the progress of the opposite stream.
-    Opposite {
-        node: String,
-        slots: Vec<String>,
-    },
+    /// The publisher's role can read the progress of these opposite streams.
+    Opposite(Vec<String>),
     Unknown,
 }
 
 impl OtherDirections {
     pub(super) async fn find(pair: &ServerPair<'_>) -> Result<Self, Stop> {
-        if !pair.is_two_way() {
+        if !pair.may_be_two_way() {
             return Ok(Self::Unknown);
         }
         let row = pair
@@ -58,12 +52,12 @@ impl OtherDirections {
         }
         let (node, slots): (String, Vec<String>) = (row.get(0), row.get(1));
         // The publisher may lack the schema, or the role the privilege to read it.
-        Ok(
-            match pair.source.query_opt(OPPOSITE, &[&node, &slots]).await {
-                Ok(Some(_)) => Self::Opposite { node, slots },
-                _ => Self::Unknown,
-            },
-        )
+        Ok(match pair.source.query(OPPOSITE, &[&node, &slots]).await {
+            Ok(rows) if !rows.is_empty() => {
+                Self::Opposite(rows.iter().map(|row| row.get(0)).collect())
+            }
+            _ => Self::Unknown,
+        })
     }
 
     /// Whether a change that is in flight before [`Self::wait`] has arrived after it.
@@ -73,49 +67,48 @@ impl OtherDirections {
 
     /// Waits until the two servers have received what was committed before the call.
     pub(super) async fn wait(&self, pair: &ServerPair<'_>) -> Result<(), Stop> {
-        let deadline = Instant::now() + pair.options.timeout;
-        let pause = async |awaited: &str| {
+        let (timeout, mut awaited) = (pair.options.timeout, String::new());
+        let mut keep_waiting = |what: String| {
             pair.meter.show("waiting for the other streams");
-            if Instant::now() < deadline {
-                sleep(POLL).await;
-                return Ok(());
+            awaited = what;
+            Ok(None)
+        };
+        let arrived = match self {
+            Self::Reported => {
+                let mut barrier = PeerBarrier::new(&pair.config.stream);
+                poll_within(timeout, POLL, async || {
+                    if (barrier.poll(&pair.control).await).map_err(Failure::into_stop)? {
+                        return Ok(Some(()));
+                    }
+                    keep_waiting(barrier.awaited().to_owned())
+                })
+                .await?
             }
+            Self::Opposite(streams) => {
+                let end = inspect::committed_lsn(&pair.control).await;
+                let target = WalTarget::at(end.or_stop("subscriber")?);
+                inspect::request_heartbeat(&pair.control).await;
+                poll_within(timeout, POLL, async || {
+                    for stream in streams {
+                        let state = StreamState::read_lanes(&pair.source, stream).await?;
+                        if state.has_reached(&target) != StreamAnswer::Yes {
+                            return keep_waiting(format!("stream \"{stream}\" is behind"));
+                        }
+                    }
+                    Ok(Some(()))
+                })
+                .await?
+            }
+            Self::Unknown => Some(()),
+        };
+        arrived.ok_or_else(|| {
             let message = "the other streams did not catch up in time";
-            Err(Stop::new(StopKind::WaitTimedOut, message)
+            Stop::new(StopKind::WaitTimedOut, message)
                 .detail(format!(
                     "A difference may be a change in flight: {awaited}."
                 ))
-                .hint("Run walbraid status for the other streams, or raise --timeout."))
-        };
-        match self {
-            Self::Reported => {
-                let mut barrier = PeerBarrier::new(&pair.config.stream);
-                while !barrier
-                    .poll(&pair.control)
-                    .await
-                    .map_err(Failure::into_stop)?
-                {
-                    pause(barrier.awaited()).await?;
-                }
-            }
-            Self::Opposite { node, slots } => {
-                let end = inspect::committed_lsn(&pair.control)
-                    .await
-                    .or_stop("subscriber")?;
-                inspect::request_heartbeat(&pair.control).await;
-                while let Some(row) = pair
-                    .source
-                    .query_opt(OPPOSITE, &[node, slots])
-                    .await
-                    .or_stop("publisher")?
-                    && Lsn(row.get::<_, PgLsn>(1).into()) < end
-                {
-                    pause(&format!("stream \"{}\" is behind", row.get::<_, &str>(0))).await?;
-                }
-            }
-            Self::Unknown => {}
-        }
-        Ok(())
+                .hint("Run walbraid status for the other streams, or raise --timeout.")
+        })
     }
 
     /// Whether the publisher was receiving a copy of the table at the last wait.

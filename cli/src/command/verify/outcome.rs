@@ -194,7 +194,7 @@ pub(super) fn print(pair: &ServerPair<'_>, tables: &[VerifyOutcome], lsn: Lsn) {
     let count = |status| tables.iter().filter(|table| table.status == status).count();
     let different = count(VerifyStatus::Different);
     let notes = [
-        pair.is_two_way().then_some(TWO_WAY),
+        pair.may_be_two_way().then_some(TWO_WAY),
         pair.is_in_doubt.get().then_some(standby::NOTE),
     ];
     let notes = notes.into_iter().flatten().filter(|_| different > 0);

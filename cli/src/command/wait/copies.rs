@@ -1,4 +1,4 @@
-//! Waits for table copies, and draws their progress.
+//! Waits for table copies.
 //!
 //! A table that has just joined the publication passes through three stages: a difference in the
 //! publisher's catalog, a mark, and a copy. They are read in that order, so that a table that moves
@@ -13,12 +13,10 @@ use walbraid_consumer::{marks, table_sync};
 use walbraid_schemas::inventory::{Inventory, TableName};
 use walbraid_schemas::{Stop, StopKind};
 
-use super::progress_meter::ProgressMeter;
 use crate::config::Config;
-use crate::report::bar::TerminalBar;
 use crate::servers::copy_progress::{CopyProgress, describe};
 use crate::servers::copy_targets::list;
-use crate::servers::session::{self, Session};
+use crate::servers::session::Session;
 use crate::servers::{out_of_sync, refusal};
 
 const POLL: Duration = Duration::from_millis(250);
@@ -28,13 +26,6 @@ const CATALOG_DELAY_MAX: Duration = Duration::from_secs(90);
 const FAILURES_MAX: u32 = 3;
 /// How many marks a timeout describes with their reason.
 const MARKS_DESCRIBED_MAX: usize = 3;
-
-/// The copies and deferred statements that a successful wait has seen.
-pub(super) struct CopyOutcome {
-    /// Some were unfinished during the wait.
-    pub(super) was_awaited: bool,
-    pub(super) failed_statements: usize,
-}
 
 /// The copies and marks that are left when a wait times out.
 #[derive(Default)]
@@ -54,9 +45,7 @@ pub(super) struct CopyWait<'a> {
     next_read: Instant,
     /// The tables seen unfinished during this wait, each with its failures before the wait.
     awaited: BTreeMap<TableName, u32>,
-    failed_statements: usize,
-    meter: ProgressMeter,
-    bar: TerminalBar,
+    on_progress: &'a mut dyn FnMut(&CopyProgress),
 }
 
 /// The publisher's tables, if changes to them cause copies.
@@ -73,11 +62,14 @@ pub(super) async fn inventory(config: &Config) -> Result<Option<Inventory>, Stop
 
 impl PendingCopies {
     /// Finds nothing if the subscriber does not respond.
-    pub(super) async fn read(config: &Config, inventory: Option<Inventory>) -> Self {
+    pub(super) async fn read(
+        config: &Config,
+        subscriber: &Session,
+        inventory: Option<Inventory>,
+    ) -> Self {
         let read = async {
-            let subscriber = session::subscriber(config, "walbraid wait").await.ok()?;
-            let progress = CopyProgress::read(&subscriber, &config.stream).await.ok()?;
-            let marks = out_of_sync::collect(config, &subscriber, inventory, Duration::ZERO).await;
+            let progress = CopyProgress::read(subscriber, &config.stream).await.ok()?;
+            let marks = out_of_sync::collect(config, subscriber, inventory, Duration::ZERO).await;
             Some(Self::describe(
                 config,
                 &progress,
@@ -138,67 +130,44 @@ fn remaining(progress: &CopyProgress) -> Option<String> {
 }
 
 impl<'a> CopyWait<'a> {
-    pub(super) fn new(config: &'a Config, inventory: Option<&'a Inventory>) -> Self {
+    pub(super) fn new(
+        config: &'a Config,
+        inventory: Option<&'a Inventory>,
+        on_progress: &'a mut dyn FnMut(&CopyProgress),
+    ) -> Self {
         Self {
             config,
             inventory,
             reached_at: None,
             next_read: Instant::now(),
             awaited: BTreeMap::new(),
-            failed_statements: 0,
-            meter: ProgressMeter::default(),
-            bar: TerminalBar::new("wait"),
+            on_progress,
         }
     }
 
-    pub(super) fn outcome(&self) -> CopyOutcome {
-        CopyOutcome {
-            was_awaited: self.meter.has_seen_work(),
-            failed_statements: self.failed_statements,
-        }
-    }
-
-    /// Updates the bar. True once the lanes have reached their position and no copy is left.
+    /// Returns the copies once the lanes have reached their position and no copy is left.
     pub(super) async fn poll(
         &mut self,
         subscriber: &Session,
         is_reached: bool,
-    ) -> Result<bool, Stop> {
+    ) -> Result<Option<CopyProgress>, Stop> {
         let now = Instant::now();
         if is_reached && self.reached_at.is_none() {
             self.reached_at = Some(now);
         } else if now < self.next_read {
-            return Ok(false);
+            return Ok(None);
         }
         self.next_read = now + POLL;
-        match self.read(subscriber, is_reached).await {
-            // The caller reconnects.
-            Err(stop) if stop.kind == StopKind::ServerUnreachable => Ok(false),
-            outcome => outcome,
-        }
-    }
-
-    async fn read(&mut self, subscriber: &Session, is_reached: bool) -> Result<bool, Stop> {
-        let stream = &self.config.stream;
-        if self.show(&CopyProgress::read(subscriber, stream).await?)?
+        if self.read_finished(subscriber).await?.is_none()
             || !is_reached
             || self
                 .is_copy_coming(subscriber)
                 .await
                 .map_err(Failure::into_stop)?
         {
-            return Ok(false);
+            return Ok(None);
         }
-        let progress = CopyProgress::read(subscriber, stream).await?;
-        if self.show(&progress)? {
-            return Ok(false);
-        }
-        for failure in progress.failed_statements() {
-            self.bar
-                .suspend(|| tracing::warn!(event = "table_copy_failed", "{failure}"));
-            self.failed_statements += 1;
-        }
-        Ok(true)
+        self.read_finished(subscriber).await
     }
 
     async fn is_copy_coming(&self, subscriber: &Session) -> Result<bool, Failure> {
@@ -220,8 +189,9 @@ impl<'a> CopyWait<'a> {
             .is_empty())
     }
 
-    /// Returns whether work is left. Fails if a copy keeps failing.
-    fn show(&mut self, progress: &CopyProgress) -> Result<bool, Stop> {
+    /// Returns the copies if no work is left. Fails if a copy keeps failing.
+    async fn read_finished(&mut self, subscriber: &Session) -> Result<Option<CopyProgress>, Stop> {
+        let progress = CopyProgress::read(subscriber, &self.config.stream).await?;
         for one in progress.unfinished() {
             let before = *self
                 .awaited
@@ -239,10 +209,7 @@ impl<'a> CopyWait<'a> {
                     .hint("Fix the cause. The consumer keeps retrying the copy."));
             }
         }
-        let (percent, message) = self.meter.update(progress);
-        if self.meter.has_seen_work() {
-            self.bar.show(percent, 100, &message);
-        }
-        Ok(remaining(progress).is_some())
+        (self.on_progress)(&progress);
+        Ok(remaining(&progress).is_none().then_some(progress))
     }
 }

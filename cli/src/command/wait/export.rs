@@ -3,18 +3,19 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use walbraid_consumer::reason::Reason;
 use walbraid_export::{ExportConfig, ExportStatus, ExportWatch};
 use walbraid_producer::{lane, topic};
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::{Body, Lsn, Stop, StopKind};
+use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use super::{LOG_POLL_MS, OLD_STOP_MS, because};
 use crate::config::Config;
 use crate::servers::copy_targets::{count, list};
 use crate::servers::export::{describe_marks, describe_stop, list_tables, require_state};
 use crate::servers::refusal;
+use crate::servers::stream_state::{find_notice, poll};
 
 const POLL: Duration = Duration::from_millis(20);
 const CREATION_POLL: Duration = Duration::from_millis(250);
@@ -75,23 +76,23 @@ impl<'a> ExportWait<'a> {
         // A stop from before the wait may already be repaired, with its process starting again.
         let mut check_at = Instant::now() + Duration::from_millis(OLD_STOP_MS);
         self.tables = self.list_awaited_tables().await?;
-        let mut watch = loop {
+        let mut watch = poll(CREATION_POLL, async || {
             match ExportWatch::open(self.export).await {
-                Ok(Some(watch)) => break watch,
-                Err(stop) if stop.kind != StopKind::KafkaUnreachable => return Err(stop),
+                Err(stop) if stop.kind == StopKind::KafkaUnreachable => Ok(None),
                 // The first exporter creates it, if the stream exists.
                 Ok(None) if !self.has_stream().await => {
-                    require_state(self.export).await?;
+                    require_state(self.export).await.map(|_| None)
                 }
-                _ => sleep(CREATION_POLL).await,
+                opened => opened,
             }
-        };
+        })
+        .await?;
         self.has_state = true;
         let old_stop = watch.read_status()?.stop;
-        loop {
+        poll(POLL, async || {
             self.status = watch.read_status()?;
             if self.is_reached() {
-                return Ok(());
+                return Ok(Some(()));
             }
             let is_check_due = Instant::now() >= check_at;
             if let Some(stop) = self
@@ -107,8 +108,9 @@ impl<'a> ExportWait<'a> {
                 self.tables.retain(|table| published.contains(table));
                 check_at = Instant::now() + Duration::from_millis(LOG_POLL_MS);
             }
-            sleep(POLL).await;
-        }
+            Ok(None)
+        })
+        .await
     }
 
     async fn list_awaited_tables(&self) -> Result<HashSet<TableName>, Stop> {
@@ -152,12 +154,11 @@ impl<'a> ExportWait<'a> {
 
     async fn check_producer(&self) -> Result<(), Stop> {
         let end = lane::inspect_within(&self.config.producer.kafka, refusal::PATIENCE).await;
-        let newest = end.ok().and_then(|end| end.newest);
-        let Some(Body::Notice(notice)) = newest.map(|found| found.envelope.body) else {
+        let Some(notice) = end.as_ref().ok().and_then(find_notice) else {
             return Ok(());
         };
         let message = format!("the producer stopped before {}: {}", self.lsn, notice.kind);
-        Err(because(message, Reason::from(&notice)))
+        Err(because(message, Reason::from(notice)))
     }
 
     async fn describe_timeout(&self) -> Stop {

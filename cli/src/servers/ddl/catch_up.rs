@@ -8,33 +8,18 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tokio_postgres::types::PgLsn;
-use walbraid_consumer::policy::Failure;
-use walbraid_consumer::status::{self, LaneStatus};
-use walbraid_consumer::table_sync::settled_holders;
-use walbraid_producer::inspect;
 use walbraid_schemas::Stop;
 
 use crate::config::Config;
 use crate::servers::progress::request_heartbeat;
 use crate::servers::schema::{SchemaComparer, SchemaComparison};
 use crate::servers::session::{OrStop, Session};
+use crate::servers::stream_state::{StreamAnswer, StreamState, WalTarget, poll_within};
 
 /// The first version of the subscriber's schema `walbraid` that can replicate DDL.
 pub(crate) const DDL_SCHEMA_VERSION: i32 = 5;
 
 const POLL: Duration = Duration::from_millis(100);
-
-/// A consumer updates the rows of its lanes every second.
-const ROW_AGE_MAX: Duration = Duration::from_secs(5);
-
-/// How a wait for the stream ended.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum CatchUpOutcome {
-    CaughtUp,
-    /// The stream has stopped, or no consumer runs.
-    Halted,
-    TimedOut,
-}
 
 /// The commit LSN of the last schema change that the subscriber has applied.
 pub(crate) async fn read_last_change(
@@ -65,18 +50,18 @@ impl SettledComparison {
     ) -> Result<Option<Self>, Stop> {
         let began = Instant::now();
         let mut outcome = catch_up(config, servers, timeout).await?;
-        while outcome != CatchUpOutcome::TimedOut {
+        while outcome.is_some() {
             let last_change = read_last_change(config, &servers.subscriber).await?;
             servers.refresh(config).await?;
             let comparison = servers.compare(config).await?;
-            if outcome == CatchUpOutcome::CaughtUp {
+            if outcome == Some(true) {
                 outcome = catch_up(config, servers, timeout).await?;
             }
             let is_current = read_last_change(config, &servers.subscriber).await? == last_change;
-            if is_current && outcome != CatchUpOutcome::TimedOut {
+            if is_current && let Some(is_caught_up) = outcome {
                 return Ok(Some(Self {
                     comparison,
-                    is_caught_up: outcome == CatchUpOutcome::CaughtUp,
+                    is_caught_up,
                     last_change,
                 }));
             } else if began.elapsed() >= timeout {
@@ -87,31 +72,24 @@ impl SettledComparison {
     }
 }
 
-/// Waits until every lane has applied what the publisher has committed so far.
+/// Waits until every lane has applied what the publisher has committed so far. Returns false if the
+/// stream has stopped or no consumer runs, and `None` after `timeout`.
 async fn catch_up(
     config: &Config,
     servers: &SchemaComparer,
     timeout: Duration,
-) -> Result<CatchUpOutcome, Stop> {
-    let (began, subscriber, stream) = (Instant::now(), &servers.subscriber, &config.stream);
-    let end = inspect::committed_lsn(&servers.publisher).await;
-    let end = end.or_stop("publisher")?;
+) -> Result<Option<bool>, Stop> {
+    let (subscriber, stream) = (&servers.subscriber, &config.stream);
+    let earlier = StreamState::read_lanes(subscriber, stream).await?;
+    let target = WalTarget::read(&servers.publisher, &earlier).await?;
     request_heartbeat(config, &servers.publisher).await;
-    let is_alive = |row: &LaneStatus| row.state != "idle" && row.age < ROW_AGE_MAX;
-    loop {
-        let rows = status::read(subscriber, stream).await;
-        let rows = rows.map_err(Failure::into_stop)?;
-        if rows.iter().all(|row| row.reached_lsn() >= end) {
-            return Ok(CatchUpOutcome::CaughtUp);
+    poll_within(timeout, POLL, async || {
+        let state = StreamState::read_consumers(subscriber, stream).await?;
+        if state.has_reached(&target) == StreamAnswer::Yes {
+            return Ok(Some(true));
         }
-        let holders = settled_holders(subscriber, stream).await;
-        let is_held = !holders.map_err(Failure::into_stop)?.is_empty();
-        let is_stopped = rows.iter().any(|row| row.stop_kind.is_some());
-        if is_stopped || !is_held && !rows.iter().any(is_alive) {
-            return Ok(CatchUpOutcome::Halted);
-        } else if began.elapsed() >= timeout {
-            return Ok(CatchUpOutcome::TimedOut);
-        }
-        tokio::time::sleep(POLL).await;
-    }
+        let has_stopped = state.lanes.iter().any(|row| row.stop_kind.is_some());
+        Ok((has_stopped || !state.may_advance()).then_some(false))
+    })
+    .await
 }

@@ -22,8 +22,8 @@ pub(in crate::command::status) fn lane() -> LaneReport {
             age: Duration::ZERO,
         },
         prepared: PreparedSummary::default(),
-        consumer: SideLiveness::Yes,
-        producer: SideLiveness::Yes,
+        consumer: StreamAnswer::Yes,
+        producer: StreamAnswer::Yes,
         notice: None,
         passed_commit_time: None,
         silent: None,
@@ -41,7 +41,7 @@ pub(in crate::command::status) fn lane() -> LaneReport {
 fn an_idle_lane_is_as_current_as_the_transactions_that_it_has_passed() {
     let mut lane = lane();
     let ago = |ms: u64| Some(SystemTime::UNIX_EPOCH + Duration::from_millis(1_000_000 - ms));
-    (lane.producer, lane.row.quiet_until_lsn) = (SideLiveness::No, Lsn(110));
+    (lane.producer, lane.row.quiet_until_lsn) = (StreamAnswer::No, Lsn(110));
     lane.note_passed(&[(Lsn(110), ago(500)), (Lsn(111), ago(100))]);
     assert_eq!(lane.lag_ms(), Some(500));
 }
@@ -57,7 +57,7 @@ fn lag_in_time_is_only_while_something_waits() {
     check(|lane| lane.link_lsn = Some(Lsn(110)), Some(2_000));
     // The newest record is a heartbeat.
     check(|lane| lane.published_lsn = Some(Lsn(110)), Some(0));
-    check(|lane| lane.producer = SideLiveness::No, Some(2_000));
+    check(|lane| lane.producer = StreamAnswer::No, Some(2_000));
     check(
         |lane| lane.silent = Some(Duration::from_secs(20)),
         Some(2_000),
@@ -90,12 +90,12 @@ fn the_first_reason_wins() {
     };
     check(|_| {}, "running", None);
     check(
-        |lane| lane.consumer = SideLiveness::No,
+        |lane| lane.consumer = StreamAnswer::No,
         "down",
         Some("no consumer is running"),
     );
     check(
-        |lane| lane.producer = SideLiveness::No,
+        |lane| lane.producer = StreamAnswer::No,
         "down",
         Some("no producer is running"),
     );
@@ -105,7 +105,7 @@ fn the_first_reason_wins() {
         Some("the consumer holds the lane but last reported 40 s ago"),
     );
     let given_up = |lane: &mut LaneReport| {
-        lane.consumer = SideLiveness::No;
+        lane.consumer = StreamAnswer::No;
         lane.kafka_is_away = true;
         lane.row.state = "retrying".to_owned();
         lane.row.reason = Some(Reason::of("Kafka: away"));
@@ -119,7 +119,7 @@ fn the_first_reason_wins() {
     };
     check(away_and_idle, "running", None);
     let none_runs = |lane: &mut LaneReport| {
-        lane.producer = SideLiveness::No;
+        lane.producer = StreamAnswer::No;
         lane.away = Some("Kafka: away".to_owned());
     };
     check(
@@ -128,7 +128,7 @@ fn the_first_reason_wins() {
         Some("no producer is running, or it is waiting: Kafka: away"),
     );
     let compacted = |lane: &mut LaneReport| {
-        lane.producer = SideLiveness::No;
+        lane.producer = StreamAnswer::No;
         let kind = StopKind::TopicMismatch;
         lane.refusal = Some(Stop::new(kind, "topic \"t\" is compacted"));
     };
@@ -138,13 +138,13 @@ fn the_first_reason_wins() {
         Some("producer: topic \"t\" is compacted"),
     );
     let refused = |lane: &mut LaneReport| {
-        lane.consumer = SideLiveness::No;
+        lane.consumer = StreamAnswer::No;
         lane.row.stop_kind = Some("row-refused".to_owned());
         lane.row.reason = Some(Reason::of("null value"));
     };
     check(refused, "stopped", Some("null value"));
     let notice = |lane: &mut LaneReport| {
-        lane.producer = SideLiveness::No;
+        lane.producer = StreamAnswer::No;
         lane.notice = Some(Notice {
             kind: "slot-missing".to_owned(),
             message: "slot \"a\" does not exist".to_owned(),
@@ -195,14 +195,14 @@ fn a_consumer_that_is_gone_is_not_named_as_if_it_were_there() {
             (&named, &json!("host 7"))
         );
     };
-    check(SideLiveness::Yes, json!("host 7"));
-    check(SideLiveness::No, Value::Null);
+    check(StreamAnswer::Yes, json!("host 7"));
+    check(StreamAnswer::No, Value::Null);
 }
 
 #[test]
 fn a_state_is_not_dated_by_the_time_of_another() {
     let mut lane = lane();
     assert_eq!(lane.cells()[1..3], ["running", "1970-01-01T00:16:40.000Z"]);
-    lane.producer = SideLiveness::No;
+    lane.producer = StreamAnswer::No;
     assert_eq!(lane.cells()[1..4], ["down", "unknown", "2.0 s (20 B)"]);
 }

@@ -1,0 +1,40 @@
+//! `wait` returns only when the subscriber has the rows.
+
+mod long {
+    use walbraid_tests::bed::{Bed, PUBLICATION};
+    use walbraid_tests::log::event;
+
+    #[tokio::test]
+    async fn a_table_that_is_created_filled_and_published_at_once_is_awaited() {
+        const LATE: &str = "CREATE TABLE late (id int PRIMARY KEY)";
+        for mode in ["off", "replicate"] {
+            let bed = Bed::new().await;
+            let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+            bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+            let publish = format!(
+                "DROP PUBLICATION {PUBLICATION}; CREATE PUBLICATION {PUBLICATION} FOR TABLE t"
+            );
+            publisher.run(&publish).await;
+            let mut config = bed.config();
+            config.text("snapshot", "mode", "initial");
+            config.text("ddl", "mode", mode);
+            let mut pipeline = bed.pipeline_with(&config).await;
+            pipeline
+                .consumer()
+                .expect_in_log(event("table_out_of_sync"));
+            if mode == "off" {
+                subscriber.run(LATE).await;
+            }
+            pipeline.catch_up().await;
+            let add = format!(
+                "BEGIN; {LATE}; INSERT INTO late SELECT generate_series(1, 1000);
+                 ALTER PUBLICATION {PUBLICATION} ADD TABLE late; COMMIT"
+            );
+            publisher.run(&add).await;
+            pipeline.run(&["wait", "--timeout", "100"]).await.expect(0);
+            let count = subscriber.value("SELECT count(*) FROM late").await;
+            assert_eq!(count, "1000", "{mode}");
+            pipeline.terminate().await;
+        }
+    }
+}
