@@ -13,6 +13,7 @@ use tokio_postgres::types::Oid;
 use tokio_postgres::{Client, Error};
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::quote;
+use walbraid_schemas::sequences::SEQUENCE_USES;
 
 use super::published::Published;
 use super::replicated_sequences::applied_tables;
@@ -42,14 +43,7 @@ JOIN pg_catalog.pg_class t ON t.oid IN (c.oid, u.root)
 JOIN pg_catalog.pg_namespace o ON o.oid = t.relnamespace
 JOIN pg_catalog.pg_attribute a ON a.attrelid = t.oid AND a.attnum > 0 AND NOT a.attisdropped
  AND a.atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype, 'numeric'::regtype)
-JOIN (SELECT refobjid, refobjsubid, objid FROM pg_catalog.pg_depend
-      WHERE classid = 'pg_class'::regclass AND refclassid = 'pg_class'::regclass
-        AND deptype IN ('a', 'i') AND refobjsubid > 0
-      UNION
-      SELECT f.adrelid, f.adnum, d.refobjid FROM pg_catalog.pg_attrdef f
-      JOIN pg_catalog.pg_depend d ON d.classid = 'pg_attrdef'::regclass AND d.objid = f.oid
-       AND d.refclassid = 'pg_class'::regclass) AS uses (relation, number, sequence)
-  ON uses.relation = t.oid AND uses.number = a.attnum
+JOIN {uses} AS uses ON uses.relation = t.oid AND uses.number = a.attnum
 CROSS JOIN LATERAL (SELECT CASE a.attlen WHEN 2 THEN 32767 WHEN 4 THEN 2147483647
                                          ELSE 9223372036854775807 END) AS types (largest)
 JOIN pg_catalog.pg_sequence s ON s.seqrelid = uses.sequence
@@ -116,7 +110,8 @@ async fn examine(
     let (schemas, names): (Vec<_>, Vec<_>) = tables
         .filter(|(schema, name)| !options.excludes(schema, name))
         .unzip();
-    let rows = subscriber.query(NUMBERED, &[&schemas, &names]).await?;
+    let select = NUMBERED.replace("{uses}", SEQUENCE_USES);
+    let rows = subscriber.query(&select, &[&schemas, &names]).await?;
     subscriber.batch_execute(LOOK).await?;
     let mut columns = Vec::new();
     for row in rows {

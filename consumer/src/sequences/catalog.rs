@@ -9,7 +9,7 @@ use tokio_postgres::types::{Oid, Type};
 use tokio_postgres::{Client, Error, Row};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote;
-use walbraid_schemas::sequences::SequenceName;
+use walbraid_schemas::sequences::{SEQUENCE_USES, SequenceName};
 
 use super::range::ValueRange;
 
@@ -42,19 +42,12 @@ JOIN pg_namespace n ON n.nspname = w.schema::name
 JOIN pg_class c ON c.relname = w.name::name AND c.relnamespace = n.oid AND c.relkind IN ('r', 'p')
 CROSS JOIN LATERAL (SELECT c.oid UNION SELECT pg_partition_root(c.oid)::oid) AS t (oid)
 CROSS JOIN LATERAL (
-    SELECT d.refobjid, f.adnum::int4 FROM pg_attrdef f
-    CROSS JOIN LATERAL (
-        SELECT refobjid FROM pg_depend
-        WHERE classid = 'pg_attrdef'::regclass AND objid = f.oid
-          AND refclassid = 'pg_class'::regclass OFFSET 0) AS d
-    WHERE f.adrelid = t.oid AND CASE WHEN strpos(f.adbin::text, '{VAR ') = 0 THEN
-          pg_get_expr(f.adbin, 0) ~ '^[(]*nextval[(]''([^'']|'''')*''::regclass[)]([)]::[^()]+)*$'
-          END
-    UNION
-    SELECT d.objid, d.refobjsubid FROM pg_depend d
-    WHERE d.refclassid = 'pg_class'::regclass AND d.refobjid = t.oid
-      AND d.classid = 'pg_class'::regclass AND d.deptype IN ('a', 'i')
-      AND NOT EXISTS (SELECT FROM pg_attrdef WHERE adrelid = t.oid AND adnum = d.refobjsubid)
+    SELECT DISTINCT sequence, number FROM {uses} u
+    WHERE relation = t.oid AND CASE
+        WHEN expression IS NULL THEN
+            NOT EXISTS (SELECT FROM pg_attrdef WHERE adrelid = t.oid AND adnum = u.number)
+        WHEN strpos(expression::text, '{VAR ') = 0 THEN pg_get_expr(expression, 0)
+            ~ '^[(]*nextval[(]''([^'']|'''')*''::regclass[)]([)]::[^()]+)*$' END
 ) AS found (sequence, number)
 JOIN pg_attribute a ON a.attrelid = t.oid AND a.attnum = found.number
 JOIN pg_type y ON y.oid = a.atttypid AND coalesce(nullif(y.typbasetype, 0), y.oid)
@@ -169,7 +162,8 @@ pub(crate) async fn fed_columns(
             sequence: Arc::new(sequence),
         })
     };
-    let rows = client.query_typed(FED_COLUMNS, &parameters).await?;
+    let select = FED_COLUMNS.replace("{uses}", SEQUENCE_USES);
+    let rows = client.query_typed(&select, &parameters).await?;
     rows.iter().map(column).collect()
 }
 

@@ -11,6 +11,7 @@ use tokio_postgres::types::Oid;
 use tokio_postgres::{Error, Row};
 use walbraid_consumer::inspect::{self, Published};
 use walbraid_schemas::names::OWN_SCHEMA;
+use walbraid_schemas::sequences::SEQUENCE_USES;
 use walbraid_schemas::{Stop, quote};
 
 use super::obstacle::CutoverObstacle;
@@ -23,14 +24,7 @@ use crate::servers::session::{OrStop, Session};
 /// `serves_scope` is NULL if no table owns the sequence or names it in a default.
 const SEQUENCES: &str = "
 WITH uses AS (
-    SELECT sequence, bool_or(relation = ANY ($2)) AS serves_scope FROM (
-        SELECT objid, refobjid FROM pg_depend
-        WHERE classid = 'pg_class'::regclass AND refclassid = classid AND deptype IN ('a', 'i')
-        UNION ALL
-        SELECT d.refobjid, f.adrelid FROM pg_attrdef f
-        JOIN pg_depend d ON d.classid = 'pg_attrdef'::regclass AND d.objid = f.oid
-         AND d.refclassid = 'pg_class'::regclass) AS u (sequence, relation)
-    GROUP BY 1)
+    SELECT sequence, bool_or(relation = ANY ($2)) AS serves_scope FROM {uses} u GROUP BY 1)
 SELECT n.nspname, c.relname, c.oid, s.seqincrement, s.seqcycle, s.seqstart, s.seqmin, s.seqmax,
        has_sequence_privilege(c.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE') AS readable,
        has_sequence_privilege(c.oid, 'UPDATE') AS writable, u.serves_scope,
@@ -171,7 +165,8 @@ async fn read(sql: &Session, relations: &[Oid]) -> Result<Vec<CatalogSequence>, 
             }),
         })
     };
-    let rows = sql.query(SEQUENCES, &[&OWN_SCHEMA, &relations]).await?;
+    let select = SEQUENCES.replace("{uses}", SEQUENCE_USES);
+    let rows = sql.query(&select, &[&OWN_SCHEMA, &relations]).await?;
     try_join_all(rows.iter().map(sequence)).await
 }
 

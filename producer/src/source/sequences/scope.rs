@@ -9,7 +9,7 @@ use tokio_postgres::types::{Oid, Type};
 use tokio_postgres::{Client, Error, Row};
 use walbraid_schemas::inventory::PUBLICATION_TABLES;
 use walbraid_schemas::quote;
-use walbraid_schemas::sequences::SequenceName;
+use walbraid_schemas::sequences::{SEQUENCE_USES, SequenceName};
 
 /// PostgreSQL 14 has no `attnames`, so the view is read as JSON. A standby cannot read unlogged
 /// sequences.
@@ -23,12 +23,7 @@ uses AS MATERIALIZED (
     SELECT u.sequence, bool_or(p.relid IS NOT NULL AND (
                jsonb_typeof(p.attnames) IS DISTINCT FROM 'array' OR p.attnames ? a.attname::text))
            AS is_published
-    FROM (SELECT objid, refobjid, refobjsubid FROM pg_depend
-          WHERE classid = 'pg_class'::regclass AND refclassid = classid AND deptype IN ('a', 'i')
-          UNION ALL
-          SELECT d.refobjid, f.adrelid, f.adnum FROM pg_attrdef f
-          JOIN pg_depend d ON d.classid = 'pg_attrdef'::regclass AND d.objid = f.oid
-           AND d.refclassid = 'pg_class'::regclass) AS u (sequence, relation, number)
+    FROM {uses} u
     JOIN pg_sequence s ON s.seqrelid = u.sequence
     JOIN pg_attribute a ON a.attrelid = u.relation AND a.attnum = u.number
     LEFT JOIN published p ON p.relid = u.relation
@@ -103,7 +98,8 @@ pub async fn published_sequences(
 ) -> Result<Vec<PublishedSequence>, Error> {
     let has_schemas = "SELECT to_regclass('pg_catalog.pg_publication_namespace') IS NOT NULL";
     let has_schemas: bool = publisher.query_one(has_schemas, &[]).await?.try_get(0)?;
-    let query = SEQUENCES.replace("{tables}", PUBLICATION_TABLES).replace(
+    let query = SEQUENCES.replace("{uses}", SEQUENCE_USES);
+    let query = query.replace("{tables}", PUBLICATION_TABLES).replace(
         "{schemas}",
         if has_schemas { PUBLISHED_SCHEMAS } else { "" },
     );
