@@ -19,6 +19,8 @@ use walbraid_schemas::ddl::{CAPTURE_SCHEMA, ChangeSubject, SchemaChange};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote::{identifier, qualified, readable};
 
+use crate::deferred::DeferredStatement;
+use crate::name::{split_identifier, unquote_table};
 use crate::object::{ObjectId, ObjectKind};
 
 /// The subscriber's version, apply role and trust settings.
@@ -65,6 +67,9 @@ pub struct CommandStep {
     pub table: Option<TableName>,
     /// For a step that checks a foreign key: its quoted name.
     pub foreign_key: Option<String>,
+    /// For a step that adds a foreign key: the statement to store if it has to wait for a copy.
+    #[doc(hidden)]
+    pub addition: Option<DeferredStatement>,
     /// A query that must return a row, or the step is skipped.
     pub condition: Option<String>,
     /// The quoted role that runs it, so that the server checks that role's privileges.
@@ -81,6 +86,7 @@ impl CommandStep {
             on_empty_table: None,
             table: None,
             foreign_key: None,
+            addition: None,
             condition: None,
             role: None,
             failure,
@@ -202,36 +208,4 @@ fn whole_id(subject: &ChangeSubject) -> ObjectId {
         _ => ObjectKind::Table,
     };
     ObjectId::new(kind, qualified(&subject.schema, &subject.name))
-}
-
-/// Splits a quoted identifier off the start of `text`.
-fn split_identifier(text: &str) -> Option<(&str, &str)> {
-    let mut end = 0;
-    while text.get(end..)?.starts_with('"') {
-        end += text[end + 1..].find('"')? + 2;
-    }
-    (end > 0).then(|| text.split_at(end))
-}
-
-fn unquote_table(text: &str) -> Option<TableName> {
-    let (schema, rest) = split_identifier(text)?;
-    let (name, _) = split_identifier(rest.strip_prefix('.')?)?;
-    let unquote = |one: &str| one[1..one.len() - 1].replace("\"\"", "\"");
-    Some(TableName::new(unquote(schema), unquote(name)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn quoted_names_are_read_back() {
-        for (schema, name) in [("a", "b"), ("a\".\"b", "\"\""), ("é.", " ")] {
-            let table = unquote_table(&qualified(schema, name));
-            assert_eq!(table, Some(TableName::new(schema, name)));
-        }
-        for damaged in ["", "\"", "\"a\"", "\"a\".", "\"a\".\"b", "a.b"] {
-            assert_eq!(unquote_table(damaged), None, "{damaged}");
-        }
-    }
 }

@@ -6,7 +6,9 @@
 
 mod builder;
 mod command;
+mod deferred;
 mod difference;
+mod name;
 mod object;
 mod plan;
 mod query;
@@ -18,9 +20,11 @@ pub use command::{
     CommandPlan, CommandPlanner, CommandStep, StepFailure, SubscriberRules, former_name,
     label_subject, omit_tables,
 };
+#[doc(hidden)]
+pub use deferred::DeferredStatement;
 pub use difference::{DifferenceKind, SchemaDifference, compare};
 pub use object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant};
-pub use plan::{CopyNeed, MigrationPlan, MigrationStep, StepTiming};
+pub use plan::{CopyNeed, MigrationPlan, MigrationStep, StepAction, StepTiming};
 pub use query::{ALL_OBJECTS, listed_objects, pair_values};
 pub use scope::{ReplicatedTable, SchemaScope};
 pub use spelling::{SpellingProbe, find_respellings};

@@ -31,6 +31,32 @@ pub enum StepTiming {
     Cutover,
 }
 
+/// The effect of a step on its object.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StepAction {
+    /// Creates it.
+    Create,
+    /// Drops it.
+    Drop,
+    /// Gives it the source's name.
+    Rename,
+    /// Changes the fact of this name, such as `type`, `comment` or `row security`.
+    Alter(String),
+    /// SET NOT NULL if true, or else DROP NOT NULL, on a column and on those that inherit it.
+    Require(bool),
+    /// Gives a role privileges on it.
+    Grant,
+    /// Takes privileges on it from a role.
+    Revoke,
+}
+
+impl StepAction {
+    pub(crate) fn alter(fact: &str) -> Self {
+        Self::Alter(fact.to_owned())
+    }
+}
+
 /// Why a step leaves rows that only a copy of the table can make equal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -49,6 +75,8 @@ pub enum CopyNeed {
 pub struct MigrationStep {
     /// The object that it concerns.
     pub object: ObjectId,
+    /// Its effect. Callers decide on this, and never on the SQL.
+    pub action: StepAction,
     /// The SQL, without a final semicolon.
     pub sql: String,
     /// When it may run.

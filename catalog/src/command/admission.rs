@@ -119,8 +119,7 @@ fn show_definition(subject: &ChangeSubject, object: &CatalogObject) -> Option<St
             let default = default.map_or(String::new(), |sql| format!(" DEFAULT {sql}"));
             Some(statements::define_column(object) + &default)
         }
-        ObjectKind::Table => None,
-        _ => statements::create(object, &[]),
+        _ => statements::create(object),
     }
 }
 

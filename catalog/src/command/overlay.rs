@@ -234,8 +234,8 @@ impl<'a> SchemaOverlay<'a> {
         let mut kept = vec!["partition key", "signature", "query"];
         match new.kind() {
             ObjectKind::View if differs("query").is_some() => {
-                let sql = statements::create(new, &[]).unwrap_or_default();
-                let sql = sql.replacen("CREATE", "CREATE OR REPLACE", 1);
+                let query = new.fact("query").unwrap_or_default();
+                let sql = format!("CREATE OR REPLACE VIEW {name} AS\n{query}");
                 self.plan.steps.push(step(sql, StepFailure::Report));
                 // The statement resets them.
                 (self.target.objects.get_mut(&id)).map(|view| view.facts.remove("options"));

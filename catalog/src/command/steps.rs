@@ -8,8 +8,9 @@ use walbraid_schemas::{Stop, StopKind};
 use super::admission::is_code;
 use super::overlay::SchemaOverlay;
 use super::{CommandPlan, CommandPlanner, CommandStep, StepFailure, unquote_table};
-use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
-use crate::plan::{MigrationPlan, MigrationStep, StepTiming, statements};
+use crate::deferred::DeferredStatement;
+use crate::object::{CatalogObject, CatalogSchema, ObjectKind};
+use crate::plan::{MigrationPlan, MigrationStep, StepAction, StepTiming, statements};
 
 impl CommandPlanner<'_> {
     /// The steps that make `target`, the subscriber's description of the subjects, agree with the
@@ -50,27 +51,65 @@ impl CommandPlanner<'_> {
             if target.get(&object.id).is_none() {
                 plan.created.extend(object.table_name());
             }
-            let mut step = convert_step(step, object);
-            self.spare_children(&mut step, object);
-            plan.steps.push(step);
+            plan.steps.push(self.convert_step(&step, object, &source));
         }
         plan.steps.extend(last);
         Ok(plan)
     }
 
-    /// If no other table's column changed, the publisher's NOT NULL statement had ONLY.
-    fn spare_children(&self, step: &mut CommandStep, object: &CatalogObject) {
+    fn convert_step(
+        &self,
+        planned: &MigrationStep,
+        object: &CatalogObject,
+        source: &CatalogSchema,
+    ) -> CommandStep {
+        let kind = object.kind();
+        let failure = match kind {
+            ObjectKind::Index | ObjectKind::Other => StepFailure::Report,
+            _ if is_code(kind) => StepFailure::Report,
+            _ => StepFailure::Stop,
+        };
+        let mut step = CommandStep::new(&object.id, planned.sql.clone(), failure);
+        step.table = (object.table_name()).or_else(|| unquote_table(object.note("table")));
+        let local = object.note("local");
+        match (kind, &planned.action) {
+            (ObjectKind::Column, StepAction::Alter(fact)) if fact == "type" => {
+                step.statements = vec![statements::retype(object, None)];
+                if object.fact("generated").is_none() {
+                    let casts = [local.to_owned(), format!("{local}::text")];
+                    step.statements
+                        .extend(casts.map(|cast| statements::retype(object, Some(&cast))));
+                    step.on_empty_table = Some(statements::retype(object, Some("NULL")));
+                }
+            }
+            // If no other table's column changed, the publisher's statement had ONLY.
+            (_, StepAction::Require(is_required)) if self.count_columns(local) == 1 => {
+                let only = statements::require(object, *is_required, "ONLY ");
+                step.statements.insert(0, only);
+            }
+            // The subscriber's value can lie outside the new range.
+            (ObjectKind::Sequence | ObjectKind::Identity, StepAction::Alter(fact))
+                if fact == "definition" =>
+            {
+                step.statements.push(format!("{} RESTART", planned.sql));
+            }
+            (ObjectKind::ForeignKey, action) => {
+                step.foreign_key = Some(local.to_owned());
+                let is_added = *action == StepAction::Create;
+                step.addition = is_added.then(|| DeferredStatement::new(planned, source));
+            }
+            (ObjectKind::DomainConstraint, _) => step.table = None,
+            _ => {}
+        }
+        step
+    }
+
+    /// The number of described columns that have this quoted name.
+    fn count_columns(&self, local: &str) -> usize {
         let described = self.subjects().flat_map(|subject| &subject.objects);
         let columns = described.filter(|one| one.kind == ObjectKind::Column.name());
-        let namesakes = columns.filter(|one| one.notes.get("local") == object.notes.get("local"));
-        if let [sql] = step.statements.as_slice()
-            && object.kind() == ObjectKind::Column
-            && sql.ends_with(" NOT NULL")
-            && namesakes.count() == 1
-        {
-            let only = sql.replacen("ALTER TABLE ", "ALTER TABLE ONLY ", 1);
-            step.statements.insert(0, only);
-        }
+        let names = columns.filter_map(|one| one.notes.get("local"));
+        names.filter(|name| *name == local).count()
     }
 }
 
@@ -85,63 +124,17 @@ fn plan_hierarchy(source: &CatalogSchema, target: &CatalogSchema) -> CommandPlan
             None if parents.is_empty() => continue,
             None => {
                 let all = parts.get(&new.id).into_iter().flatten().copied();
-                let mut columns = Vec::from_iter(
-                    all.filter(|one| one.kind() == ObjectKind::Column && !one.is_inherited()),
-                );
+                let mut columns =
+                    Vec::from_iter(all.filter(|one| one.kind() == ObjectKind::Column));
                 columns.sort_by_key(|column| column.position());
-                let mut create = statements::create(new, &columns).unwrap_or_default();
-                // Parents with different defaults need one here. The right one follows.
-                for column in columns.iter().filter(|_| parents.len() > 1) {
-                    if source
-                        .get(&ObjectId::new(ObjectKind::Default, &column.id.name))
-                        .is_some()
-                    {
-                        let sql = format!("\n    {}", statements::define_column(column));
-                        create = create.replacen(&sql, &format!("{sql} DEFAULT NULL"), 1);
-                    }
-                }
                 plan.created.extend(new.table_name());
-                vec![format!("{create} INHERITS ({})", parents.join(", "))]
+                let sql = statements::create_table(new, &columns, &parents, source);
+                vec![(StepAction::Create, sql)]
             }
         };
-        let step = |sql: String| CommandStep::new(&new.id, sql, StepFailure::Stop);
+        let step = |(_, sql)| CommandStep::new(&new.id, sql, StepFailure::Stop);
         plan.steps.extend(sql.into_iter().map(step));
     }
     plan.has_more = !plan.steps.is_empty();
     plan
-}
-
-fn convert_step(planned: MigrationStep, object: &CatalogObject) -> CommandStep {
-    let kind = object.kind();
-    let failure = match kind {
-        ObjectKind::Index | ObjectKind::Other => StepFailure::Report,
-        _ if is_code(kind) => StepFailure::Report,
-        _ => StepFailure::Stop,
-    };
-    let mut step = CommandStep::new(&object.id, planned.sql.clone(), failure);
-    step.table = (object.table_name()).or_else(|| unquote_table(object.note("table")));
-    let (table, local) = (object.note("table"), object.note("local"));
-    match kind {
-        ObjectKind::Column
-            if (planned.sql).starts_with(&format!("ALTER TABLE {table} ALTER {local} TYPE ")) =>
-        {
-            step.statements = vec![statements::retype(object, None)];
-            if object.fact("generated").is_none() {
-                let casts = [local.to_owned(), format!("{local}::text")];
-                step.statements
-                    .extend(casts.map(|cast| statements::retype(object, Some(&cast))));
-                step.on_empty_table = Some(statements::retype(object, Some("NULL")));
-            }
-        }
-        // The subscriber's value can lie outside the new range.
-        ObjectKind::Sequence | ObjectKind::Identity
-            if planned.sql.starts_with("ALTER SEQUENCE ") && planned.sql.ends_with("CYCLE") =>
-        {
-            step.statements.push(format!("{} RESTART", planned.sql));
-        }
-        ObjectKind::ForeignKey => step.foreign_key = Some(local.to_owned()),
-        ObjectKind::DomainConstraint => step.table = None,
-        _ => {}
-    }
-    step
 }

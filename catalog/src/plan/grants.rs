@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::StepAction;
 use crate::object::{CatalogObject, ObjectKind, PrivilegeGrant};
 
 /// The statements that change the object's privileges from `present` to `wanted`.
@@ -9,7 +10,7 @@ pub(super) fn change(
     object: &CatalogObject,
     present: &BTreeSet<PrivilegeGrant>,
     wanted: &BTreeSet<PrivilegeGrant>,
-) -> Vec<String> {
+) -> Vec<(StepAction, String)> {
     let (name, table) = (&object.id.name, object.note("table"));
     let (prefix, columns, on) = match object.kind() {
         ObjectKind::DefaultPrivileges => (
@@ -47,9 +48,8 @@ pub(super) fn change(
     let mut statements = Vec::new();
     for ((grantee, _), privileges) in grouped(&mut revoked) {
         let privileges = privileges.join(", ");
-        statements.push(format!(
-            "{prefix}REVOKE {privileges} ON {on} FROM {grantee}"
-        ));
+        let sql = format!("{prefix}REVOKE {privileges} ON {on} FROM {grantee}");
+        statements.push((StepAction::Revoke, sql));
     }
     for ((grantee, is_grantable), privileges) in grouped(&mut wanted.difference(present)) {
         let option = if is_grantable {
@@ -58,9 +58,8 @@ pub(super) fn change(
             ""
         };
         let privileges = privileges.join(", ");
-        statements.push(format!(
-            "{prefix}GRANT {privileges} ON {on} TO {grantee}{option}"
-        ));
+        let sql = format!("{prefix}GRANT {privileges} ON {on} TO {grantee}{option}");
+        statements.push((StepAction::Grant, sql));
     }
     statements
 }

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use walbraid_schemas::quote::literal;
 
+use super::StepAction::{self, Create};
 use super::existing_rows::{fill_column, only_widens};
 use super::selection::ObjectSelection;
 use super::statements::{self, FactRemedy, SET_AFTERWARDS};
@@ -88,9 +89,16 @@ impl<'a> MigrationPlanner<'a> {
         }
     }
 
-    fn push(&mut self, phase: PlanPhase, object: &ObjectId, sql: String) -> &mut MigrationStep {
+    fn push(
+        &mut self,
+        phase: PlanPhase,
+        object: &ObjectId,
+        action: StepAction,
+        sql: String,
+    ) -> &mut MigrationStep {
         let step = MigrationStep {
             object: object.clone(),
+            action,
             sql,
             timing: phase.timing(),
             copy: None,
@@ -99,12 +107,6 @@ impl<'a> MigrationPlanner<'a> {
         let place = self.steps.len();
         self.steps.push((phase, step));
         &mut self.steps[place].1
-    }
-
-    fn push_all(&mut self, phase: PlanPhase, object: &ObjectId, statements: Vec<String>) {
-        for sql in statements {
-            self.push(phase, object, sql);
-        }
     }
 
     /// Plans what the object needs and then the object itself. Returns the phase that creates it.
@@ -233,11 +235,16 @@ impl<'a> MigrationPlanner<'a> {
                 return;
             }
             (ObjectKind::Column, Some(table)) => self.plan_column(new, table, phase),
-            (kind, _) => {
-                if let Some(sql) = statements::create(new, columns) {
-                    let copy =
-                        (kind == ObjectKind::Table).then(|| CopyNeed::NewTable(new.id.clone()));
-                    self.push(phase, &new.id, sql).copy = copy;
+            (ObjectKind::Table, _) => {
+                let parents: Vec<String> =
+                    serde_json::from_str(new.note("inherits")).unwrap_or_default();
+                let sql = statements::create_table(new, columns, &parents, self.source);
+                self.push(phase, &new.id, Create, sql).copy =
+                    Some(CopyNeed::NewTable(new.id.clone()));
+            }
+            _ => {
+                if let Some(sql) = statements::create(new) {
+                    self.push(phase, &new.id, Create, sql);
                 }
             }
         }
@@ -266,11 +273,8 @@ impl<'a> MigrationPlanner<'a> {
                 let stays_required = old.fact("not null").is_some() && !self.loses_not_null(old);
                 let (table, column) = (&new.id.name, statements::define_column(old));
                 let not_null = if stays_required { " NOT NULL" } else { "" };
-                self.push(
-                    phase,
-                    &new.id,
-                    format!("ALTER TABLE {table} ADD {column}{not_null}"),
-                );
+                let sql = format!("ALTER TABLE {table} ADD {column}{not_null}");
+                self.push(phase, &new.id, StepAction::alter("columns"), sql);
             }
         }
     }
@@ -282,12 +286,12 @@ impl<'a> MigrationPlanner<'a> {
             statements::define_column(new)
         );
         if new.fact("generated").is_some() {
-            self.push(phase, &new.id, add);
+            self.push(phase, &new.id, Create, add);
             return;
         }
         // A replicated command knows what the existing rows got.
         if let Some(fill) = new.notes.get("fill") {
-            self.push(phase, &new.id, format!("{add}{fill}"));
+            self.push(phase, &new.id, Create, format!("{add}{fill}"));
             if !fill.is_empty() {
                 self.drop_filling_default(new, table);
             }
@@ -306,12 +310,12 @@ impl<'a> MigrationPlanner<'a> {
         // Without a default, the rows would get that of the column's domain.
         let null = new.notes.get("domain").map(|_| "NULL".to_owned());
         let Some(value) = value.map(literal).or(null) else {
-            self.push(phase, &new.id, add).copy = copy;
+            self.push(phase, &new.id, Create, add).copy = copy;
             return;
         };
         // The default also fills the rows that were inserted in the old shape and are on their way.
         let sql = format!("{add} DEFAULT {value}");
-        self.push(phase, &new.id, sql).copy = copy;
+        self.push(phase, &new.id, Create, sql).copy = copy;
         self.drop_filling_default(new, table);
     }
 
@@ -330,7 +334,7 @@ impl<'a> MigrationPlanner<'a> {
             name.map_or_else(String::new, |name| format!(" CONSTRAINT {name}")),
             statements::define_identity(identity)
         );
-        self.push(phase, &new.id, sql);
+        self.push(phase, &new.id, Create, sql);
     }
 
     fn drop_filling_default(&mut self, new: &CatalogObject, table: &ObjectId) {
@@ -344,14 +348,21 @@ impl<'a> MigrationPlanner<'a> {
                 table.name,
                 new.note("local")
             );
-            self.push(PlanPhase::Defaults, &new.id, sql);
+            self.push(
+                PlanPhase::Defaults,
+                &new.id,
+                StepAction::alter("default"),
+                sql,
+            );
         }
     }
 
     fn plan_facts(&mut self, new: &CatalogObject, old: &CatalogObject, phase: PlanPhase) {
         let id = &new.id;
         if new.kind() == ObjectKind::Table {
-            self.push_all(PlanPhase::Detach, id, statements::detach(new, old));
+            for (action, sql) in statements::detach(new, old) {
+                self.push(PlanPhase::Detach, id, action, sql);
+            }
         }
         let mut facts = Vec::from_iter(BTreeSet::from_iter(
             new.facts.keys().chain(old.facts.keys()),
@@ -385,14 +396,18 @@ impl<'a> MigrationPlanner<'a> {
                 }
                 _ => phase,
             };
-            self.push_all(phase, id, statements);
+            for sql in statements {
+                self.push(phase, id, statements::name_action(new, old, fact), sql);
+            }
         }
         let granted = new
             .grants
             .difference(&old.grants)
             .map(|grant| grant.grantee.clone());
         self.roles.extend(granted.filter(|role| role != "PUBLIC"));
-        self.push_all(phase, id, grants::change(new, &old.grants, &new.grants));
+        for (action, sql) in grants::change(new, &old.grants, &new.grants) {
+            self.push(phase, id, action, sql);
+        }
     }
 
     fn will_be_partitioned(&self, name: &str) -> bool {
@@ -428,7 +443,8 @@ impl<'a> MigrationPlanner<'a> {
     fn plan_type(&mut self, new: &CatalogObject, old: &CatalogObject) {
         let [wanted, present] = [new, old].map(|column| column.fact("type").unwrap_or_default());
         if only_widens(present, wanted) || new.fact("generated").is_some() {
-            self.push(PlanPhase::Early, &new.id, statements::retype(new, None));
+            let sql = statements::retype(new, None);
+            self.push(PlanPhase::Early, &new.id, StepAction::alter("type"), sql);
             return;
         }
         // A partition that is yet to be dropped changes its type too, and its default may not.
@@ -442,15 +458,13 @@ impl<'a> MigrationPlanner<'a> {
             if source.get(&table.id).is_none() && is_below() {
                 let name = format!("{}.{}", table.id.name, new.note("local"));
                 let default = target.get(&ObjectId::new(ObjectKind::Default, name));
-                self.push_all(
-                    PlanPhase::Early,
-                    &new.id,
-                    Vec::from_iter(default.and_then(statements::drop)),
-                );
+                if let Some(sql) = default.and_then(statements::drop) {
+                    self.push(PlanPhase::Early, &new.id, StepAction::alter("default"), sql);
+                }
             }
         }
         let sql = statements::retype(new, Some(&format!("{}::text", new.note("local"))));
-        let step = self.push(PlanPhase::Early, &new.id, sql);
+        let step = self.push(PlanPhase::Early, &new.id, StepAction::alter("type"), sql);
         step.copy = new.parent.clone().map(CopyNeed::UnknownValues);
         step.on_empty_table = Some(statements::retype(new, Some("NULL")));
     }

@@ -2,7 +2,8 @@
 
 use walbraid_schemas::quote::literal;
 
-use crate::object::{CatalogObject, ObjectKind};
+use super::StepAction;
+use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
 
 /// How a fact is changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,8 +74,43 @@ pub(super) fn define_identity(identity: &CatalogObject) -> String {
     format!("GENERATED {mode} AS IDENTITY (SEQUENCE NAME {sequence} {definition})")
 }
 
-/// Creates an object that is not a column. `columns` are those of a table, in order.
-pub(crate) fn create(object: &CatalogObject, columns: &[&CatalogObject]) -> Option<String> {
+/// Creates a table with its `columns`, which are in order. With `parents`, it is an inheritance
+/// child from the start, so that its inherited columns go when a parent drops them.
+pub(crate) fn create_table(
+    table: &CatalogObject,
+    columns: &[&CatalogObject],
+    parents: &[String],
+    source: &CatalogSchema,
+) -> String {
+    let define = |column: &&CatalogObject| {
+        let mut sql = format!("\n    {}", define_column(column));
+        // Parents with different defaults need one here. The right one follows.
+        let default = ObjectId::new(ObjectKind::Default, &column.id.name);
+        if parents.len() > 1 && source.get(&default).is_some() {
+            sql += " DEFAULT NULL";
+        }
+        if column.fact("not null") == Some("true") {
+            if let Some(name) = column.notes.get("not null name") {
+                sql += &format!(" CONSTRAINT {name}");
+            }
+            sql += " NOT NULL";
+        }
+        sql
+    };
+    let own = columns
+        .iter()
+        .filter(|one| parents.is_empty() || !one.is_inherited());
+    let columns = Vec::from_iter(own.map(define)).join(",");
+    let last = match parents {
+        [] => clause(table, "partition key", " PARTITION BY {}"),
+        _ => format!(" INHERITS ({})", parents.join(", ")),
+    };
+    let (unlogged, name) = (clause(table, "unlogged", "UNLOGGED "), &table.id.name);
+    format!("CREATE {unlogged}TABLE {name} ({columns}\n){last}")
+}
+
+/// Creates an object that is neither a table nor a column.
+pub(crate) fn create(object: &CatalogObject) -> Option<String> {
     let (name, table, local) = (&object.id.name, object.note("table"), object.note("local"));
     let (definition, query) = (value(object, "definition"), value(object, "query"));
     let with = |fact: &str, text: &str| clause(object, fact, text);
@@ -108,21 +144,6 @@ pub(crate) fn create(object: &CatalogObject, columns: &[&CatalogObject]) -> Opti
             definition.to_owned()
         }
         ObjectKind::Sequence => format!("CREATE {unlogged}SEQUENCE {name} {definition}"),
-        ObjectKind::Table => {
-            let column = |column: &&CatalogObject| {
-                let name = column.notes.get("not null name");
-                let named = name
-                    .map(|name| format!(" CONSTRAINT {name}"))
-                    .unwrap_or_default();
-                match column.fact("not null") {
-                    Some("true") => format!("\n    {}{named} NOT NULL", define_column(column)),
-                    _ => format!("\n    {}", define_column(column)),
-                }
-            };
-            let columns = Vec::from_iter(columns.iter().map(column)).join(",");
-            let key = with("partition key", " PARTITION BY {}");
-            format!("CREATE {unlogged}TABLE {name} ({columns}\n){key}")
-        }
         ObjectKind::Default => {
             format!("ALTER TABLE ONLY {table} ALTER {local} SET DEFAULT {definition}")
         }
@@ -144,7 +165,7 @@ pub(crate) fn create(object: &CatalogObject, columns: &[&CatalogObject]) -> Opti
             format!("CREATE {unique}INDEX {local} ON {table} {definition}")
         }
         ObjectKind::Policy => format!("CREATE POLICY {name} {definition}"),
-        ObjectKind::Column | ObjectKind::DefaultPrivileges => return None,
+        ObjectKind::Table | ObjectKind::Column | ObjectKind::DefaultPrivileges => return None,
     })
 }
 
@@ -227,15 +248,35 @@ pub(super) fn remedy(new: &CatalogObject, old: &CatalogObject, fact: &str) -> Fa
         }
         (ObjectKind::Domain, "default") => alter(&choose("SET DEFAULT {}", "DROP DEFAULT")),
         (ObjectKind::Domain, "not null") => alter(&choose("SET NOT NULL", "DROP NOT NULL")),
-        (ObjectKind::Routine | ObjectKind::Default, "definition") => {
-            Vec::from_iter(create(new, &[]))
-        }
+        (ObjectKind::Routine | ObjectKind::Default, "definition") => Vec::from_iter(create(new)),
         (ObjectKind::Sequence | ObjectKind::Identity, "definition") => alter(value(new, fact)),
         (ObjectKind::Sequence, "owned by") => alter(&choose("OWNED BY {}", "OWNED BY NONE")),
         (ObjectKind::Table, _) => return alter_table(new, old, fact),
         (ObjectKind::Column, _) => return alter_column(new, old, fact),
         _ => return alter_part(new, old, fact),
     })
+}
+
+/// The action of the statements that [`remedy`] returns.
+pub(super) fn name_action(new: &CatalogObject, old: &CatalogObject, fact: &str) -> StepAction {
+    if (new.kind(), fact) == (ObjectKind::Column, "not null") && added_not_null(new, old).is_none()
+    {
+        return StepAction::Require(new.fact(fact).is_some());
+    }
+    StepAction::alter(fact)
+}
+
+/// The name of the NOT NULL constraint that a column gains, from PostgreSQL 18.
+fn added_not_null<'a>(new: &'a CatalogObject, old: &CatalogObject) -> Option<&'a str> {
+    new.fact("not null name")
+        .filter(|_| old.fact("not null").is_none())
+}
+
+/// Sets or drops a column's NOT NULL. `only` is empty or `"ONLY "`.
+pub(crate) fn require(column: &CatalogObject, is_required: bool, only: &str) -> String {
+    let (table, local) = (column.note("table"), column.note("local"));
+    let verb = if is_required { "SET" } else { "DROP" };
+    format!("ALTER TABLE {only}{table} ALTER {local} {verb} NOT NULL")
 }
 
 fn add_labels(new: &CatalogObject, old: &CatalogObject) -> FactRemedy {
@@ -264,7 +305,7 @@ fn add_labels(new: &CatalogObject, old: &CatalogObject) -> FactRemedy {
 }
 
 /// The statements that take a table out of its parents, if those or its bound change.
-pub(crate) fn detach(new: &CatalogObject, old: &CatalogObject) -> Vec<String> {
+pub(crate) fn detach(new: &CatalogObject, old: &CatalogObject) -> Vec<(StepAction, String)> {
     let name = &old.id.name;
     let moves = ["partition of", "partition bound"].map(|fact| new.fact(fact) != old.fact(fact));
     let parent = old.fact("partition of").filter(|_| moves.contains(&true));
@@ -272,11 +313,11 @@ pub(crate) fn detach(new: &CatalogObject, old: &CatalogObject) -> Vec<String> {
     let former = list(old, "inherits")
         .into_iter()
         .filter(|one| !wanted.contains(one));
-    parent
-        .map(|parent| format!("ALTER TABLE {parent} DETACH PARTITION {name}"))
-        .into_iter()
-        .chain(former.map(|parent| format!("ALTER TABLE {name} NO INHERIT {parent}")))
-        .collect()
+    let detached = parent.map(|parent| format!("ALTER TABLE {parent} DETACH PARTITION {name}"));
+    let detached = detached.map(|sql| (StepAction::alter("partition of"), sql));
+    let freed = former.map(|parent| format!("ALTER TABLE {name} NO INHERIT {parent}"));
+    let freed = freed.map(|sql| (StepAction::alter("inherits"), sql));
+    detached.into_iter().chain(freed).collect()
 }
 
 fn alter_table(new: &CatalogObject, old: &CatalogObject, fact: &str) -> FactRemedy {
@@ -327,35 +368,36 @@ pub(crate) fn retype(column: &CatalogObject, using: Option<&str>) -> String {
     )
 }
 
+/// Makes a generated column an ordinary one.
+pub(crate) fn drop_expression(column: &CatalogObject) -> String {
+    let (table, local) = (column.note("table"), column.note("local"));
+    format!("ALTER TABLE {table} ALTER {local} DROP EXPRESSION")
+}
+
 fn alter_column(new: &CatalogObject, old: &CatalogObject, fact: &str) -> FactRemedy {
     let (table, local, wanted) = (new.note("table"), new.note("local"), new.fact(fact));
-    let (only, action) = match (fact, wanted) {
+    let action = match (fact, wanted) {
         ("type" | "generated", _) if old.is_inherited() => return FactRemedy::Alter(Vec::new()),
         ("type", _) => return FactRemedy::Alter(vec![retype(new, None)]),
         ("generated", None) if value(old, fact).ends_with("STORED") => {
-            ("", "DROP EXPRESSION".to_owned())
+            return FactRemedy::Alter(vec![drop_expression(new)]);
         }
         ("not null", Some("NOT VALID")) if old.fact(fact).is_some() => {
             return FactRemedy::Alter(Vec::new());
         }
-        ("not null", Some(state)) => {
-            let state = if state == "NOT VALID" {
+        ("not null", state) => {
+            let not_valid = if state == Some("NOT VALID") {
                 " NOT VALID"
             } else {
                 ""
             };
-            let name = new
-                .fact("not null name")
-                .filter(|_| old.fact(fact).is_none());
-            let add = name.map(|name| {
-                format!("ALTER TABLE {table} ADD CONSTRAINT {name} NOT NULL {local}{state}")
-            });
-            match add {
-                Some(add) => return FactRemedy::Alter(vec![add]),
-                None => ("", "SET NOT NULL".to_owned()),
-            }
+            return FactRemedy::Alter(vec![match added_not_null(new, old) {
+                Some(name) => {
+                    format!("ALTER TABLE {table} ADD CONSTRAINT {name} NOT NULL {local}{not_valid}")
+                }
+                None => require(new, state.is_some(), ""),
+            }]);
         }
-        ("not null", None) => ("", "DROP NOT NULL".to_owned()),
         ("not null name", _) => {
             let rename = old
                 .fact(fact)
@@ -365,21 +407,21 @@ fn alter_column(new: &CatalogObject, old: &CatalogObject, fact: &str) -> FactRem
         }
         ("storage", _) => {
             let storage = wanted.unwrap_or_else(|| old.note("storage"));
-            ("ONLY ", format!("SET STORAGE {storage}"))
+            format!("SET STORAGE {storage}")
         }
-        ("compression", _) => (
-            "ONLY ",
-            format!("SET COMPRESSION {}", wanted.unwrap_or("DEFAULT")),
-        ),
-        ("statistics target", _) => (
-            "ONLY ",
-            format!("SET STATISTICS {}", wanted.unwrap_or("-1")),
-        ),
+        ("compression", _) => format!("SET COMPRESSION {}", wanted.unwrap_or("DEFAULT")),
+        ("statistics target", _) => format!("SET STATISTICS {}", wanted.unwrap_or("-1")),
         _ => return FactRemedy::Rebuild,
     };
     FactRemedy::Alter(vec![format!(
-        "ALTER TABLE {only}{table} ALTER {local} {action}"
+        "ALTER TABLE ONLY {table} ALTER {local} {action}"
     )])
+}
+
+/// Validates a constraint of a table.
+pub(crate) fn validate(constraint: &CatalogObject) -> String {
+    let (table, local) = (constraint.note("table"), constraint.note("local"));
+    format!("ALTER TABLE {table} VALIDATE CONSTRAINT {local}")
 }
 
 /// Alters an identity, constraint, index, trigger or rule.
@@ -399,7 +441,7 @@ fn alter_part(new: &CatalogObject, old: &CatalogObject, fact: &str) -> FactRemed
         (ObjectKind::DomainConstraint, "not valid", None) => {
             format!("ALTER DOMAIN {table} VALIDATE CONSTRAINT {local}")
         }
-        (_, "not valid", None) => format!("ALTER TABLE {table} VALIDATE CONSTRAINT {local}"),
+        (_, "not valid", None) => validate(new),
         (_, "replica identity", Some(_)) => {
             format!("ALTER TABLE ONLY {table} REPLICA IDENTITY USING INDEX {local}")
         }

@@ -1,5 +1,6 @@
 //! Postpones the check of foreign keys while one of their tables is being copied.
 
+use walbraid_catalog::DeferredStatement;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote::literal;
 
@@ -9,28 +10,32 @@ use crate::error::Failure;
 use crate::subscriber::catalog::Session;
 use crate::table_sync;
 
-/// The valid foreign keys from and to a table or its partitions.
+/// The valid foreign keys from and to a table or its partitions, with the schema and name of both
+/// their tables.
 const KEYS: &str = "
-SELECT conrelid::regclass::text, quote_ident(conname), pg_get_constraintdef(oid) FROM pg_constraint
+SELECT conrelid::regclass::text, quote_ident(conname), pg_get_constraintdef(oid),
+       (pg_identify_object_as_address('pg_class'::regclass, conrelid, 0)).object_names,
+       (pg_identify_object_as_address('pg_class'::regclass, confrelid, 0)).object_names
+FROM pg_constraint
 WHERE contype = 'f' AND convalidated AND conparentid = 0 AND ARRAY[conrelid, confrelid] && ARRAY(
     SELECT relid::oid FROM pg_partition_tree(to_regclass($1)) UNION SELECT to_regclass($1))";
 
-/// Runs `statement`, which adds or validates the quoted key of the quoted table, without checking
-/// the rows. They are checked once every table is ready.
+/// Has the rows checked against the quoted key of the quoted table once every table is ready. If
+/// the key does not exist yet, `addition` adds it now without that check.
 pub(super) async fn postpone_check(
     session: &Session,
     stream: &str,
     (table, key): (&str, &str),
-    statement: &str,
+    addition: Option<&DeferredStatement>,
 ) -> Result<(), Failure> {
-    let is_added = !statement.ends_with(&format!(" VALIDATE CONSTRAINT {key}"));
-    if is_added
-        && attempt(session, &format!("{statement} NOT VALID"))
+    if let Some(addition) = addition
+        && let sql = addition.sql.trim_end().trim_end_matches(';')
+        && attempt(session, &format!("{sql} NOT VALID"))
             .await?
             .is_some()
     {
         // Before PostgreSQL 18, a partitioned table cannot have such a key.
-        return table_sync::defer(session, stream, None, statement).await;
+        return table_sync::defer(session, stream, None, &addition.encode()).await;
     }
     let select = "SELECT oid, conrelid, conname::text FROM pg_constraint
                   WHERE conrelid = to_regclass($1) AND conname = (parse_ident($2))[1]::name";
@@ -44,7 +49,8 @@ pub(super) async fn postpone_check(
          one.conname); END LOOP; END",
         literal(row.try_get(2)?)
     );
-    table_sync::defer(session, stream, None, &format!("DO {}", literal(&body))).await
+    let validation = DeferredStatement::unrelated(format!("DO {}", literal(&body)));
+    table_sync::defer(session, stream, None, &validation.encode()).await
 }
 
 /// Does that for every valid key from and to `table`. Returns whether it has any.
@@ -60,16 +66,14 @@ pub(super) async fn postpone_checks(
         let drop = format!("ALTER TABLE {table} DROP CONSTRAINT {key}");
         session.batch_execute(&drop).await?;
         let add = format!("ALTER TABLE {table} ADD CONSTRAINT {key} {definition}");
-        postpone_check(session, stream, (table, key), &add).await?;
+        let mut addition = DeferredStatement::unrelated(add);
+        addition.checked_key = Some((table.to_owned(), key.to_owned()));
+        for column in [3, 4] {
+            if let [schema, name] = row.try_get::<_, Vec<&str>>(column)?[..] {
+                addition.uses.insert(TableName::new(schema, name));
+            }
+        }
+        postpone_check(session, stream, (table, key), Some(&addition)).await?;
     }
     Ok(!keys.is_empty())
-}
-
-/// The table and the name of the foreign key that a deferred statement adds.
-pub(super) fn parse_added_key(statement: &str) -> Option<(&str, &str)> {
-    let rest = statement.strip_prefix("ALTER TABLE ")?;
-    let (table, rest) = rest
-        .trim_start_matches("ONLY ")
-        .split_once(" ADD CONSTRAINT ")?;
-    Some((table.trim(), rest.split_once(" FOREIGN KEY ")?.0))
 }

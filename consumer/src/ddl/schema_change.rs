@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use walbraid_catalog::{CommandPlanner, SubscriberRules, former_name};
+use walbraid_catalog::{CommandPlanner, DeferredStatement, SubscriberRules, former_name};
 use walbraid_schemas::ddl::{
     ChangeSubject, DescriptionReason, PublicationMove, RewriteChecksum, SchemaChange,
 };
@@ -106,22 +106,22 @@ impl ChangeApplier<'_> {
     async fn run_deferred(&mut self) -> Result<(), Failure> {
         let (session, stream) = (self.session, &self.context.config.stream);
         let changed = self.change.subjects.iter();
-        let changed = changed.filter(|one| !one.is_new && !one.is_needed);
-        let names = Vec::from_iter(changed.map(|one| former_name(one).unwrap_or(one.table_name())));
+        let changed = Vec::from_iter(changed.filter(|one| !one.is_new && !one.is_needed));
         let select = "SELECT id, statement FROM walbraid.deferred_ddl_writer
                       WHERE stream = $1 AND after_lsn IS NULL ORDER BY id";
         let pending = session.query(select, &[stream]).await?;
         for row in pending {
-            let (id, statement): (i32, &str) = (row.try_get(0)?, row.try_get(1)?);
-            let is_named = |name: &TableName| statement.contains(&name.name.replace('"', "\"\""));
-            if statement.starts_with("DO ") || !names.iter().any(is_named) {
+            let id: i32 = row.try_get(0)?;
+            let statement = DeferredStatement::decode(row.try_get(1)?);
+            if !changed.iter().any(|one| statement.is_affected_by(one)) {
                 continue;
             }
-            let statement = statement.trim_end().trim_end_matches(';');
-            let key = foreign_keys::parse_added_key(statement);
-            match key.filter(|_| !statement.ends_with(" NOT VALID")) {
-                Some(key) => foreign_keys::postpone_check(session, stream, key, statement).await?,
-                None if attempt(session, statement).await?.is_some() => continue,
+            match &statement.checked_key {
+                Some((table, key)) => {
+                    foreign_keys::postpone_check(session, stream, (table, key), Some(&statement))
+                        .await?;
+                }
+                None if attempt(session, &statement.sql).await?.is_some() => continue,
                 None => {}
             }
             let delete = "DELETE FROM walbraid.deferred_ddl_writer WHERE id = $1";

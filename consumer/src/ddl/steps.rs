@@ -101,8 +101,8 @@ impl ChangeApplier<'_> {
             };
             if code == FOREIGN_KEY_VIOLATION && self.has_unknown_rows() {
                 if let Some(key) = &step.foreign_key {
-                    let table = quote_table(table);
-                    return foreign_keys::postpone_check(session, stream, (&table, key), first)
+                    let (table, addition) = (quote_table(table), step.addition.as_ref());
+                    return foreign_keys::postpone_check(session, stream, (&table, key), addition)
                         .await;
                 }
                 if foreign_keys::postpone_checks(session, stream, table).await? {

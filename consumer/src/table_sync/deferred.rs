@@ -1,6 +1,7 @@
 //! Stores DDL that the consumer runs after a copy, or once it has reached an LSN.
 
 use tokio_postgres::types::PgLsn;
+use walbraid_catalog::DeferredStatement;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
 use walbraid_wire::Sql;
@@ -86,7 +87,7 @@ pub async fn deferred(sql: &Sql, stream: &str) -> Result<Vec<Deferred>, Failure>
         all.push(Deferred {
             id: row.try_get(2)?,
             table: schema.map(|_| table_name(sql, &row)).transpose()?,
-            statement: row.try_get(3)?,
+            statement: DeferredStatement::decode(row.try_get(3)?).sql,
             error: row.try_get(4)?,
         });
     }

@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{MigrationPlanner, PlanPhase};
 use crate::object::{CatalogObject, ObjectId, ObjectKind};
-use crate::plan::{grants, statements};
+use crate::plan::{StepAction, grants, statements};
 
 impl<'a> MigrationPlanner<'a> {
     pub(super) fn plan_drops(&mut self) {
         let (source, target) = (self.source, self.target);
         for (new, old) in self.selection.renamed.clone() {
             if let Some((new, old)) = source.get(&new).zip(target.get(&old)) {
-                self.push(PlanPhase::Early, &new.id, statements::rename(old, new));
+                let sql = statements::rename(old, new);
+                self.push(PlanPhase::Early, &new.id, StepAction::Rename, sql);
             }
         }
         // Rows in the new shape have no value for a column that the source has dropped.
@@ -19,9 +20,8 @@ impl<'a> MigrationPlanner<'a> {
             let stays = |id: &ObjectId| source.get(id).is_some();
             let is_extra = !stays(&old.id) && old.parent.as_ref().is_some_and(stays);
             if is_extra && !old.is_inherited() && self.loses_not_null(old) {
-                let (table, local) = (old.note("table"), old.note("local"));
-                let sql = format!("ALTER TABLE {table} ALTER {local} DROP NOT NULL");
-                self.push(PlanPhase::Early, &old.id, sql);
+                let sql = statements::require(old, false, "");
+                self.push(PlanPhase::Early, &old.id, StepAction::Require(false), sql);
             }
         }
         if self.selection.dropped.is_empty() {
@@ -105,8 +105,9 @@ impl<'a> MigrationPlanner<'a> {
                 }
         });
         if old.kind() == ObjectKind::DefaultPrivileges {
-            let revocations = grants::change(old, &old.grants, &old.initial_grants());
-            self.push_all(PlanPhase::Early, &old.id, revocations);
+            for (action, sql) in grants::change(old, &old.grants, &old.initial_grants()) {
+                self.push(PlanPhase::Early, &old.id, action, sql);
+            }
         }
         if let Some(parent) = old.fact("partition of") {
             let place =
@@ -114,7 +115,12 @@ impl<'a> MigrationPlanner<'a> {
             let mut tables = self.source.of_kind(ObjectKind::Table);
             if tables.any(|successor| place(successor) == place(old)) {
                 let sql = format!("ALTER TABLE {parent} DETACH PARTITION {}", old.id.name);
-                self.push(PlanPhase::Detach, &old.id, sql);
+                self.push(
+                    PlanPhase::Detach,
+                    &old.id,
+                    StepAction::alter("partition of"),
+                    sql,
+                );
             }
         }
         let phase = match old.kind() {
@@ -122,8 +128,11 @@ impl<'a> MigrationPlanner<'a> {
             ObjectKind::Default => PlanPhase::Defaults,
             _ => PlanPhase::LateDrops,
         };
-        if !old.is_inherited() && !goes_with_whole {
-            self.push_all(phase, &old.id, Vec::from_iter(statements::drop(old)));
+        if !old.is_inherited()
+            && !goes_with_whole
+            && let Some(sql) = statements::drop(old)
+        {
+            self.push(phase, &old.id, StepAction::Drop, sql);
         }
     }
 }

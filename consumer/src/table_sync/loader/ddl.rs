@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
+use walbraid_catalog::DeferredStatement;
 use walbraid_schemas::backoff::BackOff;
 use walbraid_schemas::inventory::TableName;
 use walbraid_wire::Sql;
@@ -122,8 +123,13 @@ async fn attempt(
     statement: &str,
     known_error: Option<&str>,
 ) -> Result<bool, Failure> {
-    let is_attachment = statement.starts_with("ALTER INDEX ");
-    let lock = if is_attachment { ATTACH_LOCK } else { "" };
+    let stored = DeferredStatement::decode(statement);
+    let statement = stored.sql.as_str();
+    let lock = if stored.attaches_index {
+        ATTACH_LOCK
+    } else {
+        ""
+    };
     let batch = format!(
         "{BEGIN}; {lock} {statement}\n; \
          DELETE FROM walbraid.deferred_ddl_writer WHERE id = {id}; COMMIT"

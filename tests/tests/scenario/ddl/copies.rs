@@ -45,6 +45,24 @@ mod long {
     }
 
     #[tokio::test]
+    async fn a_change_of_a_table_does_not_run_the_deferred_statements_of_others() {
+        let bed = Bed::new().await;
+        let publisher = bed.publisher().await;
+        // The check must follow the load, and its statement contains the other table's name.
+        let schema = "CREATE TABLE note (id int PRIMARY KEY);
+            CREATE TABLE notes (id int PRIMARY KEY); INSERT INTO notes VALUES (0);
+            ALTER TABLE notes ADD CHECK (id > 0) NOT VALID";
+        publisher.run(schema).await;
+        let mut pipeline = bed.not_set_up(&replicating(&bed));
+        pipeline.run(&["setup", "--create-schema"]).await.expect(0);
+        publisher.run("ALTER TABLE note ADD body text").await;
+        pipeline.start_producer();
+        pipeline.start_consumer();
+        assert_same(&bed, &pipeline).await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
     async fn a_copy_that_is_ahead_of_a_schema_change_does_not_count_as_failed() {
         let bed = Bed::new().await;
         bed.both("CREATE TABLE slow (id int PRIMARY KEY); CREATE TABLE t (id int PRIMARY KEY)")
