@@ -6,6 +6,7 @@
 
 mod builder;
 mod command;
+mod creation;
 mod deferred;
 mod difference;
 mod name;
@@ -20,6 +21,8 @@ pub use command::{
     CommandPlan, CommandPlanner, CommandStep, StepFailure, SubscriberRules, former_name,
     label_subject, omit_tables,
 };
+#[doc(hidden)]
+pub use creation::{CreationBatch, TableCreation};
 #[doc(hidden)]
 pub use deferred::DeferredStatement;
 pub use difference::{DifferenceKind, SchemaDifference, compare};

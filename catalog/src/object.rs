@@ -216,6 +216,13 @@ impl CatalogObject {
         Some(ObjectId::new(ObjectKind::Table, parent))
     }
 
+    /// For a kind that only pg_dump can create: the OIDs of its system catalog and of the object.
+    #[doc(hidden)]
+    pub fn dump_address(&self) -> Option<(u32, u32)> {
+        let (class, oid) = self.note("address").split_once(' ')?;
+        class.parse().ok().zip(oid.parse().ok())
+    }
+
     pub(crate) fn kind(&self) -> ObjectKind {
         self.id.kind
     }

@@ -14,6 +14,8 @@ pub struct ReplicatedTable {
     pub is_filtered: bool,
     /// The unquoted columns that a column list leaves out.
     pub unpublished_columns: Vec<String>,
+    /// The unquoted generated columns whose values are published.
+    pub generated_columns: Vec<String>,
 }
 
 /// The replicated tables, what they need, and everything in the schemas that are published whole.
@@ -58,7 +60,11 @@ impl SchemaScope {
     }
 
     /// The replicated table through which the rows of a table or partition arrive.
-    fn replicated(&self, schema: &CatalogSchema, id: &ObjectId) -> Option<&ReplicatedTable> {
+    pub(crate) fn replicated(
+        &self,
+        schema: &CatalogSchema,
+        id: &ObjectId,
+    ) -> Option<&ReplicatedTable> {
         let mut tables = schema.ancestors(id);
         tables.find_map(|table| self.tables.get(&table.table_name()?))
     }
@@ -123,7 +129,7 @@ impl SchemaScope {
     }
 
     /// Whether every row that a foreign key can reference is on the subscriber.
-    fn has_referenced_rows(&self, source: &CatalogSchema, key: &CatalogObject) -> bool {
+    pub(crate) fn has_referenced_rows(&self, source: &CatalogSchema, key: &CatalogObject) -> bool {
         let referenced = ObjectId::new(ObjectKind::Table, key.note("references"));
         let Some(table) = source.get(&referenced) else {
             return true;
@@ -168,7 +174,7 @@ impl SchemaScope {
     }
 }
 
-fn owning_column(sequence: &CatalogObject) -> Option<ObjectId> {
+pub(crate) fn owning_column(sequence: &CatalogObject) -> Option<ObjectId> {
     Some(ObjectId::new(
         ObjectKind::Column,
         sequence.fact("owned by")?,

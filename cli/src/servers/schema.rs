@@ -58,7 +58,7 @@ pub(crate) struct SchemaComparer {
     pub(crate) published: PublishedScope,
     /// The publisher's description as it was first read.
     source: Option<CatalogSchema>,
-    scope: SchemaScope,
+    pub(crate) scope: SchemaScope,
 }
 
 /// Both descriptions, reduced to what is compared.
@@ -128,7 +128,7 @@ impl SchemaComparer {
         [&self.publisher, &self.subscriber].map(|one| one.server_version().major.cast_signed())
     }
 
-    async fn describe(&mut self) -> Result<(CatalogSchema, CatalogSchema), Stop> {
+    pub(crate) async fn describe(&mut self) -> Result<(CatalogSchema, CatalogSchema), Stop> {
         let (kept, [first, second]) = (self.source.take(), self.majors());
         let lowest = first.min(second);
         let source = async {

@@ -204,6 +204,46 @@ pub(crate) mod long {
     }
 
     #[tokio::test]
+    async fn ordinary_tables_need_no_pg_dump_and_accept_the_published_columns() {
+        let bed = Bed::new().await;
+        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let has_lists = "SELECT current_setting('server_version_num')::int >= 150000";
+        let has_lists = publisher.holds(has_lists).await;
+        let list = if has_lists { "(id)" } else { "" };
+        publisher
+            .run(&format!(
+                "CREATE TABLE t (id int PRIMARY KEY, hidden int NOT NULL);
+                 CREATE TABLE parent (a int, b int);
+                 CREATE TABLE child (PRIMARY KEY (a)) INHERITS (parent);
+                 DROP PUBLICATION IF EXISTS everything;
+                 CREATE PUBLICATION everything FOR TABLE t {list}, child"
+            ))
+            .await;
+        let pipeline = bed.not_set_up(&bed.config());
+        let setup = ["setup", "--create-schema"];
+        let outcome = run_under(&[("PATH", "/nonexistent")], &pipeline.config, &setup).await;
+        outcome.expect(0);
+        assert_same_definitions(&bed).await;
+        let is_optional = "SELECT NOT attnotnull FROM pg_attribute
+            WHERE attrelid = 't'::regclass AND attname = 'hidden'";
+        assert_eq!(subscriber.holds(is_optional).await, has_lists);
+        let is_inherited = "SELECT NOT attislocal FROM pg_attribute
+            WHERE attrelid = 'child'::regclass AND attname = 'b'";
+        assert!(subscriber.holds(is_inherited).await);
+    }
+
+    /// Replaces the deferred statements by those that release 0.2.0 stored for table `m`.
+    const RELEASED_STATEMENTS: &str = "DELETE FROM walbraid.deferred_ddl;
+        ALTER TABLE ONLY m ADD UNIQUE (k); ALTER TABLE ONLY a ADD UNIQUE (k);
+        ALTER INDEX m_k_key ATTACH PARTITION a_k_key;
+        INSERT INTO walbraid.deferred_ddl (stream, table_schema, table_name, statement)
+        SELECT stream, 'public', leaf, format(template, leaf, parent)
+        FROM walbraid.streams, (VALUES ('a1', 'a'), ('b', 'm')) p (leaf, parent), unnest(ARRAY[
+            E'ALTER TABLE ONLY public.%1$s\\n    ADD CONSTRAINT %1$s_k_key UNIQUE (k);\\n',
+            'ALTER INDEX public.%2$s_k_key ATTACH PARTITION public.%1$s_k_key'
+        ]) WITH ORDINALITY s (template, place) ORDER BY place";
+
+    #[tokio::test]
     async fn indexes_that_are_attached_at_the_same_time_become_valid() {
         let pg_dump = Client::find("pg_dump").await;
         let bed = bed(&pg_dump).await;
@@ -218,6 +258,7 @@ pub(crate) mod long {
             .await;
         let mut pipeline = bed.not_set_up(bed.config().text("snapshot", "mode", "initial"));
         create(&pg_dump, &pipeline).await.expect(0);
+        subscriber.run(RELEASED_STATEMENTS).await;
         // Unless it has to wait, b is attached between the ATTACH and the COMMIT of a1.
         subscriber
             .run(

@@ -1,13 +1,18 @@
-//! Chooses a `pg_dump` in `PATH` and runs it. The password reaches it through the environment.
+//! Gets from `pg_dump` the statements for the kinds of objects that the planner cannot create, such
+//! as range types and operators. The password reaches it through the environment.
 
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use tokio::process::Command;
+use tokio_postgres::Row;
+use walbraid_catalog::CreationBatch;
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind, quote};
 use walbraid_wire::ConnectOptions;
 
-use super::archive::{self, ArchiveEntry};
+use super::archive::{self, ArchiveEntry, ObjectAddress};
 use crate::servers::session::{OrStop, Session};
 
 const ARGUMENTS: [&str; 12] = [
@@ -34,8 +39,68 @@ FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace,
 WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND c.oid >= 16384
   AND NOT (usable AND has_table_privilege(c.oid, 'SELECT'))";
 
+/// Every user-defined object, with a name that is the same on both servers.
+const OBJECTS: &str = "
+SELECT classid, objid, (pg_identify_object(classid, objid, 0)).identity
+FROM (SELECT classid, objid FROM pg_depend WHERE objid >= 16384
+      UNION SELECT tableoid, oid FROM pg_namespace
+      UNION SELECT tableoid, oid FROM pg_extension) o";
+
+/// The entries that complete a foreign table. The planner completes the other objects.
+const PARTS: [&str; 3] = ["TABLE ATTACH", "DEFAULT", "CHECK CONSTRAINT"];
+
+/// Plans the `wanted` objects, and whatever they need that the subscriber lacks.
+pub(super) async fn plan_batch(
+    connect: &ConnectOptions,
+    (publisher, subscriber): (&Session, &Session),
+    wanted: &[ObjectAddress],
+) -> Result<CreationBatch, Stop> {
+    let mut batch = CreationBatch::default();
+    if wanted.is_empty() {
+        return Ok(batch);
+    }
+    let mut entries = run(connect, publisher).await?;
+    let identity = |row: &Row| -> (u32, Option<String>) { (row.get(0), row.get(2)) };
+    let present = subscriber.query(OBJECTS, &[]).await.or_stop("subscriber")?;
+    let present: HashSet<_> = present.iter().map(identity).collect();
+    let objects = publisher.query(OBJECTS, &[]).await.or_stop("publisher")?;
+    let existing = objects
+        .iter()
+        .filter(|row| present.contains(&identity(row)));
+    let existing: HashSet<ObjectAddress> = existing.map(|row| (row.get(0), row.get(1))).collect();
+    entries.retain(|entry| !existing.contains(&entry.address));
+    let by_id: HashMap<_, _> = entries.iter().map(|entry| (entry.id, entry)).collect();
+    let mut queue = Vec::from_iter(entries.iter().filter(|one| wanted.contains(&one.address)));
+    let mut chosen = BTreeSet::new();
+    while let Some(entry) = queue.pop() {
+        if !chosen.insert(entry.id) {
+            continue;
+        }
+        queue.extend(entry.dependencies.iter().filter_map(|id| by_id.get(id)));
+        if entry.kind == "FOREIGN TABLE" {
+            let parts = entries
+                .iter()
+                .filter(|one| PARTS.contains(&one.kind.as_str()));
+            queue.extend(parts.filter(|one| one.dependencies.contains(&entry.id)));
+        }
+    }
+    for entry in entries.iter().filter(|entry| chosen.contains(&entry.id)) {
+        let sql = match entry.kind.as_str() {
+            // pg_dump assumes that the schema "public" exists.
+            "SCHEMA" => format!("CREATE SCHEMA {}", quote::identifier(&entry.name)),
+            _ => entry.sql.clone(),
+        };
+        let object = format!("{} {}", entry.kind.to_lowercase(), entry.name);
+        batch.statements.push((object, sql));
+        // An operator or an aggregate can need a table.
+        let table = (entry.kind == "TABLE").then(|| TableName::new(&entry.schema, &entry.name));
+        batch.tables.extend(table);
+    }
+    Ok(batch)
+}
+
 /// The pg_dump in `PATH` that has the publisher's major version, or else the first newer one.
-pub(super) async fn find(publisher: &Session) -> Result<PathBuf, Stop> {
+async fn find(publisher: &Session) -> Result<PathBuf, Stop> {
     let sql = "SELECT current_setting('server_version_num')::int / 10000";
     let needed: i32 = publisher
         .query_one(sql, &[])
@@ -67,7 +132,7 @@ pub(super) async fn find(publisher: &Session) -> Result<PathBuf, Stop> {
         let stop = refusal.unwrap_or_else(|| Stop::new(StopKind::Usage, absent));
         stop.hint(format!(
             "Install pg_dump {needed} or newer (on Debian, postgresql-client-{needed}) and put it \
-             in PATH, or create the tables yourself and omit --create-schema."
+             in PATH, or create the range types, operators and similar objects yourself."
         ))
     })
 }
@@ -81,10 +146,7 @@ async fn major_version(program: &Path) -> Result<i32, Stop> {
 }
 
 /// Dumps the publisher's schema, without the tables that the role cannot read.
-pub(super) async fn run(
-    connect: &ConnectOptions,
-    publisher: &Session,
-) -> Result<Vec<ArchiveEntry>, Stop> {
+async fn run(connect: &ConnectOptions, publisher: &Session) -> Result<Vec<ArchiveEntry>, Stop> {
     let mut command = Command::new(find(publisher).await?);
     let (conninfo, variables) = connect.for_libpq("-c standard_conforming_strings=on");
     command

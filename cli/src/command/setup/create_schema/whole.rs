@@ -6,7 +6,8 @@
 use std::collections::BTreeSet;
 
 use walbraid_catalog::{
-    CatalogObject, CatalogSchema, MigrationStep, ObjectId, ObjectKind, StepTiming,
+    CatalogObject, CatalogSchema, DeferredStatement, MigrationStep, ObjectId, ObjectKind,
+    StepTiming,
 };
 use walbraid_consumer::policy::Failure;
 use walbraid_consumer::table_sync;
@@ -22,7 +23,6 @@ const ROUNDS_MAX: usize = 4;
 
 /// The objects to create, found before anything is changed.
 pub(super) struct WholeSchemaPlan {
-    servers: SchemaComparer,
     /// The subscriber before the first change.
     before: CatalogSchema,
     /// The publisher's addresses of the missing objects that need pg_dump.
@@ -38,8 +38,7 @@ pub(super) struct WholeSchemaOutcome {
 
 impl WholeSchemaPlan {
     /// Fails if the subscriber lacks a role that the objects need.
-    pub(super) async fn read(config: &Config) -> Result<Self, Stop> {
-        let mut servers = SchemaComparer::open(config, "walbraid setup").await?;
+    pub(super) async fn read(config: &Config, servers: &mut SchemaComparer) -> Result<Self, Stop> {
         let comparison = servers.compare(config).await?;
         let mut roles = comparison.plan(true).roles;
         let SchemaComparison { source, target } = comparison;
@@ -51,14 +50,11 @@ impl WholeSchemaPlan {
         {
             roles.extend(object.fact("owner").map(str::to_owned));
             roles.extend(object.grants.iter().map(|grant| grant.grantee.clone()));
-            let address = object.note("address").split_once(' ');
-            dumped
-                .extend(address.and_then(|(class, oid)| class.parse().ok().zip(oid.parse().ok())));
+            dumped.extend(object.dump_address());
         }
         roles.remove("PUBLIC");
         servers.require_roles(&roles).await?;
         Ok(Self {
-            servers,
             before: target,
             dumped,
         })
@@ -67,11 +63,12 @@ impl WholeSchemaPlan {
     /// With `defers`, the new tables get a first copy, and their secondary indexes and foreign keys
     /// wait for it.
     pub(super) async fn create(
-        &mut self,
+        &self,
         config: &Config,
+        servers: &mut SchemaComparer,
         defers: bool,
     ) -> Result<WholeSchemaOutcome, Stop> {
-        let mut comparison = self.servers.compare(config).await?;
+        let mut comparison = servers.compare(config).await?;
         let (mut previous, mut deferred) = (Vec::new(), BTreeSet::new());
         for _ in 0..ROUNDS_MAX {
             // No extra object is dropped, and none counts as the old name of a new one.
@@ -85,13 +82,13 @@ impl WholeSchemaPlan {
                 step.timing < StepTiming::Cutover && self.is_new(source, &step.object)
             });
             let waits = |step: &mut MigrationStep| {
-                defers
-                    && (step.timing == StepTiming::Late && step.object.kind != ObjectKind::Identity
-                        || self.loaded_table(source, step).is_some())
+                let is_late =
+                    step.timing == StepTiming::Late && !self.is_needed_at_once(source, step);
+                defers && (is_late || loaded_table(servers, source, step).is_some())
             };
             let later = Vec::from_iter(steps.extract_if(.., waits));
             if steps.is_empty() || steps == previous {
-                self.defer(config, source, &later)
+                defer_steps(config, servers, source, &later)
                     .await
                     .map_err(Failure::into_stop)?;
                 deferred.extend(later.into_iter().map(|step| step.object));
@@ -99,7 +96,7 @@ impl WholeSchemaPlan {
             }
             let executor = StepExecutor {
                 config,
-                servers: &self.servers,
+                servers,
                 source,
                 policy: if defers {
                     CopyPolicy::First
@@ -110,9 +107,9 @@ impl WholeSchemaPlan {
             };
             executor.run(&steps).await?;
             previous = steps;
-            comparison = self.servers.compare(config).await?;
+            comparison = servers.compare(config).await?;
         }
-        let comparison = self.servers.compare_once(config).await?;
+        let comparison = servers.compare_once(config).await?;
         let created = comparison
             .target
             .objects
@@ -142,38 +139,52 @@ impl WholeSchemaPlan {
             || self.before.get(id).is_none() && !needs.chain([id]).any(is_added_column)
     }
 
-    /// The replicated table whose load is faster without the step's index.
-    fn loaded_table(&self, source: &CatalogSchema, step: &MigrationStep) -> Option<TableName> {
-        let index = source
+    /// A table that pg_dump has created gets its key from a late step.
+    fn is_needed_at_once(&self, source: &CatalogSchema, step: &MigrationStep) -> bool {
+        let key = source
             .get(&step.object)
-            .filter(|one| one.note("index") == "secondary")?;
-        let table = source.get(index.parent.as_ref()?)?;
-        let is_plain = table
-            .fact("partition key")
-            .or(table.fact("partition of"))
-            .is_none();
-        let is_replicated =
-            |name: &TableName| self.servers.published.tables.binary_search(name).is_ok();
-        table
-            .table_name()
-            .filter(|name| is_plain && is_replicated(name))
+            .filter(|one| one.note("index") == "key");
+        let table = key.and_then(|key| key.parent.as_ref());
+        step.object.kind == ObjectKind::Identity
+            || table.is_some_and(|id| self.before.get(id).is_none())
     }
+}
 
-    /// Stores the steps that an earlier run has not stored.
-    async fn defer(
-        &self,
-        config: &Config,
-        source: &CatalogSchema,
-        steps: &[MigrationStep],
-    ) -> Result<(), Failure> {
-        let (subscriber, stream) = (&self.servers.subscriber, &config.stream);
-        let stored = table_sync::deferred(subscriber, stream).await?;
-        let stored = BTreeSet::from_iter(stored.into_iter().map(|one| one.statement));
-        subscriber.batch_execute("BEGIN").await?;
-        for step in steps.iter().filter(|step| !stored.contains(&step.sql)) {
-            let table = self.loaded_table(source, step);
-            table_sync::defer(subscriber, stream, table.as_ref(), &step.sql).await?;
-        }
-        Ok(subscriber.batch_execute("COMMIT").await?)
+/// The replicated table whose load is faster without the step's index.
+fn loaded_table(
+    servers: &SchemaComparer,
+    source: &CatalogSchema,
+    step: &MigrationStep,
+) -> Option<TableName> {
+    let index = source
+        .get(&step.object)
+        .filter(|one| one.note("index") == "secondary")?;
+    let table = source.get(index.parent.as_ref()?)?;
+    let is_plain = table
+        .fact("partition key")
+        .or(table.fact("partition of"))
+        .is_none();
+    let is_replicated = |name: &TableName| servers.published.tables.binary_search(name).is_ok();
+    table
+        .table_name()
+        .filter(|name| is_plain && is_replicated(name))
+}
+
+/// Stores the steps that an earlier run has not stored.
+async fn defer_steps(
+    config: &Config,
+    servers: &SchemaComparer,
+    source: &CatalogSchema,
+    steps: &[MigrationStep],
+) -> Result<(), Failure> {
+    let (subscriber, stream) = (&servers.subscriber, &config.stream);
+    let stored = table_sync::deferred(subscriber, stream).await?;
+    let stored = BTreeSet::from_iter(stored.into_iter().map(|one| one.statement));
+    subscriber.batch_execute("BEGIN").await?;
+    for step in steps.iter().filter(|step| !stored.contains(&step.sql)) {
+        let table = loaded_table(servers, source, step);
+        let statement = DeferredStatement::new(step, source).encode();
+        table_sync::defer(subscriber, stream, table.as_ref(), &statement).await?;
     }
+    Ok(subscriber.batch_execute("COMMIT").await?)
 }
