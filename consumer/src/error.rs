@@ -94,18 +94,11 @@ impl Failure {
         match self {
             Self::Transient(transient) => transient.stop,
             Self::Definite(stop) => stop,
-            Self::Fenced => Stop {
-                kind: StopKind::LaneOwnedElsewhere,
-                message: "the lane is owned by another consumer".to_owned(),
-                detail: None,
-                hint: None,
-            },
-            Self::Shutdown => Stop {
-                kind: StopKind::Internal,
-                message: "interrupted by shutdown".to_owned(),
-                detail: None,
-                hint: None,
-            },
+            Self::Fenced => Stop::new(
+                StopKind::LaneOwnedElsewhere,
+                "the lane is owned by another consumer",
+            ),
+            Self::Shutdown => Stop::new(StopKind::Internal, "interrupted by shutdown"),
         }
     }
 
@@ -121,23 +114,18 @@ impl Failure {
 
     /// A transient failure.
     pub fn transient(cause: Cause, kind: StopKind, message: String) -> Self {
-        let stop = Stop {
-            kind,
-            message,
-            detail: None,
-            hint: None,
-        };
-        Self::Transient(Transient { cause, stop })
+        failure_of(Some(cause), Stop::new(kind, message))
     }
 
     /// A definite failure.
     pub fn definite(kind: StopKind, message: String) -> Self {
-        Self::Definite(Stop {
-            kind,
-            message,
-            detail: None,
-            hint: None,
-        })
+        Self::Definite(Stop::new(kind, message))
+    }
+}
+
+impl From<Failure> for Stop {
+    fn from(failure: Failure) -> Self {
+        failure.into_stop()
     }
 }
 

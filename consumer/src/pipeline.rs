@@ -132,7 +132,7 @@ async fn consume(
             options: Arc::clone(&options),
             known: &known,
             metrics,
-            group: Arc::new(group.map_err(Failure::into_stop)?),
+            group: Arc::new(group?),
             assignment: MemberAssignment::new(layout),
             exchange: SharedExchange::default(),
             watch: JoinSet::new(),
@@ -299,7 +299,7 @@ impl MemberLanes<'_> {
             if self.must_rejoin {
                 return Ok(MembershipEnd::Rejoin);
             }
-            self.reconcile().map_err(Failure::into_stop)?;
+            self.reconcile()?;
             if !self.running.is_empty() {
                 standby.works(&self.config.stream);
             }

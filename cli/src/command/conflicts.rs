@@ -2,7 +2,6 @@
 
 use serde_json::{Map, Value, json};
 use walbraid_consumer::conflicts::{self, Filter};
-use walbraid_consumer::policy::Failure;
 use walbraid_schemas::Stop;
 
 use crate::args;
@@ -23,10 +22,8 @@ pub(crate) async fn run(config: &Config, options: &args::ConflictsArgs) -> Resul
     let mut filter = Filter::default();
     filter.conflict = options.conflict;
     filter.table.clone_from(&options.table);
-    let records = conflicts::read(&subscriber, &stream, &filter, options.limit).await;
-    let records = records.map_err(Failure::into_stop)?;
-    let counts = conflicts::counts(&subscriber, &stream, &filter).await;
-    let counts = counts.map_err(Failure::into_stop)?;
+    let records = conflicts::read(&subscriber, &stream, &filter, options.limit).await?;
+    let counts = conflicts::counts(&subscriber, &stream, &filter).await?;
     subscriber
         .batch_execute("COMMIT")
         .await

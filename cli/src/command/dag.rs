@@ -98,12 +98,9 @@ async fn record(
     options: &args::DagArgs,
 ) -> Result<(Vec<RecordedLane>, Vec<UnrecordedLane>), Stop> {
     let subscriber = session::writing_subscriber(config, "walbraid dag").await?;
-    let requests = ask(&subscriber, config, options)
-        .await
-        .map_err(Failure::into_stop)?;
+    let requests = ask(&subscriber, config, options).await?;
     let mut lanes = Vec::with_capacity(requests.len());
-    let shares = explain::read_shares(&subscriber, &config.stream).await;
-    let mut shares = shares.map_err(Failure::into_stop)?;
+    let mut shares = explain::read_shares(&subscriber, &config.stream).await?;
     shares.retain(|share| share.engine != share.lane);
     let merged = shares.iter().map(|share| UnrecordedLane {
         lane: share.lane,
@@ -126,9 +123,7 @@ async fn record(
                 failure.get_or_insert(stop);
             }
         }
-        recording::withdraw(&subscriber, request)
-            .await
-            .map_err(Failure::into_stop)?;
+        recording::withdraw(&subscriber, request).await?;
     }
     match failure {
         Some(stop) if lanes.is_empty() => Err(stop),
@@ -154,8 +149,7 @@ async fn answered(
     until: Instant,
 ) -> Result<Recording, Stop> {
     loop {
-        let answer = recording::answer(subscriber, request).await;
-        let answer = answer.map_err(Failure::into_stop)?;
+        let answer = recording::answer(subscriber, request).await?;
         if let Answer::Recorded(recording) = answer {
             return Ok(recording);
         }

@@ -24,7 +24,7 @@ use crate::servers::session;
 
 /// Prints what the lanes of the configured stream explain.
 pub(crate) async fn run(config: &Config, json: bool) -> Result<(), Stop> {
-    let (mut lanes, shares) = read(config).await.map_err(Failure::into_stop)?;
+    let (mut lanes, shares) = read(config).await?;
     let is_merged = |lane: u32| {
         shares
             .iter()

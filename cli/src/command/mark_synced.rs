@@ -1,7 +1,6 @@
 //! `walbraid mark-synced`: clears out-of-sync marks after a manual repair. It compares no rows.
 
 use walbraid_consumer::marks::{self, Mark};
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::queries;
 use walbraid_schemas::{Stop, StopKind};
 
@@ -15,9 +14,7 @@ use crate::servers::unknown_stream;
 pub(crate) async fn run(config: &Config, options: &args::MarkSynced) -> Result<(), Stop> {
     let subscriber = session::writing_subscriber(config, "walbraid mark-synced").await?;
     let stream = unknown_stream::require(config, &subscriber).await?.name;
-    let mut marks = marks::read(&subscriber, &stream)
-        .await
-        .map_err(Failure::into_stop)?;
+    let mut marks = marks::read(&subscriber, &stream).await?;
     let name = |mark: &Mark| mark.table.to_string();
     let marked: Vec<String> = marks.iter().map(name).collect();
     if let Some(table) = options.tables.iter().find(|table| !marked.contains(table)) {
@@ -34,9 +31,7 @@ pub(crate) async fn run(config: &Config, options: &args::MarkSynced) -> Result<(
         line("no table is marked out of sync");
     }
     for mark in &marks {
-        marks::clear(&subscriber, &stream, mark)
-            .await
-            .map_err(Failure::into_stop)?;
+        marks::clear(&subscriber, &stream, mark).await?;
         line(format_args!("cleared {}: {}", mark.table, mark.reason));
     }
     Ok(())

@@ -1,6 +1,5 @@
 //! `walbraid resync`: requests a new copy of tables and returns. The consumer does the work.
 
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_consumer::{marks, schema};
 use walbraid_schemas::inventory::TableName;
@@ -41,10 +40,7 @@ pub(crate) async fn run(config: &Config, options: &args::ResyncArgs) -> Result<(
     if options.all && config.sides.publisher {
         repair_capture(config).await?;
     }
-    if !marks::is_available(&subscriber)
-        .await
-        .map_err(Failure::into_stop)?
-    {
+    if !marks::is_available(&subscriber).await? {
         let upgraded = schema::install(&subscriber).await;
         upgraded.map_err(|failure| failure.into_stop().hint(marks::UPGRADE_HINT))?;
     }
@@ -82,8 +78,7 @@ async fn request(subscriber: &Session, stream: &str, tables: &[TableName]) -> Re
         .batch_execute("BEGIN; SET LOCAL synchronous_commit = on")
         .await
         .or_stop("subscriber")?;
-    let requested = table_sync::request(subscriber, stream, tables, Reason::Resync).await;
-    requested.map_err(Failure::into_stop)?;
+    table_sync::request(subscriber, stream, tables, Reason::Resync).await?;
     subscriber
         .batch_execute("COMMIT")
         .await
@@ -116,8 +111,7 @@ async fn tables(
         copy_targets::require_readable(&publisher, &tables).await?;
         return Ok(tables);
     }
-    let known = marks::published_tables(subscriber, &config.stream).await;
-    let Some(known) = known.map_err(Failure::into_stop)? else {
+    let Some(known) = marks::published_tables(subscriber, &config.stream).await? else {
         let message = "the subscriber does not know the published tables yet";
         return Err(Stop::new(StopKind::Usage, message)
             .hint("Set \"publisher.url\", or run the producer and the consumer first."));

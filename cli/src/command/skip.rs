@@ -1,6 +1,5 @@
 //! `walbraid skip`: discards the transaction that stopped the stream.
 
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::{conflicts, holder};
 use walbraid_schemas::{Lsn, Stop};
 
@@ -12,14 +11,15 @@ use crate::servers::{session, unknown_stream};
 pub(crate) async fn run(config: &Config, lsn: Lsn) -> Result<(), Stop> {
     let subscriber = session::writing_subscriber(config, "walbraid skip").await?;
     let stream = unknown_stream::require(config, &subscriber).await?.name;
-    let waiting = holder::waiting_holders(&subscriber, &stream).await;
-    let next = if waiting.map_err(Failure::into_stop)?.is_empty() {
+    let next = if holder::waiting_holders(&subscriber, &stream)
+        .await?
+        .is_empty()
+    {
         "restart the consumer if it has exited"
     } else {
         "the consumer continues by itself"
     };
-    let xid = conflicts::request_skip(&subscriber, &stream, lsn).await;
-    let xid = xid.map_err(Failure::into_stop)?;
+    let xid = conflicts::request_skip(&subscriber, &stream, lsn).await?;
     block(format_args!(
         "transaction {xid}, committed at {lsn}, will be skipped; {next}\n\
          Its tables will be marked out of sync. Its changes will be kept on the subscriber:\n  \

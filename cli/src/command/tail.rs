@@ -6,7 +6,6 @@ mod printer;
 
 use std::io::{self, ErrorKind, Write};
 
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::transactions::{Start, TransactionReader};
 use walbraid_schemas::{Stop, StopKind};
 
@@ -41,8 +40,8 @@ async fn print(config: &Config, options: &diagnosis::Tail) -> Result<(), Stop> {
         start,
         options.follow,
     )
-    .await;
-    let mut tail = tail.map_err(Failure::into_stop)?.ok_or_else(|| {
+    .await?;
+    let mut tail = tail.ok_or_else(|| {
         let message = format!(
             "topic \"{}\" has no records of walbraid",
             config.consumer.kafka.topic
@@ -51,7 +50,7 @@ async fn print(config: &Config, options: &diagnosis::Tail) -> Result<(), Stop> {
     })?;
     let mut printer = Printer::new(options);
     while options.limit.is_none_or(|limit| printer.printed < limit)
-        && let Some(piece) = tail.next_piece().await.map_err(Failure::into_stop)?
+        && let Some(piece) = tail.next_piece().await?
     {
         if !write(&printer.push(&piece)?)? {
             return Ok(());

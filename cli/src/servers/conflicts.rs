@@ -39,9 +39,7 @@ pub(crate) async fn refuse_before_setup(config: &Config, subscriber: &Session) -
     if !config.consumer_options.conflicts.reads_origins() {
         return Ok(());
     }
-    conflicts::require_commit_times(subscriber, "subscriber")
-        .await
-        .map_err(Failure::into_stop)
+    Ok(conflicts::require_commit_times(subscriber, "subscriber").await?)
 }
 
 /// Starts to track deletes if that is configured. Returns whether it created any triggers.
@@ -58,5 +56,5 @@ pub(crate) async fn track_deletes(config: &Config, subscriber: &Session) -> Resu
         let tables = Vec::from_iter(published.iter().map(Published::table));
         conflicts::track_deletes_of(subscriber, &config.stream, options, &tables).await
     };
-    Ok(tracked.await.map_err(Failure::into_stop)? > 0)
+    Ok(tracked.await? > 0)
 }

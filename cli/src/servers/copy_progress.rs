@@ -1,7 +1,6 @@
 //! The progress of a subscriber's table copies, for `status` and `wait`.
 
 use indicatif::{DecimalBytes, HumanCount, HumanDuration};
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::table_sync::{self, Deferred, Progress, State};
 use walbraid_schemas::Stop;
 
@@ -16,12 +15,8 @@ pub(crate) struct CopyProgress {
 
 impl CopyProgress {
     pub(crate) async fn read(subscriber: &Session, stream: &str) -> Result<Self, Stop> {
-        let tables = table_sync::read(subscriber, stream)
-            .await
-            .map_err(Failure::into_stop)?;
-        let statements = table_sync::deferred(subscriber, stream)
-            .await
-            .map_err(Failure::into_stop)?;
+        let tables = table_sync::read(subscriber, stream).await?;
+        let statements = table_sync::deferred(subscriber, stream).await?;
         Ok(Self { tables, statements })
     }
 

@@ -7,7 +7,6 @@
 //! So joining also creates a subject in the schema registry, which every teardown can read.
 
 use walbraid_consumer::fan_out::subscriber_id;
-use walbraid_consumer::policy::Failure;
 use walbraid_kafka::snapshot::{Roster, Subscriber};
 use walbraid_producer::join;
 use walbraid_producer::slot::{self, Slot};
@@ -52,9 +51,7 @@ pub(crate) async fn joined_as(
     config: &Config,
     subscriber: &Session,
 ) -> Result<Option<String>, Stop> {
-    subscriber_id(subscriber, &config.stream)
-        .await
-        .map_err(Failure::into_stop)
+    Ok(subscriber_id(subscriber, &config.stream).await?)
 }
 
 /// The producer's configuration, with the stream name that the topic's records carry. A subscriber

@@ -66,8 +66,9 @@ pub(crate) async fn findings(config: &Config, subscriber: &Session) -> Vec<Findi
 /// The marks that are stored or on their way.
 pub(crate) async fn read(config: &Config, subscriber: &Session) -> Result<Vec<Mark>, Stop> {
     let inventory = Some(inventory(config).await?);
-    let marks = collect(config, subscriber, inventory, Duration::ZERO).await;
-    Ok(marks.map_err(Failure::into_stop)?.unwrap_or_default())
+    Ok(collect(config, subscriber, inventory, Duration::ZERO)
+        .await?
+        .unwrap_or_default())
 }
 
 /// Logs a warning for each mark, including those on their way if `ask_publisher` is set.
@@ -88,9 +89,7 @@ pub(crate) async fn warn(config: &Config, ask_publisher: bool) -> usize {
                 .ok(),
             false => None,
         };
-        collect(config, &subscriber, inventory, ARRIVAL)
-            .await
-            .map_err(Failure::into_stop)
+        Ok(collect(config, &subscriber, inventory, ARRIVAL).await?)
     };
     match tokio::time::timeout(LIMIT, found).await {
         Ok(Ok(Some(marks))) => {

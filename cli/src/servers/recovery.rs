@@ -94,9 +94,7 @@ impl RecoveryAction {
         subscriber: &Session,
         old: &Stream,
     ) -> Result<(), Stop> {
-        stream_recovery::begin(subscriber, &old.name)
-            .await
-            .map_err(Failure::into_stop)?;
+        stream_recovery::begin(subscriber, &old.name).await?;
         // Someone else may have recovered the stream while the confirmation was open.
         let recovery = match self {
             Self::Recreate { .. } => diagnose(config, subscriber, old).await?,
@@ -170,9 +168,7 @@ async fn recreate(
     let (producer, kafka) = (&config.producer, &config.producer.kafka);
     config.reach_registry().await?;
     if topic::inspect(kafka).await?.is_none() {
-        stream::claim_topic(subscriber, &config.stream)
-            .await
-            .map_err(Failure::into_stop)?;
+        stream::claim_topic(subscriber, &config.stream).await?;
         topic::create(kafka).await?;
         line(format_args!("created topic \"{}\"", kafka.topic));
     }

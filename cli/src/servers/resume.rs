@@ -3,7 +3,6 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::{queries, stream};
 use walbraid_producer::config::{Options, ResumePoint, ResumeSource};
 use walbraid_schemas::Stop;
@@ -34,8 +33,7 @@ impl ResumeSource for SubscriberResumeSource {
 
 async fn read(config: &Config, lane: i32) -> Result<ResumePoint, Stop> {
     let subscriber = session::subscriber(config, "walbraid produce").await?;
-    let stream = stream::require(&subscriber, &config.stream).await;
-    let stream = stream.map_err(Failure::into_stop)?;
+    let stream = stream::require(&subscriber, &config.stream).await?;
     let stored = queries::stored_position(&subscriber, &stream.name, lane).await;
     let stored = stored.or_stop("subscriber")?;
     let mut point = ResumePoint::new(

@@ -2,7 +2,6 @@
 
 use walbraid_consumer::inspect::server;
 use walbraid_consumer::origin::OriginPrivileges;
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::schema;
 use walbraid_consumer::stream::{self, Stream};
 use walbraid_schemas::Stop;
@@ -41,8 +40,7 @@ pub(crate) async fn look(
     findings.push(privileges.finding(config.consumer_options.needs_origins()));
     let set_up = installed(config, session, findings).await?;
     if matches!(set_up, SetUp::Yes | SetUp::Otherwise) {
-        let owner = server::other_owner(session, &config.stream).await;
-        findings.extend(owner.map_err(Failure::into_stop)?);
+        findings.extend(server::other_owner(session, &config.stream).await?);
     } else if privileges.are_sufficient() {
         let origins = server::origins(session, config.consumer.apply.workers.most()).await;
         findings.push(origins.or_stop("subscriber")?);
@@ -86,10 +84,9 @@ async fn installed(
         findings.push(lacking);
         return Ok(SetUp::Unknown);
     }
-    schema::require(session).await.map_err(Failure::into_stop)?;
+    schema::require(session).await?;
     findings.push(Finding::good(server::SCHEMA, ""));
-    let found = stream::find_any(session, &config.stream).await;
-    let Some((stream, ready)) = found.map_err(Failure::into_stop)? else {
+    let Some((stream, ready)) = stream::find_any(session, &config.stream).await? else {
         return Ok(SetUp::No);
     };
     if let Some(stop) = stream.other_than(&configured(config, &stream).await) {

@@ -1,7 +1,6 @@
 //! Runs the consumer's table checks on the tables that the publisher publishes.
 
 use walbraid_consumer::inspect::{Published, sequences, tables, trust};
-use walbraid_consumer::policy::Failure;
 use walbraid_schemas::Stop;
 use walbraid_schemas::finding::Finding;
 
@@ -12,8 +11,7 @@ use crate::servers::session::{self, OrStop, Session};
 pub(crate) async fn look(config: &Config, publisher: &Session) -> Result<Vec<Finding>, Stop> {
     let published = published(config, publisher).await?;
     let subscriber = session::subscriber(config, "walbraid check").await?;
-    let findings = tables::check(subscriber, &config.consumer_options, &published).await;
-    findings.map_err(Failure::into_stop)
+    Ok(tables::check(subscriber, &config.consumer_options, &published).await?)
 }
 
 /// Reports the owners, on either server, that could gain the privileges of walbraid's role.
@@ -25,12 +23,10 @@ pub(crate) async fn owners(
     let (options, mut published, mut findings) = (&config.consumer_options, Vec::new(), Vec::new());
     if let Some(publisher) = publisher {
         published = self::published(config, publisher).await?;
-        let found = trust::check_publisher(publisher, options, &published).await;
-        findings.extend(found.map_err(Failure::into_stop)?);
+        findings.extend(trust::check_publisher(publisher, options, &published).await?);
     }
     if let Some(subscriber) = subscriber {
-        let found = trust::check_subscriber(subscriber, options, &published).await;
-        findings.extend(found.map_err(Failure::into_stop)?);
+        findings.extend(trust::check_subscriber(subscriber, options, &published).await?);
     }
     Ok(findings)
 }
@@ -53,8 +49,7 @@ pub(crate) async fn scanned_in_full(
     subscriber: Session,
 ) -> Result<Vec<String>, Stop> {
     let published = published(config, publisher).await?;
-    let names = tables::scanned_in_full(subscriber, &config.consumer_options, &published).await;
-    names.map_err(Failure::into_stop)
+    Ok(tables::scanned_in_full(subscriber, &config.consumer_options, &published).await?)
 }
 
 async fn published(config: &Config, publisher: &Session) -> Result<Vec<Published>, Stop> {

@@ -4,7 +4,6 @@
 //! belongs to a healthy stream, so dropping it is never suggested while it is active or while a
 //! stream on this subscriber uses it.
 
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::queries;
 use walbraid_consumer::schema;
 use walbraid_consumer::stream::{self, Stream};
@@ -16,11 +15,9 @@ use crate::servers::session::Session;
 
 /// The configured stream, or an error that names the stream that was probably meant.
 pub(crate) async fn require(config: &Config, subscriber: &Session) -> Result<Stream, Stop> {
-    schema::require(subscriber)
-        .await
-        .map_err(Failure::into_stop)?;
+    schema::require(subscriber).await?;
     let found = stream::require(subscriber, &config.stream).await;
-    match found.map_err(Failure::into_stop) {
+    match found.map_err(Stop::from) {
         Err(mut stop) if stop.kind == StopKind::NotSetUp => {
             stop.hint = suggestion(config, subscriber).await.or(stop.hint);
             Err(stop)

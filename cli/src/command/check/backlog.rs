@@ -1,7 +1,6 @@
 //! Checks that the records a consumer has yet to apply still exist and can be decoded.
 
 use futures_util::{StreamExt, stream};
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::status;
 use walbraid_producer::inspect::Sample;
 use walbraid_producer::{lane, slot};
@@ -56,8 +55,7 @@ async fn lane_count(config: &Config) -> Result<usize, Stop> {
         return Ok(layout.map_or(1, |layout| layout.lanes as usize));
     }
     let subscriber = session::subscriber(config, "walbraid check").await?;
-    let rows = status::read(&subscriber, &config.stream).await;
-    Ok(rows.map_err(Failure::into_stop)?.len())
+    Ok(status::read(&subscriber, &config.stream).await?.len())
 }
 
 async fn check_lane(config: &Config, has_registry: bool) -> Vec<Finding> {
@@ -111,9 +109,7 @@ async fn retention(config: &Config, sample: &Sample) -> Result<(Finding, Lsn), S
         let slot = slot::inspect(&publisher, &stream.slot)
             .await
             .or_stop("publisher")?;
-        let rows = status::read(&subscriber, &stream.name)
-            .await
-            .map_err(Failure::into_stop)?;
+        let rows = status::read(&subscriber, &stream.name).await?;
         let row = rows.iter().find(|row| row.lane == lane);
         let read = row.map_or(applied, |row| row.quiet_until_lsn.max(applied));
         is_complete = slot

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use tokio_postgres::Row;
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::{marks, schema};
 use walbraid_producer::capture_status;
 use walbraid_schemas::finding::Finding;
@@ -163,8 +162,7 @@ async fn check_privileges(
 }
 
 async fn check_schema(config: &Config, subscriber: &Session) -> Result<Finding, Stop> {
-    let version = schema::version(subscriber).await;
-    if version.map_err(Failure::into_stop)? < Some(DDL_SCHEMA_VERSION) {
+    if schema::version(subscriber).await? < Some(DDL_SCHEMA_VERSION) {
         let message = "schema \"walbraid\" on the subscriber is too old to replicate DDL";
         let stop = Stop::new(StopKind::SubscriberShape, message).hint(marks::UPGRADE_HINT);
         return Ok(Finding::error(SCHEMA, stop));

@@ -112,7 +112,7 @@ impl StepExecutor<'_> {
                 return Ok(Err((step, error)));
             }
         }
-        self.request(&copied).await.map_err(Failure::into_stop)?;
+        self.request(&copied).await?;
         subscriber
             .batch_execute("COMMIT")
             .await
