@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use walbraid_consumer::policy::{Cause, Failure};
 use walbraid_debezium::{TableEncoder, TransactionEncoder};
+use walbraid_kafka::error::ErrorCode;
 use walbraid_kafka::registry::RegistryClient;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::table::facts::TableFacts;
@@ -182,7 +183,7 @@ impl<'a> EncoderFactory<'a> {
 
 /// Words the registry's "409 Conflict" for the owner of a table topic.
 fn explain_refusal(mut error: walbraid_kafka::Error, subject: &str) -> Failure {
-    if error.stop.message.ends_with("409 Conflict") {
+    if error.code == Some(ErrorCode::SchemaConflict) {
         error.stop.message = format!("the new schema of subject \"{subject}\" is not compatible");
         error.stop.hint = Some(format!(
             "Make sure that the topic's readers accept the table's new columns. Then set the \

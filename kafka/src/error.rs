@@ -2,10 +2,8 @@
 
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use walbraid_schemas::notice::SET_UP_OR_RESYNC;
+use walbraid_schemas::stop_text::{self, KAFKA_LOGIN};
 use walbraid_schemas::{Login, Stop, StopKind};
-
-const KAFKA_LOGIN: &str = "Kafka authentication failed";
-pub(crate) const REGISTRY_LOGIN: &str = "schema registry authentication failed";
 
 /// Marks a temporary token failure. librdkafka passes such failures back as text only.
 pub(crate) const TOKEN_UNAVAILABLE: &str = "token endpoint is unavailable";
@@ -18,13 +16,27 @@ pub struct Error {
     pub stop: Stop,
     /// Whether a retry can succeed without an operator's action.
     pub is_temporary: bool,
+    /// Tells apart errors of one kind that callers treat differently.
+    #[doc(hidden)]
+    pub code: Option<ErrorCode>,
+}
+
+/// The cause of an [`Error`], where its kind is not specific enough.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub enum ErrorCode {
+    /// The registry finds a schema incompatible with the earlier ones of its subject.
+    SchemaConflict,
+    /// A record batch of the main topic cannot be read.
+    UnreadableBatch,
 }
 
 impl Error {
     pub(crate) fn temporary(stop: Stop) -> Self {
         Self {
-            stop,
             is_temporary: true,
+            ..stop.into()
         }
     }
 
@@ -42,6 +54,7 @@ impl From<Stop> for Error {
         Self {
             stop,
             is_temporary: false,
+            code: None,
         }
     }
 }
@@ -54,9 +67,7 @@ impl From<Error> for Stop {
 
 /// Whether Kafka or the registry refused a password or token, as opposed to a missing privilege.
 pub fn is_refused_login(stop: &Stop) -> bool {
-    [KAFKA_LOGIN, REGISTRY_LOGIN]
-        .iter()
-        .any(|prefix| stop.message.starts_with(prefix))
+    stop_text::is_refused_login(&stop.message)
 }
 
 /// Whether the error came from the registry rather than from Kafka.
@@ -125,8 +136,8 @@ pub fn classify(code: Code, reason: &str, topic: Option<&str>) -> Error {
     let mut stop = Stop::new(kind, message);
     stop.hint = hint(kind, code).map(str::to_owned);
     Error {
-        stop,
         is_temporary: kind == StopKind::KafkaUnreachable,
+        ..stop.into()
     }
 }
 

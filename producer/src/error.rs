@@ -9,11 +9,13 @@
 //!   resources, or a lane that another producer claimed while the slot may still be ours. Retried
 //!   indefinitely, with back-off.
 //! - **definite**: an operator must act. The error becomes a [`Stop`] with its own exit code.
+//!   It also has a [`Remedy`], which its notice records for `resync --all`.
 //! - **shutdown**: a shutdown was requested.
 
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use walbraid_decode::Undecodable;
-use walbraid_kafka::error::{classify, classify_call, is_from_registry};
+use walbraid_kafka::error::{ErrorCode, classify, classify_call, is_from_registry};
+use walbraid_schemas::notice::Remedy;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::{Error, ServerRole, SqlState};
 
@@ -23,17 +25,27 @@ use crate::metrics::RetryCause;
 /// What ended a claim or an attempt at one.
 #[derive(Debug)]
 pub(crate) enum ProducerFailure {
-    /// It will pass: try again.
-    Transient {
-        /// For the metric.
-        cause: RetryCause,
-        /// What happened, for the one warning, and for those who try only once.
-        stop: Stop,
-    },
+    /// It will pass: try again. The cause is for the metric.
+    Transient(RetryCause, Stop),
+    /// The walsender cannot send a logical message. The next claim reads that WAL without them.
+    UnsendableMessage(Stop),
     /// A person must act.
     Definite(Stop),
+    /// Only a new slot gets past this error, although that is not so for others of its kind.
+    StreamLost(Stop),
     /// Asked for.
     Shutdown,
+}
+
+impl ProducerFailure {
+    /// The error and its remedy, if an operator must act.
+    pub(crate) fn as_definite(&self) -> Option<(&Stop, Remedy)> {
+        match self {
+            Self::Definite(stop) if !stop.kind.is_loss_of_stream() => Some((stop, Remedy::Other)),
+            Self::Definite(stop) | Self::StreamLost(stop) => Some((stop, Remedy::RecreateStream)),
+            Self::Transient(..) | Self::UnsendableMessage(_) | Self::Shutdown => None,
+        }
+    }
 }
 
 impl From<Stop> for ProducerFailure {
@@ -42,27 +54,50 @@ impl From<Stop> for ProducerFailure {
     }
 }
 
+/// For those who try once.
+impl From<ProducerFailure> for Stop {
+    fn from(failure: ProducerFailure) -> Stop {
+        match failure {
+            ProducerFailure::Transient(_, stop)
+            | ProducerFailure::UnsendableMessage(stop)
+            | ProducerFailure::Definite(stop)
+            | ProducerFailure::StreamLost(stop) => stop,
+            ProducerFailure::Shutdown => Stop::new(StopKind::Internal, "interrupted"),
+        }
+    }
+}
+
 impl From<Undecodable> for ProducerFailure {
     fn from(error: Undecodable) -> ProducerFailure {
-        ProducerFailure::Definite(Stop::from(error))
+        match error {
+            Undecodable::LeftOut { .. } => ProducerFailure::StreamLost(error.into()),
+            _ => ProducerFailure::Definite(error.into()),
+        }
     }
 }
 
 /// An error of the publisher, in the producer that runs.
-pub(crate) fn publisher(error: &Error) -> ProducerFailure {
-    let stop = stop(error, "publisher");
-    match error.is_transient() {
-        true => ProducerFailure::Transient {
-            cause: RetryCause::Publisher,
-            stop,
-        },
-        false => ProducerFailure::Definite(stop),
+impl From<Error> for ProducerFailure {
+    fn from(error: Error) -> ProducerFailure {
+        let stop = stop(&error);
+        // The WAL has a row that is too long, or column lists that contradict each other.
+        let is_in_wal = error.sqlstate().is_some_and(|state| {
+            stop.kind == StopKind::Undecodable && state.class() != "22"
+                || state == SqlState::FEATURE_NOT_SUPPORTED
+        });
+        if error.is_transient() {
+            ProducerFailure::Transient(RetryCause::Publisher, stop)
+        } else if is_in_wal && error.hint().is_none() {
+            ProducerFailure::StreamLost(stop)
+        } else {
+            ProducerFailure::Definite(stop)
+        }
     }
 }
 
-/// An error of a PostgreSQL server as a stop, for those who try once.
-pub(crate) fn stop(error: &Error, server: &str) -> Stop {
-    let stop = error.to_stop(server, ServerRole::Publisher);
+/// An error of the publisher as a stop, for those who try once.
+pub(crate) fn stop(error: &Error) -> Stop {
+    let stop = error.to_stop("publisher", ServerRole::Publisher);
     match error.sqlstate() {
         Some(SqlState::FEATURE_NOT_SUPPORTED) if error.hint().is_none() => {
             stop.hint(hints::contradiction_passed())
@@ -89,16 +124,14 @@ pub(crate) fn with_words(stop: Stop, error: &Error) -> Stop {
 
 impl From<walbraid_kafka::Error> for ProducerFailure {
     fn from(error: walbraid_kafka::Error) -> ProducerFailure {
-        let cause = match is_from_registry(&error.stop) {
-            true => RetryCause::Registry,
-            false => RetryCause::Kafka,
-        };
-        match error.is_temporary {
-            true => ProducerFailure::Transient {
-                cause,
-                stop: error.stop,
-            },
-            false => ProducerFailure::Definite(error.stop),
+        if error.code == Some(ErrorCode::UnreadableBatch) {
+            ProducerFailure::StreamLost(error.stop)
+        } else if !error.is_temporary {
+            ProducerFailure::Definite(error.stop)
+        } else if is_from_registry(&error.stop) {
+            ProducerFailure::Transient(RetryCause::Registry, error.stop)
+        } else {
+            ProducerFailure::Transient(RetryCause::Kafka, error.stop)
         }
     }
 }
@@ -141,20 +174,12 @@ pub(crate) fn topic_refused(code: RDKafkaErrorCode, deed: TopicOperation, topic:
         TopicOperation::Grow => ("given more partitions", "ALTER"),
         TopicOperation::Remove => ("removed", "DELETE"),
     };
-    let mut stop = once(kafka(code, "", topic));
+    let mut stop = Stop::from(kafka(code, "", topic));
     stop.message = format!("topic \"{topic}\" could not be {done}: {code}");
     if stop.kind == StopKind::KafkaAuthorization {
         stop.hint = Some(format!("Grant the Kafka user {right} on the topic."));
     }
     stop
-}
-
-/// A failure as a stop, for those who try once.
-pub(crate) fn once(failure: ProducerFailure) -> Stop {
-    match failure {
-        ProducerFailure::Transient { stop, .. } | ProducerFailure::Definite(stop) => stop,
-        ProducerFailure::Shutdown => Stop::new(StopKind::Internal, "interrupted"),
-    }
 }
 
 #[cfg(test)]
@@ -168,7 +193,7 @@ mod tests {
         let check = |message: &str, kind| {
             let state = SqlState::TOO_MANY_CONNECTIONS;
             let error = ServerError::with_message(state, message.to_owned());
-            let stop = stop(&Error::Server(error.into()), "publisher");
+            let stop = stop(&Error::Server(error.into()));
             let is_full = kind == StopKind::NoFreeSlotOrWalsender;
             assert_eq!((stop.kind, stop.hint.is_some()), (kind, is_full));
         };
@@ -187,7 +212,7 @@ mod tests {
                        publications";
         let state = SqlState::FEATURE_NOT_SUPPORTED;
         let error = ServerError::with_message(state, message.to_owned());
-        let stop = stop(&Error::Server(error.into()), "publisher");
+        let stop = stop(&Error::Server(error.into()));
         assert_eq!(stop.kind, StopKind::Publication);
         assert!(stop.hint.unwrap().contains("the same column list"));
     }
@@ -196,7 +221,7 @@ mod tests {
     fn a_row_that_the_walsender_cannot_send_is_named() {
         let check = |state: SqlState, message: &str, kind| {
             let error = ServerError::with_message(state, message.to_owned());
-            let stop = stop(&Error::Server(error.into()), "publisher");
+            let stop = stop(&Error::Server(error.into()));
             assert_eq!(stop.kind, kind, "{stop}");
             let hint = stop.hint.unwrap_or_default();
             assert_eq!(hint.contains("column list"), kind == StopKind::Undecodable);
@@ -212,10 +237,33 @@ mod tests {
     }
 
     #[test]
+    fn the_remedy_follows_from_the_error_and_not_from_its_hint() {
+        use Remedy::{Other, RecreateStream};
+        let server = |code: &str, hint: Option<&str>| {
+            let mut error = ServerError::with_message(SqlState::from_code(code), String::new());
+            error.hint = hint.map(str::to_owned);
+            ProducerFailure::from(Error::from(error))
+        };
+        let own = |kind, hint: &str| ProducerFailure::from(Stop::new(kind, "").hint(hint));
+        for (failure, expected) in [
+            (server("54000", None), Some(RecreateStream)),
+            (server("0A000", None), Some(RecreateStream)),
+            (server("22021", None), Some(Other)),
+            (server("P0001", Some(hints::BEGIN_ANEW)), Some(Other)),
+            (server("57P01", None), None),
+            (own(StopKind::Timeline, "Start over."), Some(RecreateStream)),
+            (own(StopKind::Publication, hints::BEGIN_ANEW), Some(Other)),
+        ] {
+            let remedy = failure.as_definite().map(|(_, remedy)| remedy);
+            assert_eq!(remedy, expected, "{failure:?}");
+        }
+    }
+
+    #[test]
     fn a_broker_out_of_reach_names_the_key_of_its_address() {
         use RDKafkaErrorCode as Code;
         let check = |code, named: bool| {
-            let stop = once(kafka(code, "", "t"));
+            let stop = Stop::from(kafka(code, "", "t"));
             let hint = stop.hint.as_deref().unwrap_or_default();
             assert_eq!(hint.contains("bootstrap.servers"), named, "{stop}");
             assert_eq!(stop.message.contains("cannot be reached"), named, "{stop}");
@@ -264,7 +312,7 @@ mod tests {
             right,
             "DELETE",
         );
-        let stop = once(kafka(Code::SSL, "certificate verify failed", "t"));
+        let stop = Stop::from(kafka(Code::SSL, "certificate verify failed", "t"));
         assert!(stop.message.contains("TLS"), "{stop}");
         assert!(stop.hint.unwrap().contains("kafka.ssl.ca.location"));
     }

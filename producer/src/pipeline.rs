@@ -28,7 +28,7 @@ use crate::error::{self, ProducerFailure};
 use crate::log::growth;
 use crate::log::topic::Topic;
 use crate::metrics::{ProducerMetrics, ProducerState, RetryCause};
-use crate::retry;
+use crate::retry::{self, RetryLog};
 use crate::snapshot::TableCopier;
 use crate::source::ddl;
 use crate::source::facts;
@@ -74,7 +74,7 @@ pub fn run_with_options(
         copier: TableCopier::default(),
         confirmed: watch::Sender::new(Lsn::INVALID),
         inventory_request: Arc::default(),
-        trouble: None,
+        retry_log: RetryLog::default(),
         has_logged_in: false,
         settled: None,
         omits_messages: false,
@@ -122,8 +122,7 @@ struct Producer {
     confirmed: watch::Sender<Lsn>,
     /// From the copier, which reads the control topic, to each claim's inventory task.
     inventory_request: Arc<Notify>,
-    /// What was warned of and is not over.
-    trouble: Option<String>,
+    retry_log: RetryLog,
     /// Kafka and the registry have accepted this process, so a refused login is retried.
     has_logged_in: bool,
     /// The last claim, if it ended with everything in the log confirmed.
@@ -152,24 +151,18 @@ impl Producer {
                 }
                 ended => ended,
             };
-            match ended {
+            let (cause, stop) = match ended {
                 Ok(ClaimEnd::Settled(_)) => continue,
                 Ok(ClaimEnd::Shutdown) | Err(ProducerFailure::Shutdown) => return Ok(()),
-                Err(ProducerFailure::Definite(stop)) => return Err(stop),
-                Err(ProducerFailure::Transient { cause, stop }) => {
-                    self.metrics.retry(cause);
-                    self.metrics.set_state(ProducerState::Waiting);
-                    if self.trouble.is_none() {
-                        tracing::warn!(
-                            event = "retry_started",
-                            activity = "producing",
-                            "{}; trying again until it works",
-                            stop.message
-                        );
-                        self.trouble = Some(stop.message);
-                    }
+                Err(ProducerFailure::Definite(stop) | ProducerFailure::StreamLost(stop)) => {
+                    return Err(stop);
                 }
-            }
+                Err(ProducerFailure::Transient(cause, stop)) => (cause, stop),
+                Err(ProducerFailure::UnsendableMessage(stop)) => (RetryCause::Publisher, stop),
+            };
+            self.metrics.retry(cause);
+            self.metrics.set_state(ProducerState::Waiting);
+            self.retry_log.note_failure(stop);
             let pause = self.backoff.pause(rand::random());
             if retry::pause(&self.shutdown, pause).await.is_err() {
                 return Ok(());
@@ -177,28 +170,19 @@ impl Producer {
         }
     }
 
-    /// The trouble is over: the next one is a new one.
-    fn is_well(&mut self) {
-        if let Some(trouble) = self.trouble.take() {
-            tracing::info!(
-                event = "retry_succeeded",
-                activity = "producing",
-                "recovered from: {trouble}"
-            );
-        }
-    }
-
     /// One claim, from its preparations to whatever ends it.
     async fn one_claim(&mut self) -> Result<ClaimEnd, ProducerFailure> {
         self.metrics.set_state(ProducerState::Connecting);
         let preflight = self.steps().until_shutdown(self.preflight()).await;
-        let preflight = match self.second_look(None, preflight).await {
-            Err(ProducerFailure::Definite(stop)) => {
-                self.steps().leave_word(&stop).await;
-                return Err(ProducerFailure::Definite(stop));
-            }
-            preflight => preflight?,
-        };
+        let preflight = self.second_look(None, preflight).await;
+        if let Some(error) = preflight
+            .as_ref()
+            .err()
+            .and_then(ProducerFailure::as_definite)
+        {
+            self.steps().leave_word(error).await;
+        }
+        let preflight = preflight?;
         self.has_logged_in = true;
         let mut claimed = None;
         let ended = self.hold_slot(&preflight, &mut claimed).await;
@@ -215,8 +199,8 @@ impl Producer {
             Err(failure) if message::is_unsendable(failure) => true,
             _ => self.omits_messages && self.settled.is_none(),
         };
-        if let Err(ProducerFailure::Definite(stop)) = &ended {
-            self.steps().leave_notice(&preflight, claimed, stop).await;
+        if let Some(error) = ended.as_ref().err().and_then(ProducerFailure::as_definite) {
+            self.steps().leave_notice(&preflight, claimed, error).await;
         }
         if let Some(reader) = Arc::into_inner(preflight.reader) {
             reader.close().await;
@@ -275,10 +259,10 @@ impl Producer {
                     && publication::is_missed(&config.publisher.publications, &failure)
                     && !publication::is_missed(&self.config.publisher.publications, &failure) =>
             {
-                Err(ProducerFailure::Transient {
-                    cause: RetryCause::Publisher,
-                    stop: error::once(failure),
-                })
+                Err(ProducerFailure::Transient(
+                    RetryCause::Publisher,
+                    failure.into(),
+                ))
             }
             ended => ended,
         }
@@ -357,7 +341,7 @@ impl Producer {
                         growth::until_requested(kafka, reader, incarnation, count).await;
                     }
                 };
-                self.is_well();
+                self.retry_log.note_success();
                 if !is_draining {
                     let copier = std::mem::take(&mut self.copier);
                     let links = (

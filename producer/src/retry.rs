@@ -6,10 +6,44 @@
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
+use walbraid_schemas::Stop;
 use walbraid_schemas::backoff::Attempts;
 
 use crate::error::ProducerFailure;
 use crate::metrics::ProducerMetrics;
+
+/// Logs the start and the end of a series of failures.
+#[derive(Default)]
+pub(crate) struct RetryLog {
+    /// The first error of the current series.
+    trouble: Option<String>,
+}
+
+impl RetryLog {
+    /// Warns if this is the first failure since the last success.
+    pub(crate) fn note_failure(&mut self, stop: Stop) {
+        if self.trouble.is_none() {
+            tracing::warn!(
+                event = "retry_started",
+                activity = "producing",
+                "{}; trying again until it works",
+                stop.message
+            );
+            self.trouble = Some(stop.message);
+        }
+    }
+
+    /// Ends the series, if there is one.
+    pub(crate) fn note_success(&mut self) {
+        if let Some(trouble) = self.trouble.take() {
+            tracing::info!(
+                event = "retry_succeeded",
+                activity = "producing",
+                "recovered from: {trouble}"
+            );
+        }
+    }
+}
 
 /// Tries until it works, until it never will, or until the shutdown.
 pub(crate) async fn until_done<T, F: Future<Output = Result<T, ProducerFailure>>>(
@@ -18,36 +52,18 @@ pub(crate) async fn until_done<T, F: Future<Output = Result<T, ProducerFailure>>
     backoff_max_ms: u64,
     mut attempt: impl FnMut() -> F,
 ) -> Result<T, ProducerFailure> {
-    let mut backoff = Attempts::new(backoff_max_ms);
-    let mut trouble: Option<String> = None;
+    let (mut backoff, mut log) = (Attempts::new(backoff_max_ms), RetryLog::default());
     loop {
         let result = tokio::select! {
             () = shutdown.cancelled() => return Err(ProducerFailure::Shutdown),
             result = attempt() => result,
         };
-        let (cause, stop) = match result {
-            Err(ProducerFailure::Transient { cause, stop }) => (cause, stop),
-            Ok(done) => {
-                if let Some(trouble) = trouble {
-                    tracing::info!(
-                        event = "retry_succeeded",
-                        activity = "producing",
-                        "recovered from: {trouble}"
-                    );
-                }
-                return Ok(done);
+        match result {
+            Err(ProducerFailure::Transient(cause, stop)) => {
+                metrics.retry(cause);
+                log.note_failure(stop);
             }
-            Err(failure) => return Err(failure),
-        };
-        metrics.retry(cause);
-        if trouble.is_none() {
-            tracing::warn!(
-                event = "retry_started",
-                activity = "producing",
-                "{}; trying again until it works",
-                stop.message
-            );
-            trouble = Some(stop.message);
+            ended => return ended.inspect(|_| log.note_success()),
         }
         pause(shutdown, backoff.pause(rand::random())).await?;
     }

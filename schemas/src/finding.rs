@@ -74,6 +74,45 @@ impl Statement {
     }
 }
 
+/// Identifies a check on whose result other checks or the report depend.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CheckId {
+    PublisherConnection,
+    SubscriberConnection,
+    KafkaConnection,
+    RegistryConnection,
+    Slot,
+    Topic,
+    TopicPartitions,
+    TopicSetting,
+    LaneReading,
+    TableExistence,
+}
+
+impl CheckId {
+    /// The subject of the check, unless its findings have more specific ones.
+    pub fn subject(self) -> &'static str {
+        match self {
+            Self::PublisherConnection => "publisher: connection",
+            Self::SubscriberConnection => "subscriber: connection",
+            Self::KafkaConnection => "kafka: connection",
+            Self::RegistryConnection => "registry: connection",
+            Self::Slot => "publisher: slot",
+            Self::Topic | Self::TopicSetting => "kafka: topic",
+            Self::TopicPartitions => "kafka: partitions",
+            Self::LaneReading => "kafka: reading the lane",
+            Self::TableExistence => "subscriber: tables",
+        }
+    }
+
+    /// The finding of this check, which passed unless there is a stop.
+    pub fn report(self, stop: impl Into<Option<Stop>>) -> Finding {
+        Finding::of(self.subject(), stop.into()).with_check(self)
+    }
+}
+
 /// The result of one check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -86,6 +125,9 @@ pub struct Finding {
     pub group: Option<Group>,
     /// Statements that fix the problem, to be run on the server that the subject names.
     pub statements: Vec<Statement>,
+    /// The check, if code has to recognize its result.
+    #[doc(hidden)]
+    pub check: Option<CheckId>,
 }
 
 impl Finding {
@@ -96,6 +138,7 @@ impl Finding {
             standing,
             group: None,
             statements: Vec::new(),
+            check: None,
         }
     }
 
@@ -135,6 +178,14 @@ impl Finding {
             Standing::Warning { detail, .. } => *detail = Some(text.into()),
             Standing::Error(stop) => stop.detail = Some(text.into()),
         }
+        self
+    }
+
+    /// Marks the finding as the result of `check`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_check(mut self, check: CheckId) -> Self {
+        self.check = Some(check);
         self
     }
 

@@ -18,6 +18,8 @@ pub const END_LSN: &str = "walbraid.end-lsn";
 pub const PREVIOUS_END_LSN: &str = "walbraid.previous-end-lsn";
 /// The envelope version, decimal. Absent in version 1.
 pub const VERSION: &str = "walbraid.version";
+/// The remedy for the error that a notice reports. Only notices have it.
+pub const REMEDY: &str = "walbraid.remedy";
 
 /// The value of the header [`KIND`].
 pub fn kind_of(envelope: &Envelope) -> &'static str {

@@ -32,6 +32,8 @@ pub mod schema_copy;
 pub mod sequences;
 pub mod snapshot;
 pub mod snapshot_settings;
+#[doc(hidden)]
+pub mod stop_text;
 pub mod table;
 pub mod text;
 

@@ -13,8 +13,7 @@
 
 use std::fmt;
 
-/// The hint for a stream that cannot continue. If a notice names this command, the command
-/// replaces the slot.
+/// The hint for a stream that cannot continue.
 pub const RECREATE_STREAM: &str =
     "Run \"walbraid resync --all\" to restart the stream from a new copy of all tables.";
 
@@ -133,6 +132,25 @@ stop_kinds! {
     Spool = 44, "spool";
 }
 
+impl StopKind {
+    /// Whether every error of this kind is fixed by a new slot and a new copy of all tables.
+    #[doc(hidden)]
+    pub fn is_loss_of_stream(self) -> bool {
+        matches!(
+            self,
+            Self::SlotMissing
+                | Self::SlotInvalidated
+                | Self::SlotAheadOfLog
+                | Self::TopicMissing
+                | Self::LogTruncated
+                | Self::ChainBreak
+                | Self::Incarnation
+                | Self::Timeline
+                | Self::NotSetUp
+        )
+    }
+}
+
 impl fmt::Display for StopKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
@@ -223,9 +241,59 @@ impl From<&Stop> for Notice {
     }
 }
 
+/// The remedy for an error, as far as a command acts on it.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Remedy {
+    /// `resync --all` replaces the slot and empties the topic.
+    RecreateStream,
+    /// An operator follows the hint.
+    Other,
+}
+
+impl Remedy {
+    /// The value of the header [`crate::headers::REMEDY`].
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::RecreateStream => "recreate-stream",
+            Self::Other => "other",
+        }
+    }
+
+    /// The remedy of a notice, given that header. Older producers do not write it.
+    pub fn of_notice(notice: &Notice, header: Option<&[u8]>) -> Self {
+        match header {
+            Some(name) if name == Self::RecreateStream.name().as_bytes() => Self::RecreateStream,
+            Some(_) => Self::Other,
+            None => crate::stop_text::read_remedy(notice.hint.as_deref()),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_wording_of_a_hint_decides_only_for_a_notice_without_the_header() {
+        use Remedy::{Other, RecreateStream};
+        for (hint, header, expected) in [
+            ("Start afresh.", Some("recreate-stream"), RecreateStream),
+            (
+                "Do not run \"walbraid resync --all\".",
+                Some("other"),
+                Other,
+            ),
+            (RECREATE_STREAM, Some("of-a-later-release"), Other),
+            (RECREATE_STREAM, None, RecreateStream),
+            ("Add tables.", None, Other),
+        ] {
+            let notice = Notice::from(&Stop::new(StopKind::Publication, "").hint(hint));
+            let found = Remedy::of_notice(&notice, header.map(str::as_bytes));
+            assert_eq!(found, expected, "{hint} {header:?}");
+        }
+    }
 
     #[test]
     fn names_and_codes_are_one_to_one() {

@@ -18,7 +18,7 @@ use std::process::ExitCode;
 use walbraid_consumer::inspect::conflicts::is_two_way;
 use walbraid_consumer::inspect::trust;
 use walbraid_producer::{inspect, lane, slot, standing, topic};
-use walbraid_schemas::finding::{Finding, Standing};
+use walbraid_schemas::finding::{CheckId, Finding, Standing};
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::args;
@@ -34,8 +34,6 @@ use crate::servers::subscriber;
 use crate::servers::subscriber::SetUp;
 use crate::servers::tables;
 
-/// What is said of Kafka itself, whatever the topic.
-const KAFKA: &str = "kafka: connection";
 /// What is said of a thing that is to come.
 const NOT_THERE: &str = "does not exist yet; walbraid setup creates it";
 
@@ -52,10 +50,7 @@ pub(crate) async fn run(config: &Config, options: &args::CheckArgs) -> Result<Ex
     if config.sides.publisher {
         findings.extend(inspect::spool_finding(&producer).await);
     }
-    findings.push(Finding::of(
-        "registry: connection",
-        config.reach_registry().await.err(),
-    ));
+    findings.push(CheckId::RegistryConnection.report(config.reach_registry().await.err()));
     let set_up = match config.sides.subscriber {
         true => subscriber(config, &mut findings).await,
         false => set_up_by_producer_side(config).await,
@@ -72,7 +67,7 @@ pub(crate) async fn run(config: &Config, options: &args::CheckArgs) -> Result<Ex
             None => findings.push(standing(config).await),
         },
         // The slot and the topic that are named are not the stream's.
-        SetUp::Otherwise => findings.retain(|finding| !is_of_names(&finding.subject)),
+        SetUp::Otherwise => findings.retain(|finding| !is_of_names(finding)),
         SetUp::Begun => {
             findings.iter_mut().for_each(made_by_setup);
             refuse_partitions(config, &mut findings).await;
@@ -95,13 +90,9 @@ pub(crate) async fn run(config: &Config, options: &args::CheckArgs) -> Result<Ex
 
 /// Runs the Kafka checks whose prerequisites have passed.
 async fn try_kafka(config: &Config, set_up: SetUp, findings: &mut Vec<Finding>) {
-    let passed = |subject| {
-        findings
-            .iter()
-            .any(|one| one.subject == subject && one.stop().is_none())
-    };
-    let [has_kafka, has_topic, has_registry] =
-        [KAFKA, "kafka: reading the lane", "registry: connection"].map(passed);
+    let has_kafka = has_passed(findings, CheckId::KafkaConnection);
+    let has_topic = has_passed(findings, CheckId::LaneReading);
+    let has_registry = has_passed(findings, CheckId::RegistryConnection);
     if has_topic && config.sides.publisher {
         findings.push(access::writing(config).await);
     }
@@ -117,15 +108,11 @@ async fn try_kafka(config: &Config, set_up: SetUp, findings: &mut Vec<Finding>) 
 
 /// Checks the owners on the servers that `earlier` found reachable.
 async fn owners(config: &Config, earlier: &[Finding]) -> Vec<Finding> {
-    let is_reachable = |subject| {
-        let mut earlier = earlier.iter();
-        earlier.any(|one| one.subject == subject && one.stop().is_none())
-    };
     let (mut publisher, mut subscriber) = (None, None);
-    if is_reachable("publisher: connection") {
+    if has_passed(earlier, CheckId::PublisherConnection) {
         publisher = session::publisher(config, "walbraid check").await.ok();
     }
-    if is_reachable("subscriber: connection") {
+    if has_passed(earlier, CheckId::SubscriberConnection) {
         subscriber = session::subscriber(config, "walbraid check").await.ok();
     }
     let findings = tables::owners(config, publisher.as_ref(), subscriber.as_ref()).await;
@@ -167,15 +154,14 @@ async fn set_up_by_producer_side(config: &Config) -> SetUp {
 }
 
 async fn subscriber(config: &Config, findings: &mut Vec<Finding>) -> SetUp {
-    const CONNECTION: &str = "subscriber: connection";
     let session = match session::subscriber(config, "walbraid check").await {
         Ok(session) => session,
         Err(stop) => {
-            findings.push(Finding::error(CONNECTION, stop));
+            findings.push(CheckId::SubscriberConnection.report(stop));
             return SetUp::Unknown;
         }
     };
-    findings.push(Finding::good(CONNECTION, ""));
+    findings.push(CheckId::SubscriberConnection.report(None));
     let set_up = match subscriber::look(config, &session, findings).await {
         Ok(set_up) => set_up,
         Err(stop) => {
@@ -217,9 +203,9 @@ async fn lost_slot(config: &Config) -> Option<Finding> {
         Ok(Some(_)) => None,
         Ok(None) => {
             let database = config.producer.publisher.connect.database();
-            slot::unfit(None, name, database).map(|stop| Finding::error("publisher: slot", stop))
+            slot::unfit(None, name, database).map(|stop| CheckId::Slot.report(stop))
         }
-        Err(stop) => Some(Finding::error("publisher: slot", stop)),
+        Err(stop) => Some(CheckId::Slot.report(stop)),
     }
 }
 
@@ -242,18 +228,19 @@ async fn foreign_slot(config: &Config) -> Option<Finding> {
     Some(
         match fan_out::joinable(config, &subscriber, &slot, None).await {
             Ok(_) => Finding::good(
-                "publisher: slot",
+                CheckId::Slot.subject(),
                 "serves another subscriber; walbraid setup joins it",
-            ),
-            Err(stop) => Finding::error("publisher: slot", stop),
+            )
+            .with_check(CheckId::Slot),
+            Err(stop) => CheckId::Slot.report(stop),
         },
     )
 }
 
 /// More partitions than lanes are borne by a stream that is set up; a new one is refused there.
 async fn refuse_partitions(config: &Config, findings: &mut Vec<Finding>) {
-    const SUBJECT: &str = "kafka: partitions";
-    if findings.iter().all(|finding| finding.subject != SUBJECT) {
+    const CHECK: CheckId = CheckId::TopicPartitions;
+    if findings.iter().all(|finding| finding.check != Some(CHECK)) {
         return;
     }
     let (kafka, limits) = (&config.producer.kafka, &config.producer.limits);
@@ -261,18 +248,26 @@ async fn refuse_partitions(config: &Config, findings: &mut Vec<Finding>) {
     if let Ok(Some(topic)) = topic::inspect(kafka).await
         && let Some(stop) = topic::unfit_for_new(Some(&topic), kafka, limits)
     {
-        replace(findings, Finding::error(SUBJECT, stop));
+        replace(findings, CHECK.report(stop));
     }
 }
 
 /// Whether a finding is about the slot or the topic that the configuration names.
-fn is_of_names(subject: &str) -> bool {
-    subject == "publisher: slot" || subject.starts_with("kafka: ") && subject != KAFKA
+fn is_of_names(finding: &Finding) -> bool {
+    use CheckId::{LaneReading, Slot, Topic, TopicPartitions, TopicSetting};
+    matches!(
+        finding.check,
+        Some(Slot | Topic | TopicPartitions | TopicSetting | LaneReading)
+    )
 }
 
-/// In the place of what was found before.
+fn has_passed(findings: &[Finding], check: CheckId) -> bool {
+    (findings.iter()).any(|one| one.check == Some(check) && one.stop().is_none())
+}
+
+/// Replaces the earlier findings of a check, which must have an id.
 fn replace(findings: &mut Vec<Finding>, better: Finding) {
-    findings.retain(|finding| finding.subject != better.subject);
+    findings.retain(|finding| finding.check != better.check);
     findings.push(better);
 }
 
@@ -292,13 +287,13 @@ fn perhaps_made_by_setup(finding: &mut Finding) {
         .filter(|stop| stop.kind == StopKind::TopicMissing)
     {
         let hint = "This is expected only if \"walbraid setup\" has not run yet.";
-        *finding = Finding::warning(&finding.subject, &stop.message, hint);
+        finding.standing = Finding::warning(&finding.subject, &stop.message, hint).standing;
     }
 }
 
 /// As [`made_by_setup`], where the stream is known to have no slot.
 fn slot_made_by_setup(finding: &mut Finding) {
-    if finding.subject == "publisher: slot" && finding.stop().is_none() {
+    if finding.check == Some(CheckId::Slot) && finding.stop().is_none() {
         finding.standing = Standing::Good(NOT_THERE.to_owned());
     }
 }

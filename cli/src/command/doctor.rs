@@ -51,14 +51,7 @@ pub(crate) async fn run_on(url: &str, options: &DoctorArgs) -> Result<ExitCode, 
         Stop::new(StopKind::Usage, format!("invalid --url: {error}"))
             .hint("Use the form postgres://user@host:5432/database.")
     })?;
-    let result = examine_all(&[("server", &connect, None)], options).await;
-    result.map_err(|mut stop| {
-        // Connection errors name the configuration key of the server's address.
-        stop.hint = stop
-            .hint
-            .map(|hint| hint.replace("\"server.url\"", "--url"));
-        stop
-    })
+    examine_all(&[("server", &connect, None)], options).await
 }
 
 async fn examine(target: ExaminedServer<'_>, options: &DoctorArgs) -> Result<ServerReport, Stop> {

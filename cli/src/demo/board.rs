@@ -11,7 +11,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_postgres::Row;
 use tokio_postgres::types::PgLsn;
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::status;
 use walbraid_schemas::{Stop, StopKind};
 
@@ -100,9 +99,7 @@ impl DemoBoard {
 
     /// Prints which consumer applies which lane, if there are several lanes.
     pub(super) async fn print_lanes(&self) -> Result<(), Stop> {
-        let lanes = status::read(&self.subscriber, &self.stream)
-            .await
-            .map_err(Failure::into_stop)?;
+        let lanes = status::read(&self.subscriber, &self.stream).await?;
         if lanes.len() > 1 {
             for lane in lanes {
                 line(format_args!(
@@ -126,10 +123,10 @@ impl DemoBoard {
     /// What the producer counts; none while it cannot be asked.
     async fn in_the_log(&self) -> Option<u64> {
         let log = std::fs::read_to_string(self.log.as_ref()?).ok()?;
-        let (_, address) = log.split_once("metrics are served at ")?;
-        let address = address.split_whitespace().next()?;
+        let (_, fields) = log.split_once("event=\"metrics_served\" address=")?;
+        let url = format!("http://{}/metrics", fields.split_whitespace().next()?);
         let timeout = Duration::from_millis(FETCH_TIMEOUT_MS);
-        let response = self.http.get(address).timeout(timeout).send().await.ok()?;
+        let response = self.http.get(url).timeout(timeout).send().await.ok()?;
         count(&response.text().await.ok()?)
     }
 }

@@ -11,6 +11,7 @@ use walbraid_schemas::Stop;
 pub(crate) use walbraid_schemas::finding::Finding;
 use walbraid_schemas::finding::{Standing, Statement};
 
+use super::hint::qualify_commands;
 use super::output::{printable, printable_sql};
 
 /// Up to this many similar findings are printed one by one.
@@ -58,7 +59,7 @@ fn entry(group: &[&Finding], verbose: bool) -> String {
             texts.join("\n")
         }
     };
-    text = super::hint::qualify_commands(&text);
+    text = qualify_commands(&text);
     let statements = Statement::merge(group.iter().flat_map(|one| &one.statements));
     if let (Some(first), false) = (group.first(), statements.is_empty()) {
         let server = first.subject.split(':').next().unwrap_or_default();
@@ -129,7 +130,7 @@ pub(crate) fn json(finding: &Finding) -> Value {
         json!({ "subject": finding.subject, "standing": finding.level(), "message": message });
     if !matches!(finding.standing, Standing::Good(_)) {
         value["detail"] = json!(detail);
-        value["hint"] = json!(hint);
+        value["hint"] = json!(hint.map(qualify_commands));
         value["sql"] = json!(Statement::merge(&finding.statements));
     }
     if let Some(stop) = finding.stop() {

@@ -45,7 +45,7 @@ pub(crate) fn start(format: LogFormat) {
             .with(LastErrorLayer)
             .init(),
         LogFormat::Json => builder
-            .with_writer(|| EscapedStderr)
+            .with_writer(|| JsonStderr)
             .json()
             .flatten_event(true)
             .finish()
@@ -68,6 +68,31 @@ impl Write for EscapedStderr {
     fn flush(&mut self) -> io::Result<()> {
         io::stderr().flush()
     }
+}
+
+/// [`EscapedStderr`] for the JSON log, whose formatter offers no access to the `hint` field.
+struct JsonStderr;
+
+impl Write for JsonStderr {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let line = String::from_utf8_lossy(bytes);
+        let rendered = replace_hint(&line, qualify_commands);
+        EscapedStderr.write_all(rendered.as_deref().unwrap_or(&line).as_bytes())?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        EscapedStderr.flush()
+    }
+}
+
+/// The JSON object with its hint rendered. `None` if it has no hint.
+fn replace_hint(object: &str, render: impl Fn(&str) -> String) -> Option<String> {
+    let (before, rest) = object.split_once("\"hint\":")?;
+    let mut values = serde_json::Deserializer::from_str(rest).into_iter::<String>();
+    let hint = serde_json::json!(render(&values.next()?.ok()?));
+    let after = &rest[values.byte_offset()..];
+    Some(format!("{before}\"hint\":{hint}{after}"))
 }
 
 /// Escapes the values in a line of the text log, but not the colors around them.
@@ -108,7 +133,7 @@ pub(crate) fn stop(format: LogFormat, stop: &Stop) {
             stop = stop.kind.name(),
             exit_code = stop.exit_code(),
             detail = stop.detail,
-            hint = stop.hint.as_deref().map(qualify_commands),
+            hint = stop.hint,
             "{}",
             stop.message,
         ),
@@ -133,6 +158,25 @@ pub(crate) fn invalid(format: LogFormat, invalid: &ConfigViolations) {
                     "{violation}"
                 );
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_hint_of_a_json_line_is_rendered() {
+        for (line, expected) in [
+            (
+                r#"{"a":"\"hint\":\"x\"","hint":"\"x\"","b":"x"}"#,
+                Some(r#"{"a":"\"hint\":\"x\"","hint":"\"X\"","b":"x"}"#),
+            ),
+            (r#"{"hint":null}"#, None),
+            (r#"{"message":"x"}"#, None),
+        ] {
+            assert_eq!(replace_hint(line, str::to_uppercase).as_deref(), expected);
         }
     }
 }

@@ -89,7 +89,7 @@ pub(crate) async fn warn(config: &Config, ask_publisher: bool) -> usize {
                 .ok(),
             false => None,
         };
-        Ok(collect(config, &subscriber, inventory, ARRIVAL).await?)
+        Ok::<_, Stop>(collect(config, &subscriber, inventory, ARRIVAL).await?)
     };
     match tokio::time::timeout(LIMIT, found).await {
         Ok(Ok(Some(marks))) => {

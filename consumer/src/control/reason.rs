@@ -5,9 +5,7 @@
 //! lines: all of it is the message.
 
 use walbraid_schemas::notice::{Notice, Stop};
-
-const DETAIL: &str = "\nDETAIL:  ";
-const HINT: &str = "\nHINT:  ";
+use walbraid_schemas::stop_text::{BEFORE_DETAIL, BEFORE_HINT, split_reason};
 
 /// What is known of the reason.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -31,32 +29,24 @@ impl Reason {
 
     /// Reads a row's text.
     pub fn parse(text: &str) -> Self {
-        let (text, hint) = split(text, HINT);
-        let (message, detail) = split(text, DETAIL);
+        let (message, detail, hint) = split_reason(text);
         Self {
             message: message.to_owned(),
-            detail,
-            hint,
+            detail: detail.map(str::to_owned),
+            hint: hint.map(str::to_owned),
         }
     }
 
     /// A row's text.
     pub fn text(&self) -> String {
         let mut text = self.message.clone();
-        for (before, part) in [(DETAIL, &self.detail), (HINT, &self.hint)] {
+        for (before, part) in [(BEFORE_DETAIL, &self.detail), (BEFORE_HINT, &self.hint)] {
             if let Some(part) = part {
                 text.push_str(before);
                 text.push_str(part);
             }
         }
         text
-    }
-}
-
-fn split<'a>(text: &'a str, at: &str) -> (&'a str, Option<String>) {
-    match text.split_once(at) {
-        Some((before, after)) => (before, Some(after.to_owned())),
-        None => (text, None),
     }
 }
 

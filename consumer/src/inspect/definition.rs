@@ -1,7 +1,7 @@
 //! Turns the result of mapping a table into findings about its definition.
 
 use walbraid_apply::mapping::{Mapped, MappingError};
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::finding::{CheckId, Finding};
 use walbraid_schemas::quote;
 
 use super::published::{Published, TABLES};
@@ -49,7 +49,7 @@ pub(super) fn failure(published: &Published, error: &MappingError) -> Vec<Findin
             format!("table \"{name}\" does not exist on the subscriber"),
             "Run `walbraid schema apply`, or list the table in consumer.exclude_tables. If a table \
              was renamed or moved on the publisher, do the same on the subscriber instead.",
-        )],
+        ).with_check(CheckId::TableExistence)],
         MappingError::NotATable { .. } => vec![finding(
             "relations are not tables",
             &name,

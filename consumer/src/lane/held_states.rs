@@ -11,6 +11,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
+use walbraid_schemas::stop_text::remove_end_lsn;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::control::state::{LaneRow, LaneState};
@@ -23,15 +24,7 @@ const INTERRUPTIONS_MIN: u32 = 2;
 /// Whether two attempts met the same error.
 pub(super) fn is_same_error(one: &Stop, other: &Stop) -> bool {
     (one.kind, &one.detail, &one.hint) == (other.kind, &other.detail, &other.hint)
-        && without_end_lsn(&one.message) == without_end_lsn(&other.message)
-}
-
-/// A message has the end of a large transaction only if that was read before the error came.
-fn without_end_lsn(message: &str) -> String {
-    let parts = message.split_once(", finished at ");
-    parts
-        .and_then(|(before, rest)| Some(format!("{before},{}", rest.split_once(',')?.1)))
-        .unwrap_or_else(|| message.to_owned())
+        && remove_end_lsn(&one.message) == remove_end_lsn(&other.message)
 }
 
 /// The stop of one lane.
@@ -106,7 +99,7 @@ impl HeldStates {
         let stored = |stop: &Stop| {
             (
                 stop.kind,
-                legible(&entries.encoding, without_end_lsn(&stop.message)),
+                legible(&entries.encoding, remove_end_lsn(&stop.message)),
             )
         };
         let now = SystemTime::now();

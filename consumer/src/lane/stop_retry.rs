@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 use walbraid_apply::engine::Status;
 use walbraid_schemas::backoff::BackOff;
+use walbraid_schemas::stop_text::{HintContext, render_hint};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::Sql;
 
@@ -35,22 +36,6 @@ const SLOW_PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// How long an attempt must have nothing to apply before the error counts as fixed.
 const FIXED_AFTER_IDLE: Duration = Duration::from_secs(5);
-
-/// The ways in which hints ask for a restart, and what takes their place. Some of these hints come
-/// from released SQL functions.
-const RESTART_CLAUSES: [(&str, &str); 4] = [
-    (" Then restart the consumer.", ""),
-    (", restart the consumer,", ","),
-    (", and restart the consumer", ""),
-    (" and restart the consumer", ""),
-];
-
-/// It stays in the lane's row, so it must also be true once the consumer is gone.
-const RETRY_NOTE: &str = "A running consumer retries by itself, but reads its configuration only \
-                          at startup.";
-
-/// How the offer to skip a transaction begins. Its command must end the hint.
-const SKIP_OFFER: &str = "To discard transaction ";
 
 /// Whether a change on the subscriber can fix such an error, with no loss to the stream.
 fn is_repairable(kind: StopKind) -> bool {
@@ -75,13 +60,12 @@ pub(super) fn is_retried(lane: &LaneContext, kind: StopKind) -> bool {
 
 /// The error with a hint that does not ask for a restart.
 pub(super) fn without_restart(stop: &Stop) -> Stop {
-    let mut hint = stop.hint.clone().unwrap_or_default();
-    for (clause, replacement) in RESTART_CLAUSES {
-        hint = hint.replace(clause, replacement);
-    }
-    let (remedy, offer) = hint.split_at(hint.rfind(SKIP_OFFER).unwrap_or(hint.len()));
-    let hint = format!("{} {RETRY_NOTE} {offer}", remedy.trim_end());
-    stop.clone().hint(hint.trim())
+    let context = HintContext {
+        is_retried: true,
+        config: None,
+    };
+    let hint = render_hint(stop.hint.as_deref().unwrap_or_default(), &context);
+    stop.clone().hint(hint)
 }
 
 /// Reads the stops that earlier owners left. The takeover reports whatever makes this fail.
@@ -235,28 +219,7 @@ async fn announce_wait(lane: &LaneContext, session: &mut Option<Sql>) -> Result<
 
 #[cfg(test)]
 mod tests {
-    use walbraid_apply::resolution::{offer_skip, skippable};
-    use walbraid_schemas::Lsn;
-
     use super::*;
-
-    #[test]
-    fn a_hint_loses_its_restart_and_keeps_the_skip_command_last() {
-        for (hint, remedy) in [
-            ("Fix the cause and restart the consumer.", "Fix the cause."),
-            ("Do it, and restart the consumer. See.", "Do it. See."),
-            ("Do it. Then restart the consumer.", "Do it."),
-            ("Do it, restart the consumer, and see.", "Do it, and see."),
-        ] {
-            let stop = Stop::new(StopKind::RowRefused, "refused").hint(hint);
-            let expected = format!("{remedy} {RETRY_NOTE}");
-            assert_eq!(without_restart(&stop).hint, Some(expected.clone()));
-            let stop = without_restart(&offer_skip(stop, 7, Lsn(16)));
-            assert_eq!(skippable(&stop), Some((7, Lsn(16))));
-            let hint = stop.hint.unwrap();
-            assert!(hint.starts_with(&expected) && hint.ends_with("--lsn 0/10"));
-        }
-    }
 
     #[test]
     fn only_errors_of_the_subscriber_are_waited_for() {

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use reqwest::StatusCode;
 use walbraid_schemas::registry::Says;
+use walbraid_schemas::stop_text::REGISTRY_LOGIN;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::auth::source::AuthError;
-use crate::error::{Error, REGISTRY_LOGIN};
+use crate::error::{Error, ErrorCode};
 use crate::http;
 
 const PATH_HINT: &str = "Is a path missing in \"registry.url\", such as /apis/ccompat/v7?";
@@ -94,9 +95,11 @@ impl RegistryFault {
                 status, message, ..
             } => {
                 let message = message.trim_end_matches('.');
-                refusal(status, target)
-                    .detail(format!("The registry reports: {message}."))
-                    .into()
+                let detail = format!("The registry reports: {message}.");
+                Error {
+                    code: (status == StatusCode::CONFLICT).then_some(ErrorCode::SchemaConflict),
+                    ..refusal(status, target).detail(detail).into()
+                }
             }
         }
     }
@@ -172,6 +175,8 @@ mod tests {
                 assert_eq!(permanent(status), None, "{status:?}");
             }
             for status in [400, 409, 422] {
+                let code = fault(Some(status)).classify(target).code;
+                assert_eq!(code == Some(ErrorCode::SchemaConflict), status == 409);
                 assert_eq!(
                     permanent(Some(status)),
                     Some(StopKind::RegistryIncompatible)

@@ -24,7 +24,7 @@ use walbraid_schemas::{Stop, headers};
 use super::unreadable::UnreadableBatch;
 use super::version::check_version;
 use crate::client::{Client, Handle};
-use crate::error::{Error, classify, classify_call};
+use crate::error::{Error, ErrorCode, classify, classify_call};
 
 /// How soon a blocking read notices that it is cancelled.
 const BLOCKING_POLL: Duration = Duration::from_millis(100);
@@ -296,7 +296,9 @@ impl<C: ConsumerContext + 'static> RangeReader<BaseConsumer<C>> {
             // The batch may be in any partition, and beyond its range. So read each one alone.
             for rest in std::mem::take(&mut self.cursor.unread) {
                 if let Some(stop) = self.read_until_unreadable([rest].into(), cancel, &mut each)? {
-                    return Err(stop.into());
+                    let mut error = Error::from(stop);
+                    error.code = Some(ErrorCode::UnreadableBatch);
+                    return Err(error);
                 }
             }
         }

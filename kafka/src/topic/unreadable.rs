@@ -4,11 +4,7 @@
 //! the reader knows the offset.
 
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
-use walbraid_schemas::{Stop, StopKind};
-
-const BEFORE_OFFSET: &str = "cannot read the record batch at offset ";
-const BEFORE_PARTITION: &str = " of partition ";
-const BEFORE_TOPIC: &str = " of topic ";
+use walbraid_schemas::{Stop, StopKind, stop_text};
 
 /// The position of a batch that is damaged, or compressed with an unknown codec.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -36,10 +32,7 @@ impl UnreadableBatch {
 
     /// The stop for a poll of the main topic that reported a batch instead of record `offset`.
     pub fn stop(error: &KafkaError, topic: &str, partition: i32, offset: i64) -> Option<Stop> {
-        let message = format!(
-            "{BEFORE_OFFSET}{offset}{BEFORE_PARTITION}{partition}{BEFORE_TOPIC}\"{topic}\": {}",
-            Self::cause(error)?
-        );
+        let message = stop_text::describe_batch(topic, partition, offset, Self::cause(error)?);
         Some(Stop::new(StopKind::Undecodable, message).hint(
             "If another replica has an intact copy, make it the partition's leader and restart. \
              Otherwise run \"walbraid resync --all\", which empties the topic and copies all \
@@ -49,12 +42,7 @@ impl UnreadableBatch {
 
     /// The batch that the message of such a stop names. The subscriber stores only the text.
     pub fn named_in(message: &str) -> Option<Self> {
-        let (_, rest) = message.split_once(BEFORE_OFFSET)?;
-        let (offset, rest) = rest.split_once(BEFORE_PARTITION)?;
-        let (partition, _) = rest.split_once(BEFORE_TOPIC)?;
-        Some(Self {
-            partition: partition.parse().ok()?,
-            offset: offset.parse().ok()?,
-        })
+        let (partition, offset) = stop_text::read_batch(message)?;
+        Some(Self { partition, offset })
     }
 }

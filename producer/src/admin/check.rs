@@ -4,7 +4,7 @@
 //! nothing: it connects, asks, and reports. A server that cannot be reached is one finding, and the
 //! checks of the other servers go on.
 
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::finding::{CheckId, Finding};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::{Error, Sql};
 
@@ -13,7 +13,7 @@ use crate::admin::setup::reach_registry;
 use crate::config::Config;
 use crate::error;
 use crate::finding as released;
-use crate::log::reader::LaneReader;
+use crate::log::reader;
 use crate::log::topic;
 use crate::source::connect;
 use crate::source::facts::{self, Facts};
@@ -28,7 +28,7 @@ pub async fn check(config: &Config) -> Vec<released::Finding> {
     let mut findings = publisher_findings(config).await;
     findings.extend(kafka_findings(config).await);
     findings.extend(spool_finding(config).await);
-    findings.push(Finding::of("registry: connection", registry(config).await));
+    findings.push(CheckId::RegistryConnection.report(registry(config).await));
     findings.into_iter().map(Into::into).collect()
 }
 
@@ -46,13 +46,10 @@ pub async fn publisher_findings(config: &Config) -> Vec<Finding> {
     let sql = match connect::sql(&config.publisher).await {
         Ok(sql) => sql,
         Err(error) => {
-            return vec![Finding::error(
-                "publisher: connection",
-                error::stop(&error, "publisher"),
-            )];
+            return vec![CheckId::PublisherConnection.report(error::stop(&error))];
         }
     };
-    let mut findings = vec![Finding::good("publisher: connection", "")];
+    let mut findings = vec![CheckId::PublisherConnection.report(None)];
     match facts::facts(&sql).await {
         Ok(facts) => {
             findings.push(Finding::of("publisher: server", facts::unfit(&facts)));
@@ -65,15 +62,11 @@ pub async fn publisher_findings(config: &Config) -> Vec<Finding> {
             match failover::failover_findings(&sql, &config.publisher).await {
                 Ok(warnings) => findings.extend(warnings),
                 Err(error) => {
-                    let stop = error::stop(&error, "publisher");
-                    findings.push(Finding::error("publisher: failover", stop));
+                    findings.push(Finding::error("publisher: failover", error::stop(&error)));
                 }
             }
         }
-        Err(error) => {
-            let stop = error::stop(&error, "publisher");
-            findings.push(Finding::error("publisher: server", stop));
-        }
+        Err(error) => findings.push(Finding::error("publisher: server", error::stop(&error))),
     }
     if let Err(error) = sql.close().await {
         tracing::debug!("publisher session ended: {error}");
@@ -97,7 +90,7 @@ async fn replication_finding(config: &Config) -> Finding {
     };
     match identified {
         Ok(()) => Finding::good(SUBJECT, ""),
-        Err(error) => Finding::error(SUBJECT, error::stop(&error, "publisher")),
+        Err(error) => Finding::error(SUBJECT, error::stop(&error)),
     }
 }
 
@@ -194,14 +187,14 @@ async fn publication_findings(sql: &Sql, facts: &Facts, config: &Config) -> Vec<
     let names = &config.publisher.publications;
     let stop = match publication::existing(sql, facts, names).await {
         Ok(found) => publication::unpublished(names, &found),
-        Err(error) => Some(error::stop(&error, "publisher")),
+        Err(error) => Some(error::stop(&error)),
     };
     let stop = match stop {
         Some(stop) => Some(stop),
         None => match publication::contradictory(sql, names).await {
             Ok(stop) => stop,
             // So it would be with each question that follows.
-            Err(error) => return vec![Finding::error(SUBJECT, error::stop(&error, "publisher"))],
+            Err(error) => return vec![Finding::error(SUBJECT, error::stop(&error))],
         },
     };
     let mut findings = vec![Finding::of(SUBJECT, stop)];
@@ -228,12 +221,7 @@ async fn publication_findings(sql: &Sql, facts: &Facts, config: &Config) -> Vec<
         ),
     ];
     for (warning, tables) in warnings {
-        let failed = |error| {
-            Some(Finding::error(
-                warning.subject,
-                error::stop(&error, "publisher"),
-            ))
-        };
+        let failed = |error| Some(Finding::error(warning.subject, error::stop(&error)));
         findings.extend(warning.of(sql, tables).await.unwrap_or_else(failed));
     }
     findings
@@ -354,7 +342,6 @@ impl TableWarning {
 }
 
 async fn slot_findings(sql: &Sql, facts: &Facts, config: &Config) -> Vec<Finding> {
-    const SUBJECT: &str = "publisher: slot";
     let name = &config.publisher.slot;
     match slot::inspect(sql, name).await {
         Ok(Some(slot)) => {
@@ -363,7 +350,7 @@ async fn slot_findings(sql: &Sql, facts: &Facts, config: &Config) -> Vec<Finding
             let is_at_prepare = slot.two_phase == Some(true) && !asked.two_phase;
             let stop = slot::unfit(Some(&slot), name, &facts.database)
                 .or_else(|| facts::blind_to_origins(facts, asked, is_at_prepare));
-            let mut findings = vec![Finding::of(SUBJECT, stop)];
+            let mut findings = vec![CheckId::Slot.report(stop)];
             let is_to_be_switched = asked.two_phase && slot.two_phase == Some(false);
             if is_to_be_switched && two_phase::is_forgotten(&slot, facts.major()) {
                 let (message, detail, hint) = two_phase::not_switched(name);
@@ -372,28 +359,27 @@ async fn slot_findings(sql: &Sql, facts: &Facts, config: &Config) -> Vec<Finding
             }
             findings
         }
-        Ok(None) => vec![Finding::of(SUBJECT, slot::no_room(facts))],
-        Err(error) => vec![Finding::error(SUBJECT, error::stop(&error, "publisher"))],
+        Ok(None) => vec![CheckId::Slot.report(slot::no_room(facts))],
+        Err(error) => vec![CheckId::Slot.report(error::stop(&error))],
     }
 }
 
 /// Checks the connection to Kafka and the topic.
 pub async fn kafka_findings(config: &Config) -> Vec<Finding> {
-    const TOPIC: &str = "kafka: topic";
     let (kafka, limits) = (&config.kafka, &config.limits);
     let found = match topic::inspect(kafka).await {
         Ok(found) => found,
-        Err(stop) => return vec![Finding::error("kafka: connection", stop)],
+        Err(stop) => return vec![CheckId::KafkaConnection.report(stop)],
     };
-    let mut findings = vec![Finding::good("kafka: connection", "")];
-    let of_topic = topic::findings(found.as_ref(), kafka, limits);
-    findings.extend(of_topic.into_iter().map(Finding::from));
+    let mut findings = vec![CheckId::KafkaConnection.report(None)];
+    findings.extend(topic::check(found.as_ref(), kafka, limits));
     if let Some(found) = found {
         if found.cleanup_policy.is_none() {
-            findings.retain(|one| one.subject != TOPIC || one.stop().is_some());
-            findings.push(Finding::error(TOPIC, hidden_settings(&kafka.topic)));
+            findings.retain(|one| one.check != Some(CheckId::Topic) || one.stop().is_some());
+            findings.push(CheckId::Topic.report(hidden_settings(&kafka.topic)));
         }
-        findings.push(lane_finding(config).await);
+        // Reading is a privilege of its own, which the producer needs to find its position.
+        findings.push(CheckId::LaneReading.report(reader::inspect(kafka).await.err()));
     }
     findings
 }
@@ -406,19 +392,6 @@ fn hidden_settings(topic: &str) -> Stop {
              topic loses transactions.",
         )
         .hint("Grant the Kafka user DESCRIBE_CONFIGS on the topic.")
-}
-
-/// Reading is a right of its own, which the producer needs to find its place in the log.
-async fn lane_finding(config: &Config) -> Finding {
-    let stop = match LaneReader::new(&config.kafka) {
-        Ok(reader) => {
-            let end = reader.end().await;
-            reader.close().await;
-            end.err().map(error::once)
-        }
-        Err(failure) => Some(error::once(failure)),
-    };
-    Finding::of("kafka: reading the lane", stop)
 }
 
 /// Why the registry cannot be used, if it cannot.

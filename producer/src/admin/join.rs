@@ -6,7 +6,7 @@ use walbraid_schemas::{Body, Envelope, Incarnation, Lsn, Stop, StopKind, headers
 
 use super::setup::first_record;
 use crate::config::{Config, Kafka};
-use crate::error::{self, ProducerFailure};
+use crate::error::ProducerFailure;
 use crate::log::reader::{Found, LaneReader};
 use crate::log::{last_claim, topic};
 
@@ -23,7 +23,7 @@ pub async fn topic_owner(
     if topic::inspect(&config.kafka).await?.is_none() {
         return Ok(None);
     }
-    let reader = LaneReader::new(&config.kafka).map_err(error::once)?;
+    let reader = LaneReader::new(&config.kafka)?;
     let owner = async {
         let end = reader.end().await?;
         let key = end.newest.and_then(|newest| newest.key).unwrap_or_default();
@@ -48,18 +48,15 @@ pub async fn topic_owner(
     }
     .await;
     reader.close().await;
-    owner.map_err(error::once)
+    Ok(owner?)
 }
 
 /// The publications of the last producer, if the topic still holds its claim.
 pub async fn publications(config: &Config) -> Result<Option<Vec<String>>, Stop> {
-    let reader = LaneReader::new(&config.kafka).map_err(error::once)?;
+    let reader = LaneReader::new(&config.kafka)?;
     let before = last_claim::read(&reader, config, None).await;
     reader.close().await;
-    Ok(before
-        .map_err(error::once)?
-        .claim
-        .map(|claim| claim.publications))
+    Ok(before?.claim.map(|claim| claim.publications))
 }
 
 /// The start LSN of a new subscriber, and the position of each lane that exists at that LSN.
@@ -79,8 +76,7 @@ pub async fn start_positions(
         let reader = LaneReader::new(&Kafka {
             lane,
             ..kafka.clone()
-        })
-        .map_err(error::once)?;
+        })?;
         let found = match confirmed {
             Some(confirmed) => last_link(&reader, incarnation, confirmed).await,
             None => first_record(&reader, incarnation).await.map(|first| {
@@ -91,11 +87,11 @@ pub async fn start_positions(
         };
         let offsets = reader.offsets().await;
         reader.close().await;
-        match found.map_err(error::once)? {
+        match found? {
             Some(position) if position.end_lsn <= *start.get_or_insert(position.end_lsn) => {
                 positions.push(position);
             }
-            None if offsets.map_err(error::once)?.start > 0 => {
+            None if offsets?.start > 0 => {
                 return Err(truncated(kafka, confirmed));
             }
             // The partition is unused, or the consumer adds it when the stream reaches its start.

@@ -12,7 +12,7 @@ use walbraid_schemas::finding::Finding;
 use walbraid_schemas::{Body, Incarnation, Lsn, Stop, StopKind, Table};
 
 use crate::config::Kafka;
-use crate::error::{self, ProducerFailure};
+use crate::error::ProducerFailure;
 use crate::log::properties;
 use crate::log::reader::{Found, LaneReader};
 
@@ -33,10 +33,10 @@ pub struct Sample {
 impl Sample {
     /// Reads the sample.
     pub async fn read(kafka: &Kafka) -> Result<Self, Stop> {
-        let reader = LaneReader::new(kafka).map_err(error::once)?;
+        let reader = LaneReader::new(kafka)?;
         let sample = Self::read_with(kafka, &reader).await;
         reader.close().await;
-        sample.map_err(error::once)
+        Ok(sample?)
     }
 
     async fn read_with(kafka: &Kafka, reader: &LaneReader) -> Result<Self, ProducerFailure> {

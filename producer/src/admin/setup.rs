@@ -50,18 +50,16 @@ pub async fn first_heartbeat_with_options(
         timeline,
         options_hash: 0,
     };
-    write(config, options, identity, consistent_point)
-        .await
-        .map_err(error::once)
+    Ok(write(config, options, identity, consistent_point).await?)
 }
 
 /// Where the log of an incarnation starts, as its first record says. A producer may have carried
 /// more of it since, and moved the slot.
 pub async fn log_start(config: &Config, incarnation: Incarnation) -> Result<Lsn, Stop> {
-    let reader = LaneReader::new(&config.kafka).map_err(error::once)?;
+    let reader = LaneReader::new(&config.kafka)?;
     let first = first_record(&reader, incarnation).await;
     reader.close().await;
-    match first.map_err(error::once)? {
+    match first? {
         Some(first) if first.claim_offset == NO_CLAIM => Ok(first.end_lsn),
         _ => {
             let message = format!("topic \"{}\" has lost its first record", config.kafka.topic);

@@ -211,11 +211,6 @@ impl LaneOpening<'_> {
 
 /// The lanes changed while they were being claimed.
 pub(crate) fn contended() -> ProducerFailure {
-    ProducerFailure::Transient {
-        cause: RetryCause::Claim,
-        stop: Stop::new(
-            StopKind::SlotInUse,
-            "a lane was claimed by another producer",
-        ),
-    }
+    let message = "a lane was claimed by another producer";
+    ProducerFailure::Transient(RetryCause::Claim, Stop::new(StopKind::SlotInUse, message))
 }

@@ -35,16 +35,17 @@ pub(crate) async fn take<T>(
         (StopKind::Publication, Some(_))
             if publication::misses_one(&config.publisher.publications, &stop) =>
         {
-            let explained = publication::explain_missed(&config.publisher, stop).await;
-            return Err(explained.into());
+            let explained = publication::explain_missed(&config.publisher, stop.clone()).await;
+            // It stays unexplained if the publisher could not be asked.
+            if explained != stop {
+                return Err(ProducerFailure::StreamLost(explained));
+            }
+            false
         }
         _ => false,
     };
     Err(match passes {
-        true => ProducerFailure::Transient {
-            cause: RetryCause::Kafka,
-            stop,
-        },
+        true => ProducerFailure::Transient(RetryCause::Kafka, stop),
         false => ProducerFailure::Definite(stop),
     })
 }

@@ -104,9 +104,7 @@ pub(crate) async fn open(
     shutdown: &CancellationToken,
     log: TopicFacts<'_>,
 ) -> Result<WalsenderSession, ProducerFailure> {
-    let sql = sql(&config.publisher)
-        .await
-        .map_err(|error| error::publisher(&error))?;
+    let sql = sql(&config.publisher).await?;
     let opening = SessionOpening {
         config,
         metrics,
@@ -191,8 +189,7 @@ impl SessionOpening<'_> {
         let until = Instant::now() + Duration::from_millis(OWN_END_MS);
         let name = &self.config.publisher.slot;
         while Instant::now() < until {
-            let slot = slot::inspect(self.sql, name).await;
-            let slot = slot.map_err(|error| error::publisher(&error))?;
+            let slot = slot::inspect(self.sql, name).await?;
             if slot.is_none_or(|slot| slot.active_pid.is_none()) {
                 break;
             }
@@ -209,23 +206,20 @@ impl SessionOpening<'_> {
             return Ok(());
         }
         let message = "another producer claimed the lane before the slot was switched";
-        Err(ProducerFailure::Transient {
-            cause: RetryCause::Claim,
-            stop: Stop::new(StopKind::SlotInUse, message),
-        })
+        let stop = Stop::new(StopKind::SlotInUse, message);
+        Err(ProducerFailure::Transient(RetryCause::Claim, stop))
     }
 
     /// Looks whether publisher and publications can serve at all. In what it returns, the time-out
     /// is that of our walsender.
     async fn fit(&self) -> Result<Facts, ProducerFailure> {
-        let failed = |error: Error| error::publisher(&error);
-        let mut facts = facts::facts(self.sql).await.map_err(failed)?;
+        let mut facts = facts::facts(self.sql).await?;
         // What a stand-by says of slots is not to be believed.
         if facts.in_recovery {
-            return Err(ProducerFailure::Transient {
-                cause: RetryCause::Publisher,
-                stop: facts::stand_by(),
-            });
+            return Err(ProducerFailure::Transient(
+                RetryCause::Publisher,
+                facts::stand_by(),
+            ));
         }
         let asked = &self.config.publisher;
         let unfit = facts::unfit(&facts).or_else(|| facts::too_old(&facts, asked));
@@ -233,9 +227,7 @@ impl SessionOpening<'_> {
             return Err(stop.into());
         }
         let names = &self.config.publisher.publications;
-        let found = publication::existing(self.sql, &facts, names)
-            .await
-            .map_err(failed)?;
+        let found = publication::existing(self.sql, &facts, names).await?;
         if let Some(stop) = publication::unpublished(names, &found)
             && !self.log.is_draining
         {
@@ -249,9 +241,7 @@ impl SessionOpening<'_> {
 
     async fn slot_fit(&self, facts: &Facts) -> Result<Slot, ProducerFailure> {
         let name = &self.config.publisher.slot;
-        let slot = slot::inspect(self.sql, name)
-            .await
-            .map_err(|error| error::publisher(&error))?;
+        let slot = slot::inspect(self.sql, name).await?;
         match (slot::unfit(slot.as_ref(), name, &facts.database), slot) {
             (None, Some(slot)) => Ok(slot),
             (Some(stop), _) => Err(stop.into()),
@@ -300,8 +290,7 @@ impl SessionOpening<'_> {
         match error.sqlstate() {
             Some(SqlState::OBJECT_IN_USE) => Ok(true),
             Some(SqlState::TOO_MANY_CONNECTIONS) => {
-                let holder = slot::holder(self.sql, &self.config.publisher.slot).await;
-                let holder = holder.map_err(|error| error::publisher(&error))?;
+                let holder = slot::holder(self.sql, &self.config.publisher.slot).await?;
                 Ok(holder.is_some())
             }
             _ => Ok(false),
@@ -356,9 +345,7 @@ impl SessionOpening<'_> {
     async fn wait_for_slot(&self, wait: &mut SlotWait) -> Result<(), ProducerFailure> {
         let name = &self.config.publisher.slot;
         self.metrics.retry(RetryCause::Slot);
-        let holder = slot::holder(self.sql, name)
-            .await
-            .map_err(|error| error::publisher(&error))?;
+        let holder = slot::holder(self.sql, name).await?;
         if !wait.goes_on(holder.as_ref()) {
             return Err(slot::in_use(name, holder.as_ref()).into());
         }
@@ -373,10 +360,8 @@ impl SessionOpening<'_> {
 
     /// Another session has the slot: the claim ends, and the next one begins anew.
     fn slot_taken(&self) -> ProducerFailure {
-        ProducerFailure::Transient {
-            cause: RetryCause::Slot,
-            stop: slot::in_use(&self.config.publisher.slot, None),
-        }
+        let stop = slot::in_use(&self.config.publisher.slot, None);
+        ProducerFailure::Transient(RetryCause::Slot, stop)
     }
 
     /// Why the replication could not be started, in the best words that can be had.
@@ -398,7 +383,7 @@ impl SessionOpening<'_> {
                     .hint(hints::FREE_A_WALSENDER)
                     .into()
             }
-            _ => error::publisher(&error),
+            _ => error.into(),
         }
     }
 
@@ -409,7 +394,7 @@ impl SessionOpening<'_> {
             let slot = slot::inspect(self.sql, name).await?;
             Ok::<_, Error>((slot, facts::wal_end(self.sql).await?))
         };
-        let (slot, wal_end) = asked.await.map_err(|error| error::publisher(&error))?;
+        let (slot, wal_end) = asked.await?;
         // A draining walsender may already have failed at a dropped publication. What it sent
         // before that is still needed to close the lanes.
         let held = slot.filter(|slot| {
@@ -434,7 +419,7 @@ async fn let_go(
     failure: ProducerFailure,
 ) -> ProducerFailure {
     match receiver.end(LAST_WORDS_TIME).await {
-        Some(error) if error.server_error().is_some() => message::classify(&error, slot),
+        Some(error) if error.server_error().is_some() => message::classify(error, slot),
         _ => failure,
     }
 }

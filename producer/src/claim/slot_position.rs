@@ -11,7 +11,7 @@ use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_wire::replication::SystemIdentity;
 
 use crate::config::{Config, Options, ResumeSource};
-use crate::error::{self, ProducerFailure};
+use crate::error::ProducerFailure;
 use crate::hints::BEGIN_ANEW;
 use crate::log::last_claim::{self, PreviousClaim};
 use crate::log::reader::LaneReader;
@@ -33,13 +33,13 @@ pub async fn look(config: &Config) -> Result<Option<Stop>, Stop> {
 
 /// Like [`look`], for a producer that would run with `options`.
 pub async fn look_with_options(config: &Config, options: &Options) -> Result<Option<Stop>, Stop> {
-    let reader = LaneReader::new(&config.kafka).map_err(error::once)?;
+    let reader = LaneReader::new(&config.kafka)?;
     let looked = compare(config, options, &reader).await;
     reader.close().await;
     match looked {
         Ok(()) => Ok(None),
-        Err(ProducerFailure::Definite(stop)) => Ok(Some(stop)),
-        Err(failure) => Err(error::once(failure)),
+        Err(failure) if failure.as_definite().is_some() => Ok(Some(failure.into())),
+        Err(failure) => Err(failure.into()),
     }
 }
 
@@ -48,21 +48,15 @@ async fn compare(
     options: &Options,
     reader: &LaneReader,
 ) -> Result<(), ProducerFailure> {
-    let failed = |error: &walbraid_wire::Error| error::publisher(error);
     let name = &config.publisher.slot;
-    let sql = connect::sql(&config.publisher)
-        .await
-        .map_err(|error| failed(&error))?;
+    let sql = connect::sql(&config.publisher).await?;
     let is_primary = facts::refuse_stand_by(&sql).await;
     let found = slot::inspect(&sql, name).await;
     if let Err(error) = sql.close().await {
         tracing::debug!("session of the publisher ended: {error}");
     }
-    is_primary.map_err(|stop| ProducerFailure::Transient {
-        cause: RetryCause::Publisher,
-        stop,
-    })?;
-    let found = found.map_err(|error| failed(&error))?;
+    is_primary.map_err(|stop| ProducerFailure::Transient(RetryCause::Publisher, stop))?;
+    let found = found?;
     let database = config.publisher.connect.database();
     if let Some(stop) = slot::unfit(found.as_ref(), name, database) {
         return Err(stop.into());
@@ -101,15 +95,12 @@ async fn identify(
     config: &Config,
     known: u32,
 ) -> Result<(SystemIdentity, PublisherTimelines), ProducerFailure> {
-    let failed = |error| error::publisher(&error);
-    let mut connection = connect::connect(&config.publisher, None)
-        .await
-        .map_err(failed)?;
+    let mut connection = connect::connect(&config.publisher, None).await?;
     let asked = connect::timelines(&mut connection, known).await;
     if let Err(error) = connection.close().await {
         tracing::debug!("replication connection ended: {error}");
     }
-    asked.map_err(failed)
+    Ok(asked?)
 }
 
 /// The slot, as the publisher reports it.
@@ -189,13 +180,14 @@ impl SlotPosition<'_> {
                 confirmed: self.confirmed,
                 timelines: self.timelines,
             };
-            match position.locate(&reader, &before, offsets.end).await {
-                Err(ProducerFailure::Definite(mut stop)) if lane > 0 => {
-                    stop.message = format!("lane {lane}: {}", stop.message);
-                    return Err(stop.into());
-                }
-                location => locations.push(Some(location?)),
+            let mut location = position.locate(&reader, &before, offsets.end).await;
+            if let Err(ProducerFailure::Definite(stop) | ProducerFailure::StreamLost(stop)) =
+                &mut location
+                && lane > 0
+            {
+                stop.message = format!("lane {lane}: {}", stop.message);
             }
+            locations.push(Some(location?));
         }
         Ok(locations)
     }

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use walbraid_kafka::registry::RegistryOptions;
 use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::lanes::LANES_MAX;
+use walbraid_schemas::notice::Remedy;
 use walbraid_schemas::{Lsn, Stop, StopKind, chain};
 
 use crate::claim::ownership::Claimant;
@@ -233,7 +234,7 @@ impl ClaimSteps<'_> {
         &self,
         preflight: &ClaimPreflight,
         claimed: Option<AcknowledgedClaim>,
-        stop: &Stop,
+        (stop, remedy): (&Stop, Remedy),
     ) {
         let before = &preflight.before;
         let is_claimed =
@@ -246,13 +247,13 @@ impl ClaimSteps<'_> {
             None => (before.claim_offset, self.previous_writer_config(before)),
         };
         if let Ok(writer) = self.writer(&preflight.topic) {
-            notice::write(&writer_config, writer, number, stop).await;
+            notice::write(&writer_config, writer, number, stop, remedy).await;
         }
     }
 
     /// The same where the preflight failed: only the lane itself is needed to tell it something,
     /// and it says under which schema.
-    pub(crate) async fn leave_word(&self, stop: &Stop) {
+    pub(crate) async fn leave_word(&self, (stop, remedy): (&Stop, Remedy)) {
         if !notice::concerns_lane(stop.kind, true) {
             return;
         }
@@ -267,7 +268,7 @@ impl ClaimSteps<'_> {
             let layout = tokio::time::timeout(notice::TIME, survey::layout(&self.config.kafka));
             let mut writer_config = self.previous_writer_config(&before);
             writer_config.layout = layout.await.ok().and_then(Result::ok).flatten();
-            notice::write(&writer_config, writer, before.claim_offset, stop).await;
+            notice::write(&writer_config, writer, before.claim_offset, stop, remedy).await;
         }
     }
 

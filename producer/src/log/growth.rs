@@ -33,7 +33,7 @@ pub async fn add_lanes(
         return Ok(false);
     }
     let registry = SchemaRegistry::new(config, &options.registry)?;
-    let reader = LaneReader::new(&config.kafka).map_err(error::once)?;
+    let reader = LaneReader::new(&config.kafka)?;
     let added = async {
         let mut survey = PartitionSurvey::new(incarnation);
         survey.refresh(&reader).await?;
@@ -44,7 +44,7 @@ pub async fn add_lanes(
     };
     let added = added.await;
     reader.close().await;
-    added.map_err(error::once)
+    Ok(added?)
 }
 
 /// Creates the partitions and writes the request, unless the survey shows both.

@@ -117,10 +117,7 @@ pub(crate) async fn resume_point(
             config.kafka.topic, stop.message
         );
         match stop.kind {
-            StopKind::ServerUnreachable => ProducerFailure::Transient {
-                cause: RetryCause::Claim,
-                stop,
-            },
+            StopKind::ServerUnreachable => ProducerFailure::Transient(RetryCause::Claim, stop),
             _ => ProducerFailure::Definite(stop),
         }
     })

@@ -8,9 +8,13 @@
 
 use std::time::Duration;
 
-use walbraid_schemas::{Stop, StopKind};
+use walbraid_kafka::client::read_headers;
+use walbraid_schemas::notice::Remedy;
+use walbraid_schemas::{Body, Notice, Stop, StopKind, headers};
 
+use crate::config::Kafka;
 use crate::log::publish::KafkaWriter;
+use crate::log::reader::LaneReader;
 use crate::log::record::{self, WriterConfig};
 
 /// How long the attempt may take.
@@ -39,12 +43,30 @@ pub(crate) async fn write(
     mut writer: KafkaWriter,
     claim_offset: i64,
     stop: &Stop,
+    remedy: Remedy,
 ) {
-    let written = record::write_notice(writer_config, &mut writer, claim_offset, stop);
+    let envelope = record::plain(writer_config, claim_offset, Body::Notice(stop.into()));
+    let mut records = [writer_config.address(0, envelope)];
+    records[0].remedy = Some(remedy);
+    let written = record::write_all(writer_config, &mut writer, &records, false);
     match tokio::time::timeout(TIME, written).await {
-        Ok(Ok(())) => {}
+        Ok(Ok(_)) => {}
         Ok(Err(failure)) => tracing::debug!("notice not written: {failure:?}"),
         Err(_) => tracing::debug!("notice not written: Kafka did not acknowledge it in time"),
     }
     writer.close().await;
+}
+
+/// Reads the remedy of `notice`, which is the record at `offset`.
+#[doc(hidden)]
+pub async fn read_remedy(kafka: &Kafka, offset: i64, notice: Notice) -> Result<Remedy, Stop> {
+    let reader = LaneReader::new(kafka)?;
+    let range = [(kafka.lane, offset..offset + 1)];
+    let read = reader.read_records(range.into(), Remedy::Other, move |remedy, record| {
+        let header = read_headers(record).find(|(name, _)| *name == headers::REMEDY);
+        *remedy = Remedy::of_notice(&notice, header.map(|(_, value)| value));
+    });
+    let remedy = read.await;
+    reader.close().await;
+    Ok(remedy?)
 }

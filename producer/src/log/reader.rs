@@ -124,11 +124,11 @@ pub async fn inspect(kafka: &Kafka) -> Result<LaneEnd, Stop> {
 
 /// Looks at the end of the lane; Kafka has so long for each answer.
 pub async fn inspect_within(kafka: &Kafka, patience: Duration) -> Result<LaneEnd, Stop> {
-    let mut reader = LaneReader::new(kafka).map_err(error::once)?;
+    let mut reader = LaneReader::new(kafka)?;
     reader.patience = patience;
-    let end = reader.end().await.map_err(error::once);
+    let end = reader.end().await;
     reader.close().await;
-    end
+    Ok(end?)
 }
 
 impl LaneReader {
@@ -294,9 +294,24 @@ impl LaneReader {
 
     pub(super) async fn read<S: Send + 'static>(
         &self,
+        ranges: BTreeMap<i32, Range<i64>>,
+        gathered: S,
+        each: impl Fn(&mut S, i32, Found, Option<LaneInfo>) + Send + 'static,
+    ) -> Result<S, ProducerFailure> {
+        self.read_records(ranges, gathered, move |gathered, record| {
+            if let Some((found, info)) = decode(record) {
+                each(gathered, record.partition(), found, info);
+            }
+        })
+        .await
+    }
+
+    /// Like [`Self::read`], without decoding the records.
+    pub(super) async fn read_records<S: Send + 'static>(
+        &self,
         mut ranges: BTreeMap<i32, Range<i64>>,
         mut gathered: S,
-        each: impl Fn(&mut S, i32, Found, Option<LaneInfo>) + Send + 'static,
+        each: impl Fn(&mut S, &BorrowedMessage<'_>) + Send + 'static,
     ) -> Result<S, ProducerFailure> {
         ranges.retain(|_, range| range.start < range.end);
         if ranges.is_empty() {
@@ -308,11 +323,7 @@ impl LaneReader {
         self.blocking(move |_| {
             // One that nobody waits for any more ends soon, and takes its assignment away.
             let _alone = reading.lock().unwrap_or_else(PoisonError::into_inner);
-            reader.read_lanes(ranges, &cancel, |record| {
-                if let Some((found, info)) = decode(record) {
-                    each(&mut gathered, record.partition(), found, info);
-                }
-            })?;
+            reader.read_lanes(ranges, &cancel, |record| each(&mut gathered, record))?;
             Ok(gathered)
         })
         .await?

@@ -8,9 +8,9 @@ use std::time::Duration;
 use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::message::{Header, OwnedHeaders};
 use walbraid_schemas::lanes::{LaneInfo, Layout};
+use walbraid_schemas::notice::Remedy;
 use walbraid_schemas::{
-    Body, Claim, Envelope, Heartbeat, Incarnation, Lsn, Notice, Stop, StopKind, envelope, frame,
-    headers,
+    Body, Claim, Envelope, Heartbeat, Incarnation, Lsn, Stop, StopKind, envelope, frame, headers,
 };
 
 use crate::config::Config;
@@ -47,6 +47,8 @@ pub(crate) struct AddressedRecord {
     pub lane: u32,
     pub envelope: Envelope,
     pub info: Option<LaneInfo>,
+    /// Set for a notice.
+    pub remedy: Option<Remedy>,
 }
 
 /// A lane that has been claimed.
@@ -93,6 +95,7 @@ impl WriterConfig {
             lane,
             envelope,
             info,
+            remedy: None,
         }
     }
 
@@ -110,19 +113,12 @@ pub(crate) async fn write_claim(
     claim: Claim,
 ) -> Result<i64, ProducerFailure> {
     let envelope = plain(writer_config, envelope::NO_CLAIM, Body::Claim(claim));
-    let offsets = write_all(
-        writer_config,
-        writer,
-        &[writer_config.address(0, envelope)],
-        true,
-    )
-    .await?;
-    offsets[0].ok_or_else(|| ProducerFailure::Transient {
-        cause: RetryCause::Kafka,
-        stop: Stop::new(
-            StopKind::KafkaUnreachable,
-            "Kafka acknowledged a claim without its offset",
-        ),
+    let records = [writer_config.address(0, envelope)];
+    let offsets = write_all(writer_config, writer, &records, true).await?;
+    offsets[0].ok_or_else(|| {
+        let message = "Kafka acknowledged a claim without its offset";
+        let stop = Stop::new(StopKind::KafkaUnreachable, message);
+        ProducerFailure::Transient(RetryCause::Kafka, stop)
     })
 }
 
@@ -240,6 +236,9 @@ pub(crate) fn headers_of(record: &AddressedRecord) -> OwnedHeaders {
         let version = envelope::Version::V2.number().to_string();
         add(headers::VERSION, version.as_bytes());
     }
+    if let Some(remedy) = record.remedy {
+        add(headers::REMEDY, remedy.name().as_bytes());
+    }
     all.unwrap_or_default()
 }
 
@@ -282,28 +281,6 @@ pub(crate) fn start(
         info.closed = closed;
     }
     record
-}
-
-/// Writes why a producer stops.
-pub(crate) async fn write_notice(
-    writer_config: &WriterConfig,
-    writer: &mut KafkaWriter,
-    claim_offset: i64,
-    stop: &Stop,
-) -> Result<(), ProducerFailure> {
-    let envelope = plain(
-        writer_config,
-        claim_offset,
-        Body::Notice(Notice::from(stop)),
-    );
-    write_all(
-        writer_config,
-        writer,
-        &[writer_config.address(0, envelope)],
-        false,
-    )
-    .await
-    .map(|_| ())
 }
 
 /// A record that speaks of no interval of the WAL.

@@ -96,10 +96,7 @@ impl SchemaRegistry {
             {
                 let message = "schema registry has lost the stream's schemas";
                 let stop = Stop::new(StopKind::RegistryIncompatible, message);
-                return ProducerFailure::Transient {
-                    cause: RetryCause::Registry,
-                    stop,
-                };
+                return ProducerFailure::Transient(RetryCause::Registry, stop);
             }
         }
     }

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use walbraid_kafka::topic::UnknownTopicCount;
-use walbraid_schemas::StopKind;
+use walbraid_schemas::{Stop, StopKind};
 
-use crate::error::{ProducerFailure, once};
+use crate::error::ProducerFailure;
 use crate::log::reader::LaneReader;
 
 /// How long records go unacknowledged before the first question, and the pause before the next one.
@@ -59,7 +59,7 @@ impl KafkaQuestion {
             let answer = asked.await;
             self.asked = None;
             self.due = Instant::now() + PAUSE;
-            self.gone.record(match answer.map_err(once) {
+            self.gone.record(match answer.map_err(Stop::from) {
                 Ok(is_there) => !is_there,
                 Err(stop) => stop.kind == StopKind::TopicMissing,
             });

@@ -10,7 +10,7 @@ use walbraid_schemas::lanes::{LANES_MAX, Layout, Rules};
 use walbraid_schemas::{Body, Incarnation, Lsn, Stop, StopKind};
 
 use crate::config::Kafka;
-use crate::error::{self, ProducerFailure};
+use crate::error::ProducerFailure;
 use crate::log::reader::{LaneEnd, LaneReader, LaneWindow, READ_TIMEOUT, SkimmedRecord};
 use crate::log::tail::{WINDOW_GROWTH, WINDOW_RECORDS};
 
@@ -203,12 +203,12 @@ impl PartitionSurvey {
 
 /// The end of every lane in use. Kafka has `patience` for each response.
 pub async fn inspect_all(kafka: &Kafka, patience: Duration) -> Result<Vec<LaneEnd>, Stop> {
-    Ok(glance(kafka, patience).await.map_err(error::once)?.1)
+    Ok(glance(kafka, patience).await?.1)
 }
 
 /// The layout in force. `None` for a stream with one lane.
 pub async fn layout(kafka: &Kafka) -> Result<Option<Layout>, Stop> {
-    Ok(glance(kafka, READ_TIMEOUT).await.map_err(error::once)?.0)
+    Ok(glance(kafka, READ_TIMEOUT).await?.0)
 }
 
 async fn glance(

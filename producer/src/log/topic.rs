@@ -18,12 +18,13 @@ use rdkafka::error::RDKafkaErrorCode;
 use walbraid_decode::encoder::RECORD_BYTES_MIN;
 use walbraid_kafka::client::{self, Client, Probe};
 use walbraid_kafka::topic::find_twice;
+use walbraid_schemas::finding::{CheckId, Finding};
 use walbraid_schemas::notice::SET_UP_OR_RESYNC;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::{Kafka, Limits};
 use crate::error::{self, ProducerFailure, TopicOperation};
-use crate::finding::Finding;
+use crate::finding as released;
 use crate::log::properties::{self, FRAMING_BYTES, RECORD_BYTES_DEFAULT};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -60,7 +61,7 @@ pub async fn find(kafka: &Kafka) -> Result<Option<Topic>, Stop> {
 
 /// Looks at a topic that may not have been made yet; none if it does not exist.
 pub async fn inspect(kafka: &Kafka) -> Result<Option<Topic>, Stop> {
-    look(kafka).await.map_err(error::once)
+    Ok(look(kafka).await?)
 }
 
 /// As [`inspect`], telling transient failures apart.
@@ -184,12 +185,8 @@ pub fn unfit(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Option<St
 /// Makes the topic. Returns false if it was there already: whether it can serve is for [`unfit`] to
 /// say.
 pub async fn create(kafka: &Kafka) -> Result<bool, Stop> {
-    let admin = Arc::new(TopicAdmin::new(kafka).map_err(error::once)?);
-    if metadata(&admin, kafka)
-        .await
-        .map_err(error::once)?
-        .is_some()
-    {
+    let admin = Arc::new(TopicAdmin::new(kafka)?);
+    if metadata(&admin, kafka).await?.is_some() {
         return Ok(false);
     }
     let retention_ms = kafka.retention_ms.to_string();
@@ -205,7 +202,7 @@ pub async fn create(kafka: &Kafka) -> Result<bool, Stop> {
             .detail(format!("Kafka reported: {}", refusal.reason))
     })?;
     if is_new {
-        listed(&admin, kafka, true).await.map_err(error::once)?;
+        listed(&admin, kafka, true).await?;
     }
     Ok(is_new)
 }
@@ -249,26 +246,28 @@ pub(crate) async fn add_partitions(kafka: &Kafka) -> Result<(), ProducerFailure>
 
 /// Removes the topic with all it holds. True if there was one.
 pub async fn drop(kafka: &Kafka) -> Result<bool, Stop> {
-    let admin = Arc::new(TopicAdmin::new(kafka).map_err(error::once)?);
+    let admin = Arc::new(TopicAdmin::new(kafka)?);
     let options = AdminOptions::new().operation_timeout(Some(REQUEST_TIMEOUT));
     let results = admin.client.delete_topics(&[&kafka.topic], &options).await;
-    let deleted = results.map_err(|error| error::once(error::kafka_call(&error, &kafka.topic)))?;
+    let deleted = results.map_err(|error| error::kafka_call(&error, &kafka.topic))?;
     match deleted.into_iter().next() {
         Some(Err((_, RDKafkaErrorCode::UnknownTopicOrPartition))) | None => Ok(false),
         Some(Err((name, code))) => Err(error::topic_refused(code, TopicOperation::Remove, &name)),
         Some(Ok(_)) => {
-            let gone = listed(&admin, kafka, false).await;
-            gone.map_err(error::once).map(|()| true)
+            listed(&admin, kafka, false).await?;
+            Ok(true)
         }
     }
 }
 
 /// What is to be said about the topic before a producer runs.
-pub fn findings(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Vec<Finding> {
-    let mut findings = vec![Finding::of(
-        "kafka: topic",
-        unfit_to_grow(topic, kafka, limits),
-    )];
+pub fn findings(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Vec<released::Finding> {
+    Vec::from_iter(check(topic, kafka, limits).into_iter().map(Into::into))
+}
+
+/// The same as [`findings`], with their check ids.
+pub(crate) fn check(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Vec<Finding> {
+    let mut findings = vec![CheckId::Topic.report(unfit_to_grow(topic, kafka, limits))];
     let Some(topic) = topic else {
         return findings;
     };
@@ -284,49 +283,50 @@ pub fn findings(topic: Option<&Topic>, kafka: &Kafka, limits: &Limits) -> Vec<Fi
                 "Run \"walbraid setup\", or restart the producer, to add them.",
             ),
         };
-        findings.push(Finding::doubtful(
-            "kafka: partitions",
-            format!("topic \"{name}\" has {} partitions", topic.partitions),
-            detail,
-            Some(hint.to_owned()),
-        ));
+        let message = format!("topic \"{name}\" has {} partitions", topic.partitions);
+        let warning = Finding::warning("kafka: partitions", message, hint).detail(detail);
+        findings.push(warning.with_check(CheckId::TopicPartitions));
     }
+    let mut warn = |subject: &str, message: String, detail: &str, hint: &str| {
+        let warning = Finding::warning(subject, message, hint).detail(detail);
+        findings.push(warning.with_check(CheckId::TopicSetting));
+    };
     if topic.replication_factor < 2 {
-        findings.push(Finding::doubtful(
+        warn(
             "kafka: replication factor",
             format!("topic \"{name}\" has only one replica"),
             "Acknowledged records are lost if one broker's disk fails.",
-            Some("Use three brokers and a replication factor of 3.".to_owned()),
-        ));
+            "Use three brokers and a replication factor of 3.",
+        );
     }
     if topic.min_insync_replicas == Some(1) {
-        findings.push(Finding::doubtful(
+        warn(
             "kafka: min.insync.replicas",
             format!("topic \"{name}\" has min.insync.replicas = 1"),
             "A record counts as acknowledged when a single broker has it.",
-            Some("Use three replicas and set min.insync.replicas to 2.".to_owned()),
-        ));
+            "Use three replicas and set min.insync.replicas to 2.",
+        );
     }
     if let Some(wanted) = topic.min_insync_replicas
         && wanted > topic.replication_factor
     {
         let copies = topic.replication_factor;
-        findings.push(Finding::doubtful(
+        warn(
             "kafka: min.insync.replicas",
             format!("topic \"{name}\" has min.insync.replicas = {wanted}, but {copies} replicas"),
             "Newer brokers accept writes with the existing replicas; older ones reject all writes.",
-            Some("Add replicas, or lower min.insync.replicas.".to_owned()),
-        ));
+            "Add replicas, or lower min.insync.replicas.",
+        );
     }
     let limited = topic.retention_ms.is_some_and(|ms| ms >= 0)
         || topic.retention_bytes.is_some_and(|bytes| bytes >= 0);
     if limited {
-        findings.push(Finding::doubtful(
+        warn(
             "kafka: retention",
             format!("topic \"{name}\" removes records by age or size"),
             "If records are removed before they are applied, the stream must be recreated.",
-            Some("Set retention.ms and retention.bytes to -1, or watch the lag.".to_owned()),
-        ));
+            "Set retention.ms and retention.bytes to -1, or watch the lag.",
+        );
     }
     findings
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use walbraid_schemas::{Body, Envelope, Incarnation, LinkKind, Lsn, Stop};
 
 use crate::config::Kafka;
-use crate::error::{self, ProducerFailure};
+use crate::error::ProducerFailure;
 use crate::log::reader::{Found, LaneReader};
 
 /// The lengths of the tails that are read, until one reaches the position.
@@ -19,11 +19,11 @@ pub async fn has_only_messages_after(
     applied: Lsn,
     patience: Duration,
 ) -> Result<bool, Stop> {
-    let reader = LaneReader::new(kafka).map_err(error::once)?;
+    let reader = LaneReader::new(kafka)?;
     let reader = reader.for_lane(lane, None).within(patience);
     let result = read_tails(&reader, incarnation, applied).await;
     reader.close().await;
-    result.map_err(error::once)
+    Ok(result?)
 }
 
 /// A summary of a tail's links after the position.

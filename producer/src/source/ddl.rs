@@ -14,7 +14,7 @@ use walbraid_wire::{Error, Sql, SqlState};
 
 use self::signature::SigningKey;
 use crate::config::Publisher;
-use crate::error::{self, ProducerFailure};
+use crate::error::ProducerFailure;
 use crate::source::connect;
 
 const SCRIPT: &str = concat!(
@@ -189,7 +189,7 @@ pub(crate) async fn read_key(
             let message = "the publisher's role may not use the DDL capture";
             Err(Stop::new(StopKind::MissingRight, message).hint(hint).into())
         }
-        Err(error) => Err(error::publisher(&error)),
+        Err(error) => Err(error.into()),
     }
 }
 

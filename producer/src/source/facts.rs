@@ -195,7 +195,7 @@ pub async fn refuse_stand_by(client: &Client) -> Result<(), Stop> {
     match asked.await {
         Ok(false) => Ok(()),
         Ok(true) => Err(stand_by()),
-        Err(error) => Err(error::stop(&error, "publisher")),
+        Err(error) => Err(error::stop(&error)),
     }
 }
 

@@ -7,13 +7,10 @@ use walbraid_decode::Undecodable;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::Error;
 
-use crate::error::{self, ProducerFailure};
-use crate::metrics::RetryCause;
-
-const UNSENDABLE: &str = "the publisher cannot send a logical message";
+use crate::error::ProducerFailure;
 
 /// Classifies an error that the walsender of `slot` reported while streaming.
-pub(crate) fn classify(error: &Error, slot: &str) -> ProducerFailure {
+pub(crate) fn classify(error: Error, slot: &str) -> ProducerFailure {
     // The context names the slot and the plugin's callback, and neither name is translated.
     let own = slot.matches("message").count();
     let is_in_callback = |context: &str| context.matches("message").count() > own;
@@ -24,7 +21,7 @@ pub(crate) fn classify(error: &Error, slot: &str) -> ProducerFailure {
         {
             unsendable(&format!("SQLSTATE {}", server.sqlstate))
         }
-        _ => error::publisher(error),
+        _ => error.into(),
     }
 }
 
@@ -37,18 +34,13 @@ pub(crate) fn classify_undecodable(error: Undecodable) -> ProducerFailure {
 }
 
 fn unsendable(cause: &str) -> ProducerFailure {
-    ProducerFailure::Transient {
-        cause: RetryCause::Publisher,
-        stop: Stop::new(StopKind::Undecodable, format!("{UNSENDABLE} ({cause})")),
-    }
+    let message = format!("the publisher cannot send a logical message ({cause})");
+    ProducerFailure::UnsendableMessage(Stop::new(StopKind::Undecodable, message))
 }
 
 /// Whether a claim ended at such a message.
 pub(crate) fn is_unsendable(failure: &ProducerFailure) -> bool {
-    match failure {
-        ProducerFailure::Transient { stop, .. } => stop.message.starts_with(UNSENDABLE),
-        _ => false,
-    }
+    matches!(failure, ProducerFailure::UnsendableMessage(_))
 }
 
 #[cfg(test)]

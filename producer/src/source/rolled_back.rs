@@ -72,7 +72,7 @@ pub(crate) async fn among(
     subtransactions: &[u32],
 ) -> Result<HashSet<u32>, ProducerFailure> {
     let xids: Vec<i64> = subtransactions.iter().copied().map(i64::from).collect();
-    let told = |error: &Error| error::stop(error, "publisher");
+    let told = error::stop;
     let asking = async {
         let sql = connected(settings).await.map_err(|error| told(&error))?;
         facts::refuse_stand_by(&sql).await?;
@@ -89,10 +89,8 @@ pub(crate) async fn among(
         let found: Result<Vec<(i64, bool)>, Error> = rows.iter().map(read).collect();
         found.map_err(|error| told(&error))
     };
-    let found = asking.await.map_err(|stop| ProducerFailure::Transient {
-        cause: RetryCause::Publisher,
-        stop,
-    })?;
+    let temporary = |stop| ProducerFailure::Transient(RetryCause::Publisher, stop);
+    let found = asking.await.map_err(temporary)?;
     if let Some((xid, _)) = found.iter().find(|(_, is_known)| !is_known) {
         let message = format!("publisher does not know whether subtransaction {xid} was committed");
         let stop = Stop::new(StopKind::Undecodable, message)

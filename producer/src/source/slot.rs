@@ -121,9 +121,9 @@ pub(crate) fn missing(name: &str) -> Stop {
 
 /// A stop that a wrong name in the configuration would bring about too.
 pub(crate) fn or_another(stop: Stop) -> Stop {
-    match stop.hint.as_deref() == Some(BEGIN_ANEW) {
-        true => stop.hint(format!("{IS_IT_OURS} If it is: {BEGIN_ANEW}")),
-        false => stop,
+    match stop.kind {
+        StopKind::SlotAheadOfLog => stop.hint(format!("{IS_IT_OURS} If it is: {BEGIN_ANEW}")),
+        _ => stop,
     }
 }
 
@@ -240,7 +240,7 @@ async fn make(
 ) -> Result<(CreatedSlot, Connection), Stop> {
     let mut connection = connect::connect(publisher, None)
         .await
-        .map_err(|error| error::stop(&error, "publisher"))?;
+        .map_err(|error| error::stop(&error))?;
     let options = SlotOptions {
         two_phase: publisher.two_phase,
         failover: publisher.failover,
@@ -288,7 +288,7 @@ async fn not_created(publisher: &Publisher, error: Error) -> Stop {
             };
             stop.hint("End them, or raise \"publisher.slot_lock_timeout_ms\", and try again.")
         }
-        _ => error::stop(&error, "publisher"),
+        _ => error::stop(&error),
     }
 }
 

@@ -9,7 +9,7 @@ use walbraid_schemas::Stop;
 use walbraid_wire::Error;
 
 use crate::config::Config;
-use crate::error::{self, ProducerFailure};
+use crate::error::ProducerFailure;
 use crate::metrics::{ProducerMetrics, ProducerState};
 use crate::source::{connect, slot};
 
@@ -21,9 +21,8 @@ pub(crate) async fn until_free(
     metrics: &ProducerMetrics,
     in_use: Stop,
 ) -> Result<(), ProducerFailure> {
-    let failed = |error: Error| error::publisher(&error);
     let (publisher, name) = (&config.publisher, &config.publisher.slot);
-    let sql = connect::sql(publisher).await.map_err(failed)?;
+    let sql = connect::sql(publisher).await?;
     let timeout = Duration::from_millis(config.intervals.receive_timeout_ms);
     let holder = || async {
         let answer = tokio::time::timeout(timeout, slot::holder(&sql, name)).await;
@@ -33,7 +32,7 @@ pub(crate) async fn until_free(
             })
         })
     };
-    if let Some(holder) = holder().await.map_err(failed)? {
+    if let Some(holder) = holder().await? {
         // A custom application_name gives no way to recognize other producers.
         let is_default = |application: &str| application.starts_with("walbraid");
         let is_foreign = holder.application.is_some_and(|other| !is_default(&other));
@@ -47,12 +46,12 @@ pub(crate) async fn until_free(
             "this producer stands by: another producer holds slot \"{name}\""
         );
     }
-    while holder().await.map_err(failed)?.is_some() {
+    while holder().await?.is_some() {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     tracing::info!(
         event = "producer_taking_over",
         "slot \"{name}\" is free; this producer takes over"
     );
-    sql.close().await.map_err(failed)
+    Ok(sql.close().await?)
 }

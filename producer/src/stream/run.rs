@@ -36,7 +36,7 @@ use walbraid_wire::Error;
 use walbraid_wire::replication::{ReplicationMessage, ReplicationReceiver, XLogData};
 
 use crate::config::Publisher;
-use crate::error::{self, ProducerFailure};
+use crate::error::ProducerFailure;
 use crate::log::registry::SchemaRegistry;
 use crate::metrics::{ProducerMetrics, RetryCause};
 use crate::retry;
@@ -310,16 +310,16 @@ impl<'a> ReplicationLoop<'a> {
                 Some(batch) = SequenceWatcher::next(&mut self.sequence_watcher),
                     if self.sequences.is_none() => self.sequences = Some(batch),
                 message = receiver.next(), if reading => {
-                    let message = message.map_err(|error| self.failure(&error))?;
+                    let message = message.map_err(|error| self.failure(error))?;
                     self.messages(message, receiver).await?;
                 }
-                error = status.failed() => return Err(error::publisher(&error)),
+                error = status.failed() => return Err(error.into()),
                 () = tokio::time::sleep_until(wake_at.into()) => self.check_silence(reading)?,
             }
         }
     }
 
-    fn failure(&self, error: &Error) -> ProducerFailure {
+    fn failure(&self, error: Error) -> ProducerFailure {
         message::classify(error, &self.publisher.slot)
     }
 
@@ -355,10 +355,7 @@ impl<'a> ReplicationLoop<'a> {
             limit.as_secs()
         );
         let stop = Stop::new(StopKind::ServerUnreachable, message);
-        Err(ProducerFailure::Transient {
-            cause: RetryCause::Publisher,
-            stop,
-        })
+        Err(ProducerFailure::Transient(RetryCause::Publisher, stop))
     }
 
     /// Takes a message, and those that were read with it. None is read that is not taken.
@@ -377,7 +374,7 @@ impl<'a> ReplicationLoop<'a> {
             {
                 break;
             }
-            let next = receiver.try_next().map_err(|error| self.failure(&error))?;
+            let next = receiver.try_next().map_err(|error| self.failure(error))?;
             match next {
                 Some(message) => self.message(message).await?,
                 None => break,
@@ -407,7 +404,7 @@ impl<'a> ReplicationLoop<'a> {
                 }
                 Ok(())
             }
-            ReplicationMessage::End => Err(error::publisher(&Error::Closed { source: None })),
+            ReplicationMessage::End => Err(Error::Closed { source: None }.into()),
         }
     }
 

@@ -437,10 +437,7 @@ impl ClaimedLanes {
         let message = format!("lane {} was claimed by another producer", self.config.topic);
         let stop = Stop::new(StopKind::SlotInUse, message)
             .detail(format!("The other producer is {writer}."));
-        Err(ProducerFailure::Transient {
-            cause: RetryCause::Claim,
-            stop,
-        })
+        Err(ProducerFailure::Transient(RetryCause::Claim, stop))
     }
 
     fn record(&mut self, end_lsn: Lsn, body: Body, info: Option<LaneInfo>) -> AddressedRecord {
@@ -461,6 +458,7 @@ impl ClaimedLanes {
             lane,
             envelope,
             info,
+            remedy: None,
         }
     }
 

@@ -63,10 +63,14 @@ async fn a_lost_slot_is_replaced_under_a_running_consumer() {
 }
 
 mod long {
+    use rdkafka::message::{Header, Headers, OwnedHeaders};
+    use rdkafka::producer::{FutureProducer, FutureRecord};
+    use rdkafka::{ClientConfig, Message};
     use walbraid_tests::bed::PUBLICATION;
     use walbraid_tests::oracle;
     use walbraid_tests::secured::SecuredKafka;
     use walbraid_tests::stack::Stack;
+    use walbraid_tests::wait::PATIENCE;
 
     use super::*;
 
@@ -128,6 +132,52 @@ mod long {
         );
         recovers(&bed, &mut pipeline).await;
         pipeline.terminate().await;
+    }
+
+    /// The notice's hint recommends `resync --all` in each case.
+    #[tokio::test]
+    async fn the_remedy_of_a_notice_decides_whether_the_slot_is_replaced() {
+        const REMEDY: &str = "walbraid.remedy";
+        let bed = Bed::new().await;
+        let mut pipeline = flowing(&bed, &bed.config()).await;
+        pipeline.terminate().await;
+        let publisher = bed.publisher().await;
+        publisher.run("DROP PUBLICATION everything").await;
+        publisher.run(CHANGE).await;
+        let create = "CREATE PUBLICATION everything FOR ALL TABLES";
+        publisher.run(create).await;
+        advises_resync(&pipeline, "produce", 15).await;
+        publisher.until_free(&bed.name).await;
+
+        let notice = bed.topic.records().await.pop().unwrap();
+        let headers = notice.headers().unwrap();
+        let written = headers.iter().find(|one| one.key == REMEDY).unwrap();
+        assert_eq!(written.value, Some(&b"recreate-stream"[..]));
+        let mut client = ClientConfig::new();
+        client.set("bootstrap.servers", &bed.topic.kafka);
+        let writer: FutureProducer = client.create().unwrap();
+        // Older producers write no such header.
+        for (value, is_replaced) in [
+            (Some("other"), false),
+            (Some("recreate-stream"), true),
+            (None, true),
+        ] {
+            let others = headers.iter().filter(|one| one.key != REMEDY);
+            let mut copied = others.fold(OwnedHeaders::new(), OwnedHeaders::insert);
+            if value.is_some() {
+                copied = copied.insert(Header { key: REMEDY, value });
+            }
+            let record = FutureRecord::to(&bed.topic.name)
+                .partition(0)
+                .key(notice.key().unwrap())
+                .payload(notice.payload().unwrap())
+                .headers(copied);
+            writer.send(record, PATIENCE).await.unwrap();
+            let plan = pipeline.run(&["resync", "--all"]).await.expect(2).stderr;
+            assert!(plan.contains("needs confirmation"), "{value:?}: {plan}");
+            let found = plan.contains("will be recreated");
+            assert_eq!(found, is_replaced, "{value:?}: {plan}");
+        }
     }
 
     #[tokio::test]

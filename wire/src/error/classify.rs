@@ -7,6 +7,7 @@
 use walbraid_schemas::{RECREATE_STREAM, Stop, StopKind};
 
 use crate::error::Error;
+use crate::error::remedy::name_url_key;
 use crate::error::server_error::{ServerError, Severity};
 use crate::error::sqlstate::SqlState;
 
@@ -123,6 +124,12 @@ impl ServerError {
 impl Error {
     /// This error as a stop, with a hint if one is known. `server` is "publisher" or "subscriber".
     pub fn to_stop(&self, server: &str, role: ServerRole) -> Stop {
+        self.to_stop_with_url(server, &name_url_key(server), role)
+    }
+
+    /// Like [`Self::to_stop`]. A hint calls the connection string `url`.
+    #[doc(hidden)]
+    pub fn to_stop_with_url(&self, server: &str, url: &str, role: ServerRole) -> Stop {
         let stop = |kind| Stop {
             kind,
             message: match (kind, role) {
@@ -143,7 +150,7 @@ impl Error {
             Error::Authentication { .. } => stop(StopKind::Authentication),
             Error::Protocol(_) => stop(StopKind::Internal),
         };
-        stop.hint = stop.hint.or_else(|| self.remedy(server));
+        stop.hint = stop.hint.or_else(|| self.suggest_remedy(server, url));
         stop
     }
 }

@@ -18,55 +18,57 @@ const ROLE_LOOKUP: &str = "InitializeSessionUserId";
 impl Error {
     /// What helps, if it is known; `side` is "publisher" or "subscriber".
     pub fn remedy(&self, side: &str) -> Option<String> {
+        self.suggest_remedy(side, &name_url_key(side))
+    }
+
+    /// Like [`Self::remedy`], for a connection string that the user gave in `url`.
+    pub(super) fn suggest_remedy(&self, side: &str, url: &str) -> Option<String> {
         let remedy = match self {
             Error::Unreachable { .. } => format!(
-                "Check host and port in \"{side}.url\", and that the server is running and \
-                 accepts connections."
+                "Check host and port in {url}, and that the server is running and accepts \
+                 connections."
             ),
             Error::Authentication { message, error, .. } => match error {
-                Some(error) => refused(error, side)?,
+                Some(error) => refused(error, side, url)?,
                 None if message == NO_PASSWORD => format!(
                     "Set the password in a passfile (~/.pgpass, readable by its owner only), in \
-                     PGPASSWORD, or in \"{side}.url\"."
+                     PGPASSWORD, or in {url}."
                 ),
                 None => return None,
             },
-            Error::Server(error) => refused(error, side)?,
+            Error::Server(error) => refused(error, side, url)?,
             _ => return None,
         };
         Some(remedy)
     }
 }
 
-fn refused(error: &ServerError, side: &str) -> Option<String> {
+fn refused(error: &ServerError, side: &str, url: &str) -> Option<String> {
     let remedy = match error.sqlstate {
         SqlState::READ_ONLY_SQL_TRANSACTION => format!(
-            "Specify the primary in \"{side}.url\", or every host with \
-             target_session_attrs=read-write."
+            "Specify the primary in {url}, or every host with target_session_attrs=read-write."
         ),
         SqlState::INSUFFICIENT_PRIVILEGE => {
             let function = origin_function(&error.message)?;
             format!(
                 "As a superuser, GRANT EXECUTE ON FUNCTION pg_catalog.{function} to the role of \
-                 \"{side}.url\". See \"walbraid help privileges\" for all required privileges."
+                 {url}. See \"walbraid help privileges\" for all required privileges."
             )
         }
         SqlState::INVALID_PASSWORD => format!(
-            "Check the user in \"{side}.url\", and the password there, in PGPASSWORD, or in the \
-             passfile."
+            "Check the user in {url}, and the password there, in PGPASSWORD, or in the passfile."
         ),
         SqlState::INVALID_AUTHORIZATION_SPECIFICATION
             if error.routine.as_deref() == Some(ROLE_LOOKUP) =>
         {
             format!(
-                "Create the role, give it the LOGIN attribute, or specify another user in \
-                 \"{side}.url\"."
+                "Create the role, give it the LOGIN attribute, or specify another user in {url}."
             )
         }
         SqlState::INVALID_AUTHORIZATION_SPECIFICATION if error.message.contains("pg_hba.conf") => {
             format!(
                 "Add an entry to the server's pg_hba.conf, or check user, database and sslmode \
-                 in \"{side}.url\"."
+                 in {url}."
             )
         }
         SqlState::LOCK_NOT_AVAILABLE => format!(
@@ -74,13 +76,13 @@ fn refused(error: &ServerError, side: &str) -> Option<String> {
              {side}, and retry after it ends."
         ),
         SqlState::INVALID_CATALOG_NAME => {
-            format!("Create the database, or specify another one in \"{side}.url\".")
+            format!("Create the database, or specify another one in {url}.")
         }
         // A server knows the settings of its sessions.
         SqlState::PROTOCOL_VIOLATION
             if error.message.contains("startup parameter") || error.message == POOLED =>
         {
-            no_pooler(side)
+            avoid_pooler(url)
         }
         _ => return None,
     };
@@ -89,10 +91,19 @@ fn refused(error: &ServerError, side: &str) -> Option<String> {
 
 /// What helps where the server is not reached itself.
 pub fn no_pooler(side: &str) -> String {
+    avoid_pooler(&name_url_key(side))
+}
+
+fn avoid_pooler(url: &str) -> String {
     format!(
-        "Point \"{side}.url\" at the server itself instead of a pooler: walbraid needs dedicated \
-     sessions that keep their settings."
+        "Point {url} at the server itself instead of a pooler: walbraid needs dedicated sessions \
+         that keep their settings."
     )
+}
+
+/// The configuration key of a server's connection string, in quotes.
+pub(super) fn name_url_key(side: &str) -> String {
+    format!("\"{side}.url\"")
 }
 
 /// The function of replication origins that a message names, in every language.

@@ -4,7 +4,7 @@
 //! fail the check, because only `--create-schema` creates them and nothing says that it is used.
 
 use serde_json::{Value, json};
-use walbraid_schemas::finding::{Finding, Standing};
+use walbraid_schemas::finding::{CheckId, Finding, Standing};
 
 use crate::args::CheckArgs;
 use crate::report::finding;
@@ -12,16 +12,12 @@ use crate::report::output::{self, block, count_of, line};
 use crate::servers::copy_targets;
 use crate::servers::subscriber::SetUp;
 
-/// The group of the consumer's findings about tables that the subscriber lacks.
-const MISSING_TABLES: &str = "published tables do not exist";
 const CREATE_SCHEMA: &str = "`walbraid setup --create-schema`";
 
 pub(super) fn print(mut findings: Vec<Finding>, set_up: SetUp, options: &CheckArgs) {
     let is_before_setup = matches!(set_up, SetUp::No | SetUp::Begun);
-    let is_to_create = |finding: &Finding| {
-        let group = finding.group.as_ref();
-        is_before_setup && group.is_some_and(|group| group.summary == MISSING_TABLES)
-    };
+    let is_to_create =
+        |one: &Finding| is_before_setup && one.check == Some(CheckId::TableExistence);
     for finding in findings.iter_mut().filter(|one| is_to_create(one)) {
         if let Standing::Error(stop) = &mut finding.standing {
             stop.hint = Some(format!(

@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::Serialize;
 
+use crate::report::hint::qualify_commands;
 use crate::report::output::printable;
 
 /// How urgent a finding is. A note does not affect the exit code.
@@ -61,7 +62,7 @@ impl DoctorFinding {
     }
 
     pub(super) fn hint(mut self, sentence: impl Into<String>) -> Self {
-        self.hint = sentence.into();
+        self.hint = qualify_commands(&sentence.into());
         self
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio_postgres::Error;
 use walbraid_schemas::Stop;
-use walbraid_wire::ConnectOptions;
+use walbraid_wire::{ConnectOptions, ServerRole};
 
 use super::finding::{DoctorFinding, FindingLevel};
 use super::{holders, indexes, slots, vacuum, waits};
@@ -53,7 +53,11 @@ pub(super) async fn examine(
     let connect = connect
         .clone()
         .with_default_application_name("walbraid doctor");
-    let sql = walbraid_wire::sql(&connect, SETTINGS).await.or_stop(name)?;
+    let sql = walbraid_wire::sql(&connect, SETTINGS).await;
+    let sql = sql.map_err(|error| match options.url {
+        Some(_) => error.to_stop_with_url(name, "--url", ServerRole::Administered),
+        None => session::stop(name, &error),
+    })?;
     let overview = sql.query_one(OVERVIEW, &[]).await.or_stop(name)?;
     let mut report = ServerReport {
         server: name.to_owned(),

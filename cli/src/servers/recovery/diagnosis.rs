@@ -5,13 +5,14 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::stream::Stream;
 use walbraid_consumer::{holder, status};
 use walbraid_kafka::topic::UnreadableBatch;
 use walbraid_producer::lane::{self, Found};
 use walbraid_producer::slot::{self, Slot};
 use walbraid_producer::{inspect, join, publication, publisher, standing, topic};
+use walbraid_schemas::notice::Remedy;
+use walbraid_schemas::stop_text::read_remedy;
 use walbraid_schemas::{Body, Stop, StopKind, headers};
 
 use super::{APPLICATION, RecoveryAction, RestartPoint};
@@ -143,9 +144,11 @@ impl StreamExamination<'_> {
         let of_topic = topic::unfit(found.as_ref(), kafka, &producer.limits)
             .map(loss)
             .transpose()?;
-        if let Some(cause) = of_slot
-            .or(of_topic)
-            .or_else(|| self.loss_in_log(newest.as_ref()))
+        if let Some(cause) = of_slot.or(of_topic) {
+            return Ok(recreate(cause));
+        }
+        if let Some(newest) = &newest
+            && let Some(cause) = self.loss_in_log(newest).await?
         {
             return Ok(recreate(cause));
         }
@@ -179,9 +182,7 @@ impl StreamExamination<'_> {
 
     /// The error of a consumer that stopped at an unreadable batch, if the topic still holds it.
     async fn unreadable_batch(&self) -> Result<Option<String>, Stop> {
-        let lanes = status::read(self.subscriber, &self.stream.name)
-            .await
-            .map_err(Failure::into_stop)?;
+        let lanes = status::read(self.subscriber, &self.stream.name).await?;
         for reason in lanes.into_iter().filter_map(|lane| lane.reason) {
             let Some(batch) = UnreadableBatch::named_in(&reason.message) else {
                 continue;
@@ -196,31 +197,28 @@ impl StreamExamination<'_> {
     }
 
     /// A replaced publisher, or WAL that the producer has reported it cannot get past.
-    fn loss_in_log(&self, newest: Option<&Found>) -> Option<String> {
-        let envelope = &newest?.envelope;
+    async fn loss_in_log(&self, newest: &Found) -> Result<Option<String>, Stop> {
+        let envelope = &newest.envelope;
         if envelope.incarnation == self.stream.incarnation
             && self.system_identifier != self.stream.publisher_system_identifier
         {
-            return Some("the publisher is a different server, or it was upgraded".to_owned());
+            let cause = "the publisher is a different server, or it was upgraded";
+            return Ok(Some(cause.to_owned()));
         }
-        match &envelope.body {
-            Body::Notice(notice) if asks_for_recovery(notice.hint.as_deref()) => {
-                Some(notice.message.clone())
-            }
-            _ => None,
-        }
+        let Body::Notice(notice) = &envelope.body else {
+            return Ok(None);
+        };
+        let kafka = &self.config.producer.kafka;
+        let remedy = inspect::read_remedy(kafka, newest.offset, notice.clone()).await?;
+        Ok((remedy == Remedy::RecreateStream).then(|| notice.message.clone()))
     }
 
     /// Whether a consumer is applying every lane. If not, its backlog need not be readable, since
     /// the copies replace it.
     async fn is_applied(&self) -> Result<bool, Stop> {
         let name = &self.stream.name;
-        let lanes = status::read(self.subscriber, name)
-            .await
-            .map_err(Failure::into_stop)?;
-        let holders = holder::holders(self.subscriber, name)
-            .await
-            .map_err(Failure::into_stop)?;
+        let lanes = status::read(self.subscriber, name).await?;
+        let holders = holder::holders(self.subscriber, name).await?;
         Ok(lanes.iter().all(|lane| {
             lane.stop_kind.is_none() && holders.iter().any(|one| one.lane == lane.lane)
         }))
@@ -229,31 +227,18 @@ impl StreamExamination<'_> {
 
 /// The message of an error that a new incarnation fixes. Any other error is returned as it is.
 fn loss(stop: Stop) -> Result<String, Stop> {
-    match stop.kind {
-        StopKind::SlotMissing
-        | StopKind::SlotInvalidated
-        | StopKind::SlotAheadOfLog
-        | StopKind::TopicMissing
-        | StopKind::LogTruncated
-        | StopKind::ChainBreak
-        | StopKind::Incarnation
-        | StopKind::Timeline
-        | StopKind::NotSetUp => Ok(stop.message),
-        _ => Err(stop),
+    if stop.kind.is_loss_of_stream() {
+        Ok(stop.message)
+    } else {
+        Err(stop)
     }
-}
-
-fn asks_for_recovery(hint: Option<&str>) -> bool {
-    hint.is_some_and(|hint| hint.contains("walbraid resync --all"))
 }
 
 /// Without the publisher, only the errors that the consumer has recorded are known.
 async fn refuse_if_broken(subscriber: &Session, stream: &Stream) -> Result<(), Stop> {
-    let lanes = status::read(subscriber, &stream.name)
-        .await
-        .map_err(Failure::into_stop)?;
+    let lanes = status::read(subscriber, &stream.name).await?;
     let mut reasons = lanes.into_iter().filter_map(|lane| lane.reason);
-    match reasons.find(|reason| asks_for_recovery(reason.hint.as_deref())) {
+    match reasons.find(|reason| read_remedy(reason.hint.as_deref()) == Remedy::RecreateStream) {
         Some(reason) => Err(Stop::new(StopKind::Usage, "\"publisher.url\" is not set")
             .detail(format!("The stream cannot continue: {}.", reason.message))
             .hint("Like setup, a recovery needs access to both databases.")),

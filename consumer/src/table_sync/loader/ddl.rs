@@ -9,7 +9,7 @@ use walbraid_schemas::inventory::TableName;
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
-use super::sessions::{SEARCH_PATH_HINT, redact};
+use super::sessions::{SEARCH_PATH_HINT, needs_search_path, redact};
 use super::store::error_text;
 use crate::error::{Cause, Failure};
 use crate::subscriber::encoding::escaped;
@@ -134,11 +134,12 @@ async fn attempt(
         "{BEGIN}; {lock} {statement}\n; \
          DELETE FROM walbraid.deferred_ddl_writer WHERE id = {id}; COMMIT"
     );
-    let Err(failure) = sql.batch_execute(&batch).await.map_err(redact) else {
+    let Err(error) = sql.batch_execute(&batch).await else {
         return Ok(true);
     };
+    let is_unqualified = error.as_db_error().is_some_and(needs_search_path);
     sql.batch_execute("ROLLBACK").await?;
-    match failure {
+    match redact(error) {
         Failure::Transient(busy) if busy.cause == Cause::Lock => {
             tracing::info!(
                 event = "deferred_ddl_blocked",
@@ -156,9 +157,10 @@ async fn attempt(
                  walbraid.deferred_ddl."
             };
             // The remedies for refused rows do not apply to a constraint that is being added.
-            let hint = match stop.hint.filter(|remedy| remedy == SEARCH_PATH_HINT) {
-                Some(remedy) => format!("{remedy} {hint}"),
-                None => hint.to_owned(),
+            let hint = if is_unqualified {
+                format!("{SEARCH_PATH_HINT} {hint}")
+            } else {
+                hint.to_owned()
             };
             let error = error_text(sql, &stop.message, Some(&hint));
             if known_error != Some(&error) {

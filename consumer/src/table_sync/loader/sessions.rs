@@ -309,9 +309,13 @@ pub(super) fn redact(error: tokio_postgres::Error) -> Failure {
     }
 }
 
+/// Whether a function did not find a table, function, type or schema.
+pub(super) fn needs_search_path(error: &DbError) -> bool {
+    error.where_().is_some() && matches!(error.code().code(), "42P01" | "42883" | "42704" | "3F000")
+}
+
 /// What to do about a row that the publisher holds and the subscriber refuses.
 fn remedy(error: &DbError) -> Option<&'static str> {
-    let is_in_function = error.where_().is_some();
     Some(match error.code().code() {
         "23514" if error.constraint().is_none() => {
             "Run `walbraid schema apply`, or create a partition for these rows on the subscriber."
@@ -329,8 +333,7 @@ fn remedy(error: &DbError) -> Option<&'static str> {
         state if state.starts_with("22") && !matches!(state, "22P05" | "22021") => {
             "If the publisher was migrated first, run `walbraid schema apply`."
         }
-        // A missing table, function, type or schema.
-        "42P01" | "42883" | "42704" | "3F000" if is_in_function => SEARCH_PATH_HINT,
+        _ if needs_search_path(error) => SEARCH_PATH_HINT,
         // A function raised an error, or found no row.
         state if state.starts_with("P0") => {
             "A function of the subscriber refused the row. Drop the constraint or disable the \

@@ -14,7 +14,7 @@ use walbraid_decode::{Event, Kept, Sealed};
 use walbraid_wire::Error;
 
 use super::ReplicationLoop;
-use crate::error::{self, ProducerFailure};
+use crate::error::ProducerFailure;
 use crate::source::rolled_back;
 
 impl ReplicationLoop<'_> {
@@ -84,7 +84,7 @@ impl ReplicationLoop<'_> {
             return Err(ProducerFailure::Shutdown);
         }
         if self.feedback.is_unheard() {
-            return Err(error::publisher(&Error::Closed { source: None }));
+            return Err(Error::Closed { source: None }.into());
         }
         // A publisher that shuts down waits for what it has sent, and is to be seen doing so.
         self.feedback.tell(self.received);

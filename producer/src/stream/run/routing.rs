@@ -16,7 +16,7 @@ use self::recovery::{HistoryRecovery, RoutingPlan};
 use super::ReplicationLoop;
 use crate::claim::plan::ClaimPlan;
 use crate::claim::steps::ClaimSteps;
-use crate::error::{self, ProducerFailure};
+use crate::error::ProducerFailure;
 use crate::source::keys::KeyCatalog;
 
 /// The routing state of one claim.
@@ -102,7 +102,7 @@ impl ReplicationLoop<'_> {
                 let read = self.shutdown.run_until_cancelled(reading).await;
                 let lost = Err(walbraid_wire::Error::Closed { source: None });
                 let keys = read.ok_or(ProducerFailure::Shutdown)?.unwrap_or(lost);
-                if let Some(keys) = keys.map_err(|error| error::publisher(&error))? {
+                if let Some(keys) = keys? {
                     routing.router.set_catalog(keys);
                 }
                 for (relation, table) in routing.shapes.drain(..) {

@@ -10,7 +10,7 @@ use walbraid_decode::{ChangeKind, Relation};
 use walbraid_schemas::fingerprint;
 
 use super::ReplicationLoop;
-use crate::error::{self, ProducerFailure};
+use crate::error::ProducerFailure;
 use crate::source::table_facts::TableFactsReader;
 
 /// The facts that one claim has registered.
@@ -58,8 +58,7 @@ impl ReplicationLoop<'_> {
         let reading = tokio::time::timeout(self.loop_config.silence, reading);
         let read = self.shutdown.run_until_cancelled(reading).await;
         let lost = Err(walbraid_wire::Error::Closed { source: None });
-        let facts = read.ok_or(ProducerFailure::Shutdown)?.unwrap_or(lost);
-        let facts = facts.map_err(|error| error::publisher(&error))?;
+        let facts = read.ok_or(ProducerFailure::Shutdown)?.unwrap_or(lost)?;
         let now = fingerprint::of(&relation.table.to_avro_with_facts(&facts));
         // A table that has been dropped keeps its last facts.
         let before = state.registered.get(&relation.shape);

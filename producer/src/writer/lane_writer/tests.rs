@@ -124,7 +124,7 @@ async fn a_login_that_is_refused_under_a_claim_ends_it() {
     let refused = async {
         loop {
             if let Err(failure) = lane.wait_for_reports().await {
-                return error::once(failure);
+                return Stop::from(failure);
             }
         }
     };
