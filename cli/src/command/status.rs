@@ -26,7 +26,6 @@ use std::time::SystemTime;
 use walbraid_consumer::config::LaneOrder;
 use walbraid_consumer::ddl::DdlReport;
 use walbraid_consumer::marks::{self, Mark};
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::status::{self, LaneStatus, PreparedStatus};
 use walbraid_consumer::stream::Stream;
 use walbraid_producer::inspect;
@@ -268,12 +267,12 @@ async fn ask_subscriber(config: &Config) -> Result<(SubscriberStatus, StreamStat
     let marks = marks::read(&session, &stream.name).await;
     let order = status::order(&session, &stream.name).await;
     let status = SubscriberStatus {
-        order: order.map_err(Failure::into_stop)?,
+        order: order?,
         copies: CopyProgress::read(&session, &stream.name).await?,
         reports: reports::read(config, &session).await?,
         schema_change: RunningSchemaChange::read(&session, &stream.name).await?,
-        marks: marks.map_err(Failure::into_stop)?,
-        prepared: prepared.map_err(Failure::into_stop)?,
+        marks: marks?,
+        prepared: prepared?,
         stream,
     };
     Ok((status, state))

@@ -18,7 +18,6 @@ mod shared;
 mod unapplied;
 
 use walbraid_consumer::holder::{self, Holder};
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::schema;
 use walbraid_consumer::stream::{self, Stream};
 use walbraid_producer::config::Kafka;
@@ -98,12 +97,11 @@ pub(crate) async fn remove(
 async fn open_subscriber(config: &Config) -> Result<(Session, Option<(Stream, bool)>), Stop> {
     let subscriber = session::writing_subscriber(config, "walbraid teardown").await?;
     ownership::require(&subscriber, &config.stream).await?;
-    let version = schema::version(&subscriber).await;
-    if version.map_err(Failure::into_stop)?.is_none() {
+    if schema::version(&subscriber).await?.is_none() {
         return Ok((subscriber, None));
     }
-    let found = stream::find_any(&subscriber, &config.stream).await;
-    Ok((subscriber, found.map_err(Failure::into_stop)?))
+    let found = stream::find_any(&subscriber, &config.stream).await?;
+    Ok((subscriber, found))
 }
 
 /// Keeps the slot and the topics for other subscribers, unless `all_subscribers` is set.
@@ -160,10 +158,7 @@ async fn remove_from(
         } else {
             report.kept.push(sharing.kept(&stream));
         }
-        if stream::remove(&subscriber, &stream.name)
-            .await
-            .map_err(Failure::into_stop)?
-        {
+        if stream::remove(&subscriber, &stream.name).await? {
             let what = format!("stream \"{}\" with its origins", stream.name);
             report.removed.push(what);
             report.note_subscriber();
@@ -172,10 +167,7 @@ async fn remove_from(
         tracing::warn!(event = "stream_unknown", "{hint}");
     }
     let schema_name = "schema \"walbraid\" on the subscriber";
-    if schema::remove(&subscriber)
-        .await
-        .map_err(Failure::into_stop)?
-    {
+    if schema::remove(&subscriber).await? {
         report.removed.push(schema_name.to_owned());
     } else if !report.removed.is_empty() {
         let kept = format!("{schema_name}: other streams use it");
@@ -230,9 +222,7 @@ async fn remove_shared(
     producer.kafka.topic.clone_from(&stream.topic);
     let mut made = sharing.inherits_topic();
     if let Some(subscriber) = subscriber {
-        made |= stream::made_topic(subscriber, &stream.name)
-            .await
-            .map_err(Failure::into_stop)?;
+        made |= stream::made_topic(subscriber, &stream.name).await?;
     }
     let whose = whose_log(&producer.kafka, stream).await?;
     if subjects_are_ours(whose, made, ready) {
@@ -330,7 +320,7 @@ async fn refuse_other_publisher(config: &Config, stream: &Stream) -> Result<(), 
 
 async fn refuse_consumed(subscriber: &Session, stream: &Stream) -> Result<(), Stop> {
     let waiting = holder::waiting_holders(subscriber, &stream.name).await;
-    if let Some(Holder { lane, pid, .. }) = waiting.map_err(Failure::into_stop)?.first() {
+    if let Some(Holder { lane, pid, .. }) = waiting?.first() {
         let message = format!(
             "lane {lane} of stream \"{}\" has a consumer that waits for a repair",
             stream.name
@@ -342,8 +332,7 @@ async fn refuse_consumed(subscriber: &Session, stream: &Stream) -> Result<(), St
                  stop its consumers first.",
             ));
     }
-    let holders = holder::holders(subscriber, &stream.name).await;
-    let holders = holders.map_err(Failure::into_stop)?;
+    let holders = holder::holders(subscriber, &stream.name).await?;
     let Some(Holder { lane, pid, .. }) = holders.first() else {
         return Ok(());
     };

@@ -22,7 +22,6 @@ mod verdict;
 use std::process::ExitCode;
 
 use walbraid_consumer::marks::MarkSnapshot;
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::table_sync;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
@@ -68,8 +67,7 @@ pub(crate) async fn unequal_tables(
     }
     let pair = ServerPair::connect(config, options).await?;
     // Read first, so that the plans and the snapshots are newer than the cause of each mark.
-    let marks = MarkSnapshot::read(&pair.control, &config.stream).await;
-    let marks = marks.map_err(Failure::into_stop)?;
+    let marks = MarkSnapshot::read(&pair.control, &config.stream).await?;
     let directions = OtherDirections::find(&pair).await?;
     let mut clears_marks = clears_marks && !marks.is_empty();
     // A change that is on its way to both servers can still make a marked table differ.
@@ -120,8 +118,7 @@ pub(crate) async fn unequal_tables(
             && !options.ignore_extra
             && clears_marks
         {
-            let cleared = marks.clear(&pair.control, &plan.name).await;
-            table.is_unmarked = cleared.map_err(Failure::into_stop)?;
+            table.is_unmarked = marks.clear(&pair.control, &plan.name).await?;
         }
     }
     outcome::print(&pair, &tables, lsn);
@@ -156,8 +153,7 @@ async fn compare_pending(
             Some(lsn) => lsn,
             None => pair.align(None).await?,
         };
-        let copies = table_sync::read(pair.subscriber.main(), &pair.config.stream).await;
-        let mut copies = copies.map_err(Failure::into_stop)?;
+        let mut copies = table_sync::read(pair.subscriber.main(), &pair.config.stream).await?;
         copies.retain(|copy| copy.state != table_sync::State::Ready);
         for table in &mut pending {
             let Some(plan @ ComparisonPlan { name, .. }) = &table.plan else {

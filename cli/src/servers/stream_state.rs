@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use walbraid_consumer::holder::Holder;
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::status::{self, LaneStatus};
 use walbraid_consumer::stream::Stream;
 use walbraid_consumer::table_sync::settled_holders;
@@ -95,7 +94,7 @@ impl StreamState {
     pub(crate) async fn read_lanes(subscriber: &Session, stream: &str) -> Result<Self, Stop> {
         let lanes = status::read(subscriber, stream).await;
         Ok(Self {
-            lanes: lanes.map_err(Failure::into_stop)?,
+            lanes: lanes?,
             ..Self::default()
         })
     }
@@ -104,7 +103,7 @@ impl StreamState {
     pub(crate) async fn read_consumers(subscriber: &Session, stream: &str) -> Result<Self, Stop> {
         let holders = settled_holders(subscriber, stream).await;
         Ok(Self {
-            holders: Some(holders.map_err(Failure::into_stop)?),
+            holders: Some(holders?),
             ..Self::read_lanes(subscriber, stream).await?
         })
     }

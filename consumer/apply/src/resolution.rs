@@ -4,14 +4,13 @@
 
 use walbraid_schemas::lsn::Lsn;
 use walbraid_schemas::notice::Stop;
+use walbraid_schemas::stop_text::{append_skip, read_skip};
 
 /// The prefix of the logical messages by which nodes agree to prune tombstones.
 pub const FEEDBACK_PREFIX: &str = "walbraid.feedback";
 
 /// A conflict record keeps this many characters of each value.
 pub const VALUE_CHARS_MAX: usize = 2048;
-
-const SKIP_COMMAND: (&str, &str) = ("To discard transaction ", ", run: walbraid skip --lsn ");
 
 /// PostgreSQL's conflict types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -317,16 +316,11 @@ impl Resolved {
 
 /// Adds the command that skips a transaction to the hint of the error that it caused.
 pub fn offer_skip(stop: Stop, xid: u32, commit_lsn: Lsn) -> Stop {
-    let (before, between) = SKIP_COMMAND;
-    let remedy = stop.hint.as_deref().unwrap_or_default();
-    let hint = format!("{remedy} {before}{xid}{between}{commit_lsn}");
-    stop.hint(hint.trim_start())
+    let hint = append_skip(stop.hint.as_deref().unwrap_or_default(), xid, commit_lsn);
+    stop.hint(hint)
 }
 
 /// The xid and commit LSN of the transaction that caused an error, if it can be skipped.
 pub fn skippable(stop: &Stop) -> Option<(u32, Lsn)> {
-    let (before, between) = SKIP_COMMAND;
-    let (_, command) = stop.hint.as_ref()?.rsplit_once(before)?;
-    let (xid, lsn) = command.split_once(between)?;
-    Some((xid.parse().ok()?, lsn.split(' ').next()?.parse().ok()?))
+    read_skip(stop.hint.as_ref()?)
 }

@@ -35,12 +35,7 @@ pub(crate) async fn take<T>(
         (StopKind::Publication, Some(_))
             if publication::misses_one(&config.publisher.publications, &stop) =>
         {
-            let explained = publication::explain_missed(&config.publisher, stop.clone()).await;
-            // It stays unexplained if the publisher could not be asked.
-            if explained != stop {
-                return Err(ProducerFailure::StreamLost(explained));
-            }
-            false
+            return Err(publication::explain_missed(&config.publisher, stop).await);
         }
         _ => false,
     };

@@ -109,14 +109,14 @@ pub(crate) fn is_missed(names: &[String], failure: &ProducerFailure) -> bool {
 
 /// Explains a publication that the walsender misses, though it may be there: pgoutput reads the
 /// catalogue as it was at the WAL that it decodes.
-pub(crate) async fn explain_missed(publisher: &config::Publisher, stop: Stop) -> Stop {
+pub(crate) async fn explain_missed(publisher: &config::Publisher, stop: Stop) -> ProducerFailure {
     let names = &publisher.publications;
     let found = async {
         let sql = connect::sql(publisher).await?;
         let facts = facts::facts(&sql).await?;
         existing(&sql, &facts, names).await
     };
-    match found.await {
+    let explained = match found.await {
         Ok(found) if unpublished(names, &found).is_none() => stop
             .detail("The publication exists now, but did not exist at the slot's WAL position.")
             .hint(format!(
@@ -129,8 +129,9 @@ pub(crate) async fn explain_missed(publisher: &config::Publisher, stop: Stop) ->
             "If it was renamed, put its new name in \"publisher.publication\". If it was \
              dropped, create it again; older WAL still cannot be decoded. {BEGIN_ANEW}"
         )),
-        Err(_) => stop,
-    }
+        Err(_) => return stop.into(),
+    };
+    ProducerFailure::StreamLost(explained)
 }
 
 /// The list is read through the row as JSON: 14 has none.

@@ -1,7 +1,6 @@
 //! Finds unfinished work on the subscriber: deferred statements, invalid indexes and marks.
 
 use tokio_postgres::Row;
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::table_sync::{self, Deferred};
 use walbraid_schemas::finding::{Finding, Standing};
 use walbraid_schemas::{Stop, quote};
@@ -24,8 +23,7 @@ pub(super) async fn obstacles(
     subscriber: &Session,
     scope: &CutoverScope<'_>,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
-    let statements = table_sync::deferred(subscriber, &config.stream).await;
-    let statements = statements.map_err(Failure::into_stop)?;
+    let statements = table_sync::deferred(subscriber, &config.stream).await?;
     let indexes = subscriber
         .query(INVALID_INDEXES, &[&scope.on_subscriber])
         .await;

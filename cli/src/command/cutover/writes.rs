@@ -3,7 +3,6 @@
 use walbraid_consumer::hold;
 use walbraid_consumer::inspect::Published;
 use walbraid_consumer::inspect::tail::{Start, Tail};
-use walbraid_consumer::policy::Failure;
 use walbraid_schemas::ddl::CAPTURE_SCHEMA;
 use walbraid_schemas::names::OWN_SCHEMA;
 use walbraid_schemas::{LinkKind, Lsn, Stop, quote};
@@ -63,16 +62,15 @@ pub(super) async fn committed(
         return Ok(None);
     };
     let options = &config.consumer_options;
-    let tail = Tail::open(
+    let mut tail = Tail::open(
         &config.consumer,
         options,
         Start::Lsn(Lsn(start.0 + 1)),
         false,
     )
-    .await;
-    let mut tail = tail.map_err(Failure::into_stop)?;
+    .await?;
     while let Some(tail) = &mut tail
-        && let Some(piece) = tail.next_piece().await.map_err(Failure::into_stop)?
+        && let Some(piece) = tail.next_piece().await?
     {
         let mut tables = piece.tables.iter().map(|one| (&one.schema, &one.name));
         let changed =

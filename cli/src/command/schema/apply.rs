@@ -46,8 +46,7 @@ struct SchemaMigration<'a> {
 
 pub(super) async fn run(config: &Config, options: &SchemaApplyArgs) -> Result<ExitCode, Stop> {
     let mut servers = SchemaComparer::open(config, "walbraid schema apply").await?;
-    let stream = find_stream(config, &servers).await;
-    let stream = stream.map_err(Failure::into_stop)?;
+    let stream = find_stream(config, &servers).await?;
     let (comparison, replicated) =
         ReplicatedDdl::compare(config, &mut servers, stream.is_some(), options.timeout).await?;
     let backlog = match stream {
@@ -138,8 +137,7 @@ impl SchemaMigration<'_> {
             copy_targets::create_side_topics(self.config).await?;
         }
         // The plan includes whatever these statements have yet to do.
-        let cleared = table_sync::clear_deferred(subscriber, stream).await;
-        cleared.map_err(Failure::into_stop)?;
+        table_sync::clear_deferred(subscriber, stream).await?;
         self.copied.extend(misfits);
         Ok(())
     }
@@ -223,8 +221,7 @@ impl SchemaMigration<'_> {
             return Ok(());
         }
         let (subscriber, stream) = (&self.servers.subscriber, &self.config.stream);
-        let requested = table_sync::request(subscriber, stream, tables, Reason::Resync).await;
-        requested.map_err(Failure::into_stop)
+        Ok(table_sync::request(subscriber, stream, tables, Reason::Resync).await?)
     }
 
     /// Whether the subscriber has the publisher's rows, or gets them in time.
@@ -252,8 +249,7 @@ impl SchemaMigration<'_> {
             .batch_execute("SET synchronous_commit = on")
             .await;
         durable.or_stop("subscriber")?;
-        let deferred = table_sync::defer_until(subscriber, stream, backlog.end, &statements).await;
-        deferred.map_err(Failure::into_stop)
+        Ok(table_sync::defer_until(subscriber, stream, backlog.end, &statements).await?)
     }
 
     /// Prints what is copied, deferred and left, and deletes the reports that are settled.
@@ -312,8 +308,7 @@ impl SchemaMigration<'_> {
         };
         let (obsolete, mut open): (Vec<_>, Vec<_>) =
             (self.replicated.reports.iter().cloned()).partition(is_obsolete);
-        let cleared = clear_reports(&self.servers.subscriber, &self.config.stream, &obsolete).await;
-        cleared.map_err(Failure::into_stop)?;
+        clear_reports(&self.servers.subscriber, &self.config.stream, &obsolete).await?;
         if !obsolete.is_empty() {
             line(format_args!("-- reports deleted: {}", obsolete.len()));
         }

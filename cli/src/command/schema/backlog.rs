@@ -59,9 +59,8 @@ impl StreamBacklog {
         let slot = SlotState::read(config, &servers.publisher, &stream.slot).await?;
         let in_slot = (slot.peek(config, &servers.publisher, applied, Duration::ZERO)).await?;
         let shapes = read_shapes(config, applied, end).await;
-        backlog.shapes = shapes.map_err(Failure::into_stop)?;
-        let copies = table_sync::read(&servers.subscriber, &stream.name).await;
-        let copies = copies.map_err(Failure::into_stop)?;
+        backlog.shapes = shapes?;
+        let copies = table_sync::read(&servers.subscriber, &stream.name).await?;
         backlog.is_empty = matches!(in_slot, None | Some(BacklogFinding::SchemaChangesInSlot))
             && backlog.shapes.is_empty()
             && copies

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use tokio_postgres::types::PgLsn;
 use walbraid_consumer::ddl::DdlReport;
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::schema;
 use walbraid_schemas::{Stop, StopKind};
 
@@ -33,8 +32,7 @@ impl ReplicatedDdl {
         is_set_up: bool,
         timeout: Duration,
     ) -> Result<(SchemaComparison, Self), Stop> {
-        let version = schema::version(&servers.subscriber).await;
-        let is_supported = version.map_err(Failure::into_stop)? >= Some(DDL_SCHEMA_VERSION);
+        let is_supported = schema::version(&servers.subscriber).await? >= Some(DDL_SCHEMA_VERSION);
         if !(config.consumer_options.replicates_ddl && is_set_up && is_supported) {
             let (reports, stream) = (reports::read(config, &servers.subscriber).await?, None);
             return Ok((servers.compare(config).await?, Self { reports, stream }));

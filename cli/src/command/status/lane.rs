@@ -14,6 +14,7 @@ use walbraid_consumer::status::LaneStatus;
 use walbraid_schemas::{Lsn, Notice, Stop};
 
 use super::prepared::PreparedSummary;
+use crate::report::hint::qualify_commands;
 use crate::report::time;
 use crate::servers::stream_state::StreamAnswer;
 
@@ -322,7 +323,7 @@ impl LaneReport {
             "since": self.known(row.since).map(time::rfc3339),
             "reason": why.as_ref().map(ReasonSource::text),
             "detail": told.and_then(|told| told.detail.as_ref()),
-            "hint": told.and_then(|told| told.hint.as_ref()),
+            "hint": told.and_then(|told| told.hint.as_deref()).map(qualify_commands),
             "stop": self.stop_kind(),
             "publisher_lsn": self.publisher.map(|(lsn, _)| lsn),
             "published_lsn": self.published_lsn,

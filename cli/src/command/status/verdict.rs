@@ -5,6 +5,7 @@
 
 use indicatif::HumanBytes;
 use walbraid_consumer::reason::Reason;
+use walbraid_schemas::stop_text::read_cause;
 
 use super::lane::LaneReport;
 use super::report::StreamReport;
@@ -15,8 +16,6 @@ use crate::servers::stream_state::StreamAnswer;
 
 /// The length of a message in the verdict's line.
 const SUMMARY_CHARS_MAX: usize = 100;
-/// In an error of apply, this ends the position of the transaction, and the cause follows.
-const BEFORE_CAUSE: &str = ", cannot be applied: ";
 
 /// The kinds of problems, the most urgent first.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -57,8 +56,7 @@ impl StreamProblem {
         let Some(reason) = &self.reason else {
             return self.title.clone();
         };
-        let message = reason.message.lines().next().unwrap_or_default();
-        let message = (message.split_once(BEFORE_CAUSE)).map_or(message, |(_, cause)| cause);
+        let message = read_cause(reason.message.lines().next().unwrap_or_default());
         match message.char_indices().nth(SUMMARY_CHARS_MAX) {
             Some((end, _)) => format!("{}: {}...", self.title, &message[..end]),
             None => format!("{}: {message}", self.title),

@@ -1,6 +1,5 @@
 //! Teardown of what subscribers share. The last one to leave removes the slot and the topics.
 
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::stream::{self, Stream};
 use walbraid_consumer::table_sync;
 use walbraid_kafka::snapshot::{Control, Subscriber};
@@ -107,9 +106,7 @@ impl StreamSharing {
         }
         entry.has_left = true;
         entry.group.get_or_insert(group);
-        entry.created_topic = stream::made_topic(subscriber, &stream.name)
-            .await
-            .map_err(Failure::into_stop)?;
+        entry.created_topic = stream::made_topic(subscriber, &stream.name).await?;
         let roster = fan_out::roster(&self.config);
         roster.write(&[entry]).await?;
         self.roster = roster.read().await?;
@@ -161,6 +158,5 @@ impl StreamSharing {
 }
 
 async fn has_copied(subscriber: &Session, stream: &Stream) -> Result<bool, Stop> {
-    let tables = table_sync::read(subscriber, &stream.name).await;
-    Ok(!tables.map_err(Failure::into_stop)?.is_empty())
+    Ok(!table_sync::read(subscriber, &stream.name).await?.is_empty())
 }

@@ -3,7 +3,6 @@
 //! A place that cannot be inspected counts as a possible loss. At a terminal the user must confirm;
 //! elsewhere the command warns and continues, so that scripts keep working.
 
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::stream::Stream;
 use walbraid_consumer::table_sync;
 use walbraid_schemas::{Stop, StopKind};
@@ -65,7 +64,7 @@ pub(super) async fn confirm(stream: &str, losses: &[String], yes: bool) -> Resul
 pub(super) async fn mark_tables(config: &Config, subscriber: &Session) -> Result<(), Stop> {
     let stream = &config.stream;
     let marked = table_sync::mark_undrained(subscriber, stream, &config.consumer_options).await;
-    if let count @ 1.. = marked.map_err(Failure::into_stop)?.len() {
+    if let count @ 1.. = marked?.len() {
         tracing::warn!(
             event = "stream_not_drained",
             hint = "If this node stays in the mesh, run `walbraid verify` for the remaining \

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use walbraid_consumer::config::Rules;
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::table_sync::PeerBarrier;
 use walbraid_producer::inspect;
 use walbraid_schemas::inventory::TableName;
@@ -77,7 +76,7 @@ impl OtherDirections {
             Self::Reported => {
                 let mut barrier = PeerBarrier::new(&pair.config.stream);
                 poll_within(timeout, POLL, async || {
-                    if (barrier.poll(&pair.control).await).map_err(Failure::into_stop)? {
+                    if barrier.poll(&pair.control).await? {
                         return Ok(Some(()));
                     }
                     keep_waiting(barrier.awaited().to_owned())
@@ -118,7 +117,6 @@ impl OtherDirections {
         table: &TableName,
     ) -> Result<bool, Stop> {
         let barrier = PeerBarrier::new(&pair.config.stream);
-        let is_copying = barrier.is_publisher_copying(&pair.control, table);
-        Ok(self.are_all_known() && is_copying.await.map_err(Failure::into_stop)?)
+        Ok(self.are_all_known() && barrier.is_publisher_copying(&pair.control, table).await?)
     }
 }

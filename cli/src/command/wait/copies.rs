@@ -160,10 +160,7 @@ impl<'a> CopyWait<'a> {
         self.next_read = now + POLL;
         if self.read_finished(subscriber).await?.is_none()
             || !is_reached
-            || self
-                .is_copy_coming(subscriber)
-                .await
-                .map_err(Failure::into_stop)?
+            || self.is_copy_coming(subscriber).await?
         {
             return Ok(None);
         }

@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::stream::Stream;
 use walbraid_consumer::{hold, status};
 use walbraid_producer::{inspect, lane};
@@ -125,8 +124,8 @@ async fn find_in_lanes(
     let progress = hold::progress(subscriber, &stream.name).await;
     let progress = progress.or_stop("subscriber")?;
     // Lane 0 stores the prepared transactions of all lanes.
-    let prepared = status::prepared(subscriber, &stream.name, 0).await;
-    if let count @ 1.. = prepared.map_err(Failure::into_stop)?.transactions {
+    let prepared = status::prepared(subscriber, &stream.name, 0).await?;
+    if let count @ 1.. = prepared.transactions {
         found.push(BacklogFinding::Prepared {
             count,
             may_be_committed: !is_slot_confirmed,

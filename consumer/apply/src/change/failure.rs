@@ -5,6 +5,7 @@
 //! that a data exception quotes in the message itself.
 
 use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::stop_text::describe_failed_transaction;
 
 use crate::change::binding::BuildError;
 use crate::change::missing::Missing;
@@ -324,15 +325,8 @@ fn quotes_rows(sqlstate: &str) -> bool {
 
 /// Says in a stop which transaction of which stream it is about.
 pub(crate) fn locate(stop: Stop, stream: &str, transaction: &Transaction) -> Stop {
-    let end = match &transaction.ending {
-        Some(ending) => format!(", finished at {}", ending.end_lsn),
-        None => String::new(),
-    };
-    let message = format!(
-        "stream \"{stream}\": {}{end}, cannot be applied: {}",
-        transaction.name(),
-        stop.message
-    );
+    let end_lsn = transaction.ending.as_ref().map(|ending| ending.end_lsn);
+    let message = describe_failed_transaction(stream, &transaction.name(), end_lsn, &stop.message);
     Stop { message, ..stop }
 }
 
