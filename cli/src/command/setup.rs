@@ -38,8 +38,8 @@ mod source;
 
 use uuid::Uuid;
 use walbraid_consumer::marks;
+use walbraid_consumer::schema;
 use walbraid_consumer::stream::{self, Announced, Stream};
-use walbraid_consumer::{policy::Failure, schema};
 use walbraid_producer::{lane, publication, publisher, slot, standing, topic};
 use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
@@ -215,9 +215,7 @@ impl SetupRun<'_> {
     }
 
     async fn install(&self, made: &mut SetupProgress) -> Result<(), Stop> {
-        let installed = schema::install(self.subscriber)
-            .await
-            .map_err(Failure::into_stop)?;
+        let installed = schema::install(self.subscriber).await?;
         made.say(
             installed != schema::Installed::Found,
             match installed {
@@ -231,10 +229,7 @@ impl SetupRun<'_> {
     }
 
     async fn announce(&self, mut stream: Stream) -> Result<AnnouncementOutcome, Stop> {
-        match stream::announce(self.subscriber, &stream)
-            .await
-            .map_err(Failure::into_stop)?
-        {
+        match stream::announce(self.subscriber, &stream).await? {
             Announced::New => Ok(Unfinished(stream)),
             Announced::Unfinished(incarnation) => {
                 stream.incarnation = incarnation;
@@ -245,10 +240,7 @@ impl SetupRun<'_> {
     }
 
     async fn make(&self, mut stream: Stream, made: &mut SetupProgress) -> Result<(), Stop> {
-        let claim = async {
-            let claimed = stream::claim_topic(self.subscriber, &stream.name).await;
-            claimed.map_err(Failure::into_stop)
-        };
+        let claim = async { Ok(stream::claim_topic(self.subscriber, &stream.name).await?) };
         self.source().create_topic(claim, made).await?;
         self.side_topics(made).await?;
         // Taken before the slot exists, so that DDL during the copy is noticed.
@@ -277,15 +269,11 @@ impl SetupRun<'_> {
             .await?;
         self.request_copies(&inventory, made).await?;
         if self.copy.is_some() {
-            let marked = walbraid_consumer::conflicts::mark_copied(self.subscriber, &stream.name);
-            marked.await.map_err(Failure::into_stop)?;
+            walbraid_consumer::conflicts::mark_copied(self.subscriber, &stream.name).await?;
         }
-        let baseline = marks::set_baseline(self.subscriber, &stream.name, inventory);
-        baseline.await.map_err(Failure::into_stop)?;
+        marks::set_baseline(self.subscriber, &stream.name, inventory).await?;
         let lanes = config.kafka.partitions.unsigned_abs();
-        stream::create(self.subscriber, &stream, lanes)
-            .await
-            .map_err(Failure::into_stop)?;
+        stream::create(self.subscriber, &stream, lanes).await?;
         let Stream {
             name, start_lsn, ..
         } = &stream;

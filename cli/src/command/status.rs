@@ -263,16 +263,15 @@ async fn ask_subscriber(config: &Config) -> Result<(SubscriberStatus, StreamStat
         let applied = positions.get(&row.lane).copied();
         row.applied_lsn = row.applied_lsn.max(applied.unwrap_or_default());
     }
-    let prepared = status::prepared(&session, &stream.name, 0).await;
-    let marks = marks::read(&session, &stream.name).await;
-    let order = status::order(&session, &stream.name).await;
+    let prepared = status::prepared(&session, &stream.name, 0).await?;
+    let marks = marks::read(&session, &stream.name).await?;
     let status = SubscriberStatus {
-        order: order?,
+        order: status::order(&session, &stream.name).await?,
         copies: CopyProgress::read(&session, &stream.name).await?,
         reports: reports::read(config, &session).await?,
         schema_change: RunningSchemaChange::read(&session, &stream.name).await?,
-        marks: marks?,
-        prepared: prepared?,
+        marks,
+        prepared,
         stream,
     };
     Ok((status, state))

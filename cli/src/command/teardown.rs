@@ -319,8 +319,8 @@ async fn refuse_other_publisher(config: &Config, stream: &Stream) -> Result<(), 
 }
 
 async fn refuse_consumed(subscriber: &Session, stream: &Stream) -> Result<(), Stop> {
-    let waiting = holder::waiting_holders(subscriber, &stream.name).await;
-    if let Some(Holder { lane, pid, .. }) = waiting?.first() {
+    let waiting = holder::waiting_holders(subscriber, &stream.name).await?;
+    if let Some(Holder { lane, pid, .. }) = waiting.first() {
         let message = format!(
             "lane {lane} of stream \"{}\" has a consumer that waits for a repair",
             stream.name

@@ -58,8 +58,7 @@ impl StreamBacklog {
         // The slot comes first: what has left it since is found in the topic.
         let slot = SlotState::read(config, &servers.publisher, &stream.slot).await?;
         let in_slot = (slot.peek(config, &servers.publisher, applied, Duration::ZERO)).await?;
-        let shapes = read_shapes(config, applied, end).await;
-        backlog.shapes = shapes?;
+        backlog.shapes = read_shapes(config, applied, end).await?;
         let copies = table_sync::read(&servers.subscriber, &stream.name).await?;
         backlog.is_empty = matches!(in_slot, None | Some(BacklogFinding::SchemaChangesInSlot))
             && backlog.shapes.is_empty()

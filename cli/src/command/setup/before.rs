@@ -3,7 +3,6 @@
 //! Owns the refusals that can be known beforehand: of the subscriber, the registry, the slot's name
 //! and the topic. Makes nothing. What changes between the look and the making is found again there.
 
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::schema;
 use walbraid_consumer::stream::{self, Stream};
 use walbraid_producer::{lane, slot, topic};
@@ -45,17 +44,13 @@ impl SetupRun<'_> {
 
     /// The stream of that name on the subscriber, and whether it is ready.
     async fn known(&self, stream: &Stream) -> Result<Option<(Stream, bool)>, Stop> {
-        let version = schema::version(self.subscriber).await;
-        let version = version.map_err(Failure::into_stop)?;
+        let version = schema::version(self.subscriber).await?;
         match version {
             None => return Ok(None),
             Some(..=schema::VERSION) => {}
-            Some(_) => schema::require(self.subscriber)
-                .await
-                .map_err(Failure::into_stop)?,
+            Some(_) => schema::require(self.subscriber).await?,
         }
-        let found = stream::find_any(self.subscriber, &stream.name).await;
-        let found = found.map_err(Failure::into_stop)?;
+        let found = stream::find_any(self.subscriber, &stream.name).await?;
         let other = found
             .as_ref()
             .and_then(|(found, _)| found.other_than(stream));

@@ -17,7 +17,6 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use tokio::process::Command;
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::stream;
 use walbraid_producer::slot;
 use walbraid_schemas::{Lsn, Stop, StopKind};
@@ -75,8 +74,7 @@ impl SetupRun<'_> {
     }
 
     async fn mark_copy(&self, start: Lsn) -> Result<(), Stop> {
-        let marked = stream::mark_copy(self.subscriber, &self.config.stream, start).await;
-        marked.map_err(Failure::into_stop)
+        Ok(stream::mark_copy(self.subscriber, &self.config.stream, start).await?)
     }
 
     /// Drops the slot after a failure. What ended the command may have ended our session too.

@@ -240,14 +240,11 @@ impl SetupRun<'_> {
                 table.as_ref(),
                 &statement.encode(),
             )
-            .await
-            .map_err(Failure::into_stop)?;
+            .await?;
         }
         guard.restrict(subscriber).await?;
         if self.copies_through_kafka() {
-            self.request_new_tables(subscriber, &batch.tables)
-                .await
-                .map_err(Failure::into_stop)?;
+            self.request_new_tables(subscriber, &batch.tables).await?;
         }
         subscriber
             .batch_execute("COMMIT")

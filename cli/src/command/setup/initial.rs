@@ -2,7 +2,6 @@
 //! each table as pending before the stream becomes ready.
 
 use walbraid_consumer::inspect::conflicts::is_two_way;
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_schemas::inventory::{Inventory, TableName};
 use walbraid_schemas::{Stop, StopKind};
@@ -35,8 +34,7 @@ impl SetupRun<'_> {
         if self.copy.is_none() || !is_two_way(&self.config.consumer_options) {
             return Ok(());
         }
-        let peers = table_sync::peer_streams(self.subscriber, &self.config.stream).await;
-        let peers = peers.map_err(Failure::into_stop)?;
+        let peers = table_sync::peer_streams(self.subscriber, &self.config.stream).await?;
         if peers.is_empty() {
             return Ok(());
         }
@@ -56,8 +54,8 @@ impl SetupRun<'_> {
         }
         let (publisher, subscriber) = (self.publisher, self.subscriber);
         let marked =
-            table_sync::mark_copied_earlier(publisher, subscriber, &self.config.stream, tables);
-        let marked = marked.await.map_err(Failure::into_stop)?;
+            table_sync::mark_copied_earlier(publisher, subscriber, &self.config.stream, tables)
+                .await?;
         if !marked.is_empty() {
             tracing::warn!(
                 event = "copy_older_than_stream",
@@ -101,13 +99,13 @@ impl SetupRun<'_> {
         if !self.copies_through_kafka() {
             return self.mark_copied_earlier(tables).await;
         }
-        let requested = table_sync::request(
+        table_sync::request(
             self.subscriber,
             &self.config.stream,
             &tables,
             Reason::Initial,
-        );
-        requested.await.map_err(Failure::into_stop)?;
+        )
+        .await?;
         let tables = copy_targets::count(tables.len());
         made.say(
             true,

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use walbraid_consumer::policy::Failure;
 use walbraid_consumer::stream::Stream;
 use walbraid_consumer::{fan_out as local, marks};
 use walbraid_producer::{join, slot};
@@ -88,9 +87,7 @@ impl SetupRun<'_> {
             .batch_execute(BEGIN)
             .await
             .or_stop("subscriber")?;
-        let id = local::announce(subscriber, &stream)
-            .await
-            .map_err(Failure::into_stop)?;
+        let id = local::announce(subscriber, &stream).await?;
         subscriber
             .batch_execute("COMMIT")
             .await
@@ -113,13 +110,9 @@ impl SetupRun<'_> {
         if self.copies_through_kafka() {
             let inventory = out_of_sync::inventory(config).await?;
             self.request_copies(&inventory, made).await?;
-            marks::set_baseline(subscriber, &stream.name, inventory)
-                .await
-                .map_err(Failure::into_stop)?;
+            marks::set_baseline(subscriber, &stream.name, inventory).await?;
         }
-        local::start(subscriber, &stream, &joinable.positions)
-            .await
-            .map_err(Failure::into_stop)?;
+        local::start(subscriber, &stream, &joinable.positions).await?;
         subscriber
             .batch_execute("COMMIT")
             .await

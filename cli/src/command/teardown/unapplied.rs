@@ -63,8 +63,8 @@ pub(super) async fn confirm(stream: &str, losses: &[String], yes: bool) -> Resul
 /// In a mesh, marks the tables of a stream that may not have drained, for the other streams.
 pub(super) async fn mark_tables(config: &Config, subscriber: &Session) -> Result<(), Stop> {
     let stream = &config.stream;
-    let marked = table_sync::mark_undrained(subscriber, stream, &config.consumer_options).await;
-    if let count @ 1.. = marked?.len() {
+    let marked = table_sync::mark_undrained(subscriber, stream, &config.consumer_options).await?;
+    if let count @ 1.. = marked.len() {
         tracing::warn!(
             event = "stream_not_drained",
             hint = "If this node stays in the mesh, run `walbraid verify` for the remaining \

@@ -2,7 +2,6 @@
 
 use serde_json::{Value, json};
 use walbraid_consumer::ddl::{DdlReport, read_reports};
-use walbraid_consumer::policy::Failure;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::Config;
@@ -21,7 +20,7 @@ pub(crate) const MANUAL_REMEDY: &str = "Repeat the command on the subscriber if 
 pub(crate) async fn read(config: &Config, subscriber: &Session) -> Result<Vec<DdlReport>, Stop> {
     let reports = read_reports(subscriber, &config.stream).await;
     let is_needed = config.consumer_options.replicates_ddl;
-    match reports.map_err(Failure::into_stop) {
+    match reports.map_err(Stop::from) {
         Err(stop) if stop.kind == StopKind::MissingRight && !is_needed => Ok(Vec::new()),
         reports => reports,
     }

@@ -88,9 +88,7 @@ impl WholeSchemaPlan {
             };
             let later = Vec::from_iter(steps.extract_if(.., waits));
             if steps.is_empty() || steps == previous {
-                defer_steps(config, servers, source, &later)
-                    .await
-                    .map_err(Failure::into_stop)?;
+                defer_steps(config, servers, source, &later).await?;
                 deferred.extend(later.into_iter().map(|step| step.object));
                 break;
             }
