@@ -4,24 +4,27 @@
 //! usage error exits with code 2, like a configuration error.
 
 mod conflicts;
-pub(crate) mod diagnosis;
 mod export;
 pub(crate) mod help;
 pub(crate) mod install;
 pub(crate) mod schema;
 mod status;
+mod tail;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::builder::RangedU64ValueParser;
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use walbraid_consumer::recording::TRANSACTIONS_MAX;
+use walbraid_admin::options::{
+    ResyncArgs, SetupArgs, TeardownArgs, at_most, diagnosis, number, seconds,
+};
 use walbraid_schemas::Lsn;
+use walbraid_subscriber::diagnostics::recording::TRANSACTIONS_MAX;
 
 pub(crate) use self::conflicts::{ConflictsArgs, SkipArgs};
 pub(crate) use self::export::ExportArgs;
 pub(crate) use self::status::StatusArgs;
+pub(crate) use self::tail::Tail;
 
 /// Replicates PostgreSQL to PostgreSQL through Kafka: each transaction whole, exactly once and in
 /// commit order.
@@ -107,7 +110,7 @@ pub(crate) enum CliCommand {
     #[command(subcommand)]
     Schema(schema::SchemaCommand),
     /// Prints the topic's transactions with table and column names
-    Tail(diagnosis::Tail),
+    Tail(Tail),
     /// Drains the stream, sets the sequences, and says whether it is safe to switch
     Cutover(diagnosis::CutoverArgs),
     /// Waits until the subscriber has caught up with the publisher
@@ -143,41 +146,6 @@ pub(crate) struct CheckArgs {
     /// Lists every finding and SQL statement instead of grouping similar ones
     #[arg(long)]
     pub(crate) verbose: bool,
-}
-
-/// Options of `setup`.
-#[derive(Debug, Default, Args)]
-pub(crate) struct SetupArgs {
-    /// Runs COMMAND in a shell to copy existing rows; $SNAPSHOT names the slot's snapshot
-    #[arg(long, value_name = "COMMAND")]
-    pub(crate) copy: Option<String>,
-    /// Creates the published tables that the subscriber lacks; =all creates the whole schema
-    #[arg(long, value_enum, value_name = "WHAT", num_args = 0..=1, require_equals = true)]
-    #[arg(default_missing_value = "tables")]
-    pub(crate) create_schema: Option<SchemaExtent>,
-}
-
-/// The set of objects that `setup --create-schema` creates.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum SchemaExtent {
-    /// The tables and what they depend on, using pg_dump
-    Tables,
-    /// Also views, functions, sequences, policies, comments, owners and grants
-    All,
-}
-
-/// Options of `resync`.
-#[derive(Debug, Args)]
-pub(crate) struct ResyncArgs {
-    /// The tables, as SCHEMA.TABLE; the schema is optional if the name is unique
-    #[arg(value_name = "TABLE", required_unless_present = "all")]
-    pub(crate) tables: Vec<String>,
-    /// Copies every replicated table
-    #[arg(long, conflicts_with = "tables")]
-    pub(crate) all: bool,
-    /// Replaces the subscriber's rows without asking for confirmation
-    #[arg(long, short)]
-    pub(crate) yes: bool,
 }
 
 /// Options of `dag`.
@@ -217,24 +185,6 @@ pub(crate) struct MarkSynced {
     /// Clears all marks of the stream
     #[arg(long, conflicts_with = "tables")]
     pub(crate) all: bool,
-}
-
-/// Options of `teardown`.
-#[derive(Debug, Args)]
-pub(crate) struct TeardownArgs {
-    /// Removes everything except the slot. Use this if the publisher is lost or was upgraded to
-    /// another major version
-    #[arg(long)]
-    pub(crate) without_slot: bool,
-    /// Removes the slot and the topics even if other subscribers still use them
-    #[arg(long)]
-    pub(crate) all_subscribers: bool,
-    /// Removes only the export's position. Its table topics are kept
-    #[arg(long, conflicts_with_all = ["without_slot", "all_subscribers"])]
-    pub(crate) export_only: bool,
-    /// Deletes transactions that have not been applied without asking for confirmation
-    #[arg(long, short)]
-    pub(crate) yes: bool,
 }
 
 /// Options of `demo`.
@@ -278,14 +228,6 @@ pub(crate) struct DemoArgs {
     pub(crate) dir: Option<PathBuf>,
 }
 
-fn number(least: u64) -> RangedU64ValueParser {
-    RangedU64ValueParser::new().range(least..)
-}
-
-fn at_most(most: usize) -> RangedU64ValueParser {
-    RangedU64ValueParser::new().range(1..=most as u64)
-}
-
 /// A part of the demo.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum DemoPart {
@@ -297,13 +239,6 @@ pub(crate) enum DemoPart {
     Load,
     /// Removes the shop's tables from both sides, and the publication
     Clear,
-}
-
-fn seconds(text: &str) -> Result<Duration, String> {
-    let seconds: f64 = text
-        .parse()
-        .map_err(|_| "not a number of seconds".to_owned())?;
-    Duration::try_from_secs_f64(seconds).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
@@ -330,12 +265,5 @@ mod tests {
         };
         check("walbraid status --config w.toml --set a=1 --set b=2 --log-format json");
         check("walbraid --config w.toml --set a=1 --set b=2 --log-format json status --json");
-    }
-
-    #[test]
-    fn seconds_may_have_a_fraction() {
-        assert_eq!(seconds("0.5"), Ok(Duration::from_millis(500)));
-        assert!(seconds("-1").is_err());
-        assert!(seconds("soon").is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! The subcommands. Only `cutover` and `schema`, which run `wait` or `verify`, import others.
+//! The subcommands. Most call their module in `walbraid-admin`, and print its result.
 
 pub(crate) mod check;
 pub(crate) mod conflicts;

@@ -29,15 +29,17 @@ use std::path::Path;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use walbraid_admin::config::{self, Config};
+use walbraid_admin::options::SetupArgs;
+use walbraid_admin::servers::session::{self, OrStop};
+use walbraid_admin::signals::Interrupts;
+use walbraid_admin::{teardown, wait};
 use walbraid_schemas::{Stop, StopKind};
 
-use crate::args::{self, DemoArgs, DemoPart};
-use crate::command::{setup, teardown, wait};
-use crate::config::{self, Config};
+use crate::args::{DemoArgs, DemoPart};
+use crate::command::setup;
 use crate::report::output::{block, line};
-use crate::servers::session::{self, OrStop};
-use crate::signals::Interrupts;
-
+use crate::report::terminal::Terminal;
 use board::DemoBoard;
 use kill::KillState;
 use outcome::{DemoOutcome, DemoVerdict};
@@ -115,7 +117,7 @@ async fn show(
     shop::open(config).await?;
     shop::fill(config).await?;
     line("walbraid setup");
-    setup::run(config, &args::SetupArgs::default()).await?;
+    setup::run(config, &SetupArgs::default()).await?;
     line(format_args!(
         "walbraid produce, {} × walbraid consume: copying the existing rows",
         options.consumers
@@ -214,7 +216,12 @@ async fn drain(
     pipeline: &mut Option<&mut DemoPipeline>,
     mut each_second: impl AsyncFnMut() -> Result<(), Stop>,
 ) -> Result<(), Stop> {
-    let drained = wait::wait(config, None, Some(Duration::from_secs(DRAIN_TIMEOUT_S)));
+    let drained = wait::wait(
+        config,
+        None,
+        Some(Duration::from_secs(DRAIN_TIMEOUT_S)),
+        &Terminal,
+    );
     tokio::pin!(drained);
     let mut second = tokio::time::interval(Duration::from_secs(1));
     second.tick().await;

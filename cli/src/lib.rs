@@ -8,36 +8,20 @@
 
 mod args;
 mod command;
-mod config;
 mod demo;
 mod report;
-mod servers;
-mod signals;
 
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
+use walbraid_admin::config::{self, ServerSides};
 use walbraid_schemas::{Stop, StopKind};
 
-use crate::command::check;
-use crate::command::cutover;
-use crate::command::dag;
-use crate::command::doctor;
-use crate::command::explain;
-use crate::command::generate;
-use crate::command::init;
-use crate::command::manual;
-use crate::command::mark_synced;
-use crate::command::resync;
-use crate::command::run;
-use crate::command::setup;
-use crate::command::status;
-use crate::command::tail;
-use crate::command::teardown;
-use crate::command::verify;
-use crate::command::wait;
-use crate::config::ServerSides;
+use crate::command::{
+    check, cutover, dag, doctor, explain, generate, init, manual, mark_synced, resync, run, setup,
+    status, tail, teardown, verify, wait,
+};
 use crate::report::log;
 use args::{CliCommand, CommandLine};
 

@@ -1,6 +1,5 @@
 //! Formats output, logs and findings, and serves the status page.
 
-pub(crate) mod bar;
 pub(crate) mod finding;
 pub(crate) mod hint;
 pub(crate) mod last_error;
@@ -8,6 +7,5 @@ pub(crate) mod listener;
 pub(crate) mod log;
 pub(crate) mod output;
 pub(crate) mod page;
-pub(crate) mod prompt;
-pub(crate) mod time;
+pub(crate) mod terminal;
 pub(crate) mod verdict;

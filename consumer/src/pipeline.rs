@@ -10,8 +10,7 @@ mod standby;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc as std_mpsc;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, mpsc as std_mpsc};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join4};
@@ -22,25 +21,24 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use walbraid_kafka::error::{classify_call, is_unknown_topic};
+use walbraid_reader::config::{Config, Options};
+use walbraid_reader::error::{Failure, Retry, in_time};
+use walbraid_reader::log::fetch::Reader;
+use walbraid_reader::log::group::{Group, Membership};
+use walbraid_reader::log::topic;
+use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_subscriber::control::layout::{self, StoredLayout};
+use walbraid_subscriber::control::stream::{self, Stream};
+use walbraid_subscriber::control::{renamed, schema};
+use walbraid_subscriber::database::side_session;
 
 use self::assignment::MemberAssignment;
 use self::standby::StandbyNotice;
-use crate::config::{Config, Options};
-use crate::control::layout::{self, StoredLayout};
-use crate::control::renamed;
-use crate::control::schema;
-use crate::control::stream::{self, Stream};
-use crate::error::{Failure, Retry, in_time};
 use crate::lane::context::{BundleShare, LaneContext, clients};
 use crate::lane::isolation::Replan;
 use crate::lane::peers::SharedExchange;
 use crate::lane::supervisor::BundleSupervisor;
-use crate::log::fetch::Reader;
-use crate::log::group::{Group, Membership};
-use crate::log::topic;
-use crate::metrics::Metrics;
-use crate::subscriber::side_session;
 use crate::table_sync::restart::StreamGeneration;
 
 /// How long after the group is back the answer may come to what was sent while it was in trouble.

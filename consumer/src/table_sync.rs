@@ -11,7 +11,8 @@ mod joining;
 pub(crate) mod loader;
 mod progress;
 mod request;
-pub(crate) mod restart;
+#[doc(hidden)]
+pub mod restart;
 mod undrained;
 pub(crate) mod writers;
 

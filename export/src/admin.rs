@@ -2,9 +2,9 @@
 
 use std::time::{Duration, SystemTime};
 
-use walbraid_consumer::policy::Failure;
-use walbraid_consumer::transactions::ReadPosition;
 use walbraid_kafka::snapshot::Control;
+use walbraid_reader::error::Failure;
+use walbraid_reader::log::transactions::ReadPosition;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::snapshot::Message;
 use walbraid_schemas::{Lsn, Stop};

@@ -16,9 +16,9 @@ use walbraid_schemas::pattern::Pattern;
 #[non_exhaustive]
 pub struct ExportConfig {
     /// The stream's topic and registry. The subscriber is not used.
-    pub source: walbraid_consumer::Config,
+    pub source: walbraid_reader::config::Config,
     /// Further settings of the registry and of the side topics.
-    pub source_options: walbraid_consumer::Options,
+    pub source_options: walbraid_reader::config::Options,
     /// librdkafka's properties for writing.
     pub producer_properties: BTreeMap<String, String>,
     /// The form of the events.
@@ -48,10 +48,10 @@ pub struct ExportConfig {
 
 impl ExportConfig {
     /// The default export of a stream.
-    pub fn new(source: walbraid_consumer::Config, events: EventSettings) -> Self {
+    pub fn new(source: walbraid_reader::config::Config, events: EventSettings) -> Self {
         Self {
             source,
-            source_options: walbraid_consumer::Options::default(),
+            source_options: walbraid_reader::config::Options::default(),
             producer_properties: BTreeMap::new(),
             events,
             include_tables: Vec::new(),

@@ -7,9 +7,9 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use walbraid_consumer::policy::{Cause, Failure};
 use walbraid_debezium::{EventSource, SnapshotMark};
 use walbraid_kafka::snapshot::{Chunk, ChunkReader, Control, Fetched};
+use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::snapshot::{Entry, FailureKind, Id, Manifest, Message, TableCopy};
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
@@ -324,5 +324,5 @@ fn release(entry: &Entry) -> Message {
 
 fn retry_with(stop: Stop) -> Failure {
     let cause = Cause::Connection;
-    Failure::Transient(walbraid_consumer::policy::Transient { cause, stop })
+    Failure::Transient(walbraid_reader::error::Transient { cause, stop })
 }

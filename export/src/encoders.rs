@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use walbraid_consumer::policy::{Cause, Failure};
 use walbraid_debezium::{TableEncoder, TransactionEncoder};
 use walbraid_kafka::error::ErrorCode;
 use walbraid_kafka::registry::RegistryClient;
+use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, StopKind, Table, names};

@@ -13,10 +13,10 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use walbraid_consumer::client::Clients;
-use walbraid_consumer::group::{Group, Membership};
-use walbraid_consumer::policy::{Failure, Retry};
 use walbraid_kafka::topic::find_twice;
+use walbraid_reader::error::{Failure, Retry};
+use walbraid_reader::log::client::Clients;
+use walbraid_reader::log::group::{Group, Membership};
 use walbraid_schemas::notice::SET_UP_OR_RESYNC;
 use walbraid_schemas::{Stop, StopKind};
 

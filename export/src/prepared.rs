@@ -5,8 +5,8 @@
 
 use std::collections::HashMap;
 
-use walbraid_consumer::policy::Failure;
-use walbraid_consumer::transactions::{Piece, Start, TransactionReader};
+use walbraid_reader::error::Failure;
+use walbraid_reader::log::transactions::{Piece, Start, TransactionReader};
 use walbraid_schemas::{Change, LinkKind, Lsn, Part, Stop, StopKind};
 
 use crate::config::ExportConfig;

@@ -11,10 +11,10 @@ use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{BaseRecord, DeliveryResult, Producer, ProducerContext, ThreadedProducer};
 use rdkafka::{ClientContext, Message};
-use walbraid_consumer::policy::Failure;
 use walbraid_debezium::EventBuffer;
 use walbraid_kafka::client::{self, Client, Verbosity};
 use walbraid_kafka::error::{classify, classify_call};
+use walbraid_reader::error::Failure;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::ExportConfig;

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use tokio_util::sync::CancellationToken;
-use walbraid_consumer::policy::{Cause, Failure};
-use walbraid_consumer::transactions::{Piece, ReadPosition, TransactionReader};
+use walbraid_reader::error::{Cause, Failure};
+use walbraid_reader::log::transactions::{Piece, ReadPosition, TransactionReader};
 use walbraid_schemas::{LinkKind, Lsn, Part, StopKind};
 
 use crate::config::ExportConfig;

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use rdkafka::consumer::Consumer;
 use rdkafka::error::KafkaResult;
 use tokio_util::sync::CancellationToken;
-use walbraid_consumer::policy::Failure;
 use walbraid_debezium::topic_name;
 use walbraid_kafka::Error;
 use walbraid_kafka::client::{self, Client, LastError, Probe};
 use walbraid_kafka::error::classify_call;
 use walbraid_kafka::topic::{RECHECK_DELAY, RangeReader, WHOLE_PARTITION, watermarks};
+use walbraid_reader::error::Failure;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use walbraid_consumer::policy::{Cause, Failure, Transient};
-use walbraid_consumer::transactions::{ReadPosition, Start, TransactionReader};
+use walbraid_reader::error::{Cause, Failure, Transient};
+use walbraid_reader::log::transactions::{ReadPosition, Start, TransactionReader};
 use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::notice::SET_UP_OR_RESYNC;
 use walbraid_schemas::{Lsn, Stop, StopKind};

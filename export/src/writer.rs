@@ -8,11 +8,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use walbraid_consumer::policy::Failure;
-use walbraid_consumer::transactions::Piece;
 use walbraid_debezium::{
     EncodeError, EventBuffer, EventSource, RowChange, TableEncoder, TransactionEncoder,
 };
+use walbraid_reader::error::Failure;
+use walbraid_reader::log::transactions::Piece;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Change, Lsn, Part, Stop, StopKind, Table, TableRef};

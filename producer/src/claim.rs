@@ -5,5 +5,5 @@ pub(crate) mod ownership;
 pub(crate) mod plan;
 pub(crate) mod recheck;
 pub(crate) mod session;
-pub(crate) mod slot_position;
+pub mod slot_position;
 pub(crate) mod steps;

@@ -14,18 +14,22 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod admin;
-mod claim;
+#[doc(hidden)]
+pub mod claim;
 mod compat;
 pub mod config;
 mod error;
 pub mod finding;
-mod hints;
-mod log;
+#[doc(hidden)]
+pub mod hints;
+#[doc(hidden)]
+pub mod log;
 mod metrics;
 mod pipeline;
 mod retry;
 mod snapshot;
-mod source;
+#[doc(hidden)]
+pub mod source;
 mod stream;
 mod writer;
 

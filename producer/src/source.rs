@@ -2,17 +2,17 @@
 
 pub(crate) mod connect;
 pub(crate) mod ddl;
-pub(crate) mod facts;
+pub mod facts;
 pub(crate) mod failover;
 pub(crate) mod feedback;
 pub(crate) mod heartbeat_request;
 pub(crate) mod inventory;
 pub(crate) mod keys;
 pub(crate) mod message;
-pub(crate) mod publication;
+pub mod publication;
 pub(crate) mod rolled_back;
 pub(crate) mod sequences;
-pub(crate) mod slot;
+pub mod slot;
 pub(crate) mod standby;
 pub(crate) mod table_facts;
 pub(crate) mod two_phase;

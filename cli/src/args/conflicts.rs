@@ -1,7 +1,7 @@
 //! Options of `conflicts` and `skip`.
 
 use clap::Args;
-use walbraid_consumer::config::ConflictType;
+use walbraid_reader::config::ConflictType;
 use walbraid_schemas::Lsn;
 
 /// Options of `conflicts`.

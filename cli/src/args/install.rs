@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use clap::builder::NonEmptyStringValueParser;
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, Parser, Subcommand};
+use walbraid_admin::options::SqlServer;
 
 use super::GlobalArgs;
 
@@ -56,22 +57,6 @@ pub(crate) struct InitArgs {
     /// teardown
     #[arg(long, requires = "print_sql")]
     pub(crate) undo: bool,
-}
-
-/// The server that a script of `init` is for.
-#[derive(Debug, Clone, Copy, ValueEnum)]
-pub(crate) enum SqlServer {
-    Publisher,
-    Subscriber,
-}
-
-impl SqlServer {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Publisher => "publisher",
-            Self::Subscriber => "subscriber",
-        }
-    }
 }
 
 /// A command line that asks for a page of the manual. It is parsed separately, because clap's own

@@ -1,10 +1,7 @@
 //! Options of `schema`.
 
-use std::time::Duration;
-
 use clap::{Args, Subcommand};
-
-use super::seconds;
+use walbraid_admin::options::SchemaApplyArgs;
 
 /// The subcommands of `schema`.
 #[derive(Debug, Subcommand)]
@@ -24,21 +21,4 @@ pub(crate) struct SchemaDiffArgs {
     /// Prints JSON
     #[arg(long)]
     pub(crate) json: bool,
-}
-
-/// Options of `schema apply`.
-#[derive(Debug, Args)]
-pub(crate) struct SchemaApplyArgs {
-    /// Runs the statements without asking for confirmation
-    #[arg(long, short)]
-    pub(crate) yes: bool,
-    /// Also drops what only the subscriber has, and treats a possible rename as a drop
-    #[arg(long)]
-    pub(crate) allow_drop: bool,
-    /// Deletes all reports of unreplicated commands, even those that no comparison settles
-    #[arg(long)]
-    pub(crate) forget_reports: bool,
-    /// How long to wait for a running consumer before leaving the last statements to it
-    #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = seconds)]
-    pub(crate) timeout: Duration,
 }

@@ -4,8 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use clap::Args;
-
-use super::seconds;
+use walbraid_admin::options::seconds;
 
 /// Options of `status`.
 #[derive(Debug, Args)]

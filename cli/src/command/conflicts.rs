@@ -1,14 +1,14 @@
 //! `walbraid conflicts`: lists the recorded apply conflicts.
 
 use serde_json::{Map, Value, json};
-use walbraid_consumer::conflicts::{self, Filter};
+use walbraid_admin::config::Config;
+use walbraid_admin::servers::session::{self, OrStop};
+use walbraid_admin::servers::unknown_stream;
 use walbraid_schemas::Stop;
+use walbraid_subscriber::conflicts::{self, Filter};
 
 use crate::args;
-use crate::config::Config;
 use crate::report::output::{json as print_json, line};
-use crate::servers::session::{self, OrStop};
-use crate::servers::unknown_stream;
 
 /// Prints the newest records, oldest first, and the number of records of each type.
 pub(crate) async fn run(config: &Config, options: &args::ConflictsArgs) -> Result<(), Stop> {

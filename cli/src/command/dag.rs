@@ -12,15 +12,16 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::time::Instant;
-use walbraid_consumer::policy::Failure;
-use walbraid_consumer::recording::{self, Answer, Recording, Request};
-use walbraid_consumer::{explain, schema, stream};
+use walbraid_admin::config::Config;
+use walbraid_admin::servers::session::{self, Session};
+use walbraid_reader::error::Failure;
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::control::{schema, stream};
+use walbraid_subscriber::diagnostics::explain;
+use walbraid_subscriber::diagnostics::recording::{self, Answer, Recording, Request};
 
 use crate::args;
-use crate::config::Config;
 use crate::report::output::{block, json as print_json, line};
-use crate::servers::session::{self, Session};
 
 /// How often the answer is looked for.
 const POLL_MS: u64 = 100;
@@ -184,8 +185,8 @@ fn unanswered(lane: u32, answer: &Answer, time: Duration) -> Stop {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use walbraid_consumer::recording::{Attempt, Edge, Transaction, Unit};
     use walbraid_schemas::Lsn;
+    use walbraid_subscriber::diagnostics::recording::{Attempt, Edge, Transaction, Unit};
 
     fn attempt(worker: usize, times: [Option<u64>; 4], end: &str, cause: Option<&str>) -> Attempt {
         let [sent_ms, counted_ms, turn_ms, ended_ms] = times;

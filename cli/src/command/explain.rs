@@ -9,18 +9,18 @@ use std::fmt;
 use std::time::SystemTime;
 
 use serde_json::{Value, json};
-use walbraid_consumer::explain::{
+use walbraid_admin::config::Config;
+use walbraid_admin::servers::session;
+use walbraid_admin::text::{printable, time};
+use walbraid_reader::error::Failure;
+use walbraid_schemas::Stop;
+use walbraid_subscriber::control::{schema, stream};
+use walbraid_subscriber::diagnostics::explain::{
     self, Counted, Explained, LaneExplained, LaneShare, Serial, TableExplained, Transactions,
 };
-use walbraid_consumer::policy::Failure;
-use walbraid_consumer::{schema, stream};
-use walbraid_schemas::Stop;
 
 use self::lanes::LanesSummary;
-use crate::config::Config;
-use crate::report::output::{block, json as print_json, printable};
-use crate::report::time;
-use crate::servers::session;
+use crate::report::output::{block, json as print_json};
 
 /// Prints what the lanes of the configured stream explain.
 pub(crate) async fn run(config: &Config, json: bool) -> Result<(), Stop> {
@@ -253,7 +253,7 @@ mod tests {
     use std::collections::BTreeMap;
     use std::time::Duration;
 
-    use walbraid_consumer::explain::Wait;
+    use walbraid_subscriber::diagnostics::explain::Wait;
 
     use super::*;
 

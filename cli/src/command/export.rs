@@ -2,16 +2,16 @@
 //!
 //! A request waits in the export's state topic, so the exporter need not be running.
 
+use walbraid_admin::config::Config;
+use walbraid_admin::servers::copy_targets::list;
+use walbraid_admin::servers::export::{require_export, require_state};
 use walbraid_export::{ExportRequest, ExportStatus, send_requests};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::pattern::Pattern;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::args::ExportArgs;
-use crate::config::Config;
 use crate::report::output::line;
-use crate::servers::copy_targets::list;
-use crate::servers::export::{require_export, require_state};
 
 pub(crate) async fn run(config: &Config, options: &ExportArgs) -> Result<(), Stop> {
     let export = require_export(config)?;

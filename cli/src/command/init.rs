@@ -1,25 +1,21 @@
 //! `walbraid init`: writes a first configuration file and each server's SQL, or prints that SQL
 //! again, or its undo. It connects to no server, and overwrites no file.
 
-mod grants;
-mod publication;
-mod request;
-mod script;
-mod undo;
-
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use walbraid_admin::config::{self, ConfigViolations, ServerSides};
+use walbraid_admin::init::request::SqlRequest;
+use walbraid_admin::init::{grants, script};
+use walbraid_admin::options::SqlServer;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::Environment;
 
-use self::request::SqlRequest;
 use crate::args::GlobalArgs;
-use crate::args::install::{InitArgs, SqlServer};
-use crate::config::{self, ConfigViolations, ServerSides};
+use crate::args::install::InitArgs;
 use crate::report::hint::shell_word;
 use crate::report::output::{block, line};
 

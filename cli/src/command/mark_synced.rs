@@ -1,20 +1,20 @@
 //! `walbraid mark-synced`: clears out-of-sync marks after a manual repair. It compares no rows.
 
-use walbraid_consumer::marks::{self, Mark};
-use walbraid_consumer::queries;
+use walbraid_admin::config::Config;
+use walbraid_admin::servers::session::{self, OrStop};
+use walbraid_admin::servers::unknown_stream;
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::control::queries;
+use walbraid_subscriber::out_of_sync::{self, Mark};
 
 use crate::args;
-use crate::config::Config;
 use crate::report::output::line;
-use crate::servers::session::{self, OrStop};
-use crate::servers::unknown_stream;
 
 /// Clears the marks of the named tables, or none if one of the tables has no mark.
 pub(crate) async fn run(config: &Config, options: &args::MarkSynced) -> Result<(), Stop> {
     let subscriber = session::writing_subscriber(config, "walbraid mark-synced").await?;
     let stream = unknown_stream::require(config, &subscriber).await?.name;
-    let mut marks = marks::read(&subscriber, &stream).await?;
+    let mut marks = out_of_sync::read(&subscriber, &stream).await?;
     let name = |mark: &Mark| mark.table.to_string();
     let marked: Vec<String> = marks.iter().map(name).collect();
     if let Some(table) = options.tables.iter().find(|table| !marked.contains(table)) {
@@ -31,7 +31,7 @@ pub(crate) async fn run(config: &Config, options: &args::MarkSynced) -> Result<(
         line("no table is marked out of sync");
     }
     for mark in &marks {
-        marks::clear(&subscriber, &stream, mark).await?;
+        out_of_sync::clear(&subscriber, &stream, mark).await?;
         line(format_args!("cleared {}: {}", mark.table, mark.reason));
     }
     Ok(())

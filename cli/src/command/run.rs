@@ -14,15 +14,15 @@ use futures_util::future::join_all;
 use prometheus_client::registry::Registry;
 use tokio::signal::unix::SignalKind;
 use tokio_util::sync::CancellationToken;
+use walbraid_admin::config::Config;
+use walbraid_admin::servers::export::require_export;
+use walbraid_admin::servers::resume;
+use walbraid_admin::servers::session::as_producer;
+use walbraid_admin::signals::listen;
 use walbraid_schemas::{Stop, StopKind};
 
-use crate::config::Config;
 use crate::report::listener::HttpListener;
 use crate::report::page::StatusPage;
-use crate::servers::export::require_export;
-use crate::servers::resume;
-use crate::servers::session::as_producer;
-use crate::signals::listen;
 
 /// Runs the producer.
 pub(crate) async fn produce(config: Config) -> Result<(), Stop> {
@@ -91,7 +91,7 @@ fn consumer(
         .clone()
         .with_default_application_name("walbraid consume");
     let early = config.clone();
-    let metrics = walbraid_consumer::metrics::Metrics::new(&config.stream, registry);
+    let metrics = walbraid_reader::metrics::Metrics::new(&config.stream, registry);
     let pipeline = walbraid_consumer::run_with_options(
         config.consumer,
         config.consumer_options,

@@ -1,34 +1,38 @@
 //! `walbraid schema`: lists or removes the differences between the two schemas.
 
-mod apply;
-mod backlog;
-mod replicated;
-
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use serde_json::{Value, json};
+use walbraid_admin::config::Config;
+use walbraid_admin::schema::{apply, describe_equality};
+use walbraid_admin::servers::ddl::reports;
+use walbraid_admin::servers::schema::{CopyPolicy, SchemaComparer, StepExecutor};
 use walbraid_catalog::{CopyNeed, MigrationPlan, ObjectId, SchemaDifference, StepTiming};
 use walbraid_consumer::ddl::DdlReport;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, quote};
 
 use crate::args::schema::{SchemaCommand, SchemaDiffArgs};
-use crate::config::Config;
 use crate::report::hint::advice;
 use crate::report::output::{block, json as print_json, line, statement};
+use crate::report::terminal::Terminal;
 use crate::report::verdict::NegativeVerdict;
-use crate::servers::ddl::reports;
-use crate::servers::schema::{CopyPolicy, SchemaComparer, StepExecutor};
 
 pub(crate) async fn run(config: &Config, command: &SchemaCommand) -> Result<ExitCode, Stop> {
-    match command {
+    let is_settled = match command {
         SchemaCommand::Diff(options) => diff(config, options).await,
-        SchemaCommand::Apply(options) => apply::run(config, options).await,
-    }
+        SchemaCommand::Apply(options) => apply::migrate_schema(config, options, &Terminal).await,
+    };
+    Ok(if is_settled? {
+        ExitCode::SUCCESS
+    } else {
+        NegativeVerdict::Different.into()
+    })
 }
 
-async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<ExitCode, Stop> {
+/// Prints the differences, and returns whether there are none.
+async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<bool, Stop> {
     let mut comparer = SchemaComparer::open(config, "walbraid schema diff").await?;
     let mut reports = reports::read(config, &comparer.subscriber).await?;
     let comparison = comparer.compare_once(config).await?;
@@ -47,12 +51,12 @@ async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<ExitCode, Sto
         };
         print_sql(&plan, &executor).await?;
         reports.retain(|report| !report.is_compared);
-        reports::print(&reports, "-- ");
+        reports::describe(&reports, "-- ").iter().for_each(line);
     } else if options.json {
         print_json(&to_json(&differences, &comparison.plan(true), &reports));
     } else {
         differences.iter().for_each(line);
-        reports::print(&reports, "");
+        reports::describe(&reports, "").iter().for_each(line);
         match differences.len() {
             0 => line(describe_equality(&reports)),
             count => advice(format_args!(
@@ -62,19 +66,7 @@ async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<ExitCode, Sto
             )),
         }
     }
-    Ok(match differences.is_empty() {
-        true => ExitCode::SUCCESS,
-        false => NegativeVerdict::Different.into(),
-    })
-}
-
-/// The verdict of a comparison that found no difference, given the reports that remain.
-fn describe_equality(reports: &[DdlReport]) -> &'static str {
-    if reports.is_empty() {
-        "The schemas are equal."
-    } else {
-        "The compared objects are equal, but the commands above were not replicated."
-    }
+    Ok(differences.is_empty())
 }
 
 fn comment(text: &str) {

@@ -1,11 +1,12 @@
 //! `walbraid skip`: discards the transaction that stopped the stream.
 
-use walbraid_consumer::{conflicts, holder};
+use walbraid_admin::config::Config;
+use walbraid_admin::servers::{session, unknown_stream};
 use walbraid_schemas::{Lsn, Stop};
+use walbraid_subscriber::conflicts;
+use walbraid_subscriber::database::holder;
 
-use crate::config::Config;
 use crate::report::output::block;
-use crate::servers::{session, unknown_stream};
 
 /// Records the request, which the consumer carries out when it next reaches the transaction.
 pub(crate) async fn run(config: &Config, lsn: Lsn) -> Result<(), Stop> {

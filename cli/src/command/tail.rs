@@ -6,19 +6,19 @@ mod printer;
 
 use std::io::{self, ErrorKind, Write};
 
-use walbraid_consumer::transactions::{Start, TransactionReader};
+use walbraid_admin::config::Config;
+use walbraid_admin::signals::Interrupts;
+use walbraid_admin::text::printable_lines;
+use walbraid_reader::log::transactions::{Start, TransactionReader};
 use walbraid_schemas::{Stop, StopKind};
 
 use self::printer::Printer;
-use crate::args::diagnosis;
-use crate::config::Config;
-use crate::report::output::printable_lines;
-use crate::signals::Interrupts;
+use crate::args::Tail;
 
 /// How far back `--follow` starts in each lane.
 const RECENT_RECORDS: u32 = 100;
 
-pub(crate) async fn run(config: &Config, options: &diagnosis::Tail) -> Result<(), Stop> {
+pub(crate) async fn run(config: &Config, options: &Tail) -> Result<(), Stop> {
     if !options.follow {
         return print(config, options).await;
     }
@@ -29,7 +29,7 @@ pub(crate) async fn run(config: &Config, options: &diagnosis::Tail) -> Result<()
     }
 }
 
-async fn print(config: &Config, options: &diagnosis::Tail) -> Result<(), Stop> {
+async fn print(config: &Config, options: &Tail) -> Result<(), Stop> {
     let start = match options.lsn {
         None if options.follow => Start::Recent(RECENT_RECORDS),
         lsn => Start::Lsn(lsn.unwrap_or_default()),

@@ -1,74 +1,28 @@
-//! `walbraid teardown`: removes what setup made of a stream, and nothing else.
+//! `walbraid teardown`: removes the stream, and prints what was removed and what remains.
 //!
-//! The stream's row on the subscriber says what that is: its slot, its topic (only if setup made
-//! it), its subjects in the registry (only if the log in the topic is its own: setup may have been
-//! refused there), its lanes and origins; with the last stream the schema too.
-//! The row goes last, so that a teardown that was cut off is finished by the next one. A stream
-//! that is still produced or consumed is refused before anything is touched.
-//!
-//! A publisher with another system identifier is refused, as `publisher.url` may lead to the wrong
-//! one. Where the stream's own is gone, or was upgraded, a person says so, and nothing is asked of
-//! the publisher: a slot of that name may be another's.
+//! The report is valid SQL: each line is a comment, apart from the statements for a superuser.
 
-mod capture;
-mod export;
-mod ownership;
-mod report;
-mod shared;
-mod unapplied;
+use walbraid_admin::config::Config;
+use walbraid_admin::options::TeardownArgs;
+use walbraid_admin::teardown::report::TeardownReport;
+use walbraid_admin::teardown::{self, OnLoss};
+use walbraid_schemas::Stop;
 
-use walbraid_consumer::holder::{self, Holder};
-use walbraid_consumer::schema;
-use walbraid_consumer::stream::{self, Stream};
-use walbraid_producer::config::Kafka;
-use walbraid_producer::{lane, slot, topic};
-use walbraid_schemas::{Stop, StopKind};
-
-use self::export::ExportTeardown;
-use self::report::TeardownReport;
-use self::shared::StreamSharing;
-use crate::args::TeardownArgs;
-use crate::config::Config;
-use crate::report::output::line;
-use crate::servers::copied;
-use crate::servers::fan_out::SHARED;
-use crate::servers::refusal::PATIENCE;
-use crate::servers::session::{self, OrStop, Session};
-use crate::servers::stream_state::StreamState;
-use crate::servers::unknown_stream;
-
-/// What to do about unapplied transactions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OnLoss {
-    /// Ask at a terminal, and warn elsewhere.
-    Ask,
-    Warn,
-    /// Do not look for them: the caller drops the tables too.
-    Ignore,
-}
+use crate::report::hint::advice;
+use crate::report::output::{block, line};
+use crate::report::terminal::Terminal;
 
 /// Removes the stream, and reports what was removed and what remains.
 pub(crate) async fn run(config: &Config, options: &TeardownArgs) -> Result<(), Stop> {
     let on_loss = if options.yes {
         OnLoss::Warn
     } else {
-        OnLoss::Ask
+        OnLoss::Ask(&Terminal)
     };
     let mut report = TeardownReport::default();
-    let export = ExportTeardown::prepare(config, options, on_loss, &mut report).await?;
     let has_subscriber = !options.export_only && config.lone_export().is_none();
-    let removal = async {
-        if has_subscriber {
-            let (without_slot, all) = (options.without_slot, options.all_subscribers);
-            remove_from(config, without_slot, all, on_loss, &mut report).await?;
-        }
-        match export {
-            Some(export) => Box::pin(export.remove(&mut report)).await,
-            None => Ok(()),
-        }
-    };
-    let outcome = Box::pin(removal).await;
-    report.print();
+    let outcome = Box::pin(teardown::tear_down(config, options, on_loss, &mut report)).await;
+    print(&report);
     outcome?;
     if report.removed.is_empty() && has_subscriber {
         line(format_args!(
@@ -81,268 +35,17 @@ pub(crate) async fn run(config: &Config, options: &TeardownArgs) -> Result<(), S
     Ok(())
 }
 
-/// Removes the stream, or all but its slot if `without_slot`. Returns what was removed, in order.
-pub(crate) async fn remove(
-    config: &Config,
-    without_slot: bool,
-    on_loss: OnLoss,
-) -> Result<Vec<String>, Stop> {
-    let mut report = TeardownReport::default();
-    remove_from(config, without_slot, false, on_loss, &mut report).await?;
-    Ok(report.removed)
-}
-
-/// Connects as a role that may remove the stream. Also returns the stream, if the subscriber has
-/// it, and whether its setup was finished.
-async fn open_subscriber(config: &Config) -> Result<(Session, Option<(Stream, bool)>), Stop> {
-    let subscriber = session::writing_subscriber(config, "walbraid teardown").await?;
-    ownership::require(&subscriber, &config.stream).await?;
-    if schema::version(&subscriber).await?.is_none() {
-        return Ok((subscriber, None));
+fn print(report: &TeardownReport) {
+    for what in &report.removed {
+        line(format_args!("-- removed {what}"));
     }
-    let found = stream::find_any(&subscriber, &config.stream).await?;
-    Ok((subscriber, found))
-}
-
-/// Keeps the slot and the topics for other subscribers, unless `all_subscribers` is set.
-async fn remove_from(
-    config: &Config,
-    without_slot: bool,
-    all_subscribers: bool,
-    on_loss: OnLoss,
-    report: &mut TeardownReport,
-) -> Result<(), Stop> {
-    let (subscriber, found) = open_subscriber(config).await?;
-    if let Some((stream, ready)) = found {
-        let mut sharing =
-            StreamSharing::read(config, &subscriber, &stream, all_subscribers).await?;
-        let connect = async || match without_slot {
-            true => Ok(None),
-            false => idle_publisher(config, &stream).await.map(Some),
-        };
-        let publisher = if sharing.is_last() {
-            connect().await?
-        } else {
-            None
-        };
-        refuse_consumed(&subscriber, &stream).await?;
-        if ready && on_loss != OnLoss::Ignore {
-            let publisher = publisher.as_ref();
-            let state =
-                StreamState::read_backlog(config, publisher, &subscriber, &stream, PATIENCE)
-                    .await?;
-            let describe = |finding| unapplied::describe_loss(&stream, finding);
-            let losses = Vec::from_iter(state.backlog().iter().filter_map(describe));
-            unapplied::confirm(&stream.name, &losses, on_loss == OnLoss::Warn).await?;
-            // A consumer may have started while the question was open.
-            refuse_consumed(&subscriber, &stream).await?;
-            // Even an open prepared transaction counts, as it can commit after the teardown.
-            if !state.backlog().is_empty() {
-                unapplied::mark_tables(config, &subscriber).await?;
-            }
-        }
-        if !sharing.is_last() {
-            sharing.leave(&subscriber, &stream).await?;
-        }
-        if sharing.is_last() {
-            let publisher = connect().await?;
-            remove_shared(
-                config,
-                publisher.as_ref(),
-                Some(&subscriber),
-                (&stream, ready),
-                &sharing,
-                report,
-            )
-            .await?;
-        } else {
-            report.kept.push(sharing.kept(&stream));
-        }
-        if stream::remove(&subscriber, &stream.name).await? {
-            let what = format!("stream \"{}\" with its origins", stream.name);
-            report.removed.push(what);
-            report.note_subscriber();
-        }
-    } else if let Some(hint) = unknown_stream::suggestion(config, &subscriber).await {
-        tracing::warn!(event = "stream_unknown", "{hint}");
+    for what in &report.kept {
+        advice(format_args!("-- kept {what}"));
     }
-    let schema_name = "schema \"walbraid\" on the subscriber";
-    if schema::remove(&subscriber).await? {
-        report.removed.push(schema_name.to_owned());
-    } else if !report.removed.is_empty() {
-        let kept = format!("{schema_name}: other streams use it");
-        report.kept.push(kept);
+    if let Some(statements) = report.for_superuser {
+        block(format_args!(
+            "-- Run this as a superuser, in the publisher's database:\n\
+             BEGIN READ WRITE;\n{statements}\nCOMMIT;"
+        ));
     }
-    Ok(())
-}
-
-/// A session with the stream's publisher, provided that nothing is reading the slot.
-async fn idle_publisher(config: &Config, stream: &Stream) -> Result<Session, Stop> {
-    let publisher = session::primary(config, "walbraid teardown").await?;
-    refuse_other_publisher(config, stream).await?;
-    if let Some(holder) = slot::holder(&publisher, &stream.slot)
-        .await
-        .or_stop("publisher")?
-    {
-        return Err(slot::in_use(&stream.slot, Some(&holder)));
-    }
-    Ok(publisher)
-}
-
-/// Removes the slot, the DDL capture, the subjects and the topics.
-async fn remove_shared(
-    config: &Config,
-    publisher: Option<&Session>,
-    subscriber: Option<&Session>,
-    (stream, ready): (&Stream, bool),
-    sharing: &StreamSharing,
-    report: &mut TeardownReport,
-) -> Result<(), Stop> {
-    match publisher {
-        Some(publisher) => {
-            if slot::drop(publisher, &stream.slot)
-                .await
-                .or_stop("publisher")?
-            {
-                report.removed.push(format!("slot \"{}\"", stream.slot));
-            }
-            capture::remove(publisher, report).await?;
-        }
-        None => {
-            warn_of_slot(stream);
-            let kept = format!(
-                "slot \"{}\" and any DDL capture on the publisher",
-                stream.slot
-            );
-            report.kept.push(kept);
-        }
-    }
-    report.note_publisher(config, publisher).await?;
-    let mut producer = config.producer.clone();
-    producer.kafka.topic.clone_from(&stream.topic);
-    let mut made = sharing.inherits_topic();
-    if let Some(subscriber) = subscriber {
-        made |= stream::made_topic(subscriber, &stream.name).await?;
-    }
-    let whose = whose_log(&producer.kafka, stream).await?;
-    if subjects_are_ours(whose, made, ready) {
-        let mut tables = match publisher {
-            Some(publisher) => copied::published(config, publisher).await?,
-            None => Vec::new(),
-        };
-        tables.push((SHARED.0.to_owned(), SHARED.1.to_owned()));
-        let subjects = config
-            .registry(&stream.topic)?
-            .remove_subjects(&tables)
-            .await?;
-        let named = subjects
-            .into_iter()
-            .map(|name| format!("subject \"{name}\""));
-        report.removed.extend(named);
-    }
-    let topic_name = format!("topic \"{}\"", stream.topic);
-    if whose == TopicOwnership::Foreign {
-        let kept = format!("{topic_name}: it holds another stream");
-        report.kept.push(kept);
-        return Ok(());
-    }
-    if made && topic::drop(&producer.kafka).await? {
-        report.removed.push(topic_name);
-    } else if !made && topic::find(&producer.kafka).await?.is_some() {
-        let kept = format!("{topic_name}: setup did not create it");
-        report.kept.push(kept);
-    }
-    let side_topics = sharing.remove_side_topics(subscriber, stream).await?;
-    report.removed.extend(side_topics);
-    Ok(())
-}
-
-/// Whose log the topic holds, by its newest record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum TopicOwnership {
-    /// This stream's.
-    Own,
-    /// Another stream's, whatever was agreed about the topic before.
-    Foreign,
-    /// Nobody's: it is empty or gone.
-    Nobodys,
-}
-
-async fn whose_log(kafka: &Kafka, stream: &Stream) -> Result<TopicOwnership, Stop> {
-    if topic::find(kafka).await?.is_none() {
-        return Ok(TopicOwnership::Nobodys);
-    }
-    Ok(match lane::inspect(kafka).await?.newest {
-        None => TopicOwnership::Nobodys,
-        Some(newest) if newest.envelope.incarnation == stream.incarnation => TopicOwnership::Own,
-        Some(_) => TopicOwnership::Foreign,
-    })
-}
-
-/// Whether setup, or the producer, made the subjects under the topic's name. Where nothing is in
-/// the topic, they are those of a stream that setup made the topic for, or finished.
-fn subjects_are_ours(whose: TopicOwnership, made_topic: bool, ready: bool) -> bool {
-    match whose {
-        TopicOwnership::Own => true,
-        TopicOwnership::Foreign => false,
-        TopicOwnership::Nobodys => made_topic || ready,
-    }
-}
-
-/// A slot holds WAL for as long as it stands.
-fn warn_of_slot(stream: &Stream) {
-    tracing::warn!(
-        event = "slot_not_removed",
-        "slot \"{}\" was not removed: if it still exists on the old publisher and is inactive, \
-         remove it there with pg_drop_replication_slot",
-        stream.slot
-    );
-}
-
-/// A slot of that name on another server is not the one setup made.
-async fn refuse_other_publisher(config: &Config, stream: &Stream) -> Result<(), Stop> {
-    let identity = session::identify(config).await?;
-    if identity.system_identifier == stream.publisher_system_identifier {
-        return Ok(());
-    }
-    let message = format!("stream \"{}\" belongs to another publisher", stream.name);
-    Err(Stop::new(StopKind::SlotForeign, message)
-        .detail(format!(
-            "Its publisher has the system identifier {}, but the server at publisher.url has {}.",
-            stream.publisher_system_identifier, identity.system_identifier
-        ))
-        .hint(
-            "Set publisher.url to the publisher that setup was run on. If that server is \
-             permanently lost or was upgraded to another major version, run \"walbraid teardown \
-             --without-slot\".",
-        ))
-}
-
-async fn refuse_consumed(subscriber: &Session, stream: &Stream) -> Result<(), Stop> {
-    let waiting = holder::waiting_holders(subscriber, &stream.name).await?;
-    if let Some(Holder { lane, pid, .. }) = waiting.first() {
-        let message = format!(
-            "lane {lane} of stream \"{}\" has a consumer that waits for a repair",
-            stream.name
-        );
-        return Err(Stop::new(StopKind::LaneOwnedElsewhere, message)
-            .detail(format!("Process {pid} on the subscriber is its session."))
-            .hint(
-                "To keep the stream, fix the error that `walbraid status` shows. To remove it, \
-                 stop its consumers first.",
-            ));
-    }
-    let holders = holder::holders(subscriber, &stream.name).await?;
-    let Some(Holder { lane, pid, .. }) = holders.first() else {
-        return Ok(());
-    };
-    let message = format!(
-        "lane {lane} of stream \"{}\" is being consumed",
-        stream.name
-    );
-    Err(Stop::new(StopKind::LaneOwnedElsewhere, message)
-        .detail(format!(
-            "Process {pid} on the subscriber holds the lane's lock."
-        ))
-        .hint("Stop the consumers of the stream first."))
 }

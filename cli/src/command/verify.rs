@@ -1,44 +1,31 @@
-//! `walbraid verify`: compares the published tables of both servers at one point of the stream.
-//!
-//! `align` opens two matching snapshots, `plan` builds each table's SQL, `compare` finds the rows
-//! that differ, and `repair` rewrites them. Rows are hashed on the servers and never sorted, so
-//! neither keys nor collations matter.
-
-mod align;
-mod compare;
-mod conversion;
-mod directions;
-mod in_flight;
-mod outcome;
-mod plan;
-mod recheck;
-mod repair;
-mod row_writer;
-mod side;
-mod snapshot;
-mod standby;
-mod verdict;
+//! `walbraid verify`: prints the result of the comparison.
 
 use std::process::ExitCode;
 
-use walbraid_consumer::marks::MarkSnapshot;
-use walbraid_consumer::table_sync;
-use walbraid_schemas::{Lsn, Stop, StopKind};
+use serde_json::{Map, Value, json};
+use walbraid_admin::config::Config;
+use walbraid_admin::options::diagnosis::VerifyArgs;
+use walbraid_admin::servers::copy_targets;
+use walbraid_admin::text::printable;
+use walbraid_admin::verify;
+use walbraid_admin::verify::compare::TableComparison;
+use walbraid_admin::verify::outcome::{VerifyOutcome, VerifyReport, VerifyStatus};
+use walbraid_admin::verify::verdict::VerifyTotals;
+use walbraid_schemas::Stop;
 
-use self::align::ServerPair;
-use self::directions::OtherDirections;
-use self::outcome::{VerifyOutcome, VerifyStatus};
-use self::plan::ComparisonPlan;
-use crate::args::diagnosis::VerifyArgs;
-use crate::config::Config;
-use crate::report::prompt;
+use crate::report::hint::advice;
+use crate::report::output::{self, line};
+use crate::report::terminal::Terminal;
 use crate::report::verdict::NegativeVerdict;
 
-/// How often a table is compared again because it was truncated or rewritten meanwhile.
-const ROUNDS_MAX: u32 = 10;
+const SKIPPED: &str = "its publication omits INSERT, UPDATE or DELETE; --table compares it anyway";
+
+/// Up to this many skipped tables get a line each.
+const SKIPPED_SEPARATE_MAX: usize = 3;
 
 pub(crate) async fn run(config: &Config, options: &VerifyArgs) -> Result<ExitCode, Stop> {
-    let tables = unequal_tables(config, options, true).await?;
+    let print = |report: &VerifyReport<'_>| print(report, options);
+    let tables = verify::unequal_tables(config, options, true, &Terminal, &print).await?;
     if let Some(stop) = tables.iter().find_map(|table| table.error.clone()) {
         return Err(stop);
     }
@@ -48,135 +35,153 @@ pub(crate) async fn run(config: &Config, options: &VerifyArgs) -> Result<ExitCod
     })
 }
 
-/// A table that differs, or that could not be compared.
-pub(crate) struct UnequalTable {
-    pub(crate) name: String,
-    pub(crate) error: Option<Stop>,
+/// Prints the report as text or as JSON.
+pub(crate) fn print(report: &VerifyReport<'_>, options: &VerifyArgs) {
+    let (tables, lsn, notes) = (report.tables, report.lsn, &report.notes);
+    let count = |status| tables.iter().filter(|table| table.status == status).count();
+    let different = count(VerifyStatus::Different);
+    if options.json {
+        return output::json(&json!({
+            "equal": different + count(VerifyStatus::Error) == 0,
+            "lsn": lsn.to_string(),
+            "notes": notes,
+            "tables": Value::from_iter(tables.iter().map(|table| describe_as_json(table, options))),
+        }));
+    }
+    line(VerifyTotals::of(tables).describe(lsn));
+    print_tables(tables, options);
+    for note in notes {
+        line(note);
+    }
+    if different > 0 && !options.repair && !report.has_remedy {
+        advice("Fix rows with \"walbraid verify --repair\", or a table with \"walbraid resync\".");
+    } else if tables.iter().any(|one| {
+        one.repaired > 0
+            && one.status == VerifyStatus::Different
+            && one.narrowing_notes().next().is_none()
+    }) {
+        line("One run repairs about 100,000 rows of a table. Run it again, or use resync.");
+    }
 }
 
-/// Compares, repairs if asked to, and prints the result.
-pub(crate) async fn unequal_tables(
-    config: &Config,
-    options: &VerifyArgs,
-    clears_marks: bool,
-) -> Result<Vec<UnequalTable>, Stop> {
-    if options.repair && config.consumer_options.may_be_two_way() {
-        return Err(Stop::new(StopKind::Usage, "cannot repair a two-way stream")
-            .detail("A difference can be a local change that has not reached the other node.")
-            .hint("Stop writes, run walbraid verify, and update the rows that it lists."));
+/// Lists the tables that need attention, worst first, and counts the others.
+fn print_tables(tables: &[VerifyOutcome], options: &VerifyArgs) {
+    let mut listed = Vec::from_iter(tables);
+    listed.sort_by_key(|table| match table.status {
+        VerifyStatus::Different => 0,
+        VerifyStatus::Pending | VerifyStatus::Error => 1,
+        VerifyStatus::Skipped => 2,
+        VerifyStatus::Equal => 3,
+    });
+    if options.verbose {
+        return listed.iter().for_each(|table| print_table(table, options));
     }
-    let pair = ServerPair::connect(config, options).await?;
-    // Read first, so that the plans and the snapshots are newer than the cause of each mark.
-    let marks = MarkSnapshot::read(&pair.control, &config.stream).await?;
-    let directions = OtherDirections::find(&pair).await?;
-    let mut clears_marks = clears_marks && !marks.is_empty();
-    // A change that is on its way to both servers can still make a marked table differ.
-    if clears_marks && let Err(stop) = directions.wait(&pair).await {
-        tracing::warn!(
-            event = "marks_not_cleared",
-            detail = stop.detail,
-            "marks are not cleared: {}",
-            stop.message
-        );
-        clears_marks = false;
+    let (counted, mut listed): (Vec<_>, Vec<_>) =
+        listed.into_iter().partition(|one| one.is_unremarkable());
+    let is_skipped = |table: &&VerifyOutcome| table.status == VerifyStatus::Skipped;
+    let skipped = Vec::from_iter(tables.iter().filter(is_skipped).map(|table| &table.name));
+    let groups_skipped = skipped.len() > SKIPPED_SEPARATE_MAX;
+    listed.retain(|table| !(groups_skipped && is_skipped(table)));
+    listed.iter().for_each(|table| print_table(table, options));
+    if groups_skipped {
+        line(format_args!(
+            "skipped   {} tables whose publications omit INSERT, UPDATE or DELETE; --table \
+             compares them anyway: {}",
+            skipped.len(),
+            copy_targets::list(&skipped)
+        ));
     }
-    let mut aligned = None;
-    if config.producer_options.replicates_ddl {
-        // The plans need the tables of a migration that is still on its way.
-        aligned = Some(pair.align(None).await?);
+    // Otherwise the verdict has said it.
+    if !counted.is_empty() && counted.len() < tables.len() {
+        let totals = VerifyTotals::of(counted);
+        line(format_args!(
+            "equal     the rest: {}",
+            totals.describe_equal()
+        ));
     }
-    let mut tables = plan::read(&pair).await?;
-    let mut lsn = compare_pending(&pair, &mut tables, aligned).await?;
-    if pair.may_be_two_way() {
-        in_flight::clear(&pair, &directions, &mut tables).await?;
-    }
-    let differs = |tables: &[VerifyOutcome]| {
-        tables
-            .iter()
-            .any(|one| one.status == VerifyStatus::Different)
-    };
-    if options.repair && differs(&tables) {
-        if !options.json {
-            outcome::print(&pair, &tables, lsn);
-        }
-        prompt::confirm("repair", &outcome::describe_repair(&tables), options.yes).await?;
-        for table in tables
-            .iter_mut()
-            .filter(|one| one.status == VerifyStatus::Different)
-        {
-            match repair::run(&pair, table).await {
-                Ok(()) => table.status = VerifyStatus::Pending,
-                Err(stop) => table.error = Some(stop),
-            }
-        }
-        lsn = compare_pending(&pair, &mut tables, None).await?.max(lsn);
-    }
-    for table in &mut tables {
-        // Extra rows can be what a mark is about.
-        if let Some(plan) = &table.plan
-            && table.status == VerifyStatus::Equal
-            && !options.ignore_extra
-            && clears_marks
-        {
-            table.is_unmarked = marks.clear(&pair.control, &plan.name).await?;
-        }
-    }
-    outcome::print(&pair, &tables, lsn);
-    tables.retain(|table| table.status == VerifyStatus::Different || table.error.is_some());
-    let unequal = |VerifyOutcome { name, error, .. }| UnequalTable { name, error };
-    Ok(tables.into_iter().map(unequal).collect())
 }
 
-/// Returns the LSN of the last comparison. `aligned` is the LSN of snapshots that are open already.
-async fn compare_pending(
-    pair: &ServerPair<'_>,
-    tables: &mut [VerifyOutcome],
-    mut aligned: Option<Lsn>,
-) -> Result<Lsn, Stop> {
-    let mut lsn = Lsn::INVALID;
-    for round in 1..=ROUNDS_MAX {
-        let mut pending = Vec::from_iter(
-            tables
-                .iter_mut()
-                .filter(|one| one.status == VerifyStatus::Pending),
-        );
-        if pending.is_empty() && aligned.is_none() {
-            break;
-        }
-        pair.meter.expect(
-            pending
-                .iter()
-                .filter_map(|one| Some(one.plan.as_ref()?.pages))
-                .sum(),
-        );
-        lsn = match aligned.take() {
-            Some(lsn) => lsn,
-            None => pair.align(None).await?,
-        };
-        let mut copies = table_sync::read(pair.subscriber.main(), &pair.config.stream).await?;
-        copies.retain(|copy| copy.state != table_sync::State::Ready);
-        for table in &mut pending {
-            let Some(plan @ ComparisonPlan { name, .. }) = &table.plan else {
-                continue;
+fn describe_as_json(table: &VerifyOutcome, options: &VerifyArgs) -> Value {
+    let TableComparison {
+        rows,
+        counts: [extra, changed, missing],
+        ..
+    } = table.comparison;
+    let listed = table
+        .comparison
+        .differences
+        .iter()
+        .take(options.max_keys)
+        .map(|row| {
+            let key = Map::from_iter(table.key(row));
+            json!({ "kind": row.kind.name(), "rows": row.count, "key": key })
+        });
+    json!({
+        "table": table.name,
+        "status": table.status,
+        "publisher_rows": rows[0],
+        "subscriber_rows": rows[1],
+        "missing": missing,
+        "extra": extra,
+        "changed": changed,
+        "partial": table.comparison.is_partial,
+        "differences": Value::from_iter(listed),
+        "repaired": table.repaired,
+        "in_flight": table.in_flight,
+        "error": table.error.as_ref().map(|stop| &stop.message),
+    })
+}
+
+fn print_table(table: &VerifyOutcome, options: &VerifyArgs) {
+    let say =
+        |label: &str, text: &str| line(printable(&format!("{label:<9} {}: {text}", table.name)));
+    let TableComparison {
+        rows: [rows, _],
+        counts: [extra, changed, missing],
+        ..
+    } = table.comparison;
+    if table.repaired > 0 {
+        say("repaired", &format!("{} rows", table.repaired));
+    }
+    match table.status {
+        VerifyStatus::Equal if table.in_flight > 0 => say(
+            "equal",
+            &format!("{rows} rows, {} were in flight", table.in_flight),
+        ),
+        VerifyStatus::Equal => say("equal", &format!("{rows} rows")),
+        VerifyStatus::Skipped => say("skipped", SKIPPED),
+        VerifyStatus::Different => {
+            let bound = if table.comparison.is_partial {
+                "at least "
+            } else {
+                ""
             };
-            let busy = |why: &str| {
-                Stop::new(StopKind::WaitTimedOut, format!("table {name} {why}"))
-                    .hint("Run walbraid wait, and then verify it again.")
-            };
-            let compared = match copies.iter().any(|copy| copy.table == *name) {
-                true => Err(busy("is still being copied")),
-                false => compare::table(pair, plan).await,
-            };
-            match compared {
-                Ok(Some(comparison)) => table.record(comparison),
-                Ok(None) if round < ROUNDS_MAX => {}
-                Ok(None) => table.fail(busy("was truncated or rewritten during every attempt")),
-                Err(stop) if stop.kind == StopKind::ServerUnreachable => return Err(stop),
-                Err(stop) => table.fail(stop),
+            let counts = format!("{changed} changed, {missing} missing, {extra} extra");
+            say("different", &format!("{rows} rows, {bound}{counts}"));
+            let mut unlisted = changed + missing + extra;
+            for row in table.comparison.differences.iter().take(options.max_keys) {
+                let key = table
+                    .key(row)
+                    .map(|(name, value)| format!("{name}={value}"));
+                let mut text = printable(&Vec::from_iter(key).join(", "));
+                if row.count > 1 {
+                    text = format!("{text} ({} times)", row.count);
+                }
+                line(format_args!("          {:<8}{text}", row.kind.name()));
+                unlisted -= row.count;
+            }
+            if unlisted > 0 {
+                line(format_args!(
+                    "          and {unlisted} more (see --max-keys)"
+                ));
             }
         }
-        pair.end().await?;
+        VerifyStatus::Pending | VerifyStatus::Error => {}
     }
-    pair.meter.finish();
-    Ok(lsn)
+    if table.is_unmarked {
+        say("cleared", "the out-of-sync mark");
+    }
+    if let Some(stop) = &table.error {
+        say("error", &stop.message);
+    }
 }

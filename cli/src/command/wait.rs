@@ -1,52 +1,26 @@
-//! `walbraid wait`: until the subscriber has flushed a WAL position of the publisher, and the
-//! export has committed it.
-//!
-//! `subscriber` and `export` do the waiting. This module shows its progress and its result.
-
-mod copies;
-mod export;
-mod progress_meter;
-mod subscriber;
+//! `walbraid wait`: waits for the subscriber and the export, and says what they have reached.
 
 use std::io::IsTerminal;
-use std::time::Duration;
 
 use tokio::time::Instant;
-use walbraid_consumer::reason::Reason;
-use walbraid_producer::inspect;
-use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_admin::config::Config;
+use walbraid_admin::servers::copy_targets::count;
+use walbraid_admin::servers::out_of_sync;
+use walbraid_admin::text::count_of;
+use walbraid_admin::wait::export::ExportWait;
+use walbraid_admin::wait::{CopyOutcome, publisher_lsn, wait};
+use walbraid_schemas::{Lsn, Stop};
 
-use self::export::ExportWait;
-use self::progress_meter::ProgressMeter;
 use crate::args;
-use crate::config::Config;
-use crate::report::bar::TerminalBar;
-use crate::report::output::{count_of, line};
-use crate::servers::copy_progress::CopyProgress;
-use crate::servers::copy_targets::count;
-use crate::servers::out_of_sync;
-use crate::servers::session::{self, OrStop};
-
-const APPLICATION: &str = "walbraid wait";
-/// How often the end of the log is looked at for the last words of a producer.
-const LOG_POLL_MS: u64 = 3_000;
-/// How long a stop from before the call may stand until a process started again clears it. Kafka
-/// alone may take 3 s of it: `group.initial.rebalance.delay.ms`.
-const OLD_STOP_MS: u64 = 10_000;
-
-/// The copies and deferred statements that a successful wait has seen.
-pub(crate) struct CopyOutcome {
-    /// Some were unfinished during the wait.
-    was_awaited: bool,
-    failed_statements: usize,
-}
+use crate::report::output::line;
+use crate::report::terminal::Terminal;
 
 /// Runs the command and says what was reached.
 pub(crate) async fn run(config: &Config, options: &args::WaitArgs) -> Result<(), Stop> {
     let deadline = options.timeout.map(|timeout| Instant::now() + timeout);
     let mut lsn = options.lsn;
     if config.lone_export().is_none() {
-        let (reached, copies) = wait(config, options.lsn, options.timeout).await?;
+        let (reached, copies) = wait(config, options.lsn, options.timeout, &Terminal).await?;
         let marked = out_of_sync::warn(config, options.lsn.is_none()).await;
         print_for_scripts("flushed", reached);
         line(describe_success(reached, &copies, marked));
@@ -98,54 +72,6 @@ fn describe_success(lsn: Lsn, copies: &CopyOutcome, marked: usize) -> String {
     format!("The subscriber has caught up to LSN {lsn}{rest}.")
 }
 
-/// Waits until every lane has flushed `lsn` (default: where the publisher's WAL is now).
-pub(crate) async fn wait(
-    config: &Config,
-    lsn: Option<Lsn>,
-    timeout: Option<Duration>,
-) -> Result<(Lsn, CopyOutcome), Stop> {
-    let (mut meter, bar) = (ProgressMeter::default(), TerminalBar::new("wait"));
-    let mut show = |progress: &CopyProgress| {
-        let (percent, message) = meter.update(progress);
-        if meter.has_seen_work() {
-            bar.show(percent, 100, &message);
-        }
-    };
-    let (lsn, copies) = Box::pin(subscriber::catch_up(config, lsn, timeout, &mut show)).await?;
-    for failure in copies.failed_statements() {
-        bar.suspend(|| tracing::warn!(event = "table_copy_failed", "{failure}"));
-    }
-    let outcome = CopyOutcome {
-        was_awaited: meter.has_seen_work(),
-        failed_statements: copies.failed_statements().count(),
-    };
-    Ok((lsn, outcome))
-}
-
-/// The WAL position after everything that the publisher has committed so far.
-async fn publisher_lsn(config: &Config) -> Result<Lsn, Stop> {
-    let publisher = session::primary(config, APPLICATION).await?;
-    inspect::committed_lsn(&publisher)
-        .await
-        .or_stop("publisher")
-}
-
-/// That the pipeline stopped, with the stop's own message in DETAIL and what helps it in HINT.
-fn because(message: String, reason: Reason) -> Stop {
-    let parts = [Some(reason.message), reason.detail];
-    let parts: Vec<String> = parts
-        .into_iter()
-        .flatten()
-        .filter(|part| !part.is_empty())
-        .collect();
-    Stop {
-        kind: StopKind::PipelineStopped,
-        message,
-        detail: (!parts.is_empty()).then(|| parts.join("\n")),
-        hint: reason.hint,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -170,23 +96,5 @@ mod tests {
         check(true, 0, 1, ", but 1 table is out of sync.");
         let both = ", but 2 tables are out of sync and 1 index or constraint statement failed.";
         check(true, 1, 2, both);
-    }
-
-    #[test]
-    fn a_stop_is_told_with_what_helps_it() {
-        let check = |reason: &str, detail: Option<&str>, hint: Option<&str>| {
-            let stop = because("stopped".to_owned(), Reason::parse(reason));
-            assert_eq!(
-                (stop.detail.as_deref(), stop.hint.as_deref()),
-                (detail, hint)
-            );
-        };
-        check("", None, None);
-        check("null value", Some("null value"), None);
-        check(
-            "null value\nDETAIL:  So.\nHINT:  Do.",
-            Some("null value\nSo."),
-            Some("Do."),
-        );
     }
 }

@@ -11,13 +11,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_postgres::Row;
 use tokio_postgres::types::PgLsn;
-use walbraid_consumer::status;
+use walbraid_admin::config::Config;
+use walbraid_admin::servers::session::{self, OrStop, Session};
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::control::status;
 
 use super::load::ShopLoad;
-use crate::config::Config;
 use crate::report::output::line;
-use crate::servers::session::{self, OrStop, Session};
 
 const METRIC: &str = "walbraid_producer_transactions_total";
 const FETCH_TIMEOUT_MS: u64 = 500;

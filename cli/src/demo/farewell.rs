@@ -7,8 +7,9 @@
 
 use std::path::Path;
 
+use walbraid_admin::config::Config;
+
 use super::shop::SCHEMA;
-use crate::config::Config;
 
 /// The text. `pids` are the producer and the consumer, `variables` what would override the file.
 pub(super) fn text(
@@ -56,7 +57,7 @@ fn quoted(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config;
+    use walbraid_admin::config;
 
     fn farewell(variables: &[String]) -> String {
         let text = "stream = \"demo\"\n[publisher]\nurl = \"postgres://me:secret@a/shop\"\n\

@@ -18,9 +18,9 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 use tokio_postgres::{Client, Error, Statement};
+use walbraid_admin::servers::session::Session;
 
 use super::shop::{CUSTOMERS, PRODUCTS, TILLS};
-use crate::servers::session::Session;
 
 /// Purchases remembered so that some can be given back.
 const RECENT_MAX: usize = 1_000;

@@ -1,11 +1,11 @@
 //! A migration that runs on the publisher during the load, and reaches the subscriber as DDL.
 
 use tokio_postgres::error::SqlState;
+use walbraid_admin::config::Config;
+use walbraid_admin::servers::session::{self, OrStop};
 use walbraid_schemas::{Stop, StopKind};
 
-use crate::config::Config;
 use crate::report::output::{block, line};
-use crate::servers::session::{self, OrStop};
 
 const STATEMENTS: [&str; 3] = [
     "ALTER TABLE customer ADD COLUMN tier text NOT NULL DEFAULT 'standard'",

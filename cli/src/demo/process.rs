@@ -11,9 +11,8 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use tokio::process::{Child, Command};
+use walbraid_admin::config;
 use walbraid_schemas::{Stop, StopKind};
-
-use crate::config;
 
 const END_TIMEOUT_MS: u64 = 15_000;
 const TAIL_LINES: usize = 6;

@@ -7,12 +7,12 @@ use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use walbraid_admin::config::{self, Config, ServerSides};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::Environment;
 
 use super::shop::PUBLICATION;
 use crate::args::DemoArgs;
-use crate::config::{self, Config, ServerSides};
 
 /// One direction of replication.
 pub(super) struct DemoDirection {

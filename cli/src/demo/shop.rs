@@ -8,11 +8,11 @@
 //! a till is a payment. [`INVARIANT`] asks for all of it in one statement, so in one snapshot: two
 //! tables of one transaction seen apart would break it.
 
+use walbraid_admin::config::Config;
+use walbraid_admin::servers::session::{self, OrStop, Session};
 use walbraid_schemas::{Stop, StopKind};
 
-use crate::config::Config;
 use crate::report::output::line;
-use crate::servers::session::{self, OrStop, Session};
 
 /// The schema that holds everything of the demo, on both sides.
 pub(super) const SCHEMA: &str = "walbraid_demo";

@@ -7,6 +7,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use walbraid_admin::config::Config;
+use walbraid_admin::options::SetupArgs;
+use walbraid_admin::servers::session::{self, OrStop, Session};
+use walbraid_admin::signals::Interrupts;
 use walbraid_schemas::{Stop, StopKind};
 
 use super::kill::KillState;
@@ -14,12 +18,9 @@ use super::process::DemoPipeline;
 use super::servers::{DemoDirection, DemoServers};
 use super::shop::{self, ShopTable};
 use super::{compare, drain, remove_stream};
-use crate::args::{DemoArgs, SetupArgs};
+use crate::args::DemoArgs;
 use crate::command::setup;
-use crate::config::Config;
 use crate::report::output::line;
-use crate::servers::session::{self, OrStop, Session};
-use crate::signals::Interrupts;
 
 const ROWS: i32 = 200;
 const TABLE: ShopTable = ShopTable {

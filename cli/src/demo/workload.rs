@@ -9,6 +9,8 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use walbraid_admin::config::Config;
+use walbraid_admin::servers::session::{self, OrStop};
 use walbraid_schemas::{Stop, StopKind};
 
 use super::audit::{self, AuditResult};
@@ -16,8 +18,6 @@ use super::load::{PreviousIds, ShopLoad, Shopper};
 use super::probe::{self, LatencySample};
 use super::shop::SHOPPERS;
 use crate::args::DemoArgs;
-use crate::config::Config;
-use crate::servers::session::{self, OrStop};
 
 type WorkloadTasks<T> = JoinSet<Result<T, tokio_postgres::Error>>;
 

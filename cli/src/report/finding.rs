@@ -7,12 +7,11 @@ use std::collections::HashMap;
 use std::fmt::Write;
 
 use serde_json::{Value, json};
+use walbraid_admin::text::{printable, printable_sql};
 use walbraid_schemas::Stop;
-pub(crate) use walbraid_schemas::finding::Finding;
-use walbraid_schemas::finding::{Standing, Statement};
+use walbraid_schemas::finding::{Finding, Standing, Statement};
 
 use super::hint::qualify_commands;
-use super::output::{printable, printable_sql};
 
 /// Up to this many similar findings are printed one by one.
 const SEPARATE_MAX: usize = 3;

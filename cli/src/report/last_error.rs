@@ -10,8 +10,7 @@ use serde::Serialize;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
-
-use super::time;
+use walbraid_admin::text::time;
 
 static LAST: Mutex<Option<LoggedError>> = Mutex::new(None);
 

@@ -12,13 +12,13 @@ use tracing_subscriber::field::{RecordFields, VisitOutput};
 use tracing_subscriber::fmt::format::{DefaultVisitor, FormatFields, Writer};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
+use walbraid_admin::config::ConfigViolations;
+use walbraid_admin::text::{printable, printable_lines};
 use walbraid_schemas::{Stop, StopKind};
 
 use super::hint::qualify_commands;
 use super::last_error::LastErrorLayer;
-use super::output::{printable, printable_lines};
 use crate::args::LogFormat;
-use crate::config::ConfigViolations;
 
 /// The log target that is off unless `WALBRAID_LOG` names it.
 ///

@@ -14,7 +14,7 @@ use prometheus_client::registry::Registry;
 use serde::Serialize;
 use serde_json::json;
 
-pub(crate) use self::stream::{PagePanel, PageProblem, StreamBoard, StreamHealth, StreamView};
+pub(crate) use self::stream::{PagePanel, PageProblem, StreamBoard, StreamView};
 use crate::report::last_error;
 
 pub(super) const HTML: &str = include_str!("page/index.html");

@@ -1,9 +1,9 @@
 //! Turns row changes into statements and batches, and describes their failures.
 
-pub(crate) mod batch;
-pub(crate) mod binding;
+pub mod batch;
+pub mod binding;
 pub(crate) mod copy_filter;
-pub(crate) mod failure;
+pub mod failure;
 pub(crate) mod fold;
 pub(crate) mod json;
 pub(crate) mod key_effect;

@@ -1,4 +1,4 @@
-//! The released public paths of items in private folders. This crate never imports them.
+//! The released public paths of items that have moved. The product never imports them.
 
 /// Re-exports from `protocol::action`.
 pub mod action {

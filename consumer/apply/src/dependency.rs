@@ -1,5 +1,5 @@
 //! Finds the dependencies between units.
 
-pub(crate) mod analyzer;
+pub mod analyzer;
 pub(crate) mod dag;
-pub(crate) mod footprint;
+pub mod footprint;

@@ -6,5 +6,5 @@ pub(crate) mod firing;
 pub(crate) mod old;
 pub(crate) mod parts;
 pub(crate) mod plan;
-pub(crate) mod reason;
+pub mod reason;
 pub(crate) mod touch;

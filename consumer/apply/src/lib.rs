@@ -14,20 +14,29 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-mod change;
+#[doc(hidden)]
+pub mod change;
 mod compat;
-mod dependency;
+#[doc(hidden)]
+pub mod dependency;
 pub mod engine;
-mod keyplan;
+#[doc(hidden)]
+pub mod keyplan;
 pub mod mapping;
-mod old_values;
-mod protocol;
+#[doc(hidden)]
+pub mod old_values;
+#[doc(hidden)]
+pub mod protocol;
 pub mod resolution;
-mod schedule;
-mod sql;
-mod table;
+#[doc(hidden)]
+pub mod schedule;
+#[doc(hidden)]
+pub mod sql;
+#[doc(hidden)]
+pub mod table;
 mod text;
-mod transaction;
+#[doc(hidden)]
+pub mod transaction;
 pub mod worker;
 
 pub use change::copy_filter::CopyFilter;

@@ -1,5 +1,5 @@
 //! The events that the engine receives and the actions that it returns.
 
-pub(crate) mod action;
-pub(crate) mod event;
-pub(crate) mod old_row;
+pub mod action;
+pub mod event;
+pub mod old_row;

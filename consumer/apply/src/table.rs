@@ -1,10 +1,10 @@
 //! Subscriber tables: columns, keys, and how a row is looked up.
 
-pub(crate) mod column;
+pub mod column;
 pub(crate) mod column_map;
-pub(crate) mod keys;
-pub(crate) mod lookup;
+pub mod keys;
+pub mod lookup;
 pub(crate) mod narrowing;
 pub(crate) mod partition_identity;
-pub(crate) mod relation;
+pub mod relation;
 pub(crate) mod value_type;

@@ -3,10 +3,10 @@
 pub(crate) mod buffer;
 pub(crate) mod frontier;
 pub(crate) mod parked;
-pub(crate) mod prepared;
-pub(crate) mod record;
+pub mod prepared;
+pub mod record;
 pub(crate) mod state;
-pub(crate) mod store_call;
-pub(crate) mod unit;
+pub mod store_call;
+pub mod unit;
 mod validation;
-pub(crate) mod window;
+pub mod window;

@@ -3,21 +3,21 @@
 use std::sync::Arc;
 
 use walbraid_catalog::SubscriberRules;
+use walbraid_reader::config::{Config, Options, application_name};
+use walbraid_reader::error::{Failure, in_time};
+use walbraid_reader::metrics::LaneMetrics;
+use walbraid_reader::metrics::ddl::DdlMetrics;
 use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_subscriber::conflicts::ConflictInbox;
+use walbraid_subscriber::control::schema::{self, SchemaFeature, UPGRADE_HINT};
+use walbraid_subscriber::database::catalog::Session;
+use walbraid_subscriber::database::fence::{LOCK_CLASS, Ownership, owned_sql, share_sql};
+use walbraid_subscriber::database::origin::create_sql;
+use walbraid_subscriber::database::session::{APPLY_SETTINGS, TEXT_SETTINGS};
+use walbraid_subscriber::database::side_session;
 
 use super::SESSION_PURPOSE;
 use super::row_worker::RowWorker;
-use crate::config::{Config, Options, application_name};
-use crate::conflicts::ConflictInbox;
-use crate::control::schema::{self, SchemaFeature, UPGRADE_HINT};
-use crate::error::{Failure, in_time};
-use crate::metrics::LaneMetrics;
-use crate::metrics::ddl::DdlMetrics;
-use crate::subscriber::catalog::Session;
-use crate::subscriber::fence::{LOCK_CLASS, Ownership, owned_sql, share_sql};
-use crate::subscriber::origin::create_sql;
-use crate::subscriber::session::{APPLY_SETTINGS, TEXT_SETTINGS};
-use crate::subscriber::side_session;
 use crate::table_sync::gate::lock_requests;
 
 /// The settings and metrics of DDL replication. They are fixed while a bundle is assigned.

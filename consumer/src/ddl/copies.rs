@@ -5,15 +5,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
+use walbraid_subscriber::database::catalog::Session;
+use walbraid_subscriber::database::encoding::escaped;
+use walbraid_subscriber::out_of_sync::{self, Mark};
 
 use super::context::DdlContext;
 use super::describe::quote_table;
-use crate::error::Failure;
-use crate::out_of_sync::{self, Mark};
-use crate::subscriber::catalog::Session;
-use crate::subscriber::encoding::escaped;
 use crate::table_sync::writers::OtherWriters;
 use crate::table_sync::{self, Reason, table_name};
 

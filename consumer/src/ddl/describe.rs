@@ -6,12 +6,11 @@ use tokio_postgres::Row;
 use walbraid_catalog::{
     CatalogAddress, CatalogObject, CatalogSchema, SchemaBuilder, listed_objects, pair_values,
 };
+use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::SchemaChange;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote;
-
-use crate::error::Failure;
-use crate::subscriber::catalog::Session;
+use walbraid_subscriber::database::catalog::Session;
 
 static OBJECTS: LazyLock<String> = LazyLock::new(listed_objects);
 

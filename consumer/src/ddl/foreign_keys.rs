@@ -1,13 +1,13 @@
 //! Postpones the check of foreign keys while one of their tables is being copied.
 
 use walbraid_catalog::DeferredStatement;
+use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote::literal;
+use walbraid_subscriber::database::catalog::Session;
 
 use super::describe::quote_table;
 use super::steps::attempt;
-use crate::error::Failure;
-use crate::subscriber::catalog::Session;
 use crate::table_sync;
 
 /// The valid foreign keys from and to a table or its partitions, with the schema and name of both

@@ -5,12 +5,11 @@ use std::time::SystemTime;
 
 use tokio_postgres::Row;
 use tokio_postgres::types::PgLsn;
+use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
+use walbraid_subscriber::control::schema::{self, SchemaFeature};
+use walbraid_subscriber::database::encoding::legible;
 use walbraid_wire::Sql;
-
-use crate::control::schema::{self, SchemaFeature};
-use crate::error::Failure;
-use crate::subscriber::encoding::legible;
 
 /// The object's name is part of an index key, so it is cut to this many characters.
 const OBJECT_CHARS_MAX: usize = 500;

@@ -5,19 +5,19 @@ use std::sync::Arc;
 
 use walbraid_apply::mapping::{Mapped, Target, ValueType};
 use walbraid_apply::park_changes;
-use walbraid_apply::unit::{Piece, Transaction};
+use walbraid_apply::transaction::unit::{Piece, Transaction};
+use walbraid_reader::config::is_work_table;
+use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Change, StopKind, Table, quote};
+use walbraid_subscriber::conflicts::set_handling;
+use walbraid_subscriber::database::catalog::{self, Session};
+use walbraid_subscriber::database::target;
+use walbraid_subscriber::out_of_sync::old_shape::OldShapeDetector;
 
 use super::context::DdlContext;
 use super::copies::CopyLedger;
 use super::describe::{find_table, has_rows, quote_table};
-use crate::config::is_work_table;
-use crate::conflicts::set_handling;
-use crate::error::Failure;
-use crate::out_of_sync::old_shape::OldShapeDetector;
-use crate::subscriber::catalog::{self, Session};
-use crate::subscriber::target;
 use crate::table_sync::gate::read_parked;
 use crate::table_sync::loader::mark_narrowed;
 

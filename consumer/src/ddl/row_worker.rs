@@ -10,22 +10,22 @@
 use std::sync::Arc;
 
 use tokio::sync::mpsc;
-use walbraid_apply::binding::BuildError;
-use walbraid_apply::coordinator::Commit;
-use walbraid_apply::event::{CommitTag, Event};
-use walbraid_apply::failure::{Failure as UnitFailure, Place};
+use walbraid_apply::change::binding::BuildError;
+use walbraid_apply::change::failure::{Failure as UnitFailure, Place};
 use walbraid_apply::mapping::MappingError;
-use walbraid_apply::rule::{Cause as RetryCause, Verdict};
-use walbraid_apply::scheduler::WorkerId;
-use walbraid_apply::unit::{Ending, Extension, Piece, Transaction, Unit, UnitId};
+use walbraid_apply::protocol::event::{CommitTag, Event};
+use walbraid_apply::schedule::commit_order::Commit;
+use walbraid_apply::schedule::retry_rule::{Cause as RetryCause, Verdict};
+use walbraid_apply::schedule::scheduler::WorkerId;
+use walbraid_apply::transaction::unit::{Ending, Extension, Piece, Transaction, Unit, UnitId};
 use walbraid_apply::worker::Order;
+use walbraid_reader::error::{Cause, Failure, cause_of};
 use walbraid_schemas::StopKind;
+use walbraid_subscriber::conflicts::ConflictInbox;
+use walbraid_subscriber::database::session::{PROGRESS, WriterSession};
 use walbraid_wire::{Sql, SqlState};
 
 use super::context::DdlContext;
-use crate::conflicts::ConflictInbox;
-use crate::error::{Cause, Failure, cause_of};
-use crate::subscriber::session::{PROGRESS, WriterSession};
 use crate::worker::driver::{PoolMessage, WorkerConfig, WorkerDriver, WorkerRole};
 use crate::worker::loss::SessionErrorSlot;
 

@@ -3,11 +3,14 @@
 use std::collections::BTreeSet;
 
 use walbraid_catalog::{CommandPlanner, DeferredStatement, SubscriberRules, former_name};
+use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{
     ChangeSubject, DescriptionReason, PublicationMove, RewriteChecksum, SchemaChange,
 };
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Lsn, StopKind, quote};
+use walbraid_subscriber::database::catalog::Session;
+use walbraid_subscriber::out_of_sync::{self, Mark};
 
 use super::context::DdlContext;
 use super::copies::{CopyLedger, note_created};
@@ -15,9 +18,6 @@ use super::describe::{describe_subjects, find_table, has_rows, is_partition, quo
 use super::foreign_keys;
 use super::reports::DdlReport;
 use super::steps::attempt;
-use crate::error::Failure;
-use crate::out_of_sync::{self, Mark};
-use crate::subscriber::catalog::Session;
 
 /// Both servers describe objects and sum rows with these settings.
 const DDL_SETTINGS: &str =

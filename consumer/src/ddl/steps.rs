@@ -7,14 +7,14 @@ use std::collections::BTreeSet;
 
 use tokio_postgres::error::DbError;
 use walbraid_catalog::{CommandPlan, CommandStep, StepFailure};
+use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::database::catalog::Session;
 
 use super::describe::{quote_table, read_leaves};
 use super::foreign_keys;
 use super::schema_change::ChangeApplier;
-use crate::error::Failure;
-use crate::subscriber::catalog::Session;
 
 /// A missing table, column, object, function or schema.
 const MISSING: [&str; 5] = ["42P01", "42703", "42704", "42883", "3F000"];

@@ -3,13 +3,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use walbraid_apply::prepared::Wanted;
-use walbraid_apply::unit::{Ending, Transaction};
+use walbraid_apply::transaction::prepared::Wanted;
+use walbraid_apply::transaction::unit::{Ending, Transaction};
 use walbraid_catalog::{former_name, label_subject, omit_tables};
+use walbraid_reader::config::is_work_table;
+use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{EarlyRows, SchemaChange};
 use walbraid_schemas::envelope::{LinkKind, decode_change};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Change, Part, StopKind, Table};
+use walbraid_subscriber::prepared::store;
+use walbraid_subscriber::{conflicts, sequences};
 
 use super::context::{DdlContext, DdlSession};
 use super::copies::CopyLedger;
@@ -17,11 +21,6 @@ use super::reports::{DdlReport, set_last_applied};
 use super::row_mapper::{RowBatch, RowMapper};
 use super::row_worker::{DdlAttempt, DdlFailure};
 use super::schema_change::ChangeApplier;
-use crate::config::is_work_table;
-use crate::conflicts;
-use crate::error::Failure;
-use crate::prepared::store;
-use crate::sequences;
 
 /// The schemas in which pg_repack and pg_reorg keep their work objects.
 const WORK_SCHEMAS: [&str; 2] = ["repack", "reorg"];

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use walbraid_reader::error::in_time;
 use walbraid_schemas::{Envelope, Lsn, Part};
+use walbraid_subscriber::conflicts::SkipRequest;
+use walbraid_subscriber::hold::gate::HoldGate;
 
-use crate::conflicts::SkipRequest;
-use crate::error::in_time;
-use crate::hold::gate::HoldGate;
 use crate::intake::catalog_session::CatalogSession;
 
 /// How often the gate is polled during and shortly after a hold.

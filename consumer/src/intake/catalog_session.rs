@@ -6,13 +6,12 @@
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
+use walbraid_reader::config::Subscriber;
+use walbraid_reader::error::{Failure, Retry, Trouble, in_time};
+use walbraid_reader::metrics::LaneMetrics;
+use walbraid_subscriber::database::catalog::{self, Session};
+use walbraid_subscriber::database::side_session;
 use walbraid_wire::ConnectOptions;
-
-use crate::config::Subscriber;
-use crate::error::{Failure, Retry, Trouble, in_time};
-use crate::metrics::LaneMetrics;
-use crate::subscriber::catalog::{self, Session};
-use crate::subscriber::side_session;
 
 /// How long closing the session may take.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -11,17 +11,17 @@ use tokio::time::Instant;
 use tokio_postgres::types::Oid;
 use tokio_util::sync::CancellationToken;
 use walbraid_apply::mapping::{Target, ValueType};
+use walbraid_reader::config::{Apply, Config, Options};
+use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::envelope::TableRef;
 use walbraid_schemas::table::Table;
+use walbraid_subscriber::conflicts;
+use walbraid_subscriber::database::{catalog, target};
 
-use crate::config::{Apply, Config, Options};
-use crate::conflicts;
-use crate::error::{Failure, in_time};
 use crate::intake::catalog_session::CatalogSession;
 use crate::intake::index_watch::IndexWatch;
 use crate::intake::relation_cache::RelationCache;
 use crate::intake::skipped::SkippedTableLog;
-use crate::subscriber::{catalog, target};
 use crate::table_sync::gate::ParkedTables;
 
 /// How often the catalog is checked for changes.

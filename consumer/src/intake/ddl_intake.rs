@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tokio::time::Instant;
+use walbraid_reader::error::Failure;
+use walbraid_reader::log::lane_progress::LaneProgressMap;
 use walbraid_schemas::chain::{Position, Reader, Start};
 use walbraid_schemas::{Lsn, StopKind};
+use walbraid_subscriber::conflicts::ConflictInbox;
+use walbraid_subscriber::database::fence::Ownership;
 
-use crate::conflicts::ConflictInbox;
 use crate::ddl::{DdlContext, DdlSession, DdlTransaction};
-use crate::error::Failure;
-use crate::log::lane_progress::LaneProgressMap;
-use crate::subscriber::fence::Ownership;
 
 /// How long the session stays open for a further transaction.
 const SESSION_IDLE_MAX: Duration = Duration::from_secs(10);

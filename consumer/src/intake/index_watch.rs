@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use tokio_postgres::Row;
 use tokio_postgres::types::Oid;
 use walbraid_apply::mapping::Mapped;
+use walbraid_subscriber::database::catalog::Session;
 
 use crate::intake::relation_cache::RelationCache;
-use crate::subscriber::catalog::Session;
 
 const INTERVAL: Duration = Duration::from_secs(3);
 

@@ -24,26 +24,27 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use walbraid_apply::engine::InputRecord;
-use walbraid_apply::event::{Record, Stored};
 use walbraid_apply::mapping::{Mapped, Target};
+use walbraid_apply::protocol::event::Stored;
+use walbraid_apply::transaction::record::Record;
+use walbraid_reader::error::{Failure, Trouble};
+use walbraid_reader::log::fetch::Fetch;
+use walbraid_reader::log::record::{FetchedBatch, FetchedRecord, undecodable};
+use walbraid_reader::log::table_cache::Tables;
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::envelope::{Body, Envelope, LinkKind, Part, TableRef};
 use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::{Lsn, Stop};
+use walbraid_subscriber::out_of_sync::MarkTracker;
 
 use self::ddl::RecordRoute;
 use self::outlet::MapperOutlet;
-use crate::error::{Failure, Trouble};
 use crate::intake::admission::Admission;
 use crate::intake::catalog_watcher::CatalogWatcher;
 use crate::intake::ddl_intake::{DdlIntake, SettleRequest};
 use crate::intake::mark_writer::MarkWriter;
 use crate::intake::prepared_reader::{PreparedItem, PreparedReader, PreparedRequest};
 use crate::intake::sequence_writer::SequenceWriter;
-use crate::log::fetch::Fetch;
-use crate::log::record::{FetchedBatch, FetchedRecord, undecodable};
-use crate::log::table_cache::Tables;
-use crate::out_of_sync::MarkTracker;
 
 /// The capacity of the channel from the mapper to the engine.
 pub(crate) const BATCHES_MAX: usize = 2;

@@ -2,15 +2,15 @@
 
 use tokio_util::sync::CancellationToken;
 use walbraid_apply::mapping::Target;
+use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::Table;
 use walbraid_schemas::envelope::{LinkKind, Part};
 use walbraid_schemas::inventory::TableName;
+use walbraid_subscriber::out_of_sync::MarkTracker;
+use walbraid_subscriber::out_of_sync::narrowing::NarrowingDetector;
+use walbraid_subscriber::out_of_sync::old_shape::OldShapeDetector;
 
-use crate::error::{Failure, in_time};
 use crate::intake::catalog_session::CatalogSession;
-use crate::out_of_sync::MarkTracker;
-use crate::out_of_sync::narrowing::NarrowingDetector;
-use crate::out_of_sync::old_shape::OldShapeDetector;
 
 /// The marks of the mapper's stream.
 pub(super) struct MarkWriter {

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
-use walbraid_apply::event::Stored;
-use walbraid_apply::prepared::Wanted;
+use walbraid_apply::protocol::event::Stored;
+use walbraid_apply::transaction::prepared::Wanted;
+use walbraid_reader::error::{Failure, in_time};
+use walbraid_reader::log::record::FetchedRecord;
+use walbraid_subscriber::prepared::store::{self, PreparedLookup};
 
-use crate::error::{Failure, in_time};
 use crate::intake::catalog_session::CatalogSession;
-use crate::log::record::FetchedRecord;
-use crate::prepared::store::{self, PreparedLookup};
 
 /// The limit to which the timeout of a query grows.
 const TIMEOUT_MAX: Duration = Duration::from_secs(600);

@@ -7,9 +7,9 @@ use std::collections::HashMap;
 
 use tokio_postgres::types::Oid;
 use walbraid_apply::mapping::{Mapped, Target};
+use walbraid_reader::config::Options;
 use walbraid_schemas::envelope::TableRef;
 
-use crate::config::Options;
 use crate::table_sync::gate::ParkedTables;
 
 /// Tables kept; beyond it all are forgotten and read anew.

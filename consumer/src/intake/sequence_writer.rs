@@ -11,18 +11,18 @@ use prometheus_client::metrics::gauge::Gauge;
 use tokio_postgres::Client;
 use tokio_util::sync::CancellationToken;
 use walbraid_apply::mapping::Target;
+use walbraid_reader::config::Options;
+use walbraid_reader::error::{Failure, in_time};
+use walbraid_reader::log::record::FetchedRecord;
+use walbraid_reader::log::table_cache::Tables;
+use walbraid_reader::metrics::LaneMetrics;
 use walbraid_schemas::sequences::SequenceBatch;
 use walbraid_schemas::{Body, Envelope, Part, Table, TableRef};
+use walbraid_subscriber::sequences::catalog;
+use walbraid_subscriber::sequences::polls::PolledValues;
+use walbraid_subscriber::sequences::rows::{RowTracker, RowUpdates};
 
-use crate::config::Options;
-use crate::error::{Failure, in_time};
 use crate::intake::catalog_session::CatalogSession;
-use crate::log::record::FetchedRecord;
-use crate::log::table_cache::Tables;
-use crate::metrics::LaneMetrics;
-use crate::sequences::catalog;
-use crate::sequences::polls::PolledValues;
-use crate::sequences::rows::{RowTracker, RowUpdates};
 
 /// The attempt for a whole batch does not wait for a lock that an earlier record would release.
 const BATCH_LOCK_TIMEOUT: &str = "5ms";

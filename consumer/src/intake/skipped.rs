@@ -2,9 +2,8 @@
 
 use std::collections::HashSet;
 
+use walbraid_reader::config::Options;
 use walbraid_schemas::{Table, quote};
-
-use crate::config::Options;
 
 /// Maintenance tools keep creating new names. Beyond this many, tables are logged again.
 const NAMES_MAX: usize = 10_000;

@@ -2,10 +2,13 @@
 
 use walbraid_apply::engine::Engine;
 use walbraid_kafka::topic::SchemaScan;
+use walbraid_reader::config::application_name;
+use walbraid_reader::error::{Failure, Retry};
+use walbraid_reader::log::table_cache::Tables;
+use walbraid_reader::metrics::DependenceMetrics;
 use walbraid_schemas::lanes::Layout;
+use walbraid_subscriber::out_of_sync::MarkTracker;
 
-use crate::config::application_name;
-use crate::error::{Failure, Retry};
 use crate::intake::admission::Admission;
 use crate::intake::catalog_session::CatalogSession;
 use crate::intake::catalog_watcher::{CatalogWatcher, TableRules};
@@ -14,9 +17,6 @@ use crate::intake::mapper::RecordMapper;
 use crate::intake::sequence_writer::SequenceWriter;
 use crate::lane::context::LaneContext;
 use crate::lane::stop_retry::StopRetry;
-use crate::log::table_cache::Tables;
-use crate::metrics::DependenceMetrics;
-use crate::out_of_sync::MarkTracker;
 
 /// Owned by the supervisor and lent to each epoch.
 pub(super) struct BundleState {
@@ -45,7 +45,7 @@ pub(super) struct BundleState {
 
 /// The part of the engine's running totals that has been reported.
 pub(super) struct ReportedTotals {
-    pub(super) retries: [u64; walbraid_apply::rule::Cause::ALL.len()],
+    pub(super) retries: [u64; walbraid_apply::schedule::retry_rule::Cause::ALL.len()],
     pub(super) unknown_old_values: u64,
     pub(super) dependence: DependenceMetrics,
     /// Transactions applied before the first epoch.

@@ -6,16 +6,16 @@ use std::time::{Instant, SystemTime};
 
 use tokio::sync::Notify;
 use uuid::Uuid;
+use walbraid_reader::config::{Bundle, Config, Options, Workers};
+use walbraid_reader::log::client::Clients;
+use walbraid_reader::log::group::Group;
+use walbraid_reader::metrics::{LaneMetrics, Metrics};
 use walbraid_schemas::notice::Stop;
+use walbraid_subscriber::control::stream::{self, Stream};
 
-use crate::config::{Bundle, Config, Options, Workers};
-use crate::control::stream::{self, Stream};
 use crate::ddl::DdlContext;
 use crate::lane::held_states::HeldStates;
 use crate::lane::peers::SharedExchange;
-use crate::log::client::Clients;
-use crate::log::group::Group;
-use crate::metrics::{LaneMetrics, Metrics};
 use crate::table_sync::loader::LoaderContext;
 
 /// Sharing the flush rate does not lengthen an engine's interval beyond this.
@@ -187,5 +187,9 @@ pub(crate) fn clients(config: &Config) -> Clients {
 }
 
 fn member_name() -> String {
-    format!("{}:{}", crate::log::group::host_name(), std::process::id())
+    format!(
+        "{}:{}",
+        walbraid_reader::log::group::host_name(),
+        std::process::id()
+    )
 }

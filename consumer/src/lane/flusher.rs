@@ -20,19 +20,19 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::{mpsc, watch};
 use tokio_postgres::types::{PgLsn, Type};
-use walbraid_apply::event::Event;
-use walbraid_apply::scheduler::WorkerId;
+use walbraid_apply::protocol::event::Event;
+use walbraid_apply::schedule::scheduler::WorkerId;
+use walbraid_reader::config::Ack;
+use walbraid_reader::error::{Cause, Failure, in_time};
 use walbraid_schemas::{Lsn, Stop};
+use walbraid_subscriber::control::state::LaneRow;
+use walbraid_subscriber::database::fence::Ownership;
+use walbraid_subscriber::database::flush::flush_wal;
 
-use crate::config::Ack;
-use crate::control::state::LaneRow;
-use crate::error::{Cause, Failure, in_time};
 use crate::lane::held_states::HeldStates;
 use crate::lane::maintenance::{Maintenance, MaintenanceTask};
 use crate::lane::rows::BundleRows;
 use crate::lane::side_session::SideSession;
-use crate::subscriber::fence::Ownership;
-use crate::subscriber::flush::flush_wal;
 use crate::worker::loss::SessionErrorSlot;
 
 /// How often the lane's row is written.

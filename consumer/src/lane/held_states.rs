@@ -13,10 +13,9 @@ use std::time::{Duration, SystemTime};
 
 use walbraid_schemas::stop_text::remove_end_lsn;
 use walbraid_schemas::{Lsn, Stop, StopKind};
-
-use crate::control::state::{LaneRow, LaneState};
-use crate::control::status::LaneStatus;
-use crate::subscriber::encoding::legible;
+use walbraid_subscriber::control::state::{LaneRow, LaneState};
+use walbraid_subscriber::control::status::LaneStatus;
+use walbraid_subscriber::database::encoding::legible;
 
 /// Interrupted epochs in a row after which the next one is not expected to work.
 const INTERRUPTIONS_MIN: u32 = 2;
@@ -215,7 +214,9 @@ mod tests {
             lane: 1,
             state: "stopped".to_owned(),
             since: LONG_AGO,
-            reason: Some(crate::control::reason::Reason::of("table \"?\" refuses it")),
+            reason: Some(walbraid_subscriber::control::reason::Reason::of(
+                "table \"?\" refuses it",
+            )),
             stop_kind: Some(stop.kind.name().to_owned()),
             applied_lsn: Lsn(5),
             flushed_lsn: Lsn(5),

@@ -7,12 +7,12 @@
 use std::time::{Duration, Instant};
 
 use walbraid_apply::engine::Status;
+use walbraid_reader::config::LaneOrder;
+use walbraid_reader::log::lane_progress::LaneProgressMap;
 use walbraid_schemas::{Lsn, StopKind};
+use walbraid_subscriber::control::layout::StoredLayout;
 
-use crate::config::LaneOrder;
-use crate::control::layout::StoredLayout;
 use crate::lane::context::LaneContext;
-use crate::log::lane_progress::LaneProgressMap;
 
 /// How long an engine may have work without committing any before it counts as blocked.
 const BLOCKED_AFTER: Duration = Duration::from_secs(5);

@@ -3,18 +3,18 @@
 //!
 //! The flusher calls it between flushes. It must use the flusher's session, which holds the locks.
 
+use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::{Lsn, Stop};
+use walbraid_subscriber::conflicts::ConflictRecorder;
+use walbraid_subscriber::control::state::{LaneRow, LaneState};
+use walbraid_subscriber::control::status;
+use walbraid_subscriber::diagnostics::explain::ExplainWriter;
+use walbraid_subscriber::diagnostics::recording::requests::RecordingRequests;
+use walbraid_subscriber::prepared::store::watch::StoreWatch;
 
-use crate::conflicts::ConflictRecorder;
-use crate::control::state::{LaneRow, LaneState};
-use crate::control::status;
-use crate::diagnostics::explain::ExplainWriter;
-use crate::diagnostics::recording::requests::RecordingRequests;
-use crate::error::{Failure, in_time};
 use crate::lane::held_states::is_same_error;
 use crate::lane::rows::BundleRows;
 use crate::lane::side_session::SideSession;
-use crate::prepared::store::watch::StoreWatch;
 use crate::table_sync::gate::GateWatch;
 
 /// Work that is due before the next tick.

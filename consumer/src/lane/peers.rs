@@ -15,14 +15,14 @@ use std::time::Duration;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinSet;
 use walbraid_apply::engine::{Activity, Engine, Watermark};
-use walbraid_apply::event::Event;
+use walbraid_apply::protocol::event::Event;
+use walbraid_reader::config::application_name;
+use walbraid_reader::error::{Failure, in_time};
+use walbraid_subscriber::control::watermarks::{RowKey, WatermarkTable};
+use walbraid_subscriber::database::side_session;
 
 use self::exchange::WatermarkExchange;
-use crate::config::application_name;
-use crate::control::watermarks::{RowKey, WatermarkTable};
-use crate::error::{Failure, in_time};
 use crate::lane::context::LaneContext;
-use crate::subscriber::side_session;
 use crate::worker::loss::SessionErrorSlot;
 
 /// How long an ending epoch waits for its last watermark to be written.

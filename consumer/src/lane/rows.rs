@@ -2,14 +2,14 @@
 
 use tokio_postgres::types::PgLsn;
 use uuid::Uuid;
+use walbraid_reader::error::Failure;
+use walbraid_reader::log::lane_progress::{LaneProgress, LaneProgressMap};
 use walbraid_schemas::Lsn;
+use walbraid_subscriber::control::state::{LaneRow, LaneState, time_of};
+use walbraid_subscriber::database::encoding::legible;
 use walbraid_wire::Sql;
 
-use crate::control::state::{LaneRow, LaneState, time_of};
-use crate::error::Failure;
 use crate::lane::held_states::HeldStates;
-use crate::log::lane_progress::{LaneProgress, LaneProgressMap};
-use crate::subscriber::encoding::legible;
 
 /// A new epoch keeps `quiet_until_lsn` until it applies something, because it starts reading at the
 /// lowest position of its lanes.

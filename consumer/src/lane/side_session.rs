@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use walbraid_subscriber::database::fence::Ownership;
 use walbraid_wire::Sql;
-
-use crate::subscriber::fence::Ownership;
 
 /// The session that holds the lane's lock, and the lane that it writes for.
 pub(super) struct SideSession {

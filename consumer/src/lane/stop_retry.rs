@@ -12,18 +12,18 @@ use std::time::{Duration, Instant};
 
 use tokio_util::sync::CancellationToken;
 use walbraid_apply::engine::Status;
+use walbraid_reader::config::application_name;
+use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::backoff::BackOff;
 use walbraid_schemas::stop_text::{HintContext, render_hint};
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::control::{schema, status};
+use walbraid_subscriber::database::{holder, side_session};
 use walbraid_wire::Sql;
 
-use crate::config::application_name;
-use crate::control::{schema, status};
-use crate::error::{Failure, in_time};
 use crate::lane::context::LaneContext;
 use crate::lane::held_states::is_same_error;
 use crate::lane::isolation;
-use crate::subscriber::{holder, side_session};
 
 /// The pauses between attempts. `walbraid wait` allows 10 s for one that follows a repair.
 const BACK_OFF: BackOff = BackOff {

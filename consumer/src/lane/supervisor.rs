@@ -10,15 +10,15 @@ use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use walbraid_reader::error::{Cause, Failure, Transient};
+use walbraid_reader::log::group::is_given_up;
 use walbraid_schemas::notice::{Stop, StopKind};
 
-use crate::error::{Cause, Failure, Transient};
 use crate::lane::bundle_state::BundleState;
 use crate::lane::context::LaneContext;
 use crate::lane::epoch::{self, EpochEnd};
 use crate::lane::isolation::Replan;
 use crate::lane::stop_retry::{is_retried, waits_for_repair};
-use crate::log::group::is_given_up;
 use crate::table_sync::loader;
 
 /// How long the group's answer is waited for.

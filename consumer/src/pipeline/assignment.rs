@@ -8,12 +8,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use walbraid_reader::config::{Config, LaneOrder, Options};
+use walbraid_reader::error::{Failure, in_time};
+use walbraid_subscriber::control::layout::{self, StoredLayout};
+use walbraid_subscriber::database::side_session;
+
 use super::plan;
-use crate::config::{Config, LaneOrder, Options};
-use crate::control::layout::{self, StoredLayout};
-use crate::error::{Failure, in_time};
 use crate::lane::context::BundleShare;
-use crate::subscriber::side_session;
 
 /// How often a member with unused partitions reads the layout.
 const POLL: Duration = Duration::from_millis(300);

@@ -3,8 +3,9 @@
 //! Every engine needs a worker, a replication origin and several connections. The subscriber's
 //! limits apply to all members together, so a member's part is its part of the lanes.
 
-use crate::config::{Apply, Bundle, LaneOrder, Workers};
-use crate::control::layout::StoredLayout;
+use walbraid_reader::config::{Apply, Bundle, LaneOrder, Workers};
+use walbraid_subscriber::control::layout::StoredLayout;
+
 use crate::lane::context::BundleShare;
 
 /// The default of `workers_total`.
@@ -21,11 +22,7 @@ const ISOLATION_BUNDLES_MAX: usize = 4;
 /// One bundle with all lanes and everything that is configured.
 pub(super) fn whole(apply: &Apply, lane_count: u32, order: LaneOrder) -> BundleShare {
     BundleShare {
-        bundle: Bundle {
-            lanes: (0..lane_count).collect(),
-            lane_count,
-            order,
-        },
+        bundle: Bundle::new((0..lane_count).collect(), lane_count, order),
         workers: apply.workers,
         memory_bytes: apply.memory_bytes,
         is_isolated: false,
@@ -50,11 +47,7 @@ pub(super) fn divide(
         .min(apply.memory_bytes / BUNDLE_BYTES_MIN)
         .max(1);
     let share = |lanes, limit: usize, is_isolated| BundleShare {
-        bundle: Bundle {
-            lanes,
-            lane_count: layout.lane_count,
-            order: LaneOrder::Dependency,
-        },
+        bundle: Bundle::new(lanes, layout.lane_count, LaneOrder::Dependency),
         workers: match apply.workers {
             Workers::Fixed(fixed) => Workers::Fixed(fixed.min(limit)),
             Workers::Auto { most } => Workers::Auto {

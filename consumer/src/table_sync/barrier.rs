@@ -13,11 +13,10 @@ use std::time::{Duration, Instant, SystemTime};
 
 use tokio_postgres::types::PgLsn;
 use walbraid_apply::resolution::FEEDBACK_PREFIX;
+use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
+use walbraid_subscriber::database::encoding::escaped;
 use walbraid_wire::Sql;
-
-use crate::error::Failure;
-use crate::subscriber::encoding::escaped;
 
 /// A report answers only one request, and may be too early.
 const REQUEST_INTERVAL: Duration = Duration::from_secs(1);

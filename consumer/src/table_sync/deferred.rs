@@ -2,14 +2,14 @@
 
 use tokio_postgres::types::PgLsn;
 use walbraid_catalog::DeferredStatement;
+use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
+use walbraid_subscriber::control::schema::{self, SchemaFeature};
+use walbraid_subscriber::database::encoding::escaped;
 use walbraid_wire::Sql;
 
 use super::progress::table_name;
-use crate::control::schema::{self, SchemaFeature};
-use crate::error::Failure;
-use crate::subscriber::encoding::escaped;
 
 /// A subquery: the LSN below which all lanes of stream `$1` have applied or parked everything.
 pub(super) const REACHED_LSN: &str = "(

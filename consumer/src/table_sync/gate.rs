@@ -22,18 +22,18 @@ use tokio_postgres::types::Type;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use walbraid_apply::mapping::Mapped;
+use walbraid_reader::config::Options;
+use walbraid_reader::error::{Cause, Failure, in_time};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Table, fingerprint};
+use walbraid_subscriber::control::schema::{self, SchemaFeature};
+use walbraid_subscriber::database::fence::LOCK_CLASS;
 use walbraid_wire::Sql;
 
 use super::deferred::is_reached_sql;
 use super::progress::table_name;
 use super::request::due;
 use super::writers;
-use crate::config::Options;
-use crate::control::schema::{self, SchemaFeature};
-use crate::error::{Cause, Failure, in_time};
-use crate::subscriber::fence::LOCK_CLASS;
 
 /// The first half of the gate's lock ("walg").
 const GATE_CLASS: i32 = 0x7761_6c67;

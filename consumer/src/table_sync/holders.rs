@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use walbraid_reader::error::Failure;
+use walbraid_subscriber::control::schema::{self, SchemaFeature};
+use walbraid_subscriber::database::holder::{Holder, holders, waiting_holders};
 use walbraid_wire::Sql;
-
-use crate::control::schema::{self, SchemaFeature};
-use crate::error::Failure;
-use crate::subscriber::holder::{Holder, holders, waiting_holders};
 
 const RETRIES: u32 = 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);

@@ -5,13 +5,13 @@
 
 use std::time::SystemTime;
 
+use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
+use walbraid_subscriber::control::schema::{self, SchemaFeature};
+use walbraid_subscriber::out_of_sync::{self, Mark};
 use walbraid_wire::Sql;
 
 use super::progress::table_name;
-use crate::control::schema::{self, SchemaFeature};
-use crate::error::Failure;
-use crate::out_of_sync::{self, Mark};
 
 /// When the database became a subscriber. No row if it is none. Any role can read this.
 const MEMBER_SINCE: &str = "

@@ -46,7 +46,7 @@ pub(crate) use self::context::LoaderContext;
 use self::coordinator::LoadCoordinator;
 use self::ddl::FailedDdlRetry;
 pub(crate) use self::plan::mark_narrowed;
-use crate::error::{Failure, Retry, in_time};
+use walbraid_reader::error::{Failure, Retry, in_time};
 
 /// The pause after a permanent error that affects all tables, such as a missing Kafka ACL.
 const BLOCKED_PAUSE: Duration = Duration::from_secs(10);

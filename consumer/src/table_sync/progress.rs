@@ -4,14 +4,14 @@ use std::time::{Duration, SystemTime};
 
 use tokio_postgres::Row;
 use tokio_postgres::types::PgLsn;
+use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
+use walbraid_subscriber::control::schema::{self, SchemaFeature};
+use walbraid_subscriber::database::encoding::unescaped;
 use walbraid_wire::Sql;
 
 use super::request::Reason;
-use crate::control::schema::{self, SchemaFeature};
-use crate::error::Failure;
-use crate::subscriber::encoding::unescaped;
 
 /// The stage that a table's copy has reached.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]

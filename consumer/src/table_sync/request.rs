@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use walbraid_reader::config::Options;
+use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
+use walbraid_subscriber::database::encoding::escaped;
+use walbraid_subscriber::out_of_sync::{self, Mark};
 use walbraid_wire::Sql;
-
-use crate::config::Options;
-use crate::error::Failure;
-use crate::out_of_sync::{self, Mark};
-use crate::subscriber::encoding::escaped;
 
 /// Why a table is copied.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

@@ -9,16 +9,16 @@ use std::time::{Duration, SystemTime};
 
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
+use walbraid_reader::config::Config;
+use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::control::fan_out;
+use walbraid_subscriber::control::stream::{self, Stream};
+use walbraid_subscriber::database::fence::LOCK_CLASS;
+use walbraid_subscriber::database::{holder, side_session};
 use walbraid_wire::Sql;
 
-use crate::config::Config;
-use crate::control::fan_out;
-use crate::control::stream::{self, Stream};
-use crate::error::{Failure, in_time};
-use crate::subscriber::fence::LOCK_CLASS;
-use crate::subscriber::{holder, side_session};
 use crate::table_sync;
 
 /// The first half of the recovery lock ("walR"). The second is a hash of the stream's name.

@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use walbraid_reader::config::Options;
+use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
+use walbraid_subscriber::out_of_sync::{self, Mark};
 use walbraid_wire::Sql;
 
-use crate::config::Options;
-use crate::error::Failure;
-use crate::out_of_sync::{self, Mark};
 use crate::table_sync::peer_streams;
 
 /// Marks the tables of a two-way `stream` that is being removed and may not have drained, for each

@@ -7,15 +7,15 @@ use std::collections::HashSet;
 
 use tokio_postgres::types::{ToSql, Type};
 use walbraid_apply::resolution::Rules;
+use walbraid_reader::config::Options;
+use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote;
+use walbraid_subscriber::database::encoding::escaped;
+use walbraid_subscriber::out_of_sync;
 use walbraid_wire::Sql;
 
 use super::progress::table_name;
-use crate::config::Options;
-use crate::error::{Cause, Failure};
-use crate::out_of_sync;
-use crate::subscriber::encoding::escaped;
 
 /// Whether any conflict setting applies to the table.
 pub(crate) fn has_conflict_rules(options: &Options, schema: &str, table: &str) -> bool {

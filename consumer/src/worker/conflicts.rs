@@ -5,10 +5,9 @@ use std::time::{Duration, Instant};
 
 use walbraid_apply::resolution::{ConflictType, Resolved};
 use walbraid_apply::worker::{Reply, Summary};
+use walbraid_reader::metrics::LaneMetrics;
+use walbraid_subscriber::conflicts::ConflictInbox;
 use walbraid_wire::ServerError;
-
-use crate::conflicts::ConflictInbox;
-use crate::metrics::LaneMetrics;
 
 /// The SQLSTATEs of the INFO messages of `walbraid.resolve`.
 const RESOLVED: &str = "WB011";

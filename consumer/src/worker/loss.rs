@@ -8,9 +8,8 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use walbraid_reader::error::Failure;
 use walbraid_schemas::notice::{Stop, StopKind};
-
-use crate::error::Failure;
 
 /// The place for the reason, shared by an epoch's tasks.
 #[derive(Clone, Debug, Default)]
@@ -46,7 +45,7 @@ impl SessionErrorSlot {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::Cause;
+    use walbraid_reader::error::Cause;
 
     #[test]
     fn the_first_reason_counts_and_what_cannot_be_is_no_loss() {

@@ -17,16 +17,16 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_postgres::Statement;
 use tokio_postgres::types::ToSql;
-use walbraid_apply::event::Event;
-use walbraid_apply::footprint::old_row;
+use walbraid_apply::dependency::footprint::old_row;
 use walbraid_apply::mapping::Mapped;
-use walbraid_apply::resolver::{self, OldRow, ReadId};
+use walbraid_apply::old_values::query;
+use walbraid_apply::protocol::event::Event;
+use walbraid_apply::protocol::old_row::{OldRow, ReadId};
+use walbraid_reader::error::{Failure, in_time};
+use walbraid_reader::metrics::LaneMetrics;
+use walbraid_subscriber::database::session::TEXT_SETTINGS;
+use walbraid_subscriber::database::side_session;
 use walbraid_wire::{ConnectOptions, Sql};
-
-use crate::error::{Failure, in_time};
-use crate::metrics::LaneMetrics;
-use crate::subscriber::session::TEXT_SETTINGS;
-use crate::subscriber::side_session;
 
 /// Statements kept; beyond it the session is opened anew.
 const STATEMENTS_MAX: usize = 1_000;
@@ -236,7 +236,7 @@ impl OldValuesSession {
         if let Some(known) = self.statements.get(&table.id()) {
             return Ok(known.clone());
         }
-        let query = resolver::query(table);
+        let query = query::query(table);
         let made = (self.sql.prepare(&query.sql).await?, query.columns);
         self.statements.insert(table.id(), made.clone());
         Ok(made)

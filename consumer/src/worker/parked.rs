@@ -4,13 +4,12 @@
 //! unless it finds exactly the unit's transactions. A worker that has outlived its replay therefore
 //! cannot apply a transaction twice, or delete one that was parked after the unit was read.
 
-use walbraid_apply::unit::{Ending, Unit};
+use walbraid_apply::transaction::unit::{Ending, Unit};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Lsn, quote};
+use walbraid_subscriber::database::encoding::escaped;
+use walbraid_subscriber::database::session::{PROGRESS, WriterSession, commit_time};
 use walbraid_wire::Format;
-
-use crate::subscriber::encoding::escaped;
-use crate::subscriber::session::{PROGRESS, WriterSession, commit_time};
 
 /// The OIDs of pg_lsn, timestamptz, pg_lsn and int8.
 const PARAMETER_TYPES: [u32; 4] = [3220, 1184, 3220, 20];

@@ -1,11 +1,11 @@
 //! Passes a worker's events to the engine, and its committed units to the metrics and the log.
 
 use tokio::sync::mpsc;
-use walbraid_apply::event::Event;
+use walbraid_apply::protocol::event::Event;
 use walbraid_apply::worker::{SourceCommit, Summary};
+use walbraid_reader::metrics::LaneMetrics;
+use walbraid_subscriber::control::state::unix_us;
 
-use crate::control::state::unix_us;
-use crate::metrics::LaneMetrics;
 use crate::worker::conflicts::ConflictReporter;
 use crate::worker::driver::WorkerRole;
 

@@ -3,22 +3,22 @@
 //! A COPY is started, fed and ended in one call, so a Sync never arrives during one; the server
 //! would ignore it. After an error the server skips everything up to the Sync, including CopyData.
 
-use walbraid_apply::batch::{Form, Run, copy_row};
-use walbraid_apply::binding::{Parameters, Values};
-use walbraid_apply::event::Event;
-use walbraid_apply::failure::Place;
-use walbraid_apply::statement::Statement;
-use walbraid_apply::unit::{Ending, Unit, UnitId};
+use walbraid_apply::change::batch::{Form, Run, copy_row};
+use walbraid_apply::change::failure::Place;
+use walbraid_apply::protocol::event::Event;
+use walbraid_apply::sql::parameters::{Parameters, Values};
+use walbraid_apply::sql::statement::Statement;
+use walbraid_apply::transaction::unit::{Ending, Unit, UnitId};
 use walbraid_apply::worker::{MissingRow, Prepared, Sink, StoreRequest, Summary};
+use walbraid_reader::log::lane_progress::LaneProgressMap;
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::lsn::Lsn;
-use walbraid_wire::Format;
-
-use crate::log::lane_progress::LaneProgressMap;
-use crate::prepared::statements::StoreStatements;
-use crate::subscriber::session::{
+use walbraid_subscriber::database::session::{
     BEGIN, COMMIT, MERGED_PROGRESS, PROGRESS, PRUNE, WriterSession, commit_time,
 };
+use walbraid_subscriber::prepared::statements::StoreStatements;
+use walbraid_wire::Format;
+
 use crate::worker::driver::WorkerRole;
 use crate::worker::parked::ParkedRange;
 use crate::worker::reporter::WorkerReporter;

@@ -28,7 +28,8 @@
 //! - A commit has the same LSN and time as its begin.
 
 pub(crate) mod event;
-pub(crate) mod kept;
+#[doc(hidden)]
+pub mod kept;
 mod message;
 mod sealed;
 mod streamed;

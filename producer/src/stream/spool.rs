@@ -18,7 +18,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use walbraid_decode::{Keep, kept};
+use walbraid_decode::Keep;
+use walbraid_decode::assembler::kept;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::Limits;

@@ -13,6 +13,7 @@ const LINE_COLUMNS_MAX: usize = 100;
 
 /// Folders with text that we write.
 const FOLDERS: &[&str] = &[
+    "admin",
     "bin",
     "catalog",
     "cli",

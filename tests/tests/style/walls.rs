@@ -1,6 +1,6 @@
 //! The walls: which crate may depend on which, and what the pure ones must never reach.
 //!
-//! A new arrow is a change of the design: it is made in docs/ARCHITECTURE.md and here.
+//! A new dependency changes the design: add it here and in docs/development/architecture.md.
 
 mod folders;
 
@@ -29,12 +29,32 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("walbraid-apply", &["walbraid-schemas"]),
     (
+        "walbraid-reader",
+        &[
+            "walbraid-apply",
+            "walbraid-kafka",
+            "walbraid-schemas",
+            "walbraid-wire",
+        ],
+    ),
+    (
+        "walbraid-subscriber",
+        &[
+            "walbraid-apply",
+            "walbraid-reader",
+            "walbraid-schemas",
+            "walbraid-wire",
+        ],
+    ),
+    (
         "walbraid-consumer",
         &[
             "walbraid-apply",
             "walbraid-catalog",
             "walbraid-kafka",
+            "walbraid-reader",
             "walbraid-schemas",
+            "walbraid-subscriber",
             "walbraid-wire",
         ],
     ),
@@ -42,14 +62,14 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "walbraid-export",
         &[
-            "walbraid-consumer",
             "walbraid-debezium",
             "walbraid-kafka",
+            "walbraid-reader",
             "walbraid-schemas",
         ],
     ),
     (
-        "walbraid",
+        "walbraid-admin",
         &[
             "walbraid-catalog",
             "walbraid-consumer",
@@ -57,7 +77,23 @@ const ARROWS: &[(&str, &[&str])] = &[
             "walbraid-export",
             "walbraid-kafka",
             "walbraid-producer",
+            "walbraid-reader",
             "walbraid-schemas",
+            "walbraid-subscriber",
+            "walbraid-wire",
+        ],
+    ),
+    (
+        "walbraid",
+        &[
+            "walbraid-admin",
+            "walbraid-catalog",
+            "walbraid-consumer",
+            "walbraid-export",
+            "walbraid-producer",
+            "walbraid-reader",
+            "walbraid-schemas",
+            "walbraid-subscriber",
             "walbraid-wire",
         ],
     ),

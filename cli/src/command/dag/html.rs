@@ -6,11 +6,10 @@
 
 use std::fmt::Write;
 
-use walbraid_consumer::recording::{Recording, Unit};
+use walbraid_subscriber::diagnostics::recording::{Recording, Unit};
 
-use super::RecordedLane;
-use super::text;
 use super::timeline::{AttemptOutcome, TimelineBar, TimelineBars};
+use super::{RecordedLane, text};
 
 /// Width of the lanes, pixels.
 const WIDTH: f64 = 1_600.0;

@@ -2,12 +2,11 @@
 
 use std::fmt::Write;
 
-use walbraid_consumer::recording::{Attempt, Recording, Unit};
+use walbraid_admin::text::printable;
+use walbraid_subscriber::diagnostics::recording::{Attempt, Recording, Unit};
 
 use super::RecordedLane;
 use super::timeline::{AttemptOutcome, TimelineBar, TimelineBars};
-
-use crate::report::output::printable;
 
 /// Columns of a worker's lane.
 const COLUMNS: usize = 80;

@@ -3,7 +3,7 @@
 //! A worker is sent further units while it is busy; it takes them up one after the other, so a bar
 //! begins when the attempt was sent, or when the one before it on the same worker ended.
 
-use walbraid_consumer::recording::Recording;
+use walbraid_subscriber::diagnostics::recording::Recording;
 
 /// How an attempt went.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use walbraid_consumer::explain::{CrossLaneWait, LaneShare};
+use walbraid_subscriber::diagnostics::explain::{CrossLaneWait, LaneShare};
 
 use super::{count_of, share};
 

@@ -9,13 +9,13 @@
 use std::future::Future;
 use std::time::Duration;
 
-use walbraid_producer::{capture_status, publication};
+use walbraid_admin::config::Config;
+use walbraid_admin::servers::capture::{CaptureDefect, REPLACE_CAPTURE_HINT};
+use walbraid_admin::servers::session::{self, OrStop, Session};
+use walbraid_admin::servers::tables;
+use walbraid_producer::capture_status;
+use walbraid_producer::source::publication;
 use walbraid_schemas::{Stop, StopKind};
-
-use crate::config::Config;
-use crate::servers::capture::{CaptureDefect, REPLACE_CAPTURE_HINT};
-use crate::servers::session::{self, OrStop, Session};
-use crate::servers::tables;
 
 /// Tables that are named in a line.
 const NAMED_MAX: usize = 20;

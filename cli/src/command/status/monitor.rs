@@ -3,14 +3,14 @@
 use std::io::{self, Write};
 use std::time::{Duration, SystemTime};
 
+use walbraid_admin::signals::Interrupts;
+use walbraid_admin::status::export::ExportReport;
+use walbraid_admin::status::lane::LaneReport;
+use walbraid_admin::text::time;
 use walbraid_schemas::{Stop, StopKind};
 
-use super::export::ExportReport;
-use super::lane::LaneReport;
 use crate::args::StatusArgs;
 use crate::report::output::{clear_screen, line};
-use crate::report::time;
-use crate::signals::Interrupts;
 
 /// Repeats `report` until a signal arrives or standard output closes. With `--check`, the first
 /// failure ends it too.

@@ -11,15 +11,16 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use walbraid_admin::config::Config;
+use walbraid_admin::servers::schema::SchemaComparer;
+use walbraid_admin::signals::Interrupts;
+use walbraid_admin::status::read_report;
 use walbraid_catalog::SchemaDifference;
 use walbraid_schemas::{Stop, StopKind};
 
-use super::{read_report, view};
-use crate::config::Config;
+use super::view;
 use crate::report::listener::HttpListener;
 use crate::report::page::{StatusPage, StreamBoard};
-use crate::servers::schema::SchemaComparer;
-use crate::signals::Interrupts;
 
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(5);
 const INTERVAL_MIN: Duration = Duration::from_secs(1);

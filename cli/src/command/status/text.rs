@@ -1,14 +1,24 @@
 //! The text form of a report: the verdict, one row per lane, and then the details.
 
+use walbraid_admin::servers::copy_progress::{CopyProgress, describe};
+use walbraid_admin::servers::ddl::reports;
+use walbraid_admin::status::lane::{LANE_HEADINGS, LaneReport, POSITION_HEADINGS};
+use walbraid_admin::status::report::StreamReport;
+use walbraid_admin::status::verdict::{StreamVerdict, describe_activity};
+use walbraid_admin::status::{copies, out_of_sync};
+use walbraid_admin::text::printable;
+use walbraid_admin::text::time::rfc3339;
 use walbraid_consumer::ddl::DdlReport;
+use walbraid_subscriber::out_of_sync::Mark;
 
-use super::lane::{LANE_HEADINGS, LaneReport, POSITION_HEADINGS};
-use super::report::StreamReport;
-use super::verdict::{StreamVerdict, describe_activity};
-use super::{copies, out_of_sync};
 use crate::report::hint::{advice, qualify_commands};
-use crate::report::output::{line, printable};
-use crate::servers::ddl::reports;
+use crate::report::output::line;
+
+/// The number of tables in the text form.
+const COPY_LINES_MAX: usize = 20;
+
+/// The number of marks in the text form.
+const MARK_LINES_MAX: usize = 50;
 
 pub(super) fn print(report: &StreamReport<'_>, is_verbose: bool) {
     let verdict = StreamVerdict::judge(report);
@@ -41,8 +51,8 @@ pub(super) fn print(report: &StreamReport<'_>, is_verbose: bool) {
     }
     if let Some(subscriber) = &report.subscriber {
         subscriber.schema_change.iter().for_each(line);
-        copies::print(&subscriber.copies);
-        out_of_sync::print(&subscriber.marks, &subscriber.copies);
+        print_copies(&subscriber.copies);
+        print_marks(&subscriber.marks, &subscriber.copies);
         print_reports(&subscriber.reports);
     }
     if let Some(export) = &report.export {
@@ -78,8 +88,45 @@ fn print_table<const N: usize>(headings: [&str; N], rows: impl Iterator<Item = [
 }
 
 fn print_reports(reports: &[DdlReport]) {
-    reports::print(reports, "");
+    reports::describe(reports, "").iter().for_each(line);
     if reports.iter().any(|report| report.is_compared) {
         advice("HINT:  `walbraid schema apply` makes the schemas equal, and clears those reports.");
+    }
+}
+
+/// Lists the tables that are not ready.
+fn print_copies(progress: &CopyProgress) {
+    if progress.tables.is_empty() {
+        return;
+    }
+    let tables = progress.unfinished();
+    line(format_args!(
+        "table copies: {}",
+        copies::summarize(progress)
+    ));
+    for table in tables.iter().take(COPY_LINES_MAX) {
+        line(format_args!("  {}", describe(table)));
+    }
+    if let more @ 1.. = tables.len().saturating_sub(COPY_LINES_MAX) {
+        line(format_args!("  and {more} more; --json lists all"));
+    }
+    progress
+        .failed_statements()
+        .take(COPY_LINES_MAX)
+        .for_each(line);
+}
+
+fn print_marks(marks: &[Mark], copies: &CopyProgress) {
+    for mark in marks.iter().take(MARK_LINES_MAX) {
+        line(format_args!("{mark} (since {})", rfc3339(mark.since)));
+    }
+    if let more @ 1.. = marks.len().saturating_sub(MARK_LINES_MAX) {
+        line(format_args!("and {more} more; --json lists all"));
+    }
+    if !marks.is_empty() {
+        advice(format_args!(
+            "HINT:  {}",
+            out_of_sync::advise(marks, copies)
+        ));
     }
 }

@@ -4,20 +4,21 @@
 //! a default can contain a secret.
 
 use indicatif::{DecimalBytes, HumanBytes, HumanCount, HumanDuration};
+use walbraid_admin::servers::copy_progress::CopyProgress;
+use walbraid_admin::servers::ddl::reports::MANUAL_REMEDY;
+use walbraid_admin::status::health::StreamHealth;
+use walbraid_admin::status::lane::{LANE_HEADINGS, LaneReport};
+use walbraid_admin::status::report::StreamReport;
+use walbraid_admin::status::verdict::{StreamVerdict, describe_activity};
+use walbraid_admin::status::{SubscriberStatus, copies};
 use walbraid_catalog::{DifferenceKind, SchemaDifference};
-use walbraid_consumer::marks::Mark;
-use walbraid_consumer::reason::Reason;
 use walbraid_consumer::table_sync::{Progress, State};
 use walbraid_schemas::Stop;
+use walbraid_subscriber::control::reason::Reason;
+use walbraid_subscriber::out_of_sync::Mark;
 
-use super::lane::{LANE_HEADINGS, LaneReport};
-use super::report::StreamReport;
-use super::verdict::{StreamVerdict, describe_activity};
-use super::{SubscriberStatus, copies};
 use crate::report::hint::qualify_commands;
-use crate::report::page::{MetricTotals, PagePanel, PageProblem, StreamHealth, StreamView};
-use crate::servers::copy_progress::CopyProgress;
-use crate::servers::ddl::reports::MANUAL_REMEDY;
+use crate::report::page::{MetricTotals, PagePanel, PageProblem, StreamView};
 
 /// The point that a report adds to the charts. Without a report, nothing is known.
 pub(super) fn measure(report: Option<&StreamReport<'_>>) -> MetricTotals {
@@ -167,7 +168,7 @@ fn describe_marks(marks: &[Mark], copies: &CopyProgress) -> PagePanel {
         [mark.table.to_string(), reason]
     };
     let panel = PagePanel::default().table(["Table", "Reason"], marks.iter().map(describe));
-    panel.hint(super::out_of_sync::advise(marks, copies))
+    panel.hint(walbraid_admin::status::out_of_sync::advise(marks, copies))
 }
 
 fn describe_reports(subscriber: &SubscriberStatus) -> PagePanel {

@@ -3,12 +3,13 @@
 use std::fmt::{Display, Write};
 
 use serde_json::json;
-use walbraid_consumer::transactions::Piece;
+use walbraid_admin::options::diagnosis::selects;
+use walbraid_admin::text::printable;
+use walbraid_reader::log::transactions::Piece;
 use walbraid_schemas::ddl::SchemaChange;
 use walbraid_schemas::{Change, Stop, StopKind, Value, quote, row};
 
-use crate::args::diagnosis::{Tail, selects};
-use crate::report::output::printable;
+use crate::args::Tail;
 
 /// One entry for each selected table of the change.
 pub(super) fn render(piece: &Piece, change: &Change, options: &Tail) -> Result<Vec<String>, Stop> {

@@ -1,13 +1,13 @@
 //! Formats a schema change: its command, and what happened to each object.
 
 use serde_json::json;
+use walbraid_admin::text::printable;
 use walbraid_catalog::label_subject;
 use walbraid_schemas::ddl::{
     ChangeSubject, DescriptionReason, ObjectDescription, PublicationMove, SchemaChange,
 };
 
-use crate::args::diagnosis::Tail;
-use crate::report::output::printable;
+use crate::args::Tail;
 
 /// `None` for a change that only announces rows, or that `--table` does not select.
 pub(super) fn render(change: &SchemaChange, options: &Tail) -> Option<String> {

@@ -6,12 +6,12 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use serde_json::json;
-use walbraid_consumer::transactions::Piece;
+use walbraid_admin::text::time::rfc3339;
+use walbraid_reader::log::transactions::Piece;
 use walbraid_schemas::{LinkKind, Part, Stop};
 
 use super::change;
-use crate::args::diagnosis::Tail;
-use crate::report::time::rfc3339;
+use crate::args::Tail;
 
 const BUFFER_BYTES_MAX: usize = 32 << 20;
 

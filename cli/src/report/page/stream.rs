@@ -7,38 +7,13 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
+use walbraid_admin::status::health::StreamHealth;
 
 /// The number of rows, and of notes, in one panel.
 const ROWS_MAX: usize = 200;
-
-/// The verdict on a stream.
-#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(crate) enum StreamHealth {
-    Healthy,
-    Unhealthy,
-    #[default]
-    Unknown,
-}
-
-impl StreamHealth {
-    /// The stable name.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Healthy => "healthy",
-            Self::Unhealthy => "unhealthy",
-            Self::Unknown => "unknown",
-        }
-    }
-}
-
-impl Serialize for StreamHealth {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.name())
-    }
-}
 
 /// The state of a stream, as text for the page.
 #[derive(Default, Serialize)]

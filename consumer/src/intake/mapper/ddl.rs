@@ -19,9 +19,11 @@ use std::sync::Arc;
 
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
-use walbraid_apply::prepared::Wanted;
 use walbraid_apply::resolution::offer_skip;
-use walbraid_apply::unit::Ending;
+use walbraid_apply::transaction::prepared::Wanted;
+use walbraid_apply::transaction::unit::Ending;
+use walbraid_reader::error::{Failure, in_time};
+use walbraid_reader::log::record::FetchedRecord;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::chain::{Position, Verdict};
 use walbraid_schemas::ddl::SchemaChange;
@@ -30,10 +32,8 @@ use walbraid_schemas::envelope::{Body, Envelope, LinkKind, Part};
 use super::outlet::MapperOutlet;
 use super::{MapperOutput, RecordMapper};
 use crate::ddl::{self, DdlFailure, DdlSession, DdlTransaction, LinkEnd};
-use crate::error::{Failure, in_time};
 use crate::intake::ddl_intake::{DdlIntake, DdlPhase, SettleRequest, SettledGuard};
 use crate::intake::prepared_reader::{PreparedItem, PreparedReader, PreparedRequest};
-use crate::log::record::FetchedRecord;
 use crate::table_sync::gate;
 
 type Requests = mpsc::UnboundedReceiver<PreparedRequest>;

@@ -13,9 +13,9 @@ use std::sync::Arc;
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
 use walbraid_apply::engine::InputRecord;
+use walbraid_reader::error::Failure;
 
 use super::MapperOutput;
-use crate::error::Failure;
 
 /// The way to the lane.
 pub(super) struct MapperOutlet {

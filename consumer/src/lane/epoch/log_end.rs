@@ -6,8 +6,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-
-use crate::log::fetch::Reader;
+use walbraid_reader::log::fetch::Reader;
 
 /// How often Kafka is asked.
 const ASK_MS: u64 = 1_000;

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use walbraid_reader::log::lane_progress::LaneProgressMap;
 
 use crate::lane::context::LaneContext;
-use crate::log::lane_progress::LaneProgressMap;
 
 /// The interval between offset commits.
 const COMMIT_MS: u64 = 1_000;

@@ -5,17 +5,17 @@ use std::sync::Arc;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
+use walbraid_reader::error::{Failure, Retry, Trouble};
+use walbraid_reader::log::fetch::{Fetch, Reader};
+use walbraid_reader::log::lane_progress::LaneProgressMap;
+use walbraid_reader::log::seek::{SeekFallback, Start};
+use walbraid_reader::log::topic;
 use walbraid_schemas::chain::{self, Position};
 use walbraid_schemas::notice::{Stop, StopKind};
 
 use super::log_end::LogEnd;
-use crate::error::{Failure, Retry, Trouble};
 use crate::intake::mapper::{BATCHES_MAX, MapperOutput, RecordMapper};
 use crate::intake::prepared_reader::PreparedRequest;
-use crate::log::fetch::{Fetch, Reader};
-use crate::log::lane_progress::LaneProgressMap;
-use crate::log::seek::{SeekFallback, Start};
-use crate::log::topic;
 
 /// The running mapper task.
 struct MapperTask {

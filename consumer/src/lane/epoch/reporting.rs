@@ -3,16 +3,16 @@
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
-use walbraid_apply::action::Report;
 use walbraid_apply::engine::{Engine, Extent, Large, Status};
-use walbraid_apply::rule::Cause;
-use walbraid_apply::scheduler::WorkerId;
+use walbraid_apply::protocol::action::Report;
+use walbraid_apply::schedule::retry_rule::Cause;
+use walbraid_apply::schedule::scheduler::WorkerId;
 use walbraid_schemas::lsn::Lsn;
+use walbraid_subscriber::control::state::{LaneRow, LaneState, unix_us};
+use walbraid_subscriber::diagnostics::explain::Statistics;
+use walbraid_subscriber::diagnostics::recording::requests::EpochRecorder;
 
 use super::reader::LogReader;
-use crate::control::state::{LaneRow, LaneState, unix_us};
-use crate::diagnostics::explain::Statistics;
-use crate::diagnostics::recording::requests::EpochRecorder;
 use crate::lane::bundle_state::ReportedTotals;
 use crate::lane::context::LaneContext;
 use crate::lane::flusher::AppliedCommit;

@@ -3,11 +3,11 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_subscriber::control::state::LaneState;
 
 use super::{Epoch, EpochEnd};
-use crate::control::state::LaneState;
-use crate::error::{Cause, Failure};
 use crate::lane::isolation::Replan;
 use crate::lane::stop_retry::{is_retried, waits_for_repair, without_restart};
 

@@ -4,18 +4,18 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
+use walbraid_reader::error::{Failure, in_time};
+use walbraid_reader::log::lane_progress::{LaneProgress, LaneProgressMap};
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::merge;
+use walbraid_subscriber::control::layout::{self, StoredLayout};
+use walbraid_subscriber::control::status::{self, LaneStatus};
+use walbraid_subscriber::control::stream;
+use walbraid_subscriber::database::fence::{self, LaneKey, Ownership, Taken};
 use walbraid_wire::Sql;
 
-use crate::control::layout::{self, StoredLayout};
-use crate::control::status::{self, LaneStatus};
-use crate::control::stream;
-use crate::error::{Failure, in_time};
 use crate::lane::bundle_state::BundleState;
 use crate::lane::context::LaneContext;
-use crate::log::lane_progress::{LaneProgress, LaneProgressMap};
-use crate::subscriber::fence::{self, LaneKey, Ownership, Taken};
 
 /// The pause before a bundle ends to be planned again. Lane 0 may be about to store its order.
 const REPLAN_DELAY: Duration = Duration::from_millis(100);

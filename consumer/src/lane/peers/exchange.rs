@@ -11,13 +11,13 @@ use futures_util::future::{try_join, try_join_all};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 use walbraid_apply::engine::{Activity, Watermark};
-use walbraid_apply::event::Event;
-use walbraid_apply::scheduler::WorkerId;
+use walbraid_apply::protocol::event::Event;
+use walbraid_apply::schedule::scheduler::WorkerId;
+use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::notice::Stop;
+use walbraid_subscriber::control::stream::Stream;
+use walbraid_subscriber::control::watermarks::{PublishedWatermark, RowKey, WatermarkTable};
 
-use crate::control::stream::Stream;
-use crate::control::watermarks::{PublishedWatermark, RowKey, WatermarkTable};
-use crate::error::{Failure, in_time};
 use crate::worker::loss::SessionErrorSlot;
 
 /// The interval while an engine has just begun to wait. It grows with the length of the wait.

@@ -4,13 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use uuid::Uuid;
+use walbraid_reader::config::{Config, Options, application_name};
+use walbraid_reader::error::Failure;
+use walbraid_reader::metrics::LaneMetrics;
+use walbraid_subscriber::control::stream::Stream;
+use walbraid_subscriber::database::side_session;
 use walbraid_wire::Sql;
-
-use crate::config::{Config, Options, application_name};
-use crate::control::stream::Stream;
-use crate::error::Failure;
-use crate::metrics::LaneMetrics;
-use crate::subscriber::side_session;
 
 /// What stays the same while this process has lane 0.
 pub(crate) struct LoaderContext {

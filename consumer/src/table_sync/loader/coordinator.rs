@@ -6,21 +6,21 @@ use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 use uuid::Uuid;
+use walbraid_reader::error::{Failure, Retry, in_time};
 use walbraid_schemas::backoff::BackOff;
 use walbraid_schemas::snapshot::{FailureKind, Id};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
-use super::ddl::FailedDdlRetry;
+use super::ddl::{self, FailedDdlRetry};
 use super::feed::ChunkFeed;
 use super::horizon::HorizonKeeper;
 use super::job::{LoadJob, LoadOutcome};
 use super::sessions::{self, LoaderSession, LoaderSessions};
 use super::store::{self, LanePositions, SyncRow};
 use super::table::{SyncTable, SyncTables};
-use super::{ddl, handover, repair};
-use crate::error::{Failure, Retry, in_time};
+use super::{handover, repair};
 use crate::table_sync::writers::OtherWriters;
 use crate::table_sync::{State, gate};
 

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use walbraid_catalog::DeferredStatement;
+use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::backoff::BackOff;
 use walbraid_schemas::inventory::TableName;
+use walbraid_subscriber::database::encoding::escaped;
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
 use super::sessions::{SEARCH_PATH_HINT, needs_search_path, redact};
 use super::store::error_text;
-use crate::error::{Cause, Failure};
-use crate::subscriber::encoding::escaped;
 use crate::table_sync::deferred::is_reached_sql;
 
 /// Lanes queue behind DDL that waits for a lock, so the wait is short. It exceeds the default

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use tokio::sync::Semaphore;
 use walbraid_kafka::snapshot::{ChunkReader, Control, Fetched, SideTopics};
+use walbraid_reader::error::Failure;
 use walbraid_schemas::StopKind;
 use walbraid_schemas::snapshot::{Chunk, ChunkHeader, CopyFailure, Id, Message};
 
 use super::context::LoaderContext;
 use super::job::LoadJob;
 use super::table::{SyncTable, SyncTables};
-use crate::error::Failure;
 
 /// Only a single large row makes a chunk exceed this size.
 const LARGE_CHUNK_BYTES: usize = 4 << 20;

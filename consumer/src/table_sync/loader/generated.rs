@@ -6,14 +6,15 @@
 use bytes::BytesMut;
 use futures_util::{StreamExt, stream};
 use tokio_postgres::types::{Format, IsNull, Kind, ToSql, Type, to_sql_checked};
-use walbraid_apply::generated::GUARD_SQLSTATE;
 use walbraid_apply::mapping::Mapped;
-use walbraid_apply::statement::{Mask, Operation, Shape};
+use walbraid_apply::sql::generated::GUARD_SQLSTATE;
+use walbraid_apply::sql::statement::{Mask, Shape};
+use walbraid_apply::table::column::Operation;
+use walbraid_reader::error::Failure;
 use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::database::catalog::Session;
 
 use super::sessions::redact;
-use crate::error::Failure;
-use crate::subscriber::catalog::Session;
 
 /// Statements sent before their replies are read.
 const PIPELINE_MAX: usize = 256;

@@ -9,8 +9,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::time::Instant;
+use walbraid_reader::error::{Cause, Failure, in_time};
 use walbraid_schemas::StopKind;
 use walbraid_schemas::inventory::TableName;
+use walbraid_subscriber::database::catalog::Session;
+use walbraid_subscriber::out_of_sync::{self, Mark};
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
@@ -18,9 +21,6 @@ use super::parked::ReplayContext;
 use super::sessions::{LoaderSession, ReplayWorker, redact};
 use super::store::SyncRow;
 use super::table::SyncTable;
-use crate::error::{Cause, Failure, in_time};
-use crate::out_of_sync::{self, Mark};
-use crate::subscriber::catalog::Session;
 use crate::table_sync::{self, Reason, gate};
 
 /// A copy repairs the marks from before its request or snapshot. A table was also published at its

@@ -10,13 +10,13 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use tokio_postgres::Row;
+use walbraid_reader::error::Failure;
 use walbraid_schemas::snapshot::Id;
+use walbraid_subscriber::control::schema::{self, SchemaFeature};
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
 use super::table::{SyncTable, SyncTables};
-use crate::control::schema::{self, SchemaFeature};
-use crate::error::Failure;
 use crate::table_sync::{PeerBarrier, Reason, State};
 
 /// How long a copy waits for streams that make no progress.

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use tokio::sync::OwnedSemaphorePermit;
+use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::snapshot::{Chunk, TableCopy};
+use walbraid_subscriber::sequences;
 
 use super::context::LoaderContext;
 use super::ddl;
@@ -14,8 +16,6 @@ use super::plan::LoadPlan;
 use super::replay::TableReplay;
 use super::sessions::LoaderSession;
 use super::store::SyncRow;
-use crate::error::Failure;
-use crate::sequences;
 
 /// A step. Only chunks of the same table run concurrently.
 pub(super) enum LoadJob {

@@ -9,8 +9,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio_postgres::types::{PgLsn, ToSql};
 use uuid::Uuid;
+use walbraid_reader::error::Failure;
 use walbraid_schemas::snapshot::{Chunk, Id, TableCopy};
 use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_subscriber::database::catalog::Session;
 
 use super::context::LoaderContext;
 use super::horizon::CopyHorizon;
@@ -18,8 +20,6 @@ use super::merge::{self, CopyMerge};
 use super::plan::LoadPlan;
 use super::sessions::redact;
 use super::store::SyncRow;
-use crate::error::Failure;
-use crate::subscriber::catalog::Session;
 use crate::table_sync::Reason;
 
 /// A foreign key whose ON DELETE action would change another table even in replica mode.

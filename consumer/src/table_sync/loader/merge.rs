@@ -14,16 +14,16 @@
 use std::time::{Duration, SystemTime};
 
 use tokio_postgres::types::ToSql;
+use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::quote;
+use walbraid_subscriber::database::catalog::Session;
+use walbraid_subscriber::out_of_sync::{self, Mark};
 
 use super::context::LoaderContext;
 use super::horizon::{CopyHorizon, HAS_SLOT};
 use super::load::TableLoad;
 use super::sessions::redact;
 use super::store::SyncRow;
-use crate::error::{Cause, Failure};
-use crate::out_of_sync::{self, Mark};
-use crate::subscriber::catalog::Session;
 use crate::table_sync::Reason;
 
 /// Writers queue behind a lock request, so the wait is short. It exceeds the default

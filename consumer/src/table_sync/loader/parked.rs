@@ -12,15 +12,15 @@ use tokio_postgres::types::PgLsn;
 use walbraid_apply::engine::ParkedRecord;
 use walbraid_apply::mapping::Mapped;
 use walbraid_apply::unpack_parked;
+use walbraid_reader::error::Failure;
 use walbraid_schemas::{Change, Lsn, StopKind, Table};
+use walbraid_subscriber::conflicts::set_handling;
+use walbraid_subscriber::control::state::time_of;
+use walbraid_subscriber::database::catalog::Session;
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
 use super::plan;
-use crate::conflicts::set_handling;
-use crate::control::state::time_of;
-use crate::error::Failure;
-use crate::subscriber::catalog::Session;
 
 /// The next rows, up to about 2 MB.
 const PAGE: &str = "

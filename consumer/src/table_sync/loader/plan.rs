@@ -11,18 +11,18 @@ use bytes::Bytes;
 use futures_util::SinkExt;
 use walbraid_apply::CopyFilter;
 use walbraid_apply::mapping::{Mapped, MappingError, ValueType};
+use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Table, quote};
+use walbraid_subscriber::database::catalog::{self, Session};
+use walbraid_subscriber::database::target;
+use walbraid_subscriber::out_of_sync::narrowing::NarrowedColumn;
+use walbraid_subscriber::out_of_sync::{self, Mark};
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
 use super::generated;
 use super::sessions::redact;
-use crate::error::Failure;
-use crate::out_of_sync::narrowing::NarrowedColumn;
-use crate::out_of_sync::{self, Mark};
-use crate::subscriber::catalog::{self, Session};
-use crate::subscriber::target;
 
 /// The largest CopyData message. The client copies each one into its send buffer.
 const COPY_DATA_BYTES: usize = 1 << 20;

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, SystemTime};
 
+use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
+use walbraid_subscriber::out_of_sync::{self, Mark, REPAIR_HINT};
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
-use crate::error::Failure;
-use crate::out_of_sync::{self, Mark, REPAIR_HINT};
 use crate::table_sync::writers::{self, OtherWriters, TableContent};
 use crate::table_sync::{self, Reason};
 

@@ -13,9 +13,12 @@ use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use walbraid_apply::engine;
-use walbraid_apply::pace::Workers;
+use walbraid_apply::schedule::pace::Workers;
+use walbraid_reader::config::Config;
+use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
+use walbraid_subscriber::database::catalog::Session;
 
 use self::pass::{PassEnd, ReplayPass};
 use super::backlog::{BacklogTrend, PERIOD};
@@ -23,9 +26,6 @@ use super::context::LoaderContext;
 use super::parked::{ParkedChanges, ParkedCursor, ReplayContext};
 use super::sessions::{LoaderSession, ReplayWorker};
 use super::store::SyncRow;
-use crate::config::Config;
-use crate::error::Failure;
-use crate::subscriber::catalog::Session;
 use crate::worker::parked::ParkedSource;
 
 /// How long one table may keep a session before others get their turn.

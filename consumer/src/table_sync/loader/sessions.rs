@@ -6,19 +6,21 @@
 use std::time::Duration;
 
 use tokio_postgres::error::DbError;
-use walbraid_apply::failure::{self, ServerFailure};
+use walbraid_apply::change::failure::{self, ServerFailure};
+use walbraid_reader::config::application_name;
+use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::{Stop, quote};
+use walbraid_subscriber::control::stream;
+use walbraid_subscriber::database::catalog::Session;
+use walbraid_subscriber::database::origin::create_sql;
+use walbraid_subscriber::database::session::{
+    APPLY_SETTINGS, SessionConfig, TEXT_SETTINGS, WriterSession,
+};
+use walbraid_subscriber::database::side_session;
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
 use super::parked::ReplayContext;
-use crate::config::application_name;
-use crate::control::stream;
-use crate::error::{Failure, in_time};
-use crate::subscriber::catalog::Session;
-use crate::subscriber::origin::create_sql;
-use crate::subscriber::session::{APPLY_SETTINGS, SessionConfig, TEXT_SETTINGS, WriterSession};
-use crate::subscriber::side_session;
 use crate::table_sync::gate::{lock_key, lock_requests, require_owner};
 use crate::worker::parked::ParkedSource;
 

@@ -2,15 +2,15 @@
 
 use tokio_postgres::types::PgLsn;
 use uuid::Uuid;
+use walbraid_reader::error::Failure;
+use walbraid_reader::metrics::copies::CopySample;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Lsn, Stop};
+use walbraid_subscriber::database::encoding::legible;
 use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
 use super::horizon::CopyHorizon;
-use crate::error::Failure;
-use crate::metrics::copies::CopySample;
-use crate::subscriber::encoding::legible;
 use crate::table_sync::deferred::REACHED_LSN;
 use crate::table_sync::{self, Reason, State, table_name};
 

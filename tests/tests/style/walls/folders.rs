@@ -31,20 +31,26 @@ const LAYERS: &[(&str, &str)] = &[
         "text resolution < table < sql keyplan < mapping < transaction \
          < change dependency schedule < protocol < old_values worker < engine",
     ),
+    ("consumer/reader/src", "config error < metrics < log"),
+    (
+        "consumer/subscriber/src",
+        "database < control < out_of_sync hold diagnostics prepared sequences < conflicts \
+         < inspect",
+    ),
     (
         "consumer/src",
-        "config error < metrics < subscriber log < control \
-         < out_of_sync hold diagnostics prepared sequences < conflicts < worker \
-         < table_sync < ddl < intake inspect < lane < pipeline",
+        "worker < table_sync < ddl < intake < lane < pipeline",
     ),
     (
-        "cli/src",
-        "args config signals < report < servers < command < demo",
+        "admin/src",
+        "config options signals text < operator < servers \
+         < check doctor init resync setup status teardown verify wait < cutover schema",
     ),
+    ("cli/src", "args < report < command < demo"),
     (
         "cli/src/command",
         "check conflicts dag doctor explain export generate init manual mark_synced resync run \
-         setup skip status tail teardown verify wait < cutover schema",
+         schema setup skip status tail teardown verify wait < cutover",
     ),
 ];
 

@@ -9,18 +9,18 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use tokio::sync::mpsc;
-use walbraid_apply::action::{Action, Report};
 use walbraid_apply::engine::{self, Engine, Input, Output, ParkedRecord};
-use walbraid_apply::event::Event;
-use walbraid_apply::rule::Cause as RetryCause;
-use walbraid_apply::scheduler::WorkerId;
+use walbraid_apply::protocol::action::{Action, Report};
+use walbraid_apply::protocol::event::Event;
+use walbraid_apply::schedule::retry_rule::Cause as RetryCause;
+use walbraid_apply::schedule::scheduler::WorkerId;
+use walbraid_reader::error::{Cause, Failure};
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::{Lsn, StopKind};
+use walbraid_subscriber::conflicts::ConflictInbox;
+use walbraid_subscriber::database::session::WriterSession;
 
 use super::ReplayScope;
-use crate::conflicts::ConflictInbox;
-use crate::error::{Cause, Failure};
-use crate::subscriber::session::WriterSession;
 use crate::table_sync::loader::parked::{ParkedChanges, ParkedCursor, ReplayContext};
 use crate::worker::driver::{PoolMessage, WorkerConfig, WorkerDriver, WorkerRole};
 use crate::worker::loss::SessionErrorSlot;

@@ -1,0 +1,289 @@
+//! `walbraid check`: tries every server, right and setting, and changes nothing.
+//!
+//! Producer and consumer each report what they need; a server that cannot be reached is one finding
+//! and the checks of the others go on. What `setup` always creates is no error while the stream is
+//! not set up, and one from then on.
+
+mod access;
+mod backlog;
+mod copies;
+mod ddl;
+mod export;
+mod routing;
+mod sequences;
+
+use walbraid_producer::claim::slot_position;
+use walbraid_producer::inspect;
+use walbraid_producer::log::{reader, topic};
+use walbraid_producer::source::slot;
+use walbraid_schemas::finding::{CheckId, Finding, Standing};
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::inspect::conflicts::is_two_way;
+use walbraid_subscriber::inspect::trust;
+
+use crate::config::Config;
+use crate::servers::session::{self, OrStop};
+use crate::servers::subscriber::{self, SetUp};
+use crate::servers::{conflicts, fan_out, out_of_sync, refusal, resume, same_database, tables};
+
+/// What is said of a thing that is to come.
+const NOT_THERE: &str = "does not exist yet; walbraid setup creates it";
+
+/// Checks everything. Also returns whether the stream is set up.
+pub async fn examine(config: &Config) -> (Vec<Finding>, SetUp) {
+    // The publisher may wait for a client of the producer's name.
+    let producer = session::as_producer(config);
+    let mut findings = Vec::new();
+    if config.sides.publisher {
+        findings.extend(inspect::publisher_findings(&producer).await);
+        findings.extend(routing::findings(config).await);
+    }
+    findings.extend(inspect::kafka_findings(&producer).await);
+    if config.sides.publisher {
+        findings.extend(inspect::spool_finding(&producer).await);
+    }
+    findings.push(CheckId::RegistryConnection.report(config.reach_registry().await.err()));
+    let set_up = match config.sides.subscriber {
+        true => subscriber(config, &mut findings).await,
+        false => set_up_by_producer_side(config).await,
+    };
+    findings.extend(owners(config, &findings).await);
+    findings.extend(sequences::findings(config, set_up == SetUp::Yes).await);
+    findings.extend(ddl::findings(config, set_up == SetUp::Yes).await);
+    let side = config.sides.omitted();
+    findings.extend(side.filter(|_| config.lone_export().is_none()).map(omitted));
+    match set_up {
+        SetUp::Yes if !config.sides.publisher => {}
+        SetUp::Yes => match lost_slot(config).await {
+            Some(lost) => replace(&mut findings, lost),
+            None => findings.push(standing(config).await),
+        },
+        // The slot and the topic that are named are not the stream's.
+        SetUp::Otherwise => findings.retain(|finding| !is_of_names(finding)),
+        SetUp::Begun => {
+            findings.iter_mut().for_each(made_by_setup);
+            refuse_partitions(config, &mut findings).await;
+        }
+        SetUp::No => {
+            findings.iter_mut().for_each(made_by_setup);
+            refuse_partitions(config, &mut findings).await;
+            match foreign_slot(config).await {
+                Some(foreign) => replace(&mut findings, foreign),
+                None => findings.iter_mut().for_each(slot_made_by_setup),
+            }
+        }
+        SetUp::Unknown => findings.iter_mut().for_each(perhaps_made_by_setup),
+    }
+    try_kafka(config, set_up, &mut findings).await;
+    (findings, set_up)
+}
+
+/// Runs the Kafka checks whose prerequisites have passed.
+async fn try_kafka(config: &Config, set_up: SetUp, findings: &mut Vec<Finding>) {
+    let has_kafka = has_passed(findings, CheckId::KafkaConnection);
+    let has_topic = has_passed(findings, CheckId::LaneReading);
+    let has_registry = has_passed(findings, CheckId::RegistryConnection);
+    if has_topic && config.sides.publisher {
+        findings.push(access::writing(config).await);
+    }
+    if has_kafka && config.sides.subscriber {
+        findings.push(access::group(config).await);
+    }
+    copies::check(config, set_up, has_kafka, findings).await;
+    Box::pin(export::check(config, has_kafka, findings)).await;
+    if has_topic && set_up == SetUp::Yes {
+        findings.extend(backlog::check(config, has_registry).await);
+    }
+}
+
+/// Checks the owners on the servers that `earlier` found reachable.
+async fn owners(config: &Config, earlier: &[Finding]) -> Vec<Finding> {
+    let (mut publisher, mut subscriber) = (None, None);
+    if has_passed(earlier, CheckId::PublisherConnection) {
+        publisher = session::publisher(config, "walbraid check").await.ok();
+    }
+    if has_passed(earlier, CheckId::SubscriberConnection) {
+        subscriber = session::subscriber(config, "walbraid check").await.ok();
+    }
+    let findings = tables::owners(config, publisher.as_ref(), subscriber.as_ref()).await;
+    findings.unwrap_or_else(|cause| vec![unchecked("subscriber: owners", &cause)])
+}
+
+fn omitted(side: &str) -> Finding {
+    Finding::warning(
+        &format!("{side}: connection"),
+        format!("not checked: \"{side}.url\" is not set"),
+        format!("Also run \"walbraid check\" on a host that can reach the {side}."),
+    )
+    .detail("The published tables are compared with the subscriber's only if both URLs are set.")
+}
+
+/// A check that could not run. Another finding usually reports the cause as an error.
+fn unchecked(subject: &str, cause: &Stop) -> Finding {
+    Finding::warning(subject, format!("not checked: {}", cause.message), "")
+}
+
+/// Without the subscriber, a slot or a record in the topic shows that setup has run.
+async fn set_up_by_producer_side(config: &Config) -> SetUp {
+    let has_slot = async {
+        let publisher = session::publisher(config, "walbraid check").await.ok()?;
+        let slot = slot::inspect(&publisher, &config.producer.publisher.slot).await;
+        Some(slot.ok()?.is_some())
+    };
+    match has_slot.await {
+        None => SetUp::Unknown,
+        Some(true) => SetUp::Yes,
+        Some(false) => {
+            match reader::inspect_within(&config.producer.kafka, refusal::PATIENCE).await {
+                Ok(end) if end.newest.is_some() => SetUp::Yes,
+                Err(stop) if stop.kind != StopKind::TopicMissing => SetUp::Unknown,
+                _ => SetUp::No,
+            }
+        }
+    }
+}
+
+async fn subscriber(config: &Config, findings: &mut Vec<Finding>) -> SetUp {
+    let session = match session::subscriber(config, "walbraid check").await {
+        Ok(session) => session,
+        Err(stop) => {
+            findings.push(CheckId::SubscriberConnection.report(stop));
+            return SetUp::Unknown;
+        }
+    };
+    findings.push(CheckId::SubscriberConnection.report(None));
+    let set_up = match subscriber::look(config, &session, findings).await {
+        Ok(set_up) => set_up,
+        Err(stop) => {
+            findings.push(Finding::error("subscriber: rights", stop));
+            SetUp::Unknown
+        }
+    };
+    if set_up == SetUp::Yes {
+        findings.extend(out_of_sync::findings(config, &session).await);
+        // Other checks report a schema that cannot be read.
+        findings.extend(trust::check_schema(&session).await.ok().flatten());
+    }
+    findings.extend(conflicts::findings(config, &session).await);
+    // A publisher that is away is reported already.
+    if let Ok(publisher) = session::publisher(config, "walbraid check").await {
+        if let Err(stop) = same_database::refuse(&publisher, &session).await {
+            findings.push(Finding::error("subscriber: database", stop));
+        }
+        match tables::look(config, &publisher).await {
+            Ok(tables) => findings.extend(tables),
+            Err(stop) => findings.push(Finding::error("subscriber: tables", stop)),
+        }
+        // Before a stream is there, nobody switches to its subscriber.
+        if set_up == SetUp::Yes && !is_two_way(&config.consumer_options) {
+            match tables::sequences(config, &publisher, &session).await {
+                Ok(lagging) => findings.extend(lagging),
+                Err(stop) => findings.push(Finding::error("subscriber: sequences", stop)),
+            }
+        }
+    }
+    set_up
+}
+
+/// A slot that is missing is made by setup, unless setup has been run.
+async fn lost_slot(config: &Config) -> Option<Finding> {
+    let publisher = session::primary(config, "walbraid check").await.ok()?;
+    let name = &config.producer.publisher.slot;
+    match slot::inspect(&publisher, name).await.or_stop("publisher") {
+        Ok(Some(_)) => None,
+        Ok(None) => {
+            let database = config.producer.publisher.connect.database();
+            slot::unfit(None, name, database).map(|stop| CheckId::Slot.report(stop))
+        }
+        Err(stop) => Some(CheckId::Slot.report(stop)),
+    }
+}
+
+/// Where slot and log meet, unless a producer has seen to that already.
+async fn standing(config: &Config) -> Finding {
+    const SUBJECT: &str = "publisher: slot in the log";
+    let producer = fan_out::producer_config(config).await;
+    match slot_position::look_with_options(&producer, &resume::producer_options(config)).await {
+        Ok(stop) => Finding::of(SUBJECT, stop),
+        Err(cause) => unchecked(SUBJECT, &cause),
+    }
+}
+
+/// A slot of a stream that setup has not begun with is somebody else's.
+async fn foreign_slot(config: &Config) -> Option<Finding> {
+    let publisher = session::publisher(config, "walbraid check").await.ok()?;
+    let name = &config.producer.publisher.slot;
+    let slot = slot::inspect(&publisher, name).await.ok()??;
+    let subscriber = session::subscriber(config, "walbraid check").await.ok()?;
+    Some(
+        match fan_out::joinable(config, &subscriber, &slot, None).await {
+            Ok(_) => Finding::good(
+                CheckId::Slot.subject(),
+                "serves another subscriber; walbraid setup joins it",
+            )
+            .with_check(CheckId::Slot),
+            Err(stop) => CheckId::Slot.report(stop),
+        },
+    )
+}
+
+/// More partitions than lanes are borne by a stream that is set up; a new one is refused there.
+async fn refuse_partitions(config: &Config, findings: &mut Vec<Finding>) {
+    const CHECK: CheckId = CheckId::TopicPartitions;
+    if findings.iter().all(|finding| finding.check != Some(CHECK)) {
+        return;
+    }
+    let (kafka, limits) = (&config.producer.kafka, &config.producer.limits);
+    // What cannot be asked is reported already.
+    if let Ok(Some(topic)) = topic::inspect(kafka).await
+        && let Some(stop) = topic::unfit_for_new(Some(&topic), kafka, limits)
+    {
+        replace(findings, CHECK.report(stop));
+    }
+}
+
+/// Whether a finding is about the slot or the topic that the configuration names.
+fn is_of_names(finding: &Finding) -> bool {
+    use CheckId::{LaneReading, Slot, Topic, TopicPartitions, TopicSetting};
+    matches!(
+        finding.check,
+        Some(Slot | Topic | TopicPartitions | TopicSetting | LaneReading)
+    )
+}
+
+fn has_passed(findings: &[Finding], check: CheckId) -> bool {
+    (findings.iter()).any(|one| one.check == Some(check) && one.stop().is_none())
+}
+
+/// Replaces the earlier findings of a check, which must have an id.
+fn replace(findings: &mut Vec<Finding>, better: Finding) {
+    findings.retain(|finding| finding.check != better.check);
+    findings.push(better);
+}
+
+fn made_by_setup(finding: &mut Finding) {
+    if finding
+        .stop()
+        .is_some_and(|stop| stop.kind == StopKind::TopicMissing)
+    {
+        finding.standing = Standing::Good(NOT_THERE.to_owned());
+    }
+}
+
+/// A missing topic is neither right nor wrong while it is unknown whether setup has run.
+fn perhaps_made_by_setup(finding: &mut Finding) {
+    if let Some(stop) = finding
+        .stop()
+        .filter(|stop| stop.kind == StopKind::TopicMissing)
+    {
+        let hint = "This is expected only if \"walbraid setup\" has not run yet.";
+        finding.standing = Finding::warning(&finding.subject, &stop.message, hint).standing;
+    }
+}
+
+/// As [`made_by_setup`], where the stream is known to have no slot.
+fn slot_made_by_setup(finding: &mut Finding) {
+    if finding.check == Some(CheckId::Slot) && finding.stop().is_none() {
+        finding.standing = Standing::Good(NOT_THERE.to_owned());
+    }
+}

@@ -1,0 +1,200 @@
+//! Checks what `ddl.mode = "replicate"` needs on both servers, and that no change was missed.
+
+use std::time::Duration;
+
+use tokio_postgres::Row;
+use walbraid_producer::capture_status;
+use walbraid_schemas::finding::Finding;
+use walbraid_schemas::{Stop, StopKind};
+use walbraid_subscriber::control::schema::{self, UPGRADE_HINT};
+
+use super::{NOT_THERE, unchecked};
+use crate::config::Config;
+use crate::servers::capture::{CaptureDefect, REPLACE_CAPTURE_HINT};
+use crate::servers::copy_progress::CopyProgress;
+use crate::servers::copy_targets::{self, list};
+use crate::servers::ddl::catch_up::{DDL_SCHEMA_VERSION, SettledComparison};
+use crate::servers::schema::SchemaComparer;
+use crate::servers::session::{self, OrStop, Session};
+
+const CAPTURE: &str = "publisher: DDL capture";
+const PRIVILEGES: &str = "subscriber: DDL privileges";
+const SCHEMA: &str = "subscriber: replicated schema";
+
+/// How long a running stream gets to show that a difference is only its lag.
+const CATCH_UP: Duration = Duration::from_secs(5);
+
+const UNKNOWN_ROLES: &str = "
+SELECT name FROM unnest($1::text[]) name WHERE name NOT IN (SELECT rolname::text FROM pg_roles)";
+
+/// Lists each missing privilege, its object, and the statement that grants it. No role is advised
+/// to become a member of a superuser.
+const MISSING_PRIVILEGES: &str = "
+WITH tables AS (
+    SELECT c.oid, relowner, relnamespace FROM unnest($1::text[], $2::text[]) AS t (schema, name)
+    JOIN pg_namespace n ON n.nspname = t.schema::name
+    JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.name::name)
+SELECT 'does not own', 'table ' || t.oid::regclass,
+       CASE WHEN rolsuper THEN format('ALTER TABLE %s OWNER TO %I', t.oid::regclass, current_user)
+            ELSE format('GRANT %I TO %I', rolname, current_user) END
+FROM tables t JOIN pg_roles r ON r.oid = relowner WHERE NOT pg_has_role(relowner, 'USAGE')
+UNION ALL
+SELECT 'lacks CREATE on', 'schema ' || oid::regnamespace,
+       format('GRANT CREATE ON SCHEMA %I TO %I', nspname, current_user)
+FROM pg_namespace
+WHERE oid IN (SELECT relnamespace FROM tables) AND NOT has_schema_privilege(oid, 'CREATE')
+UNION ALL
+SELECT 'lacks CREATE on', format('database %I', name),
+       format('GRANT CREATE ON DATABASE %I TO %I', name, current_user)
+FROM current_database() name WHERE NOT has_database_privilege(name, 'CREATE') ORDER BY 1, 2";
+
+/// Other checks report a server that cannot be reached.
+pub(super) async fn findings(config: &Config, is_set_up: bool) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let publisher = session::publisher(config, "walbraid check").await.ok();
+    if let Some(publisher) = &publisher {
+        let found = check_publisher(config, publisher, is_set_up).await;
+        findings.extend(found.unwrap_or_else(|stop| vec![Finding::error(CAPTURE, stop)]));
+    }
+    if !config.consumer_options.replicates_ddl {
+        return findings;
+    }
+    let Ok(subscriber) = session::subscriber(config, "walbraid check").await else {
+        return findings;
+    };
+    let found = check_privileges(config, publisher.as_ref(), &subscriber).await;
+    findings.extend(found.unwrap_or_else(|cause| vec![unchecked(PRIVILEGES, &cause)]));
+    if is_set_up {
+        let found = check_schema(config, &subscriber).await;
+        findings.push(found.unwrap_or_else(|cause| unchecked(SCHEMA, &cause)));
+    }
+    findings
+}
+
+async fn check_publisher(
+    config: &Config,
+    publisher: &Session,
+    is_set_up: bool,
+) -> Result<Vec<Finding>, Stop> {
+    let status = capture_status(publisher).await.or_stop("publisher")?;
+    let mut findings = Vec::new();
+    if status.as_ref().is_some_and(|status| status.breaks_restores) {
+        let message = format!("the capture {}", CaptureDefect::BreaksRestores.describe());
+        findings.push(Finding::warning(CAPTURE, message, REPLACE_CAPTURE_HINT));
+    }
+    if !config.consumer_options.replicates_ddl {
+        return Ok(findings);
+    }
+    let select = "SELECT current_setting('is_superuser')::bool";
+    let is_superuser = publisher.query_one(select, &[]).await;
+    let is_superuser: bool = is_superuser.or_stop("publisher")?.get(0);
+    match CaptureDefect::find(config, status.as_ref()) {
+        None => findings.push(Finding::good(CAPTURE, "installed")),
+        Some(CaptureDefect::BreaksRestores) => {}
+        Some(defect) => findings.push(judge_defect(defect, is_set_up, is_superuser)),
+    }
+    if let Some(status) = status.filter(|status| !status.key_readers.is_empty()) {
+        let readers = status.key_readers.join(", ");
+        let message = format!("other roles can read the capture's signing key: {readers}");
+        let hint = "Unless you trust them, revoke their membership in pg_read_all_data.";
+        findings.push(Finding::warning(CAPTURE, message, hint).detail(
+            "They could forge schema changes, which run on the subscriber as the apply role.",
+        ));
+    }
+    let trusted = &config.consumer_options.trusted_roles;
+    let unknown = publisher.query(UNKNOWN_ROLES, &[trusted]).await;
+    let unknown = unknown.or_stop("publisher")?;
+    if !unknown.is_empty() {
+        let names = Vec::from_iter(unknown.iter().map(|row| row.get::<_, &str>(0))).join(", ");
+        findings.push(Finding::warning(
+            "publisher: trusted roles",
+            format!("\"ddl.trusted_roles\" lists roles that do not exist: {names}"),
+            "Write each name as in pg_roles, without quotes. A later role of that name is trusted.",
+        ));
+    }
+    Ok(findings)
+}
+
+fn judge_defect(defect: CaptureDefect, is_set_up: bool, is_superuser: bool) -> Finding {
+    let hint = if is_superuser {
+        "Run `walbraid setup`."
+    } else {
+        "Run `walbraid setup`, which prints the SQL for a superuser."
+    };
+    let message = format!("the capture {}", defect.describe());
+    let error = |kind, message| Finding::error(CAPTURE, Stop::new(kind, message).hint(hint));
+    match defect {
+        CaptureDefect::Missing if !is_set_up && is_superuser => Finding::good(CAPTURE, NOT_THERE),
+        _ if !is_set_up || !defect.stops_replication() => Finding::warning(CAPTURE, message, hint),
+        CaptureDefect::NotGranted => error(StopKind::MissingRight, message),
+        _ => error(StopKind::Publication, message)
+            .detail("Schema changes are missed; `walbraid schema diff` finds them afterwards."),
+    }
+}
+
+async fn check_privileges(
+    config: &Config,
+    publisher: Option<&Session>,
+    subscriber: &Session,
+) -> Result<Vec<Finding>, Stop> {
+    let mut tables = Vec::new();
+    if let Some(publisher) = publisher {
+        tables = copy_targets::replicated(config, publisher).await?;
+    }
+    let names = tables.iter().map(|table| (&table.schema, &table.name));
+    let (schemas, names): (Vec<_>, Vec<_>) = names.unzip();
+    let rows = subscriber
+        .query(MISSING_PRIVILEGES, &[&schemas, &names])
+        .await;
+    let finding = |row: &Row| {
+        let (lack, object): (&str, &str) = (row.get(0), row.get(1));
+        let stop = Stop::new(StopKind::MissingRight, format!("the role {lack} {object}"))
+            .hint("ddl.mode = \"replicate\" repeats the publisher's changes as this role.");
+        Finding::error(PRIVILEGES, stop)
+            .grouped(PRIVILEGES, &format!("the role {lack} objects"), object)
+            .sql(row.get::<_, &str>(2))
+    };
+    let mut findings = Vec::from_iter(rows.or_stop("subscriber")?.iter().map(finding));
+    if findings.is_empty() {
+        findings.push(Finding::good(PRIVILEGES, ""));
+    }
+    Ok(findings)
+}
+
+async fn check_schema(config: &Config, subscriber: &Session) -> Result<Finding, Stop> {
+    if schema::version(subscriber).await? < Some(DDL_SCHEMA_VERSION) {
+        let message = "schema \"walbraid\" on the subscriber is too old to replicate DDL";
+        let stop = Stop::new(StopKind::SubscriberShape, message).hint(UPGRADE_HINT);
+        return Ok(Finding::error(SCHEMA, stop));
+    }
+    let mut servers = SchemaComparer::open(config, "walbraid check").await?;
+    let mut differences = servers.compare_once(config).await?.differences();
+    let copies = CopyProgress::read(subscriber, &config.stream).await?;
+    let mut is_caught_up = false;
+    // The indexes of a table that is being copied may be deferred.
+    if !differences.is_empty()
+        && copies.unfinished().is_empty()
+        && copies.statements_left() == 0
+        && let Some(settled) = SettledComparison::make(config, &mut servers, CATCH_UP).await?
+    {
+        (differences, is_caught_up) = (settled.comparison.differences(), settled.is_caught_up);
+    }
+    if differences.is_empty() {
+        return Ok(Finding::good(SCHEMA, "equal to the publisher's"));
+    }
+    let (state, hint) = if is_caught_up {
+        (
+            "although the stream is caught up",
+            "A command was not replicated, or the subscriber was changed. `walbraid schema diff` \
+             shows how, and `walbraid schema apply` repairs it.",
+        )
+    } else {
+        (
+            "but the stream is not caught up",
+            "Check again once `walbraid wait` has returned.",
+        )
+    };
+    let objects = list(&Vec::from_iter(differences.iter().map(|one| &one.object)));
+    let message = format!("the schemas differ, {state}: {objects}");
+    Ok(Finding::warning(SCHEMA, message, hint))
+}

@@ -1,0 +1,563 @@
+//! What was typed, checked: the values of all keys, each of them right and all of them together.
+//!
+//! Owns the rules between keys and the filling of what producer and consumer are told. Does not
+//! know files or variables beyond the name of the place a value came from, nor how the text of one
+//! value is read ([`super::value`]). Collects violations and never stops at the first: a reader of
+//! a wrong value returns the kind's empty one, so that the checks after it go on; such a value
+//! never leaves [`validate`].
+
+mod conflicts;
+mod export;
+mod registry;
+mod replication;
+mod routing;
+mod snapshot;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use walbraid_export::ExportConfig;
+use walbraid_kafka::registry::RegistryClient;
+use walbraid_producer::config::{self as producer, RECORD_BYTES_MIN};
+use walbraid_reader::config::{self as consumer, Pattern, PatternError};
+use walbraid_schemas::Stop;
+use walbraid_wire::{ConnectOptions, Environment};
+
+pub(crate) use self::replication::KeylessTables;
+use super::ConfigViolation;
+use super::kafka::{self, KafkaProperties};
+use super::key::{self, KeyPresence};
+use super::raw::{RawConfig, RawSetting, RawValue, SettingSource};
+use super::sides::{NO_SERVER, ServerSides};
+use super::value::ConfigValue;
+
+/// Workers of all lanes of a process, unless told otherwise: two sessions less than the ten
+/// origins that a subscriber lets be in use at a time by its own default.
+const WORKERS_TOTAL: usize = 8;
+
+/// The shortest time to wait for an answer: the subscriber itself waits a second for a lock.
+const ANSWER_MS_MIN: i64 = 2_000;
+
+/// A configuration that is right as far as it can be known without asking a server.
+#[derive(Debug, Clone)]
+pub struct Config {
+    /// The stream's name.
+    pub stream: String,
+    /// The PostgreSQL servers that have a URL.
+    pub sides: ServerSides,
+    /// What the producer is told.
+    pub producer: producer::Config,
+    /// The producer's further settings.
+    pub producer_options: producer::Options,
+    /// What the consumer is told.
+    pub consumer: consumer::Config,
+    /// The consumer's further settings.
+    pub consumer_options: consumer::Options,
+    /// `None` is like [`KeylessTables::Refuse`], but leaves the DDL capture's setting as it is.
+    pub keyless_tables: Option<KeylessTables>,
+    /// The export, if there is one.
+    pub export: Option<ExportConfig>,
+    /// Where metrics and health are served, if anywhere.
+    pub listen: Option<SocketAddr>,
+}
+
+impl Config {
+    /// The export, if this configuration has one and no subscriber.
+    pub fn lone_export(&self) -> Option<&ExportConfig> {
+        self.export.as_ref().filter(|_| !self.sides.subscriber)
+    }
+
+    /// A registry client for the subjects of `topic`.
+    pub fn registry(&self, topic: &str) -> Result<RegistryClient, Stop> {
+        RegistryClient::new(
+            &self.producer.registry,
+            &self.producer_options.registry,
+            topic,
+        )
+    }
+
+    /// Checks that the registry responds and accepts the credentials.
+    pub(crate) async fn reach_registry(&self) -> Result<(), Stop> {
+        Ok(self.registry(&self.producer.kafka.topic)?.reach().await?)
+    }
+}
+
+/// Checks everything; the violations of names come first.
+pub(crate) fn validate(
+    typed: RawConfig,
+    surroundings: &Environment,
+    needs: ServerSides,
+) -> Result<Config, Vec<ConfigViolation>> {
+    let mut check = ConfigValidator {
+        sides: needs.with_given(&typed),
+        entries: typed.entries,
+        violations: typed.violations,
+    };
+    // Every key by itself first, in the order of the documentation.
+    key::list_keys().for_each(|key| drop(check.value(key.name)));
+    let stream = check.text("stream");
+    let publisher = check.connect("publisher.url", surroundings);
+    let subscriber = check.connect("subscriber.url", surroundings);
+    let properties = check.properties();
+    let kafka = check.kafka(&properties);
+    let registry = registry::connection(&mut check);
+    let (limits, intervals) = (check.limits(), check.intervals());
+    let apply = check.apply();
+    let mut consumer_options = check.consumer_options();
+    consumer_options.snapshot = snapshot::settings(&mut check);
+    replication::read_modes(&mut check, &mut consumer_options);
+    let keyless_tables = replication::read_keyless_tables(&mut check);
+    let listen = check.listen();
+    let mut producer_options = producer::Options::default();
+    producer_options.snapshot = consumer_options.snapshot.clone();
+    producer_options.replicates_ddl = consumer_options.replicates_ddl;
+    producer_options.replicates_sequences = consumer_options.replicates_sequences;
+    producer_options.routing = Some(routing::options(&mut check));
+    producer_options.standby = check.flag("producer.standby");
+    producer_options.registry = registry::options(&mut check);
+    consumer_options.registry = producer_options.registry.clone();
+    check.names();
+    check.between_keys();
+    let publisher = publisher.map(|connect| check.publisher(connect));
+    let subscriber = subscriber.map(|connect| check.subscriber(connect));
+    let shutdown_timeout_ms = check.number("consumer.shutdown_timeout_ms");
+    let (Some(publisher), Some(subscriber)) = (publisher, subscriber) else {
+        return Err(check.violations);
+    };
+    let mut config = Config {
+        consumer: consumer::Config {
+            stream: stream.clone(),
+            subscriber,
+            kafka: consumer::Kafka {
+                properties: properties.for_consumer(),
+                topic: kafka.topic.clone(),
+                group_id: properties.get("group.id").map(str::to_owned),
+            },
+            registry: registry.clone(),
+            apply,
+            shutdown_timeout_ms,
+        },
+        consumer_options,
+        producer_options,
+        producer: producer::Config {
+            stream: stream.clone(),
+            publisher,
+            kafka,
+            registry,
+            limits,
+            intervals,
+        },
+        stream,
+        sides: check.sides,
+        keyless_tables,
+        export: None,
+        listen,
+    };
+    if let Some(routing) = &mut config.producer_options.routing {
+        routing.consumer_group = Some(config.consumer.group_id());
+    }
+    config.export = export::read_section(&mut check, &config);
+    config.producer_options.serves_export = config.export.is_some();
+    if check.violations.is_empty() {
+        Ok(config)
+    } else {
+        Err(check.violations)
+    }
+}
+
+/// The values being checked.
+struct ConfigValidator {
+    sides: ServerSides,
+    entries: BTreeMap<String, RawSetting>,
+    violations: Vec<ConfigViolation>,
+}
+
+impl ConfigValidator {
+    fn connect(&mut self, name: &str, surroundings: &Environment) -> Option<ConnectOptions> {
+        if self.sides.omits(name) {
+            return ConnectOptions::parse(NO_SERVER, &Environment::empty()).ok();
+        }
+        let url = self.text(name);
+        if url.is_empty() {
+            return None;
+        }
+        match ConnectOptions::parse(&url, surroundings) {
+            Ok(options) => Some(options.with_default_primary()),
+            Err(error) => {
+                let message = format!("key \"{name}\": {error}");
+                self.refuse(Some(name), message, error.hint());
+                None
+            }
+        }
+    }
+
+    fn publisher(&mut self, connect: ConnectOptions) -> producer::Publisher {
+        // Status updates go out all the time; a walsender that is busy lets them lie for hours
+        // before its buffer is full.
+        let silence_ms = self.number("producer.receive_timeout_ms");
+        producer::Publisher {
+            connect: connect.with_default_tcp_user_timeout(Duration::from_millis(silence_ms)),
+            publications: self.list("publisher.publication"),
+            slot: self.text("publisher.slot"),
+            two_phase: self.flag("publisher.two_phase"),
+            streaming: self.streaming(),
+            failover: self.flag("publisher.failover"),
+            local_origin_only: self.text("publisher.origin") == "none",
+            slot_lock_timeout_ms: self.number("publisher.slot_lock_timeout_ms"),
+        }
+    }
+
+    fn streaming(&mut self) -> Option<producer::Streaming> {
+        match self.text("publisher.streaming").as_str() {
+            "on" => Some(producer::Streaming::On),
+            "parallel" => Some(producer::Streaming::Parallel),
+            "auto" => None,
+            _ => Some(producer::Streaming::Off),
+        }
+    }
+
+    fn kafka(&mut self, properties: &KafkaProperties) -> producer::Kafka {
+        producer::Kafka {
+            properties: properties.for_producer(),
+            topic: self.text("kafka.topic"),
+            lane: 0,
+            partitions: self.number("kafka.partitions"),
+            replication_factor: self.number("kafka.replication_factor"),
+            retention_ms: self.number("kafka.retention_ms"),
+        }
+    }
+
+    fn properties(&mut self) -> KafkaProperties {
+        let mut typed = BTreeMap::new();
+        for (name, entry) in &self.entries {
+            let Some(property) = name.strip_prefix("kafka.") else {
+                continue;
+            };
+            if key::find(name).is_none() {
+                typed.insert(property.to_owned(), entry.raw.spelled());
+            }
+        }
+        if !typed.contains_key("bootstrap.servers") {
+            self.refuse(
+                None,
+                "key \"kafka.bootstrap.servers\" is missing".to_owned(),
+                None,
+            );
+        }
+        let (properties, mut refusals) = KafkaProperties::validate(typed);
+        refusals.extend(properties.mechanism().or_else(|| properties.credentials()));
+        for kafka::PropertyRefusal {
+            name,
+            message,
+            hint,
+        } in refusals
+        {
+            let source = self.source(&format!("kafka.{name}"));
+            self.violations.push(ConfigViolation {
+                source,
+                message,
+                hint,
+            });
+        }
+        properties
+    }
+
+    fn limits(&mut self) -> producer::Limits {
+        let given = self.given("producer.record_bytes_max");
+        let spool_directory = self.optional("producer.spool_directory");
+        producer::Limits {
+            publish_memory_bytes: self.number("producer.publish_memory_bytes"),
+            receive_buffer_bytes: self.number("producer.receive_buffer_bytes"),
+            record_bytes_max: given.then(|| self.number("producer.record_bytes_max")),
+            transaction_memory_bytes: self.number("producer.transaction_memory_bytes"),
+            buffer_memory_bytes: self.number("producer.buffer_memory_bytes"),
+            spool_directory: spool_directory.map_or_else(producer::spool_directory, Into::into),
+        }
+    }
+
+    fn intervals(&mut self) -> producer::Intervals {
+        producer::Intervals {
+            status_interval_ms: self.number("producer.status_interval_ms"),
+            heartbeat_interval_ms: self.number("producer.heartbeat_interval_ms"),
+            heartbeat_idle_interval_ms: self.number("producer.heartbeat_idle_interval_ms"),
+            receive_timeout_ms: self.number("producer.receive_timeout_ms"),
+            stall_warning_ms: self.number("producer.stall_warning_ms"),
+            retry_backoff_max_ms: self.number("producer.retry_backoff_max_ms"),
+            shutdown_timeout_ms: self.number("producer.shutdown_timeout_ms"),
+        }
+    }
+
+    fn subscriber(&mut self, connect: ConnectOptions) -> consumer::Subscriber {
+        consumer::Subscriber {
+            connect,
+            statement_timeout_ms: self.number("consumer.statement_timeout_ms"),
+            lock_timeout_ms: self.number("consumer.lock_timeout_ms"),
+            answer_timeout_ms: self.number("consumer.answer_timeout_ms"),
+        }
+    }
+
+    fn consumer_options(&mut self) -> consumer::Options {
+        let mut options = consumer::Options::default();
+        options.conflicts = conflicts::settings(self);
+        options.require_origins = self.text("publisher.origin") == "none";
+        let order = consumer::LaneOrder::from_name(&self.text("lanes.order"));
+        options.lane_order = order.unwrap_or_default();
+        options.workers_total = Some(self.workers_total());
+        options.exclude_tables = self.patterns("consumer.exclude_tables", Pattern::of_tables);
+        options.allow_narrowing = self.patterns("consumer.allow_narrowing", Pattern::of_columns);
+        options.waits_on_error = self.text("consumer.on_error") == "wait";
+        options
+    }
+
+    fn patterns(
+        &mut self,
+        name: &str,
+        parse: fn(&str) -> Result<Pattern, PatternError>,
+    ) -> Vec<Pattern> {
+        let hint = "Write for example public.tmp_*. Put names that contain a dot in double quotes.";
+        let mut patterns = Vec::new();
+        for text in self.list(name) {
+            match parse(&text) {
+                Ok(pattern) => patterns.push(pattern),
+                Err(error) => {
+                    let message = format!("key \"{name}\" has invalid pattern '{text}': {error}");
+                    self.refuse(Some(name), message, Some(hint));
+                }
+            }
+        }
+        patterns
+    }
+
+    fn apply(&mut self) -> consumer::Apply {
+        consumer::Apply {
+            workers: self.workers(),
+            parallel_safe: self.list("consumer.parallel_safe"),
+            resolver: self.flag("consumer.resolver"),
+            group_transactions_max: self.number("consumer.group"),
+            on_missing: match self.text("consumer.on_missing").as_str() {
+                "error" => consumer::OnMissing::Error,
+                _ => consumer::OnMissing::Skip,
+            },
+            ack: match self.text("consumer.ack").as_str() {
+                "applied" => consumer::Ack::Applied,
+                "replicated" => consumer::Ack::Replicated,
+                _ => consumer::Ack::Flushed,
+            },
+            truncate_cascade: self.flag("consumer.truncate_cascade"),
+            flush_interval_ms: self.number("consumer.flush_interval_ms"),
+            prepared_age_warning_ms: self.number("consumer.prepared_age_warning_ms"),
+            memory_bytes: self.number("consumer.memory_bytes"),
+            run_idle_timeout_ms: self.number("consumer.run_idle_timeout_ms"),
+            ..consumer::Apply::default()
+        }
+    }
+
+    /// The workers of one lane; "auto" may be as many as there may be in all.
+    fn workers(&mut self) -> consumer::Workers {
+        match self.value("consumer.workers") {
+            Some(ConfigValue::Integer(number)) => {
+                consumer::Workers::Fixed(usize::try_from(number).unwrap_or(1))
+            }
+            _ => consumer::Workers::Auto {
+                most: self.workers_total(),
+            },
+        }
+    }
+
+    fn workers_total(&mut self) -> usize {
+        let fixed = match self.value("consumer.workers") {
+            Some(ConfigValue::Integer(number)) => usize::try_from(number).unwrap_or(1),
+            _ => 1,
+        };
+        match self.value("consumer.workers_total") {
+            Some(ConfigValue::Integer(number)) => usize::try_from(number).unwrap_or(1),
+            _ => fixed.max(WORKERS_TOTAL),
+        }
+    }
+
+    fn listen(&mut self) -> Option<SocketAddr> {
+        let address = self.optional("metrics.listen")?.parse().ok();
+        if address.is_none() {
+            let message = "key \"metrics.listen\" must be an IP address and a port".to_owned();
+            let hint = "For example, use 127.0.0.1:9187, or [::]:9187 for every interface.";
+            self.refuse(Some("metrics.listen"), message, Some(hint));
+        }
+        address
+    }
+
+    /// Names that servers are particular about.
+    fn names(&mut self) {
+        let word = |name: &str, more: &str, longest: usize| {
+            name.len() <= longest
+                && name
+                    .chars()
+                    .all(|c| c.is_ascii_alphanumeric() || more.contains(c))
+        };
+        if !word(&self.text("stream"), "_-", 63) {
+            let message = "key \"stream\" must consist of at most 63 letters, digits, \
+                           underscores and hyphens";
+            self.refuse(Some("stream"), message.to_owned(), None);
+        }
+        let slot = self.text("publisher.slot");
+        if !word(&slot, "_", 63) || slot.chars().any(|c| c.is_ascii_uppercase()) {
+            let message = "key \"publisher.slot\" must consist of at most 63 lower-case letters, \
+                           digits and underscores";
+            let hint = "PostgreSQL does not accept other slot names.";
+            self.refuse(Some("publisher.slot"), message.to_owned(), Some(hint));
+        }
+        let topic = self.text("kafka.topic");
+        if !word(&topic, "._-", 249) || [".", ".."].contains(&topic.as_str()) {
+            let message = "key \"kafka.topic\" must consist of at most 249 letters, digits, \
+                           periods, underscores and hyphens";
+            let hint = "Kafka does not accept other topic names.";
+            self.refuse(Some("kafka.topic"), message.to_owned(), Some(hint));
+        }
+    }
+
+    /// Keys that contradict each other.
+    fn between_keys(&mut self) {
+        let publisher = self.text("publisher.url");
+        if !publisher.is_empty() && publisher == self.text("subscriber.url") {
+            let message = "\"publisher.url\" and \"subscriber.url\" name the same server and \
+                           database";
+            self.refuse(None, message.to_owned(), None);
+        }
+        if self.number::<i64>("kafka.replication_factor") == 0 {
+            let message = "key \"kafka.replication_factor\" cannot be 0".to_owned();
+            let hint = "Use -1 for the broker's default.";
+            self.refuse(Some("kafka.replication_factor"), message, Some(hint));
+        }
+        let heartbeat = self.number::<i64>("producer.heartbeat_idle_interval_ms");
+        match self.number::<i64>("kafka.retention_ms") {
+            ..0 => {}
+            0 => {
+                let message = "key \"kafka.retention_ms\" cannot be 0".to_owned();
+                let hint = "Use -1 for no limit.";
+                self.refuse(Some("kafka.retention_ms"), message, Some(hint));
+            }
+            retention if heartbeat > retention / 4 => {
+                let message = "\"producer.heartbeat_idle_interval_ms\" is above a quarter of \
+                               \"kafka.retention_ms\"";
+                let hint = "Retention would empty the topic while the publisher is idle.";
+                self.refuse(None, message.to_owned(), Some(hint));
+            }
+            _ => {}
+        }
+        self.record_bytes();
+        let workers = self.workers().most();
+        if workers > self.workers_total() {
+            let message = "\"consumer.workers\" is more than \"consumer.workers_total\"".to_owned();
+            let hint = "One lane would exceed the limit for all lanes together.";
+            self.refuse(Some("consumer.workers"), message, Some(hint));
+        }
+        let answer_timeout_ms = self.number::<i64>("consumer.answer_timeout_ms");
+        if (1..ANSWER_MS_MIN).contains(&answer_timeout_ms) {
+            let message =
+                format!("key \"consumer.answer_timeout_ms\" must be 0 or at least {ANSWER_MS_MIN}");
+            let hint = "A shorter timeout would treat a busy subscriber as unreachable.";
+            self.refuse(Some("consumer.answer_timeout_ms"), message, Some(hint));
+        }
+    }
+
+    /// The same bounds as where records are made.
+    fn record_bytes(&mut self) {
+        let name = "producer.record_bytes_max";
+        if self.given(name) && self.number::<usize>(name) < RECORD_BYTES_MIN {
+            let message = format!("key \"{name}\" must be at least {RECORD_BYTES_MIN}");
+            let hint = "A table's names alone could fill a smaller record.";
+            self.refuse(Some(name), message, Some(hint));
+        }
+        if self.given("producer.record_bytes_max")
+            && self.number::<i64>("producer.record_bytes_max")
+                > self.number::<i64>("producer.publish_memory_bytes")
+        {
+            let message =
+                "\"producer.record_bytes_max\" is above \"producer.publish_memory_bytes\"";
+            self.refuse(None, message.to_owned(), None);
+        }
+    }
+
+    fn given(&self, name: &str) -> bool {
+        self.entries.contains_key(name)
+    }
+
+    fn source(&self, name: &str) -> Option<SettingSource> {
+        self.entries.get(name).map(|entry| entry.source.clone())
+    }
+
+    fn optional(&mut self, name: &str) -> Option<String> {
+        self.given(name).then(|| self.text(name))
+    }
+
+    fn text(&mut self, name: &str) -> String {
+        match self.value(name) {
+            Some(ConfigValue::Text(text)) => text,
+            _ => String::new(),
+        }
+    }
+
+    fn list(&mut self, name: &str) -> Vec<String> {
+        match self.value(name) {
+            Some(ConfigValue::List(items)) => items,
+            _ => Vec::new(),
+        }
+    }
+
+    fn flag(&mut self, name: &str) -> bool {
+        matches!(self.value(name), Some(ConfigValue::Flag(true)))
+    }
+
+    /// A number of the limits that its key has; they are within the type that is asked for.
+    fn number<N: TryFrom<i64> + Default>(&mut self, name: &str) -> N {
+        match self.value(name) {
+            Some(ConfigValue::Integer(number)) => N::try_from(number).unwrap_or_default(),
+            _ => N::default(),
+        }
+    }
+
+    /// The value of a key, or none where it is missing or wrong, which is then in the violations.
+    fn value(&mut self, name: &str) -> Option<ConfigValue> {
+        let key = key::find(name)?;
+        let (raw, source) = match (self.entries.get(name), key.presence) {
+            (Some(entry), _) => (entry.raw.clone(), Some(entry.source.clone())),
+            (None, KeyPresence::Default(text)) => (RawValue::Text(text.to_owned()), None),
+            (None, KeyPresence::Optional) => return None,
+            (None, KeyPresence::Required) if self.sides.omits(name) => return None,
+            (None, KeyPresence::Required) => {
+                let hint = (name == "publisher.url" && self.given("subscriber.url")).then_some(
+                    "This command needs the publisher; \"wait --lsn\" and \"status\" do not.",
+                );
+                self.refuse(None, format!("key \"{name}\" is missing"), hint);
+                return None;
+            }
+        };
+        match ConfigValue::read(key, raw) {
+            Ok(value) => Some(value),
+            Err(message) => {
+                self.once(ConfigViolation {
+                    source,
+                    message,
+                    hint: None,
+                });
+                None
+            }
+        }
+    }
+
+    fn refuse(&mut self, name: Option<&str>, message: String, hint: Option<&str>) {
+        let source = name.and_then(|name| self.source(name));
+        self.once(ConfigViolation {
+            source,
+            message,
+            hint: hint.map(str::to_owned),
+        });
+    }
+
+    /// A key is read by more than one check; what is wrong with it is said once.
+    fn once(&mut self, violation: ConfigViolation) {
+        if !self.violations.contains(&violation) {
+            self.violations.push(violation);
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Refreshes the subscriber's materialized views that are populated on the publisher.
+
+use tokio_postgres::Row;
+use walbraid_schemas::{Stop, quote};
+
+use super::obstacle::CutoverObstacle;
+use super::relations::CutoverScope;
+use crate::config::Config;
+use crate::operator::Operator;
+use crate::options::diagnosis::ObstacleKind;
+use crate::servers::session::{OrStop, Session};
+
+/// The populated views that are in scope or read a table in scope. A view reads more relations,
+/// directly or not, than any view that it reads, so their number gives the dependency order.
+const POPULATED: &str = "
+WITH RECURSIVE reads (view, relation) AS (
+    SELECT oid, oid FROM pg_class WHERE relkind = 'm' AND relispopulated
+    UNION
+    SELECT s.view, d.refobjid FROM reads s
+    JOIN pg_rewrite r ON r.ev_class = s.relation AND r.ev_type = '1'
+    JOIN pg_depend d ON d.classid = 'pg_rewrite'::regclass AND d.objid = r.oid
+     AND d.refclassid = 'pg_class'::regclass)
+SELECT n.nspname, c.relname, c.oid = ANY ($1)
+FROM reads s JOIN pg_class c ON c.oid = s.view JOIN pg_namespace n ON n.oid = c.relnamespace
+GROUP BY 1, 2, c.oid HAVING bool_or(s.relation = ANY ($1)) ORDER BY count(*), c.oid";
+
+/// Whether the role may refresh the view, and its owner. MAINTAIN exists since PostgreSQL 17.
+const TARGET: &str = "
+SELECT has_schema_privilege(n.oid, 'USAGE')
+       AND CASE WHEN current_setting('server_version_num')::int >= 170000
+                THEN has_table_privilege(c.oid, 'MAINTAIN')
+                ELSE pg_has_role(c.relowner, 'USAGE') END,
+       format('GRANT %s TO %I', c.relowner::regrole, current_user)
+FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+WHERE n.nspname = $1 AND c.relname = $2 AND c.relkind = 'm'";
+
+/// A view's rows can depend on the time zone and the search path, so those keep their defaults.
+const SETTINGS: &[(&str, &str)] = &[
+    ("client_encoding", "UTF8"),
+    ("default_transaction_read_only", "off"),
+    ("synchronous_commit", "on"),
+    ("statement_timeout", "0"),
+    ("lock_timeout", "10s"),
+];
+
+/// Returns the views that are missing or cannot be refreshed. A rehearsal checks only privileges.
+pub(super) async fn refresh(
+    config: &Config,
+    (publisher, subscriber): (&Session, &Session),
+    scope: &CutoverScope<'_>,
+    is_rehearsal: bool,
+    operator: &dyn Operator,
+) -> Result<Vec<CutoverObstacle>, Stop> {
+    let views = publisher.query(POPULATED, &[&scope.on_publisher]).await;
+    let mut obstacles = Vec::new();
+    for view in views.or_stop("publisher")? {
+        let (schema, name): (&str, &str) = (view.get(0), view.get(1));
+        if config.consumer_options.excludes(schema, name) {
+            continue;
+        }
+        let target = subscriber.query_opt(TARGET, &[&schema, &name]).await;
+        let problem = match target.or_stop("subscriber")? {
+            None if view.get(2) => {
+                Some("does not exist on the subscriber. Run `walbraid schema apply`.".to_owned())
+            }
+            Some(target) if !target.get::<_, bool>(0) => Some(format!(
+                "cannot be refreshed by this role. On the subscriber, run: {};",
+                target.get::<_, &str>(1)
+            )),
+            Some(_) if !is_rehearsal => execute(config, &view, operator).await?,
+            _ => None,
+        };
+        let name = quote::readable(schema, name);
+        obstacles.extend(problem.map(|problem| {
+            let text = format!("materialized view {name} {problem}");
+            CutoverObstacle::new(ObstacleKind::MaterializedView, &name, text)
+        }));
+    }
+    Ok(obstacles)
+}
+
+/// Refreshes one view, or describes why the server refused.
+async fn execute(
+    config: &Config,
+    view: &Row,
+    operator: &dyn Operator,
+) -> Result<Option<String>, Stop> {
+    let connect = config.consumer.subscriber.connect.clone();
+    let connect = connect.with_default_application_name("walbraid cutover");
+    let session = walbraid_wire::sql(&connect, SETTINGS).await;
+    let session = session.or_stop("subscriber")?;
+    let name = quote::qualified(view.get(0), view.get(1));
+    let refresh = format!("REFRESH MATERIALIZED VIEW {name}");
+    let result = session
+        .batch_execute(&format!("{refresh}; ANALYZE {name}"))
+        .await;
+    if let Some(error) = result.as_ref().err().and_then(|error| error.as_db_error()) {
+        // Data exceptions and a function's own errors can quote row values.
+        let reason = match error.code().code() {
+            state if state.starts_with("22") || state.starts_with("P0") => {
+                format!("SQLSTATE {state}")
+            }
+            _ => error.message().to_owned(),
+        };
+        return Ok(Some(format!(
+            "could not be refreshed: {reason}. Fix the cause, so that this succeeds on the \
+             subscriber: {refresh};"
+        )));
+    }
+    result.or_stop("subscriber")?;
+    session.close().await.or_stop("subscriber")?;
+    operator.report(&format!(
+        "refreshed {}",
+        quote::readable(view.get(0), view.get(1))
+    ));
+    Ok(None)
+}

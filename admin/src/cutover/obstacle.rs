@@ -1,0 +1,64 @@
+//! Reasons why the application cannot run on the subscriber yet.
+
+use crate::options::diagnosis::{ObstacleKind, ObstacleWaiver};
+
+/// One reason not to switch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CutoverObstacle {
+    pub kind: ObstacleKind,
+    /// The object, as `--accept KIND:NAME` selects it. Empty if only the kind selects it.
+    pub name: String,
+    /// What is wrong, and the remedy.
+    pub text: String,
+}
+
+impl CutoverObstacle {
+    pub fn new(kind: ObstacleKind, name: impl Into<String>, text: impl Into<String>) -> Self {
+        let (name, text) = (name.into(), text.into());
+        Self { kind, name, text }
+    }
+
+    pub(super) fn is_waived(&self, accepted: &[ObstacleWaiver]) -> bool {
+        accepted.iter().any(|one| {
+            one.kind == self.kind && one.name.as_ref().is_none_or(|name| *name == self.name)
+        })
+    }
+
+    /// The line of the report.
+    pub fn describe(&self, accepted: &[ObstacleWaiver]) -> String {
+        let verb = match self.is_waived(accepted) {
+            true => "accepted",
+            false => "refused",
+        };
+        let option = match self.kind.name() {
+            Some(kind) if self.name.is_empty() => format!(" [--accept {kind}]"),
+            Some(kind) => format!(
+                " [--accept {}]",
+                shell_word(&format!("{kind}:{}", self.name))
+            ),
+            None => String::new(),
+        };
+        format!("{verb:9} {}{option}", self.text)
+    }
+}
+
+/// Quotes the text for a POSIX shell, if it needs that.
+fn shell_word(text: &str) -> String {
+    let is_plain = |one: char| one.is_ascii_alphanumeric() || "_-.:".contains(one);
+    match text.chars().all(is_plain) {
+        true => text.to_owned(),
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_printed_option_can_be_pasted_into_a_shell() {
+        let obstacle = CutoverObstacle::new(ObstacleKind::Sequence, "s.\"it's $x\"", "Missing.");
+        let expected = r#"refused   Missing. [--accept 'sequence:s."it'\''s $x"']"#;
+        assert_eq!(obstacle.describe(&[]), expected);
+    }
+}

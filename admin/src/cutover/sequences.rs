@@ -1,0 +1,320 @@
+//! Sets the subscriber's sequences so that they continue as the publisher's would.
+//!
+//! Sequences correspond by their owning column, or else by name. Column values are used only where
+//! the publisher's sequence cannot be read. A sequence never moves backwards unless it cycles, so
+//! the step is safe to repeat.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::try_join_all;
+use tokio_postgres::types::Oid;
+use tokio_postgres::{Error, Row};
+use walbraid_schemas::names::OWN_SCHEMA;
+use walbraid_schemas::sequences::SEQUENCE_USES;
+use walbraid_schemas::{Stop, quote};
+use walbraid_subscriber::inspect::{self, Published};
+
+use super::obstacle::CutoverObstacle;
+use super::relations::CutoverScope;
+use crate::config::Config;
+use crate::operator::Operator;
+use crate::options::diagnosis::ObstacleKind;
+use crate::servers::session::{OrStop, Session};
+
+/// `serves_scope` is NULL if no table owns the sequence or names it in a default.
+const SEQUENCES: &str = "
+WITH uses AS (
+    SELECT sequence, bool_or(relation = ANY ($2)) AS serves_scope FROM {uses} u GROUP BY 1)
+SELECT n.nspname, c.relname, c.oid, s.seqincrement, s.seqcycle, s.seqstart, s.seqmin, s.seqmax,
+       has_sequence_privilege(c.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE') AS readable,
+       has_sequence_privilege(c.oid, 'UPDATE') AS writable, u.serves_scope,
+       t.relname AS owner_table, a.attname AS owner_column
+FROM pg_sequence s JOIN pg_class c ON c.oid = s.seqrelid
+JOIN pg_namespace n ON n.oid = c.relnamespace
+LEFT JOIN uses u ON u.sequence = c.oid
+LEFT JOIN (pg_depend d JOIN pg_class t ON t.oid = d.refobjid
+           JOIN pg_attribute a ON (a.attrelid, a.attnum) = (d.refobjid, d.refobjsubid))
+    ON d.classid = 'pg_class'::regclass AND d.refclassid = d.classid AND d.objid = c.oid
+    AND d.deptype IN ('a', 'i')
+WHERE c.relpersistence <> 't' AND n.nspname NOT IN ($1, 'walbraid_ddl') ORDER BY 1, 2";
+
+const NEEDS_PRIVILEGES: &str = "cannot be set. Grant SELECT and UPDATE on it, and USAGE on its \
+    schema, to walbraid's role on the subscriber.";
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct SequenceState {
+    last_value: i64,
+    is_called: bool,
+    start: i64,
+    increment: i64,
+    cycles: bool,
+}
+
+impl SequenceState {
+    fn is_used(self) -> bool {
+        self.is_called || self.last_value != self.start
+    }
+
+    /// The `last_value` and `is_called` with which this sequence continues after `source`. `None`
+    /// if it needs no change.
+    fn continuation(self, source: Self, is_two_way: bool) -> Option<(i128, bool)> {
+        let direction = i128::from(self.increment.signum());
+        let position = |one: Self| (i128::from(one.last_value) * direction, one.is_called);
+        let (own, other) = (position(self), position(source));
+        if own == other || own > other && !source.cycles {
+            return None;
+        }
+        // The nodes of a two-way pair can each own every n-th number. They then have different
+        // remainders, which a large increment alone does not imply.
+        let step = i128::from(self.increment).abs();
+        let offset = (own.0 - other.0).rem_euclid(step);
+        if is_two_way && offset != 0 {
+            if (i128::from(self.start) - i128::from(source.start)) % step != 0 {
+                return None;
+            } else if self.is_used() {
+                // RESTART may have set it apart. Keeping the remainder is safe either way.
+                return Some(((other.0 + offset) * direction, true));
+            }
+        }
+        Some((source.last_value.into(), source.is_called))
+    }
+}
+
+/// A sequence in the catalog.
+struct CatalogSequence {
+    oid: Oid,
+    schema: String,
+    name: String,
+    /// The table and column that own it. They are in the same schema.
+    owner: Option<(String, String)>,
+    /// Whether a table in scope uses it; `None` if the catalog shows no use.
+    serves_scope: Option<bool>,
+    limits: (i64, i64),
+    is_writable: bool,
+    /// `None` if the role may not read it.
+    state: Option<SequenceState>,
+}
+
+impl CatalogSequence {
+    /// Whether the application may rely on this sequence of the publisher. A function or a client
+    /// can use any sequence, whatever its schema.
+    fn is_needed(&self, scope: &CutoverScope<'_>) -> bool {
+        let mut tables = scope.published.tables.iter();
+        self.serves_scope.unwrap_or_else(|| {
+            self.state.is_some()
+                || scope.published.covers_schema(&self.schema)
+                || tables.any(|table| table.schema == self.schema)
+        })
+    }
+
+    fn obstacle(&self, problem: &str) -> CutoverObstacle {
+        let name = quote::readable(&self.schema, &self.name);
+        CutoverObstacle::new(
+            ObstacleKind::Sequence,
+            &name,
+            format!("sequence {name} {problem}"),
+        )
+    }
+
+    /// The statement that makes this sequence continue after `source`, or why there is none.
+    fn follow(&self, source: SequenceState, is_two_way: bool) -> Result<Option<String>, String> {
+        let Some(state) = self.state else {
+            return match source.is_used() {
+                true => Err(NEEDS_PRIVILEGES.to_owned()),
+                false => Ok(None),
+            };
+        };
+        let Some((value, is_called)) = state.continuation(source, is_two_way) else {
+            return Ok(None);
+        };
+        if !(self.limits.0.into()..=self.limits.1.into()).contains(&value) {
+            return Err(format!(
+                "cannot be set to {value}, which is outside its limits on the subscriber. Run \
+                 `walbraid schema apply`."
+            ));
+        }
+        let name = quote::literal(&quote::qualified(&self.schema, &self.name));
+        Ok(Some(format!(
+            "SELECT setval({name}, {value}, {is_called});"
+        )))
+    }
+}
+
+async fn read(sql: &Session, relations: &[Oid]) -> Result<Vec<CatalogSequence>, Error> {
+    let sequence = async |row: &Row| -> Result<_, Error> {
+        let name = quote::qualified(row.get("nspname"), row.get("relname"));
+        let select = format!("SELECT last_value, is_called FROM {name}");
+        let states = match row.get("readable") {
+            true => sql.query_typed(&select, &[]).await?,
+            false => Vec::new(),
+        };
+        Ok(CatalogSequence {
+            oid: row.get("oid"),
+            schema: row.get("nspname"),
+            name: row.get("relname"),
+            owner: Option::zip(row.get("owner_table"), row.get("owner_column")),
+            serves_scope: row.get("serves_scope"),
+            limits: (row.get("seqmin"), row.get("seqmax")),
+            is_writable: row.get("writable"),
+            state: states.first().map(|state| SequenceState {
+                last_value: state.get(0),
+                is_called: state.get(1),
+                start: row.get("seqstart"),
+                increment: row.get("seqincrement"),
+                cycles: row.get("seqcycle"),
+            }),
+        })
+    };
+    let select = SEQUENCES.replace("{uses}", SEQUENCE_USES);
+    let rows = sql.query(&select, &[&OWN_SCHEMA, &relations]).await?;
+    try_join_all(rows.iter().map(sequence)).await
+}
+
+/// Sets sequences, or in a rehearsal only finds out whether it could.
+struct SequenceWriter<'a> {
+    subscriber: &'a Session,
+    is_rehearsal: bool,
+    statements: usize,
+}
+
+impl SequenceWriter<'_> {
+    /// Returns why the sequence cannot be set, if so.
+    async fn set(
+        &mut self,
+        target: &CatalogSequence,
+        statement: Option<&str>,
+    ) -> Result<Option<String>, Stop> {
+        // While the publisher takes writes, any sequence can still come to need a change.
+        let has_privileges = target.is_writable && target.state.is_some();
+        if !has_privileges && (self.is_rehearsal || statement.is_some()) {
+            return Ok(Some(NEEDS_PRIVILEGES.to_owned()));
+        }
+        let Some(statement) = statement.filter(|_| !self.is_rehearsal) else {
+            return Ok(None);
+        };
+        let batch = format!("SET synchronous_commit = on; {statement}");
+        let result = self.subscriber.batch_execute(&batch).await;
+        if let Some(error) = result.as_ref().err().and_then(Error::as_db_error) {
+            return Ok(Some(format!(
+                "could not be set: {}. Fix the cause, or run this on the subscriber: {statement}",
+                error.message()
+            )));
+        }
+        self.statements += 1;
+        result.or_stop("subscriber").map(|()| None)
+    }
+}
+
+/// Returns the sequences that are missing or cannot be set.
+pub(super) async fn advance(
+    config: &Config,
+    (publisher, subscriber): (&Session, &Session),
+    (tables, scope): (&[Published], &CutoverScope<'_>),
+    is_rehearsal: bool,
+    operator: &dyn Operator,
+) -> Result<Vec<CutoverObstacle>, Stop> {
+    let options = &config.consumer_options;
+    let sources = read(publisher, &scope.on_publisher).await;
+    let targets = read(subscriber, &scope.on_subscriber).await;
+    let (sources, targets) = (
+        sources.or_stop("publisher")?,
+        targets.or_stop("subscriber")?,
+    );
+    let by_name = BTreeMap::from_iter(targets.iter().map(|one| ((&one.schema, &one.name), one)));
+    let by_owner: BTreeMap<_, _> = targets
+        .iter()
+        .filter_map(|one| Some(((&one.schema, one.owner.as_ref()?), one)))
+        .collect();
+    let mut writer = SequenceWriter {
+        subscriber,
+        is_rehearsal,
+        statements: 0,
+    };
+    let mut obstacles = Vec::new();
+    let mut without_source = BTreeMap::from_iter(targets.iter().map(|one| (one.oid, one)));
+    let mut unreadable = Vec::new();
+    for source in &sources {
+        let owner = source.owner.as_ref();
+        let owned = owner.and_then(|owner| by_owner.get(&(&source.schema, owner)));
+        let target = owned.or_else(|| by_name.get(&(&source.schema, &source.name)));
+        let problem = match (source.state, target) {
+            (state, None) => state.is_none_or(SequenceState::is_used).then(|| {
+                "does not exist on the subscriber. Run `walbraid schema apply`, or create it."
+                    .to_owned()
+            }),
+            (None, Some(target)) => {
+                unreadable.extend(source.is_needed(scope).then_some((source, target.oid)));
+                None
+            }
+            (Some(state), Some(target)) => {
+                without_source.remove(&target.oid);
+                match target.follow(state, options.require_origins) {
+                    Ok(statement) => writer.set(target, statement.as_deref()).await?,
+                    Err(problem) => Some(problem),
+                }
+            }
+        };
+        let problem = problem.filter(|_| source.is_needed(scope));
+        obstacles.extend(problem.map(|problem| source.obstacle(&problem)));
+    }
+    // Column values would cost an interleaved sequence its remainder.
+    without_source.retain(|_, one| {
+        !options.require_origins
+            || one
+                .state
+                .is_none_or(|state| state.increment.abs_diff(0) == 1)
+    });
+    let oids = Vec::from_iter(without_source.keys().copied());
+    let fallbacks = inspect::sequences::catch_up(subscriber, options, tables, &oids).await;
+    let fallbacks = fallbacks.or_stop("subscriber")?;
+    for (oid, statement) in &fallbacks {
+        if let Some(target) = without_source.get(oid) {
+            let problem = writer.set(target, statement.as_deref()).await?;
+            obstacles.extend(problem.map(|problem| target.obstacle(&problem)));
+        }
+    }
+    for (source, target) in unreadable {
+        if fallbacks.iter().any(|(oid, _)| *oid == target) {
+            operator.report(&format!(
+                "warning   sequence {} cannot be read on the publisher, so it is only advanced \
+                 past the rows that use it",
+                quote::readable(&source.schema, &source.name)
+            ));
+        } else {
+            obstacles.push(source.obstacle(
+                "cannot be read on the publisher. Grant SELECT on it, and USAGE on its schema, to \
+                 walbraid's role there.",
+            ));
+        }
+    }
+    if !is_rehearsal {
+        operator.report(&format!("sequences {} advanced", writer.statements));
+    }
+    obstacles.dedup();
+    Ok(obstacles)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_different_remainders_are_interleaving() {
+        let state = |start, last_value, is_called| SequenceState {
+            last_value,
+            is_called,
+            start,
+            increment: 50,
+            cycles: false,
+        };
+        for (target, source, expected) in [
+            (state(1, 1, false), state(1, 501, true), Some((501, true))),
+            (state(1, 1, false), state(1, 777, true), Some((777, true))),
+            (state(2, 52, true), state(1, 501, true), None),
+            (state(1, 2, false), state(1, 501, true), Some((502, true))),
+            (state(1, 551, true), state(1, 501, true), None),
+        ] {
+            assert_eq!(target.continuation(source, true), expected, "{target:?}");
+        }
+    }
+}

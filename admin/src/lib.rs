@@ -1,0 +1,28 @@
+//! The configuration, and the logic of the administrative commands.
+//!
+//! Nothing here prints. A command returns its result, and reports its steps to an
+//! [`Operator`](operator::Operator).
+//!
+//! This crate is internal: its paths can change in any release. Use the `walbraid` command.
+
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+// Items are public only to the `walbraid` crate.
+#![allow(missing_docs, rustdoc::private_intra_doc_links)]
+
+pub mod check;
+pub mod config;
+pub mod cutover;
+pub mod doctor;
+pub mod init;
+pub mod operator;
+pub mod options;
+pub mod resync;
+pub mod schema;
+pub mod servers;
+pub mod setup;
+pub mod signals;
+pub mod status;
+pub mod teardown;
+pub mod text;
+pub mod verify;
+pub mod wait;

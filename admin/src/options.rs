@@ -1,0 +1,121 @@
+//! The options of the commands in this crate. Each field is a flag, and its comment is the help.
+
+pub mod diagnosis;
+
+use std::time::Duration;
+
+use clap::builder::RangedU64ValueParser;
+use clap::{Args, ValueEnum};
+
+/// Options of `setup`.
+#[derive(Debug, Default, Args)]
+pub struct SetupArgs {
+    /// Runs COMMAND in a shell to copy existing rows; $SNAPSHOT names the slot's snapshot
+    #[arg(long, value_name = "COMMAND")]
+    pub copy: Option<String>,
+    /// Creates the published tables that the subscriber lacks; =all creates the whole schema
+    #[arg(long, value_enum, value_name = "WHAT", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "tables")]
+    pub(crate) create_schema: Option<SchemaExtent>,
+}
+
+/// The set of objects that `setup --create-schema` creates.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum SchemaExtent {
+    /// The tables and what they depend on
+    Tables,
+    /// Also views, functions, sequences, policies, comments, owners and grants
+    All,
+}
+
+/// Options of `resync`.
+#[derive(Debug, Args)]
+pub struct ResyncArgs {
+    /// The tables, as SCHEMA.TABLE; the schema is optional if the name is unique
+    #[arg(value_name = "TABLE", required_unless_present = "all")]
+    pub tables: Vec<String>,
+    /// Copies every replicated table
+    #[arg(long, conflicts_with = "tables")]
+    pub all: bool,
+    /// Replaces the subscriber's rows without asking for confirmation
+    #[arg(long, short)]
+    pub yes: bool,
+}
+
+/// Options of `teardown`.
+#[derive(Debug, Args)]
+pub struct TeardownArgs {
+    /// Removes everything except the slot. Use this if the publisher is lost or was upgraded to
+    /// another major version
+    #[arg(long)]
+    pub without_slot: bool,
+    /// Removes the slot and the topics even if other subscribers still use them
+    #[arg(long)]
+    pub(crate) all_subscribers: bool,
+    /// Removes only the export's position. Its table topics are kept
+    #[arg(long, conflicts_with_all = ["without_slot", "all_subscribers"])]
+    pub export_only: bool,
+    /// Deletes transactions that have not been applied without asking for confirmation
+    #[arg(long, short)]
+    pub yes: bool,
+}
+
+/// Options of `schema apply`.
+#[derive(Debug, Args)]
+pub struct SchemaApplyArgs {
+    /// Runs the statements without asking for confirmation
+    #[arg(long, short)]
+    pub yes: bool,
+    /// Also drops what only the subscriber has, and treats a possible rename as a drop
+    #[arg(long)]
+    pub(crate) allow_drop: bool,
+    /// Deletes all reports of unreplicated commands, even those that no comparison settles
+    #[arg(long)]
+    pub(crate) forget_reports: bool,
+    /// How long to wait for a running consumer before leaving the last statements to it
+    #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = seconds)]
+    pub timeout: Duration,
+}
+
+/// The server that a script of `init` is for.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub enum SqlServer {
+    Publisher,
+    Subscriber,
+}
+
+impl SqlServer {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Publisher => "publisher",
+            Self::Subscriber => "subscriber",
+        }
+    }
+}
+
+pub fn number(least: u64) -> RangedU64ValueParser {
+    RangedU64ValueParser::new().range(least..)
+}
+
+pub fn at_most(most: usize) -> RangedU64ValueParser {
+    RangedU64ValueParser::new().range(1..=most as u64)
+}
+
+pub fn seconds(text: &str) -> Result<Duration, String> {
+    let seconds: f64 = text
+        .parse()
+        .map_err(|_| "not a number of seconds".to_owned())?;
+    Duration::try_from_secs_f64(seconds).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn seconds_may_have_a_fraction() {
+        assert_eq!(seconds("0.5"), Ok(Duration::from_millis(500)));
+        assert!(seconds("-1").is_err());
+        assert!(seconds("soon").is_err());
+    }
+}

@@ -1,0 +1,153 @@
+//! Options of the commands that examine the servers and the copy.
+
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use walbraid_reader::config::Pattern;
+use walbraid_schemas::Table;
+
+use super::{at_most, number, seconds};
+
+const JOBS: u64 = 2;
+const MAX_KEYS: usize = 100;
+
+/// Options of `doctor`.
+#[derive(Debug, Args)]
+pub struct DoctorArgs {
+    /// Examines this PostgreSQL server; no configuration file or stream is needed
+    #[arg(long, value_name = "URL")]
+    pub url: Option<String>,
+    /// Prints JSON
+    #[arg(long)]
+    pub json: bool,
+    /// Age at which an open transaction is a warning, even if it has no visible effect
+    #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = seconds)]
+    pub(crate) max_age: Duration,
+    /// Retained WAL at which an active replication slot is a warning
+    #[arg(long, value_name = "MB", default_value_t = 1024)]
+    pub(crate) max_wal: u32,
+}
+
+/// Options of `verify`.
+#[derive(Debug, Default, Args)]
+pub struct VerifyArgs {
+    /// Compares only this table; accepts * and ?, and may be repeated
+    #[arg(long = "table", value_name = "[SCHEMA.]TABLE", value_parser = Pattern::of_tables)]
+    pub tables: Vec<Pattern>,
+    /// Inserts, updates and deletes the subscriber's rows that differ, after confirmation
+    #[arg(long)]
+    pub repair: bool,
+    /// Repairs without asking for confirmation
+    #[arg(long, short)]
+    pub yes: bool,
+    /// Accepts rows that only the subscriber has
+    #[arg(long)]
+    pub(crate) ignore_extra: bool,
+    /// Limits reading to this many megabytes per second, for both servers together
+    #[arg(long, value_name = "MB", value_parser = number(1))]
+    pub(crate) max_rate: Option<u64>,
+    /// Sessions that read each server
+    #[arg(long, short, value_name = "N", default_value_t = JOBS, value_parser = at_most(64))]
+    pub(crate) jobs: u64,
+    /// Also lists the tables that are equal, and all that are skipped
+    #[arg(long)]
+    pub verbose: bool,
+    /// Keys to print for each table
+    #[arg(long, value_name = "N", default_value_t = MAX_KEYS)]
+    pub max_keys: usize,
+    /// Exits with code 3 if the consumer does not catch up within this time
+    #[arg(long, value_name = "SECONDS", default_value = "300", value_parser = seconds)]
+    pub timeout: Duration,
+    /// Prints JSON
+    #[arg(long)]
+    pub json: bool,
+}
+
+impl VerifyArgs {
+    /// The command line's defaults, with another timeout.
+    pub(crate) fn with_timeout(timeout: Duration) -> Self {
+        Self {
+            jobs: JOBS,
+            max_keys: MAX_KEYS,
+            timeout,
+            ..Self::default()
+        }
+    }
+}
+
+/// Options of `cutover`.
+#[derive(Debug, Args)]
+pub struct CutoverArgs {
+    /// Also compares all tables, as verify does
+    #[arg(long)]
+    pub verify: bool,
+    /// Lists the obstacles while the publisher still takes writes, and changes nothing
+    #[arg(long)]
+    pub check: bool,
+    /// Waives the obstacles of a kind, or one of them; may be repeated
+    #[arg(long = "accept", value_name = "KIND[:NAME]", value_parser = ObstacleWaiver::parse)]
+    pub accepted: Vec<ObstacleWaiver>,
+    /// How long the publisher must be without writes
+    #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds)]
+    pub(crate) quiet_period: Duration,
+    /// Exits with code 3 if the stream does not drain within this time
+    #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = seconds)]
+    pub timeout: Duration,
+}
+
+/// A kind of reason for which `cutover` refuses to call a switch safe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum ObstacleKind {
+    Schema,
+    Deferred,
+    Index,
+    Mark,
+    Rows,
+    LargeObjects,
+    Unlogged,
+    MaterializedView,
+    Sequence,
+    Report,
+    /// Cannot be waived.
+    #[value(skip)]
+    Writes,
+}
+
+impl ObstacleKind {
+    /// The name that `--accept` takes; `None` if the kind cannot be waived.
+    pub fn name(self) -> Option<String> {
+        Some(self.to_possible_value()?.get_name().to_owned())
+    }
+}
+
+/// One `--accept` option.
+#[derive(Clone, Debug)]
+pub struct ObstacleWaiver {
+    pub kind: ObstacleKind,
+    /// `None` waives the whole kind.
+    pub name: Option<String>,
+}
+
+impl ObstacleWaiver {
+    fn parse(text: &str) -> Result<Self, String> {
+        let (kind, name) = match text.split_once(':') {
+            Some((_, "")) => return Err("the name after the colon is empty".to_owned()),
+            Some((kind, name)) => (kind, Some(name.to_owned())),
+            None => (text, None),
+        };
+        let kind = ObstacleKind::from_str(kind, false).map_err(|_| {
+            let kinds = ObstacleKind::value_variants().iter();
+            let names = Vec::from_iter(kinds.filter_map(|kind| kind.name()));
+            format!("KIND must be one of {}", names.join(", "))
+        })?;
+        Ok(Self { kind, name })
+    }
+}
+
+/// Whether the `--table` options select the table. Without any, all tables are selected.
+pub fn selects(patterns: &[Pattern], table: &Table) -> bool {
+    patterns.is_empty()
+        || patterns
+            .iter()
+            .any(|one| one.matches_table(&table.schema, &table.name))
+}

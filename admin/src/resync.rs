@@ -1,0 +1,221 @@
+//! `walbraid resync`: requests a new copy of tables and returns. The consumer does the work.
+
+use walbraid_consumer::table_sync::{self, Reason};
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_subscriber::control::schema::{self, UPGRADE_HINT};
+use walbraid_subscriber::out_of_sync;
+
+use crate::config::Config;
+use crate::operator::{Operator, confirm};
+use crate::options::ResyncArgs;
+use crate::servers::capture::{self, CAPTURE_NAME};
+use crate::servers::copy_targets::{self, count, list};
+use crate::servers::session::{self, OrStop, Session};
+use crate::servers::{recovery, unknown_stream};
+
+const APPLICATION: &str = "walbraid resync";
+
+/// Requests all named tables, or none if one of them cannot be copied.
+pub async fn request_copies(
+    config: &Config,
+    options: &ResyncArgs,
+    operator: &dyn Operator,
+) -> Result<(), Stop> {
+    let subscriber = session::writing_subscriber(config, APPLICATION).await?;
+    let stream = unknown_stream::require(config, &subscriber).await?;
+    let tables = tables(config, options, &subscriber).await?;
+    copy_targets::require_existing(&subscriber, &tables).await?;
+    let recovery = match options.all {
+        true => recovery::diagnose(config, &subscriber, &stream).await?,
+        false => None,
+    };
+    let mut consequence = format!(
+        "A new copy replaces all rows of {} on the subscriber: {}. Changes made only on the \
+         subscriber are lost.",
+        count(tables.len()),
+        list(&tables)
+    );
+    if let Some(recovery) = &recovery {
+        consequence = format!("{} {consequence}", recovery.consequence(&stream));
+    }
+    confirm(operator, "resync", &consequence, options.yes).await?;
+    if options.all && config.sides.publisher {
+        repair_capture(config, operator).await?;
+    }
+    if !out_of_sync::is_available(&subscriber).await? {
+        let upgraded = schema::install(&subscriber).await;
+        upgraded.map_err(|failure| failure.into_stop().hint(UPGRADE_HINT))?;
+    }
+    copy_targets::create_side_topics(config).await?;
+    let recovery = match recovery {
+        Some(recovery) => {
+            recovery
+                .prepare(config, &subscriber, &stream, operator)
+                .await?
+        }
+        None => None,
+    };
+    match recovery {
+        Some(recovery) => recovery.run(config, &subscriber, &stream, operator).await?,
+        None => request(&subscriber, &stream.name, &tables).await?,
+    }
+    operator.report(&format!(
+        "requested a copy of {}: {}",
+        count(tables.len()),
+        list(&tables)
+    ));
+    Ok(())
+}
+
+/// A restored publisher has no working capture. It must have one before the new slot starts.
+async fn repair_capture(config: &Config, operator: &dyn Operator) -> Result<(), Stop> {
+    let publisher = session::primary(config, APPLICATION).await?;
+    let defect = capture::find_defect(config, &publisher).await?;
+    if let Some(defect) = defect.filter(|defect| defect.stops_replication()) {
+        capture::install(config, &publisher, defect, "resync --all --yes", operator).await?;
+        operator.report(&format!("installed the {CAPTURE_NAME}"));
+    }
+    Ok(())
+}
+
+async fn request(subscriber: &Session, stream: &str, tables: &[TableName]) -> Result<(), Stop> {
+    subscriber
+        .batch_execute("BEGIN; SET LOCAL synchronous_commit = on")
+        .await
+        .or_stop("subscriber")?;
+    table_sync::request(subscriber, stream, tables, Reason::Resync).await?;
+    subscriber
+        .batch_execute("COMMIT")
+        .await
+        .or_stop("subscriber")
+}
+
+/// The tables to copy. Without `publisher.url`, names are looked up in the producer's last report.
+async fn tables(
+    config: &Config,
+    options: &ResyncArgs,
+    subscriber: &Session,
+) -> Result<Vec<TableName>, Stop> {
+    if config.sides.publisher {
+        let publisher = session::primary(config, APPLICATION).await?;
+        let replicated = copy_targets::replicated(config, &publisher).await?;
+        let mut tables = Vec::new();
+        for name in &options.tables {
+            tables.extend(match resolve(name, &replicated) {
+                Ok(table) => vec![table],
+                Err(unknown) => partitions(&publisher, name, &replicated)
+                    .await?
+                    .ok_or(unknown)?,
+            });
+        }
+        let tables = if options.all {
+            replicated
+        } else {
+            copy_targets::select(config, tables.into_iter())
+        };
+        copy_targets::require_readable(&publisher, &tables).await?;
+        return Ok(tables);
+    }
+    let Some(known) = out_of_sync::published_tables(subscriber, &config.stream).await? else {
+        let message = "the subscriber does not know the published tables yet";
+        return Err(Stop::new(StopKind::Usage, message)
+            .hint("Set \"publisher.url\", or run the producer and the consumer first."));
+    };
+    let replicated = copy_targets::select(config, known.into_iter());
+    if options.all {
+        return Ok(replicated);
+    }
+    let named = options.tables.iter().map(|name| resolve(name, &replicated));
+    Ok(copy_targets::select(
+        config,
+        named.collect::<Result<Vec<_>, _>>()?.into_iter(),
+    ))
+}
+
+/// The replicated partitions of the partitioned table that `name` refers to, if there is one.
+async fn partitions(
+    publisher: &Session,
+    name: &str,
+    replicated: &[TableName],
+) -> Result<Option<Vec<TableName>>, Stop> {
+    const ANCESTORS: &str = "
+        SELECT an.nspname::text, ac.relname::text, t.schema, t.name
+        FROM unnest($1::text[], $2::text[]) AS t (schema, name)
+        JOIN pg_namespace n ON n.nspname = t.schema::name
+        JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.name::name
+        JOIN pg_partition_ancestors(c.oid) a ON a.relid <> c.oid
+        JOIN pg_class ac ON ac.oid = a.relid
+        JOIN pg_namespace an ON an.oid = ac.relnamespace
+        ORDER BY 1, 2";
+    let rows = copy_targets::query(publisher, ANCESTORS, replicated)
+        .await
+        .or_stop("publisher")?;
+    let table = |row: &tokio_postgres::Row, at: usize| {
+        TableName::new(row.get::<_, &str>(at), row.get::<_, &str>(at + 1))
+    };
+    let mut candidates: Vec<TableName> = rows.iter().map(|row| table(row, 0)).collect();
+    candidates.dedup();
+    candidates.extend_from_slice(replicated);
+    Ok(resolve(name, &candidates).ok().map(|parent| {
+        rows.iter()
+            .filter(|row| table(row, 0) == parent)
+            .map(|row| table(row, 2))
+            .collect()
+    }))
+}
+
+/// Finds a table by its name, quoted or not. The schema is optional if the name is unique.
+fn resolve(name: &str, tables: &[TableName]) -> Result<TableName, Stop> {
+    let is_spelling = |text: &str, part: &str| text == part || text == quote::identifier(part);
+    let is_match = |table: &&TableName| {
+        is_spelling(name, &table.name)
+            || name.match_indices('.').any(|(at, _)| {
+                is_spelling(&name[..at], &table.schema) && is_spelling(&name[at + 1..], &table.name)
+            })
+    };
+    let found: Vec<&TableName> = tables.iter().filter(is_match).collect();
+    let (message, hint) = match found[..] {
+        [table] => return Ok(table.clone()),
+        [] => (
+            format!("table {name} is not replicated to this subscriber"),
+            "Names are case-sensitive. The table must be in the publication and not in \
+             \"consumer.exclude_tables\". With publish_via_partition_root, name the root.",
+        ),
+        _ => (
+            format!("table name {name} is ambiguous: {}", list(&found)),
+            "Write it as \"schema\".\"table\".",
+        ),
+    };
+    Err(Stop::new(StopKind::Usage, message).hint(hint))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_selects_exactly_one_table() {
+        let tables = [
+            ("a", "t"),
+            ("b", "t"),
+            ("a", "U"),
+            ("a", "b.c"),
+            ("a.b", "c"),
+        ];
+        let tables = tables.map(|(schema, name)| TableName::new(schema, name));
+        for (name, expected) in [
+            ("b.t", Some(1)),
+            ("t", None),
+            ("U", Some(2)),
+            ("a.\"U\"", Some(2)),
+            ("u", None),
+            ("a.b.c", None),
+            ("\"a.b\".c", Some(4)),
+            ("", None),
+        ] {
+            let expected = expected.map(|place: usize| tables[place].clone());
+            assert_eq!(resolve(name, &tables).ok(), expected, "{name}");
+        }
+    }
+}

@@ -1,0 +1,209 @@
+//! The DDL capture on the publisher, as the commands see and install it.
+
+use tokio_postgres::types::PgLsn;
+use walbraid_producer::config::Publisher;
+use walbraid_producer::{CaptureStatus, capture_script, capture_status};
+use walbraid_schemas::ddl::PREFIX;
+use walbraid_schemas::{Lsn, Stop, StopKind, quote};
+
+use super::keyless;
+use super::script::run_script;
+use super::session::{OrStop, Session};
+use crate::config::{Config, KeylessTables};
+use crate::operator::Operator;
+
+/// The capture, as the output of a command names it.
+pub(crate) const CAPTURE_NAME: &str = "DDL capture (schema \"walbraid_ddl\") on the publisher";
+
+/// Selects the database's pgoutput slots. The publisher does not know which of them are walbraid's,
+/// so any of them may need the capture.
+pub(crate) const SLOTS_OF_DATABASE: &str = "SELECT slot_name FROM pg_replication_slots
+    WHERE database = current_database() AND plugin = 'pgoutput' AND NOT temporary";
+
+/// Selects a row if the database has a capture that setup has installed.
+pub(crate) const INSTALLED_CAPTURE: &str = "SELECT FROM pg_namespace WHERE nspname = 'walbraid_ddl'
+    AND starts_with(obj_description(oid, 'pg_namespace'), 'walbraid')";
+
+/// The reason why the capture must be installed again.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum CaptureDefect {
+    Missing,
+    NoKey,
+    Disabled,
+    NotGranted,
+    BreaksRestores,
+    Outdated,
+    OtherKeylessSetting,
+}
+
+impl CaptureDefect {
+    /// The gravest defect of a capture, for a stream that replicates DDL.
+    pub fn find(config: &Config, status: Option<&CaptureStatus>) -> Option<Self> {
+        let Some(status) = status else {
+            return Some(Self::Missing);
+        };
+        let has_other_setting = config.keyless_tables.is_some_and(|wanted| {
+            let mut publications = config.producer.publisher.publications.iter();
+            let is_full = wanted == KeylessTables::Full;
+            publications.any(|name| status.keyless_publications.contains(name) != is_full)
+        });
+        let defects = [
+            (!status.has_key, Self::NoKey),
+            (!status.is_enabled, Self::Disabled),
+            (!status.is_granted, Self::NotGranted),
+            (status.breaks_restores, Self::BreaksRestores),
+            (!status.is_current, Self::Outdated),
+            (has_other_setting, Self::OtherKeylessSetting),
+        ];
+        let mut defects = defects.into_iter();
+        defects.find_map(|(is_present, defect)| is_present.then_some(defect))
+    }
+
+    /// Whether schema changes cannot be replicated until it is repaired.
+    pub(crate) fn stops_replication(self) -> bool {
+        matches!(
+            self,
+            Self::Missing | Self::NoKey | Self::Disabled | Self::NotGranted
+        )
+    }
+
+    /// The text that completes "the capture ...".
+    pub fn describe(self) -> &'static str {
+        match self {
+            Self::Missing => "is not installed",
+            Self::NoKey => "has no signing key, as in a restored database",
+            Self::Disabled => "has disabled event triggers",
+            Self::NotGranted => "is not granted to the publisher's role",
+            Self::BreaksRestores => {
+                "is from walbraid 0.2.0, so a dump of the publisher cannot be restored"
+            }
+            Self::Outdated => "is from another release of walbraid",
+            Self::OtherKeylessSetting => "does not follow \"publisher.keyless_tables\"",
+        }
+    }
+}
+
+/// The remedy for [`CaptureDefect::BreaksRestores`].
+pub const REPLACE_CAPTURE_HINT: &str = "Run `walbraid setup` to replace it, and then take \
+    a new backup. `walbraid help upgrading` says how to restore an earlier one.";
+
+/// Reads the capture, and finds its gravest defect. A stream that does not replicate DDL cares only
+/// whether the capture harms the database.
+pub(crate) async fn find_defect(
+    config: &Config,
+    publisher: &Session,
+) -> Result<Option<CaptureDefect>, Stop> {
+    let status = capture_status(publisher).await.or_stop("publisher")?;
+    if config.producer_options.replicates_ddl {
+        return Ok(CaptureDefect::find(config, status.as_ref()));
+    }
+    let is_harmful = status.is_some_and(|status| status.breaks_restores);
+    Ok(is_harmful.then_some(CaptureDefect::BreaksRestores))
+}
+
+/// Installs the capture, or repairs every defect, and returns whether it did.
+///
+/// If the role may not, nothing changes, standard output gets the SQL for a superuser, and the
+/// error says to repeat `command`. A stream that does not replicate DDL only warns.
+pub(crate) async fn install(
+    config: &Config,
+    publisher: &Session,
+    defect: CaptureDefect,
+    command: &str,
+    operator: &dyn Operator,
+) -> Result<bool, Stop> {
+    let role = publisher.query_one("SELECT current_user", &[]).await;
+    let role: String = role.or_stop("publisher")?.get(0);
+    let publications = &config.producer.publisher.publications;
+    let mut script = capture_script(&role);
+    let sets_full = config.keyless_tables == Some(KeylessTables::Full);
+    if config.keyless_tables.is_some() {
+        script += &keyless::configure_capture(publications, sets_full);
+    }
+    if let Some(refusal) = run_script(publisher, &script).await? {
+        if !config.producer_options.replicates_ddl {
+            tracing::warn!(
+                event = "capture_not_replaced",
+                hint = "Run `walbraid setup` with a superuser in publisher.url.",
+                "the DDL capture {}, and was not replaced: {refusal}",
+                defect.describe()
+            );
+            return Ok(false);
+        }
+        if sets_full {
+            script += &keyless::set_full_statement(publications);
+        }
+        return Err(ask_administrator(
+            &script, &role, defect, &refusal, command, operator,
+        ));
+    }
+    if matches!(defect, CaptureDefect::NoKey | CaptureDefect::Disabled) {
+        tracing::warn!(
+            event = "capture_was_inactive",
+            hint = "Run `walbraid schema diff` to find them.",
+            "the DDL capture was inactive, so schema changes may have been missed"
+        );
+    }
+    Ok(true)
+}
+
+/// Offers the script to the operator, and returns the error that says what to do with it.
+fn ask_administrator(
+    script: &str,
+    role: &str,
+    defect: CaptureDefect,
+    refusal: &str,
+    command: &str,
+    operator: &dyn Operator,
+) -> Stop {
+    // The application's DDL waits while the script waits for a lock.
+    let script = format!(
+        "-- Installs walbraid's DDL capture. Run it as a superuser, in the publisher's \
+         database.\nBEGIN READ WRITE;\nSET LOCAL lock_timeout = '3s';\n{}\nCOMMIT;",
+        script.trim_end()
+    );
+    let save = if operator.offer_script(&script) {
+        "The SQL is on standard output: save it"
+    } else {
+        "Save the SQL"
+    };
+    let message = format!("role \"{role}\" may not install the DDL capture on the publisher");
+    Stop::new(StopKind::MissingRight, message)
+        .detail(format!(
+            "The capture {}, and its event triggers need a superuser ({refusal}). Nothing was \
+             changed.",
+            defect.describe()
+        ))
+        .hint(format!(
+            "{save} with `walbraid {command} > capture.sql`. Have a superuser run it in the \
+             publisher's database (`psql -v ON_ERROR_STOP=1 -f capture.sql`), and run `walbraid \
+             {command}` again, with the same options."
+        ))
+}
+
+/// Whether the first messages of an idle slot include a schema change after `applied`. It may
+/// concern only tables that the stream does not publish.
+pub(crate) async fn slot_has_schema_changes(
+    publisher: &Session,
+    settings: &Publisher,
+    applied: Lsn,
+) -> Result<bool, tokio_postgres::Error> {
+    // A logical message is its tag, a flag, an LSN, and the prefix.
+    let select = "
+        SELECT EXISTS (
+            SELECT FROM pg_logical_slot_peek_binary_changes($1, NULL, 10000, VARIADIC $2::text[])
+            GROUP BY xid HAVING max(lsn) > $3 AND bool_or(
+                chr(get_byte(data, 0)) = 'M' AND substr(data, 11, length($4::bytea)) = $4))";
+    let names = settings.publications.iter();
+    let names = Vec::from_iter(names.map(|name| quote::identifier(name))).join(",");
+    let mut options = vec!["proto_version", "1", "messages", "true"];
+    options.extend(["publication_names", &names]);
+    if settings.local_origin_only {
+        options.extend(["origin", "none"]);
+    }
+    let (applied, prefix) = (PgLsn::from(applied.0), format!("{PREFIX}\0").into_bytes());
+    let row = publisher
+        .query_one(select, &[&settings.slot, &options, &applied, &prefix])
+        .await?;
+    row.try_get(0)
+}

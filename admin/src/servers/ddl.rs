@@ -1,0 +1,5 @@
+//! The subscriber's side of replicated DDL: what is on its way, what runs, and what was reported.
+
+pub(crate) mod catch_up;
+pub mod reports;
+pub(crate) mod running;

@@ -1,0 +1,215 @@
+//! The part of `resync --all` that restarts a stream which is not flowing.
+//!
+//! Each run diagnoses the stream from scratch, so an interrupted one can be repeated. The slot and
+//! the topic are replaced first, and the subscriber follows in one transaction. If the run ends
+//! between the two, the next one finds a sound topic of another incarnation and joins it, as every
+//! further subscriber does.
+
+mod diagnosis;
+
+use uuid::Uuid;
+use walbraid_consumer::table_sync::{self, Reason, restart};
+use walbraid_producer::first_heartbeat_with_options;
+use walbraid_producer::log::{reader, topic};
+use walbraid_producer::source::slot;
+use walbraid_reader::error::Failure;
+use walbraid_schemas::chain::Position;
+use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
+use walbraid_subscriber::control::stream::{self, Stream};
+
+use crate::operator::Operator;
+
+pub(crate) use self::diagnosis::diagnose;
+use crate::config::Config;
+use crate::servers::session::{self, OrStop, Session};
+use crate::servers::{copy_targets, fan_out, out_of_sync};
+
+const APPLICATION: &str = "walbraid resync";
+/// A failing producer can append a notice to the topic just after it was emptied.
+const TOPIC_ATTEMPTS_MAX: u32 = 3;
+
+/// Where the subscriber starts again.
+pub(crate) struct RestartPoint {
+    incarnation: Incarnation,
+    lsn: Lsn,
+    positions: Vec<Position>,
+}
+
+/// What a stream needs besides new copies.
+pub(crate) enum RecoveryAction {
+    /// The slot and the topic are sound. Only this subscriber moves, to the slot's position.
+    Rejoin(RestartPoint),
+    /// The slot or the topic is unusable, so a new incarnation begins.
+    Recreate {
+        cause: String,
+        /// The stream's name in the producer's configuration.
+        producer_stream: String,
+    },
+    /// The topic holds a batch that cannot be read. It is emptied and then diagnosed again.
+    EmptyTopic { cause: String },
+}
+
+impl RecoveryAction {
+    /// A description for the confirmation.
+    pub(crate) fn consequence(&self, stream: &Stream) -> String {
+        match self {
+            Self::Rejoin(start) => format!(
+                "The subscriber skips the transactions up to {}, which the copy contains.",
+                start.lsn
+            ),
+            Self::Recreate { cause, .. } => format!(
+                "The stream cannot continue: {cause}. Slot \"{}\" will be recreated and all \
+                 records of topic \"{}\" deleted. Other subscribers of the topic must then run \
+                 this command too.",
+                stream.slot, stream.topic
+            ),
+            Self::EmptyTopic { cause } => format!(
+                "The stream cannot continue: {cause}. All records of topic \"{}\" will be \
+                 deleted, and slot \"{}\" may be recreated. Other subscribers of the topic may \
+                 then have to run this command too.",
+                stream.topic, stream.slot
+            ),
+        }
+    }
+
+    /// Empties the topic if that is needed, and returns the recovery that remains.
+    pub(crate) async fn prepare(
+        self,
+        config: &Config,
+        subscriber: &Session,
+        stream: &Stream,
+        operator: &dyn Operator,
+    ) -> Result<Option<Self>, Stop> {
+        let Self::EmptyTopic { cause } = self else {
+            return Ok(Some(self));
+        };
+        copy_targets::side_topics(config).empty_main_topic().await?;
+        operator.report(&format!("emptied the topic: {cause}"));
+        diagnose(config, subscriber, stream)
+            .await
+            .map_err(unfinished)
+    }
+
+    /// Restarts the stream and requests a copy of every table.
+    pub(crate) async fn run(
+        self,
+        config: &Config,
+        subscriber: &Session,
+        old: &Stream,
+        operator: &dyn Operator,
+    ) -> Result<(), Stop> {
+        restart::begin(subscriber, &old.name).await?;
+        // Someone else may have recovered the stream while the confirmation was open.
+        let recovery = match self {
+            Self::Recreate { .. } => diagnose(config, subscriber, old).await?,
+            other => Some(other),
+        };
+        let publisher = session::primary(config, APPLICATION).await?;
+        let identity = session::identify(config).await?;
+        let start = match recovery {
+            Some(Self::Rejoin(start)) => {
+                fan_out::refuse_prepared_ddl(&publisher).await?;
+                start
+            }
+            Some(Self::Recreate {
+                cause,
+                producer_stream,
+            }) => {
+                operator.report(&format!("the stream cannot continue: {cause}"));
+                let mut config = config.clone();
+                config.producer.stream = producer_stream;
+                recreate(&config, &publisher, subscriber, identity.timeline, operator)
+                    .await
+                    .map_err(unfinished)?
+            }
+            Some(Self::EmptyTopic { cause }) => {
+                return Err(unfinished(Stop::new(StopKind::Undecodable, cause)));
+            }
+            None => {
+                return Err(unfinished(Stop::new(
+                    StopKind::Usage,
+                    "the stream has resumed meanwhile",
+                )));
+            }
+        };
+        let new = Stream {
+            incarnation: start.incarnation,
+            start_lsn: start.lsn,
+            publisher_system_identifier: identity.system_identifier,
+            publisher_database: identity.database.unwrap_or_default(),
+            ..old.clone()
+        };
+        // Read after the start is fixed, so that each table is either copied or reported as new.
+        let inventory = out_of_sync::inventory(config).await?;
+        let tables = copy_targets::replicated(config, &publisher).await?;
+        let switch = async {
+            let begin = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL synchronous_commit = on; \
+                         SET LOCAL lock_timeout = '1min'";
+            subscriber.batch_execute(begin).await?;
+            restart::restart(subscriber, old, &new, &start.positions).await?;
+            walbraid_subscriber::out_of_sync::set_baseline(subscriber, &new.name, inventory)
+                .await?;
+            table_sync::request(subscriber, &new.name, &tables, Reason::Resync).await?;
+            Ok::<_, Failure>(subscriber.batch_execute("COMMIT").await?)
+        };
+        switch
+            .await
+            .map_err(|failure| unfinished(failure.into_stop()))?;
+        operator.report(&format!(
+            "stream \"{}\" restarts at {}",
+            new.name, new.start_lsn
+        ));
+        operator.report("start the producer and the consumer if they are not running");
+        Ok(())
+    }
+}
+
+async fn recreate(
+    config: &Config,
+    publisher: &Session,
+    subscriber: &Session,
+    timeline: u32,
+    operator: &dyn Operator,
+) -> Result<RestartPoint, Stop> {
+    let (producer, kafka) = (&config.producer, &config.producer.kafka);
+    config.reach_registry().await?;
+    if topic::inspect(kafka).await?.is_none() {
+        stream::claim_topic(subscriber, &config.stream).await?;
+        topic::create(kafka).await?;
+        operator.report(&format!("created topic \"{}\"", kafka.topic));
+    }
+    let name = &producer.publisher.slot;
+    slot::drop(publisher, name).await.or_stop("publisher")?;
+    let lsn = slot::create(&producer.publisher).await?;
+    operator.report(&format!("created slot \"{name}\" at {lsn}"));
+    let incarnation = Incarnation(Uuid::new_v4().into_bytes());
+    for _ in 0..TOPIC_ATTEMPTS_MAX {
+        copy_targets::side_topics(config).empty_main_topic().await?;
+        first_heartbeat_with_options(
+            producer,
+            &config.producer_options,
+            incarnation,
+            timeline,
+            lsn,
+        )
+        .await?;
+        let newest = reader::inspect(kafka).await?.newest;
+        if newest.is_some_and(|newest| newest.envelope.incarnation == incarnation) {
+            let positions = vec![Position::start(incarnation, lsn); kafka.partitions as usize];
+            return Ok(RestartPoint {
+                incarnation,
+                lsn,
+                positions,
+            });
+        }
+    }
+    let message = format!("another producer is writing to topic \"{}\"", kafka.topic);
+    Err(Stop::new(StopKind::TopicMismatch, message).hint("Stop it."))
+}
+
+fn unfinished(mut stop: Stop) -> Stop {
+    let hint = stop.hint.take().map(|hint| hint + " ").unwrap_or_default();
+    stop.hint(format!(
+        "{hint}No copy was requested: run \"walbraid resync --all\" again."
+    ))
+}

@@ -1,0 +1,295 @@
+//! Runs planned statements on the subscriber, together with the copy requests that they need.
+
+use std::collections::BTreeSet;
+
+use tokio_postgres::error::SqlState;
+use walbraid_catalog::{CatalogSchema, CopyNeed, MigrationStep, ObjectId, ObjectKind, StepTiming};
+use walbraid_consumer::table_sync::{self, Reason};
+use walbraid_reader::error::Failure;
+use walbraid_schemas::Stop;
+use walbraid_schemas::inventory::TableName;
+
+use super::{RefusedObjects, SchemaComparer};
+use crate::config::Config;
+use crate::servers::session::OrStop;
+
+/// Statements after which a transaction ends. Far more would overflow the server's lock table.
+const BATCH_STEPS: usize = 1000;
+
+/// The lanes queue behind a statement that waits for a lock, so it gives up and is tried again.
+const BEGIN: &str = "BEGIN; SET LOCAL lock_timeout = '5s'; SET LOCAL synchronous_commit = on";
+const LOCK_ATTEMPTS: u32 = 6;
+
+/// A step, and the subscriber's error.
+type StepFailure<'s> = (&'s MigrationStep, tokio_postgres::Error);
+
+/// Which of the copies that steps call for are requested.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyPolicy {
+    /// None: there is no stream, or the user copies the rows.
+    Never,
+    /// The first copy of each new table.
+    First,
+    /// All, but of a new table only if it has rows.
+    IfRows,
+    /// All. Changes that are on their way may have an earlier shape of a new table.
+    Always,
+}
+
+/// Runs steps for one stream.
+pub struct StepExecutor<'a> {
+    pub config: &'a Config,
+    pub servers: &'a SchemaComparer,
+    pub source: &'a CatalogSchema,
+    pub policy: CopyPolicy,
+    /// Whether a replicated table may be emptied because its values cannot be cast.
+    pub may_empty: bool,
+}
+
+impl StepExecutor<'_> {
+    /// Runs the steps in order, and returns the tables that it requested a copy of. Early steps
+    /// share a transaction. A late step can take long, so each object has its own.
+    pub async fn run(&self, steps: &[MigrationStep]) -> Result<BTreeSet<TableName>, Stop> {
+        let mut copied = BTreeSet::new();
+        for batch in split_batches(steps) {
+            let outcome = self.run_batch(&Vec::from_iter(batch)).await?;
+            copied.extend(outcome.map_err(|(step, error)| self.describe_failure(step, error))?);
+        }
+        Ok(copied)
+    }
+
+    /// Like [`Self::run`], but repeats a batch without an object that the subscriber refuses. No
+    /// step of that object remains, so a view is not dropped if it cannot be created again.
+    pub(crate) async fn run_permitted(
+        &self,
+        steps: &[MigrationStep],
+        target: &CatalogSchema,
+        refused: &mut RefusedObjects,
+    ) -> Result<BTreeSet<TableName>, Stop> {
+        let mut copied = BTreeSet::new();
+        for batch in split_batches(steps) {
+            let mut batch = Vec::from_iter(batch);
+            loop {
+                batch.retain(|step| !refused.blocks(&step.object));
+                match self.run_batch(&batch).await? {
+                    Ok(tables) => break copied.extend(tables),
+                    Err((step, error)) if concerns_one_object(&error) => {
+                        let stop = self.describe_failure(step, error);
+                        refused.add(&step.object, stop, self.source, target);
+                    }
+                    Err((step, error)) => return Err(self.describe_failure(step, error)),
+                }
+            }
+        }
+        Ok(copied)
+    }
+
+    /// Commits the steps together with their copy requests, or rolls back at the step that fails.
+    async fn run_batch<'s>(
+        &self,
+        batch: &[&'s MigrationStep],
+    ) -> Result<Result<BTreeSet<TableName>, StepFailure<'s>>, Stop> {
+        let subscriber = &self.servers.subscriber;
+        let mut copied = BTreeSet::new();
+        for step in batch {
+            copied.extend(self.tables_to_copy(step).await?);
+        }
+        for attempt in 1.. {
+            subscriber
+                .batch_execute(BEGIN)
+                .await
+                .or_stop("subscriber")?;
+            let Err((step, error)) = self.try_batch(batch).await else {
+                break;
+            };
+            let is_lock = [
+                SqlState::LOCK_NOT_AVAILABLE,
+                SqlState::T_R_DEADLOCK_DETECTED,
+            ];
+            let is_lock = error.code().is_some_and(|code| is_lock.contains(code));
+            let is_lost = subscriber.batch_execute("ROLLBACK").await.is_err();
+            if is_lost || !is_lock || attempt == LOCK_ATTEMPTS {
+                return Ok(Err((step, error)));
+            }
+        }
+        self.request(&copied).await?;
+        subscriber
+            .batch_execute("COMMIT")
+            .await
+            .or_stop("subscriber")?;
+        Ok(Ok(copied))
+    }
+
+    async fn try_batch<'s>(&self, batch: &[&'s MigrationStep]) -> Result<(), StepFailure<'s>> {
+        let subscriber = &self.servers.subscriber;
+        for &step in batch {
+            let result = match self.on_empty_table(step) {
+                None => subscriber.batch_execute(&step.sql).await,
+                Some(fallback) => {
+                    let guarded = format!("SAVEPOINT cast_values; {}", step.sql);
+                    match subscriber.batch_execute(&guarded).await {
+                        Err(error) if is_value_error(&error) => {
+                            subscriber.batch_execute(&fallback).await
+                        }
+                        result => result,
+                    }
+                }
+            };
+            result.map_err(|error| (step, error))?;
+        }
+        Ok(())
+    }
+
+    /// The SQL that empties the step's table and changes the type. In replica mode, no foreign key
+    /// or trigger acts on the DELETE.
+    fn on_empty_table(&self, step: &MigrationStep) -> Option<String> {
+        let (Some(sql), Some(CopyNeed::UnknownValues(table))) = (&step.on_empty_table, &step.copy)
+        else {
+            return None;
+        };
+        let is_copied = self.policy != CopyPolicy::Never && !self.replicated(table).is_empty();
+        (self.may_empty && is_copied).then(|| {
+            format!(
+                "ROLLBACK TO cast_values; SET LOCAL session_replication_role = replica; \
+                 DELETE FROM {}; SET LOCAL session_replication_role = DEFAULT; {sql}",
+                table.name
+            )
+        })
+    }
+
+    fn describe_failure(&self, step: &MigrationStep, error: tokio_postgres::Error) -> Stop {
+        let is_value = is_value_error(&error);
+        let code = error
+            .code()
+            .map(|code| code.code().to_owned())
+            .unwrap_or_default();
+        let mut stop = crate::servers::session::stop("subscriber", &error.into());
+        let hint = match code.as_str() {
+            _ if is_value && step.on_empty_table.is_some() && !self.may_empty => {
+                "Add --allow-drop to empty the table and copy it again, or change the column \
+                 yourself."
+            }
+            _ if is_value => {
+                "Run `walbraid resync` for the table, or make the change yourself. Then repeat \
+                 the command."
+            }
+            "42501" => {
+                "Run the statement as the object's owner, and repeat the command. For an \
+                 application's role, `walbraid init --owner` prints the grants that avoid this."
+            }
+            _ => "Fix the cause or make the change yourself, and repeat the command.",
+        };
+        // The server's text can quote a row's value.
+        let cause = match is_value {
+            true => format!("the subscriber's rows do not allow it (SQLSTATE {code})"),
+            false => std::mem::take(&mut stop.message),
+        };
+        let detail = stop.detail.take().filter(|_| !is_value);
+        let detail = detail
+            .map(|detail| format!("{detail} "))
+            .unwrap_or_default();
+        Stop::new(stop.kind, format!("cannot change {}: {cause}", step.object))
+            .detail(format!("{detail}Statement: {};", step.sql))
+            .hint(hint)
+    }
+
+    /// The replicated tables that hold the rows of `table`.
+    pub(crate) fn replicated(&self, table: &ObjectId) -> Vec<TableName> {
+        let is_replicated =
+            |name: &TableName| self.servers.published.tables.binary_search(name).is_ok();
+        let mut above = self
+            .source
+            .ancestors(table)
+            .filter_map(|one| one.table_name());
+        if let Some(name) = above.find(is_replicated) {
+            return vec![name];
+        }
+        let tables = self.source.of_kind(ObjectKind::Table);
+        let below = tables.filter(|one| self.source.ancestors(&one.id).any(|up| up.id == *table));
+        below
+            .filter_map(|one| one.table_name())
+            .filter(is_replicated)
+            .collect()
+    }
+
+    /// The tables that must be copied because of the step.
+    pub async fn tables_to_copy(&self, step: &MigrationStep) -> Result<Vec<TableName>, Stop> {
+        let (table, condition) = match (&step.copy, self.policy) {
+            (Some(CopyNeed::NewTable(table)), CopyPolicy::First | CopyPolicy::Always) => {
+                // The rows of a new partition arrive through its replicated parent.
+                let name = self.source.get(table).and_then(|one| one.table_name());
+                let replicated = self.replicated(table).into_iter();
+                return Ok(replicated
+                    .filter(|one| Some(one) == name.as_ref())
+                    .collect());
+            }
+            (_, CopyPolicy::Never | CopyPolicy::First) => return Ok(Vec::new()),
+            (Some(CopyNeed::NewTable(table)), _) => (table, "true".to_owned()),
+            (Some(CopyNeed::UnlessNull(table, column)), _) => {
+                (table, format!("{column} IS DISTINCT FROM NULL"))
+            }
+            (Some(CopyNeed::UnknownValues(table)), _) => return Ok(self.replicated(table)),
+            _ => return Ok(Vec::new()),
+        };
+        let tables = self.replicated(table);
+        if tables.is_empty() {
+            return Ok(tables);
+        }
+        let select = format!("SELECT FROM {} WHERE {condition} LIMIT 1", table.name);
+        match self.servers.publisher.query(&select, &[]).await {
+            // The check of the copy's privileges names the remedy.
+            Err(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => Ok(tables),
+            rows => Ok(if rows.or_stop("publisher")?.is_empty() {
+                Vec::new()
+            } else {
+                tables
+            }),
+        }
+    }
+
+    /// A table that was dropped and is created again has had its first copy.
+    async fn request(&self, tables: &BTreeSet<TableName>) -> Result<(), Failure> {
+        if tables.is_empty() {
+            return Ok(());
+        }
+        let (subscriber, stream) = (&self.servers.subscriber, &self.config.stream);
+        let known = table_sync::read(subscriber, stream).await?;
+        let known: BTreeSet<TableName> = known.into_iter().map(|one| one.table).collect();
+        let is_first =
+            |table: &TableName| self.policy == CopyPolicy::First && !known.contains(table);
+        let (first, again): (Vec<_>, Vec<_>) = tables.iter().cloned().partition(is_first);
+        table_sync::request(subscriber, stream, &again, Reason::Resync).await?;
+        table_sync::request(subscriber, stream, &first, Reason::Initial).await
+    }
+}
+
+fn split_batches(mut steps: &[MigrationStep]) -> impl Iterator<Item = &[MigrationStep]> {
+    std::iter::from_fn(move || {
+        let timing = steps.first()?.timing;
+        let ends_batch = |(place, pair): (usize, &[MigrationStep])| {
+            let is_full = place >= BATCH_STEPS || timing == StepTiming::Late;
+            pair[1].timing != timing || is_full && pair[0].object != pair[1].object
+        };
+        let length = steps.windows(2).enumerate().position(ends_batch);
+        steps.split_off(..length.map_or(steps.len(), |place| place + 1))
+    })
+}
+
+/// Whether the role, or this server, cannot make the change at all. An object that could not be
+/// dropped for such a reason also prevents changes to what it uses.
+fn concerns_one_object(error: &tokio_postgres::Error) -> bool {
+    let codes = [
+        SqlState::INSUFFICIENT_PRIVILEGE,
+        SqlState::FEATURE_NOT_SUPPORTED,
+        SqlState::UNDEFINED_FILE,
+        SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
+    ];
+    error.code().is_some_and(|code| codes.contains(code))
+}
+
+/// Whether a statement failed on a value or a constraint.
+fn is_value_error(error: &tokio_postgres::Error) -> bool {
+    error
+        .code()
+        .is_some_and(|code| matches!(&code.code()[..2], "22" | "23"))
+}

@@ -1,0 +1,116 @@
+//! Runs the consumer's checks of the subscriber, and finds out whether the stream is set up.
+
+use walbraid_schemas::Stop;
+use walbraid_schemas::finding::Finding;
+use walbraid_subscriber::control::schema;
+use walbraid_subscriber::control::stream::{self, Stream};
+use walbraid_subscriber::database::origin::privileges::OriginPrivileges;
+use walbraid_subscriber::inspect::server;
+
+use crate::config::Config;
+use crate::servers::session::{self, OrStop, Session};
+
+/// Whether the stream is set up on this subscriber.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SetUp {
+    /// It is.
+    Yes,
+    /// It is, by another configuration: of other names, or of another publisher.
+    Otherwise,
+    /// A setup did not come to its end; what it left is known for its own.
+    Begun,
+    /// Nothing of it.
+    No,
+    /// The subscriber does not say.
+    Unknown,
+}
+
+/// Looks at everything but the tables.
+pub(crate) async fn look(
+    config: &Config,
+    session: &Session,
+    findings: &mut Vec<Finding>,
+) -> Result<SetUp, Stop> {
+    server::check(session, findings)
+        .await
+        .or_stop("subscriber")?;
+    let privileges = OriginPrivileges::read(session)
+        .await
+        .or_stop("subscriber")?;
+    findings.push(privileges.finding(config.consumer_options.needs_origins()));
+    let set_up = installed(config, session, findings).await?;
+    if matches!(set_up, SetUp::Yes | SetUp::Otherwise) {
+        findings.extend(server::other_owner(session, &config.stream).await?);
+    } else if privileges.are_sufficient() {
+        let origins = server::origins(session, config.consumer.apply.workers.most()).await;
+        findings.push(origins.or_stop("subscriber")?);
+    }
+    Ok(set_up)
+}
+
+/// Fails if setup could not make on the subscriber what it makes there, whoever consumes.
+pub(crate) async fn refuse_before_setup(session: &Session) -> Result<(), Stop> {
+    for finding in server::check_for_setup(session)
+        .await
+        .or_stop("subscriber")?
+    {
+        if let Some(stop) = finding.stop() {
+            return Err(stop.clone());
+        }
+    }
+    let privileges = OriginPrivileges::read(session).await;
+    privileges.or_stop("subscriber")?.warn();
+    Ok(())
+}
+
+/// The schema and the stream in it: their rights when they are there, the right to make them if
+/// not.
+async fn installed(
+    config: &Config,
+    session: &Session,
+    findings: &mut Vec<Finding>,
+) -> Result<SetUp, Stop> {
+    if let Some(missing) = server::missing_schema(session)
+        .await
+        .or_stop("subscriber")?
+    {
+        findings.push(missing);
+        return Ok(SetUp::No);
+    }
+    if let Some(lacking) = server::schema_privileges(session)
+        .await
+        .or_stop("subscriber")?
+    {
+        findings.push(lacking);
+        return Ok(SetUp::Unknown);
+    }
+    schema::require(session).await?;
+    findings.push(Finding::good(server::SCHEMA, ""));
+    let Some((stream, ready)) = stream::find_any(session, &config.stream).await? else {
+        return Ok(SetUp::No);
+    };
+    if let Some(stop) = stream.other_than(&configured(config, &stream).await) {
+        findings.push(Finding::error("configuration: stream", stop));
+        return Ok(SetUp::Otherwise);
+    }
+    Ok(if ready { SetUp::Yes } else { SetUp::Begun })
+}
+
+/// The stream as it is configured. Which server the publisher is, only it can say; one that is away
+/// is reported already.
+async fn configured(config: &Config, stream: &Stream) -> Stream {
+    let producer = &config.producer;
+    let mut configured = Stream {
+        slot: producer.publisher.slot.clone(),
+        topic: producer.kafka.topic.clone(),
+        publisher_database: producer.publisher.connect.database().to_owned(),
+        ..stream.clone()
+    };
+    if !config.sides.publisher {
+        configured.slot.clone_from(&stream.slot);
+    }
+    if let Ok(identity) = session::identify(config).await {
+        configured.publisher_system_identifier = identity.system_identifier;
+    }
+    configured
+}

@@ -1,0 +1,414 @@
+//! `walbraid setup`: makes what a stream needs, on all servers, and can be run again.
+//!
+//! Owns the order, in which a crash at any place leaves nothing that the next run does not know:
+//!
+//! 1. the `walbraid` schema on the subscriber, which an older version is upgraded to;
+//! 2. the stream is announced there with a fresh incarnation, and only if no slot of its name
+//!    exists: from here on a slot of that name is ours;
+//! 3. the topic (that it is ours is kept before it is made);
+//! 4. the slot; its consistent point is where the stream starts;
+//! 5. the first heartbeat at that point: the place of the slot in the log;
+//! 6. start, lanes and anchor origins in one synchronous commit: the stream is ready.
+//!
+//! A run that finds the announcement goes on from there with the same incarnation. A run that finds
+//! the stream ready looks only whether all of it is still there. Existing rows come through Kafka
+//! (`initial`) or from a command of the user's (`copy`). With neither, setup warns about tables
+//! whose row counts differ. If the slot is another subscriber's, `join` replaces steps 2 to 6.
+//!
+//! A stream with an export and no subscriber is set up by `export`.
+//!
+//! The DDL capture (`ddl`) belongs to the publisher's database, and is installed before step 1.
+//!
+//! Before any of it, all servers are looked at (`before`): what can be known to refuse does so
+//! while nothing is made. What is made stays when something fails later, because another run may be
+//! going on from it, and a heartbeat whose acknowledgement is lost may be in the log; the HINT says
+//! how it is taken away.
+//!
+//! Each object that is created or found is reported to the operator.
+
+mod before;
+mod copy;
+mod create_schema;
+mod ddl;
+mod export;
+mod initial;
+mod join;
+mod source;
+
+use uuid::Uuid;
+use walbraid_producer::claim::slot_position;
+use walbraid_producer::hints::BEGIN_ANEW;
+use walbraid_producer::log::{growth, reader, topic};
+use walbraid_producer::source::{facts, publication, slot};
+use walbraid_schemas::finding::Finding;
+use walbraid_schemas::inventory::Inventory;
+use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
+use walbraid_subscriber::control::schema::{self, Installed};
+use walbraid_subscriber::control::stream::{self, Announced, Stream};
+use walbraid_wire::replication::SystemIdentity;
+
+use self::create_schema::SchemaCreation;
+use self::source::SourceSetup;
+use crate::config::Config;
+use crate::operator::Operator;
+use crate::options::{SchemaExtent, SetupArgs};
+use crate::servers::session::{self, OrStop, Session};
+use crate::servers::{conflicts, copied, fan_out, out_of_sync, resume};
+use crate::signals::Interrupts;
+
+/// The schema holds row values, so its tables cannot be readable for every role that takes backups.
+const BACKUP_NOTE: &str = "to back up the subscriber, run pg_dump as a superuser or a member of \
+    pg_read_all_data, or add --exclude-schema=walbraid as \"walbraid help backups\" shows";
+
+/// Sets the stream up. Returns the warnings about tables that now refuse UPDATE and DELETE.
+pub async fn set_up_stream(
+    config: &Config,
+    options: &SetupArgs,
+    operator: &'static dyn Operator,
+) -> Result<Vec<Finding>, Stop> {
+    let publisher = session::publisher(config, "walbraid setup").await?;
+    let identity = fit(config, &publisher).await?;
+    export::check_tables(config, &publisher).await?;
+    Box::pin(set_up(config, options, &publisher, identity, operator)).await?;
+    let publications = &config.producer.publisher.publications;
+    let warnings = walbraid_producer::identity_findings(&publisher, publications).await;
+    warnings.or_stop("publisher")
+}
+
+async fn set_up(
+    config: &Config,
+    options: &SetupArgs,
+    publisher: &Session,
+    identity: SystemIdentity,
+    operator: &'static dyn Operator,
+) -> Result<(), Stop> {
+    if let Some(export) = config.lone_export() {
+        let source = SourceSetup {
+            config,
+            publisher,
+            identity: &identity,
+        };
+        return Box::pin(source.set_up_lone_export(export, options, operator)).await;
+    }
+    let subscriber = session::writing_subscriber(config, "walbraid setup").await?;
+    conflicts::refuse_before_setup(config, &subscriber).await?;
+    let setup = SetupRun {
+        config,
+        copy: options.copy.as_deref(),
+        schema_extent: options.create_schema,
+        publisher,
+        subscriber: &subscriber,
+        identity,
+    };
+    let stream = setup.configured();
+    let joinable = setup.look_before(&stream).await?;
+    let mut plan = setup.plan_schema().await?;
+
+    let mut made = SetupProgress::new(operator);
+    if setup.source().prepare_publisher(&mut made).await? {
+        plan = setup.plan_schema().await?;
+    }
+    match joinable {
+        Some(joinable) => {
+            setup
+                .join(stream, &joinable, plan.as_mut(), &mut made)
+                .await?;
+        }
+        None => setup.run(stream, plan.as_mut(), &mut made).await?,
+    }
+    if conflicts::track_deletes(config, &subscriber).await? {
+        made.say(true, "triggers that track deletes on the subscriber");
+    }
+    export::create_topics(config, &mut made).await?;
+    made.conclude();
+    if !made.nothing {
+        operator.report(BACKUP_NOTE);
+    }
+    Ok(())
+}
+
+/// What the announcement leaves to do.
+enum AnnouncementOutcome {
+    /// Nothing.
+    Ready(Stream),
+    /// Everything from the topic on; what is there of it is ours.
+    Unfinished(Stream),
+}
+
+use AnnouncementOutcome::{Ready, Unfinished};
+
+/// Checks the publisher before anything is made, and says which one it is.
+async fn fit(config: &Config, session: &Session) -> Result<SystemIdentity, Stop> {
+    let settings = &config.producer.publisher;
+    let facts = facts::facts(session).await.or_stop("publisher")?;
+    let unfit = facts::unfit(&facts).or_else(|| facts::too_old(&facts, settings));
+    if let Some(stop) = unfit {
+        return Err(stop);
+    }
+    let names = &settings.publications;
+    let found = publication::existing(session, &facts, names)
+        .await
+        .or_stop("publisher")?;
+    let differing = publication::contradictory(session, names).await;
+    let stop = publication::unpublished(names, &found).or(differing.or_stop("publisher")?);
+    if let Some(stop) = stop {
+        return Err(stop);
+    }
+    session::identify(config).await
+}
+
+struct SetupRun<'a> {
+    config: &'a Config,
+    /// The command that copies the rows that are there.
+    copy: Option<&'a str>,
+    schema_extent: Option<SchemaExtent>,
+    publisher: &'a Session,
+    subscriber: &'a Session,
+    identity: SystemIdentity,
+}
+
+impl SetupRun<'_> {
+    fn source(&self) -> SourceSetup<'_> {
+        SourceSetup {
+            config: self.config,
+            publisher: self.publisher,
+            identity: &self.identity,
+        }
+    }
+
+    /// The stream as it is configured, with an incarnation of its own.
+    fn configured(&self) -> Stream {
+        let producer = &self.config.producer;
+        Stream {
+            name: self.config.stream.clone(),
+            incarnation: Incarnation(Uuid::new_v4().into_bytes()),
+            publisher_system_identifier: self.identity.system_identifier.clone(),
+            publisher_database: self.identity.database.clone().unwrap_or_default(),
+            slot: producer.publisher.slot.clone(),
+            topic: producer.kafka.topic.clone(),
+            start_lsn: Lsn::INVALID,
+        }
+    }
+
+    async fn run(
+        &self,
+        stream: Stream,
+        plan: Option<&mut SchemaCreation>,
+        made: &mut SetupProgress,
+    ) -> Result<(), Stop> {
+        self.install(made).await?;
+        let announcement = self.announce(stream).await?;
+        self.create_schema(plan, made).await?;
+        match announcement {
+            Ready(stream) => self.look(&stream, made).await,
+            Unfinished(stream) => {
+                let outcome = self.make(stream, made).await;
+                outcome.map_err(|stop| made.left(stop, self.copy.is_some()))?;
+                match self.copy {
+                    // The publisher may have been written to since.
+                    Some(_) => Ok(()),
+                    None if self.copies_through_kafka() => Ok(()),
+                    None => copied::warn(self.config, self.publisher, self.subscriber).await,
+                }
+            }
+        }
+    }
+
+    async fn install(&self, made: &mut SetupProgress) -> Result<(), Stop> {
+        let installed = schema::install(self.subscriber).await?;
+        made.say(
+            installed != Installed::Found,
+            match installed {
+                Installed::Upgraded => "newer tables in schema \"walbraid\" on the subscriber",
+                _ => "schema \"walbraid\" on the subscriber",
+            },
+        );
+        Ok(())
+    }
+
+    async fn announce(&self, mut stream: Stream) -> Result<AnnouncementOutcome, Stop> {
+        match stream::announce(self.subscriber, &stream).await? {
+            Announced::New => Ok(Unfinished(stream)),
+            Announced::Unfinished(incarnation) => {
+                stream.incarnation = incarnation;
+                Ok(Unfinished(stream))
+            }
+            Announced::Ready(stream) => Ok(Ready(*stream)),
+        }
+    }
+
+    async fn make(&self, mut stream: Stream, made: &mut SetupProgress) -> Result<(), Stop> {
+        let claim = async { Ok(stream::claim_topic(self.subscriber, &stream.name).await?) };
+        self.source().create_topic(claim, made).await?;
+        self.side_topics(made).await?;
+        // Taken before the slot exists, so that DDL during the copy is noticed.
+        let inventory = out_of_sync::inventory(self.config).await?;
+        let (start_lsn, interrupts) = self.slot(&stream.slot, made).await?;
+        stream.start_lsn = start_lsn;
+        let finishing = self.finish(stream, inventory, made);
+        match interrupts {
+            // Cut off as by a crash: the next run goes on from there.
+            Some(mut interrupts) => interrupts.end(finishing).await,
+            None => finishing.await,
+        }
+    }
+
+    /// What is left to do once the slot stands.
+    async fn finish(
+        &self,
+        mut stream: Stream,
+        inventory: Inventory,
+        made: &mut SetupProgress,
+    ) -> Result<(), Stop> {
+        let config = &self.config.producer;
+        stream.start_lsn = self
+            .source()
+            .first_heartbeat(stream.incarnation, stream.start_lsn, made)
+            .await?;
+        self.request_copies(&inventory, made).await?;
+        if self.copy.is_some() {
+            walbraid_subscriber::conflicts::mark_copied(self.subscriber, &stream.name).await?;
+        }
+        walbraid_subscriber::out_of_sync::set_baseline(self.subscriber, &stream.name, inventory)
+            .await?;
+        let lanes = config.kafka.partitions.unsigned_abs();
+        stream::create(self.subscriber, &stream, lanes).await?;
+        let Stream {
+            name, start_lsn, ..
+        } = &stream;
+        made.say(true, &format!("stream \"{name}\" starting at {start_lsn}"));
+        Ok(())
+    }
+
+    /// The slot's consistent point, and the signals if a copy has begun to listen for them.
+    async fn slot(
+        &self,
+        name: &str,
+        made: &mut SetupProgress,
+    ) -> Result<(Lsn, Option<Interrupts>), Stop> {
+        let found = self.source().settled_slot(name).await?;
+        let (start, interrupts) = match (found, self.copy) {
+            (None, None) => (slot::create(&self.config.producer.publisher).await?, None),
+            (None, Some(command)) => {
+                let (start, interrupts) = self.slot_with_copy(command, made.operator).await?;
+                (start, Some(interrupts))
+            }
+            // A producer may have read from it since: then the log says where it began.
+            (Some(start), None) => (start, None),
+            (Some(_), Some(_)) => return Err(copy::too_late(name, false)),
+        };
+        made.slot_stands = true;
+        made.say(found.is_none(), &format!("slot \"{name}\" at {start}"));
+        Ok((start, interrupts))
+    }
+
+    /// Looks whether everything of a stream that is ready is there.
+    async fn look(&self, stream: &Stream, made: &mut SetupProgress) -> Result<(), Stop> {
+        let (kafka, limits) = (&self.config.producer.kafka, &self.config.producer.limits);
+        let (producer, options) = (&self.config.producer, &self.config.producer_options);
+        if growth::add_lanes(producer, options, stream.incarnation).await? {
+            let (lanes, name) = (kafka.partitions, &kafka.topic);
+            made.say(
+                true,
+                &format!("partitions for {lanes} lanes in topic \"{name}\""),
+            );
+        }
+        let topic = topic::find(kafka).await?;
+        if let Some(stop) = topic::unfit(topic.as_ref(), kafka, limits) {
+            // A log that is gone cannot be made again: what was in it and not applied is lost.
+            return Err(match stop.kind {
+                StopKind::TopicMissing => stop.hint(BEGIN_ANEW),
+                _ => stop,
+            });
+        }
+        if reader::inspect(kafka).await?.offsets.end == 0 {
+            let message = format!("topic \"{}\" is empty", kafka.topic);
+            return Err(Stop::new(StopKind::LogTruncated, message)
+                .detail("It held the stream's first record, so it must have been recreated.")
+                .hint(BEGIN_ANEW));
+        }
+        made.say(false, &format!("topic \"{}\"", kafka.topic));
+        self.side_topics(made).await?;
+        let slot = slot::inspect(self.publisher, &stream.slot)
+            .await
+            .or_stop("publisher")?;
+        self.source()
+            .usable(slot.as_ref(), &stream.slot)
+            .map_err(|stop| stop.hint(BEGIN_ANEW))?;
+        made.say(false, &format!("slot \"{}\"", stream.slot));
+        let options = resume::producer_options(self.config);
+        let producer = fan_out::producer_config(self.config).await;
+        if let Some(stop) = slot_position::look_with_options(&producer, &options).await? {
+            return Err(stop);
+        }
+        let settings = &self.config.producer.publisher;
+        let enabled = walbraid_producer::enable_failover(self.publisher, settings).await;
+        if enabled.or_stop("publisher")? {
+            made.say(
+                true,
+                &format!("failover option of slot \"{}\"", stream.slot),
+            );
+        }
+        let warnings = walbraid_producer::failover_findings(self.publisher, settings).await;
+        for warning in warnings.or_stop("publisher")? {
+            made.operator.report(warning.text().trim_end());
+        }
+        let Stream {
+            name, start_lsn, ..
+        } = stream;
+        made.say(false, &format!("stream \"{name}\" starting at {start_lsn}"));
+        Ok(())
+    }
+}
+
+/// What was made, and whether anything was.
+struct SetupProgress {
+    operator: &'static dyn Operator,
+    nothing: bool,
+    slot_stands: bool,
+}
+
+impl SetupProgress {
+    fn new(operator: &'static dyn Operator) -> Self {
+        Self {
+            operator,
+            nothing: true,
+            slot_stands: false,
+        }
+    }
+
+    fn say(&mut self, made: bool, what: &str) {
+        self.operator.report(&format!(
+            "{:<7} {what}",
+            if made { "created" } else { "found" }
+        ));
+        self.nothing &= !made;
+    }
+
+    fn conclude(&self) {
+        if self.nothing {
+            self.operator.report("the stream is already set up");
+        }
+    }
+
+    /// A stop while the stream is being made says what stays, and how it is taken away.
+    fn left(&self, mut stop: Stop, copies: bool) -> Stop {
+        let flag = if copies && !self.slot_stands {
+            " with --copy"
+        } else {
+            ""
+        };
+        let stays = match self.slot_stands {
+            true => "The slot remains and retains WAL on the publisher",
+            false => "The objects created so far remain",
+        };
+        let hint = stop
+            .hint
+            .map_or_else(String::new, |hint| format!("{hint} "));
+        stop.hint = Some(format!(
+            "{hint}{stays}: run \"walbraid setup\" again{flag} to continue, or \
+             \"walbraid teardown\" to remove the stream."
+        ));
+        stop
+    }
+}

@@ -1,0 +1,105 @@
+//! What setup looks at before it makes anything.
+//!
+//! Owns the refusals that can be known beforehand: of the subscriber, the registry, the slot's name
+//! and the topic. Makes nothing. What changes between the look and the making is found again there.
+
+use walbraid_producer::log::{reader, topic};
+use walbraid_producer::source::slot;
+use walbraid_schemas::{Incarnation, Stop, StopKind};
+use walbraid_subscriber::control::schema::{self, VERSION};
+use walbraid_subscriber::control::stream::{self, Stream};
+
+use super::{SetupRun, copy};
+use crate::servers::fan_out::JoinableStream;
+use crate::servers::session::OrStop;
+use crate::servers::{same_database, subscriber, unknown_stream};
+
+impl SetupRun<'_> {
+    /// Fails if something of the stream could not be made. Returns the stream to join, if any.
+    pub(super) async fn look_before(
+        &self,
+        stream: &Stream,
+    ) -> Result<Option<JoinableStream>, Stop> {
+        subscriber::refuse_before_setup(self.subscriber).await?;
+        same_database::refuse(self.publisher, self.subscriber).await?;
+        let known = self.known(stream).await?;
+        if !matches!(known, Some((_, true)))
+            && let Some(joinable) = self.joinable(known.is_some()).await?
+        {
+            self.config.reach_registry().await?;
+            self.check_copy_targets().await?;
+            return Ok(Some(joinable));
+        }
+        self.refuse_slot(&stream.slot, known.as_ref()).await?;
+        let incarnation = match known {
+            // What of it is gone is for the look at the whole of it to say.
+            Some((_, true)) => return Ok(None),
+            Some((found, false)) => found.incarnation,
+            None => stream.incarnation,
+        };
+        self.config.reach_registry().await?;
+        self.refuse_foreign_topic(incarnation).await?;
+        self.check_copy_targets().await?;
+        Ok(None)
+    }
+
+    /// The stream of that name on the subscriber, and whether it is ready.
+    async fn known(&self, stream: &Stream) -> Result<Option<(Stream, bool)>, Stop> {
+        let version = schema::version(self.subscriber).await?;
+        match version {
+            None => return Ok(None),
+            Some(..=VERSION) => {}
+            Some(_) => schema::require(self.subscriber).await?,
+        }
+        let found = stream::find_any(self.subscriber, &stream.name).await?;
+        let other = found
+            .as_ref()
+            .and_then(|(found, _)| found.other_than(stream));
+        other.map_or(Ok(found), Err)
+    }
+
+    /// Refuses a slot that was there before the stream was announced: it is not ours. And what a
+    /// slot began with is copied while it is made, or never: not now, and not the rest of a copy
+    /// that was cut off.
+    async fn refuse_slot(&self, name: &str, known: Option<&(Stream, bool)>) -> Result<(), Stop> {
+        let slot = slot::inspect(self.publisher, name).await;
+        let Some(slot) = slot.or_stop("publisher")? else {
+            return Ok(());
+        };
+        let Some((stream, is_ready)) = known else {
+            return Err(unknown_stream::foreign_slot(self.config, self.subscriber, &slot).await);
+        };
+        let is_half = !is_ready && slot.confirmed_flush_lsn == Some(stream.start_lsn);
+        match is_half || self.copy.is_some() {
+            true => Err(copy::too_late(name, is_half)),
+            false => Ok(()),
+        }
+    }
+
+    /// A topic that is there must serve as a log, and hold no other.
+    async fn refuse_foreign_topic(&self, incarnation: Incarnation) -> Result<(), Stop> {
+        let (kafka, limits) = (&self.config.producer.kafka, &self.config.producer.limits);
+        let Some(found) = topic::inspect(kafka).await? else {
+            return Ok(());
+        };
+        if let Some(stop) = topic::unfit_for_new(Some(&found), kafka, limits) {
+            return Err(stop);
+        }
+        match reader::inspect(kafka).await?.newest {
+            Some(newest) if newest.envelope.incarnation != incarnation => {
+                Err(foreign_log(&kafka.topic, newest.envelope.incarnation))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The topic is another stream's.
+pub(super) fn foreign_log(topic: &str, incarnation: Incarnation) -> Stop {
+    let message = format!("topic \"{topic}\" holds records of another stream");
+    Stop::new(StopKind::TopicMismatch, message)
+        .detail(format!(
+            "Its newest record belongs to incarnation {incarnation}."
+        ))
+        .hint("Set \"kafka.topic\" to another topic, or delete this one if nothing reads it.")
+}

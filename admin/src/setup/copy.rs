@@ -1,0 +1,170 @@
+//! The rows that are there before a stream begins, copied by a command of the user's.
+//!
+//! A new slot comes with a snapshot of exactly what the stream does not carry. It lives as long as
+//! the connection that made the slot, and is given to the command by name, as `pg_dump --snapshot`
+//! takes it. The stream is not ready before the command has ended well, so that no consumer writes
+//! to tables that are being filled.
+//!
+//! A command that fails, or is interrupted, takes the slot with it: the next run has a new one.
+//! What was copied by then is the user's to remove. The first signal is passed on to the command,
+//! whose end is waited for; a second one kills it, unless it shares our terminal. Once it has
+//! ended, a signal ends setup.
+//!
+//! A run that is cut off leaves the slot, whose snapshot is gone, and with the announcement that it
+//! was copying: the next run refuses to make a stream of half a copy.
+
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use tokio::process::Command;
+use walbraid_producer::source::slot;
+use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_subscriber::control::stream;
+
+use super::SetupRun;
+use crate::operator::Operator;
+use crate::servers::copied;
+use crate::servers::session::{self, OrStop};
+use crate::signals::Interrupts;
+
+/// How long the publisher may take to drop the slot of a copy that failed.
+const DROP_TIMEOUT_MS: u64 = 15_000;
+
+/// The variable that names the snapshot.
+const SNAPSHOT: &str = "SNAPSHOT";
+
+impl SetupRun<'_> {
+    /// Makes the slot and copies what the tables hold where it begins. Returns its place, and the
+    /// signals, which only the caller can answer from then on.
+    pub(super) async fn slot_with_copy(
+        &self,
+        command: &str,
+        operator: &dyn Operator,
+    ) -> Result<(Lsn, Interrupts), Stop> {
+        copied::warn_of_filtered(self.config, self.publisher).await?;
+        let tables = copied::published(self.config, self.publisher).await?;
+        let files = copied::TableFiles::read(&tables, self.publisher).await?;
+        let publisher = &self.config.producer.publisher;
+        let (start, snapshot) = slot::create_with_snapshot(publisher).await?;
+        let mut interrupts = Interrupts::listen()?;
+        let name = &snapshot.name;
+        let copied = async {
+            interrupts.end(self.mark_copy(start)).await?;
+            operator.report(&format!("copying the rows of snapshot {name}"));
+            run(command, name, &mut interrupts).await
+        }
+        .await;
+        // No signal keeps the slot from being dropped.
+        if let Err(stop) = copied {
+            snapshot.release().await;
+            return Err(self.without_slot(stop).await);
+        }
+        // What fails from here on may be gone on from.
+        let ending = async {
+            snapshot.release().await;
+            self.mark_copy(Lsn::INVALID).await?;
+            // It is a reminder, and the session that has waited may be lost.
+            let reminded = async {
+                let publisher = session::publisher(self.config, "walbraid setup").await?;
+                copied::warn_of_rewritten(&tables, &files, &publisher, self.subscriber).await
+            };
+            if let Err(stop) = reminded.await {
+                tracing::debug!("could not check for rewritten tables: {stop}");
+            }
+            Ok(())
+        };
+        interrupts.end(ending).await?;
+        Ok((start, interrupts))
+    }
+
+    async fn mark_copy(&self, start: Lsn) -> Result<(), Stop> {
+        Ok(stream::mark_copy(self.subscriber, &self.config.stream, start).await?)
+    }
+
+    /// Drops the slot after a failure. What ended the command may have ended our session too.
+    async fn without_slot(&self, stop: Stop) -> Stop {
+        let name = &self.config.producer.publisher.slot;
+        let dropped = async {
+            let publisher = session::publisher(self.config, "walbraid setup").await?;
+            slot::drop(&publisher, name).await.or_stop("publisher")
+        };
+        let limit = Duration::from_millis(DROP_TIMEOUT_MS);
+        let why = match tokio::time::timeout(limit, dropped).await {
+            Ok(Ok(_)) => return stop,
+            Ok(Err(why)) => why.message,
+            Err(_) => "the publisher does not respond".to_owned(),
+        };
+        stop.detail(format!(
+            "Slot \"{name}\" could not be dropped and retains WAL on the publisher: {why}."
+        ))
+    }
+}
+
+async fn run(command: &str, snapshot: &str, interrupts: &mut Interrupts) -> Result<(), Stop> {
+    let failed = |why: String| {
+        Stop::new(StopKind::Usage, format!("the --copy command failed: {why}")).hint(
+            "Empty the subscriber's tables, then run setup with --copy again. Without --copy, no \
+             rows are copied.",
+        )
+    };
+    let mut shell = Command::new("sh");
+    shell.args(["-c", command]).env(SNAPSHOT, snapshot);
+    // At a terminal it may ask for a password, which only the group in front can; and what is typed
+    // there reaches it without us.
+    let is_apart = !std::io::stdin().is_terminal();
+    if is_apart {
+        shell.process_group(0);
+    }
+    let mut shell = shell.spawn().map_err(|error| failed(error.to_string()))?;
+    let group = shell.id().filter(|_| is_apart);
+    let ended = tokio::select! {
+        // What is typed at a terminal ends the command too: it must not pass for a later one.
+        biased;
+        () = interrupts.next() => {
+            // What it started would go on writing rows behind our back.
+            tracing::warn!(
+                event = "copy_command_awaited",
+                "interrupted: waiting for the --copy command to exit"
+            );
+            send("TERM", group).await;
+            tokio::select! {
+                _ = shell.wait() => {}
+                // At a terminal whoever waits for it can end it: its rows must not follow our end.
+                () = interrupts.next(), if is_apart => send("KILL", group).await,
+            }
+            return Err(failed("it was interrupted".to_owned()));
+        }
+        ended = shell.wait() => ended,
+    };
+    match ended {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => Err(failed(status.to_string())),
+        Err(error) => Err(failed(error.to_string())),
+    }
+}
+
+/// Sends a signal to a group of processes, if there is one of that name.
+async fn send(signal: &str, group: Option<u32>) {
+    let Some(group) = group else { return };
+    // The shell's own kill, since a program of that name is not on every machine.
+    let command = format!("kill -{signal} -{group}");
+    let sent = Command::new("sh").args(["-c", &command]).status().await;
+    if let Err(error) = sent {
+        tracing::debug!(%error, "cannot start a shell to send the signal");
+    }
+}
+
+/// A slot that was made before has no snapshot any more.
+pub(super) fn too_late(slot: &str, is_half: bool) -> Stop {
+    let message = match is_half {
+        true => format!("the initial copy for slot \"{slot}\" was interrupted or is still running"),
+        false => format!(
+            "cannot use --copy: slot \"{slot}\" already exists, and its snapshot is \
+                          available only when it is created"
+        ),
+    };
+    Stop::new(StopKind::Usage, message).hint(
+        "Unless another setup is copying now, run \"walbraid teardown\", empty the subscriber's \
+         tables, and run setup with --copy again.",
+    )
+}

@@ -1,0 +1,269 @@
+//! `setup --create-schema`: creates the replicated tables that the subscriber lacks.
+//!
+//! The statements are those of `walbraid schema apply`, for the objects that [`TableCreation`]
+//! chooses. [`pg_dump`] supplies the kinds that the planner cannot create. Existing objects are
+//! never altered.
+//!
+//! A table commits together with its constraints, its deferred statements and its copy request, so
+//! an interrupted run can be repeated. One transaction for all tables would overflow the server's
+//! lock table. [`whole`] creates the whole schema instead.
+
+mod archive;
+mod pg_dump;
+mod privileges;
+mod whole;
+
+use std::collections::BTreeSet;
+
+use walbraid_catalog::{CreationBatch, TableCreation};
+use walbraid_consumer::table_sync::{self, Reason};
+use walbraid_reader::error::Failure;
+use walbraid_schemas::inventory::{PUBLICATION_TABLES, TableName};
+use walbraid_schemas::{Stop, StopKind};
+
+use self::privileges::PrivilegeGuard;
+use self::whole::WholeSchemaPlan;
+use super::{SetupProgress, SetupRun};
+use crate::options::SchemaExtent;
+use crate::servers::copy_targets::{self, count, list};
+use crate::servers::schema::SchemaComparer;
+use crate::servers::session::{OrStop, Session};
+
+/// The generated columns whose values are published. Before PostgreSQL 18 there are none, and
+/// PostgreSQL 14 has no `attnames`, so the view is read as JSON.
+const GENERATED: &str = "
+SELECT schemaname::text, tablename::text, attname::text
+FROM %s t JOIN pg_attribute ON attrelid = relid AND attgenerated = 's'
+WHERE relid = target AND to_jsonb(t) -> 'attnames' ? attname::text
+  AND current_setting('server_version_num')::int >= 180000";
+
+/// The functions whose body is a string and that can run on replicated rows. A trigger function
+/// runs only for the subscriber's own writes.
+const OPAQUE: &str = "
+SELECT replace(p.oid::regprocedure::text, '\"', '')
+FROM pg_proc p JOIN pg_language l ON l.oid = p.prolang
+WHERE p.oid >= 16384 AND p.prosqlbody IS NULL AND l.lanname NOT IN ('c', 'internal')
+  AND p.prorettype <> 'trigger'::regtype
+  AND (p.tableoid, p.oid) NOT IN (SELECT classid, objid FROM pg_depend WHERE deptype = 'e')";
+
+/// The objects that `--create-schema` is going to create.
+pub(super) struct SchemaCreation {
+    servers: SchemaComparer,
+    /// The statements of pg_dump, which run first.
+    dumped: CreationBatch,
+    missing: Vec<TableName>,
+    tables: TableCreation,
+    whole: Option<WholeSchemaPlan>,
+}
+
+impl SetupRun<'_> {
+    /// Decides what to create, if `--create-schema` was given. Changes nothing.
+    pub(super) async fn plan_schema(&self) -> Result<Option<SchemaCreation>, Stop> {
+        let Some(extent) = self.schema_extent else {
+            return Ok(None);
+        };
+        let mut servers = SchemaComparer::open(self.config, "walbraid setup").await?;
+        let missing = copy_targets::missing(self.subscriber, &servers.published.tables).await?;
+        let (mut tables, mut whole) = (TableCreation::default(), None);
+        if extent == SchemaExtent::All {
+            whole = Some(WholeSchemaPlan::read(self.config, &mut servers).await?);
+        } else if !missing.is_empty() {
+            tables = self.select_objects(&mut servers, &missing).await?;
+        }
+        let wanted = whole.as_ref().map_or(&tables.dumped, |whole| &whole.dumped);
+        let connect = &self.config.producer.publisher.connect;
+        let sessions = (self.publisher, self.subscriber);
+        let mut dumped = pg_dump::plan_batch(connect, sessions, wanted).await?;
+        dumped.tables.retain(|table| missing.contains(table));
+        Ok(Some(SchemaCreation {
+            servers,
+            dumped,
+            missing,
+            tables,
+            whole,
+        }))
+    }
+
+    async fn select_objects(
+        &self,
+        servers: &mut SchemaComparer,
+        missing: &[TableName],
+    ) -> Result<TableCreation, Stop> {
+        let mut scope = servers.scope.clone();
+        let select = GENERATED.replace("%s", PUBLICATION_TABLES);
+        let publications = &self.config.producer.publisher.publications;
+        let rows = self.publisher.query(&select, &[publications]).await;
+        for row in rows.or_stop("publisher")? {
+            let name = TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1));
+            if let Some(table) = scope.tables.get_mut(&name) {
+                table.generated_columns.push(row.get(2));
+            }
+        }
+        let (source, target) = servers.describe().await?;
+        let defers = self.copies_through_kafka();
+        TableCreation::new(source, &target, scope, missing, defers).map_err(|table| {
+            let message = format!("cannot create table {table}, which belongs to an extension");
+            Stop::new(StopKind::MissingRight, message)
+                .hint("Create the extension on the subscriber.")
+        })
+    }
+
+    async fn create_whole(
+        &self,
+        whole: &WholeSchemaPlan,
+        servers: &mut SchemaComparer,
+        made: &mut SetupProgress,
+    ) -> Result<(), Stop> {
+        let outcome = whole
+            .create(self.config, servers, self.copies_through_kafka())
+            .await?;
+        match (outcome.objects, outcome.tables.len()) {
+            (0, _) => made.say(false, "the schema on the subscriber"),
+            (objects, tables) => {
+                let (tables, names) = (count(tables), list(&outcome.tables));
+                let what = format!("{objects} objects on the subscriber, with {tables}: {names}");
+                made.say(true, what.trim_end_matches(": "));
+            }
+        }
+        if !outcome.differing.is_empty() {
+            tracing::warn!(
+                event = "objects_differ",
+                hint =
+                    "`walbraid schema diff` shows how, and `walbraid schema apply` changes them.",
+                "objects still differ from the publisher's: {}",
+                list(&outcome.differing)
+            );
+        }
+        Ok(())
+    }
+
+    pub(super) async fn create_schema(
+        &self,
+        creation: Option<&mut SchemaCreation>,
+        made: &mut SetupProgress,
+    ) -> Result<(), Stop> {
+        let Some(plan) = creation else {
+            return Ok(());
+        };
+        let opaque_before = read_opaque(self.subscriber).await?;
+        let mut guard = PrivilegeGuard::read(&plan.servers).await?;
+        if !plan.dumped.statements.is_empty() {
+            self.create_batch(&plan.servers.subscriber, &plan.dumped, &mut guard)
+                .await?;
+        }
+        if let Some(whole) = &plan.whole {
+            return self.create_whole(whole, &mut plan.servers, made).await;
+        }
+        if !plan.missing.is_empty() {
+            let (_, target) = plan.servers.describe().await?;
+            for batch in plan.tables.plan(&target) {
+                self.create_batch(&plan.servers.subscriber, &batch, &mut guard)
+                    .await?;
+            }
+        }
+        match plan.missing.len() {
+            0 => made.say(false, "all replicated tables on the subscriber"),
+            number => made.say(
+                true,
+                &format!(
+                    "{} on the subscriber: {}",
+                    count(number),
+                    list(&plan.missing)
+                ),
+            ),
+        }
+        for (what, objects) in &plan.tables.omitted {
+            tracing::warn!(
+                event = "objects_not_created",
+                "did not create {what}: {}",
+                list(objects)
+            );
+        }
+        let opaque = read_opaque(self.subscriber).await?;
+        let opaque = Vec::from_iter(opaque.difference(&opaque_before));
+        if !opaque.is_empty() {
+            tracing::warn!(
+                event = "dependencies_unknown",
+                hint = "Use --create-schema=all, or create those objects yourself.",
+                "PostgreSQL does not record what these functions use, so that was not created: {}",
+                list(&opaque)
+            );
+        }
+        if !guard.invokers.is_empty() {
+            tracing::warn!(
+                event = "security_definer_removed",
+                hint = "To restore one, give it its owner with ALTER ROUTINE ... OWNER TO, and \
+                        then run ALTER ROUTINE ... SECURITY DEFINER.",
+                "created SECURITY DEFINER functions as SECURITY INVOKER, because they belong to \
+                 the subscriber's role: {}",
+                list(&guard.invokers)
+            );
+        }
+        Ok(())
+    }
+
+    /// A table that was dropped and is created again has had its first copy.
+    async fn request_new_tables(
+        &self,
+        subscriber: &Session,
+        tables: &[TableName],
+    ) -> Result<(), Failure> {
+        let stream = &self.config.stream;
+        let known = table_sync::read(subscriber, stream)
+            .await?
+            .into_iter()
+            .map(|one| one.table);
+        let recreated: Vec<_> = known.filter(|table| tables.contains(table)).collect();
+        table_sync::request(subscriber, stream, &recreated, Reason::Resync).await?;
+        table_sync::request(subscriber, stream, tables, Reason::Initial).await
+    }
+
+    /// After an error setup ends, and the transaction is rolled back with its session.
+    async fn create_batch(
+        &self,
+        subscriber: &Session,
+        batch: &CreationBatch,
+        guard: &mut PrivilegeGuard,
+    ) -> Result<(), Stop> {
+        subscriber
+            .batch_execute("BEGIN")
+            .await
+            .or_stop("subscriber")?;
+        for (object, sql) in &batch.statements {
+            let created = subscriber.batch_execute(sql).await.or_stop("subscriber");
+            created.map_err(|stop| not_created(object, stop))?;
+        }
+        for (table, statement) in &batch.deferred {
+            table_sync::defer(
+                subscriber,
+                &self.config.stream,
+                table.as_ref(),
+                &statement.encode(),
+            )
+            .await?;
+        }
+        guard.restrict(subscriber).await?;
+        if self.copies_through_kafka() {
+            self.request_new_tables(subscriber, &batch.tables).await?;
+        }
+        subscriber
+            .batch_execute("COMMIT")
+            .await
+            .or_stop("subscriber")
+    }
+}
+
+async fn read_opaque(subscriber: &Session) -> Result<BTreeSet<String>, Stop> {
+    let rows = subscriber.query(OPAQUE, &[]).await.or_stop("subscriber")?;
+    Ok(rows.iter().map(|row| row.get(0)).collect())
+}
+
+fn not_created(object: &str, mut stop: Stop) -> Stop {
+    stop.message = format!("cannot create {object}: {}", stop.message);
+    let own = "Fix the cause or create the object yourself, then repeat the command.";
+    let hint = stop
+        .hint
+        .take()
+        .map_or(own.to_owned(), |hint| format!("{hint} {own}"));
+    stop.hint(hint)
+}

@@ -1,0 +1,188 @@
+//! `setup --create-schema=all`: creates every missing object in scope, with its owner and grants.
+//!
+//! The statements are those of `walbraid schema apply`. pg_dump supplies only the kinds of objects
+//! that the planner cannot create. Of the existing objects, only schemas are altered.
+
+use std::collections::BTreeSet;
+
+use walbraid_catalog::{
+    CatalogObject, CatalogSchema, DeferredStatement, MigrationStep, ObjectId, ObjectKind,
+    StepTiming,
+};
+use walbraid_consumer::table_sync;
+use walbraid_reader::error::Failure;
+use walbraid_schemas::Stop;
+use walbraid_schemas::inventory::TableName;
+
+use super::archive::ObjectAddress;
+use crate::config::Config;
+use crate::servers::schema::{CopyPolicy, SchemaComparer, SchemaComparison, StepExecutor};
+
+/// Plans after which the remaining differences are left to `schema apply`.
+const ROUNDS_MAX: usize = 4;
+
+/// The objects to create, found before anything is changed.
+pub(super) struct WholeSchemaPlan {
+    /// The subscriber before the first change.
+    before: CatalogSchema,
+    /// The publisher's addresses of the missing objects that need pg_dump.
+    pub(super) dumped: Vec<ObjectAddress>,
+}
+
+/// What was created, and what still differs.
+pub(super) struct WholeSchemaOutcome {
+    pub(super) tables: Vec<TableName>,
+    pub(super) objects: usize,
+    pub(super) differing: Vec<ObjectId>,
+}
+
+impl WholeSchemaPlan {
+    /// Fails if the subscriber lacks a role that the objects need.
+    pub(super) async fn read(config: &Config, servers: &mut SchemaComparer) -> Result<Self, Stop> {
+        let comparison = servers.compare(config).await?;
+        let mut roles = comparison.plan(true).roles;
+        let SchemaComparison { source, target } = comparison;
+        let mut dumped = Vec::new();
+        for object in source
+            .objects
+            .values()
+            .filter(|one| target.get(&one.id).is_none())
+        {
+            roles.extend(object.fact("owner").map(str::to_owned));
+            roles.extend(object.grants.iter().map(|grant| grant.grantee.clone()));
+            dumped.extend(object.dump_address());
+        }
+        roles.remove("PUBLIC");
+        servers.require_roles(&roles).await?;
+        Ok(Self {
+            before: target,
+            dumped,
+        })
+    }
+
+    /// With `defers`, the new tables get a first copy, and their secondary indexes and foreign keys
+    /// wait for it.
+    pub(super) async fn create(
+        &self,
+        config: &Config,
+        servers: &mut SchemaComparer,
+        defers: bool,
+    ) -> Result<WholeSchemaOutcome, Stop> {
+        let mut comparison = servers.compare(config).await?;
+        let (mut previous, mut deferred) = (Vec::new(), BTreeSet::new());
+        for _ in 0..ROUNDS_MAX {
+            // No extra object is dropped, and none counts as the old name of a new one.
+            let SchemaComparison { source, target } = &mut comparison;
+            target.objects.retain(|id, object| {
+                source.get(id).is_some() || !object.note("inherited").is_empty()
+            });
+            let mut steps = comparison.plan(false).steps;
+            let source = &comparison.source;
+            steps.retain(|step| {
+                step.timing < StepTiming::Cutover && self.is_new(source, &step.object)
+            });
+            let waits = |step: &mut MigrationStep| {
+                let is_late =
+                    step.timing == StepTiming::Late && !self.is_needed_at_once(source, step);
+                defers && (is_late || loaded_table(servers, source, step).is_some())
+            };
+            let later = Vec::from_iter(steps.extract_if(.., waits));
+            if steps.is_empty() || steps == previous {
+                defer_steps(config, servers, source, &later).await?;
+                deferred.extend(later.into_iter().map(|step| step.object));
+                break;
+            }
+            let executor = StepExecutor {
+                config,
+                servers,
+                source,
+                policy: if defers {
+                    CopyPolicy::First
+                } else {
+                    CopyPolicy::Never
+                },
+                may_empty: false,
+            };
+            executor.run(&steps).await?;
+            previous = steps;
+            comparison = servers.compare(config).await?;
+        }
+        let comparison = servers.compare_once(config).await?;
+        let created = comparison
+            .target
+            .objects
+            .values()
+            .filter(|one| self.before.get(&one.id).is_none());
+        let differing = comparison.differences().into_iter().map(|one| one.object);
+        Ok(WholeSchemaOutcome {
+            tables: created
+                .clone()
+                .filter_map(CatalogObject::table_name)
+                .collect(),
+            objects: created.filter(|one| one.parent.is_none()).count(),
+            differing: differing.filter(|id| !deferred.contains(id)).collect(),
+        })
+    }
+
+    /// A new column of an existing table is left to `schema apply`, which fills its rows.
+    fn is_new(&self, source: &CatalogSchema, id: &ObjectId) -> bool {
+        let is_added_column = |id: &ObjectId| {
+            let table = source.get(id).and_then(|column| column.parent.as_ref());
+            id.kind == ObjectKind::Column
+                && self.before.get(id).is_none()
+                && table.is_some_and(|table| self.before.get(table).is_some())
+        };
+        let needs = source.get(id).into_iter().flat_map(|object| &object.needs);
+        matches!(id.kind, ObjectKind::Schema | ObjectKind::DefaultPrivileges)
+            || self.before.get(id).is_none() && !needs.chain([id]).any(is_added_column)
+    }
+
+    /// A table that pg_dump has created gets its key from a late step.
+    fn is_needed_at_once(&self, source: &CatalogSchema, step: &MigrationStep) -> bool {
+        let key = source
+            .get(&step.object)
+            .filter(|one| one.note("index") == "key");
+        let table = key.and_then(|key| key.parent.as_ref());
+        step.object.kind == ObjectKind::Identity
+            || table.is_some_and(|id| self.before.get(id).is_none())
+    }
+}
+
+/// The replicated table whose load is faster without the step's index.
+fn loaded_table(
+    servers: &SchemaComparer,
+    source: &CatalogSchema,
+    step: &MigrationStep,
+) -> Option<TableName> {
+    let index = source
+        .get(&step.object)
+        .filter(|one| one.note("index") == "secondary")?;
+    let table = source.get(index.parent.as_ref()?)?;
+    let is_plain = table
+        .fact("partition key")
+        .or(table.fact("partition of"))
+        .is_none();
+    let is_replicated = |name: &TableName| servers.published.tables.binary_search(name).is_ok();
+    table
+        .table_name()
+        .filter(|name| is_plain && is_replicated(name))
+}
+
+/// Stores the steps that an earlier run has not stored.
+async fn defer_steps(
+    config: &Config,
+    servers: &SchemaComparer,
+    source: &CatalogSchema,
+    steps: &[MigrationStep],
+) -> Result<(), Failure> {
+    let (subscriber, stream) = (&servers.subscriber, &config.stream);
+    let stored = table_sync::deferred(subscriber, stream).await?;
+    let stored = BTreeSet::from_iter(stored.into_iter().map(|one| one.statement));
+    subscriber.batch_execute("BEGIN").await?;
+    for step in steps.iter().filter(|step| !stored.contains(&step.sql)) {
+        let table = loaded_table(servers, source, step);
+        let statement = DeferredStatement::new(step, source).encode();
+        table_sync::defer(subscriber, stream, table.as_ref(), &statement).await?;
+    }
+    Ok(subscriber.batch_execute("COMMIT").await?)
+}

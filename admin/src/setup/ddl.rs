@@ -1,0 +1,38 @@
+//! Prepares the publisher's database: the DDL capture, and the tables that have no key.
+//!
+//! These are setup's first changes. The capture therefore precedes the slot and the baseline
+//! inventory, and if the role may not install it, standard output holds nothing but the SQL.
+
+use walbraid_schemas::Stop;
+
+use super::{SetupProgress, SourceSetup};
+use crate::config::KeylessTables;
+use crate::servers::capture::{self, CAPTURE_NAME};
+use crate::servers::keyless;
+use crate::text::count_of;
+
+impl SourceSetup<'_> {
+    /// Returns whether it changed the definition of a table.
+    pub(super) async fn prepare_publisher(&self, made: &mut SetupProgress) -> Result<bool, Stop> {
+        let (config, publisher) = (self.config, self.publisher);
+        match capture::find_defect(config, publisher).await? {
+            Some(defect) => {
+                let is_installed =
+                    capture::install(config, publisher, defect, "setup", made.operator).await?;
+                made.say(is_installed, CAPTURE_NAME);
+            }
+            None if config.producer_options.replicates_ddl => made.say(false, CAPTURE_NAME),
+            None => {}
+        }
+        if config.keyless_tables != Some(KeylessTables::Full) {
+            return Ok(false);
+        }
+        let changed = keyless::set_full(publisher, &config.producer.publisher.publications).await?;
+        if changed > 0 {
+            let tables = count_of(changed, "published table");
+            let what = format!("REPLICA IDENTITY FULL on {tables} without a key");
+            made.say(true, &what);
+        }
+        Ok(changed > 0)
+    }
+}

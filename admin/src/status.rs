@@ -1,0 +1,281 @@
+//! `walbraid status`: whether the stream is healthy, and where each of its lanes is.
+//!
+//! Put together from what each server knows: the slot (what the producer has confirmed, whether it
+//! is read), the end of the log (what is published, the last words of a producer that stopped), the
+//! lane's row and lock on the subscriber (what is applied and flushed, whether anyone applies). The
+//! names of the JSON form are stable.
+//!
+//! This module reads the servers. `lane` and `verdict` judge the answers, and `report`
+//! holds the result.
+
+pub mod copies;
+pub mod export;
+pub mod health;
+pub mod lane;
+pub mod out_of_sync;
+mod prepared;
+pub mod report;
+mod silence;
+pub mod verdict;
+
+use std::time::SystemTime;
+
+use walbraid_consumer::ddl::DdlReport;
+use walbraid_producer::inspect;
+use walbraid_producer::log::survey::inspect_all;
+use walbraid_reader::config::LaneOrder;
+use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_subscriber::control::status::{self, LaneStatus, PreparedStatus};
+use walbraid_subscriber::control::stream::Stream;
+use walbraid_subscriber::out_of_sync::Mark;
+
+use crate::config::Config;
+use crate::servers::copy_progress::CopyProgress;
+use crate::servers::ddl::reports;
+use crate::servers::ddl::running::RunningSchemaChange;
+use crate::servers::session::{self, OrStop};
+use crate::servers::stream_state::{SlotState, StreamAnswer, StreamState, find_notice};
+use crate::servers::{progress, refusal, unknown_stream};
+use export::ExportReport;
+use lane::LaneReport;
+use prepared::{OnPublisher, PreparedSummary};
+use report::StreamReport;
+
+/// What the publisher says.
+pub struct PublisherStatus {
+    pub lsn: Lsn,
+    pub now: SystemTime,
+    pub prepared: Vec<OnPublisher>,
+}
+
+/// The subscriber's record of the stream.
+pub struct SubscriberStatus {
+    pub stream: Stream,
+    pub(crate) order: LaneOrder,
+    pub marks: Vec<Mark>,
+    pub copies: CopyProgress,
+    pub reports: Vec<DdlReport>,
+    pub schema_change: Option<RunningSchemaChange>,
+    /// Lane 0 stores the prepared transactions of all lanes.
+    pub prepared: PreparedStatus,
+}
+
+/// Queries the servers. Fails only if the stream is not set up.
+pub async fn read_report(config: &Config) -> Result<StreamReport<'_>, Stop> {
+    let mut report = StreamReport::ask_servers(config).await?;
+    for number in 0..report.lane_count() {
+        let lane = report.read_lane(number).await;
+        report.lanes.push(lane);
+    }
+    let applied = |lane: &LaneReport| (lane.row.applied_lsn, lane.row.applied_commit_time);
+    let applied = Vec::from_iter(report.lanes.iter().map(applied));
+    for lane in &mut report.lanes {
+        lane.note_passed(&applied);
+    }
+    Ok(report)
+}
+
+impl<'a> StreamReport<'a> {
+    /// Queries all servers at once, so that the timeouts of unreachable ones do not add up.
+    async fn ask_servers(config: &'a Config) -> Result<Self, Stop> {
+        let sides = config.sides;
+        let slot = &config.producer.publisher.slot;
+        // Creating the Kafka and HTTP clients blocks. They come first, so that this time does not
+        // count against the databases' timeouts.
+        let (ends, registry_away, export, subscriber, mut publisher) = tokio::join!(
+            inspect_all(&config.producer.kafka, refusal::PATIENCE),
+            unreachable_registry(config),
+            Box::pin(ask_export(config)),
+            promptly("subscriber", sides.subscriber, ask_subscriber(config)),
+            promptly("publisher", sides.publisher, ask_publisher(config, slot)),
+        );
+        match &subscriber {
+            Err(stop) if stop.kind == StopKind::NotSetUp => return Err(stop.clone()),
+            // The slot that setup recorded counts, whatever the configuration says now.
+            Ok(Some((found, _)))
+                if found.stream.slot != *slot && matches!(publisher, Ok(Some(_))) =>
+            {
+                let ask = ask_publisher(config, &found.stream.slot);
+                publisher = promptly("publisher", true, ask).await;
+            }
+            _ => {}
+        }
+        let mut away = Vec::new();
+        let subscriber = subscriber.map_err(|stop| away.push(stop)).ok().flatten();
+        let publisher = publisher.map_err(|stop| away.push(stop)).ok().flatten();
+        let ((subscriber, state), (publisher, slot)) = (subscriber.unzip(), publisher.unzip());
+        let mut state = state.unwrap_or_default();
+        state.slot = slot;
+        away.extend(ends.as_ref().err().cloned());
+        away.extend(registry_away.clone());
+        // If Kafka is unreachable, that is reported once.
+        away.extend(export.as_ref().err().filter(|_| ends.is_ok()).cloned());
+        Ok(Self {
+            config,
+            subscriber,
+            publisher,
+            export: export.ok().flatten(),
+            state,
+            lanes: Vec::new(),
+            ends,
+            registry_away,
+            away,
+        })
+    }
+
+    /// The lanes that the topic or the subscriber has, whatever the configuration says.
+    fn lane_count(&self) -> u32 {
+        let rows = self.subscriber.as_ref().map(|_| self.state.lanes.len());
+        let known = rows.max(self.ends.as_ref().ok().map(Vec::len));
+        known.map_or(
+            self.config.producer.kafka.partitions.unsigned_abs(),
+            |count| count as u32,
+        )
+    }
+
+    /// Everything that is known about one lane. The producer is only examined for the first.
+    async fn read_lane(&self, number: u32) -> LaneReport {
+        let (state, first) = (&self.state, self.lanes.first());
+        let (subscriber, publisher) = (self.subscriber.as_ref(), self.publisher.as_ref());
+        let kafka_away = self.ends.as_ref().err();
+        let end = self.ends.iter().flatten().nth(number as usize);
+        let producer = state.is_producer_alive();
+        let intervals = &self.config.producer.intervals;
+        let silent = match (producer, publisher, end) {
+            _ if first.is_some() => first.and_then(|first| first.silent),
+            (StreamAnswer::Yes, Some(publisher), Some(end)) => {
+                silence::of_producer(self.config, publisher.lsn, end).await
+            }
+            (_, None, Some(end)) => silence::of_topic(intervals, end),
+            _ => None,
+        };
+        let notice = end.and_then(find_notice).cloned();
+        let refusal = match (producer, &notice) {
+            (StreamAnswer::Yes, _) | (_, Some(_)) => None,
+            _ if first.is_some() => first.and_then(|first| first.refusal.clone()),
+            _ => self.refusal(kafka_away).await,
+        };
+        let found = state.lanes.iter().find(|row| row.lane == number);
+        // An added lane has no row until the consumer reaches its start. Until then it is as far
+        // as lane 0.
+        let unregistered = || match first {
+            Some(first) => LaneStatus {
+                lane: number,
+                transactions_applied: 0,
+                ..first.row.clone()
+            },
+            None => lane::unknown_row(number),
+        };
+        let prepared = subscriber.filter(|_| number == 0);
+        let away = kafka_away.or(self.registry_away.as_ref());
+        LaneReport {
+            consumer: state.is_consumer_alive(number),
+            producer,
+            silent,
+            refusal,
+            away: away.map(|stop| stop.message.clone()),
+            kafka_is_away: kafka_away.is_some(),
+            prepared: PreparedSummary {
+                status: prepared.map(|one| one.prepared.clone()).unwrap_or_default(),
+                on_publisher: publisher.map(|one| one.prepared.clone()),
+            },
+            row: found.cloned().unwrap_or_else(unregistered),
+            published_lsn: end.and_then(|end| end.published_lsn),
+            link_lsn: end.and_then(|end| end.link_lsn),
+            notice,
+            passed_commit_time: None,
+            confirmed_lsn: state.slot.as_ref().and_then(SlotState::confirmed_lsn),
+            publisher: publisher.map(|one| (one.lsn, one.now)),
+        }
+    }
+
+    /// Why a producer would not start, if it would not.
+    async fn refusal(&self, kafka_away: Option<&Stop>) -> Option<Stop> {
+        let kafka_answers = kafka_away.is_none_or(|stop| stop.kind != StopKind::KafkaUnreachable);
+        match self.state.slot.as_ref().and_then(|slot| slot.unfit.clone()) {
+            None if kafka_answers => refusal::of_topic(self.config).await,
+            unfit => unfit,
+        }
+    }
+}
+
+/// Queries a PostgreSQL server, if it is configured, for a few seconds at most.
+async fn promptly<T>(
+    server: &str,
+    is_configured: bool,
+    query: impl Future<Output = Result<T, Stop>>,
+) -> Result<Option<T>, Stop> {
+    if !is_configured {
+        return Ok(None);
+    }
+    let late = |_| {
+        let message = format!(
+            "{server}: no response within {} s",
+            refusal::PATIENCE.as_secs()
+        );
+        Stop::new(StopKind::ServerUnreachable, message).hint(format!(
+            "Check \"{server}.url\", or remove it if this host is not meant to reach the {server}."
+        ))
+    };
+    tokio::time::timeout(refusal::PATIENCE, query)
+        .await
+        .map_err(late)?
+        .map(Some)
+}
+
+async fn ask_subscriber(config: &Config) -> Result<(SubscriberStatus, StreamState), Stop> {
+    let session = session::subscriber(config, "walbraid status").await?;
+    let stream = unknown_stream::require(config, &session).await?;
+    let mut state = StreamState::read_consumers(&session, &stream.name).await?;
+    let positions = progress::applied_by_lane(&session, &stream.name).await?;
+    for row in &mut state.lanes {
+        // The row may be a second old.
+        let applied = positions.get(&row.lane).copied();
+        row.applied_lsn = row.applied_lsn.max(applied.unwrap_or_default());
+    }
+    let prepared = status::prepared(&session, &stream.name, 0).await?;
+    let marks = walbraid_subscriber::out_of_sync::read(&session, &stream.name).await?;
+    let status = SubscriberStatus {
+        order: status::order(&session, &stream.name).await?,
+        copies: CopyProgress::read(&session, &stream.name).await?,
+        reports: reports::read(config, &session).await?,
+        schema_change: RunningSchemaChange::read(&session, &stream.name).await?,
+        marks,
+        prepared,
+        stream,
+    };
+    Ok((status, state))
+}
+
+async fn ask_export(config: &Config) -> Result<Option<ExportReport>, Stop> {
+    let Some(export) = &config.export else {
+        return Ok(None);
+    };
+    let read = tokio::time::timeout(3 * refusal::PATIENCE, ExportReport::read(export)).await;
+    let late = |_| {
+        Stop::new(
+            StopKind::KafkaUnreachable,
+            "the export's state was not read in time",
+        )
+    };
+    read.map_err(late)?.map(Some)
+}
+
+/// Why the registry cannot be used, if it cannot.
+async fn unreachable_registry(config: &Config) -> Option<Stop> {
+    let mut config = config.clone();
+    let producer = &mut config.producer;
+    let patience_ms = u64::try_from(refusal::PATIENCE.as_millis()).unwrap_or(u64::MAX);
+    producer.registry.timeout_ms = producer.registry.timeout_ms.min(patience_ms);
+    config.reach_registry().await.err()
+}
+
+async fn ask_publisher(config: &Config, slot: &str) -> Result<(PublisherStatus, SlotState), Stop> {
+    let publisher = session::primary(config, "walbraid status").await?;
+    let (lsn, now) = inspect::wal_position(&publisher)
+        .await
+        .or_stop("publisher")?;
+    let slot = SlotState::read(config, &publisher, slot).await?;
+    let prepared = prepared::on_publisher(&publisher).await?;
+    Ok((PublisherStatus { lsn, now, prepared }, slot))
+}

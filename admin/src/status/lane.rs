@@ -1,0 +1,384 @@
+//! A lane and all that is known of it: the state it is in, why, how far it is, and its cells.
+//!
+//! A lane has one state, the first of these that holds: `stopped` (consumer or producer met
+//! something a person must mend, or a producer would if it were started), `down` (one of them does
+//! not run), `retrying` (the consumer or the producer is silent, or something away is waited for),
+//! then what the consumer itself says, or `unknown` if the subscriber was not queried.
+
+use std::time::{Duration, SystemTime};
+
+use indicatif::{HumanBytes, HumanCount};
+use serde_json::{Value, json};
+use walbraid_schemas::{Lsn, Notice, Stop};
+use walbraid_subscriber::control::reason::Reason;
+use walbraid_subscriber::control::status::LaneStatus;
+
+use super::prepared::PreparedSummary;
+use crate::servers::stream_state::StreamAnswer;
+use crate::text::time;
+
+/// A row that is older is not the word of a consumer that is well: it writes one every second.
+const UNHEARD_MS: u64 = 15_000;
+
+pub const LANE_HEADINGS: [&str; 6] = ["Lane", "State", "Since", "Lag", "Transactions", "Consumer"];
+pub const POSITION_HEADINGS: [&str; 7] = [
+    "Lane",
+    "Publisher",
+    "Published",
+    "Confirmed",
+    "Applied",
+    "Flushed",
+    "Quiet until",
+];
+
+/// A lane and all that is known of it.
+#[derive(Debug, Clone)]
+pub struct LaneReport {
+    pub row: LaneStatus,
+    pub prepared: PreparedSummary,
+    pub consumer: StreamAnswer,
+    pub producer: StreamAnswer,
+    pub notice: Option<Notice>,
+    /// The commit time of the newest transaction of any lane that this lane has passed.
+    pub(super) passed_commit_time: Option<SystemTime>,
+    /// For how long a producer that runs has not followed the publisher's WAL.
+    pub(super) silent: Option<Duration>,
+    /// What a producer would not start for, where none runs.
+    pub(super) refusal: Option<Stop>,
+    /// Why Kafka or the registry cannot be asked from here.
+    pub away: Option<String>,
+    /// Whether it is Kafka.
+    pub(super) kafka_is_away: bool,
+    pub(super) published_lsn: Option<Lsn>,
+    /// Up to where, at least, the log has links, also one whose last part is to come. Heartbeats
+    /// follow as the publisher's WAL goes on.
+    pub(super) link_lsn: Option<Lsn>,
+    pub(super) confirmed_lsn: Option<Lsn>,
+    /// Where the publisher's WAL is, and its clock.
+    pub publisher: Option<(Lsn, SystemTime)>,
+}
+
+/// Whose reason it is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum ReasonSource {
+    /// The lane's, as its consumer or the look at both sides tells it.
+    Lane(Reason),
+    /// The producer's, which stopped or would not start.
+    Producer(Reason),
+}
+
+impl ReasonSource {
+    fn told(&self) -> &Reason {
+        match self {
+            Self::Lane(reason) | Self::Producer(reason) => reason,
+        }
+    }
+
+    /// All in one text, for programs that want no more than one.
+    fn text(&self) -> String {
+        match self {
+            Self::Lane(reason) => match &reason.detail {
+                Some(detail) => format!("{}. {detail}", reason.message),
+                None => reason.message.clone(),
+            },
+            Self::Producer(reason) => {
+                let message = Some(format!("producer: {}", reason.message));
+                let parts = [message, reason.detail.clone(), reason.hint.clone()];
+                parts.into_iter().flatten().collect::<Vec<_>>().join("\n")
+            }
+        }
+    }
+
+    /// The form for people.
+    fn into_reason(self) -> Reason {
+        match self {
+            Self::Lane(reason) => reason,
+            Self::Producer(reason) => Reason {
+                message: format!("producer: {}", reason.message),
+                ..reason
+            },
+        }
+    }
+}
+
+/// Such as "1.5 s (20.00 KiB)".
+pub(super) fn describe_lag(time: Option<Duration>, bytes: Option<u64>) -> String {
+    let time = time.map(|time| match time.as_secs() {
+        0 => format!("{} ms", time.as_millis()),
+        1..60 => format!("{:.1} s", time.as_secs_f64()),
+        seconds @ 60..3_600 => format!("{} min {} s", seconds / 60, seconds % 60),
+        seconds => format!("{} h {} min", seconds / 3_600, seconds / 60 % 60),
+    });
+    match (time, bytes.map(HumanBytes)) {
+        (Some(time), Some(bytes)) => format!("{time} ({bytes})"),
+        (None, Some(bytes)) => bytes.to_string(),
+        (_, None) => "unknown".to_owned(),
+    }
+}
+
+/// The reason for a process that is not running, with the command that starts it.
+fn advise_start(message: &str, commands: &str) -> Reason {
+    Reason {
+        hint: Some(format!("Start {commands}, or \"walbraid run\".")),
+        ..Reason::of(message)
+    }
+}
+
+/// Takes the place of the lane's row if the subscriber was not queried. Only its number and state
+/// are shown.
+pub(super) fn unknown_row(lane: u32) -> LaneStatus {
+    LaneStatus {
+        lane,
+        state: "unknown".to_owned(),
+        since: SystemTime::UNIX_EPOCH,
+        reason: None,
+        stop_kind: None,
+        applied_lsn: Lsn::INVALID,
+        flushed_lsn: Lsn::INVALID,
+        quiet_until_lsn: Lsn::INVALID,
+        applied_commit_time: None,
+        transactions_applied: 0,
+        member: None,
+        age: Duration::ZERO,
+    }
+}
+
+impl LaneReport {
+    /// A value from the subscriber, unless that was not queried.
+    fn known<T>(&self, value: T) -> Option<T> {
+        self.consumer.known().map(|_| value)
+    }
+
+    /// The state: see the module's text.
+    pub fn state(&self) -> &str {
+        if self.row.stop_kind.is_some() || self.notice.is_some() || self.refusal.is_some() {
+            "stopped"
+        } else if self.producer == StreamAnswer::No
+            || self.consumer == StreamAnswer::No && !self.waits_for_kafka()
+        {
+            "down"
+        } else if self.unheard().is_some()
+            || self.waits_for().is_some()
+            || self.lags_behind().is_some()
+        {
+            "retrying"
+        } else {
+            &self.row.state
+        }
+    }
+
+    /// The consumer gave the lane up because of a Kafka that is away, and will take it again.
+    fn waits_for_kafka(&self) -> bool {
+        self.kafka_is_away && self.row.state == "retrying"
+    }
+
+    /// For how long the consumer, whose sessions are there, has not written the lane's row.
+    fn unheard(&self) -> Option<Duration> {
+        let held = self.consumer == StreamAnswer::Yes;
+        (held && self.row.age >= Duration::from_millis(UNHEARD_MS)).then_some(self.row.age)
+    }
+
+    /// What is away, while the consumer knows of no trouble and yet something waits: the producer
+    /// may need what the consumer does not.
+    fn waits_for(&self) -> Option<&str> {
+        let waits = self.row.state == "running" && self.lag_bytes() != Some(0);
+        self.away.as_deref().filter(|_| waits)
+    }
+
+    /// For how long the producer has not followed, while the consumer knows of no trouble.
+    fn lags_behind(&self) -> Option<Duration> {
+        self.silent
+            .filter(|_| self.row.state == "running" || self.consumer == StreamAnswer::Unknown)
+    }
+
+    /// Why it is in that state, where there is more to say.
+    fn why(&self) -> Option<ReasonSource> {
+        if self.row.stop_kind.is_some() {
+            return self.row.reason.clone().map(ReasonSource::Lane);
+        }
+        if let Some(notice) = &self.notice {
+            return Some(ReasonSource::Producer(notice.into()));
+        }
+        if let Some(refusal) = &self.refusal {
+            return Some(ReasonSource::Producer(refusal.into()));
+        }
+        let own = |text: &str| Some(ReasonSource::Lane(Reason::of(text)));
+        match (self.consumer, self.producer) {
+            (StreamAnswer::No, StreamAnswer::Yes | StreamAnswer::Unknown)
+                if self.waits_for_kafka() =>
+            {
+                self.row.reason.clone().map(ReasonSource::Lane)
+            }
+            (StreamAnswer::No, StreamAnswer::No) => Some(ReasonSource::Lane(advise_start(
+                "neither the producer nor the consumer is running",
+                "\"walbraid produce\" and \"walbraid consume\"",
+            ))),
+            (StreamAnswer::No, _) => Some(ReasonSource::Lane(advise_start(
+                "no consumer is running",
+                "\"walbraid consume\"",
+            ))),
+            (_, StreamAnswer::No) => Some(ReasonSource::Lane(self.explain_absent_producer())),
+            _ => match (self.unheard(), self.waits_for()) {
+                (Some(age), _) => own(&format!(
+                    "the consumer holds the lane but last reported {} s ago",
+                    age.as_secs()
+                )),
+                (None, Some(away)) => own(away),
+                (None, None) => match self.lags_behind() {
+                    Some(silent) if self.publisher.is_none() => own(&format!(
+                        "the producer has written nothing for {} s and may not be running",
+                        silent.as_secs()
+                    )),
+                    Some(silent) => own(&format!(
+                        "the producer has written nothing for {} s although the publisher's WAL \
+                         is advancing. Possible causes: Kafka or the registry rejects its writes \
+                         (see the producer's log), a large transaction is still open, the \
+                         publisher is decoding older WAL, or it is waiting for a standby listed \
+                         in synchronized_standby_slots",
+                        silent.as_secs()
+                    )),
+                    None if self.consumer == StreamAnswer::Unknown => {
+                        own("the producer is running; the consumer's state is unknown")
+                            .filter(|_| self.producer == StreamAnswer::Yes)
+                    }
+                    None => self.row.reason.clone().map(ReasonSource::Lane),
+                },
+            },
+        }
+    }
+
+    /// Why the lane is in its state, for people.
+    pub fn explain(&self) -> Option<Reason> {
+        self.why().map(ReasonSource::into_reason)
+    }
+
+    /// Why no producer reads the slot, as far as that is known.
+    pub(super) fn explain_absent_producer(&self) -> Reason {
+        match (&self.notice, &self.refusal, &self.away) {
+            (Some(notice), ..) => notice.into(),
+            (_, Some(refusal), _) => refusal.into(),
+            // It takes its slot when it has what it writes to.
+            (.., Some(away)) => {
+                Reason::of(format!("no producer is running, or it is waiting: {away}"))
+            }
+            _ => advise_start("no producer is running", "\"walbraid produce\""),
+        }
+    }
+
+    /// The consumer that holds the lane, if one does: the row names the last that did.
+    fn member(&self) -> Option<&str> {
+        let member = self.row.member.as_deref();
+        member.filter(|_| self.consumer == StreamAnswer::Yes)
+    }
+
+    /// The name of what it stopped for.
+    fn stop_kind(&self) -> Option<&str> {
+        let notice = self.notice.as_ref().map(|notice| notice.kind.as_str());
+        let refusal = self.refusal.as_ref().map(|stop| stop.kind.name());
+        self.row.stop_kind.as_deref().or(notice).or(refusal)
+    }
+
+    /// WAL of the publisher that the subscriber has not applied, as far as it is not known to hold
+    /// nothing for this lane.
+    pub(super) fn lag_bytes(&self) -> Option<u64> {
+        self.known(self.publisher?.0.bytes_since(self.seen()))
+    }
+
+    /// Age of the newest transaction applied, by the publisher's clock, while more is waiting in
+    /// the log or the producer does not carry what the publisher commits; 0 otherwise.
+    pub fn lag_ms(&self) -> Option<u64> {
+        let (publisher_lsn, now) = self.known(self.publisher?)?;
+        let waiting = self.link_lsn.is_none_or(|link| link > self.seen());
+        let follows = self.producer == StreamAnswer::Yes && self.silent.is_none();
+        if publisher_lsn <= self.seen() || !waiting && follows {
+            return Some(0);
+        }
+        let age = now.duration_since(self.row.applied_commit_time.max(self.passed_commit_time)?);
+        Some(age.map_or(0, |age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)))
+    }
+
+    /// Notes the progress of all lanes. An idle lane is as current as the transactions that it has
+    /// passed, however old its own last one is.
+    pub(super) fn note_passed(&mut self, applied: &[(Lsn, Option<SystemTime>)]) {
+        let passed = applied.iter().filter(|(lsn, _)| *lsn <= self.seen());
+        self.passed_commit_time = passed.filter_map(|(_, time)| *time).max();
+    }
+
+    /// Up to where the lane is applied or known to hold nothing.
+    fn seen(&self) -> Lsn {
+        self.row.applied_lsn.max(self.row.quiet_until_lsn)
+    }
+
+    /// As JSON; the names are stable.
+    pub fn json(&self, stream: &str, render_hint: fn(&str) -> String) -> Value {
+        let row = &self.row;
+        let why = self.why();
+        let told = why.as_ref().map(ReasonSource::told);
+        json!({
+            "stream": stream,
+            "lane": row.lane,
+            "state": self.state(),
+            "since": self.known(row.since).map(time::rfc3339),
+            "reason": why.as_ref().map(ReasonSource::text),
+            "detail": told.and_then(|told| told.detail.as_ref()),
+            "hint": told.and_then(|told| told.hint.as_deref()).map(render_hint),
+            "stop": self.stop_kind(),
+            "publisher_lsn": self.publisher.map(|(lsn, _)| lsn),
+            "published_lsn": self.published_lsn,
+            "confirmed_lsn": self.confirmed_lsn,
+            "applied_lsn": self.known(row.applied_lsn),
+            "flushed_lsn": self.known(row.flushed_lsn),
+            "quiet_until_lsn": self.known(row.quiet_until_lsn),
+            "lag_bytes": self.lag_bytes(),
+            "lag_ms": self.lag_ms(),
+            "transactions_applied": self.known(row.transactions_applied),
+            "applied_commit_time": row.applied_commit_time.map(time::rfc3339),
+            "prepared": self.known(self.prepared.json()),
+            "producer_running": self.producer.known(),
+            "consumer_running": self.consumer.known(),
+            "consumer": self.member(),
+            "last_consumer": row.member,
+        })
+    }
+
+    /// When the state began. The row's time counts only if the row is what sets the state.
+    fn since(&self) -> Option<SystemTime> {
+        let (row, state) = (&self.row, self.state());
+        let was_released =
+            state == "down" && self.consumer == StreamAnswer::No && row.state == "idle";
+        let is_from_row = row.stop_kind.is_some() || state == row.state || was_released;
+        self.known(row.since).filter(|_| is_from_row)
+    }
+
+    /// The values under [`LANE_HEADINGS`].
+    pub fn cells(&self) -> [String; 6] {
+        let applied = self.known(HumanCount(self.row.transactions_applied.unsigned_abs()));
+        let consumer = self.member().or(self.known("none"));
+        [
+            self.row.lane.to_string(),
+            self.state().to_owned(),
+            self.since()
+                .map_or_else(|| "unknown".to_owned(), time::rfc3339),
+            describe_lag(self.lag_ms().map(Duration::from_millis), self.lag_bytes()),
+            applied.map_or_else(|| "unknown".to_owned(), |count| count.to_string()),
+            consumer.unwrap_or("unknown").to_owned(),
+        ]
+    }
+
+    /// The values under [`POSITION_HEADINGS`].
+    pub fn position_cells(&self) -> [String; 7] {
+        let lsn = |lsn: Option<Lsn>| lsn.map_or_else(|| "unknown".to_owned(), |l| l.to_string());
+        [
+            self.row.lane.to_string(),
+            lsn(self.publisher.map(|(lsn, _)| lsn)),
+            lsn(self.published_lsn),
+            lsn(self.confirmed_lsn),
+            lsn(self.known(self.row.applied_lsn)),
+            lsn(self.known(self.row.flushed_lsn)),
+            lsn(self.known(self.row.quiet_until_lsn)),
+        ]
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests;

@@ -1,0 +1,130 @@
+//! The state of a whole stream at one moment, and its JSON form.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use indicatif::HumanBytes;
+use serde_json::{Value, json};
+use walbraid_producer::log::reader::LaneEnd;
+use walbraid_schemas::{Lsn, Stop};
+
+use super::export::ExportReport;
+use super::lane::{LaneReport, describe_lag};
+use super::verdict::StreamVerdict;
+use super::{PublisherStatus, SubscriberStatus, copies, out_of_sync};
+use crate::config::Config;
+use crate::servers::ddl::reports;
+use crate::servers::ddl::running::RunningSchemaChange;
+use crate::servers::stream_state::{StreamAnswer, StreamState};
+
+/// The answers of all servers. A server that is not configured or not reachable has no part.
+pub struct StreamReport<'a> {
+    pub config: &'a Config,
+    pub state: StreamState,
+    /// The end of each lane.
+    pub(super) ends: Result<Vec<LaneEnd>, Stop>,
+    pub lanes: Vec<LaneReport>,
+    pub publisher: Option<PublisherStatus>,
+    pub subscriber: Option<SubscriberStatus>,
+    pub export: Option<ExportReport>,
+    /// Why the registry cannot be used, if it cannot.
+    pub(super) registry_away: Option<Stop>,
+    /// The errors of the servers that failed.
+    pub away: Vec<Stop>,
+}
+
+impl StreamReport<'_> {
+    /// The side that the stream has, and that this configuration has no URL for.
+    pub(super) fn unqueried_side(&self) -> Option<&'static str> {
+        if !self.config.sides.publisher {
+            Some("publisher")
+        } else if !self.config.sides.subscriber && self.config.lone_export().is_none() {
+            Some("subscriber")
+        } else {
+            None
+        }
+    }
+
+    /// The end of the last transaction in the topic.
+    pub fn topic_lsn(&self) -> Option<Lsn> {
+        self.lanes.iter().filter_map(|lane| lane.link_lsn).max()
+    }
+
+    /// The WAL that the publisher keeps for the stream's slot.
+    pub fn retained_bytes(&self) -> Option<u64> {
+        let publisher = self.publisher.as_ref()?;
+        let restart_lsn = self.state.slot.as_ref()?.row.as_ref()?.restart_lsn?;
+        Some(publisher.lsn.0.saturating_sub(restart_lsn.0))
+    }
+
+    /// The largest value of all lanes, if each has one.
+    fn find_largest(&self, value: fn(&LaneReport) -> Option<u64>) -> Option<u64> {
+        let values: Option<Vec<u64>> = self.lanes.iter().map(value).collect();
+        values?.into_iter().max()
+    }
+
+    pub fn lag_ms(&self) -> Option<u64> {
+        self.find_largest(LaneReport::lag_ms)
+    }
+
+    /// The lag of the slowest lane, or of an export without a subscriber.
+    pub fn describe_lag(&self) -> String {
+        if self.config.lone_export().is_none() {
+            let lag = self.lag_ms().map(Duration::from_millis);
+            return describe_lag(lag, self.find_largest(LaneReport::lag_bytes));
+        }
+        let export = self.export.as_ref();
+        match export.and_then(|export| export.measure_lag(self.topic_lsn())) {
+            Some(bytes) => format!("{} behind the topic", HumanBytes(bytes)),
+            None => "unknown".to_owned(),
+        }
+    }
+
+    pub fn describe_producer(&self) -> &'static str {
+        match self.state.is_producer_alive() {
+            StreamAnswer::Yes if self.lanes.iter().any(|lane| lane.silent.is_some()) => {
+                "connected, but not writing"
+            }
+            StreamAnswer::Yes => "running",
+            StreamAnswer::No => "not running",
+            StreamAnswer::Unknown => "unknown",
+        }
+    }
+
+    /// For example "4 lanes in total order: 3 running, 1 stopped". `None` for a single lane.
+    pub fn summarize_lanes(&self) -> Option<String> {
+        let mut states = BTreeMap::<&str, usize>::new();
+        for lane in &self.lanes {
+            *states.entry(lane.state()).or_default() += 1;
+        }
+        let describe = |(state, count)| format!("{count} {state}");
+        let states = Vec::from_iter(states.iter().map(describe)).join(", ");
+        let order = self.subscriber.as_ref().map(|one| one.order.name());
+        let order = order.map_or(String::new(), |order| format!(" in {order} order"));
+        let count = self.lanes.len();
+        (count > 1).then(|| format!("{count} lanes{order}: {states}"))
+    }
+
+    /// The names are stable.
+    pub fn to_json(&self, render_hint: fn(&str) -> String) -> Value {
+        let (stream, subscriber) = (&self.config.stream, self.subscriber.as_ref());
+        let verdict = StreamVerdict::judge(self);
+        let schema_change = subscriber.and_then(|one| one.schema_change.as_ref());
+        json!({
+            "stream": stream,
+            "health": verdict.health().name(),
+            "problems": Vec::from_iter(verdict.problems.iter().map(|one| one.summarize())),
+            "retained_wal_bytes": self.retained_bytes(),
+            "order": subscriber.map(|one| one.order.name()),
+            "lanes": Vec::from_iter(self.lanes.iter().map(|lane| lane.json(stream, render_hint))),
+            "out_of_sync": subscriber.map(|one| out_of_sync::json(&one.marks)),
+            "tables": subscriber.map(|one| copies::tables_json(&one.copies)),
+            "deferred_statements": subscriber.map(|one| copies::statements_json(&one.copies)),
+            "ddl_reports": subscriber.map(|one| reports::to_json(&one.reports)),
+            "schema_change": schema_change.map(RunningSchemaChange::to_json),
+            "export": self.export.as_ref().map(|export| export.to_json(self.topic_lsn())),
+            "away": Vec::from_iter(self.away.iter().map(|stop| &stop.message)),
+            "not_configured": self.config.sides.omitted().as_slice(),
+        })
+    }
+}

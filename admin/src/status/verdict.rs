@@ -1,0 +1,408 @@
+//! Decides whether a stream is healthy, and why not.
+//!
+//! Invariant: a stream is healthy only if every server that it has was queried and answered, and
+//! no problem was found. Lag alone is no problem, because only the user knows its limit.
+
+use indicatif::HumanBytes;
+use walbraid_schemas::stop_text::read_cause;
+use walbraid_subscriber::control::reason::Reason;
+
+use super::lane::LaneReport;
+use super::report::StreamReport;
+use crate::servers::copy_targets::count;
+use crate::servers::stream_state::StreamAnswer;
+use crate::status::health::StreamHealth;
+use crate::text::count_of;
+
+/// The length of a message in the verdict's line.
+const SUMMARY_CHARS_MAX: usize = 100;
+
+/// The kinds of problems, the most urgent first.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+enum ProblemKind {
+    Stopped,
+    Unreachable,
+    Down,
+    Delayed,
+    Incomplete,
+    Unknown,
+}
+
+impl ProblemKind {
+    /// For the state of a lane or of the export.
+    fn of_state(state: &str) -> Option<Self> {
+        match state {
+            "running" | "copying" => None,
+            "stopped" => Some(Self::Stopped),
+            "down" => Some(Self::Down),
+            "unknown" => Some(Self::Unknown),
+            _ => Some(Self::Delayed),
+        }
+    }
+}
+
+/// One reason why a stream is not known to be healthy.
+pub struct StreamProblem {
+    kind: ProblemKind,
+    /// Such as "lane 0 is stopped".
+    pub title: String,
+    /// `None` if the title says it all, or another part of the report has the details.
+    pub reason: Option<Reason>,
+}
+
+impl StreamProblem {
+    /// The title and the start of the cause.
+    pub fn summarize(&self) -> String {
+        let Some(reason) = &self.reason else {
+            return self.title.clone();
+        };
+        let message = read_cause(reason.message.lines().next().unwrap_or_default());
+        match message.char_indices().nth(SUMMARY_CHARS_MAX) {
+            Some((end, _)) => format!("{}: {}...", self.title, &message[..end]),
+            None => format!("{}: {message}", self.title),
+        }
+    }
+}
+
+/// The judgment of one report.
+#[derive(Default)]
+pub struct StreamVerdict {
+    /// The most urgent first.
+    pub problems: Vec<StreamProblem>,
+    /// Unfinished work, which the line of a healthy stream mentions.
+    remarks: Vec<String>,
+}
+
+impl StreamVerdict {
+    pub fn judge(report: &StreamReport<'_>) -> Self {
+        let mut verdict = Self::default();
+        verdict.judge_lanes(&report.lanes, report.subscriber.is_some());
+        verdict.judge_servers(report);
+        verdict.judge_tables(report);
+        verdict.judge_export(report);
+        verdict.problems.sort_by_key(|problem| problem.kind);
+        verdict
+    }
+
+    pub fn health(&self) -> StreamHealth {
+        match self.problems.iter().map(|problem| problem.kind).min() {
+            None => StreamHealth::Healthy,
+            Some(ProblemKind::Unknown) => StreamHealth::Unknown,
+            Some(_) => StreamHealth::Unhealthy,
+        }
+    }
+
+    /// The first problem, or the remarks on a healthy stream.
+    pub fn explain(&self) -> Option<String> {
+        match &self.problems[..] {
+            [] => (!self.remarks.is_empty()).then(|| self.remarks.join(", ")),
+            [only] => Some(only.summarize()),
+            [first, rest @ ..] => {
+                let more = count_of(rest.len(), "more problem");
+                Some(format!("{} (and {more})", first.summarize()))
+            }
+        }
+    }
+
+    /// The line that the text form opens with.
+    pub fn headline(&self, report: &StreamReport<'_>) -> String {
+        let stream = &report.config.stream;
+        let health = match self.health() {
+            StreamHealth::Healthy => format!("stream \"{stream}\" is healthy"),
+            StreamHealth::Unhealthy => format!("stream \"{stream}\" is not healthy"),
+            StreamHealth::Unknown => format!("the health of stream \"{stream}\" is unknown"),
+        };
+        let why = self.explain().map_or(String::new(), |why| why + "; ");
+        let retained = match report.retained_bytes() {
+            Some(bytes) => format!("{} of WAL retained on the publisher", HumanBytes(bytes)),
+            None => "retained WAL unknown".to_owned(),
+        };
+        format!("{health}: {why}lag {}, {retained}", report.describe_lag())
+    }
+
+    fn add(&mut self, kind: ProblemKind, title: impl Into<String>, reason: Option<Reason>) {
+        let title = title.into();
+        self.problems.push(StreamProblem {
+            kind,
+            title,
+            reason,
+        });
+    }
+
+    fn judge_lanes(&mut self, lanes: &[LaneReport], has_subscriber: bool) {
+        for group in LaneGroup::collect(lanes) {
+            match ProblemKind::of_state(group.state) {
+                // The subscriber is reported as unavailable or not queried, or there is none.
+                Some(ProblemKind::Unknown) if !has_subscriber => {}
+                Some(kind) => self.add(kind, group.title(lanes.len()), group.reason),
+                None => {}
+            }
+        }
+        // A consumer's stop must not hide that WAL accumulates on the publisher.
+        let hides_producer =
+            |lane: &LaneReport| lane.producer == StreamAnswer::No && lane.row.stop_kind.is_some();
+        if lanes.iter().all(hides_producer) && !lanes.iter().any(|lane| lane.row.is_of_producer()) {
+            let reason = lanes.first().map(LaneReport::explain_absent_producer);
+            self.add(ProblemKind::Down, "the producer is down", reason);
+        }
+    }
+
+    fn judge_servers(&mut self, report: &StreamReport<'_>) {
+        for stop in &report.away {
+            self.add(ProblemKind::Unreachable, "unavailable", Some(stop.into()));
+        }
+        if let Some(side) = report.unqueried_side() {
+            let reason = Reason::of(format!("\"{side}.url\" is not set"));
+            let title = format!("the {side} was not queried");
+            self.add(ProblemKind::Unknown, title, Some(reason));
+        }
+        let slot = report
+            .state
+            .slot
+            .as_ref()
+            .and_then(|slot| slot.row.as_ref());
+        if slot.is_some_and(|slot| slot.wal_status.as_deref() == Some("unreserved")) {
+            let reason = Reason {
+                message: "it retains more WAL than max_slot_wal_keep_size allows".to_owned(),
+                detail: Some("The publisher's next checkpoint invalidates it.".to_owned()),
+                hint: Some("Raise max_slot_wal_keep_size on the publisher now.".to_owned()),
+            };
+            self.add(ProblemKind::Down, "the slot is at risk", Some(reason));
+        }
+    }
+
+    fn judge_tables(&mut self, report: &StreamReport<'_>) {
+        let Some(subscriber) = &report.subscriber else {
+            return;
+        };
+        let mut marked = Vec::from_iter(subscriber.marks.iter().map(|mark| &mark.table));
+        marked.sort();
+        marked.dedup();
+        let unfinished = subscriber.copies.unfinished();
+        let failing = unfinished.iter().filter(|one| one.error.is_some()).count();
+        let failed = subscriber.copies.failed_statements().count();
+        for (number, title) in [
+            (marked.len(), format!("{} out of sync", count(marked.len()))),
+            (failing, format!("failing copy of {}", count(failing))),
+            (failed, count_of(failed, "failed schema statement")),
+        ] {
+            if number > 0 {
+                self.add(ProblemKind::Incomplete, title, None);
+            }
+        }
+        let (left, reports) = (
+            subscriber.copies.statements_left(),
+            subscriber.reports.len(),
+        );
+        for (number, noun, rest) in [
+            (unfinished.len(), "table", "still to copy"),
+            (left, "index or constraint statement", "left"),
+            (reports, "schema change", "not replicated"),
+        ] {
+            if number > 0 {
+                self.remarks
+                    .push(format!("{} {rest}", count_of(number, noun)));
+            }
+        }
+    }
+
+    fn judge_export(&mut self, report: &StreamReport<'_>) {
+        let Some(export) = &report.export else {
+            return;
+        };
+        let state = export.state();
+        if let Some(kind) = ProblemKind::of_state(state) {
+            self.add(kind, format!("the export is {state}"), export.explain());
+        }
+        if let marked @ 1.. = export.count_marked() {
+            let title = format!("the export of {} may be incomplete", count(marked));
+            self.add(ProblemKind::Incomplete, title, None);
+        }
+        if let pending @ 1.. = export.count_pending() {
+            self.remarks
+                .push(format!("{} still to export", count(pending)));
+        }
+    }
+}
+
+/// Lanes that have the same state for the same reason.
+struct LaneGroup<'a> {
+    numbers: Vec<String>,
+    state: &'a str,
+    reason: Option<Reason>,
+}
+
+impl<'a> LaneGroup<'a> {
+    fn collect(lanes: &'a [LaneReport]) -> Vec<Self> {
+        let mut groups: Vec<Self> = Vec::new();
+        for lane in lanes {
+            let (number, state, reason) = (lane.row.lane.to_string(), lane.state(), lane.explain());
+            let is_same = |group: &&mut Self| group.state == state && group.reason == reason;
+            match groups.iter_mut().find(is_same) {
+                Some(group) => group.numbers.push(number),
+                None => groups.push(Self {
+                    numbers: vec![number],
+                    state,
+                    reason,
+                }),
+            }
+        }
+        groups
+    }
+
+    fn title(&self, lane_count: usize) -> String {
+        let state = self.state;
+        match &self.numbers[..] {
+            [only] => format!("lane {only} is {state}"),
+            all if all.len() == lane_count => format!("all {lane_count} lanes are {state}"),
+            some => format!("lanes {} are {state}", some.join(", ")),
+        }
+    }
+}
+
+/// Describes the activity of running lanes, such as the progress of a large transaction.
+pub fn describe_activity(lanes: &[LaneReport]) -> Vec<String> {
+    let groups = LaneGroup::collect(lanes).into_iter();
+    let describe = |group: LaneGroup<'_>| {
+        let reason = group.reason.as_ref().filter(|_| group.state == "running")?;
+        Some(format!("{}: {}", group.title(lanes.len()), reason.text()))
+    };
+    groups.filter_map(describe).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use walbraid_schemas::{Stop, StopKind};
+    use walbraid_wire::Environment;
+
+    use super::*;
+    use crate::config::{self, ServerSides};
+    use crate::servers::stream_state::StreamState;
+    use crate::servers::stream_state::tests::slot;
+    use crate::status::lane::tests::lane;
+
+    #[test]
+    fn a_stream_is_healthy_only_if_every_server_answered_and_nothing_is_wrong() {
+        let check = |has_publisher: bool, change: fn(&mut StreamReport<'_>), expected: &str| {
+            let text = r#"stream = "shop"
+                publisher = { url = "postgres://p/shop", publication = "shop", slot = "shop" }
+                kafka = { "bootstrap.servers" = "127.0.0.1:9092", topic = "shop" }
+                registry = { url = "http://127.0.0.1:8081" }
+                subscriber = { url = "postgres://s/shop" }"#;
+            let user = Environment::empty().with_user("me");
+            let mut config = config::parse("", text, [], &[], &user, ServerSides::BOTH).unwrap();
+            config.sides.publisher = has_publisher;
+            let mut report = StreamReport {
+                config: &config,
+                state: StreamState::default(),
+                ends: Ok(Vec::new()),
+                lanes: vec![lane()],
+                publisher: None,
+                subscriber: None,
+                export: None,
+                registry_away: None,
+                away: Vec::new(),
+            };
+            change(&mut report);
+            let headline = StreamVerdict::judge(&report).headline(&report);
+            assert!(headline.starts_with(expected), "{headline}");
+        };
+        check(
+            true,
+            |_| {},
+            r#"stream "shop" is healthy: lag 0 ms (20 B), "#,
+        );
+        check(
+            false,
+            |_| {},
+            r#"the health of stream "shop" is unknown: the publisher was not queried: "#,
+        );
+        check(
+            false,
+            |report| report.lanes[0].consumer = StreamAnswer::No,
+            r#"stream "shop" is not healthy: lane 0 is down: no consumer is running (and 1 more"#,
+        );
+        check(
+            true,
+            |report| report.away = vec![Stop::new(StopKind::KafkaUnreachable, "no broker")],
+            r#"stream "shop" is not healthy: unavailable: no broker; lag "#,
+        );
+        check(
+            true,
+            |report| {
+                let row = report.state.slot.insert(slot(true)).row.as_mut();
+                row.unwrap().wal_status = Some("unreserved".to_owned());
+            },
+            r#"stream "shop" is not healthy: the slot is at risk: "#,
+        );
+    }
+
+    fn stop(lane: &mut LaneReport, message: &str) {
+        lane.row.stop_kind = Some("row-refused".to_owned());
+        lane.row.reason = Some(Reason::of(message));
+    }
+
+    #[test]
+    fn equal_problems_of_lanes_are_one_and_the_worst_is_first() {
+        let check = |change: fn(&mut LaneReport), health, expected: &[&str]| {
+            let mut lanes = vec![lane(); 3];
+            for (lane, number) in lanes.iter_mut().zip(0..) {
+                lane.row.lane = number;
+                change(lane);
+            }
+            let mut verdict = StreamVerdict::default();
+            verdict.judge_lanes(&lanes, true);
+            verdict.problems.sort_by_key(|problem| problem.kind);
+            let found = Vec::from_iter(verdict.problems.iter().map(StreamProblem::summarize));
+            assert_eq!(found, expected);
+            assert_eq!(verdict.health(), health);
+        };
+        let unhealthy = StreamHealth::Unhealthy;
+        check(|_| {}, StreamHealth::Healthy, &[]);
+        check(
+            |lane| lane.row.state = "idle".to_owned(),
+            unhealthy,
+            &["all 3 lanes are idle"],
+        );
+        check(
+            |lane| lane.row.state = "unknown".to_owned(),
+            StreamHealth::Unknown,
+            &["all 3 lanes are unknown"],
+        );
+        check(
+            |lane| stop(lane, "null value"),
+            unhealthy,
+            &["all 3 lanes are stopped: null value"],
+        );
+        check(
+            |lane| match lane.row.lane {
+                1 => stop(lane, "null value\nin a row"),
+                _ => lane.row.state = "retrying".to_owned(),
+            },
+            unhealthy,
+            &["lane 1 is stopped: null value", "lanes 0, 2 are retrying"],
+        );
+        check(
+            |lane| {
+                stop(lane, "null value");
+                lane.producer = StreamAnswer::No;
+            },
+            unhealthy,
+            &[
+                "all 3 lanes are stopped: null value",
+                "the producer is down: no producer is running",
+            ],
+        );
+    }
+
+    #[test]
+    fn a_long_message_is_cut_between_characters() {
+        let mut verdict = StreamVerdict::default();
+        let reason = Reason::of("é".repeat(SUMMARY_CHARS_MAX + 1));
+        verdict.add(ProblemKind::Stopped, "stopped", Some(reason));
+        verdict.add(ProblemKind::Down, "down", None);
+        let start = "é".repeat(SUMMARY_CHARS_MAX);
+        let expected = format!("stopped: {start}... (and 1 more problem)");
+        assert_eq!(verdict.explain(), Some(expected));
+    }
+}

@@ -1,0 +1,166 @@
+//! Teardown of the export: its state, and the stream if the export is its last user.
+//!
+//! The table topics and their subjects belong to their readers, and stay.
+
+use walbraid_export::{ExportConfig, ExportWatch};
+use walbraid_kafka::snapshot::Subscriber;
+use walbraid_producer::log::survey;
+use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
+use walbraid_subscriber::control::stream::Stream;
+
+use super::report::TeardownReport;
+use super::shared::StreamSharing;
+use super::{OnLoss, idle_publisher, open_subscriber, remove_shared, unapplied};
+use crate::config::Config;
+use crate::options::TeardownArgs;
+use crate::servers::export::{require_export, roster_id};
+use crate::servers::session::Session;
+use crate::servers::stream_state::SlotState;
+use crate::servers::{fan_out, refusal};
+
+/// A teardown of the export that has passed its checks.
+pub(super) struct ExportTeardown<'a> {
+    config: &'a Config,
+    export: &'a ExportConfig,
+    state: Option<ExportWatch>,
+    /// Set if the stream goes with the export.
+    stream: Option<(Stream, StreamSharing, Option<Session>)>,
+}
+
+impl<'a> ExportTeardown<'a> {
+    /// Refuses a running export, and asks about changes that it has not exported. Removes nothing.
+    pub(super) async fn prepare(
+        config: &'a Config,
+        options: &TeardownArgs,
+        on_loss: OnLoss,
+        report: &mut TeardownReport,
+    ) -> Result<Option<Self>, Stop> {
+        if config.export.is_none() && !options.export_only {
+            return Ok(None);
+        }
+        let export = require_export(config)?;
+        let leaves_stream = !options.export_only && config.lone_export().is_none();
+        if leaves_stream && !options.all_subscribers && serves_others(config, export).await? {
+            report.kept.push(format!(
+                "export \"{}\", as the stream stays; teardown --export-only removes it",
+                export.events.topic_prefix
+            ));
+            return Ok(None);
+        }
+        let (mut state, mut exported_lsn) = (ExportWatch::open(export).await?, None);
+        if let Some(watch) = &mut state {
+            if watch.has_exporter().await? {
+                let message = format!("export \"{}\" is running", export.events.topic_prefix);
+                return Err(Stop::new(StopKind::LaneOwnedElsewhere, message).hint(
+                    "Stop the exporters first. A killed one counts as running for 10 seconds.",
+                ));
+            }
+            exported_lsn = watch.read_status()?.exported_lsn;
+        }
+        let ends = match survey::inspect_all(&config.producer.kafka, refusal::PATIENCE).await {
+            Err(stop) if stop.kind == StopKind::TopicMissing => Vec::new(),
+            ends => ends?,
+        };
+        let link_lsn = ends.iter().filter_map(|end| end.link_lsn).max();
+        let mut losses = Vec::new();
+        if let Some((from, to)) = exported_lsn.zip(link_lsn).filter(|(from, to)| from < to) {
+            losses.push(format!(
+                "the transactions from {from} to {to} are not exported"
+            ));
+        }
+        let mut stream = None;
+        if config.lone_export().is_some() && !options.export_only {
+            let newest = ends.first().and_then(|end| end.newest.as_ref());
+            let incarnation = newest.map(|newest| newest.envelope.incarnation);
+            stream = find_own_stream(config, export, options, incarnation, report).await?;
+        }
+        if let Some(((stream, _, Some(publisher)), lsn)) = stream.as_ref().zip(exported_lsn) {
+            let accounted = lsn.max(link_lsn.unwrap_or_default());
+            let slot = SlotState::read(config, publisher, &stream.slot).await?;
+            let found = (slot.peek(config, publisher, accounted, refusal::PATIENCE)).await?;
+            losses.extend(found.and_then(|found| unapplied::describe_loss(stream, &found)));
+        }
+        unapplied::confirm(&config.stream, &losses, on_loss).await?;
+        Ok(Some(Self {
+            config,
+            export,
+            state,
+            stream,
+        }))
+    }
+
+    pub(super) async fn remove(self, report: &mut TeardownReport) -> Result<(), Stop> {
+        let (config, export) = (self.config, self.export);
+        if let Some(state) = self.state {
+            state.remove_export(export).await?;
+            report
+                .removed
+                .push(format!("topic \"{}\"", export.state_topic()));
+            let prefix = &export.events.topic_prefix;
+            report.kept.push(format!(
+                "the table topics \"{prefix}.*\" and their subjects"
+            ));
+        }
+        if let Some((stream, sharing, publisher)) = &self.stream {
+            let publisher = publisher.as_ref();
+            return remove_shared(config, publisher, None, (stream, true), sharing, report).await;
+        }
+        // The last user stays in the roster, so that a later teardown can remove the slot.
+        let (roster, id) = (fan_out::roster(config), roster_id(export));
+        let members = roster.read().await?.into_iter().filter(|one| !one.has_left);
+        let (own, others): (Vec<Subscriber>, _) = members.partition(|one| one.id == id);
+        if let Some(mut entry) = own.into_iter().next().filter(|_| !others.is_empty()) {
+            entry.has_left = true;
+            roster.write(&[entry]).await?;
+            report
+                .removed
+                .push("the export's entry in the list of subscribers".to_owned());
+        }
+        Ok(())
+    }
+}
+
+/// Whether the stream outlasts this subscriber. Other configurations may have the same export.
+async fn serves_others(config: &Config, export: &ExportConfig) -> Result<bool, Stop> {
+    if let (subscriber, Some((stream, _))) = open_subscriber(config).await? {
+        let sharing = StreamSharing::read(config, &subscriber, &stream, false).await?;
+        return Ok(!sharing.is_last());
+    }
+    // This subscriber has left already, or never joined.
+    let (id, roster) = (roster_id(export), fan_out::subscribers(config).await?);
+    Ok(roster.iter().any(|one| !one.has_left && one.id != id))
+}
+
+/// The stream, if the export is in its roster and no other subscriber needs it.
+async fn find_own_stream(
+    config: &Config,
+    export: &ExportConfig,
+    options: &TeardownArgs,
+    incarnation: Option<Incarnation>,
+    report: &mut TeardownReport,
+) -> Result<Option<(Stream, StreamSharing, Option<Session>)>, Stop> {
+    let (id, roster) = (roster_id(export), fan_out::subscribers(config).await?);
+    let own = roster.iter().find(|one| one.id == id && !one.has_left);
+    let Some((publisher_system_identifier, slot)) = own.and_then(|own| own.source.clone()) else {
+        return Ok(None);
+    };
+    let stream = Stream {
+        name: config.stream.clone(),
+        incarnation: incarnation.unwrap_or(Incarnation([0; 16])),
+        publisher_system_identifier,
+        publisher_database: String::new(),
+        slot,
+        topic: config.producer.kafka.topic.clone(),
+        start_lsn: Lsn::INVALID,
+    };
+    let sharing = StreamSharing::of_export(config, id, roster, options.all_subscribers);
+    if !sharing.is_last() {
+        report.kept.push(sharing.kept(&stream));
+        return Ok(None);
+    }
+    let publisher = match options.without_slot {
+        true => None,
+        false => Some(idle_publisher(config, &stream).await?),
+    };
+    Ok(Some((stream, sharing, publisher)))
+}

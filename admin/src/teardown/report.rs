@@ -1,0 +1,69 @@
+//! What a teardown removed, and what it leaves.
+
+use walbraid_producer::source::facts::facts;
+use walbraid_producer::source::publication;
+use walbraid_schemas::Stop;
+
+use crate::config::Config;
+use crate::servers::copy_targets::list;
+use crate::servers::keyless;
+use crate::servers::session::{OrStop, Session};
+
+/// The outcome of a teardown. Each entry completes "removed ..." or "kept ...".
+#[derive(Debug, Default)]
+pub struct TeardownReport {
+    pub removed: Vec<String>,
+    pub kept: Vec<String>,
+    /// The statements that the publisher's role may not run.
+    pub for_superuser: Option<&'static str>,
+}
+
+impl TeardownReport {
+    /// Names what stays on the publisher once the slot is gone. `publisher` is `None` if that
+    /// server is not to be asked.
+    pub(super) async fn note_publisher(
+        &mut self,
+        config: &Config,
+        publisher: Option<&Session>,
+    ) -> Result<(), Stop> {
+        let mut publications = config.producer.publisher.publications.clone();
+        let mut consequence = "a published table without a replica identity".to_owned();
+        if let Some(publisher) = publisher {
+            let facts = facts(publisher).await.or_stop("publisher")?;
+            let found = publication::existing(publisher, &facts, &publications).await;
+            publications =
+                Vec::from_iter(found.or_stop("publisher")?.into_iter().map(|it| it.name));
+            let refusing = publication::unidentified(publisher, &publications).await;
+            let refusing = refusing.or_stop("publisher")?;
+            if !refusing.is_empty() {
+                consequence = format!("{consequence}, such as {}", list(&refusing));
+            }
+            let replaced = keyless::list_replaced(publisher).await?;
+            if !replaced.is_empty() {
+                let tables = list(&replaced);
+                self.kept.push(format!("REPLICA IDENTITY FULL on {tables}"));
+            }
+        }
+        for name in publications {
+            self.kept.push(format!(
+                "publication \"{name}\": while it exists, UPDATE and DELETE fail on {consequence}"
+            ));
+        }
+        self.kept.push(describe_role("publisher"));
+        Ok(())
+    }
+
+    /// Names what stays on the subscriber once the stream is gone.
+    pub(super) fn note_subscriber(&mut self) {
+        let tables = "the replicated tables and their rows on the subscriber";
+        self.kept
+            .extend([tables.to_owned(), describe_role("subscriber")]);
+    }
+}
+
+fn describe_role(server: &str) -> String {
+    format!(
+        "the role and its privileges on the {server}; to remove what init's script added there, \
+         run the output of \"walbraid init --print-sql {server} --undo\""
+    )
+}

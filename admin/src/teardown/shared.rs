@@ -1,0 +1,162 @@
+//! Teardown of what subscribers share. The last one to leave removes the slot and the topics.
+
+use walbraid_consumer::table_sync;
+use walbraid_kafka::snapshot::{Control, Subscriber};
+use walbraid_schemas::Stop;
+use walbraid_schemas::snapshot::Message;
+use walbraid_subscriber::control::stream::{self, Stream};
+
+use crate::config::Config;
+use crate::servers::copy_targets::{list, side_topics};
+use crate::servers::export::roster_id;
+use crate::servers::fan_out::{self, FIRST};
+use crate::servers::session::Session;
+
+/// This subscriber's place among those of its stream.
+pub(super) struct StreamSharing {
+    /// The configuration with the topic that setup recorded.
+    config: Config,
+    id: String,
+    /// `--all-subscribers` was given.
+    is_forced: bool,
+    roster: Vec<Subscriber>,
+}
+
+impl StreamSharing {
+    pub(super) async fn read(
+        config: &Config,
+        subscriber: &Session,
+        stream: &Stream,
+        is_forced: bool,
+    ) -> Result<Self, Stop> {
+        let mut config = config.clone();
+        config.producer.kafka.topic.clone_from(&stream.topic);
+        let id = fan_out::joined_as(&config, subscriber).await?;
+        // A first subscriber whose setup never finished may have been refused another's topic.
+        let is_member = id.is_some() || !stream.start_lsn.is_invalid();
+        let hint = "Teardown must know whether other subscribers use the slot. If none does, add \
+                    --all-subscribers.";
+        let roster = match fan_out::subscribers(&config).await {
+            Ok(roster) if is_member => roster,
+            Err(stop) if is_member && !is_forced => return Err(stop.hint(hint)),
+            _ => Vec::new(),
+        };
+        Ok(Self {
+            is_forced,
+            id: id.unwrap_or_else(|| FIRST.to_owned()),
+            roster,
+            config,
+        })
+    }
+
+    /// The place of an export that is in the roster.
+    pub(super) fn of_export(
+        config: &Config,
+        id: String,
+        roster: Vec<Subscriber>,
+        is_forced: bool,
+    ) -> Self {
+        Self {
+            config: config.clone(),
+            id,
+            is_forced,
+            roster,
+        }
+    }
+
+    /// The export of this configuration leaves together with the last subscriber.
+    fn others(&self) -> impl Iterator<Item = &Subscriber> {
+        let export = self.config.export.as_ref().map(roster_id);
+        let is_own = move |id: &String| *id == self.id || Some(id) == export.as_ref();
+        self.roster
+            .iter()
+            .filter(move |one| !one.has_left && !is_own(&one.id))
+    }
+
+    /// Whether the slot and the topics are this subscriber's to remove.
+    pub(super) fn is_last(&self) -> bool {
+        let is_member = self.id == FIRST || self.roster.iter().any(|one| one.id == self.id);
+        self.is_forced || is_member && self.others().next().is_none()
+    }
+
+    /// Whether the setup of a subscriber that has left created the topic.
+    pub(super) fn inherits_topic(&self) -> bool {
+        self.roster.iter().any(|one| one.created_topic)
+    }
+
+    /// Cancels this subscriber's copies and leaves the roster. The others may have left meanwhile,
+    /// so ask [`StreamSharing::is_last`] again.
+    pub(super) async fn leave(
+        &mut self,
+        subscriber: &Session,
+        stream: &Stream,
+    ) -> Result<(), Stop> {
+        let Some(mut entry) = self.roster.iter().find(|one| one.id == self.id).cloned() else {
+            return Ok(());
+        };
+        let group = self.config.consumer.group_id();
+        let topics = side_topics(&self.config);
+        if has_copied(subscriber, stream).await? && topics.exist().await? {
+            let mut control = Control::open(&topics, stream.incarnation).await?;
+            control
+                .send(&[Message::Leave {
+                    subscriber: group.clone(),
+                }])
+                .await?;
+        }
+        entry.has_left = true;
+        entry.group.get_or_insert(group);
+        entry.created_topic = stream::made_topic(subscriber, &stream.name).await?;
+        let roster = fan_out::roster(&self.config);
+        roster.write(&[entry]).await?;
+        self.roster = roster.read().await?;
+        Ok(())
+    }
+
+    /// Says for whom the slot and the topic are kept.
+    pub(super) fn kept(&self, stream: &Stream) -> String {
+        let name = |one: &Subscriber| match &one.group {
+            Some(group) => format!("group \"{group}\""),
+            None => "the first subscriber".to_owned(),
+        };
+        let reason = match &self.others().map(name).collect::<Vec<_>>()[..] {
+            [] => "this subscriber is not registered with them".to_owned(),
+            others => format!("they serve {}", list(others)),
+        };
+        format!(
+            "slot \"{}\" and topic \"{}\": {reason}",
+            stream.slot, stream.topic
+        )
+    }
+
+    /// Removes the side topics, unless they only happen to have those names.
+    pub(super) async fn remove_side_topics(
+        &self,
+        subscriber: Option<&Session>,
+        stream: &Stream,
+    ) -> Result<Vec<String>, Stop> {
+        let (topics, mut names) = (side_topics(&self.config), Vec::new());
+        let roster = fan_out::roster(&self.config);
+        let mut are_ours = self.config.consumer_options.snapshot.initial
+            || self.config.export.is_some()
+            || !self.roster.is_empty();
+        if let Some(subscriber) = subscriber.filter(|_| !are_ours) {
+            are_ours = has_copied(subscriber, stream).await?;
+        }
+        if are_ours && topics.delete().await? {
+            names.extend([topics.control(), topics.snapshot()]);
+        }
+        if !self.roster.is_empty() {
+            roster.delete().await?;
+            names.push(roster.name());
+        }
+        Ok(names
+            .iter()
+            .map(|name| format!("topic \"{name}\""))
+            .collect())
+    }
+}
+
+async fn has_copied(subscriber: &Session, stream: &Stream) -> Result<bool, Stop> {
+    Ok(!table_sync::read(subscriber, &stream.name).await?.is_empty())
+}

@@ -1,0 +1,434 @@
+//! The tables to compare, and the SQL expressions that hash their rows alike on both servers.
+//!
+//! Arrays of two hold the publisher's item first.
+
+use std::cell::Cell;
+
+use futures_util::future::try_join_all;
+use tokio_postgres::Row;
+use walbraid_reader::config::is_work_table;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::row::Value;
+use walbraid_schemas::{Stop, StopKind, Table, quote};
+use walbraid_subscriber::inspect::{Narrowing, Published};
+
+use super::align::ServerPair;
+use super::conversion::{self, ColumnType, output};
+use super::outcome::{VerifyOutcome, VerifyStatus};
+use super::side::VerifySide;
+use crate::options::diagnosis::selects;
+use crate::servers::session::OrStop;
+
+/// One row for each column of a table. `b` is the type below all domains and arrays.
+const COLUMNS: &str = "
+SELECT c.oid, c.relkind = 'p' AS partitioned, a.attname, a.atttypid, t.typname, b.modifier,
+       b.oid AS base_oid, format_type(b.oid, -1) AS base, format_type(b.oid, b.modifier) AS exact,
+       b.arrays > 0 AS is_array, b.oid < 10000 AND b.arrays < 2 AS builtin,
+       quote_ident(f.proname) AS input, f.pronargs > 1 AS takes_modifier,
+       t.typcategory = 'N' AS is_number, a.attgenerated <> '' AS generated,
+       (SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef
+        WHERE adrelid = c.oid AND adnum = a.attnum AND a.attgenerated = 's') AS expression,
+       has_column_privilege(c.oid, a.attnum, 'SELECT') AS readable,
+       (SELECT min(rulename::text) FROM pg_rewrite
+        WHERE ev_class = c.oid AND ev_enabled IN ('A', 'R')) AS rule,
+       a.attidentity = 'a' AS identity, (a.attnum = ANY (k.columns)) IS TRUE AS key,
+       (SELECT sum(pg_relation_size(relid))::int8 / 8192
+        FROM (SELECT to_regclass($1) UNION SELECT relid FROM pg_partition_tree(to_regclass($1)))
+            AS p (relid)) AS pages
+FROM pg_class c
+LEFT JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
+LEFT JOIN LATERAL (
+    WITH RECURSIVE below (oid, modifier, arrays, depth) AS (
+        SELECT a.atttypid, a.atttypmod, 0, 0
+        UNION ALL
+        SELECT CASE typtype WHEN 'd' THEN typbasetype ELSE typelem END,
+               CASE typtype WHEN 'd' THEN typtypmod ELSE modifier END,
+               arrays + (typtype <> 'd')::int, depth + 1
+        FROM below JOIN pg_type USING (oid)
+        WHERE typtype = 'd' OR typinput = 'array_in'::regproc)
+    SELECT * FROM below ORDER BY depth DESC LIMIT 1) b ON true
+LEFT JOIN pg_type t ON t.oid = b.oid
+LEFT JOIN pg_proc f ON f.oid = t.typinput
+LEFT JOIN LATERAL (
+    SELECT indkey[0:indnkeyatts - 1] FROM pg_index
+    WHERE indrelid = c.oid AND (indisprimary OR indisreplident)
+    ORDER BY indisreplident DESC LIMIT 1) k (columns) ON true
+WHERE c.oid = to_regclass($1) AND c.relkind IN ('r', 'p')";
+
+/// PostgreSQL's fast hash function depends on the encoding and the byte order.
+const HASH_PROBE: &str =
+    "SELECT getdatabaseencoding() || ' ' || hashtextextended('walbraid verify' COLLATE \"C\", 0)";
+
+pub struct ComparedColumn {
+    pub name: String,
+    /// The values to compare.
+    values: [String; 2],
+    direct: Option<DirectHash>,
+    pub(super) is_key: bool,
+    /// The subscriber's type.
+    pub(super) type_oid: u32,
+    /// The type of a literal that both servers can look up in an index.
+    pub(super) search_type: Option<String>,
+    /// How the subscriber's type can change a value, unless that is allowed.
+    narrowing: Option<Narrowing>,
+    /// The publisher has a value that the subscriber's type changes.
+    pub(super) is_narrowed: Cell<bool>,
+    pub(super) is_generated: bool,
+    pub(super) is_identity: bool,
+}
+
+impl ComparedColumn {
+    pub fn sql(&self) -> String {
+        quote::identifier(&self.name)
+    }
+
+    pub fn text(&self) -> String {
+        output(&self.sql())
+    }
+}
+
+pub struct ComparisonPlan {
+    pub name: TableName,
+    pub(super) oids: [u32; 2],
+    /// The table for FROM, with ONLY unless it is partitioned.
+    pub(super) relations: [String; 2],
+    filter: String,
+    pub columns: Vec<ComparedColumn>,
+    /// The publisher's stored generated columns that are neither published nor compared, quoted.
+    pub(super) unchecked_columns: Vec<String>,
+    /// The subscriber's columns that are neither published nor generated, quoted.
+    pub(super) own_columns: Vec<String>,
+    /// A rule of the subscriber's table that fires in replica mode.
+    pub(super) rule: Option<String>,
+    pub(super) has_key: bool,
+    /// The size on both servers together.
+    pub pages: u64,
+    has_fast_hash: bool,
+}
+
+impl ComparisonPlan {
+    /// The columns that identify a row: the key, or else all.
+    pub fn key(&self) -> impl Iterator<Item = &ComparedColumn> {
+        self.columns
+            .iter()
+            .filter(|column| column.is_key || !self.has_key)
+    }
+
+    /// `FROM ... WHERE ...` for the rows to compare.
+    pub fn rows(&self, side: usize) -> String {
+        let filter = if side == 0 { &self.filter } else { "true" };
+        format!("FROM {} WHERE ({filter})", self.relations[side])
+    }
+
+    pub(super) fn row_hash(&self, side: usize) -> String {
+        self.hash(self.columns.iter(), side)
+    }
+
+    pub(super) fn key_hash(&self, side: usize) -> String {
+        self.hash(self.key(), side)
+    }
+
+    /// An array of the values that [`Self::is_narrowed`] examines. It is NULL if there are none.
+    pub(super) fn narrowable(&self, side: usize) -> String {
+        let columns = self.columns.iter().filter(|one| one.narrowing.is_some());
+        let texts = Vec::from_iter(columns.map(ComparedColumn::text));
+        match side == 0 && !texts.is_empty() {
+            true => format!("ARRAY[{}]", texts.join(", ")),
+            false => "NULL::text[]".to_owned(),
+        }
+    }
+
+    /// Whether the subscriber cannot store one of the values in column `at` of `row`.
+    pub(super) fn is_narrowed(&self, row: &Row, at: usize) -> bool {
+        let texts: Option<Vec<Option<&str>>> = row.get(at);
+        let columns = self.columns.iter();
+        let columns = columns.filter_map(|one| Some((one, one.narrowing.as_ref()?)));
+        let mut is_narrowed = false;
+        for (text, (column, narrowing)) in texts.into_iter().flatten().zip(columns) {
+            if text.is_some_and(|text| narrowing.changes(Value::Text(text))) {
+                column.is_narrowed.set(true);
+                is_narrowed = true;
+            }
+        }
+        is_narrowed
+    }
+
+    /// A number from 0 to `mask` that depends only on the key.
+    pub(super) fn bucket(&self, side: usize, mask: usize) -> String {
+        format!("({} & {mask})", self.key_hash(side))
+    }
+
+    /// Printing a row costs more than reading it. So only the columns without a [`DirectHash`] hash
+    /// are printed, and the hash of that text seeds the others.
+    fn hash<'a>(&self, columns: impl Iterator<Item = &'a ComparedColumn>, side: usize) -> String {
+        let (mut direct, mut printed) = (Vec::new(), Vec::new());
+        for column in columns {
+            match column.direct.filter(|_| direct.len() < DIRECT_COLUMNS_MAX) {
+                Some(kind) if self.has_fast_hash || kind == DirectHash::Integer => {
+                    direct.push((kind, column.sql()));
+                }
+                _ => printed.push(column.values[side].as_str()),
+            }
+        }
+        let text = format!("ROW({})::text", printed.join(", "));
+        let seed = match self.has_fast_hash {
+            _ if printed.is_empty() => "0::int8".to_owned(),
+            true => format!("hashtextextended({text} COLLATE \"C\", 0)"),
+            false => {
+                let digits = format!("left(encode(sha256(convert_to({text}, 'UTF8')), 'hex'), 16)");
+                format!("bit_in(textout('x' || {digits}), 0, 64)::int8")
+            }
+        };
+        direct
+            .iter()
+            .fold(seed, |seed, (kind, value)| kind.hash(value, &seed))
+    }
+}
+
+/// The types whose stored values are equal exactly if their texts are.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum DirectHash {
+    Integer,
+    Text,
+    Padded,
+    Uuid,
+}
+
+impl DirectHash {
+    fn of(column: &ColumnType<'_>) -> Option<Self> {
+        match column.base {
+            _ if column.is_array || !column.is_builtin => None,
+            "text" | "character varying" => Some(Self::Text),
+            // Without a length, trailing spaces can differ, and the hash ignores them.
+            "bpchar" if column.exact != column.base => Some(Self::Padded),
+            "uuid" => Some(Self::Uuid),
+            _ => column.is_integer().then_some(Self::Integer),
+        }
+    }
+
+    fn hash(self, value: &str, seed: &str) -> String {
+        let is_null = format!("({value} IS NULL)::int4");
+        let (function, empty) = match self {
+            // hashint8extended folds its argument to 32 bits. All 64 bits of a seed count.
+            Self::Integer => {
+                return format!("hashint4extended({is_null}, {seed} # coalesce({value}::int8, 0))");
+            }
+            Self::Text => ("hashtextextended", "'' COLLATE \"C\""),
+            Self::Padded => ("hashbpcharextended", "'' COLLATE \"C\""),
+            Self::Uuid => ("uuid_hash_extended", "'00000000000000000000000000000000'"),
+        };
+        format!("{function}(coalesce({value}, {empty}), {seed} # {is_null})")
+    }
+}
+
+/// Bounds the nesting of a hash expression.
+const DIRECT_COLUMNS_MAX: usize = 100;
+
+/// One outcome for each selected table; those that can be compared are pending.
+pub(super) async fn read(pair: &ServerPair<'_>) -> Result<Vec<VerifyOutcome>, Stop> {
+    let (publisher, patterns) = (pair.publisher.main(), &pair.options.tables);
+    let publications = &pair.config.producer.publisher.publications;
+    let mut tables = Published::read(publisher, publications)
+        .await
+        .or_stop("publisher")?;
+    let excludes = |table: &Table| {
+        pair.config
+            .consumer_options
+            .excludes(&table.schema, &table.name)
+    };
+    tables.retain(|one| selects(patterns, one.table()) && !excludes(one.table()));
+    for pattern in patterns.chunks(1) {
+        if !tables.iter().any(|one| selects(pattern, one.table())) {
+            let message = format!("no replicated table matches \"{}\"", pattern[0]);
+            return Err(Stop::new(StopKind::Usage, message).hint("Names are case-sensitive."));
+        }
+    }
+    if tables.is_empty() {
+        return Err(
+            Stop::new(StopKind::Publication, "the stream has no tables to verify")
+                .hint("Check \"publisher.publication\" and \"consumer.exclude_tables\"."),
+        );
+    }
+    let ((source_hash, sources), (target_hash, targets)) = tokio::try_join!(
+        describe(&pair.publisher, &tables),
+        describe(&pair.subscriber, &tables)
+    )?;
+    let mut outcomes = Vec::new();
+    for ((published, source), target) in tables.iter().zip(sources).zip(targets) {
+        let table @ Table { schema, name, .. } = published.table();
+        if source.is_empty() || target.is_empty() && is_work_table(schema, name) {
+            continue;
+        }
+        let mut outcome = VerifyOutcome {
+            name: quote::readable(schema, name),
+            ..VerifyOutcome::default()
+        };
+        let filter = published.row_filter().unwrap_or("true");
+        match build(
+            pair,
+            table,
+            [&source, &target],
+            filter,
+            source_hash == target_hash,
+        ) {
+            Err(stop) => outcome.fail(stop),
+            Ok(plan) if published.is_mirrored() || !patterns.is_empty() => {
+                outcome.plan = Some(plan);
+            }
+            Ok(_) => outcome.status = VerifyStatus::Skipped,
+        }
+        outcomes.push(outcome);
+    }
+    Ok(outcomes)
+}
+
+/// The server's hash probe, and the rows of [`COLUMNS`] for each table.
+async fn describe(
+    side: &VerifySide,
+    tables: &[Published],
+) -> Result<(String, Vec<Vec<Row>>), Stop> {
+    let sql = side.main();
+    let probe = sql.query_one(HASH_PROBE, &[]).await.or_stop(side.name)?;
+    let statement = sql.prepare(COLUMNS).await.or_stop(side.name)?;
+    let columns =
+        tables
+            .iter()
+            .map(Published::table)
+            .map(async |Table { schema, name, .. }: &Table| {
+                sql.query(&statement, &[&quote::qualified(schema, name)])
+                    .await
+            });
+    Ok((
+        probe.get(0),
+        try_join_all(columns).await.or_stop(side.name)?,
+    ))
+}
+
+fn build(
+    pair: &ServerPair<'_>,
+    table: &Table,
+    catalogs: [&[Row]; 2],
+    filter: &str,
+    has_fast_hash: bool,
+) -> Result<ComparisonPlan, Stop> {
+    let name = TableName::new(&table.schema, &table.name);
+    let absent = |object: String| {
+        Stop::new(
+            StopKind::SubscriberShape,
+            format!("{object} does not exist on the subscriber"),
+        )
+        .hint("Run `walbraid schema apply`. `walbraid schema diff` lists the differences.")
+    };
+    let [Some(source), Some(target)] = catalogs.map(<[Row]>::first) else {
+        return Err(absent(format!("table {name}")));
+    };
+    let mut columns = Vec::new();
+    for published in table.columns.iter().map(|column| column.name.as_str()) {
+        let is_named = |row: &&Row| row.get::<_, Option<&str>>("attname") == Some(published);
+        let [Some(source), Some(target)] = catalogs.map(|rows| rows.iter().find(is_named)) else {
+            return Err(absent(format!("column \"{published}\" of table {name}")));
+        };
+        let options = &pair.config.consumer_options;
+        let narrows = options.allows_narrowing(&table.schema, &table.name, published);
+        columns.push(column(published, source, target, narrows, &pair.zone));
+    }
+    let unchecked_columns = add_generated(&mut columns, catalogs, &pair.zone);
+    let key_width = catalogs[0].iter().filter(|row| row.get("key")).count();
+    let pages = |row: &Row| {
+        row.get::<_, Option<i64>>("pages")
+            .unwrap_or(0)
+            .unsigned_abs()
+    };
+    let own_columns = catalogs[1].iter().filter_map(|row| {
+        let name: &str = row.get::<_, Option<&str>>("attname")?;
+        let is_published = columns.iter().any(|column| column.name == name);
+        (!is_published && !row.get::<_, bool>("generated")).then(|| quote::identifier(name))
+    });
+    Ok(ComparisonPlan {
+        own_columns: own_columns.collect(),
+        unchecked_columns,
+        rule: target.get("rule"),
+        oids: [source, target].map(|row| row.get("oid")),
+        relations: [source, target].map(|row| {
+            let only = if row.get("partitioned") { "" } else { "ONLY " };
+            format!("{only}{}", quote::qualified(&name.schema, &name.name))
+        }),
+        filter: filter.to_owned(),
+        has_key: key_width > 0 && columns.iter().filter(|one| one.is_key).count() == key_width,
+        pages: pages(source) + pages(target),
+        name,
+        columns,
+        has_fast_hash,
+    })
+}
+
+/// Adds the unpublished stored columns that both servers generate from the same values in the same
+/// way. They can still differ, as after a function was replaced. Returns the others, quoted.
+fn add_generated(
+    columns: &mut Vec<ComparedColumn>,
+    catalogs: [&[Row]; 2],
+    zone: &str,
+) -> Vec<String> {
+    fn text<'r>(row: &'r Row, field: &str) -> Option<&'r str> {
+        row.get(field)
+    }
+    let is_compared = |row: &Row| {
+        let name = text(row, "attname");
+        columns.iter().any(|one| Some(one.name.as_str()) == name)
+    };
+    let stored = catalogs[0].iter();
+    let stored = stored.filter(|row| text(row, "expression").is_some() && !is_compared(row));
+    let stored = Vec::from_iter(stored);
+    if stored.is_empty() {
+        return Vec::new();
+    }
+    let find_alike = |source: &Row| {
+        let mut targets = catalogs[1].iter();
+        let target = targets.find(|row| text(row, "attname") == text(source, "attname"))?;
+        ColumnType::of(source)
+            .is_like(&ColumnType::of(target))
+            .then_some(target)
+    };
+    let mut inputs = catalogs[0]
+        .iter()
+        .filter(|row| !row.get::<_, bool>("generated"));
+    let has_same_inputs = inputs.all(|row| is_compared(row) && find_alike(row).is_some());
+    let mut unchecked = Vec::new();
+    for source in stored {
+        let name = source.get("attname");
+        match find_alike(source) {
+            Some(target)
+                if has_same_inputs
+                    && text(target, "expression") == text(source, "expression")
+                    && source.get("readable")
+                    && target.get("readable") =>
+            {
+                let mut generated = column(name, source, target, false, zone);
+                generated.is_key = false;
+                columns.push(generated);
+            }
+            _ => unchecked.push(quote::identifier(name)),
+        }
+    }
+    unchecked
+}
+
+/// Different types are compared by value: a wider column is equal, and one that rounded is not.
+fn column(name: &str, source: &Row, target: &Row, may_narrow: bool, zone: &str) -> ComparedColumn {
+    let (from, to) = (ColumnType::of(source), ColumnType::of(target));
+    let is_alike = from.is_like(&to);
+    let is_scalar = to.is_builtin && !from.is_array && !to.is_array;
+    let is_searchable = is_scalar && (is_alike || from.base == to.base && !may_narrow);
+    ComparedColumn {
+        name: name.to_owned(),
+        values: conversion::values(&quote::identifier(name), [&from, &to], may_narrow, zone),
+        direct: DirectHash::of(&to).filter(|_| is_alike),
+        is_key: source.get("key"),
+        type_oid: target.get("atttypid"),
+        search_type: is_searchable.then(|| to.base.to_owned()),
+        narrowing: from.narrowing(&to).filter(|_| !is_alike && !may_narrow),
+        is_narrowed: Cell::new(false),
+        is_generated: target.get("generated"),
+        is_identity: target.get("identity"),
+    }
+}

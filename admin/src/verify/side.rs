@@ -1,0 +1,271 @@
+//! The sessions that read one server under one snapshot, and the meter that paces them.
+//!
+//! Each query runs in a savepoint that is rolled back, which releases its table lock. So a
+//! TRUNCATE or ALTER TABLE waits for one chunk at most, and [`VerifySide::was_rewritten`] must
+//! be checked afterwards: an old snapshot sees a rewritten table as empty.
+
+use std::cell::{Cell, RefCell};
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::TryStreamExt;
+use futures_util::future::{join_all, try_join_all};
+use tokio::time::Instant;
+use tokio_postgres::Row;
+use tokio_postgres::types::Type;
+use walbraid_schemas::{Stop, quote};
+use walbraid_wire::ConnectOptions;
+
+use crate::operator::{Operator, ProgressDisplay};
+use crate::servers::session::{OrStop, Session};
+
+const CHUNK_PAGES: u64 = 4096;
+const PAGES_PER_MB: u64 = 128;
+
+/// Both servers must print equal values alike. Row security must fail instead of hiding rows.
+const SETTINGS: &[(&str, &str)] = &[
+    ("DateStyle", "ISO"),
+    ("IntervalStyle", "postgres"),
+    ("TimeZone", "UTC"),
+    ("extra_float_digits", "3"),
+    ("bytea_output", "hex"),
+    ("lc_monetary", "C"),
+    ("xmloption", "content"),
+    ("array_nulls", "on"),
+    ("quote_all_identifiers", "off"),
+    ("standard_conforming_strings", "on"),
+    ("search_path", "pg_catalog"),
+    ("row_security", "off"),
+    ("jit", "off"),
+    ("work_mem", "32MB"),
+    // The planner expects a group for each key, and would sort the rows into their buckets.
+    ("enable_sort", "off"),
+    ("max_parallel_workers_per_gather", "0"),
+    ("statement_timeout", "0"),
+    ("lock_timeout", "30s"),
+    ("idle_in_transaction_session_timeout", "0"),
+    ("idle_session_timeout", "0"),
+];
+
+const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
+
+pub struct VerifySide {
+    pub name: &'static str,
+    sessions: Vec<Session>,
+}
+
+impl VerifySide {
+    pub async fn connect(name: &'static str, to: &ConnectOptions, jobs: u64) -> Result<Self, Stop> {
+        let to = to.clone().with_default_application_name("walbraid verify");
+        let sessions = try_join_all((0..jobs).map(|_| walbraid_wire::sql(&to, SETTINGS))).await;
+        let side = Self {
+            name,
+            sessions: sessions.or_stop(name)?,
+        };
+        if side.main().server_version().major >= 17 {
+            side.execute(0, "SET transaction_timeout = 0").await?;
+        }
+        Ok(side)
+    }
+
+    /// The session that takes the snapshot.
+    pub fn main(&self) -> &Session {
+        &self.sessions[0]
+    }
+
+    async fn execute(&self, first: usize, sql: &str) -> Result<(), Stop> {
+        let all = self.sessions[first..]
+            .iter()
+            .map(|one| one.batch_execute(sql));
+        try_join_all(all).await.or_stop(self.name).map(drop)
+    }
+
+    /// Takes a snapshot. With `lock`, first locks that table against writers, and returns false if
+    /// it is busy. A frozen client loses that lock after 30 seconds.
+    pub(super) async fn begin(&self, lock: Option<&str>) -> Result<bool, Stop> {
+        let begin = lock.map_or(BEGIN.to_owned(), |table| {
+            format!(
+                "BEGIN ISOLATION LEVEL REPEATABLE READ READ WRITE;
+                 SET LOCAL session_replication_role = replica; SET LOCAL lock_timeout = 1200;
+                 SET LOCAL idle_in_transaction_session_timeout = '30s';
+                 LOCK {table} IN EXCLUSIVE MODE"
+            )
+        });
+        match self.main().batch_execute(&format!("{begin}; SELECT")).await {
+            Err(error) if error.code().is_some_and(|state| state.code() == "55P03") => Ok(false),
+            begun => begun.map(|()| true).or_stop(self.name),
+        }
+    }
+
+    /// Like [`VerifySide::begin`], with an exported snapshot.
+    pub(super) async fn import(&self, snapshot: &str) -> Result<(), Stop> {
+        let begin = format!(
+            "{BEGIN}; SET TRANSACTION SNAPSHOT {}",
+            quote::literal(snapshot)
+        );
+        self.main().batch_execute(&begin).await.or_stop(self.name)
+    }
+
+    /// Gives the snapshot to all sessions.
+    pub(super) async fn share(&self) -> Result<(), Stop> {
+        let row = self
+            .main()
+            .query_one("SELECT pg_export_snapshot()", &[])
+            .await;
+        let snapshot = quote::literal(row.or_stop(self.name)?.get(0));
+        self.execute(1, &format!("{BEGIN}; SET TRANSACTION SNAPSHOT {snapshot}"))
+            .await?;
+        self.execute(0, "SAVEPOINT chunk").await
+    }
+
+    pub async fn end(&self) -> Result<(), Stop> {
+        self.execute(0, "ROLLBACK").await
+    }
+
+    pub async fn query(&self, sql: &str) -> Result<Vec<Row>, Stop> {
+        let mut rows = Vec::new();
+        self.query_on(self.main(), sql, |row| rows.push(row))
+            .await?;
+        Ok(rows)
+    }
+
+    /// Passes on each row as it arrives, because a chunk's rows can hold large values.
+    async fn query_on(
+        &self,
+        session: &Session,
+        sql: &str,
+        mut receive: impl FnMut(Row),
+    ) -> Result<(), Stop> {
+        let read = async {
+            let mut rows = pin!(
+                session
+                    .query_typed_raw(sql, Vec::<(i32, Type)>::new())
+                    .await?
+            );
+            while let Some(row) = rows.try_next().await? {
+                receive(row);
+            }
+            Ok(())
+        };
+        let read: Result<(), tokio_postgres::Error> = read.await;
+        let released = session.batch_execute("ROLLBACK TO chunk").await;
+        read.and(released).or_stop(self.name)
+    }
+
+    /// Runs `query` for each range of the table's pages, given as a condition.
+    pub(super) async fn scan(
+        &self,
+        (oid, name): (u32, &str),
+        meter: &PageMeter,
+        query: impl Fn(&str) -> String,
+        receive: impl FnMut(&Row),
+    ) -> Result<(), Stop> {
+        let sizes = self
+            .query(&format!(
+            "SELECT coalesce(pg_relation_size(relid), 0) / current_setting('block_size')::int
+             FROM (SELECT {oid}::oid UNION SELECT relid FROM pg_partition_tree({oid})) AS t (relid)"
+        ))
+            .await?;
+        let sizes = Vec::from_iter(sizes.iter().map(|row| row.get::<_, i64>(0).unsigned_abs()));
+        let (next, receive) = (Cell::new(Some(0)), RefCell::new(receive));
+        let work = async |session: &Session| {
+            while let Some(first) = next.get() {
+                // The condition applies to every partition that is long enough.
+                let left = Vec::from_iter(sizes.iter().filter_map(|size| size.checked_sub(first)));
+                let step = meter.chunk_pages().div_ceil(left.len().max(1) as u64);
+                next.set(left.iter().any(|left| *left > step).then_some(first + step));
+                let range = match next.get() {
+                    Some(end) => format!("ctid >= '({first},0)' AND ctid < '({end},0)'"),
+                    None if first == 0 => "true".to_owned(),
+                    None => format!("ctid >= '({first},0)'"),
+                };
+                meter
+                    .advance(left.iter().map(|left| step.min(*left)).sum(), name)
+                    .await;
+                let pass_on = |row: Row| (*receive.borrow_mut())(&row);
+                let read = self.query_on(session, &query(&range), pass_on).await;
+                read.inspect_err(|_| next.set(None))?;
+            }
+            Ok(())
+        };
+        join_all(self.sessions.iter().map(work))
+            .await
+            .into_iter()
+            .collect()
+    }
+
+    /// Whether the table's files or partitions differ from those in the snapshot's catalog.
+    pub(super) async fn was_rewritten(&self, oid: u32) -> Result<bool, Stop> {
+        let rows = self
+            .query(&format!(
+                "WITH RECURSIVE tree AS (
+                 SELECT oid, relkind, relfilenode FROM pg_class WHERE oid = {oid}
+                 UNION ALL
+                 SELECT c.oid, c.relkind, c.relfilenode FROM tree
+                 JOIN pg_inherits i ON i.inhparent = tree.oid AND tree.relkind = 'p'
+                 JOIN pg_class c ON c.oid = i.inhrelid AND NOT i.inhdetachpending)
+             SELECT WHERE ARRAY(SELECT nullif(relfilenode, 0) FROM tree ORDER BY 1) <> ARRAY(
+                 SELECT pg_relation_filenode(relid)
+                 FROM (SELECT {oid}::oid UNION SELECT relid FROM pg_partition_tree({oid})) t (relid)
+                 ORDER BY 1)"
+            ))
+            .await?;
+        Ok(!rows.is_empty())
+    }
+}
+
+/// Counts the pages read from both servers, for the progress bar and the rate limit.
+pub(super) struct PageMeter {
+    operator: &'static dyn Operator,
+    bar: RefCell<Option<Box<dyn ProgressDisplay>>>,
+    done: Cell<u64>,
+    total: Cell<u64>,
+    pages_per_second: Option<u64>,
+    next_read: Cell<Instant>,
+}
+
+impl PageMeter {
+    pub(super) fn new(mb_per_second: Option<u64>, operator: &'static dyn Operator) -> Self {
+        Self {
+            operator,
+            bar: RefCell::default(),
+            done: Cell::default(),
+            total: Cell::default(),
+            pages_per_second: mb_per_second.map(|mb| mb.saturating_mul(PAGES_PER_MB)),
+            next_read: Cell::new(Instant::now()),
+        }
+    }
+
+    fn chunk_pages(&self) -> u64 {
+        self.pages_per_second
+            .map_or(CHUNK_PAGES, |rate| CHUNK_PAGES.min(rate / 4))
+    }
+
+    /// Announces more pages to read.
+    pub(super) fn expect(&self, pages: u64) {
+        self.total.update(|total| total + pages);
+    }
+
+    pub(super) fn show(&self, message: &str) {
+        let mut bar = self.bar.borrow_mut();
+        bar.get_or_insert_with(|| self.operator.start_progress("verify"))
+            .show(self.done.get(), self.total.get(), message);
+    }
+
+    /// Waits until the rate limit allows reading `pages`.
+    async fn advance(&self, pages: u64, table: &str) {
+        if let Some(rate) = self.pages_per_second {
+            let start = self.next_read.get().max(Instant::now());
+            self.next_read
+                .set(start + Duration::from_secs_f64(pages as f64 / rate as f64));
+            tokio::time::sleep_until(start).await;
+        }
+        self.show(table);
+        self.done.update(|done| done + pages);
+    }
+
+    /// Erases the bar.
+    pub(super) fn finish(&self) {
+        self.bar.take();
+    }
+}

@@ -1,0 +1,202 @@
+//! Waits until the export has committed a WAL position, and all existing rows that are due.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout_at};
+use walbraid_export::{ExportConfig, ExportStatus, ExportWatch};
+use walbraid_producer::log::{reader, topic};
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_subscriber::control::reason::Reason;
+
+use super::{LOG_POLL_MS, OLD_STOP_MS, because};
+use crate::config::Config;
+use crate::servers::copy_targets::{count, list};
+use crate::servers::export::{describe_marks, describe_stop, list_tables, require_state};
+use crate::servers::refusal;
+use crate::servers::stream_state::{find_notice, poll};
+
+const POLL: Duration = Duration::from_millis(20);
+const CREATION_POLL: Duration = Duration::from_millis(250);
+
+/// One wait for the export.
+pub struct ExportWait<'a> {
+    config: &'a Config,
+    export: &'a ExportConfig,
+    lsn: Lsn,
+    /// Whether the export must know every table that is published now.
+    awaits_tables: bool,
+    /// Those tables.
+    tables: HashSet<TableName>,
+    /// The last state that was read.
+    status: ExportStatus,
+    has_state: bool,
+}
+
+impl<'a> ExportWait<'a> {
+    pub fn new(
+        config: &'a Config,
+        export: &'a ExportConfig,
+        lsn: Lsn,
+        awaits_tables: bool,
+    ) -> Self {
+        Self {
+            config,
+            export,
+            lsn,
+            awaits_tables,
+            tables: HashSet::new(),
+            status: ExportStatus::default(),
+            has_state: false,
+        }
+    }
+
+    /// Waits, and then warns of marked tables and returns their number.
+    pub async fn run(mut self, deadline: Option<Instant>) -> Result<usize, Stop> {
+        match deadline {
+            Some(deadline) => match timeout_at(deadline, self.await_export()).await {
+                Ok(reached) => reached?,
+                Err(_) => return Err(self.describe_timeout().await),
+            },
+            None => self.await_export().await?,
+        }
+        for (_, mark) in describe_marks(&self.status) {
+            tracing::warn!(
+                event = "export_incomplete",
+                hint = mark.hint,
+                "{}",
+                mark.message
+            );
+        }
+        Ok(describe_marks(&self.status).count())
+    }
+
+    async fn await_export(&mut self) -> Result<(), Stop> {
+        // A stop from before the wait may already be repaired, with its process starting again.
+        let mut check_at = Instant::now() + Duration::from_millis(OLD_STOP_MS);
+        self.tables = self.list_awaited_tables().await?;
+        let mut watch = poll(CREATION_POLL, async || {
+            match ExportWatch::open(self.export).await {
+                Err(stop) if stop.kind == StopKind::KafkaUnreachable => Ok(None),
+                // The first exporter creates it, if the stream exists.
+                Ok(None) if !self.has_stream().await => {
+                    require_state(self.export).await.map(|_| None)
+                }
+                opened => opened,
+            }
+        })
+        .await?;
+        self.has_state = true;
+        let old_stop = watch.read_status()?.stop;
+        poll(POLL, async || {
+            self.status = watch.read_status()?;
+            if self.is_reached() {
+                return Ok(Some(()));
+            }
+            let is_check_due = Instant::now() >= check_at;
+            if let Some(stop) = self
+                .find_stop()
+                .filter(|_| is_check_due || self.status.stop != old_stop)
+            {
+                return Err(stop);
+            }
+            if is_check_due {
+                self.check_producer().await?;
+                // A table may have been dropped before the export saw it.
+                let published = self.list_awaited_tables().await?;
+                self.tables.retain(|table| published.contains(table));
+                check_at = Instant::now() + Duration::from_millis(LOG_POLL_MS);
+            }
+            Ok(None)
+        })
+        .await
+    }
+
+    async fn list_awaited_tables(&self) -> Result<HashSet<TableName>, Stop> {
+        if !self.awaits_tables {
+            return Ok(HashSet::new());
+        }
+        Ok(HashSet::from_iter(
+            list_tables(self.config, self.export).await?,
+        ))
+    }
+
+    async fn has_stream(&self) -> bool {
+        !matches!(topic::inspect(&self.config.producer.kafka).await, Ok(None))
+    }
+
+    fn is_reached(&self) -> bool {
+        let status = &self.status;
+        status.exported_lsn >= Some(self.lsn)
+            && status.open_requests == 0
+            && status
+                .tables
+                .iter()
+                .all(|table| table.copied_rows.is_none())
+            && self.list_unknown_tables().is_empty()
+    }
+
+    fn list_unknown_tables(&self) -> Vec<&TableName> {
+        let known: HashSet<_> = self.status.tables.iter().map(|table| &table.name).collect();
+        self.tables
+            .iter()
+            .filter(|table| !known.contains(table))
+            .collect()
+    }
+
+    fn find_stop(&self) -> Option<Stop> {
+        self.status.stop.as_ref().filter(|stop| !stop.is_retrying)?;
+        let stop = describe_stop(&self.status)?;
+        let message = format!("the export stopped before {}: {}", self.lsn, stop.kind);
+        Some(because(message, (&stop).into()))
+    }
+
+    async fn check_producer(&self) -> Result<(), Stop> {
+        let end = reader::inspect_within(&self.config.producer.kafka, refusal::PATIENCE).await;
+        let Some(notice) = end.as_ref().ok().and_then(find_notice) else {
+            return Ok(());
+        };
+        let message = format!("the producer stopped before {}: {}", self.lsn, notice.kind);
+        Err(because(message, Reason::from(notice)))
+    }
+
+    async fn describe_timeout(&self) -> Stop {
+        if let Some(stop) = self.find_stop().or(self.check_producer().await.err()) {
+            return stop;
+        }
+        let mut detail = vec![match self.status.exported_lsn {
+            Some(lsn) => format!("It is at {lsn}."),
+            None if self.has_state => "It has not started.".to_owned(),
+            None => "Its state topic does not exist, or was not read in time.".to_owned(),
+        }];
+        let tables = self.status.tables.iter();
+        let pending = tables.filter(|table| table.copied_rows.is_some());
+        let pending = Vec::from_iter(pending.map(|table| &table.name));
+        if !pending.is_empty() {
+            let (tables, names) = (count(pending.len()), list(&pending));
+            detail.push(format!(
+                "It waits for the existing rows of {tables}: {names}."
+            ));
+        }
+        let marked = Vec::from_iter(describe_marks(&self.status).map(|(name, _)| name));
+        if !marked.is_empty() {
+            detail.push(format!(
+                "The events of {} may be incomplete.",
+                list(&marked)
+            ));
+        }
+        detail.extend(
+            describe_stop(&self.status).map(|stop| format!("It retries: {}.", stop.message)),
+        );
+        let unknown = self.list_unknown_tables();
+        if self.status.exported_lsn.is_some() && !unknown.is_empty() {
+            let names = list(&unknown);
+            detail.push(format!(
+                "It does not list {names}; compare the exporter's table filters."
+            ));
+        }
+        let message = format!("the export has not caught up with {} in time", self.lsn);
+        Stop::new(StopKind::WaitTimedOut, message).detail(detail.join(" "))
+    }
+}

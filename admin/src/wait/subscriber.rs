@@ -1,0 +1,299 @@
+//! Waits until every lane has flushed a WAL position, and no table copy is pending.
+//!
+//! A pipeline that stopped ends the wait; one that merely does not run may be started, so that
+//! only the timeout ends it. A stop from before the call may be fixed already, with its process
+//! starting again: it ends the wait only if it stays for a while, or when the time is over. A
+//! server that is unreachable for a while is waited for as well.
+
+use std::time::{Duration, SystemTime};
+
+use tokio::time::{Instant, timeout};
+use walbraid_producer::log::reader;
+use walbraid_schemas::inventory::Inventory;
+use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_subscriber::control::reason::Reason;
+use walbraid_subscriber::control::status::LaneStatus;
+use walbraid_subscriber::control::stream::Stream;
+
+use super::copies::{self, CopyWait, PendingCopies};
+use super::{APPLICATION, LOG_POLL_MS, OLD_STOP_MS, because};
+use crate::config::Config;
+use crate::servers::copy_progress::CopyProgress;
+use crate::servers::ddl::running::RunningSchemaChange;
+use crate::servers::refusal::{self, PATIENCE};
+use crate::servers::session::{self, Session};
+use crate::servers::stream_state::{
+    SlotState, StreamAnswer, StreamState, WalTarget, find_notice, poll,
+};
+use crate::servers::{progress, unknown_stream};
+
+const POLL: Duration = Duration::from_millis(50);
+const RECONNECT: Duration = Duration::from_millis(500);
+/// How old the lane's row can be: a stop that it shows meanwhile is from before the call.
+const ROW_AGE_MS: u64 = 1_500;
+
+/// Waits for `lsn`, by default the publisher's present position. Returns that position and the
+/// finished copies. `on_progress` is called whenever the copies were read.
+pub(super) async fn catch_up(
+    config: &Config,
+    lsn: Option<Lsn>,
+    limit: Option<Duration>,
+    on_progress: &mut dyn FnMut(&CopyProgress),
+) -> Result<(Lsn, CopyProgress), Stop> {
+    let (began, limit) = (Instant::now(), limit.unwrap_or(Duration::MAX));
+    let seconds = limit.as_secs_f64();
+    let Ok(begun) = timeout(limit, SubscriberWait::begin(config, lsn)).await else {
+        let stream = &config.stream;
+        let message = format!("stream \"{stream}\" could not be queried within {seconds} s");
+        return Err(Stop::new(StopKind::WaitTimedOut, message)
+            .detail("The subscriber or the publisher did not respond in time."));
+    };
+    let (wait, subscriber) = begun?;
+    let left = limit.saturating_sub(began.elapsed());
+    match timeout(left, wait.run(subscriber, on_progress)).await {
+        Ok(copies) => Ok((wait.target.lsn, copies?)),
+        Err(_) => Err(wait.explain_timeout(seconds).await),
+    }
+}
+
+struct SubscriberWait<'a> {
+    config: &'a Config,
+    stream: Stream,
+    target: WalTarget,
+    /// The publisher's tables, if a change to them causes a copy that must be waited for.
+    inventory: Option<Inventory>,
+}
+
+impl<'a> SubscriberWait<'a> {
+    async fn begin(config: &'a Config, lsn: Option<Lsn>) -> Result<(Self, Session), Stop> {
+        let subscriber = session::subscriber(config, APPLICATION).await?;
+        let stream = unknown_stream::require(config, &subscriber).await?;
+        let (inventory, target) = match lsn {
+            Some(lsn) => (None, WalTarget::at(lsn)),
+            None => {
+                let inventory = copies::inventory(config).await?;
+                let earlier = StreamState::read_lanes(&subscriber, &stream.name).await?;
+                let publisher = session::primary(config, APPLICATION).await?;
+                (inventory, WalTarget::read(&publisher, &earlier).await?)
+            }
+        };
+        progress::wake_producer(config, APPLICATION).await;
+        let wait = Self {
+            config,
+            stream,
+            target,
+            inventory,
+        };
+        Ok((wait, subscriber))
+    }
+
+    async fn run(
+        &self,
+        subscriber: Session,
+        on_progress: &mut dyn FnMut(&CopyProgress),
+    ) -> Result<CopyProgress, Stop> {
+        let (config, began, mut open) = (self.config, Instant::now(), Some(subscriber));
+        let mut copies = CopyWait::new(config, self.inventory.as_ref(), on_progress);
+        let mut old_stops = OldStops::default();
+        let mut log_due = began + Duration::from_millis(OLD_STOP_MS);
+        let mut may_be_asleep =
+            config.producer.publisher.local_origin_only && !config.sides.publisher;
+        poll(POLL, async || {
+            let look = async {
+                let (subscriber, state) = self.read_state(open.take()).await?;
+                let is_reached = state.has_reached(&self.target) == StreamAnswer::Yes;
+                if let Some(finished) = copies.poll(&subscriber, is_reached).await? {
+                    return Ok(Some(finished));
+                }
+                if !is_reached && std::mem::take(&mut may_be_asleep) {
+                    warn_of_idle_producer();
+                }
+                open = Some(subscriber);
+                let stopped = old_stops.find_new(&state, &self.target, began.elapsed());
+                (stopped.and_then(|row| self.describe_stop(row))).map_or(Ok(None), Err)
+            };
+            match look.await {
+                Ok(None) => {}
+                Err(stop) if stop.kind == StopKind::ServerUnreachable => {
+                    tracing::debug!("subscriber is unreachable: {}", stop.message);
+                    tokio::time::sleep(RECONNECT).await;
+                }
+                outcome => return outcome,
+            }
+            if Instant::now() >= log_due {
+                if let Some(why) = self.check_producer_notice().await? {
+                    tracing::debug!("Kafka is unreachable: {why}");
+                }
+                log_due = Instant::now() + Duration::from_millis(LOG_POLL_MS);
+            }
+            Ok(None)
+        })
+        .await
+    }
+
+    /// Reads the lanes' newest progress, on a new session if none is `open`.
+    async fn read_state(&self, open: Option<Session>) -> Result<(Session, StreamState), Stop> {
+        let subscriber = match open {
+            Some(subscriber) => subscriber,
+            None => session::subscriber(self.config, APPLICATION).await?,
+        };
+        let mut state = StreamState::read_lanes(&subscriber, &self.stream.name).await?;
+        if state.lanes.is_empty() {
+            let message = format!("stream \"{}\" has no lanes", self.stream.name);
+            return Err(Stop::new(StopKind::NotSetUp, message).hint("Run walbraid setup."));
+        }
+        (state.flush_lanes(&subscriber, &self.stream, self.target.lsn)).await;
+        Ok((subscriber, state))
+    }
+
+    fn describe_stop(&self, row: &LaneStatus) -> Option<Stop> {
+        let (name, lane, lsn) = (&self.stream.name, row.lane, self.target.lsn);
+        let kind = row.stop_kind.as_deref()?;
+        let message = format!("stream \"{name}\" lane {lane} stopped before {lsn}: {kind}");
+        Some(because(message, row.reason.clone().unwrap_or_default()))
+    }
+
+    fn describe_producer_stop(&self, kind: &str, reason: Reason) -> Stop {
+        let (name, lsn) = (&self.stream.name, self.target.lsn);
+        let message = format!("producer of stream \"{name}\" stopped before {lsn}: {kind}");
+        because(message, reason)
+    }
+
+    /// Fails if the producer has stopped with a notice, or cannot use the topic. Returns Kafka's
+    /// error if that is unknown.
+    async fn check_producer_notice(&self) -> Result<Option<String>, Stop> {
+        match reader::inspect_within(&self.config.producer.kafka, PATIENCE).await {
+            Ok(end) => find_notice(&end).map_or(Ok(None), |notice| {
+                Err(self.describe_producer_stop(&notice.kind, notice.into()))
+            }),
+            Err(stop) if refusal::is_definite(stop.kind) => {
+                Err(self.describe_producer_stop(stop.kind.name(), (&stop).into()))
+            }
+            Err(stop) => Ok(Some(stop.message)),
+        }
+    }
+
+    /// The error of a producer that does not run, and would not start.
+    async fn find_refusal(&self) -> Option<Stop> {
+        let publisher = session::primary(self.config, APPLICATION).await.ok()?;
+        let slot = SlotState::read(self.config, &publisher, &self.stream.slot).await;
+        let stop = match slot.ok()? {
+            slot if slot.unfit.is_some() || slot.is_read() => slot.unfit?,
+            _ => refusal::of_topic(self.config).await?,
+        };
+        Some(self.describe_producer_stop(stop.kind.name(), (&stop).into()))
+    }
+
+    /// The time is over. A pipeline that stopped explains more than the clock.
+    async fn explain_timeout(&self, seconds: f64) -> Stop {
+        let (name, lsn) = (&self.stream.name, self.target.lsn);
+        let unfinished = |what: &str| {
+            let message = format!("stream \"{name}\" has not {what} within {seconds} s");
+            Stop::new(StopKind::WaitTimedOut, message)
+                .hint("Raise --timeout, or run `walbraid status` to see what holds the stream up.")
+        };
+        let mut what = format!("flushed {lsn}");
+        let Ok(Ok((subscriber, state))) = timeout(PATIENCE, self.read_state(None)).await else {
+            return unfinished(&what).detail("The subscriber does not respond.");
+        };
+        if let Some(stop) = state.lanes.iter().find_map(|row| self.describe_stop(row)) {
+            return stop;
+        }
+        let position = |row: &LaneStatus| format!("Lane {} is at {}.", row.lane, row.reached_lsn());
+        let mut detail = Vec::from_iter(state.lanes.iter().map(position));
+        let running = timeout(PATIENCE, RunningSchemaChange::read(&subscriber, name)).await;
+        if let Ok(Ok(Some(running))) = running {
+            detail.push(format!("The stream waits while {running}."));
+        }
+        let pending = PendingCopies::read(self.config, &subscriber, self.inventory.clone()).await;
+        if let Some(awaited) = pending.awaited
+            && state.has_reached(&self.target) == StreamAnswer::Yes
+        {
+            what = format!("finished {awaited}");
+        }
+        detail.extend(pending.details);
+        match self.check_producer_notice().await {
+            Err(stop) => return stop,
+            Ok(Some(why)) => detail.push(format!(
+                "Kafka did not respond, so it is unknown whether the producer stopped: {why}."
+            )),
+            Ok(None) => {
+                if let Ok(Some(stop)) = timeout(2 * PATIENCE, self.find_refusal()).await {
+                    return stop;
+                }
+            }
+        }
+        unfinished(&what).detail(detail.join(" "))
+    }
+}
+
+/// The lanes that were stopped when the wait began, and since when.
+#[derive(Default)]
+struct OldStops(Vec<(u32, SystemTime)>);
+
+impl OldStops {
+    /// The first lane whose stop ends a wait that has lasted for `waited`.
+    fn find_new<'s>(
+        &mut self,
+        state: &'s StreamState,
+        target: &WalTarget,
+        waited: Duration,
+    ) -> Option<&'s LaneStatus> {
+        if waited < Duration::from_millis(ROW_AGE_MS) {
+            let stopped = state.lanes.iter().filter(|row| row.stop_kind.is_some());
+            self.0.extend(stopped.map(|row| (row.lane, row.since)));
+        }
+        // A consumer that was started again reports a producer's old stop again.
+        let is_old = |row: &LaneStatus| {
+            waited < Duration::from_millis(OLD_STOP_MS)
+                && (row.is_of_producer() || self.0.contains(&(row.lane, row.since)))
+        };
+        (state.list_blocking_stops(target).into_iter()).find(|row| !is_old(row))
+    }
+}
+
+/// An idle producer with `origin = "none"` reports its position only if the publisher asks it to.
+fn warn_of_idle_producer() {
+    tracing::warn!(
+        event = "heartbeat_not_requested",
+        hint = "Set publisher.url, so that this command can request a heartbeat.",
+        "if the stream is idle, this wait can last until the producer's next heartbeat \
+         (producer.heartbeat_idle_interval_ms)"
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::servers::stream_state::tests::{lane, state_of, stopped};
+
+    #[test]
+    fn a_stop_from_before_the_wait_ends_it_only_if_it_stays() {
+        let later = LaneStatus {
+            since: SystemTime::now(),
+            ..stopped(0, 5)
+        };
+        let of_producer = LaneStatus {
+            state: "producer-stopped".to_owned(),
+            ..later.clone()
+        };
+        // The row at the start, the row after some seconds, and whether that ends the wait.
+        for (first, second, seconds, expected) in [
+            (stopped(0, 5), stopped(0, 5), 9, false),
+            (stopped(0, 5), stopped(0, 5), 10, true),
+            (stopped(0, 5), later, 2, true),
+            (lane(0, 5), stopped(0, 5), 1, false),
+            (lane(0, 5), stopped(0, 5), 2, true),
+            (lane(0, 5), of_producer.clone(), 9, false),
+            (lane(0, 5), of_producer, 10, true),
+        ] {
+            let (mut stops, target) = (OldStops::default(), WalTarget::at(Lsn(10)));
+            let mut ends_wait = |row: &LaneStatus, seconds| {
+                let (state, waited) = (state_of([row.clone()]), Duration::from_secs(seconds));
+                stops.find_new(&state, &target, waited).is_some()
+            };
+            assert!(!ends_wait(&first, 0));
+            assert_eq!(ends_wait(&second, seconds), expected, "{second:?}");
+        }
+    }
+}

@@ -1,5 +1,0 @@
-//! The subscriber's side of replicated DDL: what is on its way, what runs, and what was reported.
-
-pub(crate) mod catch_up;
-pub(crate) mod reports;
-pub(crate) mod running;

@@ -1,0 +1,79 @@
+//! Optional consumer settings. Unlike `Config`, this type can gain fields without breaking callers.
+
+use walbraid_kafka::registry::RegistryOptions;
+use walbraid_schemas::SnapshotSettings;
+
+use super::conflicts::Conflicts;
+use super::lanes::LaneOrder;
+use super::pattern::Pattern;
+
+/// Optional settings of a consumer. Start from [`Options::default`] and set fields.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// Further settings for the schema registry.
+    pub registry: RegistryOptions,
+    /// Detection and resolution of apply conflicts.
+    pub conflicts: Conflicts,
+    /// How tables are copied.
+    pub snapshot: SnapshotSettings,
+    /// The order across lanes, if the stream has several.
+    pub lane_order: LaneOrder,
+    /// The workers of all lanes of this process. If unset: 8, or those of one lane if that is more.
+    pub workers_total: Option<usize>,
+    /// Published tables whose changes are not applied.
+    pub exclude_tables: Vec<Pattern>,
+    /// Columns that may round or truncate values without their table being marked out of sync.
+    pub allow_narrowing: Vec<Pattern>,
+    /// Stop if the role may not use replication origins, instead of applying without them. Set it
+    /// for two-way replication, in which only origins prevent a loop.
+    pub require_origins: bool,
+    /// Applies the publisher's schema changes. Needs `snapshot.initial`.
+    pub replicates_ddl: bool,
+    /// The publisher's roles, besides superusers, whose code may be created on the subscriber.
+    pub trusted_roles: Vec<String>,
+    /// Keeps the subscriber's sequences ahead of its rows. Not for two-way replication.
+    pub replicates_sequences: bool,
+    /// After an error that a change on the subscriber can fix, retries instead of returning it.
+    pub waits_on_error: bool,
+}
+
+impl Options {
+    /// Whether changes must be applied under replication origins.
+    pub fn needs_origins(&self) -> bool {
+        self.require_origins || self.conflicts.reads_origins()
+    }
+
+    /// Whether the table matches `exclude_tables`.
+    pub fn excludes(&self, schema: &str, table: &str) -> bool {
+        let mut patterns = self.exclude_tables.iter();
+        patterns.any(|pattern| pattern.matches_table(schema, table))
+    }
+
+    /// Whether the subscriber's own writes may be replicated to the publisher. A stream that only
+    /// filters by origin looks the same. Ask this before overwriting local rows.
+    #[doc(hidden)]
+    pub fn may_be_two_way(&self) -> bool {
+        self.require_origins || !self.conflicts.feedback_slots.is_empty()
+    }
+
+    /// Whether the conflict settings confirm [`Self::may_be_two_way`]. Ask this before doing work
+    /// that only two-way replication needs.
+    #[doc(hidden)]
+    pub fn is_two_way(&self) -> bool {
+        let settings = &self.conflicts;
+        self.may_be_two_way() && (!settings.feedback_slots.is_empty() || settings.reads_origins())
+    }
+
+    /// Whether the stream has the table's local deletes tracked.
+    #[doc(hidden)]
+    pub fn tracks_deletes(&self, schema: &str, table: &str) -> bool {
+        !self.excludes(schema, table) && self.conflicts.rules_for(schema, table).tracks_deletes()
+    }
+
+    /// Whether the column matches `allow_narrowing`.
+    pub fn allows_narrowing(&self, schema: &str, table: &str, column: &str) -> bool {
+        let mut patterns = self.allow_narrowing.iter();
+        patterns.any(|pattern| pattern.matches_column(schema, table, column))
+    }
+}

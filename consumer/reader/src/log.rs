@@ -1,0 +1,13 @@
+//! Reads the topic: group membership, fetching, seeking and table schemas.
+
+pub mod client;
+pub mod fetch;
+mod filter;
+pub mod group;
+pub mod lane_progress;
+mod locate;
+pub mod record;
+pub mod seek;
+pub mod table_cache;
+pub mod topic;
+pub mod transactions;

@@ -1,0 +1,299 @@
+//! Resolves schema ids to tables, verifies them by fingerprint, and caches them.
+//!
+//! An unreachable registry is retried indefinitely. A registry that lost its data does not know an
+//! id, or has given it to another schema. The fingerprint is then searched for in the topic's
+//! schema copies and in its subjects at the same time; the consumer stops only if both fail.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use tokio_util::sync::CancellationToken;
+use walbraid_kafka::registry::{RegistryClient, RegistryOptions};
+use walbraid_kafka::topic::SchemaScan;
+use walbraid_schemas::envelope::{TableRef, Version};
+use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_schemas::schema_copy::Collector;
+use walbraid_schemas::table::Table;
+
+use crate::config::Registry;
+use crate::error::{Cause, Failure, Retry, Trouble};
+use crate::metrics::LaneMetrics;
+
+/// The cache is emptied when it has this many tables.
+const TABLES_MAX: usize = 10_000;
+
+/// How long an unknown id is retried, since a registry replica may lag.
+const UNKNOWN_WAIT: Duration = Duration::from_secs(15);
+
+/// During this time, a login that has never worked counts as a configuration error.
+const STARTUP: Duration = Duration::from_secs(60);
+
+const LOST_HINT: &str = "Check that \"registry.url\" and \"registry.context\" are the producer's. \
+                         If the registry lost its data, restore it from a backup. If the table's \
+                         definition is unchanged, you can instead restart the producer, change a \
+                         row of the table, and restart the consumer.";
+
+/// The tables that the topic's records refer to.
+pub struct Tables {
+    registry: RegistryClient,
+    copies: Option<SchemaScan>,
+    /// The offset of the record being resolved; a search of the topic starts there.
+    offset: i64,
+    tables: HashMap<TableRef, Arc<Table>>,
+    /// What searches have found.
+    recovered: Collector,
+    envelopes: Vec<i32>,
+    trouble: Trouble,
+    created: Instant,
+    has_logged_in: AtomicBool,
+    has_warned: bool,
+}
+
+impl Tables {
+    /// An empty cache that uses only the registry.
+    pub fn new(config: &Registry, topic: &str) -> Result<Self, Failure> {
+        Self::with_options(config, &RegistryOptions::default(), topic, None)
+    }
+
+    /// An empty cache that falls back on `copies`.
+    #[doc(hidden)]
+    pub fn with_options(
+        config: &Registry,
+        options: &RegistryOptions,
+        topic: &str,
+        copies: Option<SchemaScan>,
+    ) -> Result<Self, Failure> {
+        Ok(Self {
+            registry: RegistryClient::new(config, options, topic).map_err(Failure::Definite)?,
+            copies,
+            offset: i64::MAX,
+            tables: HashMap::new(),
+            recovered: Collector::default(),
+            envelopes: Vec::new(),
+            trouble: Trouble::default(),
+            created: Instant::now(),
+            has_logged_in: AtomicBool::new(false),
+            has_warned: false,
+        })
+    }
+
+    /// Reports retries through `trouble`.
+    #[must_use]
+    pub fn seen(mut self, trouble: Trouble) -> Self {
+        self.trouble = trouble;
+        self
+    }
+
+    /// Notes which record is being resolved. Stored prepared transactions have no offset.
+    #[doc(hidden)]
+    pub fn set_offset(&mut self, offset: i64) {
+        if offset >= 0 {
+            self.offset = offset;
+        }
+    }
+
+    /// Whether records framed with this id are known to be envelopes.
+    pub fn is_envelope(&self, id: i32) -> bool {
+        self.envelopes.contains(&id)
+    }
+
+    /// Resolves a table, retrying temporary failures.
+    pub async fn get(
+        &mut self,
+        wanted: &TableRef,
+        shutdown: &CancellationToken,
+        metrics: &LaneMetrics,
+    ) -> Result<Arc<Table>, Failure> {
+        if let Some(table) = self
+            .tables
+            .get(wanted)
+            .or(self.recovered.get(wanted.fingerprint))
+        {
+            return Ok(Arc::clone(table));
+        }
+        let table = shutdown
+            .run_until_cancelled(self.load(wanted, metrics))
+            .await;
+        let table = table.ok_or(Failure::Shutdown)??;
+        if self.tables.len() >= TABLES_MAX {
+            self.tables.clear();
+        }
+        self.tables.insert(*wanted, Arc::clone(&table));
+        Ok(table)
+    }
+
+    /// Fails unless records framed with this id are envelopes that this version can read. A record
+    /// that `is_read`, meaning that it was decoded, proves that even if the registry lost the id.
+    pub async fn check_envelope(
+        &mut self,
+        id: i32,
+        is_read: bool,
+        shutdown: &CancellationToken,
+        metrics: &LaneMetrics,
+    ) -> Result<(), Failure> {
+        let wait = if is_read {
+            Duration::ZERO
+        } else {
+            UNKNOWN_WAIT
+        };
+        let schema = shutdown
+            .run_until_cancelled(self.schema(id, wait, metrics))
+            .await;
+        let schema = schema.ok_or(Failure::Shutdown)??;
+        if !is_read && schema.as_deref().and_then(Version::of_schema).is_none() {
+            let message =
+                format!("schema {id} of the registry is not the envelope of this version");
+            let stop = Stop::new(StopKind::RegistryIncompatible, message)
+                .hint("Upgrade the consumer to the producer's version of walbraid.");
+            return Err(Failure::Definite(stop));
+        }
+        self.envelopes.push(id);
+        Ok(())
+    }
+
+    async fn load(
+        &mut self,
+        wanted: &TableRef,
+        metrics: &LaneMetrics,
+    ) -> Result<Arc<Table>, Failure> {
+        if let Some(schema) = self
+            .schema(wanted.schema_id, Duration::ZERO, metrics)
+            .await?
+            && let Ok(table) = Table::from_avro(&schema)
+            && table.fingerprints().contains(&wanted.fingerprint)
+        {
+            return Ok(Arc::new(table));
+        }
+        let (found, is_copy) = tokio::select! {
+            Ok(Some(found)) = self.search_topic(wanted, metrics) => (found, true),
+            found = self.search_registry(wanted, metrics) => match found {
+                Ok(found) => (found, false),
+                // The first search was interrupted, or a copy may have been written since.
+                Err(failure) => (self.search_topic(wanted, metrics).await?.ok_or(failure)?, true),
+            },
+        };
+        self.recovered.merge(found);
+        if is_copy && !std::mem::replace(&mut self.has_warned, true) {
+            let id = wanted.schema_id;
+            tracing::warn!(
+                event = "schema_recovered",
+                "schema {id} is missing from the registry; using its copy in the topic"
+            );
+        }
+        self.recovered
+            .get(wanted.fingerprint)
+            .cloned()
+            .ok_or_else(|| lost(wanted))
+    }
+
+    async fn search_topic(
+        &self,
+        wanted: &TableRef,
+        metrics: &LaneMetrics,
+    ) -> Result<Option<Collector>, Failure> {
+        let Some(copies) = &self.copies else {
+            return Ok(None);
+        };
+        let retry = Retry::new("searching the topic for a schema");
+        let found = until_done(retry, metrics, || async {
+            let found = copies.find(wanted.fingerprint, self.offset).await;
+            found.map_err(|error| error.retrying_login().into())
+        });
+        Ok(Some(found.await?).filter(|found| found.get(wanted.fingerprint).is_some()))
+    }
+
+    /// Waits for the id to appear, and then looks for the schema under other ids.
+    async fn search_registry(
+        &self,
+        wanted: &TableRef,
+        metrics: &LaneMetrics,
+    ) -> Result<Collector, Failure> {
+        let mut found = Collector::default();
+        if let Some(schema) = self.schema(wanted.schema_id, UNKNOWN_WAIT, metrics).await? {
+            found.add(&schema);
+        }
+        if found.get(wanted.fingerprint).is_some() {
+            return Ok(found);
+        }
+        let list = || self.request(self.registry.table_subjects());
+        for subject in until_done(self.retry(), metrics, list).await?.names {
+            let read = || self.request(self.registry.schemas_of(&subject));
+            for schema in until_done(self.retry(), metrics, read).await? {
+                found.add(&schema);
+            }
+        }
+        found.get(wanted.fingerprint).ok_or_else(|| lost(wanted))?;
+        Ok(found)
+    }
+
+    /// The schema with this id, or `None` if the id is still unknown after `wait`.
+    async fn schema(
+        &self,
+        id: i32,
+        wait: Duration,
+        metrics: &LaneMetrics,
+    ) -> Result<Option<String>, Failure> {
+        let started = Instant::now();
+        until_done(self.retry(), metrics, || async {
+            match self.request(self.registry.schema(id)).await? {
+                None if started.elapsed() < wait => Err(Failure::transient(
+                    Cause::Registry,
+                    StopKind::RegistryUnreachable,
+                    format!("schema {id} is not in the registry"),
+                )),
+                schema => Ok(schema),
+            }
+        })
+        .await
+    }
+
+    async fn request<T>(
+        &self,
+        response: impl Future<Output = Result<T, walbraid_kafka::Error>>,
+    ) -> Result<T, Failure> {
+        let response = response.await;
+        let is_running = self
+            .has_logged_in
+            .fetch_or(response.is_ok(), Ordering::Relaxed)
+            || self.created.elapsed() > STARTUP;
+        response.map_err(|error| match is_running {
+            true => error.retrying_login().into(),
+            false => error.into(),
+        })
+    }
+
+    fn retry(&self) -> Retry {
+        Retry::seen("reading a schema from the registry", self.trouble.clone())
+    }
+}
+
+async fn until_done<T, F: Future<Output = Result<T, Failure>>>(
+    mut retry: Retry,
+    metrics: &LaneMetrics,
+    attempt: impl Fn() -> F,
+) -> Result<T, Failure> {
+    loop {
+        let transient = match attempt().await {
+            Err(Failure::Transient(transient)) => transient,
+            done => return done.inspect(|_| retry.worked()),
+        };
+        metrics.retried(transient.cause);
+        tokio::time::sleep(retry.failed(&transient)).await;
+    }
+}
+
+fn lost(wanted: &TableRef) -> Failure {
+    let TableRef {
+        schema_id,
+        fingerprint,
+    } = wanted;
+    let message = format!("schema {schema_id} is in neither the registry nor the topic");
+    let detail = format!("No schema has the fingerprint {fingerprint}.");
+    Failure::Definite(
+        Stop::new(StopKind::RegistryIncompatible, message)
+            .detail(detail)
+            .hint(LOST_HINT),
+    )
+}

@@ -1,0 +1,162 @@
+//! An epoch's conflict bookkeeping, done on its side session. An error here never stops the stream.
+
+use std::sync::Arc;
+
+use tokio::task::JoinSet;
+use walbraid_apply::resolution::skippable;
+use walbraid_reader::config::{Config, ConflictType, Options, Rules};
+use walbraid_reader::error::{Cause, Failure};
+use walbraid_reader::metrics::LaneMetrics;
+use walbraid_wire::Sql;
+
+use super::feedback::FeedbackExchange;
+use super::inbox::ConflictInbox;
+use super::skip::SkipRequest;
+use super::tombstones::{self, TombstonePruner};
+use super::triggers::TriggerWatcher;
+use super::{records, require_schema};
+use crate::control::schema::{self, SchemaFeature};
+use crate::control::state::LaneState;
+
+/// Ticks between two prunings of the conflict records.
+const PRUNE_TICKS: u32 = 10;
+
+/// Writes what the workers put into the inbox. That of lane 0 also prunes.
+pub struct ConflictRecorder {
+    config: Arc<Config>,
+    options: Arc<Options>,
+    lane: u32,
+    metrics: LaneMetrics,
+    /// False if the subscriber's schema is too old to hold conflicts.
+    pub is_available: bool,
+    pub inbox: ConflictInbox,
+    exchange: FeedbackExchange,
+    ticks_until_prune: u32,
+    has_warned: bool,
+    /// Dropping it ends the pruner.
+    _pruner: JoinSet<()>,
+}
+
+impl ConflictRecorder {
+    /// Fails if the subscriber cannot do what the options ask for.
+    pub async fn start(
+        sql: &Sql,
+        config: &Arc<Config>,
+        options: &Arc<Options>,
+        lane: u32,
+        metrics: &LaneMetrics,
+    ) -> Result<Self, Failure> {
+        let settings = &options.conflicts;
+        let chooses = |rules: &Rules| {
+            ConflictType::ALL
+                .iter()
+                .any(|one| rules.chosen(*one).is_some())
+        };
+        if settings.reads_origins() || settings.any(chooses) {
+            require_schema(sql).await?;
+        }
+        if settings.reads_origins() {
+            tombstones::require_commit_times(sql, "subscriber").await?;
+        }
+        let is_available = schema::supports(sql, SchemaFeature::Conflicts).await?;
+        let mut pruner = JoinSet::new();
+        if lane == 0 && settings.any(Rules::tracks_deletes) {
+            let triggers = TriggerWatcher::start(sql, &config.stream, options).await?;
+            let (config, options) = (Arc::clone(config), Arc::clone(options));
+            let gauge = metrics.tombstones();
+            pruner.spawn(TombstonePruner::new(config, options, gauge, triggers).run());
+        } else if lane == 0 && is_available {
+            tombstones::stop_tracking(sql, &config.stream).await?;
+        }
+        // Counters that start at zero let rate() see the first conflict.
+        for conflict in ConflictType::ALL {
+            metrics.conflicts(*conflict);
+        }
+        Ok(Self {
+            config: Arc::clone(config),
+            options: Arc::clone(options),
+            lane,
+            metrics: metrics.clone(),
+            is_available,
+            inbox: ConflictInbox::default(),
+            exchange: FeedbackExchange::default(),
+            ticks_until_prune: PRUNE_TICKS,
+            has_warned: false,
+            _pruner: pruner,
+        })
+    }
+
+    /// Records the rows that committed units did not find.
+    pub async fn record(&mut self, sql: &Sql) -> Result<(), Failure> {
+        let missing = self.inbox.take_missing();
+        if missing.is_empty() {
+            return Ok(());
+        }
+        self.tolerate(records::insert(sql, &missing, "skipped").await)
+    }
+
+    /// The work of each second.
+    pub async fn tick(&mut self, sql: &Sql) -> Result<(), Failure> {
+        if !self.is_available {
+            return Ok(());
+        }
+        let exchanged = self
+            .exchange
+            .step(sql, &self.config.stream, &self.inbox)
+            .await;
+        self.tolerate(exchanged)?;
+        self.ticks_until_prune = self.ticks_until_prune.saturating_sub(1);
+        if self.lane != 0 || self.ticks_until_prune > 0 {
+            return Ok(());
+        }
+        let pruned = records::prune(sql, &self.config.stream, &self.options.conflicts).await;
+        if !matches!(pruned, Ok(false)) {
+            self.ticks_until_prune = PRUNE_TICKS;
+        }
+        self.tolerate(pruned.map(drop))
+    }
+
+    /// If a transaction has stopped `lane`, records it and, unless this was a retry, its conflict.
+    pub async fn finish(
+        &mut self,
+        sql: &Sql,
+        state: &LaneState,
+        lane: u32,
+        is_retry: bool,
+    ) -> Result<(), Failure> {
+        let LaneState::Stopped(stop) = state else {
+            return Ok(());
+        };
+        let Some((xid, commit_lsn)) = skippable(stop).filter(|_| self.is_available) else {
+            return Ok(());
+        };
+        let skip = SkipRequest { xid, commit_lsn };
+        let offered = skip
+            .offer(sql, &self.config.stream, lane, &stop.message)
+            .await;
+        self.tolerate(offered)?;
+        let Some((conflict, record)) = self.inbox.take_unresolved(commit_lsn).filter(|_| !is_retry)
+        else {
+            return Ok(());
+        };
+        self.metrics.conflicts(conflict).inc();
+        self.tolerate(records::insert(sql, &record, "stopped").await)
+    }
+
+    /// Passes on only the errors that concern the whole session.
+    fn tolerate(&mut self, result: Result<(), Failure>) -> Result<(), Failure> {
+        let stop = match result {
+            Err(Failure::Definite(stop)) => stop,
+            Err(Failure::Transient(busy)) if busy.cause == Cause::Lock => return Ok(()),
+            other => return other,
+        };
+        if !std::mem::replace(&mut self.has_warned, true) {
+            tracing::warn!(
+                event = "conflicts_not_recorded",
+                "could not write conflict records or feedback: {}",
+                stop.message
+            );
+        }
+        Ok(())
+    }
+}

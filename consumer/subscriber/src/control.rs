@@ -1,0 +1,12 @@
+//! The `walbraid` schema on the subscriber, and its rows for streams and lanes.
+
+pub mod fan_out;
+pub mod layout;
+pub mod queries;
+pub mod reason;
+pub mod renamed;
+pub mod schema;
+pub mod state;
+pub mod status;
+pub mod stream;
+pub mod watermarks;

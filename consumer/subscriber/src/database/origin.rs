@@ -1,0 +1,283 @@
+//! Replication origins of a lane: their names, their making, and what they are for.
+//!
+//! An apply session holds an origin of its own, so that what it writes is marked as coming from
+//! elsewhere (a publication with `origin = none` leaves it out), commits carry the publisher's
+//! commit time, and the subscriber can be asked what it has flushed (`flusher`).
+//!
+//! The lane's *progress* is not read from origins but from `walbraid.progress`, a row that each
+//! target transaction adds. Tried on 14 to 18: on 16, 17 and 18 a transaction that *aborts* after
+//! `pg_replication_origin_xact_setup` moves its origin too, if it had an xid, by ROLLBACK and by
+//! the end of its session alike; and between the setup and the end of COMMIT there is always room
+//! for an end of the session. Progress read from such an origin would step over the transaction
+//! that failed. (The server's own apply worker resets the origin before it aborts; SQL cannot.)
+//!
+//! Invariants:
+//! - Origins are known in the whole cluster, so a name holds the database's oid, the stream, its
+//!   incarnation, the lane and the worker.
+//! - The cluster has few places for origins, which others need, and an origin has its place until
+//!   it is dropped. An owner drops those of workers that it does not begin with, after the
+//!   take-over has made the lane's progress durable; a worker that leaves drops its own, once all
+//!   that it committed is flushed. Who joins later makes his anew.
+//! - The anchor is made by `setup` in the same commit as the stream's row and never moves. Where
+//!   the row stands without it, this database is a restored copy of the one that was set up, or was
+//!   upgraded: its rows may be anywhere. That is a named stop, never a start from zero.
+//! - A role without the origin functions (`privileges`) stores the anchor in the lane's row, along
+//!   with the OID of that table, which a restore changes. Either kind of anchor is accepted.
+
+pub mod privileges;
+
+use std::time::Duration;
+
+use tokio_postgres::Client;
+use tokio_postgres::types::Type;
+use uuid::Uuid;
+use walbraid_reader::error::{Cause, Failure, in_time};
+use walbraid_schemas::RECREATE_STREAM;
+use walbraid_schemas::notice::{Stop, StopKind};
+use walbraid_wire::Connection;
+
+use self::privileges::OriginPrivileges;
+
+/// How often the drop of an origin is tried that is in use, and the pause between two tries.
+const DROP_TRIES: u32 = 20;
+const DROP_PAUSE_MS: u64 = 20;
+
+/// First half of the advisory lock that reserves origin 0 ("wo"); the second is a lane's row id.
+const RESERVATION_CLASS: u32 = 0x776f_0000;
+
+/// The value of `walbraid.lanes.anchor` for the anchor named `$1`.
+const ROW_ANCHOR: &str = "$1::text || '_' || tableoid::text";
+
+/// What an origin's name is made of, but for the worker.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct LaneOrigins {
+    database_oid: u32,
+    stream: String,
+    incarnation: Uuid,
+    lane: u32,
+}
+
+impl LaneOrigins {
+    /// The origins of one lane of a stream in the database with this oid.
+    pub fn new(database_oid: u32, stream: &str, incarnation: Uuid, lane: u32) -> Self {
+        Self {
+            database_oid,
+            stream: stream.to_owned(),
+            incarnation,
+            lane,
+        }
+    }
+
+    /// The name of the lane's anchor.
+    pub fn anchor(&self) -> String {
+        format!("{}anchor", self.prefix())
+    }
+
+    /// The name of a worker's origin.
+    pub fn worker(&self, worker: u32) -> String {
+        format!("{}{worker}", self.prefix())
+    }
+
+    /// The name of the origin under which table copies are loaded.
+    #[doc(hidden)]
+    pub fn loader(&self) -> String {
+        format!("{}copy", self.prefix())
+    }
+
+    /// The name of the origin under which schema changes are applied.
+    #[doc(hidden)]
+    pub fn schema_changes(&self) -> String {
+        format!("{}ddl", self.prefix())
+    }
+
+    /// Reserves the lowest-numbered free origin until the session ends. All engines of a stream use
+    /// the origins of lane 0, so a rebalance leaves none behind.
+    #[doc(hidden)]
+    pub async fn reserve(
+        &self,
+        connection: &mut Connection,
+        lane_id: i32,
+    ) -> Result<String, Failure> {
+        let mut number = 0;
+        loop {
+            let class = RESERVATION_CLASS + number;
+            let sql = format!("SELECT 1 WHERE pg_catalog.pg_try_advisory_lock({class}, {lane_id})");
+            if !connection.simple_query(&sql).await?.is_empty() {
+                return Ok(self.worker(number));
+            }
+            number += 1;
+        }
+    }
+
+    fn prefix(&self) -> String {
+        let Self {
+            database_oid,
+            stream,
+            incarnation,
+            lane,
+        } = self;
+        format!("walbraid_{database_oid}_{stream}_{incarnation}_{lane}_")
+    }
+
+    /// Makes the anchor; inside the transaction that writes the stream's row.
+    pub async fn create_anchor(&self, client: &Client) -> Result<(), Failure> {
+        let anchor = self.anchor();
+        if OriginPrivileges::read(client).await?.are_sufficient() {
+            return Ok(client.batch_execute(&create_sql(&anchor)).await?);
+        }
+        let sql = format!(
+            "UPDATE walbraid.lanes SET anchor = {ROW_ANCHOR} WHERE stream = $2 AND lane = $3::int8"
+        );
+        let lane = i64::from(self.lane);
+        client
+            .execute(&sql, &[&anchor, &self.stream, &lane])
+            .await?;
+        Ok(())
+    }
+
+    /// Fails unless the anchor is there.
+    pub async fn require_anchor(&self, client: &Client) -> Result<(), Failure> {
+        // to_jsonb also works before schema version 4, which adds the column.
+        let sql = format!(
+            "SELECT EXISTS (SELECT FROM pg_catalog.pg_replication_origin WHERE roname = $1) \
+                 OR EXISTS (SELECT FROM walbraid.lanes l \
+                            WHERE pg_catalog.to_jsonb(l) ->> 'anchor' = {ROW_ANCHOR})"
+        );
+        // The anchor of lane 0 identifies the database for all lanes.
+        let first = Self {
+            lane: 0,
+            ..self.clone()
+        };
+        let row = client
+            .query_typed_one(&sql, &[(&first.anchor(), Type::TEXT)])
+            .await?;
+        if row.try_get(0)? {
+            Ok(())
+        } else {
+            Err(Failure::Definite(self.lost()))
+        }
+    }
+
+    /// Drops every origin of the lane; inside the transaction that removes the stream's row.
+    /// If the role may not drop them, they are left with a warning.
+    pub async fn drop_all(&self, client: &Client) -> Result<u64, Failure> {
+        let may_drop = "SELECT pg_catalog.has_function_privilege(\
+                            'pg_catalog.pg_replication_origin_drop(text)', 'EXECUTE')";
+        if !client
+            .query_one(may_drop, &[])
+            .await?
+            .try_get::<_, bool>(0)?
+        {
+            for origin in self.names(client).await? {
+                tracing::warn!(
+                    event = "origin_not_dropped",
+                    origin,
+                    "this role may not drop the replication origin; call \
+                     pg_replication_origin_drop as a superuser"
+                );
+            }
+            return Ok(0);
+        }
+        let sql = "SELECT pg_catalog.pg_replication_origin_drop(roname) \
+                   FROM pg_catalog.pg_replication_origin \
+                   WHERE pg_catalog.starts_with(roname, $1)";
+        Ok(client
+            .query_typed(sql, &[(&self.prefix(), Type::TEXT)])
+            .await?
+            .len() as u64)
+    }
+
+    /// Drops the origins of workers that this owner of the lane does not begin with. Nobody else
+    /// can take them: whoever takes the lane ends this session first. The subscriber may leave each
+    /// question without an answer for `limit`.
+    #[doc(hidden)]
+    pub async fn drop_beyond(
+        &self,
+        client: &Client,
+        workers: usize,
+        limit: Option<Duration>,
+    ) -> Result<(), Failure> {
+        for name in in_time(limit, self.names(client)).await? {
+            if self.number(&name).is_some_and(|number| number >= workers) {
+                in_time(limit, drop_unused(client, &name)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The lane's origins that exist.
+    async fn names(&self, client: &Client) -> Result<Vec<String>, Failure> {
+        let sql = "SELECT roname FROM pg_catalog.pg_replication_origin \
+                   WHERE pg_catalog.starts_with(roname, $1)";
+        let rows = client
+            .query_typed(sql, &[(&self.prefix(), Type::TEXT)])
+            .await?;
+        rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    }
+
+    /// The worker whose origin has this name.
+    fn number(&self, name: &str) -> Option<usize> {
+        name.strip_prefix(&self.prefix())?.parse().ok()
+    }
+
+    fn lost(&self) -> Stop {
+        let Self { stream, lane, .. } = self;
+        Stop::new(
+            StopKind::NotSetUp,
+            format!("progress of stream \"{stream}\" lane {lane} is not known"),
+        )
+        .detail(format!(
+            "This is not the database that was set up: anchor \"{}\" does not exist.",
+            self.anchor()
+        ))
+        .hint(format!(
+            "Replication origins are lost by dump and restore and by pg_upgrade. {RECREATE_STREAM}"
+        ))
+    }
+}
+
+/// A session that was just ended holds its origin for a moment. One that goes on being held is left
+/// to the next owner.
+async fn drop_unused(client: &Client, name: &str) -> Result<(), Failure> {
+    let sql = "SELECT pg_catalog.pg_replication_origin_drop($1)";
+    for _ in 0..DROP_TRIES {
+        match client.execute(sql, &[&name]).await.map_err(Failure::from) {
+            Ok(_) => break,
+            Err(Failure::Transient(held)) if held.cause == Cause::OriginInUse => {
+                tokio::time::sleep(Duration::from_millis(DROP_PAUSE_MS)).await;
+            }
+            Err(other) => return Err(other),
+        }
+    }
+    Ok(())
+}
+
+/// Makes the origin of that name when it is not there.
+pub fn create_sql(name: &str) -> String {
+    let name = name.replace('\'', "''");
+    format!(
+        "SELECT pg_catalog.pg_replication_origin_create('{name}') \
+         WHERE pg_catalog.pg_replication_origin_oid('{name}') IS NULL"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_tell_databases_streams_incarnations_lanes_and_workers_apart() {
+        let incarnation = Uuid::from_bytes([7; 16]);
+        let origins = LaneOrigins::new(16384, "shop", incarnation, 0);
+        assert_eq!(
+            origins.worker(3),
+            "walbraid_16384_shop_07070707-0707-0707-0707-070707070707_0_3"
+        );
+        assert_eq!(
+            origins.anchor(),
+            "walbraid_16384_shop_07070707-0707-0707-0707-070707070707_0_anchor"
+        );
+        assert_eq!(origins.number(&origins.worker(12)), Some(12));
+        assert_eq!(origins.number(&origins.anchor()), None);
+    }
+}

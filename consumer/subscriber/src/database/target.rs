@@ -1,0 +1,50 @@
+//! Maps a published table to the subscriber. Both the consumer and `check` decide through here.
+
+use std::sync::Arc;
+
+use walbraid_apply::mapping::{LeafIdentity, Mapped, Narrowing, Target, ValueType};
+use walbraid_apply::table::relation::Relation;
+use walbraid_reader::config::{Options, is_work_table};
+use walbraid_reader::error::Failure;
+use walbraid_schemas::table::Table;
+
+use crate::database::catalog::value_types::ValueTypes;
+use crate::database::catalog::{Session, leaves};
+
+/// Maps `table`, whose columns have `published_types`, to the subscriber's relation of that name.
+pub async fn map(
+    session: &Session,
+    options: &Options,
+    table: &Arc<Table>,
+    published_types: &[ValueType],
+    relation: Option<Arc<Relation>>,
+) -> Result<Target, Failure> {
+    let (schema, name) = (&table.schema, &table.name);
+    if options.excludes(schema, name) || relation.is_none() && is_work_table(schema, name) {
+        return Ok(Ok(Arc::new(Mapped::excluded(table))));
+    }
+    let leaves = match &relation {
+        Some(relation) if LeafIdentity::is_needed(table) => {
+            leaves::identities(session, relation.oid).await?
+        }
+        _ => Vec::new(),
+    };
+    let mapped = match Mapped::with_leaves(Arc::clone(table), relation, &leaves) {
+        Ok(mapped) => mapped,
+        Err(error) => return Ok(Err(Arc::new(error))),
+    };
+    let columns = &mapped.relation().columns;
+    let oids = columns.iter().map(|column| column.type_oid).collect();
+    let types = ValueTypes::read(session, oids).await?;
+    let mut narrowings = Vec::new();
+    for (place, (mapped, source)) in mapped.columns().iter().zip(published_types).enumerate() {
+        let column = &columns[mapped.column];
+        let target = types.resolve(column.type_oid, column.type_modifier);
+        if let Some(narrowing) = Narrowing::between(source, &target)
+            && !options.allows_narrowing(schema, name, &column.name)
+        {
+            narrowings.push((place, narrowing));
+        }
+    }
+    Ok(Ok(Arc::new(mapped.with_narrowings(narrowings))))
+}

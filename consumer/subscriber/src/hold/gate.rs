@@ -1,0 +1,206 @@
+//! The consumer's side of a hold: decides which records may go on to the engine.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use tokio_postgres::types::Type;
+use tokio_postgres::{Client, Error};
+use walbraid_schemas::{Body, Envelope, LinkKind, Lsn, Part};
+
+use super::{Answer, Phase, Request, is_available, json};
+
+/// Admitted transactions that are remembered. One that waits for a synchronous standby is in the
+/// stream before the publisher's snapshots see it.
+const RECENT_MAX: usize = 16_384;
+
+/// A transaction ID further above xmax than this is from before a wraparound.
+const AHEAD_MAX: u32 = 1 << 26;
+
+/// How long the gate polls often after a request, because another one is likely to follow.
+const ALERT: Duration = Duration::from_secs(2);
+
+const EXCHANGE: &str = "
+UPDATE walbraid.holds_writer
+SET answers = answers || jsonb_build_object($2::jsonb ->> 'lanes', $2::jsonb)
+WHERE stream = $1 AND expires_at > clock_timestamp()
+RETURNING request::text";
+
+/// The gate in front of one engine.
+#[derive(Default)]
+pub struct HoldGate {
+    stream: String,
+    is_available: bool,
+    request: Option<Request>,
+    requested_at: Option<Instant>,
+    answer: Answer,
+    recent: VecDeque<u32>,
+    /// The end LSN of the last admitted transaction.
+    admitted: Lsn,
+}
+
+impl HoldGate {
+    pub fn new(stream: &str, lanes: &[u32]) -> Self {
+        Self {
+            stream: stream.to_owned(),
+            answer: Answer {
+                lanes: lanes.to_vec(),
+                ..Answer::default()
+            },
+            ..Self::default()
+        }
+    }
+
+    /// Reading starts again from the applied position.
+    pub fn restart(&mut self, applied: Lsn) {
+        (self.request, self.admitted) = (None, Lsn::INVALID);
+        (self.answer.covered, self.answer.has_failed) = (applied, true);
+    }
+
+    /// Whether [`HoldGate::poll`] should be called every few milliseconds.
+    pub fn is_alert(&self) -> bool {
+        self.requested_at.is_some_and(|at| at.elapsed() < ALERT)
+    }
+
+    /// Stores the answer and returns the current request, for [`HoldGate::follow`].
+    pub async fn poll(&mut self, sql: &Client) -> Result<Option<Request>, Error> {
+        self.is_available = self.is_available || is_available(sql).await?;
+        if !self.is_available {
+            return Ok(None);
+        }
+        let answer = json(&self.answer);
+        let rows = sql
+            .query_typed(
+                EXCHANGE,
+                &[(&self.stream, Type::TEXT), (&answer, Type::TEXT)],
+            )
+            .await?;
+        Ok(rows
+            .first()
+            .and_then(|row| serde_json::from_str(row.get(0)).ok()))
+    }
+
+    /// Obeys `request` from now on. Without one, the gate is open.
+    pub fn follow(&mut self, request: Option<Request>) {
+        let answer = &mut self.answer;
+        if let Some(request) = &request {
+            if self.request.as_ref().is_none_or(|old| old.id != request.id) {
+                answer.has_failed = request.phase != Phase::Listen;
+                (answer.id, answer.first_hidden) = (request.id, None);
+            } else if (answer.phase, request.phase) == (Phase::Pause, Phase::Advance) {
+                answer.has_failed |= self.recent.iter().any(|xid| hides(request, *xid));
+                answer.last_visible = self.admitted;
+            }
+            answer.phase = request.phase;
+            self.requested_at = Some(Instant::now());
+        }
+        self.request = request;
+    }
+
+    /// Whether the record may go on. If not, the caller offers it again after the next poll.
+    pub fn admits(&mut self, record: &Envelope) -> bool {
+        if let Body::Part(part) = &record.body
+            && changes_rows(part)
+            && !self.admits_commit(part.xid, part.commit_lsn, record.end_lsn)
+        {
+            return false;
+        }
+        self.answer.covered = self.answer.covered.max(record.end_lsn);
+        true
+    }
+
+    fn admits_commit(&mut self, xid: u32, commit_lsn: Lsn, end_lsn: Lsn) -> bool {
+        let answer = &mut self.answer;
+        answer.covered = answer.covered.max(commit_lsn);
+        if let Some(request) = self.request.as_ref().filter(|_| !answer.has_failed) {
+            match request.phase {
+                Phase::Listen => {}
+                Phase::Pause => return false,
+                phase if commit_lsn >= request.wal_end || hides(request, xid) => {
+                    answer.first_hidden.get_or_insert(commit_lsn);
+                    if phase == Phase::Advance {
+                        return false;
+                    }
+                }
+                _ if answer.first_hidden.is_some() => answer.has_failed = true,
+                _ => answer.last_visible = answer.last_visible.max(end_lsn),
+            }
+        }
+        if self.recent.back() != Some(&xid) {
+            if self.recent.len() == RECENT_MAX {
+                self.recent.pop_front();
+            }
+            self.recent.push_back(xid);
+        }
+        self.admitted = self.admitted.max(end_lsn);
+        true
+    }
+}
+
+fn hides(snapshot: &Request, xid: u32) -> bool {
+    snapshot
+        .xmax
+        .is_some_and(|xmax| xid.wrapping_sub(xmax) < AHEAD_MAX)
+        || snapshot.in_progress.contains(&xid)
+}
+
+/// Whether applying the part's link can change what a reader of the tables sees.
+fn changes_rows(part: &Part) -> bool {
+    match part.kind {
+        LinkKind::Transaction => !part.tables.is_empty() || part.number > 0 || !part.last,
+        kind => matches!(kind, LinkKind::CommitPrepared | LinkKind::Ddl),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The snapshot sees the transactions below 10, except 5.
+    fn enter(gate: &mut HoldGate, phases: &[Phase]) {
+        for &phase in phases {
+            let (in_progress, wal_end) = (vec![5], Lsn(1000));
+            gate.follow(Some(Request {
+                id: 1,
+                phase,
+                xmax: Some(10),
+                in_progress,
+                wal_end,
+            }));
+        }
+    }
+
+    fn commit(gate: &mut HoldGate, xid: u32, lsn: u64) -> bool {
+        gate.admits_commit(xid, Lsn(lsn), Lsn(lsn + 10))
+    }
+
+    #[test]
+    fn the_gate_stops_at_the_first_hidden_commit_and_notices_a_visible_one_after_it() {
+        let gate = &mut HoldGate::new("s", &[0]);
+        enter(gate, &[Phase::Listen, Phase::Pause]);
+        assert!(!commit(gate, u32::MAX, 100));
+        enter(gate, &[Phase::Advance]);
+        assert!(commit(gate, u32::MAX, 100) && !commit(gate, 5, 200));
+        let matches = |lsn| gate.answer.matches(&[(0, Lsn(lsn))].into());
+        assert_eq!([100, 110, 210].map(matches), [false, true, false]);
+        enter(gate, &[Phase::Release]);
+        assert!(commit(gate, 5, 200) && commit(gate, 10, 300) && !gate.answer.has_failed);
+        assert!(commit(gate, 6, 400) && gate.answer.has_failed);
+    }
+
+    #[test]
+    fn a_request_fails_if_a_hidden_commit_was_admitted_before_it() {
+        let gate = &mut HoldGate::new("s", &[0]);
+        assert!(commit(gate, 5, 100));
+        enter(gate, &[Phase::Listen, Phase::Pause, Phase::Advance]);
+        assert!(gate.answer.has_failed);
+    }
+
+    #[test]
+    fn an_interrupted_request_fails_and_holds_nothing() {
+        let gate = &mut HoldGate::new("s", &[0]);
+        enter(gate, &[Phase::Listen, Phase::Pause]);
+        gate.follow(None);
+        enter(gate, &[Phase::Pause]);
+        assert!(gate.answer.has_failed && commit(gate, 5, 100));
+    }
+}

@@ -1,0 +1,237 @@
+//! The published tables, described as the topic would describe them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tokio_postgres::types::Oid;
+use tokio_postgres::{Client, Error, Row};
+use walbraid_apply::mapping::{LeafIdentity, ValueType};
+use walbraid_schemas::finding::Finding;
+use walbraid_schemas::inventory::PUBLICATION_TABLES;
+use walbraid_schemas::names::OWN_SCHEMA;
+use walbraid_schemas::{Carrier, Column, Identity, Table, quote};
+
+use crate::database::catalog::leaves;
+use crate::database::catalog::value_types::ValueTypes;
+
+/// The subject of findings about several tables.
+pub(super) const TABLES: &str = "subscriber: tables";
+
+/// PostgreSQL 14 has no `attnames`, so the view is read as JSON. Up to 17, `attnames` can list
+/// generated columns, which are never sent.
+const COLUMNS: &str = "
+WITH listed AS MATERIALIZED (
+    SELECT t.schemaname, t.tablename, t.relid, t.target,
+           to_jsonb(t) ->> 'attnames' AS attnames, to_jsonb(t) ->> 'rowfilter' AS rowfilter,
+           p.pubinsert, p.pubupdate, p.pubdelete, p.pubtruncate
+    FROM pg_publication p JOIN %s t ON t.pubname = p.pubname
+), own AS (
+    SELECT schemaname, tablename, target, bool_or(pubtruncate) AS truncates,
+           bool_or(pubinsert) AND bool_or(pubupdate) AND bool_or(pubdelete) AS is_complete,
+           max(attnames)::jsonb AS listed, bool_and(rowfilter IS NOT NULL) AS filtered,
+           string_agg('(' || rowfilter || ')', ' OR ') AS row_filter,
+           -- Each operation has its own filters, where '' stands for all rows.
+           array_agg(coalesce(rowfilter, '')) FILTER (WHERE pubinsert) AS inserted,
+           array_agg(coalesce(rowfilter, '')) FILTER (WHERE pubupdate) AS updated,
+           array_agg(coalesce(rowfilter, '')) FILTER (WHERE pubdelete) AS deleted
+    FROM listed WHERE relid = target AND schemaname <> $2
+    GROUP BY 1, 2, 3
+), published AS MATERIALIZED (
+    SELECT *, CASE WHEN NOT ('' = ANY (updated) OR updated @> inserted) THEN false
+                   WHEN NOT ('' = ANY (deleted) OR deleted @> inserted) THEN false
+                   WHEN is_complete THEN true
+                   WHEN NOT (inserts AND updates AND deletes) THEN false
+                   ELSE NOT EXISTS (
+                       SELECT FROM pg_partition_tree(target) leaf
+                       WHERE leaf.isleaf AND NOT (
+                           SELECT bool_or(pubinsert) AND bool_or(pubupdate) AND bool_or(pubdelete)
+                           FROM listed l JOIN pg_partition_ancestors(leaf.relid) a
+                             ON a.relid::oid = l.relid)) END AS mirrored
+    FROM own JOIN (
+        SELECT target, bool_or(pubinsert) AS inserts, bool_or(pubupdate) AS updates,
+               bool_or(pubdelete) AS deletes
+        FROM listed GROUP BY 1) operations USING (target)
+)
+SELECT t.schemaname, t.tablename, t.inserts, t.updates, t.deletes, t.truncates, t.filtered, c.oid,
+       t.mirrored,
+       t.row_filter, c.relreplident::text, c.relkind = 'p' AS partitioned, a.attname, a.atttypid,
+       a.atttypmod, format_type(a.atttypid, a.atttypmod) AS type_sql,
+       (SELECT y.typnamespace::regnamespace || '.' || y.typname FROM pg_type y
+        WHERE y.oid = a.atttypid) AS type_name,
+       c.relreplident = 'f' OR EXISTS (
+           SELECT FROM pg_index i
+           WHERE i.indrelid = c.oid AND a.attnum = ANY (i.indkey[0:i.indnkeyatts - 1])
+             AND CASE c.relreplident WHEN 'd' THEN i.indisprimary AND i.indimmediate
+                                     WHEN 'i' THEN i.indisreplident END) AS key
+FROM published t
+JOIN pg_class c ON c.oid = t.target
+LEFT JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped
+ AND (t.listed IS NULL OR t.listed ? a.attname::text)
+ AND (a.attgenerated = '' OR current_setting('server_version_num')::int >= 180000)
+ORDER BY 1, 2, a.attnum";
+
+/// A table of the stream's publications.
+#[derive(Clone, Debug)]
+pub struct Published {
+    #[doc(hidden)]
+    pub table: Arc<Table>,
+    #[doc(hidden)]
+    pub columns: Vec<PublishedColumn>,
+    /// The published statements: `INSERT`, `UPDATE`, `DELETE`, `TRUNCATE`.
+    pub(super) operations: Vec<&'static str>,
+    /// The columns that UPDATE and DELETE identify a row by; empty if neither is published.
+    #[doc(hidden)]
+    pub key: Vec<String>,
+    /// INSERT, UPDATE and DELETE are published for every partition and every inserted row.
+    is_mirrored: bool,
+    /// A row filter applies.
+    #[doc(hidden)]
+    pub is_filtered: bool,
+    /// The row filters of the publications that have one, joined with OR.
+    row_filters: Option<String>,
+}
+
+/// What the publisher's catalog adds to the topic's description of a column.
+#[derive(Clone, Debug)]
+pub struct PublishedColumn {
+    pub(super) type_sql: String,
+    pub value_type: ValueType,
+}
+
+impl Published {
+    /// Reads the tables of `publications`, ordered by name, without walbraid's own.
+    pub async fn read(publisher: &Client, publications: &[String]) -> Result<Vec<Self>, Error> {
+        publisher.batch_execute("SET jit = off").await?;
+        let rows = publisher
+            .query(
+                &COLUMNS.replace("%s", PUBLICATION_TABLES),
+                &[&publications, &OWN_SCHEMA],
+            )
+            .await?;
+        let oids = rows.iter().filter_map(|row| row.get("atttypid")).collect();
+        let types = ValueTypes::read_once(publisher, oids).await?;
+        let oid = |row: &Row| row.get::<_, Oid>("oid");
+        let mut tables = Vec::new();
+        for rows in rows.chunk_by(|one, other| oid(one) == oid(other)) {
+            let mut published = Self::from_rows(rows, &types);
+            if published.finds_rows() {
+                let (table, mut inferred) = (&*published.table, None);
+                if rows[0].get("partitioned") && LeafIdentity::is_needed(table) {
+                    let leaves = leaves::identities(publisher, oid(&rows[0])).await?;
+                    inferred = LeafIdentity::infer(table, &leaves);
+                }
+                let columns = inferred.as_ref().unwrap_or(table).columns.iter();
+                let key = columns.filter(|column| column.key);
+                published.key = key.map(|column| column.name.clone()).collect();
+            }
+            tables.push(published);
+        }
+        Ok(tables)
+    }
+
+    fn from_rows(rows: &[Row], types: &ValueTypes) -> Self {
+        let first = &rows[0];
+        let column = |row: &Row| {
+            let column = Column {
+                name: row.get::<_, Option<String>>("attname")?,
+                type_name: row.get("type_name"),
+                type_modifier: row.get("atttypmod"),
+                key: row.get("key"),
+                carrier: Carrier::of(row.get("type_name")),
+            };
+            let details = PublishedColumn {
+                type_sql: row.get("type_sql"),
+                value_type: types.resolve(row.get("atttypid"), column.type_modifier),
+            };
+            Some((column, details))
+        };
+        let (columns, details) = rows.iter().filter_map(column).unzip();
+        let operations = [
+            ("INSERT", "inserts"),
+            ("UPDATE", "updates"),
+            ("DELETE", "deletes"),
+            ("TRUNCATE", "truncates"),
+        ];
+        let operations = operations.into_iter().filter(|(_, flag)| first.get(flag));
+        Self {
+            table: Arc::new(Table {
+                schema: first.get("schemaname"),
+                name: first.get("tablename"),
+                identity: match first.get("relreplident") {
+                    "n" => Identity::Nothing,
+                    "f" => Identity::Full,
+                    "i" => Identity::Index,
+                    _ => Identity::Default,
+                },
+                columns,
+            }),
+            columns: details,
+            operations: operations.map(|(operation, _)| operation).collect(),
+            key: Vec::new(),
+            is_mirrored: first.get("mirrored"),
+            is_filtered: first.get("filtered"),
+            row_filters: first.get("row_filter"),
+        }
+    }
+
+    /// Whether INSERT, UPDATE and DELETE are all published, so that both sides should be equal.
+    pub fn is_mirrored(&self) -> bool {
+        self.is_mirrored
+    }
+
+    /// The name and the published columns.
+    pub fn table(&self) -> &Table {
+        &self.table
+    }
+
+    /// The SQL condition that a row must meet to be published, or `None` if all rows are.
+    ///
+    /// A row is published if any publication's filter accepts it. PostgreSQL 14 has no filters.
+    pub fn row_filter(&self) -> Option<&str> {
+        self.row_filters.as_deref().filter(|_| self.is_filtered)
+    }
+
+    /// Whether UPDATE or DELETE is published.
+    pub(super) fn finds_rows(&self) -> bool {
+        self.operations.contains(&"UPDATE") || self.operations.contains(&"DELETE")
+    }
+
+    /// `schema.table`, for messages.
+    #[doc(hidden)]
+    pub fn name(&self) -> String {
+        format!("{}.{}", self.table.schema, self.table.name)
+    }
+
+    /// The quoted name, for SQL.
+    #[doc(hidden)]
+    pub fn sql(&self) -> String {
+        quote::qualified(&self.table.schema, &self.table.name)
+    }
+
+    #[doc(hidden)]
+    pub fn subject(&self) -> String {
+        format!("subscriber: table {}", self.name())
+    }
+
+    /// A warning about this table, grouped with others under `summary`.
+    #[doc(hidden)]
+    pub fn warning(&self, summary: &str, message: String, hint: &str) -> Finding {
+        Finding::warning(&self.subject(), message, hint).grouped(TABLES, summary, self.name())
+    }
+}
+
+/// Runs a query that takes all schema and table names as two arrays and returns at most one row
+/// for each table. Its first column is the table's index in `tables`, which keys the result.
+pub(super) async fn query_each(
+    subscriber: &Client,
+    sql: &str,
+    tables: &[Published],
+) -> Result<BTreeMap<usize, Row>, Error> {
+    let (schemas, names): (Vec<_>, Vec<_>) = tables
+        .iter()
+        .map(|one| (&one.table.schema, &one.table.name))
+        .unzip();
+    let rows = subscriber.query(sql, &[&schemas, &names]).await?;
+    let keyed = |row: Row| Some((usize::try_from(row.get::<_, i64>(0)).ok()?, row));
+    Ok(rows.into_iter().filter_map(keyed).collect())
+}

@@ -1,0 +1,260 @@
+//! Sequences of the subscriber that lag behind the rows that were applied.
+//!
+//! By default, sequences are not replicated: rows come with their numbers. Once the subscriber
+//! takes writes of its own, an INSERT would then find a duplicate key. Each lagging sequence is
+//! therefore reported, with a statement that advances it.
+//!
+//! Only columns of numbers are looked at: what else a default makes of a sequence is the user's. Of
+//! a partition the root is looked at too, under whose name rows are inserted as a rule: the
+//! sequence is the root's, and a partition that was a table before may not know it.
+
+use tokio_postgres::error::SqlState;
+use tokio_postgres::types::Oid;
+use tokio_postgres::{Client, Error};
+use walbraid_reader::config::Options;
+use walbraid_schemas::finding::Finding;
+use walbraid_schemas::quote;
+use walbraid_schemas::sequences::SEQUENCE_USES;
+
+use super::published::Published;
+use super::replicated_sequences::applied_tables;
+use crate::sequences::catalog::fed_columns;
+
+/// How long the largest number of a column is looked for: an index gives it at once.
+const LOOK: &str = "SET statement_timeout = '1s'";
+
+/// Columns that take their numbers from a sequence: their own, or one that a default names. Where a
+/// root and its partitions share one, the root.
+const NUMBERED: &str = "
+SELECT DISTINCT ON (3, u.root, 2)
+       pg_catalog.format('%I.%I', o.nspname, t.relname), pg_catalog.quote_ident(a.attname),
+       pg_catalog.format('%I.%I', m.nspname, q.relname), s.seqincrement > 0,
+       CASE WHEN pg_catalog.has_sequence_privilege(q.oid, 'SELECT, USAGE')
+            THEN coalesce(pg_catalog.pg_sequence_last_value(q.oid)::numeric + s.seqincrement,
+                          s.seqstart)::text END,
+       q.oid, s.seqstart,
+       CASE WHEN s.seqincrement > 0 THEN least(s.seqmax, types.largest)
+            ELSE greatest(s.seqmin, -types.largest - 1) END
+FROM ROWS FROM (pg_catalog.unnest($1::text[]), pg_catalog.unnest($2::text[])) AS w (schema, name)
+JOIN pg_catalog.pg_namespace n ON n.nspname = w.schema
+JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = w.name
+CROSS JOIN LATERAL (SELECT coalesce(pg_catalog.pg_partition_root(c.oid), c.oid)) AS u (root)
+JOIN pg_catalog.pg_class t ON t.oid IN (c.oid, u.root)
+JOIN pg_catalog.pg_namespace o ON o.oid = t.relnamespace
+JOIN pg_catalog.pg_attribute a ON a.attrelid = t.oid AND a.attnum > 0 AND NOT a.attisdropped
+ AND a.atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype, 'numeric'::regtype)
+JOIN {uses} AS uses ON uses.relation = t.oid AND uses.number = a.attnum
+CROSS JOIN LATERAL (SELECT CASE a.attlen WHEN 2 THEN 32767 WHEN 4 THEN 2147483647
+                                         ELSE 9223372036854775807 END) AS types (largest)
+JOIN pg_catalog.pg_sequence s ON s.seqrelid = uses.sequence
+JOIN pg_catalog.pg_class q ON q.oid = s.seqrelid
+JOIN pg_catalog.pg_namespace m ON m.oid = q.relnamespace
+ORDER BY 3, u.root, 2, t.oid = u.root DESC, 1";
+
+/// A column and its sequence; names are quoted where they must be.
+struct SequenceColumn {
+    table: String,
+    column: String,
+    sequence: String,
+    ascending: bool,
+    /// The number that the sequence gives next, where the role may know.
+    next: Option<String>,
+    oid: Oid,
+    start: i64,
+    /// The last number that both the sequence and the column allow.
+    limit: i64,
+    /// Whether it lags; `None` if the table cannot be read.
+    lags: Option<bool>,
+    /// Values beyond this one are sentinels, which did not come from the sequence.
+    bound: i128,
+}
+
+/// A warning for each lagging sequence of the tables that are not excluded.
+pub async fn check(
+    subscriber: &Client,
+    options: &Options,
+    tables: &[Published],
+) -> Result<Vec<Finding>, Error> {
+    let mut replicated = None;
+    if options.replicates_sequences {
+        let fed = fed_columns(subscriber, &applied_tables(options, tables)).await?;
+        replicated = Some(Vec::from_iter(fed.iter().map(|one| one.sequence.oid)));
+    }
+    let mut columns = examine(subscriber, options, tables, replicated.as_deref()).await?;
+    columns.retain(|column| column.lags == Some(true));
+    Ok(columns.iter().map(|one| finding(one, options)).collect())
+}
+
+/// For each readable column that one of `sequences` fills: the sequence, and the statement that
+/// advances it past the column's values if it lags.
+pub async fn catch_up(
+    subscriber: &Client,
+    options: &Options,
+    tables: &[Published],
+    sequences: &[Oid],
+) -> Result<Vec<(Oid, Option<String>)>, Error> {
+    let columns = examine(subscriber, options, tables, Some(sequences)).await?;
+    let statement = |one: &SequenceColumn| Some((one.oid, one.lags?.then(|| one.remedy())));
+    Ok(columns.iter().filter_map(statement).collect())
+}
+
+async fn examine(
+    subscriber: &Client,
+    options: &Options,
+    tables: &[Published],
+    sequences: Option<&[Oid]>,
+) -> Result<Vec<SequenceColumn>, Error> {
+    let tables = tables
+        .iter()
+        .map(|one| (&one.table.schema, &one.table.name));
+    let (schemas, names): (Vec<_>, Vec<_>) = tables
+        .filter(|(schema, name)| !options.excludes(schema, name))
+        .unzip();
+    let select = NUMBERED.replace("{uses}", SEQUENCE_USES);
+    let rows = subscriber.query(&select, &[&schemas, &names]).await?;
+    subscriber.batch_execute(LOOK).await?;
+    let mut columns = Vec::new();
+    for row in rows {
+        let mut column = SequenceColumn {
+            table: row.get(0),
+            column: row.get(1),
+            sequence: row.get(2),
+            ascending: row.get(3),
+            next: row.get(4),
+            oid: row.get(5),
+            start: row.get(6),
+            limit: row.get(7),
+            lags: None,
+            bound: 0,
+        };
+        if sequences.is_none_or(|wanted| wanted.contains(&column.oid)) {
+            column.measure(subscriber).await?;
+            columns.push(column);
+        }
+    }
+    subscriber
+        .batch_execute("SET statement_timeout = 0")
+        .await?;
+    columns.sort_by(|one, other| (&one.table, &one.column).cmp(&(&other.table, &other.column)));
+    Ok(columns)
+}
+
+impl SequenceColumn {
+    /// Finds out whether a row has reached the next number. A timeout counts as a lag, because the
+    /// remedy does not change a sequence that is far enough.
+    ///
+    /// Values in the last hundredth of the range are sentinels, unless other rows have passed its
+    /// middle.
+    async fn measure(&mut self, subscriber: &Client) -> Result<(), Error> {
+        let (table, column) = (&self.table, &self.column);
+        let (last, reaches, within, direction) = match self.ascending {
+            true => ("max", ">=", "<=", 1),
+            false => ("min", "<=", ">=", -1),
+        };
+        let limit = i128::from(self.limit);
+        let range = limit - i128::from(self.start);
+        let (middle, bound) = (limit - range / 2, limit - range / 100 - direction);
+        let lags = match &self.next {
+            // The consumer may have raised the sequence since, for rows that this query sees.
+            Some(next) => format!(
+                "{reaches} ALL (ARRAY[{next}, coalesce(pg_sequence_last_value({})::numeric \
+                 + {direction}, {next})])",
+                self.oid
+            ),
+            None => "IS NOT NULL".to_owned(),
+        };
+        let last_within = |end: i128| {
+            format!("SELECT {last}({column}) FROM {table} WHERE {column} {within} {end}")
+        };
+        let sql = format!(
+            "SELECT coalesce(CASE WHEN value {reaches} {middle} THEN ({}) ELSE value END {lags},
+                             false), coalesce(value {reaches} {middle}, false)
+             FROM ({}) AS ordinary (value)",
+            last_within(limit),
+            last_within(bound)
+        );
+        (self.lags, self.bound) = match subscriber.query_one(&sql, &[]).await {
+            Ok(row) => (Some(row.get(0)), if row.get(1) { limit } else { bound }),
+            Err(error) if error.code() == Some(&SqlState::QUERY_CANCELED) => (Some(true), bound),
+            // The table's own check reports this.
+            Err(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => (None, bound),
+            Err(error) => return Err(error),
+        };
+        Ok(())
+    }
+
+    /// Moves the sequence to the last number of the table, and never back: several tables may have
+    /// one sequence.
+    fn remedy(&self) -> String {
+        let Self {
+            table,
+            column,
+            sequence,
+            bound,
+            ..
+        } = self;
+        let (last, farther, within) = match self.ascending {
+            true => ("max", "greatest", "<="),
+            false => ("min", "least", ">="),
+        };
+        let literal = quote::literal(sequence);
+        format!(
+            "SELECT setval({literal}, {farther}({last}({column}), \
+             (SELECT last_value FROM {sequence}))::bigint) FROM {table} \
+             WHERE {column} {within} {bound};"
+        )
+    }
+}
+
+fn finding(lagging: &SequenceColumn, options: &Options) -> Finding {
+    const SUBJECT: &str = "subscriber: sequences";
+    let summary = if options.replicates_sequences {
+        "sequences lag behind the rows"
+    } else {
+        "sequences are not replicated and lag behind the rows"
+    };
+    let name = format!(
+        "{} of {}.{}",
+        lagging.sequence, lagging.table, lagging.column
+    );
+    let hint = "Advance the sequences before the subscriber accepts writes.";
+    Finding::warning(SUBJECT, format!("{summary}: {name}"), hint)
+        .grouped(SUBJECT, summary, name)
+        .sql(lagging.remedy())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_statement_moves_a_sequence_forward_only() {
+        let numbered = |sequence: &str, ascending| SequenceColumn {
+            table: "shop.t".to_owned(),
+            column: "id".to_owned(),
+            sequence: sequence.to_owned(),
+            ascending,
+            next: None,
+            oid: 0,
+            start: 1,
+            limit: 100,
+            lags: Some(true),
+            bound: 98,
+        };
+        let check = |sequence: &str, ascending, expected: &str| {
+            assert_eq!(numbered(sequence, ascending).remedy(), expected);
+        };
+        check(
+            "shop.s",
+            true,
+            "SELECT setval('shop.s', greatest(max(id), (SELECT last_value FROM shop.s))::bigint) \
+             FROM shop.t WHERE id <= 98;",
+        );
+        check(
+            "shop.\"it's\"",
+            false,
+            "SELECT setval('shop.\"it''s\"', least(min(id), \
+             (SELECT last_value FROM shop.\"it's\"))::bigint) FROM shop.t WHERE id >= 98;",
+        );
+    }
+}

@@ -1,0 +1,131 @@
+//! Maps every published table as the consumer would, and reports what does not fit.
+
+use std::sync::Arc;
+
+use futures_util::future::try_join_all;
+use walbraid_apply::mapping::Target;
+use walbraid_reader::config::Options;
+use walbraid_reader::error::Failure;
+use walbraid_schemas::finding::Finding;
+use walbraid_wire::Sql;
+
+use super::published::{Published, TABLES, query_each};
+use super::{access, definition, indexes};
+use crate::database::catalog::{self, Session};
+use crate::database::target;
+
+/// Tables whose catalog queries are pipelined, to save round trips to a distant server.
+const PIPELINED_MAX: usize = 64;
+
+/// Checks the definitions, privileges and indexes of `tables`. Closes the session.
+pub async fn check(
+    subscriber: Sql,
+    options: &Options,
+    tables: &[Published],
+) -> Result<Vec<Finding>, Failure> {
+    let session = open(subscriber).await?;
+    let targets = map_all(&session, options, &Vec::from_iter(tables)).await?;
+    let access = query_each(&session, access::ACCESS, tables).await?;
+    let leading = query_each(&session, indexes::LEADING, tables).await?;
+    session.close().await;
+    let (mut findings, mut ancestors, mut excluded) = (Vec::new(), Vec::new(), Vec::new());
+    let mut fitting = 0;
+    for (place, (published, target)) in tables.iter().zip(targets).enumerate() {
+        let (before, access) = (findings.len(), access.get(&place));
+        match target {
+            Ok(mapped) if mapped.is_excluded() => {
+                excluded.push(exclusion(published, options));
+                continue;
+            }
+            Ok(mapped) => {
+                findings.extend(definition::columns(published, &mapped, options));
+                findings.extend(indexes::partition_key(published, &mapped));
+                if let Some(leading) = leading.get(&place) {
+                    findings.extend(indexes::full_scan(published, &mapped, leading));
+                }
+                if let Some(access) = access.filter(|_| published.operations.contains(&"TRUNCATE"))
+                {
+                    ancestors.extend(access::check_ancestors(mapped.relation(), access));
+                }
+            }
+            Err(error) => findings.extend(definition::failure(published, &error)),
+        }
+        if let Some(access) = access {
+            findings.extend(access::check(published, access));
+        }
+        fitting += usize::from(findings.len() == before);
+    }
+    ancestors.sort_by(|one, other| one.subject.cmp(&other.subject));
+    ancestors.dedup();
+    if fitting > 0 {
+        let message = format!("{fitting} of {} fit", tables.len() - excluded.len());
+        findings.insert(0, Finding::good(TABLES, message));
+    }
+    Ok([findings, ancestors, excluded].concat())
+}
+
+/// The names of the tables that each UPDATE and DELETE scans in full. Closes the session.
+///
+/// Only tables without an index on the published key are mapped, so this is quick.
+pub async fn scanned_in_full(
+    subscriber: Sql,
+    options: &Options,
+    tables: &[Published],
+) -> Result<Vec<String>, Failure> {
+    let session = open(subscriber).await?;
+    let mut leading = query_each(&session, indexes::LEADING, tables).await?;
+    leading.retain(|place, leading| indexes::lacks_index(&tables[*place].key, leading));
+    let suspects: Vec<&Published> = leading.keys().map(|place| &tables[*place]).collect();
+    let targets = map_all(&session, options, &suspects).await?;
+    session.close().await;
+    let mut names = Vec::new();
+    for ((published, target), leading) in suspects.iter().zip(targets).zip(leading.values()) {
+        if target.is_ok_and(|mapped| indexes::full_scan(published, &mapped, leading).is_some()) {
+            names.push(published.name());
+        }
+    }
+    Ok(names)
+}
+
+fn exclusion(published: &Published, options: &Options) -> Finding {
+    let reason = match options.excludes(&published.table.schema, &published.table.name) {
+        true => "excluded by consumer.exclude_tables",
+        false => "skipped as the work table of a maintenance tool",
+    };
+    Finding::good(&published.subject(), reason).grouped(TABLES, reason, published.name())
+}
+
+async fn open(subscriber: Sql) -> Result<Session, Failure> {
+    Session::for_lookups(subscriber).await
+}
+
+async fn map_all(
+    session: &Session,
+    options: &Options,
+    mut tables: &[&Published],
+) -> Result<Vec<Target>, Failure> {
+    let mut targets = Vec::with_capacity(tables.len());
+    while !tables.is_empty() {
+        // Start small, so that the first table prepares the statements for all others.
+        let count = targets.len().clamp(1, PIPELINED_MAX).min(tables.len());
+        let (batch, rest) = tables.split_at(count);
+        targets.extend(try_join_all(batch.iter().map(|one| map(session, options, one))).await?);
+        tables = rest;
+    }
+    Ok(targets)
+}
+
+async fn map(
+    session: &Session,
+    options: &Options,
+    published: &Published,
+) -> Result<Target, Failure> {
+    let table = &published.table;
+    let relation = catalog::read(session, &table.schema, &table.name).await?;
+    let types: Vec<_> = published
+        .columns
+        .iter()
+        .map(|one| one.value_type.clone())
+        .collect();
+    target::map(session, options, table, &types, relation.map(Arc::new)).await
+}

@@ -1,0 +1,20 @@
+//! Out-of-sync marks: the tables of a stream that may differ from the publisher's, and why.
+//!
+//! A marked table is still replicated. Its marks stay until they are cleared after a repair, or
+//! until the subscriber repeats the DDL that caused them.
+
+mod baseline;
+mod local;
+mod mark;
+mod marker;
+pub mod narrowing;
+pub mod old_shape;
+mod snapshot;
+mod store;
+
+pub use baseline::{pending, published_tables, set_baseline};
+pub use mark::{Mark, NARROWED, REPAIR_HINT};
+pub use marker::MarkTracker;
+pub use snapshot::MarkSnapshot;
+pub use store::{clear, is_available, read};
+pub use store::{insert, withhold};

@@ -1,0 +1,290 @@
+//! The last inventory that a subscriber has seen, and the marks that the next one causes.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use serde::{Deserialize, Serialize};
+use tokio_postgres::Client;
+use tokio_postgres::types::Type;
+use walbraid_reader::config::{Options, is_work_table};
+use walbraid_reader::error::Failure;
+use walbraid_schemas::Lsn;
+use walbraid_schemas::inventory::{
+    self, ColumnHistory, Difference, Entry, Inventory, Member, Remedy, TableName,
+};
+
+use super::local::{self, LocalTables};
+use super::mark::{ClearCondition, Mark};
+use super::store;
+
+/// How many formerly published tables are remembered.
+const RETIRED_MAX: usize = 10_000;
+
+/// The content of a row of `walbraid.inventories`.
+#[derive(Default, Deserialize, Serialize)]
+pub(super) struct Baseline {
+    pub(super) inventory: Inventory,
+    /// For each member's OID, the subscriber's relation that holds its rows.
+    copies: BTreeMap<u32, u32>,
+    /// Formerly published tables, oldest first. A restarted producer may report them as displaced
+    /// again, which must not bring back a cleared mark.
+    retired: Vec<u32>,
+    #[serde(default)]
+    columns: ColumnHistory,
+}
+
+/// Records the tables that a new stream starts with.
+pub async fn set_baseline(
+    client: &Client,
+    stream: &str,
+    inventory: Inventory,
+) -> Result<(), Failure> {
+    let mut baseline = Baseline::default();
+    baseline.advance(inventory, &LocalTables::read(client).await?);
+    baseline.save(client, stream).await
+}
+
+/// The published tables as the producer last reported them, if it has. A name can repeat.
+pub async fn published_tables(
+    client: &Client,
+    stream: &str,
+) -> Result<Option<Vec<TableName>>, Failure> {
+    if !store::is_available(client).await? {
+        return Ok(None);
+    }
+    Ok(Baseline::load(client, stream).await?.map(|baseline| {
+        let published = baseline
+            .inventory
+            .members
+            .iter()
+            .filter(|member| !member.routes.is_empty());
+        published.map(|member| member.target().clone()).collect()
+    }))
+}
+
+/// The marks that the consumer will set when it receives `inventory`.
+pub async fn pending(
+    client: &Client,
+    stream: &str,
+    inventory: &Inventory,
+    options: &Options,
+) -> Result<Vec<Mark>, Failure> {
+    if store::is_available(client).await?
+        && let Some(mut baseline) = Baseline::load(client, stream).await?
+        && baseline.inventory.taken < inventory.taken
+    {
+        baseline.forget_columns(client).await?;
+        return Ok(baseline.marks(inventory, &LocalTables::read(client).await?, options));
+    }
+    Ok(Vec::new())
+}
+
+impl Baseline {
+    pub(super) async fn load(client: &Client, stream: &str) -> Result<Option<Self>, Failure> {
+        let select = "SELECT baseline FROM walbraid.inventories WHERE stream = $1";
+        let Some(row) = client
+            .query_typed_opt(select, &[(&stream, Type::TEXT)])
+            .await?
+        else {
+            return Ok(None);
+        };
+        let baseline = serde_json::from_slice(row.try_get(0)?).inspect_err(|error| {
+            tracing::warn!(
+                event = "inventory_damaged", stream, %error,
+                "ignoring a damaged row of walbraid.inventories"
+            );
+        });
+        Ok(baseline.ok())
+    }
+
+    pub(super) async fn save(&self, client: &Client, stream: &str) -> Result<(), Failure> {
+        let upsert = "INSERT INTO walbraid.inventories_writer (stream, baseline) VALUES ($1, $2)
+                      ON CONFLICT (stream) DO UPDATE SET baseline = excluded.baseline";
+        let json = serde_json::to_vec(self).expect("all map keys are integers");
+        client.execute(upsert, &[&stream, &json]).await?;
+        Ok(())
+    }
+
+    /// The marks for what changed between this baseline and `next`.
+    pub(super) fn marks(
+        &self,
+        next: &Inventory,
+        local: &LocalTables,
+        options: &Options,
+    ) -> Vec<Mark> {
+        let mut differences = inventory::differences(&self.inventory, next);
+        differences.extend(self.columns.differences(&self.inventory, next));
+        // Applying the schema changes repeats the others, or marks their tables.
+        let is_carried = options.replicates_ddl && self.inventory.is_captured_until(next);
+        differences.retain(|one| !is_carried || matches!(one.cause, "redefined" | "truncated"));
+        let mut marks: Vec<Mark> = differences
+            .iter()
+            .filter_map(|one| self.mark(one, local))
+            .collect();
+        let known: HashSet<u32> = self.oids().chain(self.retired.iter().copied()).collect();
+        for (_, table) in next
+            .displaced
+            .iter()
+            .filter(|(oid, _)| !is_carried && !known.contains(oid))
+        {
+            let reason = "on the publisher, it was replaced by another table";
+            marks.push(Mark::new(table.clone(), "replaced", reason));
+        }
+        if options.is_two_way() {
+            for member in next
+                .members
+                .iter()
+                .filter(|one| self.was_emptied(one, &known))
+            {
+                let reason = "on the publisher, it may have been truncated before it was published";
+                marks.push(Mark::new(member.target().clone(), "added", reason));
+            }
+        }
+        marks.retain(|mark| {
+            let (schema, name) = (&mark.table.schema, &mark.table.name);
+            let is_skipped = is_work_table(schema, name) && local.oid(&mark.table).is_none();
+            !(is_skipped || options.excludes(schema, name) || local.resolves(mark))
+        });
+        for mark in &mut marks {
+            mark.seen_lsn = Some(Lsn(next.taken.1));
+        }
+        marks
+    }
+
+    /// Whether a table that was not published got a new file before it joined without rows. In
+    /// two-way replication, it may have held this node's rows.
+    fn was_emptied(&self, member: &Member, known: &HashSet<u32>) -> bool {
+        matches!(member.entry, Entry::Empty | Entry::FilledLater)
+            && member.file != member.oid
+            && member.oid <= self.inventory.last_oid
+            && !known.contains(&member.oid)
+    }
+
+    fn mark(&self, difference: &Difference<'_>, local: &LocalTables) -> Option<Mark> {
+        let Difference {
+            member,
+            cause,
+            event,
+            remedy,
+            ..
+        } = difference;
+        let (name, target) = (&member.table, member.target().clone());
+        let mut mark = match member.root {
+            Some(_) => {
+                let reason = format!("on the publisher, its partition {name} {event}");
+                Mark::new(target, cause, reason).about(name.to_string())
+            }
+            None => Mark::new(target, cause, format!("on the publisher, it {event}")),
+        };
+        // The subscriber may have created its copy after the baseline was taken.
+        let copy = self.copies.get(&member.oid).copied().or_else(|| {
+            let members = &self.inventory.members;
+            namesake(members.iter().find(|was| was.oid == member.oid)?, local)
+        });
+        mark.until = match remedy {
+            Some(Remedy::Remove) => {
+                // A subscriber without the table has no stale rows.
+                let relation = copy.or(local.oid(&mark.table))?;
+                Some(ClearCondition {
+                    relation,
+                    belongs: false,
+                })
+            }
+            Some(Remedy::Adopt) => copy.map(|relation| ClearCondition {
+                relation,
+                belongs: true,
+            }),
+            _ => None,
+        };
+        Some(mark)
+    }
+
+    /// Makes `next` the baseline.
+    pub(super) fn advance(&mut self, next: Inventory, local: &LocalTables) {
+        self.columns.record(&self.inventory, &next);
+        let previous = std::mem::replace(&mut self.inventory, next);
+        let mut known: HashSet<u32> = self.oids().collect();
+        self.copies.retain(|oid, _| known.contains(oid));
+        known.extend(&self.retired);
+        let displaced = self.inventory.displaced.iter().map(|(oid, _)| *oid);
+        let former = previous
+            .members
+            .iter()
+            .map(|member| member.oid)
+            .chain(displaced);
+        self.retired.extend(former.filter(|oid| known.insert(*oid)));
+        self.retired
+            .drain(..self.retired.len().saturating_sub(RETIRED_MAX));
+        self.find_copies(local);
+    }
+
+    /// Updates which local relation holds each member's rows, and returns whether any changed. A
+    /// missing relation is remembered: the subscriber may be the first to drop or rename it.
+    pub(super) fn find_copies(&mut self, local: &LocalTables) -> bool {
+        let mut changed = false;
+        for member in &self.inventory.members {
+            let known = self.copies.get(&member.oid).copied();
+            if let Some(copy) = namesake(member, local)
+                .or(known)
+                .or(local.oid(member.target()))
+            {
+                changed |= self.copies.insert(member.oid, copy) != Some(copy);
+            }
+        }
+        changed
+    }
+
+    /// Forgets the earlier columns that the subscriber has changed too. Returns whether it did.
+    pub(super) async fn forget_columns(&mut self, client: &Client) -> Result<bool, Failure> {
+        let copies = &self.copies;
+        let members = self.columns.members();
+        let relations = Vec::from_iter(members.filter_map(|oid| copies.get(&oid).copied()));
+        let mut kinds = HashMap::new();
+        if !relations.is_empty() {
+            kinds = local::read_column_kinds(client, &relations).await?;
+        }
+        Ok(self.columns.forget_repeated(|oid, name| {
+            let kind = kinds.get(&(*copies.get(&oid)?, name.to_owned()));
+            kind.map(String::as_str)
+        }))
+    }
+
+    fn oids(&self) -> impl Iterator<Item = u32> {
+        self.inventory.members.iter().map(|member| member.oid)
+    }
+}
+
+/// The subscriber's table or partition that has the member's name and receives its changes.
+fn namesake(member: &Member, local: &LocalTables) -> Option<u32> {
+    local
+        .oid(&member.table)
+        .filter(|oid| local.belongs(*oid, member.target()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_that_was_truncated_before_it_joined_is_marked_only_in_two_way_replication() {
+        let count_marks = |file: u32, is_two_way: bool| {
+            let (mut baseline, mut options) = (Baseline::default(), Options::default());
+            baseline.inventory.last_oid = 20_000;
+            options
+                .conflicts
+                .feedback_slots
+                .extend(is_two_way.then(|| "back".to_owned()));
+            let (mut next, mut member) = (Inventory::default(), Member::default());
+            (member.oid, member.file, member.entry) = (20_000, file, Entry::Empty);
+            member.routes.push((1, 1));
+            next.members.push(member);
+            baseline
+                .marks(&next, &LocalTables::default(), &options)
+                .len()
+        };
+        assert_eq!(count_marks(20_001, true), 1);
+        assert_eq!(
+            (count_marks(20_000, true), count_marks(20_001, false)),
+            (0, 0)
+        );
+    }
+}

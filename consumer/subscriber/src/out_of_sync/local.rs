@@ -1,0 +1,72 @@
+//! The subscriber's tables by OID, to recognize DDL that was run on both servers.
+
+use std::collections::HashMap;
+use std::iter::successors;
+
+use tokio_postgres::Client;
+use walbraid_reader::error::Failure;
+use walbraid_schemas::inventory::{COLUMN_KIND, TableName};
+
+use super::mark::Mark;
+
+const TABLES: &str = "
+SELECT c.oid, n.nspname, c.relname, i.inhparent
+FROM pg_catalog.pg_class c
+JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+LEFT JOIN pg_catalog.pg_inherits i ON i.inhrelid = c.oid AND c.relispartition
+WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't'";
+
+/// Names and partition trees of the subscriber's tables.
+#[derive(Default)]
+pub(super) struct LocalTables {
+    oids: HashMap<TableName, u32>,
+    parents: HashMap<u32, u32>,
+}
+
+impl LocalTables {
+    pub(super) async fn read(client: &Client) -> Result<Self, Failure> {
+        let mut tables = Self::default();
+        for row in client.query(TABLES, &[]).await? {
+            let (oid, schema, name): (u32, &str, &str) =
+                (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
+            tables.oids.insert(TableName::new(schema, name), oid);
+            if let Some(parent) = row.try_get(3)? {
+                tables.parents.insert(oid, parent);
+            }
+        }
+        Ok(tables)
+    }
+
+    pub(super) fn oid(&self, table: &TableName) -> Option<u32> {
+        self.oids.get(table).copied()
+    }
+
+    /// Whether `relation` is `table` or one of its partitions.
+    pub(super) fn belongs(&self, relation: u32, table: &TableName) -> bool {
+        let table = self.oid(table);
+        successors(Some(&relation), |oid| self.parents.get(*oid)).any(|oid| Some(*oid) == table)
+    }
+
+    /// Whether the subscriber has repeated the DDL that caused `mark`.
+    pub(super) fn resolves(&self, mark: &Mark) -> bool {
+        mark.until
+            .is_some_and(|until| self.belongs(until.relation, &mark.table) == until.belongs)
+    }
+}
+
+/// The kind of each column of these relations, by relation and name.
+pub(super) async fn read_column_kinds(
+    client: &Client,
+    relations: &[u32],
+) -> Result<HashMap<(u32, String), String>, Failure> {
+    let select = format!(
+        "SELECT a.attrelid, a.attname, {COLUMN_KIND}
+         FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid
+         WHERE a.attrelid = ANY ($1) AND a.attnum > 0"
+    );
+    let mut kinds = HashMap::new();
+    for row in client.query(&select, &[&relations]).await? {
+        kinds.insert((row.try_get(0)?, row.try_get(1)?), row.try_get(2)?);
+    }
+    Ok(kinds)
+}

@@ -1,0 +1,317 @@
+//! Maintains a stream's marks for a running consumer, and reports them in the log and a metric.
+//!
+//! Changes are queued, and written by [`MarkTracker::save`]. The caller saves before it passes on
+//! later records, so no progress is committed past a mark that a crash could lose. Marks are
+//! written before the baseline, and each write can be repeated, so a save may be interrupted.
+//!
+//! While the schema is too old to store marks, they stay queued in memory.
+
+use std::collections::{HashSet, VecDeque};
+use std::time::{Duration, Instant};
+
+use prometheus_client::metrics::gauge::Gauge;
+use walbraid_reader::config::Options;
+use walbraid_reader::error::Failure;
+use walbraid_schemas::inventory::{Inventory, Member, Reassembler, TableName};
+use walbraid_schemas::{Incarnation, Lsn};
+use walbraid_wire::Sql;
+
+use super::baseline::Baseline;
+use super::local::LocalTables;
+use super::mark::{Mark, NARROWED, REPAIR_HINT};
+use super::store;
+use crate::control::stream::Stream;
+
+/// How often the subscriber's tables are listed.
+const LIST_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The same while DDL on the subscriber could clear a mark.
+const RESOLVE_INTERVAL: Duration = Duration::from_secs(3);
+
+/// The marks of one stream.
+pub struct MarkTracker {
+    stream: String,
+    incarnation: Incarnation,
+    options: Options,
+    tables_marked: Gauge,
+    /// Inventories are in lane 0, so only its marker maintains the baseline and reports marks.
+    pub is_leader: bool,
+    /// Whether the schema can store marks and the stored baseline has been loaded.
+    is_loaded: bool,
+    baseline: Option<Baseline>,
+    baseline_changed: bool,
+    listed_at: Instant,
+    chunks: Reassembler,
+    inventories: VecDeque<Inventory>,
+    to_add: Vec<Mark>,
+    to_remove: Vec<Mark>,
+    needs_save: bool,
+    /// The marks as last reported.
+    reported: Vec<Mark>,
+}
+
+impl MarkTracker {
+    pub fn new(stream: &Stream, options: Options, tables_marked: Gauge) -> Self {
+        Self {
+            stream: stream.name.clone(),
+            incarnation: stream.incarnation,
+            options,
+            tables_marked,
+            is_leader: true,
+            is_loaded: false,
+            baseline: None,
+            baseline_changed: false,
+            listed_at: Instant::now(),
+            chunks: Reassembler::default(),
+            inventories: VecDeque::new(),
+            to_add: Vec::new(),
+            to_remove: Vec::new(),
+            needs_save: false,
+            reported: Vec::new(),
+        }
+    }
+
+    /// Queues a mark.
+    pub fn mark(&mut self, mark: Mark) {
+        self.to_add.retain(|queued| queued.key() != mark.key());
+        self.to_remove.retain(|queued| queued.key() != mark.key());
+        self.to_add.push(mark);
+        self.needs_save = true;
+    }
+
+    /// Queues a mark for a column that changed a value.
+    pub fn mark_narrowed(&mut self, table: TableName, column: &str, reason: String) {
+        self.repeat_mark(Mark::new(table, NARROWED, reason).about(column));
+    }
+
+    pub fn is_two_way(&self) -> bool {
+        self.options.is_two_way()
+    }
+
+    /// Queues a mark that every record may repeat. One that is known already waits for the next
+    /// periodic save.
+    pub fn repeat_mark(&mut self, mark: Mark) {
+        let is_new = self.reported.iter().all(|known| known.key() != mark.key());
+        let needs_save = self.needs_save || is_new;
+        self.mark(mark);
+        self.needs_save = needs_save;
+    }
+
+    /// Queues a mark for a table of a skipped transaction, which commits at `commit_lsn`.
+    pub fn mark_skipped(&mut self, table: TableName, commit_lsn: Option<Lsn>) {
+        let reason = "a transaction that changed it was skipped";
+        self.mark(Mark {
+            seen_lsn: commit_lsn,
+            ..Mark::new(table, "skipped", reason)
+        });
+    }
+
+    /// Queues the removal of a mark, which need not exist.
+    pub(crate) fn unmark(&mut self, table: TableName, cause: &str, subject: &str) {
+        let mark = Mark::new(table, cause, "").about(subject);
+        self.to_add.retain(|queued| queued.key() != mark.key());
+        self.to_remove.push(mark);
+        self.needs_save = true;
+    }
+
+    /// Takes a chunk of an inventory from the topic.
+    pub fn receive(&mut self, chunk: &[u8]) {
+        if let Some(inventory) = self.chunks.push(self.incarnation, chunk) {
+            self.inventories.push_back(inventory);
+            self.needs_save = true;
+        }
+    }
+
+    /// Whether anything was queued since the last save.
+    pub fn needs_save(&self) -> bool {
+        self.needs_save
+    }
+
+    /// Prepares for reading the topic again. After a crash or failover, the subscriber may have
+    /// lost its latest marks and baseline.
+    pub fn restart(&mut self) {
+        self.inventories.clear();
+        if std::mem::take(&mut self.is_loaded) {
+            self.baseline = None;
+        }
+    }
+
+    /// Writes what is queued, and notices marks that were cleared. Cancel-safe.
+    pub async fn save(&mut self, sql: &Sql) -> Result<(), Failure> {
+        if !self.is_loaded && store::is_available(sql).await? {
+            self.baseline = Baseline::load(sql, &self.stream)
+                .await?
+                .or(self.baseline.take());
+            for Mark {
+                table,
+                cause,
+                subject,
+                ..
+            } in store::select(sql, &self.stream).await?
+            {
+                if cause == NARROWED
+                    && self
+                        .options
+                        .allows_narrowing(&table.schema, &table.name, &subject)
+                {
+                    self.unmark(table, &cause, &subject);
+                }
+            }
+            self.is_loaded = true;
+        }
+        let interval = match self.reported.iter().any(|mark| mark.until.is_some()) {
+            true => RESOLVE_INTERVAL,
+            false => LIST_INTERVAL,
+        };
+        if self.is_leader && (!self.inventories.is_empty() || self.listed_at.elapsed() >= interval)
+        {
+            let (marks, local) = (self.current(sql).await?, LocalTables::read(sql).await?);
+            if let Some(baseline) = &mut self.baseline {
+                self.baseline_changed |= baseline.forget_columns(sql).await?;
+            }
+            self.compare(marks, &local);
+        }
+        match self.is_loaded {
+            true => self.write(sql).await?,
+            false => self.to_remove.clear(),
+        }
+        let marks = self.current(sql).await?;
+        match self.is_leader {
+            true => self.report(marks),
+            false => self.reported = marks,
+        }
+        self.needs_save = false;
+        Ok(())
+    }
+
+    async fn current(&self, sql: &Sql) -> Result<Vec<Mark>, Failure> {
+        match self.is_loaded {
+            true => store::select(sql, &self.stream).await,
+            false => Ok(self.to_add.clone()),
+        }
+    }
+
+    /// Queues the consequences of DDL on the subscriber and of the received inventories.
+    fn compare(&mut self, mut marks: Vec<Mark>, local: &LocalTables) {
+        for mark in marks.extract_if(.., |mark| local.resolves(mark)) {
+            self.unmark(mark.table, &mark.cause, &mark.subject);
+        }
+        if self.inventories.is_empty() {
+            self.listed_at = Instant::now();
+            if let Some(baseline) = &mut self.baseline {
+                self.baseline_changed |= baseline.find_copies(local);
+            }
+        }
+        while let Some(next) = self.inventories.pop_front() {
+            let found = match &self.baseline {
+                Some(baseline) if next.taken <= baseline.inventory.taken => continue,
+                Some(baseline) => baseline.marks(&next, local, &self.options),
+                None => Vec::new(),
+            };
+            let carried = self.follow_renames(&marks, &next, local);
+            for mark in found.into_iter().chain(carried) {
+                marks.push(mark.clone());
+                self.mark(mark);
+            }
+            self.keep_reused(&marks, &next);
+            self.baseline.get_or_insert_default().advance(next, local);
+            self.baseline_changed = true;
+        }
+    }
+
+    /// Returns copies of `marks` for tables that are now published under another name. The original
+    /// is removed if the subscriber no longer has the old name.
+    fn follow_renames(
+        &mut self,
+        marks: &[Mark],
+        next: &Inventory,
+        local: &LocalTables,
+    ) -> Vec<Mark> {
+        let mut renames: HashSet<(TableName, TableName)> = HashSet::new();
+        // A replicated rename moves the marks itself.
+        let replicates_ddl = self.options.replicates_ddl;
+        let earlier = self.baseline.iter().map(|one| &one.inventory);
+        let earlier = earlier.filter(|one| !(replicates_ddl && one.is_captured_until(next)));
+        for was in earlier.flat_map(|one| &one.members) {
+            if let Ok(at) = next.members.binary_search_by_key(&was.oid, |now| now.oid)
+                && next.members[at].target() != was.target()
+            {
+                renames.insert((was.target().clone(), next.members[at].target().clone()));
+            }
+        }
+        let mut carried = Vec::new();
+        for (old, new) in renames {
+            for mark in marks.iter().filter(|mark| mark.table == old) {
+                carried.push(Mark {
+                    table: new.clone(),
+                    until: mark.until.filter(|until| until.belongs),
+                    ..mark.clone()
+                });
+                if local.oid(&old).is_none() {
+                    self.unmark(old.clone(), &mark.cause, &mark.subject);
+                }
+            }
+        }
+        carried
+    }
+
+    /// If a name is published again, new rows join the stale ones. Dropping the subscriber's table
+    /// is then no longer a repair.
+    fn keep_reused(&mut self, marks: &[Mark], next: &Inventory) {
+        let published = next
+            .members
+            .iter()
+            .filter(|member| !member.routes.is_empty());
+        let targets: HashSet<&TableName> = published.map(Member::target).collect();
+        for mark in marks {
+            let is_stale = mark.until.is_some_and(|until| !until.belongs);
+            if is_stale && mark.subject.is_empty() && targets.contains(&mark.table) {
+                self.mark(Mark {
+                    until: None,
+                    ..mark.clone()
+                });
+            }
+        }
+    }
+
+    async fn write(&mut self, sql: &Sql) -> Result<(), Failure> {
+        while let Some(mark) = self.to_add.last() {
+            store::insert(sql, &self.stream, mark).await?;
+            self.to_add.pop();
+        }
+        while let Some(mark) = self.to_remove.last() {
+            store::clear(sql, &self.stream, mark).await?;
+            self.to_remove.pop();
+        }
+        if self.baseline_changed
+            && let Some(baseline) = &self.baseline
+        {
+            baseline.save(sql, &self.stream).await?;
+            self.baseline_changed = false;
+        }
+        Ok(())
+    }
+
+    fn report(&mut self, marks: Vec<Mark>) {
+        let known: HashSet<_> = self.reported.iter().map(Mark::key).collect();
+        for mark in marks.iter().filter(|mark| !known.contains(&mark.key())) {
+            tracing::warn!(
+                event = "table_out_of_sync",
+                cause = mark.cause,
+                hint = REPAIR_HINT,
+                "{mark}"
+            );
+        }
+        let before: HashSet<_> = self.reported.iter().map(|mark| &mark.table).collect();
+        let tables: HashSet<_> = marks.iter().map(|mark| &mark.table).collect();
+        for table in before.difference(&tables) {
+            tracing::info!(
+                event = "table_in_sync",
+                "table {table} is no longer marked out of sync"
+            );
+        }
+        self.tables_marked
+            .set(i64::try_from(tables.len()).unwrap_or(i64::MAX));
+        self.reported = marks;
+    }
+}

@@ -1,0 +1,6 @@
+//! Stores prepared transactions until they are committed or rolled back.
+
+mod query;
+pub mod recovery;
+pub mod statements;
+pub mod store;

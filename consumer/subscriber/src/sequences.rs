@@ -1,0 +1,69 @@
+//! Keeps the subscriber's sequences ahead of its rows, for `sequences.mode = "replicate"`.
+//!
+//! Values come from three sources: the rows in the topic ([`rows`]), the producer's polls
+//! ([`polls`]), and the rows of a table that was filled in another way ([`raise_past_rows`]).
+//!
+//! Invariants:
+//!
+//! 1. A sequence is raised before the row that needs it is written. `setval` is not transactional,
+//!    so this can happen on any session, and its WAL precedes the row's commit.
+//! 2. A sequence only moves forward, unless it cycles. TRUNCATE is therefore applied without
+//!    RESTART IDENTITY, which would undo what was raised for the rows that follow it.
+
+pub mod catalog;
+mod fragments;
+pub mod polls;
+mod range;
+pub mod rows;
+mod update;
+
+use tokio_postgres::Client;
+use walbraid_reader::error::Failure;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::quote;
+
+use self::catalog::FedColumn;
+use self::update::SequenceUpdate;
+
+/// Raises the sequences that feed `tables` past the rows that `client` sees. Tables that do not
+/// exist are ignored. A column without an index is scanned.
+///
+/// It can run in a transaction, which then keeps other sessions from raising these sequences until
+/// it ends. The session must have `pg_catalog` first in its `search_path`.
+pub async fn raise_past_rows(client: &Client, tables: &[TableName]) -> Result<(), Failure> {
+    for column in catalog::fed_columns(client, tables).await? {
+        let Some(last) = last_value(client, &column, column.range.limit()).await? else {
+            continue;
+        };
+        let mut values = vec![last];
+        if column.range.may_be_sentinel(last) {
+            let ordinary = last_value(client, &column, column.range.ordinary_limit()).await?;
+            values.splice(..0, ordinary);
+        }
+        for value in values {
+            if let Some(update) = SequenceUpdate::past_row(&column, value) {
+                update.run(client, None).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The column's farthest value within its sequence's range, up to `limit`.
+async fn last_value(
+    client: &Client,
+    column: &FedColumn,
+    limit: i64,
+) -> Result<Option<i64>, Failure> {
+    let (last, low, high) = if column.sequence.is_ascending() {
+        ("max", column.sequence.min, limit)
+    } else {
+        ("min", limit, column.sequence.max)
+    };
+    let name = quote::identifier(&column.name);
+    let table = quote::qualified(&column.table.schema, &column.table.name);
+    let query =
+        format!("SELECT {last}({name})::int8 FROM {table} WHERE {name} BETWEEN {low} AND {high}");
+    let rows = client.query_typed(&query, &[]).await?;
+    Ok(rows.first().map_or(Ok(None), |row| row.try_get(0))?)
+}

@@ -1,0 +1,194 @@
+//! Finds the subscriber's sequences: those that feed a table, and those that a poll names.
+//!
+//! The queries lock no table, so they cannot wait for a transaction that is being applied. Their
+//! joins are written in the order of index lookups, which the mapper's session requires.
+
+use std::sync::Arc;
+
+use tokio_postgres::types::{Oid, Type};
+use tokio_postgres::{Client, Error, Row};
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::quote;
+use walbraid_schemas::sequences::{SEQUENCE_USES, SequenceName};
+
+use super::range::ValueRange;
+
+/// Selects what [`LocalSequence`] holds for `found.sequence`.
+macro_rules! describe {
+    ($columns:literal, $from:literal, $rest:literal) => {
+        concat!(
+            "SELECT q.oid, m.nspname, q.relname, s.seqstart, s.seqincrement, s.seqmin, s.seqmax,
+                    s.seqcycle, current_user AS role,
+                    has_sequence_privilege(q.oid, 'UPDATE')
+                    AND has_sequence_privilege(q.oid, 'SELECT, USAGE') AS is_writable, ",
+            $columns,
+            $from,
+            " JOIN pg_sequence s ON s.seqrelid = found.sequence
+              JOIN pg_class q ON q.oid = s.seqrelid
+              JOIN pg_namespace m ON m.oid = q.relnamespace AND m.nspname <> 'walbraid' ",
+            $rest
+        )
+    };
+}
+
+/// A sequence feeds a column of numbers if the default is a plain `nextval`, or if the column owns
+/// it and has no default, as an identity does. A computed default says nothing about the sequence.
+/// Rows are usually inserted through a partition's root, so the root's sequences count too.
+const FED_COLUMNS: &str = describe!(
+    "w.number, a.attname, y.typlen",
+    r"
+FROM ROWS FROM (unnest($1), unnest($2)) WITH ORDINALITY AS w (schema, name, number)
+JOIN pg_namespace n ON n.nspname = w.schema::name
+JOIN pg_class c ON c.relname = w.name::name AND c.relnamespace = n.oid AND c.relkind IN ('r', 'p')
+CROSS JOIN LATERAL (SELECT c.oid UNION SELECT pg_partition_root(c.oid)::oid) AS t (oid)
+CROSS JOIN LATERAL (
+    SELECT DISTINCT sequence, number FROM {uses} u
+    WHERE relation = t.oid AND CASE
+        WHEN expression IS NULL THEN
+            NOT EXISTS (SELECT FROM pg_attrdef WHERE adrelid = t.oid AND adnum = u.number)
+        WHEN strpos(expression::text, '{VAR ') = 0 THEN pg_get_expr(expression, 0)
+            ~ '^[(]*nextval[(]''([^'']|'''')*''::regclass[)]([)]::[^()]+)*$' END
+) AS found (sequence, number)
+JOIN pg_attribute a ON a.attrelid = t.oid AND a.attnum = found.number
+JOIN pg_type y ON y.oid = a.atttypid AND coalesce(nullif(y.typbasetype, 0), y.oid)
+     IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype, 'numeric'::regtype)",
+    "WHERE NOT s.seqcycle ORDER BY q.oid"
+);
+
+/// As in `cutover`, the owning column decides before the name does.
+const NAMED: &str = describe!(
+    "w.number",
+    "
+FROM ROWS FROM (unnest($1), unnest($2), unnest($3), unnest($4))
+     WITH ORDINALITY AS w (schema, name, owner_table, owner_column, number)
+JOIN pg_namespace n ON n.nspname = w.schema::name
+CROSS JOIN LATERAL (SELECT coalesce(
+    (SELECT o.oid FROM pg_class t
+     JOIN pg_attribute a ON a.attrelid = t.oid AND a.attname = w.owner_column::name
+     JOIN pg_depend d ON d.refclassid = 'pg_class'::regclass AND d.refobjid = t.oid
+      AND d.refobjsubid = a.attnum AND d.classid = 'pg_class'::regclass AND d.deptype IN ('a', 'i')
+     JOIN pg_class o ON o.oid = d.objid AND o.relkind = 'S'
+     WHERE t.relname = w.owner_table::name AND t.relnamespace = n.oid
+     ORDER BY o.relname <> w.name::name LIMIT 1),
+    (SELECT oid FROM pg_class WHERE relname = w.name::name AND relnamespace = n.oid)) OFFSET 0
+) AS found (sequence)",
+    ""
+);
+
+/// Changes when a sequence or a default is created, altered or dropped.
+pub const VERSION: &str = "
+SELECT concat((SELECT sum(hashtextextended(xmin::text, 0)) FROM pg_sequence), ' ',
+              (SELECT sum(hashtextextended(xmin::text, 0)) FROM pg_attrdef))";
+
+/// A sequence on the subscriber.
+#[derive(Debug)]
+pub struct LocalSequence {
+    pub oid: Oid,
+    /// Its qualified name, for messages.
+    pub name: String,
+    /// The statement that would let the role set it; `None` if it can.
+    pub(crate) missing_grant: Option<String>,
+    pub min: i64,
+    pub max: i64,
+    pub cycles: bool,
+    start: i64,
+    increment: i64,
+}
+
+impl LocalSequence {
+    fn from_row(row: &Row) -> Result<Self, Error> {
+        let (schema, name) = (row.try_get("nspname")?, row.try_get("relname")?);
+        let grant = format!(
+            "GRANT SELECT, UPDATE ON SEQUENCE {} TO {};",
+            quote::qualified(schema, name),
+            quote::identifier(row.try_get("role")?)
+        );
+        let is_writable: Option<bool> = row.try_get("is_writable")?;
+        Ok(Self {
+            oid: row.try_get("oid")?,
+            name: quote::readable(schema, name),
+            missing_grant: (is_writable != Some(true)).then_some(grant),
+            min: row.try_get("seqmin")?,
+            max: row.try_get("seqmax")?,
+            cycles: row.try_get("seqcycle")?,
+            start: row.try_get("seqstart")?,
+            increment: row.try_get("seqincrement")?,
+        })
+    }
+
+    pub(super) fn is_ascending(&self) -> bool {
+        self.increment > 0
+    }
+
+    /// Whether the sequence gives `value` later than `other`.
+    pub(super) fn is_later(&self, value: i64, other: i64) -> bool {
+        if self.is_ascending() {
+            value > other
+        } else {
+            value < other
+        }
+    }
+}
+
+/// A column whose values come from a sequence that does not cycle.
+#[derive(Debug)]
+pub(crate) struct FedColumn {
+    pub(super) table: TableName,
+    pub(super) name: String,
+    pub(crate) sequence: Arc<LocalSequence>,
+    pub(super) range: ValueRange,
+}
+
+/// The columns of `tables` that a sequence feeds, ordered by the sequence's OID.
+pub(crate) async fn fed_columns(
+    client: &Client,
+    tables: &[TableName],
+) -> Result<Vec<FedColumn>, Error> {
+    let (schemas, names): (Vec<_>, Vec<_>) =
+        tables.iter().map(|one| (&one.schema, &one.name)).unzip();
+    let parameters = [&schemas, &names].map(|list| (list as _, Type::TEXT_ARRAY));
+    let column = |row: &Row| {
+        let sequence = LocalSequence::from_row(row)?;
+        let largest = match row.try_get::<_, i16>("typlen")? {
+            2 => i16::MAX.into(),
+            4 => i32::MAX.into(),
+            _ => i64::MAX,
+        };
+        let limits = (sequence.min.max(-largest - 1), sequence.max.min(largest));
+        Ok(FedColumn {
+            table: tables[place(row)?].clone(),
+            name: row.try_get("attname")?,
+            range: ValueRange::new(sequence.start, sequence.increment, limits),
+            sequence: Arc::new(sequence),
+        })
+    };
+    let select = FED_COLUMNS.replace("{uses}", SEQUENCE_USES);
+    let rows = client.query_typed(&select, &parameters).await?;
+    rows.iter().map(column).collect()
+}
+
+/// The subscriber's counterpart of each of the publisher's sequences, if it has one.
+pub(crate) async fn find(
+    client: &Client,
+    sequences: &[&SequenceName],
+) -> Result<Vec<Option<Arc<LocalSequence>>>, Error> {
+    let mut lists: [Vec<Option<&String>>; 4] = Default::default();
+    for sequence in sequences {
+        let (table, column) = sequence.owner.as_ref().map(|(a, b)| (a, b)).unzip();
+        let items = [Some(&sequence.schema), Some(&sequence.name), table, column];
+        for (list, item) in lists.iter_mut().zip(items) {
+            list.push(item);
+        }
+    }
+    let parameters = lists.each_ref().map(|list| (list as _, Type::TEXT_ARRAY));
+    let mut found = vec![None; sequences.len()];
+    for row in client.query_typed(NAMED, &parameters).await? {
+        found[place(&row)?] = Some(Arc::new(LocalSequence::from_row(&row)?));
+    }
+    Ok(found)
+}
+
+/// The index of the input that a row belongs to.
+fn place(row: &Row) -> Result<usize, Error> {
+    Ok(row.try_get::<_, i64>("number")? as usize - 1)
+}

@@ -1,0 +1,214 @@
+//! Finds the rows whose values the subscriber's sequences have not reached, and raises those.
+//!
+//! The consumer caches a lower bound of each sequence's value. A row at or below that bound needs
+//! no statement. Clearing the cache is always safe, and costs one statement for each sequence.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use tokio_postgres::Client;
+use tokio_postgres::types::Oid;
+use walbraid_reader::error::Failure;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::row::Reader;
+use walbraid_schemas::{Change, Part, Table, TableRef, Value};
+
+use super::catalog::{self, FedColumn, LocalSequence};
+use super::fragments::FragmentStore;
+use super::update::SequenceUpdate;
+
+/// Tables kept; beyond it, all are forgotten by [`RowTracker::trim`].
+const TABLES_MAX: usize = 10_000;
+
+/// The updates that some rows need. Those with a precondition come last, because the others may
+/// fulfill it.
+pub type RowUpdates = BTreeMap<(bool, Oid), SequenceUpdate>;
+
+/// A table of the topic, and its fed columns in the order of their places in a row.
+struct TrackedTable {
+    /// The mapping for which the columns were read.
+    mapping_id: u64,
+    table: Arc<Table>,
+    columns: Vec<(usize, FedColumn)>,
+}
+
+/// What one mapper knows about the sequences of its tables.
+#[derive(Default)]
+pub struct RowTracker {
+    tables: HashMap<TableRef, TrackedTable>,
+    /// A value that each sequence has reached.
+    reached: BTreeMap<Oid, i64>,
+    /// Values that were recently found to be sentinels.
+    sentinels: BTreeSet<(Oid, i64)>,
+    fragments: FragmentStore,
+}
+
+impl RowTracker {
+    /// Whether the table's columns were read since it got this mapping.
+    pub fn knows(&self, table: &TableRef, mapping_id: u64) -> bool {
+        let tracked = self.tables.get(table);
+        tracked.is_some_and(|tracked| tracked.mapping_id == mapping_id)
+    }
+
+    /// Reads which columns of a table are fed, and forgets the values of their sequences.
+    pub async fn read_table(
+        &mut self,
+        client: &Client,
+        (reference, mapping_id): (TableRef, u64),
+        table: &Arc<Table>,
+    ) -> Result<(), Failure> {
+        let name = TableName::new(table.schema.as_str(), table.name.as_str());
+        let mut columns = Vec::new();
+        for column in catalog::fed_columns(client, &[name]).await? {
+            self.reached.remove(&column.sequence.oid);
+            let place = table.columns.iter().position(|one| one.name == column.name);
+            columns.extend(place.map(|place| (place, column)));
+        }
+        columns.sort_by_key(|(place, _)| *place);
+        let tracked = TrackedTable {
+            mapping_id,
+            table: Arc::clone(table),
+            columns,
+        };
+        self.tables.insert(reference, tracked);
+        Ok(())
+    }
+
+    /// Forgets the tables and the values of all sequences.
+    pub fn forget_tables(&mut self) {
+        self.tables.clear();
+        self.forget_values();
+    }
+
+    /// Forgets the values, which someone may have set back.
+    pub fn forget_values(&mut self) {
+        self.reached.clear();
+    }
+
+    /// Forgets the sentinels, since a sequence may have come near them, and an excess of tables.
+    pub fn trim(&mut self) {
+        self.sentinels.clear();
+        if self.tables.len() > TABLES_MAX {
+            self.forget_tables();
+        }
+    }
+
+    pub fn has_reached(&self, sequence: &LocalSequence, value: i64) -> bool {
+        let reached = self.reached.get(&sequence.oid);
+        reached.is_some_and(|reached| !sequence.is_later(value, *reached))
+    }
+
+    /// Keeps the fragment of a part that was written under `claim`, until [`Self::release`].
+    pub fn keep_fragment(&mut self, claim: i64, part: &Part) {
+        self.fragments.keep(claim, part);
+    }
+
+    /// Prepares a part for the engine, once its sequences are raised.
+    pub fn release(&mut self, claim: i64, part: &mut Part) {
+        self.fragments.release(claim, part);
+        for change in &mut part.changes {
+            if let Change::Truncate {
+                restart_identity, ..
+            } = change
+            {
+                *restart_identity = false;
+            }
+        }
+    }
+
+    /// Adds what the rows of `part` need, including a row whose kept fragments it completes.
+    pub fn scan_part(&self, claim: i64, part: &Part, updates: &mut RowUpdates) {
+        let is_fed = |table| self.fed_table(table).is_some();
+        if part.fragment.is_some() && part.tables.iter().any(is_fed) {
+            let joined = self.fragments.join(claim, part);
+            self.scan(&part.tables, joined.as_slice(), updates);
+        }
+        self.scan(&part.tables, &part.changes, updates);
+    }
+
+    fn fed_table(&self, table: &TableRef) -> Option<&TrackedTable> {
+        let tracked = self.tables.get(table);
+        tracked.filter(|tracked| !tracked.columns.is_empty())
+    }
+
+    /// Adds what `changes` need, as far as their tables are known.
+    pub fn scan(&self, tables: &[TableRef], changes: &[Change], updates: &mut RowUpdates) {
+        let mut current = (u32::MAX, None);
+        for change in changes {
+            let (Change::Insert { table, new } | Change::Update { table, new, .. }) = change else {
+                continue;
+            };
+            if current.0 != *table {
+                let reference = tables.get(*table as usize);
+                current = (*table, reference.and_then(|one| self.fed_table(one)));
+            }
+            let Some(tracked) = current.1 else { continue };
+            let mut values = Reader::new(&tracked.table, new);
+            let (mut next_place, mut value) = (0, None);
+            for (place, column) in &tracked.columns {
+                // Two sequences can feed one column.
+                if let Some(skipped) = place.checked_sub(next_place) {
+                    value = values.nth(skipped).and_then(|read| integer(read.ok()?));
+                    next_place = place + 1;
+                }
+                if let Some(value) = value {
+                    self.require(column, value, updates);
+                }
+            }
+        }
+    }
+
+    fn require(&self, column: &FedColumn, value: i64, updates: &mut RowUpdates) {
+        let sequence = &column.sequence;
+        if self.has_reached(sequence, value) || self.sentinels.contains(&(sequence.oid, value)) {
+            return;
+        }
+        let key = (column.range.may_be_sentinel(value), sequence.oid);
+        let known = updates.get(&key);
+        if known.is_none_or(|known| sequence.is_later(value, known.value)) {
+            updates.extend(SequenceUpdate::past_row(column, value).map(|update| (key, update)));
+        }
+    }
+
+    /// Runs all updates in one pipeline, and returns the first error.
+    pub async fn raise(
+        &mut self,
+        client: &Client,
+        updates: &RowUpdates,
+        lock_timeout: Option<&str>,
+    ) -> Result<(), Failure> {
+        let mut outcome = Ok(());
+        for has_precondition in [false, true] {
+            let due = updates
+                .values()
+                .filter(|update| update.precondition.is_some() == has_precondition);
+            let results = join_all(due.clone().map(|one| one.run(client, lock_timeout))).await;
+            for (update, result) in due.zip(results) {
+                let noted = result.map(|reached| self.note(update, reached));
+                outcome = outcome.and(noted);
+            }
+        }
+        outcome
+    }
+
+    /// Notes the value that `update` has returned.
+    pub fn note(&mut self, update: &SequenceUpdate, reached: i64) {
+        let sequence = &update.sequence;
+        if !sequence.cycles {
+            self.reached.insert(sequence.oid, reached);
+        }
+        if sequence.is_later(update.value, reached) {
+            self.sentinels.insert((sequence.oid, update.value));
+        }
+    }
+}
+
+/// A domain or `numeric` travels as text.
+fn integer(value: Value<'_>) -> Option<i64> {
+    match value {
+        Value::Int(value) => Some(value),
+        Value::Text(text) => text.split('.').next()?.parse().ok(),
+        _ => None,
+    }
+}

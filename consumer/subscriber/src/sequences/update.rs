@@ -1,0 +1,95 @@
+//! The statement that moves a sequence forward.
+//!
+//! 1. *Two lanes raise one sequence.* Both read the old value, and the lower `setval` could come
+//!    last. An advisory lock on the sequence makes reading and setting one step.
+//! 2. *A migration holds the sequence, and then raises it.* A waiting lane must not hold the
+//!    advisory lock, so the statement takes the sequence's own lock first.
+//!
+//! The sequence is accessed only by OID. `pg_sequence_last_value` is NULL after a RESTART, which
+//! may have put the sequence anywhere; `nextval` then finds the place.
+
+use std::sync::Arc;
+
+use tokio_postgres::Client;
+use tokio_postgres::types::Type;
+use walbraid_reader::error::Failure;
+use walbraid_schemas::{Stop, StopKind};
+
+use super::catalog::{FedColumn, LocalSequence};
+
+/// Returns the new `last_value`. The advisory lock's class is "wals".
+const UPDATE: &str = "
+SELECT CASE WHEN $6 AND value <> $2
+                 OR sign($2::numeric - value) = $5
+                    AND sign($4::numeric - value) IS DISTINCT FROM $5
+            THEN setval($1::regclass, $3) ELSE value END
+FROM (SELECT coalesce(pg_sequence_last_value($1::regclass), nextval($1::regclass))
+      FROM (SELECT pg_advisory_xact_lock(2002873459, $1::int4)
+            FROM (SELECT pg_sequence_last_value($1::regclass)
+                  FROM (SELECT set_config('lock_timeout',
+                                          coalesce($7, current_setting('lock_timeout')), true)
+                        OFFSET 0) AS limited
+                  OFFSET 0) AS opened
+            OFFSET 0) AS locked
+      OFFSET 0) AS state (value)";
+
+/// A value that a sequence must have reached.
+#[derive(Clone, Debug)]
+pub struct SequenceUpdate {
+    pub sequence: Arc<LocalSequence>,
+    pub value: i64,
+    /// Where a sequence that lags is put.
+    target: i64,
+    /// A sequence that has not reached this value stays, because `value` is a sentinel.
+    pub(super) precondition: Option<i64>,
+    /// Whether the sequence may also move backward.
+    is_exact: bool,
+}
+
+impl SequenceUpdate {
+    /// The update for a row's `value`; `None` if the sequence can never give that value.
+    pub(super) fn past_row(column: &FedColumn, value: i64) -> Option<Self> {
+        column.range.contains(value).then(|| Self {
+            sequence: Arc::clone(&column.sequence),
+            value,
+            target: column.range.with_margin(value),
+            precondition: column.range.precondition(value),
+            is_exact: false,
+        })
+    }
+
+    /// The update for the `value` of the publisher's sequence.
+    pub(super) fn to_polled(sequence: Arc<LocalSequence>, value: i64, cycles: bool) -> Self {
+        Self {
+            is_exact: cycles && sequence.cycles,
+            sequence,
+            value,
+            target: value,
+            precondition: None,
+        }
+    }
+
+    /// Runs the update, and returns the sequence's value. `lock_timeout` overrides the session's.
+    pub async fn run(&self, client: &Client, lock_timeout: Option<&str>) -> Result<i64, Failure> {
+        let sequence = &self.sequence;
+        if let Some(grant) = &sequence.missing_grant {
+            let message = format!("permission denied for sequence {}", sequence.name);
+            let stop = Stop::new(StopKind::MissingRight, message)
+                .detail("With sequences.mode = \"replicate\", walbraid sets the sequence.")
+                .hint(format!("On the subscriber, run: {grant}"));
+            return Err(Failure::Definite(stop));
+        }
+        let direction: i32 = if sequence.is_ascending() { 1 } else { -1 };
+        let parameters = [
+            (&sequence.oid as _, Type::OID),
+            (&self.value as _, Type::INT8),
+            (&self.target as _, Type::INT8),
+            (&self.precondition as _, Type::INT8),
+            (&direction as _, Type::INT4),
+            (&self.is_exact as _, Type::BOOL),
+            (&lock_timeout as _, Type::TEXT),
+        ];
+        let rows = client.query_typed(UPDATE, &parameters).await?;
+        Ok(rows[0].try_get(0)?)
+    }
+}
