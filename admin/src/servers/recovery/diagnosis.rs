@@ -72,7 +72,7 @@ pub(crate) async fn diagnose(
             .await
             .or_stop("publisher")?;
         let recovery = match examination.run(slot.as_ref()).await {
-            Err(stop) if UnreadableBatch::named_in(&stop.message).is_some() => {
+            Err(stop) if find_batch(stop.kind, &stop.message).is_some() => {
                 Some(RecoveryAction::EmptyTopic {
                     cause: stop.message,
                 })
@@ -187,8 +187,11 @@ impl StreamExamination<'_> {
     /// The error of a consumer that stopped at an unreadable batch, if the topic still holds it.
     async fn unreadable_batch(&self) -> Result<Option<String>, Stop> {
         let lanes = status::read(self.subscriber, &self.stream.name).await?;
-        for reason in lanes.into_iter().filter_map(|lane| lane.reason) {
-            let Some(batch) = UnreadableBatch::named_in(&reason.message) else {
+        let stops = lanes
+            .into_iter()
+            .filter_map(|lane| Some((StopKind::from_name(&lane.stop_kind?)?, lane.reason?)));
+        for (kind, reason) in stops {
+            let Some(batch) = find_batch(kind, &reason.message) else {
                 continue;
             };
             let mut kafka = self.config.producer.kafka.clone();
@@ -233,6 +236,12 @@ impl StreamExamination<'_> {
     }
 }
 
+/// The batch that a stop reports as unreadable. The message of another kind of stop can quote a
+/// user's text, which must not empty the topic.
+fn find_batch(kind: StopKind, message: &str) -> Option<UnreadableBatch> {
+    UnreadableBatch::named_in(message).filter(|_| kind == StopKind::Undecodable)
+}
+
 /// The message of an error that a new incarnation fixes. Any other error is returned as it is.
 fn loss(stop: Stop) -> Result<String, Stop> {
     if stop.kind.is_loss_of_stream() {
@@ -251,5 +260,20 @@ async fn refuse_if_broken(subscriber: &Session, stream: &Stream) -> Result<(), S
             .detail(format!("The stream cannot continue: {}.", reason.message))
             .hint("Like setup, a recovery needs access to both databases.")),
         None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use walbraid_schemas::stop_text::describe_batch;
+
+    use super::*;
+
+    #[test]
+    fn only_a_stop_at_a_batch_names_one() {
+        let message = describe_batch("t", 2, 7, "it is corrupt");
+        let batch = find_batch(StopKind::Undecodable, &message).unwrap();
+        assert_eq!((batch.partition, batch.offset), (2, 7));
+        assert_eq!(find_batch(StopKind::RowRefused, &message), None);
     }
 }
