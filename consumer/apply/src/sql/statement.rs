@@ -11,7 +11,7 @@
 //! [`crate::change::binding`]: the sent columns of the new row that the statement assigns or
 //! compares (a generated column), in the publisher's order, then the lookup's columns in its own
 //! order where they come from the old row. Where no key finds the row, the lookup's are those of
-//! another statement ([`crate::sql::locator`]).
+//! another statement (`sql::locator`).
 
 pub(crate) mod guarded;
 

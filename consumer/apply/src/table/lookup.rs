@@ -4,7 +4,7 @@
 //! a row: a column outside the identity may have been changed by the very UPDATE that is applied.
 //! Of what is sent, the subscriber's own replica identity index or primary key is used when it is
 //! covered; that finds at most one row. Otherwise all sent columns are compared, NULLs alike, and
-//! one row is locked first ([`crate::sql::locator`]): the one whose text is the same, if there is
+//! one row is locked first (`sql::locator`): the one whose text is the same, if there is
 //! one. Rows can be equal to the database and yet differ (numeric 1.0 and 1.00, jsonb, citext).
 //!
 //! Of the two the primary key comes first. A partition that is published as its root is logged by

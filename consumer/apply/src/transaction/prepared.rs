@@ -5,7 +5,7 @@
 //! and leaves a marker there; a ROLLBACK PREPARED forgets them. Rows, store and progress change in
 //! one target transaction.
 //!
-//! Owned here: what a unit does to the store ([`StoreCall`]), and the prepared transactions that
+//! Owned here: what a unit does to the store (`StoreCall`), and the prepared transactions that
 //! are **kept** in memory so that their COMMIT PREPARED, which mostly follows at once, need not
 //! read the store (`PreparedCache`). What is kept is bounded and may go at any time: the store
 //! has it.
