@@ -57,10 +57,11 @@ pub(super) async fn confirm(stream: &str, losses: &[String], on_loss: OnLoss) ->
             Ok(())
         }
         Some(true) => Ok(()),
-        Some(false) => Err(Stop::new(StopKind::Usage, "teardown canceled; nothing was removed").hint(
-            "To apply the transactions first, run the producer and the consumer until \"walbraid \
-             wait\" returns.",
-        )),
+        Some(false) => {
+            let hint = "To apply the transactions first, run the producer and the consumer until \
+                        \"walbraid wait\" returns.";
+            Err(Stop::new(StopKind::Usage, "teardown canceled; nothing was removed").hint(hint))
+        }
     }
 }
 
