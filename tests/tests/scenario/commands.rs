@@ -141,9 +141,10 @@ async fn a_setup_that_is_refused_makes_nothing_and_teardown_spares_the_other_str
     right.run(&format!("{announced}'{}'", bed.topic.name)).await;
     let removed = run(&config, &["teardown"]).await.expect(0).stdout;
     assert!(removed.contains("removed slot"), "{removed}");
-    for what in ["subject", "topic"] {
+    for what in ["removed subject", "removed topic"] {
         assert!(!removed.contains(what), "{removed}");
     }
+    assert!(removed.contains("it holds another stream"), "{removed}");
     assert!(bed.topic.exists().await);
     // A consumer that starts anew asks for the schemas.
     pipeline.restart_consumer().await;

@@ -8,7 +8,8 @@ mod long {
 
     use crate::ddl::{assert_same, copied_again, replicating};
 
-    const CONFLICT: i32 = 27;
+    const ROW_REFUSED: i32 = 27;
+    const CONFLICT: i32 = 40;
 
     const TWO_TABLES: &str = "
         CREATE TABLE a (id int PRIMARY KEY, v text); CREATE TABLE b (LIKE a INCLUDING ALL);
@@ -99,7 +100,7 @@ mod long {
         let (bed, mut pipeline) = start(TWO_TABLES, local, |config| config).await;
         let insert = "INSERT INTO a SELECT i, 'secret there' FROM generate_series(51, 99) i";
         write_after_ddl(&bed, insert).await;
-        let message = pipeline.consumer().stops(CONFLICT).await;
+        let message = pipeline.consumer().stops(ROW_REFUSED).await;
         for text in ["conflict=insert_exists", "walbraid skip --lsn"] {
             assert!(message.contains(text), "{message}");
         }
@@ -154,9 +155,8 @@ mod long {
     async fn a_truncate_leaves_no_local_row_without_its_parent() {
         let (bed, mut pipeline) = start(FAMILY, LOCAL_CHILD, |config| config).await;
         write_after_ddl(&bed, "TRUNCATE parents, children").await;
-        assert_ne!(pipeline.consumer().end().await, 0);
-        let log = pipeline.consumer().log().join("\n");
-        assert!(log.contains("consumer.truncate_cascade"), "{log}");
+        let message = pipeline.consumer().stops(41).await;
+        assert!(message.contains("consumer.truncate_cascade"), "{message}");
         assert_eq!(select(&bed, "TABLE parents").await, "(1)");
     }
 
