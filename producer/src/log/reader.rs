@@ -33,9 +33,9 @@ pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a question about the topic waits.
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How many records are looked at for the newest one of ours: few, as they may be large; then more,
-/// and many where somebody else wrote into the topic.
-const NEWEST_RECORDS: [i64; 3] = [4, 256, 65_536];
+/// The lengths of the tails that are searched for a record with a position. Records can be large,
+/// so the first is short. Foreign records and the notices of failed starts need the long ones.
+const NEWEST_RECORDS: [i64; 4] = [4, 256, 4_096, 65_536];
 
 /// How many of the oldest records help to decide whose lane it is.
 const OLDEST_RECORDS: i64 = 8;
@@ -97,6 +97,13 @@ pub struct LaneEnd {
 }
 
 impl LaneEnd {
+    /// Whether the search for a position ended before the lane's start without finding one.
+    #[doc(hidden)]
+    pub fn is_position_unknown(&self) -> bool {
+        let [.., longest] = NEWEST_RECORDS;
+        self.published_lsn.is_none() && self.offsets.end - self.offsets.start > longest
+    }
+
     fn see(&mut self, found: Found) {
         let Envelope {
             end_lsn,
@@ -240,11 +247,12 @@ impl LaneReader {
             link_lsn: None,
         };
         newest.into_iter().for_each(|found| see(&mut end, found));
-        if end.published_lsn.is_none() {
-            end = self.fold(last(NEWEST_RECORDS[1]), end, see).await?;
-        }
-        if end.newest.is_none() {
-            end = self.fold(last(NEWEST_RECORDS[2]), end, see).await?;
+        let mut searched = window.start;
+        for tail in NEWEST_RECORDS.map(last) {
+            if end.published_lsn.is_none() && tail.start < searched {
+                searched = tail.start;
+                end = self.fold(tail, end, see).await?;
+            }
         }
         Ok(end)
     }

@@ -2,9 +2,11 @@
 //!
 //! A transaction can wait in the slot, in the topic or in the store of prepared transactions. The
 //! slot's position is read first, so a transaction that has left the slot is found in the topic.
+//! If none is found, the slot must also continue the topic, or some were lost between the two.
 
 use std::time::Duration;
 
+use walbraid_producer::claim::slot_position;
 use walbraid_producer::inspect;
 use walbraid_producer::log::{reader, survey, unapplied};
 use walbraid_schemas::{Lsn, Stop, StopKind};
@@ -18,6 +20,7 @@ use crate::config::Config;
 use crate::servers::progress::request_heartbeat;
 use crate::servers::refusal::PATIENCE;
 use crate::servers::session::{OrStop, Session};
+use crate::servers::{fan_out, resume};
 
 /// A place that holds, or may hold, unapplied transactions.
 #[derive(Clone, Debug)]
@@ -36,7 +39,7 @@ pub(crate) enum BacklogFinding {
     },
     SlotUnread(String),
     TopicUnread(Stop),
-    /// The slot or the topic is gone, with whatever it held.
+    /// The slot, the topic or unapplied records are gone.
     Lost(Stop),
     /// The topic's newest records belong to another stream.
     ForeignTopic,
@@ -82,11 +85,16 @@ impl StreamState {
                 found.extend(slot.peek(config, publisher, accounted, peek_limit).await?);
             }
         }
-        Ok(Self {
+        let mut state = Self {
             slot,
             backlog: Some(found),
             ..Self::default()
-        })
+        };
+        if state.is_drained() == StreamAnswer::Yes {
+            let gap = find_gap(config, stream).await;
+            state.backlog.get_or_insert_default().extend(gap);
+        }
+        Ok(state)
     }
 
     pub(crate) fn backlog(&self) -> &[BacklogFinding] {
@@ -112,6 +120,18 @@ impl StreamState {
         } else {
             StreamAnswer::Unknown
         }
+    }
+}
+
+/// Makes the check with which a producer starts: expired records and an advanced slot fail it.
+async fn find_gap(config: &Config, stream: &Stream) -> Option<BacklogFinding> {
+    let mut producer = fan_out::producer_config(config).await;
+    producer.publisher.slot.clone_from(&stream.slot);
+    producer.kafka.topic.clone_from(&stream.topic);
+    match slot_position::look_with_options(&producer, &resume::producer_options(config)).await {
+        Ok(None) => None,
+        Ok(Some(stop)) if stop.kind.is_loss_of_stream() => Some(BacklogFinding::Lost(stop)),
+        Ok(Some(stop)) | Err(stop) => Some(BacklogFinding::SlotUnread(stop.message)),
     }
 }
 
@@ -151,6 +171,12 @@ async fn find_in_lanes(
     let (mut last_link, mut shortest) = (stream.start_lsn, Lsn(u64::MAX));
     for (number, end) in (0..).zip(ends) {
         let from = progress.get(&number).copied().unwrap_or(stream.start_lsn);
+        if end.is_position_unknown() {
+            let message = format!("the newest records of lane {number} have no position");
+            let hint = "Start the producer, which writes one.";
+            let stop = Stop::new(StopKind::Usage, message).hint(hint);
+            found.push(BacklogFinding::TopicUnread(stop));
+        }
         let is_own = (end.newest).is_some_and(|one| one.envelope.incarnation == stream.incarnation);
         let (mut last, place) = (from, (stream.incarnation, number));
         match end.link_lsn.filter(|to| *to > from) {
