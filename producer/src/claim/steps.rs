@@ -16,7 +16,7 @@ use walbraid_kafka::registry::RegistryOptions;
 use walbraid_schemas::envelope::NO_CLAIM;
 use walbraid_schemas::lanes::LANES_MAX;
 use walbraid_schemas::notice::Remedy;
-use walbraid_schemas::{Lsn, Stop, StopKind, chain};
+use walbraid_schemas::{Claim, Lsn, Stop, StopKind, chain};
 
 use crate::claim::ownership::Claimant;
 use crate::claim::session::WalsenderSession;
@@ -242,6 +242,14 @@ impl ClaimSteps<'_> {
         if !notice::concerns_lane(stop.kind, is_claimed) {
             return;
         }
+        // A mistyped name says nothing about the stream, whose slot must not be replaced for it.
+        let own = &self.config.publisher;
+        let is_other_source = |last: &Claim| {
+            let is_new = |name: &String| !last.publications.contains(name);
+            last.slot != own.slot || own.publications.iter().any(is_new)
+        };
+        let is_mistyped = claimed.is_none() && before.claim.as_ref().is_some_and(is_other_source);
+        let remedy = if is_mistyped { Remedy::Other } else { remedy };
         let (number, writer_config) = match claimed {
             Some(claimed) => (claimed.number, claimed.writer_config),
             None => (before.claim_offset, self.previous_writer_config(before)),

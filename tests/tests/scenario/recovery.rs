@@ -63,6 +63,7 @@ async fn a_lost_slot_is_replaced_under_a_running_consumer() {
 }
 
 mod long {
+    use futures_util::future::try_join_all;
     use rdkafka::message::{Header, Headers, OwnedHeaders};
     use rdkafka::producer::{FutureProducer, FutureRecord};
     use rdkafka::{ClientConfig, Message};
@@ -134,6 +135,67 @@ mod long {
         pipeline.terminate().await;
     }
 
+    async fn write_foreign_records(bed: &Bed, count: usize) {
+        let writer = connect_writer(bed);
+        let send = |_| {
+            let record = FutureRecord::to(&bed.topic.name).partition(0);
+            writer.send(record.key("other").payload("text"), PATIENCE)
+        };
+        try_join_all((0..count).map(send)).await.unwrap();
+    }
+
+    fn connect_writer(bed: &Bed) -> FutureProducer {
+        let mut client = ClientConfig::new();
+        client.set("bootstrap.servers", &bed.topic.kafka);
+        client.create().unwrap()
+    }
+
+    /// A repair would write rows that the consumer then applies again, or hide a loss.
+    #[tokio::test]
+    async fn a_backlog_that_is_buried_or_expired_does_not_count_as_drained() {
+        let bed = Bed::new().await;
+        let mut pipeline = flowing(&bed, &bed.config()).await;
+        pipeline.consumer.take().unwrap().terminate().await;
+        let publisher = bed.publisher().await;
+        publisher.run(CHANGE).await;
+        bed.until_confirmed(&publisher.value("SELECT pg_current_wal_flush_lsn()").await)
+            .await;
+        pipeline.terminate().await;
+        publisher.until_free(&bed.name).await;
+
+        // The newest record of the stream is a notice, and no record near it has a position.
+        write_foreign_records(&bed, 300).await;
+        let mistyped = ["produce", "--set", "publisher.slot=mistyped"];
+        pipeline.run(&mistyped).await.expect(17);
+        let repair = ["verify", "--repair", "--yes", "--timeout", "2"];
+        let error = pipeline.run(&repair).await.expect(3).stderr;
+        assert!(error.contains("unapplied transactions"), "{error}");
+
+        bed.topic.empty(0).await;
+        let error = pipeline.run(&repair).await.expect(34).stderr;
+        assert!(error.contains("walbraid resync --all"), "{error}");
+        let rows = "SELECT count(*) FROM keyless";
+        assert_eq!(bed.subscriber().await.value(rows).await, "1");
+    }
+
+    #[tokio::test]
+    async fn a_producer_with_a_mistyped_name_does_not_cost_the_stream_its_slot() {
+        let bed = Bed::new().await;
+        let mut pipeline = flowing(&bed, &bed.config()).await;
+        pipeline.terminate().await;
+        bed.publisher().await.until_free(&bed.name).await;
+        for (setting, code) in [
+            ("publisher.slot=mistyped", 17),
+            ("publisher.publication=mistyped", 15),
+        ] {
+            let start = ["produce", "--set", setting];
+            pipeline.run(&start).await.expect(code);
+            let plan = pipeline.run(&["resync", "--all"]).await.expect(2).stderr;
+            assert!(plan.contains("needs confirmation"), "{setting}: {plan}");
+            assert!(!plan.contains("will be recreated"), "{setting}: {plan}");
+        }
+    }
+
     /// The notice's hint recommends `resync --all` in each case.
     #[tokio::test]
     async fn the_remedy_of_a_notice_decides_whether_the_slot_is_replaced() {
@@ -153,9 +215,7 @@ mod long {
         let headers = notice.headers().unwrap();
         let written = headers.iter().find(|one| one.key == REMEDY).unwrap();
         assert_eq!(written.value, Some(&b"recreate-stream"[..]));
-        let mut client = ClientConfig::new();
-        client.set("bootstrap.servers", &bed.topic.kafka);
-        let writer: FutureProducer = client.create().unwrap();
+        let writer = connect_writer(&bed);
         // Older producers write no such header.
         for (value, is_replaced) in [
             (Some("other"), false),
