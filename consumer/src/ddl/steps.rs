@@ -24,6 +24,18 @@ const NO_CAST: [&str; 2] = ["42804", "42846"];
 
 const FOREIGN_KEY_VIOLATION: &str = "23503";
 
+/// The table has pending trigger events. This transaction queued them, so a retry cannot help.
+const OBJECT_IN_USE: &str = "55006";
+
+/// Returns the server's refusal of a statement, or fails if the error is temporary.
+fn read_refusal(error: tokio_postgres::Error) -> Result<DbError, Failure> {
+    match (error.as_db_error().cloned(), Failure::from(error)) {
+        (Some(refusal), Failure::Definite(_)) => Ok(refusal),
+        (Some(refusal), _) if refusal.code().code() == OBJECT_IN_USE => Ok(refusal),
+        (_, failure) => Err(failure),
+    }
+}
+
 /// Runs a statement in a savepoint, and returns the server's refusal. A temporary error fails.
 pub(super) async fn attempt(session: &Session, sql: &str) -> Result<Option<DbError>, Failure> {
     // The server parses a whole batch first, so a syntax error would come before its savepoint.
@@ -37,16 +49,11 @@ pub(super) async fn attempt(session: &Session, sql: &str) -> Result<Option<DbErr
     let Err(error) = result else {
         return Ok(None);
     };
-    let refusal = error.as_db_error().cloned();
-    match (Failure::from(error), refusal) {
-        (Failure::Definite(_), Some(refusal)) => {
-            session
-                .batch_execute("ROLLBACK TO step; RELEASE step")
-                .await?;
-            Ok(Some(refusal))
-        }
-        (failure, _) => Err(failure),
-    }
+    let refusal = read_refusal(error)?;
+    session
+        .batch_execute("ROLLBACK TO step; RELEASE step")
+        .await?;
+    Ok(Some(refusal))
 }
 
 impl ChangeApplier<'_> {
@@ -80,15 +87,11 @@ impl ChangeApplier<'_> {
         tracing::debug!(statement = first, "repeating a schema change");
         if step.failure == StepFailure::Stop && step.table.is_none() && step.statements.len() == 1 {
             // A savepoint would keep a new enum's later labels from being used in this transaction.
-            return session.batch_execute(first).await.map_err(|error| {
-                let stop = error
-                    .as_db_error()
-                    .map(|one| refuse(&step.object, first, one));
-                match (Failure::from(error), stop) {
-                    (Failure::Definite(_), Some(stop)) => Failure::Definite(stop),
-                    (failure, _) => failure,
-                }
-            });
+            let Err(error) = session.batch_execute(first).await else {
+                return Ok(());
+            };
+            let refusal = read_refusal(error)?;
+            return Err(Failure::Definite(refuse(&step.object, first, &refusal)));
         }
         let mut emptied = BTreeSet::new();
         let refusal = loop {
@@ -245,6 +248,10 @@ fn describe_refusal(refusal: &DbError) -> String {
 fn refuse(object: &str, statement: &str, refusal: &DbError) -> Stop {
     let remedy = match refusal.code().code() {
         "42501" => "The apply role must own the object, and may need CREATE on its schema.",
+        OBJECT_IN_USE => {
+            "The transaction's rows have queued deferred triggers on the subscriber. Make those \
+             INITIALLY IMMEDIATE until it is applied."
+        }
         code if code.starts_with("22") || code.starts_with("23") => {
             "The subscriber's rows do not allow it. Repair them, or run `walbraid resync`."
         }

@@ -125,6 +125,35 @@ mod long {
     }
 
     #[tokio::test]
+    async fn pending_triggers_stop_the_next_schema_change_until_they_are_immediate() {
+        let define = |timing: &str| {
+            format!(
+                "DROP TRIGGER IF EXISTS late ON a;
+                 CREATE CONSTRAINT TRIGGER late AFTER INSERT ON a DEFERRABLE INITIALLY {timing}
+                     FOR EACH ROW EXECUTE FUNCTION nothing();
+                 ALTER TABLE a ENABLE ALWAYS TRIGGER late"
+            )
+        };
+        let local = format!(
+            "CREATE FUNCTION nothing() RETURNS trigger LANGUAGE plpgsql
+                 AS 'BEGIN RETURN NULL; END'; {}",
+            define("DEFERRED")
+        );
+        let (bed, mut pipeline) = start(TWO_TABLES, &local, |config| config).await;
+        let rows = "INSERT INTO a VALUES (51, 'new'); ALTER TABLE a ALTER v SET NOT NULL";
+        write_after_ddl(&bed, rows).await;
+        let message = pipeline.consumer().stops(26).await;
+        for text in ["pending trigger events", "INITIALLY IMMEDIATE"] {
+            assert!(message.contains(text), "{message}");
+        }
+        bed.subscriber().await.run(&define("IMMEDIATE")).await;
+        pipeline.start_consumer();
+        pipeline.catch_up().await;
+        bed.assert_equal().await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
     async fn a_truncate_is_one_statement_for_all_its_tables() {
         let (bed, mut pipeline) = start(FAMILY, "", |config| config).await;
         write_after_ddl(&bed, "TRUNCATE parents, children").await;
