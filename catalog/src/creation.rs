@@ -54,6 +54,13 @@ impl TableCreation {
         self.batches.iter().map(plan).collect()
     }
 
+    /// The SQL names of the tables to create, including partitions and parents.
+    pub fn list_tables(&self) -> Vec<&str> {
+        let ids = self.batches.iter().flatten();
+        let tables = ids.filter(|id| id.kind == ObjectKind::Table);
+        tables.map(|id| id.name.as_str()).collect()
+    }
+
     fn plan_batch(&self, ids: &BTreeSet<ObjectId>, target: &CatalogSchema) -> CreationBatch {
         let objects = || ids.iter().filter_map(|id| self.source.get(id));
         let (mut wanted, mut present) = (CatalogSchema::default(), CatalogSchema::default());

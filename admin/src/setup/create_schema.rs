@@ -11,6 +11,7 @@
 mod archive;
 mod pg_dump;
 mod privileges;
+mod properties;
 mod whole;
 
 use std::collections::BTreeSet;
@@ -147,31 +148,11 @@ impl SetupRun<'_> {
         };
         let opaque_before = read_opaque(self.subscriber).await?;
         let mut guard = PrivilegeGuard::read(&plan.servers).await?;
-        if !plan.dumped.statements.is_empty() {
-            self.create_batch(&plan.servers.subscriber, &plan.dumped, &mut guard)
-                .await?;
+        let outcome = self.create_objects(plan, &mut guard, made).await;
+        if plan.whole.is_some() {
+            return outcome;
         }
-        if let Some(whole) = &plan.whole {
-            return self.create_whole(whole, &mut plan.servers, made).await;
-        }
-        if !plan.missing.is_empty() {
-            let (_, target) = plan.servers.describe().await?;
-            for batch in plan.tables.plan(&target) {
-                self.create_batch(&plan.servers.subscriber, &batch, &mut guard)
-                    .await?;
-            }
-        }
-        match plan.missing.len() {
-            0 => made.say(false, "all replicated tables on the subscriber"),
-            number => made.say(
-                true,
-                &format!(
-                    "{} on the subscriber: {}",
-                    count(number),
-                    list(&plan.missing)
-                ),
-            ),
-        }
+        // After a failure too: the next run does not know what this one has left out.
         for (what, objects) in &plan.tables.omitted {
             tracing::warn!(
                 event = "objects_not_created",
@@ -198,6 +179,41 @@ impl SetupRun<'_> {
                  the subscriber's role: {}",
                 list(&guard.invokers)
             );
+        }
+        outcome
+    }
+
+    async fn create_objects(
+        &self,
+        plan: &mut SchemaCreation,
+        guard: &mut PrivilegeGuard,
+        made: &mut SetupProgress,
+    ) -> Result<(), Stop> {
+        if !plan.dumped.statements.is_empty() {
+            self.create_batch(&plan.servers.subscriber, &plan.dumped, guard)
+                .await?;
+        }
+        if let Some(whole) = &plan.whole {
+            return self.create_whole(whole, &mut plan.servers, made).await;
+        }
+        if !plan.missing.is_empty() {
+            let (_, target) = plan.servers.describe().await?;
+            for batch in plan.tables.plan(&target) {
+                self.create_batch(&plan.servers.subscriber, &batch, guard)
+                    .await?;
+            }
+            properties::copy(&plan.servers, &plan.tables.list_tables()).await?;
+        }
+        match plan.missing.len() {
+            0 => made.say(false, "all replicated tables on the subscriber"),
+            number => made.say(
+                true,
+                &format!(
+                    "{} on the subscriber: {}",
+                    count(number),
+                    list(&plan.missing)
+                ),
+            ),
         }
         Ok(())
     }

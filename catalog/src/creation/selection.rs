@@ -48,8 +48,13 @@ impl TableCreation {
                         .or_default()
                         .push(object.id.label());
                 }
-                creation.dumped.extend(object.dump_address());
-                if omission.is_some() || object.dump_address().is_some() {
+                if omission.is_some() {
+                    continue;
+                }
+                if let Some(address) = object.dump_address() {
+                    // pg_dump creates what the object needs, but not always with all of its parts.
+                    creation.dumped.push(address);
+                    queue.extend(object.needs.iter().filter_map(|id| source.get(id)));
                     continue;
                 }
                 batch.insert(object.id.clone());

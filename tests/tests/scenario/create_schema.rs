@@ -169,6 +169,65 @@ pub(crate) mod long {
     }
 
     #[tokio::test]
+    async fn rare_properties_are_created_or_named() {
+        const SCHEMA: &str = "
+            CREATE DOMAIN small AS int;
+            CREATE TYPE span AS RANGE (subtype = small);
+            CREATE TYPE pair AS (id int, v text);
+            CREATE TABLE typed OF pair (PRIMARY KEY (id));
+            CREATE TABLE t (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, s span, w text);
+            ALTER DOMAIN small ADD CONSTRAINT below CHECK (VALUE < 9) NOT VALID;
+            CREATE INDEX lowered ON t (lower(w));
+            ALTER INDEX lowered ALTER 1 SET STATISTICS 77;
+            ALTER TABLE t CLUSTER ON t_pkey, ALTER w SET (n_distinct = 5)";
+        const PROPERTIES: &str = "SELECT concat_ws(' ',
+            (SELECT conname FROM pg_constraint WHERE contypid = 'small'::regtype),
+            (SELECT reloftype::regtype FROM pg_class WHERE relname = 'typed'),
+            (SELECT indexrelid::regclass FROM pg_index WHERE indisclustered),
+            (SELECT attoptions FROM pg_attribute WHERE attrelid = 't'::regclass AND attnum = 3),
+            (SELECT attstattarget FROM pg_attribute WHERE attrelid = 'lowered'::regclass))";
+        let pg_dump = Client::find("pg_dump").await;
+        let bed = bed(&pg_dump).await;
+        let publisher = bed.publisher().await;
+        publisher.run(SCHEMA).await;
+        publisher
+            .run(
+                "CREATE ACCESS METHOD other TYPE TABLE HANDLER heap_tableam_handler;
+                 CREATE TABLE stored (id int PRIMARY KEY) USING other",
+            )
+            .await;
+        let pipeline = bed.not_set_up(&bed.config());
+        let warnings = create(&pg_dump, &pipeline).await.expect(0).stderr;
+        let statement = "ALTER TABLE public.stored SET ACCESS METHOD other;";
+        assert!(warnings.contains(statement), "{warnings}");
+        assert_eq!(
+            bed.subscriber().await.value(PROPERTIES).await,
+            "below pair t_pkey {n_distinct=5} 77"
+        );
+    }
+
+    #[tokio::test]
+    async fn a_failed_run_names_the_functions_that_it_has_made_invokers() {
+        let pg_dump = Client::find("pg_dump").await;
+        let bed = bed(&pg_dump).await;
+        bed.publisher()
+            .await
+            .run(
+                "CREATE FUNCTION gap(int, int) RETURNS float8 IMMUTABLE SECURITY DEFINER
+                     RETURN $1 - $2;
+                 CREATE TYPE span AS RANGE (subtype = int, subtype_diff = gap);
+                 CREATE TABLE t (id int PRIMARY KEY, s span)",
+            )
+            .await;
+        bed.subscriber().await.run("CREATE TYPE t AS ENUM ()").await;
+        let outcome = create(&pg_dump, &bed.not_set_up(&bed.config())).await;
+        assert_ne!(outcome.code, 0);
+        for text in ["cannot create table", "security_definer_removed"] {
+            assert!(outcome.stderr.contains(text), "{}", outcome.stderr);
+        }
+    }
+
+    #[tokio::test]
     async fn no_role_gains_a_privilege() {
         let pg_dump = Client::find("pg_dump").await;
         let bed = bed(&pg_dump).await;
