@@ -27,7 +27,7 @@ use crate::servers::subscriber::{self, SetUp};
 use crate::servers::{conflicts, fan_out, out_of_sync, refusal, resume, same_database, tables};
 
 /// What is said of a thing that is to come.
-const NOT_THERE: &str = "does not exist yet; walbraid setup creates it";
+const NOT_THERE: &str = "does not exist yet; `walbraid setup` creates it";
 
 /// Checks everything. Also returns whether the stream is set up.
 pub async fn examine(config: &Config) -> (Vec<Finding>, SetUp) {
@@ -219,7 +219,7 @@ async fn foreign_slot(config: &Config) -> Option<Finding> {
         match fan_out::joinable(config, &subscriber, &slot, None).await {
             Ok(_) => Finding::good(
                 CheckId::Slot.subject(),
-                "serves another subscriber; walbraid setup joins it",
+                "serves another subscriber; `walbraid setup` joins it",
             )
             .with_check(CheckId::Slot),
             Err(stop) => CheckId::Slot.report(stop),

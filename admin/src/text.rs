@@ -9,6 +9,16 @@ pub fn count_of(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
+/// Quotes the text for a POSIX shell, if it needs that.
+pub fn shell_word(text: &str) -> String {
+    let is_plain = |one: char| one.is_ascii_alphanumeric() || "/_-.:".contains(one);
+    if text.chars().all(is_plain) {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
+}
+
 /// Escapes control characters, so that a name or a value cannot control the terminal.
 ///
 /// JSON keeps its meaning: it can hold only DEL and the C1 controls, which get JSON's own escape.

@@ -1,6 +1,7 @@
 //! Reasons why the application cannot run on the subscriber yet.
 
 use crate::options::diagnosis::{ObstacleKind, ObstacleWaiver};
+use crate::text::shell_word;
 
 /// One reason not to switch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,15 +40,6 @@ impl CutoverObstacle {
             None => String::new(),
         };
         format!("{verb:9} {}{option}", self.text)
-    }
-}
-
-/// Quotes the text for a POSIX shell, if it needs that.
-fn shell_word(text: &str) -> String {
-    let is_plain = |one: char| one.is_ascii_alphanumeric() || "_-.:".contains(one);
-    match text.chars().all(is_plain) {
-        true => text.to_owned(),
-        false => format!("'{}'", text.replace('\'', r"'\''")),
     }
 }
 

@@ -82,7 +82,7 @@ fn finding(row: &Row, own_slot: Option<&str>, options: &DoctorArgs) -> Option<Do
             "retains dead rows for subscriptions",
             "Let the subscriptions catch up, or turn their retain_dead_tuples off.",
         ),
-        (false, _) if is_own => ("inactive_slot", "is inactive", "Start walbraid produce."),
+        (false, _) if is_own => ("inactive_slot", "is inactive", "Run walbraid produce."),
         (false, _) => (
             "inactive_slot",
             "is inactive",

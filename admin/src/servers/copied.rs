@@ -75,7 +75,8 @@ pub(crate) async fn warn(
     if differ > 0 {
         tracing::warn!(
             event = "copy_advised",
-            "to copy existing rows, run \"walbraid resync --all\""
+            hint = "To copy them, run `walbraid resync --all`.",
+            "existing rows were not copied"
         );
     }
     if let Some((name, stop)) = uncounted.first() {

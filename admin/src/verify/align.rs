@@ -50,7 +50,7 @@ const EXPIRED: AlignmentAbort =
     AlignmentAbort::Retry("The consumer would have been paused for too long.");
 const INEXACT: AlignmentAbort = AlignmentAbort::Retry(
     "Transactions became visible out of commit order. That needs a free replication slot, and no \
-     long transaction or stalled synchronous standby on the publisher; see walbraid doctor.",
+     long transaction or stalled synchronous standby on the publisher; run walbraid doctor.",
 );
 const STANDBY: &str = "A commit on the publisher is waiting for a synchronous standby.";
 const LOCKED: AlignmentAbort =

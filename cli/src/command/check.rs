@@ -16,6 +16,7 @@ use walbraid_schemas::finding::{CheckId, Finding, Standing};
 
 use crate::args::CheckArgs;
 use crate::report::finding;
+use crate::report::hint::advice;
 use crate::report::output::{self, block, line};
 
 const CREATE_SCHEMA: &str = "`walbraid setup --create-schema`";
@@ -50,7 +51,7 @@ fn print(mut findings: Vec<Finding>, set_up: SetUp, options: &CheckArgs) {
     let (to_create, mut others): (Vec<_>, Vec<_>) = findings.into_iter().partition(is_to_create);
     line(describe_verdict(&others, to_create.len(), is_before_setup));
     if !to_create.is_empty() {
-        line(format_args!(
+        advice(format_args!(
             "missing  subscriber: {}; run {CREATE_SCHEMA}",
             copy_targets::count(to_create.len())
         ));

@@ -11,7 +11,7 @@ use walbraid_schemas::pattern::Pattern;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::args::ExportArgs;
-use crate::report::output::line;
+use crate::report::hint::advice;
 
 pub(crate) async fn run(config: &Config, options: &ExportArgs) -> Result<(), Stop> {
     let export = require_export(config)?;
@@ -35,7 +35,7 @@ pub(crate) async fn run(config: &Config, options: &ExportArgs) -> Result<(), Sto
             .map(|table| ExportRequest::ClearMark { table }),
     );
     send_requests(export, &requests).await?;
-    line(format_args!(
+    advice(format_args!(
         "asked the exporter to {what}; \"walbraid wait\" returns when it has"
     ));
     Ok(())

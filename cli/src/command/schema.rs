@@ -8,6 +8,7 @@ use walbraid_admin::config::Config;
 use walbraid_admin::schema::{apply, describe_equality};
 use walbraid_admin::servers::ddl::reports;
 use walbraid_admin::servers::schema::{CopyPolicy, SchemaComparer, StepExecutor};
+use walbraid_admin::text::shell_word;
 use walbraid_catalog::{CopyNeed, MigrationPlan, ObjectId, SchemaDifference, StepTiming};
 use walbraid_consumer::ddl::DdlReport;
 use walbraid_schemas::inventory::TableName;
@@ -70,7 +71,7 @@ async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<bool, Stop> {
 }
 
 fn comment(text: &str) {
-    line(format_args!("-- {text}"));
+    advice(format_args!("-- {text}"));
 }
 
 /// Marks a table whose rows a statement cannot make equal, if the stream is set up by then.
@@ -116,9 +117,8 @@ async fn print_sql(plan: &MigrationPlan, executor: &StepExecutor<'_>) -> Result<
         // The rows of a new table arrive through the stream.
         if !matches!(step.copy, Some(CopyNeed::NewTable(_))) {
             for table in executor.tables_to_copy(step).await? {
-                comment(&format!(
-                    "The existing rows need `walbraid resync {table}`."
-                ));
+                let name = shell_word(&quote::readable(&table.schema, &table.name));
+                comment(&format!("The existing rows need `walbraid resync {name}`."));
                 statement(&mark_sql(&executor.config.stream, &table));
             }
         }

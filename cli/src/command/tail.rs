@@ -46,7 +46,9 @@ async fn print(config: &Config, options: &Tail) -> Result<(), Stop> {
             "topic \"{}\" has no records of walbraid",
             config.consumer.kafka.topic
         );
-        Stop::new(StopKind::NotSetUp, message).hint("Check \"kafka.topic\", or run walbraid setup.")
+        Stop::new(StopKind::NotSetUp, message)
+            .detail("The stream is not set up, or all of its records have expired.")
+            .hint("Check \"kafka.topic\", or run walbraid setup.")
     })?;
     let mut printer = Printer::new(options);
     while options.limit.is_none_or(|limit| printer.printed < limit)

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::OnceLock;
 
 use clap::CommandFactory;
+use walbraid_admin::text;
 use walbraid_schemas::stop_text::{HintContext, render_hint};
 
 use super::output::line;
@@ -42,10 +43,5 @@ pub(crate) fn advice(text: impl ToString) {
 
 /// The path as one word of a shell command.
 pub(crate) fn shell_word(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    if text.contains(|one: char| !one.is_ascii_alphanumeric() && !"/._-".contains(one)) {
-        format!("'{}'", text.replace('\'', "'\\''"))
-    } else {
-        text.into_owned()
-    }
+    text::shell_word(&path.to_string_lossy())
 }

@@ -8,7 +8,7 @@ use walbraid_admin::operator::{Operator, ProgressDisplay};
 use walbraid_admin::text::printable;
 
 use super::log::EscapedStderr;
-use super::output;
+use super::{hint, output};
 
 const BAR_TEMPLATE: &str = "{prefix} [{bar:20}] {percent:>3}% {wide_msg}";
 
@@ -17,7 +17,7 @@ pub(crate) struct Terminal;
 
 impl Operator for Terminal {
     fn report(&self, line: &str) {
-        output::line(line);
+        hint::advice(line);
     }
 
     fn show_statement(&self, sql: &str) {

@@ -129,6 +129,13 @@ async fn a_hint_names_the_configuration_if_the_default_is_another_subscribers() 
         let wait = run_under(&variables, file, &["wait"]).await.stderr;
         assert!(wait.contains(expected), "{wait}");
     }
+
+    let third = Further::of(&bed, |config| config).await;
+    let variables = [("WALBRAID_CONFIG", first.config.to_str().unwrap())];
+    let file = &third.pipeline.config;
+    let report = run_under(&variables, file, &["setup"]).await.expect(0);
+    let named = format!("walbraid --config {} consume", file.display());
+    assert!(report.stdout.contains(&named), "{}", report.stdout);
     first.terminate().await;
 }
 

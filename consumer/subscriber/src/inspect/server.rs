@@ -125,7 +125,7 @@ pub async fn missing_schema(session: &Sql) -> Result<Option<Finding>, Error> {
     if row.get(0) {
         return Ok(Some(Finding::good(
             SCHEMA,
-            "does not exist; walbraid setup creates it",
+            "does not exist; `walbraid setup` creates it",
         )));
     }
     let (role, database): (_, &str) = (role(session).await?, row.get(1));
