@@ -167,8 +167,8 @@ mod long {
         write_foreign_records(&bed, 300).await;
         let mistyped = ["produce", "--set", "publisher.slot=mistyped"];
         pipeline.run(&mistyped).await.expect(17);
-        let repair = ["verify", "--repair", "--yes", "--timeout", "2"];
-        let error = pipeline.run(&repair).await.expect(3).stderr;
+        let repair = ["verify", "--repair", "--yes"];
+        let error = pipeline.run(&repair).await.expect(4).stderr;
         assert!(error.contains("unapplied transactions"), "{error}");
 
         bed.topic.empty(0).await;
