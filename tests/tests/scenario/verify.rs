@@ -191,6 +191,9 @@ mod long {
                                            WHERE request ->> 'phase' IN ('Pause', 'Advance'))";
         let (bed, mut pipeline) = start(1, "total").await;
         let subscriber = bed.subscriber().await;
+        // Only a change that arrives shows that the producer holds the slot.
+        bed.publisher().await.run("UPDATE hot1 SET n = 0").await;
+        pipeline.catch_up().await;
         under_load(&bed, async {
             // Without a producer, verify cannot get past the phase in which it holds.
             pipeline.producer().pause();
