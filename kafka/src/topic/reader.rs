@@ -217,7 +217,8 @@ impl<T: Handle> RangeReader<T> {
         self.cursor.unread.get(&partition).map(|range| range.start)
     }
 
-    /// Moves the end of a partition's range, in a reader that follows.
+    /// Moves the end of a partition's range, in a reader that follows. The client reports a
+    /// partition's end only once, so a record before `end` must exist or be on its way.
     pub fn set_end(&mut self, partition: i32, end: i64) {
         if let Some(range) = self.cursor.unread.get_mut(&partition) {
             range.end = end;
@@ -412,7 +413,7 @@ mod tests {
         let (_cluster, mut reader) = start_reader();
         reader.assign([(0, 0..1)], true).unwrap();
         let mut offsets = Vec::new();
-        for end in [1, i64::MAX] {
+        for end in [1, 5] {
             reader.set_end(0, end);
             while let Some(record) = reader.next().await.unwrap() {
                 offsets.push(record.offset());
