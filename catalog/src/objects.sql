@@ -295,28 +295,30 @@ UNION ALL
 SELECT 'policy', p.tableoid, p.oid, 0, r.schema, quote_ident(p.polname) || ' ON ' || r.name,
     'pg_class'::regclass, r.oid, 0,
     ARRAY['definition', concat(
-        'AS ', CASE WHEN p.polpermissive THEN 'PERMISSIVE' ELSE 'RESTRICTIVE' END, ' FOR ',
-        CASE p.polcmd WHEN 'r' THEN 'SELECT' WHEN 'a' THEN 'INSERT' WHEN 'w' THEN 'UPDATE'
-            WHEN 'd' THEN 'DELETE' ELSE 'ALL' END,
+        'AS ', CASE WHEN p.polpermissive THEN 'PERMISSIVE' ELSE 'RESTRICTIVE' END, ' FOR ', command,
         ' TO ', coalesce(array_to_string(roles.names, ', '), 'PUBLIC'),
         ' USING (' || pg_get_expr(p.polqual, r.oid) || ')',
         ' WITH CHECK (' || pg_get_expr(p.polwithcheck, r.oid) || ')')],
-    ARRAY['from', r.name, 'roles', to_json(roles.names)::text, 'expressions',
+    ARRAY['table', r.name, 'local', quote_ident(p.polname), 'command', command,
+        'permissive', CASE WHEN p.polpermissive THEN 'true' END,
+        'from', r.name, 'roles', to_json(roles.names)::text, 'expressions',
         json_build_array(pg_get_expr(p.polqual, r.oid), pg_get_expr(p.polwithcheck, r.oid))::text]
 FROM rel r JOIN pg_policy p ON p.polrelid = r.oid, LATERAL (
     SELECT array_agg(quote_ident(rolname) ORDER BY rolname) FROM pg_roles
-    WHERE oid = ANY (p.polroles)) roles (names)
-/*+ WHERE false +*/
+    WHERE oid = ANY (p.polroles)) roles (names), LATERAL (
+    SELECT CASE p.polcmd WHEN 'r' THEN 'SELECT' WHEN 'a' THEN 'INSERT' WHEN 'w' THEN 'UPDATE'
+        WHEN 'd' THEN 'DELETE' ELSE 'ALL' END) commands (command)
+/*+ WHERE p.polrelid = ANY ($2) +*/
 
 UNION ALL
 SELECT 'statistics', x.tableoid, x.oid, 0, s.schema, s.qualifier || '.' || quote_ident(x.stxname),
     'pg_class'::regclass, r.oid, 0,
     ARRAY['owner', quote_ident(pg_get_userbyid(x.stxowner)),
         'definition', pg_get_statisticsobjdef(x.oid)],
-    ARRAY['from', r.name,
+    ARRAY['table', r.name, 'local', quote_ident(x.stxname), 'qualifier', s.qualifier, 'from', r.name,
         'expressions', to_json(pg_get_statisticsobjdef_expressions(x.oid))::text]
 FROM rel r JOIN pg_statistic_ext x ON x.stxrelid = r.oid JOIN space s ON s.oid = x.stxnamespace
-/*+ WHERE false +*/
+/*+ WHERE x.stxrelid = ANY ($2) +*/
 
 UNION ALL
 SELECT 'default privileges', d.tableoid, d.oid, 0, coalesce(s.schema, ''),

@@ -8,7 +8,7 @@
 //! new objects. A caller that needs an exact result describes the target and plans again.
 
 mod existing_rows;
-mod grants;
+pub(crate) mod grants;
 mod planner;
 mod selection;
 pub(crate) mod statements;

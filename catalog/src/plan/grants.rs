@@ -6,7 +6,7 @@ use super::StepAction;
 use crate::object::{CatalogObject, ObjectKind, PrivilegeGrant};
 
 /// The statements that change the object's privileges from `present` to `wanted`.
-pub(super) fn change(
+pub(crate) fn change(
     object: &CatalogObject,
     present: &BTreeSet<PrivilegeGrant>,
     wanted: &BTreeSet<PrivilegeGrant>,
