@@ -21,7 +21,7 @@ use walbraid_schemas::quote::{identifier, qualified, readable};
 
 use crate::deferred::DeferredStatement;
 use crate::name::{split_identifier, unquote_table};
-use crate::object::{ObjectId, ObjectKind};
+use crate::object::{CatalogObject, ObjectId, ObjectKind};
 
 /// The subscriber's version, apply role and trust settings.
 #[derive(Clone, Debug, Default)]
@@ -70,6 +70,9 @@ pub struct CommandStep {
     /// For a step that adds a foreign key: the statement to store if it has to wait for a copy.
     #[doc(hidden)]
     pub addition: Option<DeferredStatement>,
+    /// For a step that creates an index which the publisher built concurrently: that index.
+    #[doc(hidden)]
+    pub concurrent_index: Option<CatalogObject>,
     /// A query that must return a row, or the step is skipped.
     pub condition: Option<String>,
     /// The quoted role that runs it, so that the server checks that role's privileges.
@@ -87,6 +90,7 @@ impl CommandStep {
             table: None,
             foreign_key: None,
             addition: None,
+            concurrent_index: None,
             condition: None,
             role: None,
             failure,

@@ -105,6 +105,9 @@ pub struct ChangeSubject {
     /// It is an unlogged table.
     #[serde(skip_serializing_if = "is_default")]
     pub is_unlogged: bool,
+    /// The command was CREATE INDEX CONCURRENTLY on it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_concurrent: bool,
     /// The publications that cover it. The producer removes them.
     #[serde(skip_serializing_if = "is_default")]
     pub coverage: Vec<PublicationCoverage>,

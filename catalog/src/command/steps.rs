@@ -98,6 +98,10 @@ impl CommandPlanner<'_> {
                 let is_added = *action == StepAction::Create;
                 step.addition = is_added.then(|| DeferredStatement::new(planned, source));
             }
+            (ObjectKind::Index, StepAction::Create) => {
+                let is_concurrent = self.subjects().any(|subject| subject.is_concurrent);
+                step.concurrent_index = is_concurrent.then(|| object.clone());
+            }
             (ObjectKind::DomainConstraint, _) => step.table = None,
             _ => {}
         }

@@ -169,6 +169,10 @@ BEGIN
     ), subject AS (
         SELECT top, bool_or(is_whole AND was IS NULL) AS is_new,
             (array_agg(was) FILTER (WHERE is_whole))[1] AS was,
+            -- Only a concurrent build commits its index before the command ends.
+            bool_or(was IS NULL AND now ->> 'kind' = 'INDEX' AND EXISTS (
+                SELECT FROM pg_attribute WHERE (attrelid, attnum) = (id, 1) AND age(xmin) > 0
+                OFFSET 0)) AND count(*) = 1 AS is_concurrent,
             jsonb_agg(jsonb_build_object('kind', was -> 'kind', 'from', was -> 'name',
                     'to', now -> 'name', 'is_implied', was -> 'is_inherited', 'schema', (
                         SELECT nspname FROM pg_namespace WHERE oid = (was ->> 'space')::oid)
@@ -180,7 +184,8 @@ BEGIN
         FROM change GROUP BY top
     )
     SELECT jsonb_agg(walbraid_ddl.name_subject(s.top, t.facts) || jsonb_build_object(
-        'is_new', is_new, 'renames', renames, 'drops', drops, 'objects', objects,
+        'is_new', is_new, 'is_concurrent', nullif(is_concurrent, false),
+        'renames', renames, 'drops', drops, 'objects', objects,
         'former_coverage', CASE WHEN NOT is_new THEN walbraid_ddl.name_coverage(
             -- A type keeps its place on the subscriber after the last table has stopped using it.
             CASE WHEN t.facts ->> 'kind' NOT IN ('TYPE', 'DOMAIN') OR objects IS NOT NULL
