@@ -57,6 +57,8 @@ pub struct Options {
     pub routing: Option<Routing>,
     /// Writes the schema changes that the publisher's event triggers capture.
     pub replicates_ddl: bool,
+    /// How often the catalog is searched for changes that no event trigger saw; 0 for never.
+    pub drift_interval_ms: u64,
     /// Polls the published sequences, and writes their values with heartbeats.
     pub replicates_sequences: bool,
     /// Adds the facts that an export needs, such as keys and defaults, to schemas and copies.

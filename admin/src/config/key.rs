@@ -90,6 +90,8 @@ const DAY_MS: i64 = 86_400_000;
 
 const REPLICATION_MODE: ConfigKeyKind = Choice(&["off", "replicate"]);
 
+const GRANTS_MODE: ConfigKeyKind = Choice(&["report", "replicate"]);
+
 /// The resolutions that suit each kind of conflict.
 const EXISTING_ROW: ConfigKeyKind = Choice(&[
     "error",
@@ -221,7 +223,15 @@ const KEYS: &[ConfigKey] = &[
         "ms",
     ),
     key("ddl.mode", REPLICATION_MODE, Default("off"), ""),
+    key("ddl.grants", GRANTS_MODE, Default("report"), ""),
     key("ddl.trusted_roles", List, Optional, ""),
+    key(
+        "ddl.drift_interval_ms",
+        int(0, DAY_MS),
+        Default("120000"),
+        "ms",
+    ),
+    key("ddl.accepted_drift", List, Optional, ""),
     key("sequences.mode", REPLICATION_MODE, Default("off"), ""),
     key(
         "producer.record_bytes_max",

@@ -112,6 +112,7 @@ pub(crate) fn validate(
     let mut producer_options = producer::Options::default();
     producer_options.snapshot = consumer_options.snapshot.clone();
     producer_options.replicates_ddl = consumer_options.replicates_ddl;
+    producer_options.drift_interval_ms = consumer_options.drift_interval_ms;
     producer_options.replicates_sequences = consumer_options.replicates_sequences;
     producer_options.routing = Some(routing::options(&mut check));
     producer_options.standby = check.flag("producer.standby");

@@ -23,7 +23,10 @@ pub(super) fn read_keyless_tables(check: &mut ConfigValidator) -> Option<Keyless
 /// Sets the modes in `options`, whose other fields must already be set.
 pub(super) fn read_modes(check: &mut ConfigValidator, options: &mut Options) {
     options.replicates_ddl = check.text("ddl.mode") == "replicate";
+    options.replicates_grants = check.text("ddl.grants") == "replicate";
     options.trusted_roles = check.list("ddl.trusted_roles");
+    options.drift_interval_ms = check.number("ddl.drift_interval_ms");
+    options.accepted_drift = check.list("ddl.accepted_drift");
     options.replicates_sequences = check.text("sequences.mode") == "replicate";
     let is_two_way = options.may_be_two_way();
     // A two-way stream marks a table instead of copying it.

@@ -30,8 +30,14 @@ pub struct Options {
     pub require_origins: bool,
     /// Applies the publisher's schema changes. Needs `snapshot.initial`.
     pub replicates_ddl: bool,
+    /// With `replicates_ddl`, also applies grants instead of reporting them.
+    pub replicates_grants: bool,
     /// The publisher's roles, besides superusers, whose code may be created on the subscriber.
     pub trusted_roles: Vec<String>,
+    /// How often the `walbraid` command compares the schemas for drift; 0 for never.
+    pub drift_interval_ms: u64,
+    /// Patterns for the objects, such as `index public.local_*`, whose differences are no drift.
+    pub accepted_drift: Vec<String>,
     /// Keeps the subscriber's sequences ahead of its rows. Not for two-way replication.
     pub replicates_sequences: bool,
     /// After an error that a change on the subscriber can fix, retries instead of returning it.

@@ -131,6 +131,17 @@ BEGIN
 END
 $$;
 
+-- Every object that can have rows in the shadow.
+CREATE OR REPLACE FUNCTION walbraid_ddl.list_tops() RETURNS oid[] LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN ARRAY(
+        SELECT oid FROM pg_class WHERE relkind IN ('r', 'p', 'v', 'm', 'S')
+        UNION ALL SELECT oid FROM pg_type WHERE typtype IN ('e', 'd', 'c', 'r')
+        UNION ALL SELECT oid FROM pg_proc UNION ALL SELECT oid FROM pg_namespace
+        UNION ALL SELECT oid FROM pg_extension UNION ALL SELECT oid FROM pg_collation);
+END
+$$;
+
 -- Changes with a restore, an upgrade, and whenever the event triggers are altered.
 CREATE OR REPLACE FUNCTION walbraid_ddl.read_identity() RETURNS jsonb LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -156,11 +167,7 @@ BEGIN
         RETURN false;
     END IF;
     DELETE FROM walbraid_ddl.shadow WHERE top <> 0;
-    INSERT INTO walbraid_ddl.shadow SELECT * FROM walbraid_ddl.read_facts(ARRAY(
-        SELECT oid FROM pg_class WHERE relkind IN ('r', 'p', 'v', 'm', 'S')
-        UNION ALL SELECT oid FROM pg_type WHERE typtype IN ('e', 'd', 'c')
-        UNION ALL SELECT oid FROM pg_proc UNION ALL SELECT oid FROM pg_namespace
-        UNION ALL SELECT oid FROM pg_extension UNION ALL SELECT oid FROM pg_collation));
+    INSERT INTO walbraid_ddl.shadow SELECT * FROM walbraid_ddl.read_facts(walbraid_ddl.list_tops());
     IF stored IS NOT NULL THEN
         PERFORM walbraid_ddl.emit(jsonb_build_object('tag', 'DDL', 'reports', '[{
             "object": "unknown objects", "is_compared": true,
