@@ -5,12 +5,17 @@
 //! [`Change::Message`] with the prefix [`PREFIX`]. From that part on, the parts of the link have
 //! the kind [`LinkKind::Ddl`]. Any role can emit a message, so only one in such a part is genuine.
 
+mod access;
 mod coverage;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+#[doc(hidden)]
+pub use self::access::{
+    AccessChange, AccessRules, ObjectComment, ObjectPart, RoleGrant, RuleChange,
+};
 pub use self::coverage::{PublicationCoverage, PublicationMove};
 use crate::inventory::TableName;
 use crate::{Change, LinkKind, Part, Stop, StopKind};
@@ -59,6 +64,14 @@ pub struct SchemaChange {
     /// The changed objects. Dropped ones are in the order in which they can be dropped.
     #[serde(skip_serializing_if = "is_default")]
     pub subjects: Vec<ChangeSubject>,
+    /// The changed access rules and comments. `None` from a capture that does not describe them.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "is_default")]
+    pub access: Option<Vec<AccessChange>>,
+    /// The publisher's roles, if the change may need them and there are not too many.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "is_default")]
+    pub roles: Option<Vec<String>>,
     /// Commands whose effect is not carried.
     #[serde(skip_serializing_if = "is_default")]
     pub reports: Vec<CommandReport>,
@@ -218,6 +231,10 @@ pub struct ObjectDescription {
     /// For a foreign key, the publications of the referenced table. The producer removes them.
     #[serde(skip_serializing_if = "is_default")]
     pub references: Option<Vec<PublicationCoverage>>,
+    /// For a policy, the publications of each other table that it reads. The producer removes them.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "is_default")]
+    pub reads: Vec<Vec<PublicationCoverage>>,
 }
 
 /// The content of a table after a rewrite.
@@ -242,6 +259,9 @@ pub struct CommandReport {
     pub object: String,
     /// Whether `walbraid schema diff` shows the effect.
     pub is_compared: bool,
+    /// The change does describe the effect. The report is for releases that cannot apply that.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_described: bool,
     /// Why it is not carried, if that is not because of its kind.
     #[serde(skip_serializing_if = "is_default")]
     pub reason: Option<String>,
@@ -283,10 +303,17 @@ impl SchemaChange {
         serde_json::to_vec(self).unwrap_or_default()
     }
 
+    /// The changed access rules and comments.
+    #[doc(hidden)]
+    pub fn list_access(&self) -> &[AccessChange] {
+        self.access.as_deref().unwrap_or_default()
+    }
+
     /// Whether a subscriber has nothing to do for it.
     pub fn is_empty(&self) -> bool {
         self.subjects.is_empty()
-            && self.reports.is_empty()
+            && self.list_access().is_empty()
+            && self.reports.iter().all(|report| report.is_described)
             && self.loss.is_none()
             && self.opens.is_none()
             && !self.closes
@@ -302,6 +329,13 @@ impl ChangeSubject {
     /// Whether it is an ordinary or partitioned table.
     pub fn is_table(&self) -> bool {
         self.kind == "TABLE"
+    }
+
+    /// Whether both name the same object.
+    #[doc(hidden)]
+    pub fn is_same(&self, other: &Self) -> bool {
+        (&self.kind, &self.schema, &self.name) == (&other.kind, &other.schema, &other.name)
+            && self.arguments == other.arguments
     }
 
     /// Whether the subject itself was dropped.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{ChangeSubject, DescriptionReason, SchemaChange};
+use super::{AccessChange, ChangeSubject, DescriptionReason, ObjectPart, SchemaChange};
 use crate::inventory::TableName;
 
 /// How one publication covers an object.
@@ -86,6 +86,32 @@ impl SchemaChange {
         if self.subjects.iter().all(|subject| subject.is_needed) {
             self.subjects.clear();
         }
+        if let Some(access) = &mut self.access {
+            access.retain_mut(|one| one.restrict(publications, &self.subjects));
+        }
+    }
+}
+
+impl AccessChange {
+    /// Returns whether anything is left. Unchanged rules and comments stay only with a description.
+    fn restrict(&mut self, publications: &[String], subjects: &[ChangeSubject]) -> bool {
+        let all = std::mem::take(&mut self.subject.coverage);
+        let Some(coverage) = StreamCoverage::combine(all, publications) else {
+            return false;
+        };
+        let mut described = subjects.iter().filter(|one| !one.objects.is_empty());
+        let is_described = described.any(|one| one.is_same(&self.subject));
+        let is_published = |part: &Option<ObjectPart>| match part {
+            Some(part) if matches!(&*part.kind, "COLUMN" | "IDENTITY") => {
+                coverage.has_column(&part.name)
+            }
+            _ => true,
+        };
+        self.rules
+            .retain(|one| (is_described || one.is_changed()) && is_published(&one.part));
+        self.comments
+            .retain(|one| (is_described || one.is_changed) && is_published(&one.part));
+        !(self.rules.is_empty() && self.comments.is_empty())
     }
 }
 
@@ -112,12 +138,20 @@ impl ChangeSubject {
         }
         let keeps_unchanged = self.is_needed || now.is_some() && now != before;
         self.objects.retain_mut(|object| {
-            let has_referenced_rows = object.references.take().is_none_or(|all| {
+            let read = std::mem::take(&mut object.reads).into_iter();
+            let has_rows = read.chain(object.references.take()).all(|all| {
                 StreamCoverage::combine(all, publications).is_some_and(|one| !one.is_filtered)
             });
+            let is_published = has_rows && object.columns.iter().all(|c| coverage.has_column(c));
+            // The subscriber must learn of a policy that it cannot have, to close the table.
+            let is_withheld = !is_published && object.kind == "policy";
+            if is_withheld {
+                object.facts.clear();
+                object.notes.remove("expressions");
+                object.columns.clear();
+            }
             (keeps_unchanged || object.reason != DescriptionReason::Needed)
-                && has_referenced_rows
-                && object.columns.iter().all(|one| coverage.has_column(one))
+                && (is_published || is_withheld)
         });
         self.drops.retain(|one| match (&*one.kind, &one.part) {
             ("COLUMN" | "DEFAULT", Some(column)) => coverage.has_column(column),

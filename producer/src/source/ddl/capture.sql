@@ -23,7 +23,9 @@ BEGIN
         WHERE NOT is_temporary
     ), removed AS (
         DELETE FROM walbraid_ddl.shadow WHERE ctid = ANY (ARRAY(
-            SELECT s.ctid FROM dropped d JOIN walbraid_ddl.shadow s USING (class, id, sub)
+            SELECT s.ctid FROM dropped d JOIN walbraid_ddl.shadow s
+                ON (s.class, s.id) = (coalesce(d.class, classid), coalesce(d.id, objid))
+                    AND s.sub IN (objsubid, -1 - 2 * objsubid, -2 - 2 * objsubid)
             UNION SELECT s.ctid FROM dropped d JOIN walbraid_ddl.shadow s USING (top)
             WHERE d.top = d.id AND d.sub = 0))
     )
@@ -40,8 +42,8 @@ BEGIN
                 WHEN 'statistics object' THEN 'STATISTICS' ELSE upper(object_type) END),
             'part', CASE WHEN d.top <> d.id OR d.sub > 0 THEN d.facts ->> 'name'
                 WHEN d.top IS NULL AND t.facts IS NOT NULL THEN d.address_names[3] END,
-            'identity', CASE WHEN d.facts ->> 'kind' = 'ROUTINE' OR d.facts IS NULL
-                THEN object_identity END,
+            'identity', CASE WHEN d.facts ->> 'kind' IN ('ROUTINE', 'POLICY', 'STATISTICS')
+                OR d.facts IS NULL THEN object_identity END,
             'is_implied', CASE WHEN d.facts IS NULL OR object_type = 'sequence' THEN NOT original
                 ELSE NOT (original OR normal) OR d.facts -> 'is_inherited' = 'true' IS TRUE END)))
         ORDER BY ordinality DESC)
@@ -75,6 +77,12 @@ BEGIN
         RETURN ARRAY(SELECT oid FROM pg_class WHERE relkind IN ('r', 'p'));
     ELSIF tag LIKE '% EXTENSION' THEN
         RETURN tops || ARRAY(SELECT unnest(ARRAY[oid, extnamespace]) FROM pg_extension);
+    ELSIF tag = 'ALTER TYPE' THEN
+        -- Its typed tables.
+        tops := tops || ARRAY(
+            SELECT objid FROM pg_depend
+            WHERE refclassid = 'pg_type'::regclass AND refobjid = ANY (tops) AND deptype = 'n'
+                AND classid = 'pg_class'::regclass AND objsubid = 0);
     ELSIF tag = 'ALTER TABLE' THEN
         -- A partition that was detached, and the foreign keys that a type change rebuilt.
         tops := tops || ARRAY(
@@ -112,7 +120,7 @@ DECLARE
 BEGIN
     -- Catalog queries see the transaction's snapshot, which can lack another session's command.
     IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
-        PERFORM FROM walbraid_ddl.shadow WHERE top = ANY (tops) FOR SHARE SKIP LOCKED;
+        PERFORM FROM walbraid_ddl.shadow WHERE top = ANY (tops) AND sub >= 0 FOR SHARE SKIP LOCKED;
         IF EXISTS (SELECT FROM unnest(tops) u WHERE u::regclass::text <> u::text
                        AND (SELECT count(*) FROM pg_class WHERE oid = u) <> 1) THEN
             RAISE serialization_failure USING
@@ -122,8 +130,8 @@ BEGIN
     WITH pair AS MATERIALIZED (
         SELECT top, class, id, sub, (array_agg(facts) FILTER (WHERE NOT is_now))[1] AS was,
             (array_agg(facts) FILTER (WHERE is_now))[1] AS now
-        FROM (SELECT *, true AS is_now FROM walbraid_ddl.read_facts(tops)
-              UNION ALL SELECT *, false FROM walbraid_ddl.shadow WHERE top = ANY (tops)) u
+        FROM (SELECT *, true AS is_now FROM walbraid_ddl.read_structure(tops)
+              UNION ALL SELECT *, false FROM walbraid_ddl.shadow WHERE top = ANY (tops) AND sub >= 0) u
         GROUP BY 1, 2, 3, 4
     ), differing AS MATERIALIZED (
         SELECT * FROM pair WHERE was IS DISTINCT FROM now
@@ -177,10 +185,15 @@ BEGIN
                     'to', now -> 'name', 'is_implied', was -> 'is_inherited', 'schema', (
                         SELECT nspname FROM pg_namespace WHERE oid = (was ->> 'space')::oid)
                 ) || coalesce(adoption, '{}') ORDER BY is_whole DESC)
-                FILTER (WHERE was -> 'name' <> now -> 'name' OR adoption IS NOT NULL
+                FILTER (WHERE was -> 'name' <> now -> 'name' AND NOT was ? 'home' OR adoption IS NOT NULL
                     OR was -> 'space' <> now -> 'space' AND was ->> 'kind' <> 'EXTENSION') AS renames,
-            jsonb_agg(jsonb_build_object('kind', 'INDEX', 'part', was -> 'name'))
-                FILTER (WHERE now IS NULL AND was ->> 'kind' = 'INDEX' AND adoption IS NULL) AS drops
+            -- Statistics that are renamed or moved are created again.
+            jsonb_agg(jsonb_build_object('kind', was -> 'kind', 'part', was -> 'name', 'identity', (
+                    SELECT format('%I.%I', nspname, was ->> 'name') FROM pg_namespace
+                    WHERE oid = (was ->> 'home')::oid)))
+                FILTER (WHERE now IS NULL AND was ->> 'kind' IN ('INDEX', 'POLICY') AND adoption IS NULL
+                    OR was ? 'home' AND (was -> 'name', was -> 'home') <> (now -> 'name', now -> 'home')
+                ) AS drops
         FROM change GROUP BY top
     )
     SELECT jsonb_agg(walbraid_ddl.name_subject(s.top, t.facts) || jsonb_build_object(
@@ -213,7 +226,10 @@ DECLARE
     early text := CASE WHEN tag IN ('CREATE TABLE AS', 'SELECT INTO') THEN 'query'
         WHEN tag IN ('CREATE EXTENSION', 'ALTER EXTENSION') THEN 'script' END;
     tops oid[];
+    others oid[];
+    knows_all boolean := true;
     subjects jsonb;
+    access jsonb;
     reports jsonb;
 BEGIN
     IF event = 'ddl_command_start' THEN
@@ -233,11 +249,19 @@ BEGIN
     ELSIF event = 'sql_drop' THEN
         subjects := walbraid_ddl.capture_drops(tag = 'DROP INDEX' AND walbraid_ddl.refresh_shadow());
     ELSE
-        SELECT array_agg(top) FILTER (WHERE is_carried), jsonb_agg(DISTINCT jsonb_build_object(
+        IF tag IN ('GRANT', 'REVOKE', 'DROP OWNED') THEN
+            SELECT array_agg(DISTINCT f.found), bool_and(is_known) IS NOT FALSE INTO others, knows_all
+            FROM walbraid_ddl.find_regranted() f;
+        END IF;
+        -- A release that cannot apply access rules and comments relies on their reports.
+        SELECT array_agg(owning) FILTER (WHERE is_carried OR is_described AND classid IS NOT NULL
+                AND (command_tag <> 'COMMENT' OR object_type IN ('index', 'table constraint'))),
+            others || array_agg(owning) FILTER (WHERE command_tag = 'COMMENT'),
+            jsonb_agg(DISTINCT jsonb_build_object('is_described', is_described,
                 'object', concat_ws(' ', lower(object_type), replace(object_identity, '"', '')),
-                'coverage', CASE WHEN schema_name IS NOT NULL OR top <> objid THEN
+                'coverage', CASE WHEN schema_name IS NOT NULL OR owning <> objid THEN
                     walbraid_ddl.name_coverage(walbraid_ddl.coverage_of(
-                        top, to_regnamespace(quote_ident(schema_name)))) END,
+                        owning, to_regnamespace(quote_ident(schema_name)))) END,
                 'is_compared', command_tag IN ('COMMENT', 'GRANT', 'REVOKE',
                         'ALTER DEFAULT PRIVILEGES', 'REFRESH MATERIALIZED VIEW')
                     OR object_type IN ('policy', 'rule', 'statistics object')
@@ -245,27 +269,54 @@ BEGIN
                         'foreign table', 'operator', 'operator class', 'type',
                         'text search configuration', 'text search dictionary')))
             FILTER (WHERE NOT is_carried)
-        INTO tops, reports
-        FROM pg_event_trigger_ddl_commands(), walbraid_ddl.top_of(classid, objid) top, LATERAL (
+        INTO tops, others, reports
+        FROM pg_event_trigger_ddl_commands(), walbraid_ddl.top_of(classid, objid) owning, LATERAL (
             SELECT command_tag NOT IN ('COMMENT', 'SECURITY LABEL', 'REFRESH MATERIALIZED VIEW')
                 AND object_type NOT IN ('aggregate', 'foreign table', 'foreign table column')
                 AND classid = ANY ('{pg_class,pg_constraint,pg_trigger,pg_type,pg_proc,pg_namespace,
                     pg_extension,pg_collation}'::regclass[]) IS TRUE
                 AND NOT EXISTS (
                     SELECT FROM pg_type WHERE (tableoid, oid) = (classid, objid)
-                        AND typtype NOT IN ('e', 'd', 'c'))) c (is_carried)
+                        AND (typtype NOT IN ('e', 'd', 'c', 'r', 'm') OR EXISTS (
+                            SELECT FROM pg_range WHERE rngtypid = owning AND rngcanonical <> 0))), CASE
+                WHEN command_tag IN ('GRANT', 'REVOKE') THEN knows_all AND object_type IN (
+                    'TABLE', 'SEQUENCE', 'FUNCTION', 'PROCEDURE', 'ROUTINE', 'SCHEMA', 'TYPE', 'DOMAIN')
+                WHEN command_tag = 'COMMENT' THEN EXISTS (
+                    SELECT FROM walbraid_ddl.shadow
+                    WHERE (class, id) = (classid, objid) AND sub IN (objsubid, -1)
+                    UNION ALL SELECT FROM walbraid_ddl.shadow s
+                    WHERE object_type IN ('index', 'table constraint') AND s.top = owning)
+                WHEN object_type IN ('policy', 'statistics object') THEN EXISTS (
+                    SELECT FROM walbraid_ddl.shadow s WHERE s.top = owning)
+                ELSE command_tag = 'ALTER DEFAULT PRIVILEGES' END) c (is_carried, is_described)
         WHERE NOT in_extension AND tag NOT LIKE '% PUBLICATION' AND tag NOT LIKE '% SUBSCRIPTION'
             AND coalesce(schema_name, '') NOT IN ('pg_temp', 'walbraid', 'walbraid_ddl')
             -- Any role can make this setting, so it hides only what `schema diff` compares.
             AND NOT (command_tag IN ('COMMENT', 'GRANT', 'REVOKE')
                 AND current_setting('walbraid.installs', true) IS NOT DISTINCT FROM 'on');
+        IF tag = 'DROP OWNED' THEN
+            tops := ARRAY(SELECT polrelid FROM pg_policy WHERE age(xmin) <= 0);
+        END IF;
         IF tops IS NOT NULL OR tag LIKE '% PUBLICATION' OR early = 'script' THEN
-            subjects := walbraid_ddl.capture_changes(walbraid_ddl.widen(tops, tag),
+            tops := walbraid_ddl.widen(tops, tag);
+            subjects := walbraid_ddl.capture_changes(tops,
                 tag NOT IN ('CREATE PUBLICATION', 'DROP PUBLICATION'));
         END IF;
+        -- A command on a publication changes no access rule.
+        others := others || CASE WHEN tag NOT LIKE '% PUBLICATION' THEN tops END;
+        IF others IS NOT NULL OR subjects IS NOT NULL THEN
+            access := walbraid_ddl.capture_access(others, subjects);
+        END IF;
+        IF tag IN ('ALTER DEFAULT PRIVILEGES', 'DROP OWNED', 'DROP SCHEMA') THEN
+            access := nullif(
+                coalesce(access, '[]') || coalesce(walbraid_ddl.capture_default_privileges(), '[]'), '[]');
+        END IF;
     END IF;
-    IF coalesce(subjects, reports) IS NOT NULL OR early IS NOT NULL AND event <> 'sql_drop' THEN
+    IF coalesce(subjects, access, reports) IS NOT NULL OR early IS NOT NULL AND event <> 'sql_drop' THEN
         PERFORM walbraid_ddl.emit(jsonb_build_object('tag', tag, 'zone', zone, 'subjects', subjects,
+            'access', coalesce(access, '[]'), 'roles', CASE
+                WHEN subjects @? '$[*] ? (@.kind != "TABLE")' OR subjects IS NOT NULL AND access IS NOT NULL
+                THEN walbraid_ddl.list_roles() END,
             'reports', reports, 'closes', early IS NOT NULL AND event <> 'sql_drop'));
     END IF;
 END

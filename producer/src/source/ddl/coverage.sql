@@ -13,7 +13,8 @@ BEGIN
         FROM pg_class WHERE oid = id);
     WHEN 'pg_type'::regclass THEN RETURN coalesce((
         SELECT c.oid FROM pg_type t JOIN pg_class c ON c.oid = t.typrelid
-        WHERE t.oid = id AND c.relkind <> 'c'), id);
+        WHERE t.oid = id AND c.relkind <> 'c'),
+        (SELECT rngtypid FROM pg_range WHERE rngmultitypid = id), id);
     WHEN 'pg_constraint'::regclass THEN
         RETURN (SELECT greatest(conrelid, contypid) FROM pg_constraint WHERE oid = id);
     WHEN 'pg_attrdef'::regclass THEN RETURN (SELECT adrelid FROM pg_attrdef WHERE oid = id);
@@ -96,7 +97,7 @@ BEGIN
                 FROM users u JOIN pg_depend d ON d.refobjid = u.id AND d.refclassid = ANY (
                     '{pg_class,pg_type,pg_proc,pg_namespace,pg_extension,pg_collation}'::regclass[])
                 WHERE NOT EXISTS (
-                    SELECT FROM pg_class WHERE oid = u.id AND relkind IN ('r', 'p', 'v', 'm')))
+                    SELECT FROM pg_class WHERE oid = u.id AND relkind IN ('r', 'p')))
             SELECT (one ->> 'publication')::oid
             FROM users JOIN pg_class c ON c.oid = users.id AND c.relkind IN ('r', 'p'),
                 jsonb_array_elements(walbraid_ddl.table_coverage(c.oid, c.relkind = 'p')) one);

@@ -21,7 +21,14 @@ DECLARE
 BEGIN
     CASE class
     WHEN 'pg_attrdef'::regclass THEN tree := (SELECT adbin FROM pg_attrdef WHERE oid = id);
-    WHEN 'pg_type'::regclass THEN tree := (SELECT typdefaultbin FROM pg_type WHERE oid = id);
+    WHEN 'pg_type'::regclass THEN tree := concat(
+        (SELECT typdefaultbin FROM pg_type WHERE oid = id),
+        (SELECT format(':funcid %s :funcid %s', rngcanonical::oid, rngsubdiff::oid) FROM pg_range
+         WHERE rngtypid = id));
+    WHEN 'pg_policy'::regclass THEN
+        tree := (SELECT concat(polqual, polwithcheck) FROM pg_policy WHERE oid = id);
+    WHEN 'pg_statistic_ext'::regclass THEN
+        tree := (SELECT stxexprs FROM pg_statistic_ext WHERE oid = id);
     WHEN 'pg_constraint'::regclass THEN tree := (
         SELECT concat(conbin, indexprs, indpred) FROM pg_constraint k
         LEFT JOIN pg_index ON indexrelid = conindid AND contype <> 'f' WHERE k.oid = id);
@@ -52,6 +59,25 @@ BEGIN
 END
 $$;
 
+-- The coverage of each other table that a policy reads, directly or through views and functions.
+CREATE OR REPLACE FUNCTION walbraid_ddl.find_reads(policy oid, tab oid) RETURNS jsonb
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN (
+        WITH RECURSIVE node (class, id) AS (
+            SELECT 'pg_policy'::regclass::oid, policy
+            UNION SELECT next.* FROM node, LATERAL (
+                SELECT refclassid, refobjid FROM pg_depend
+                WHERE (classid, objid) = (node.class, node.id) AND deptype = 'n'
+                    AND node.class <> 'pg_class'::regclass
+                UNION ALL SELECT tableoid, oid FROM pg_rewrite
+                WHERE ev_class = node.id AND rulename = '_RETURN') next)
+        SELECT jsonb_agg(walbraid_ddl.name_coverage(walbraid_ddl.table_coverage(id, relkind = 'p')))
+        FROM node JOIN pg_class c ON (c.tableoid, c.oid) = (class, id)
+        WHERE relkind IN ('r', 'p') AND id <> tab AND id >= 16384);
+END
+$$;
+
 -- Describes the objects in `wanted`, an array of {top, class, id, sub, reason}. A column's default
 -- and identity come with the column. Returns one array for each top.
 CREATE OR REPLACE FUNCTION walbraid_ddl.describe(wanted jsonb)
@@ -74,6 +100,7 @@ BEGIN
             SELECT jsonb_agg(attname) FROM pg_attribute
             WHERE attrelid = w.top AND attnum > 0 AND attnum = ANY (used.columns || w.sub)),
         'calls', walbraid_ddl.find_calls(o_class, o_id, o_sub),
+        'reads', CASE o_kind WHEN 'policy' THEN walbraid_ddl.find_reads(o_id, w.top) END,
         'references', CASE o_kind WHEN 'foreign key' THEN (
             SELECT walbraid_ddl.name_coverage(walbraid_ddl.coverage_of(confrelid, 0))
             FROM pg_constraint WHERE oid = o_id) END))
@@ -134,7 +161,7 @@ BEGIN
                 WHERE s.top = node.id AND node.class = 'pg_type'::regclass) next)
         SELECT id FROM node EXCEPT SELECT top FROM w);
     RETURN (
-        WITH found AS MATERIALIZED (SELECT * FROM walbraid_ddl.read_facts(needed))
+        WITH found AS MATERIALIZED (SELECT * FROM walbraid_ddl.read_structure(needed))
         SELECT jsonb_agg(walbraid_ddl.name_subject(f.id, f.facts || jsonb_build_object('coverage', (
                 SELECT coalesce(jsonb_agg(one), '[]') FROM jsonb_array_elements(f.facts -> 'coverage') one
                 JOIN pg_publication p ON p.oid = (one ->> 'publication')::oid AND NOT puballtables)))

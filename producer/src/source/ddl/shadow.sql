@@ -1,6 +1,6 @@
 -- The shadow's rows: a name, and a hash of everything else. Nothing is deparsed here, because that
 -- would lock tables and would change with every rename.
-CREATE OR REPLACE FUNCTION walbraid_ddl.read_facts(tops oid[])
+CREATE OR REPLACE FUNCTION walbraid_ddl.read_structure(tops oid[])
 RETURNS SETOF walbraid_ddl.shadow LANGUAGE plpgsql STABLE
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off AS $$
 DECLARE
@@ -25,7 +25,9 @@ BEGIN
             AND (relkind <> 'S' OR walbraid_ddl.top_of(c.tableoid, c.oid) = c.oid)
     ), typ AS MATERIALIZED (
         SELECT * FROM pg_type
-        WHERE oid = ANY (tops) AND typtype IN ('e', 'd', 'c') AND typnamespace <> ALL (hidden)
+        WHERE oid = ANY (tops) AND typtype IN ('e', 'd', 'c', 'r') AND typnamespace <> ALL (hidden)
+            AND NOT EXISTS (
+                SELECT FROM pg_range WHERE rngtypid = pg_type.oid AND rngcanonical <> 0 OFFSET 0)
     ), whole (class, id, kind, name, space, owner, state, more) AS (
         SELECT tableoid, oid, 'SCHEMA', nspname, oid, nspowner, '', '{}'::jsonb
         FROM pg_namespace WHERE oid = ANY (tops) AND oid <> ALL (hidden)
@@ -45,7 +47,10 @@ BEGIN
             typname, typnamespace, typowner, row(typnotnull, typdefaultbin,
                 ARRAY(SELECT oid FROM pg_enum WHERE enumtypid = t.oid ORDER BY 1),
                 ARRAY(SELECT row(attnum, atttypid, atttypmod, attcollation) FROM pg_attribute
-                      WHERE attrelid = typrelid AND NOT attisdropped ORDER BY attnum))::text, '{}'
+                      WHERE attrelid = typrelid AND NOT attisdropped ORDER BY attnum),
+                CASE typtype WHEN 'r' THEN (
+                    SELECT row(m.typname, m.typnamespace) FROM pg_range, pg_type m
+                    WHERE rngtypid = t.oid AND m.oid = rngmultitypid) END)::text, '{}'
         FROM typ t
         UNION ALL
         SELECT 'pg_class'::regclass, r.oid,
@@ -54,6 +59,12 @@ BEGIN
             relname, relnamespace, relowner,
             row(reloptions, relpersistence, relreplident, relrowsecurity, relforcerowsecurity,
                 relpartbound, parents, (SELECT reloptions FROM pg_class WHERE oid = r.reltoastrelid),
+                relam, CASE WHEN reloftype <> 0 THEN row(reloftype, ARRAY(
+                    SELECT row(attname, atttypid, atttypmod, attcollation) FROM pg_attribute
+                    WHERE attrelid = (SELECT typrelid FROM pg_type WHERE oid = reloftype)
+                        AND NOT attisdropped ORDER BY attnum)) END,
+                ARRAY(SELECT row(tgfoid, tgconstraint, tgenabled) FROM pg_trigger
+                      WHERE tgrelid = r.oid AND tgisinternal AND tgenabled <> 'O' ORDER BY oid),
                 CASE WHEN relkind IN ('v', 'm') THEN (
                     SELECT ev_action::text FROM pg_rewrite
                     WHERE ev_class = r.oid AND rulename = '_RETURN')
@@ -77,14 +88,17 @@ BEGIN
         UNION ALL
         SELECT r.oid, 'pg_class'::regclass, r.oid, attnum, 'COLUMN', attname, attinhcount > 0,
             row(atttypid, atttypmod, attcollation, attnotnull, attidentity, attgenerated,
-                attstorage, attcompression, attstattarget,
+                attstorage, attcompression, attstattarget, attoptions,
                 CASE WHEN atthasdef THEN (
                     SELECT adbin FROM pg_attrdef WHERE (adrelid, adnum) = (r.oid, attnum)) END,
                 CASE WHEN attnotnull THEN (
-                    SELECT row(conname, convalidated) FROM pg_constraint
+                    SELECT row(conname, convalidated, connoinherit, ARRAY(
+                        SELECT description FROM pg_description
+                        WHERE (objoid, classoid) = (k.oid, k.tableoid)))
+                    FROM pg_constraint k
                     WHERE conrelid = r.oid AND contype = 'n' AND conkey[1] = attnum) END,
                 CASE WHEN attidentity <> '' THEN ARRAY(
-                    SELECT row(s, (SELECT relname FROM pg_class WHERE oid = objid))
+                    SELECT row(s, (SELECT row(relname, relpersistence) FROM pg_class WHERE oid = objid))
                     FROM pg_depend JOIN pg_sequence s ON seqrelid = objid
                     WHERE (refclassid, refobjid, refobjsubid) = ('pg_class'::regclass, r.oid, attnum)
                         AND deptype = 'i') END)::text
@@ -96,7 +110,9 @@ BEGIN
         SELECT greatest(conrelid, contypid), 'pg_constraint'::regclass, k.oid, 0, 'CONSTRAINT',
             conname, coninhcount > 0,
             row(convalidated, condeferrable, condeferred, to_jsonb(k) -> 'conenforced', (
-                SELECT row(indisvalid, indisreplident, reloptions)
+                SELECT row(indisvalid, indisreplident, reloptions, indisclustered, relispartition, ARRAY(
+                    SELECT description FROM pg_description
+                    WHERE (objoid, classoid) = (c.oid, c.tableoid)))
                 FROM pg_index JOIN pg_class c ON c.oid = indexrelid
                 WHERE indexrelid = conindid AND contype <> 'f'))::text
         FROM (SELECT * FROM pg_constraint WHERE conrelid = ANY (ARRAY(SELECT oid FROM rel))
@@ -105,18 +121,31 @@ BEGIN
         WHERE contype IN ('p', 'u', 'x', 'c') OR contype = 'f' AND conparentid = 0
         UNION ALL
         SELECT indrelid, 'pg_class'::regclass, indexrelid, 0, 'INDEX', relname, false,
-            row(indisvalid, indisreplident, reloptions)::text
+            row(indisvalid, indisreplident, reloptions, indisclustered, relispartition,
+                CASE WHEN indexprs IS NOT NULL THEN ARRAY(
+                    SELECT attstattarget FROM pg_attribute WHERE attrelid = indexrelid ORDER BY attnum) END,
+                CASE WHEN NOT indisvalid THEN ARRAY(
+                    SELECT inhrelid FROM pg_inherits WHERE inhparent = indexrelid ORDER BY 1) END)::text
         FROM pg_index, LATERAL (SELECT * FROM pg_class WHERE oid = indexrelid OFFSET 0) c
         WHERE indrelid = ANY (ARRAY(SELECT oid FROM rel)) AND (indisvalid OR relkind = 'I')
             AND NOT EXISTS (
                 SELECT FROM pg_constraint
                 WHERE (conrelid, conindid) = (indrelid, indexrelid) AND contype <> 'f')
         UNION ALL
-        SELECT tgrelid, tableoid, oid, 0, 'TRIGGER', tgname, false,
+        SELECT tgrelid, tableoid, oid, 0, 'TRIGGER', tgname, tgparentid <> 0,
             row(tgfoid, tgtype, tgenabled, tgargs, tgqual, tgattr, tgoldtable, tgnewtable)::text
         FROM pg_trigger
-        WHERE tgrelid = ANY (ARRAY(SELECT oid FROM rel)) AND NOT tgisinternal AND tgparentid = 0
+        WHERE tgrelid = ANY (ARRAY(SELECT oid FROM rel))
+            AND (NOT tgisinternal OR tgparentid <> 0 AND NOT EXISTS (
+                SELECT FROM pg_constraint WHERE oid = tgconstraint AND contype <> 't' OFFSET 0))
             AND NOT starts_with(tgname, 'walbraid_track_')
+        UNION ALL
+        SELECT polrelid, tableoid, oid, 0, 'POLICY', polname, false,
+            row(polcmd, polpermissive, polroles, polqual, polwithcheck)::text
+        FROM pg_policy WHERE polrelid = ANY (ARRAY(SELECT oid FROM rel))
+        UNION ALL
+        SELECT stxrelid, tableoid, oid, 0, 'STATISTICS', stxname, false, x::text
+        FROM pg_statistic_ext x WHERE stxrelid = ANY (ARRAY(SELECT oid FROM rel))
     )
     SELECT w.id, w.class::oid, w.id, 0, w.more || jsonb_build_object(
         'kind', w.kind, 'name', w.name, 'space', w.space::int8, 'owner', w.owner::int8,
@@ -126,8 +155,23 @@ BEGIN
     UNION ALL
     SELECT p.top, p.class::oid, p.id, p.sub::integer, jsonb_build_object(
         'kind', p.kind, 'name', p.name, 'is_inherited', p.is_inherited,
-        'state', hashtextextended(p.state, 0))
+        'state', hashtextextended(p.state, 0)) || CASE p.kind WHEN 'STATISTICS' THEN (
+            SELECT jsonb_build_object('home', stxnamespace::int8) FROM pg_statistic_ext
+            WHERE oid = p.id) ELSE '{}' END
     FROM part p;
+END
+$$;
+
+-- All rows of the shadow for these objects. The OID of pg_default_acl stands for default privileges.
+CREATE OR REPLACE FUNCTION walbraid_ddl.read_facts(tops oid[])
+RETURNS SETOF walbraid_ddl.shadow LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    objects walbraid_ddl.shadow[] := ARRAY(SELECT s FROM walbraid_ddl.read_structure(tops) s);
+BEGIN
+    RETURN QUERY
+    SELECT * FROM unnest(objects) UNION ALL SELECT * FROM walbraid_ddl.read_access(objects)
+    UNION ALL SELECT * FROM walbraid_ddl.read_default_privileges()
+    WHERE 'pg_default_acl'::regclass::oid = ANY (tops);
 END
 $$;
 

@@ -29,7 +29,8 @@ CREATE UNLOGGED TABLE IF NOT EXISTS walbraid_ddl.probe ();
 CREATE SEQUENCE IF NOT EXISTS walbraid_ddl.last_change MINVALUE 0 START 0;
 
 -- One row for each object, as the last command left it. `top` is the object that it is part of, or
--- itself. Rows with `top` 0 hold the capture's own state.
+-- itself. Rows with `top` 0 hold the capture's own state. `sub` is a column's number `n`, or 0; the
+-- object's access rules are at `-1 - 2n`, and its comment at `-2 - 2n`.
 CREATE UNLOGGED TABLE IF NOT EXISTS walbraid_ddl.shadow (
     top   oid     NOT NULL,
     class oid     NOT NULL,
@@ -39,5 +40,7 @@ CREATE UNLOGGED TABLE IF NOT EXISTS walbraid_ddl.shadow (
     PRIMARY KEY (class, id, sub)
 );
 CREATE INDEX IF NOT EXISTS shadow_top ON walbraid_ddl.shadow (top);
+CREATE INDEX IF NOT EXISTS shadow_column_grants ON walbraid_ddl.shadow (top)
+    WHERE sub < -2 AND sub % 2 = -1;
 CREATE INDEX IF NOT EXISTS shadow_parents ON walbraid_ddl.shadow USING gin ((facts -> 'parents'))
     WITH (fastupdate = off) WHERE facts ? 'parents';
