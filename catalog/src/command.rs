@@ -3,13 +3,16 @@
 //! A command is repeated in two stages. [`CommandPlanner::plan_names`] drops and renames. The
 //! caller then describes the subscriber's subjects, and [`CommandPlanner::plan_objects`] plans the
 //! way from there to the publisher's descriptions. What is already done therefore needs no step.
+//! Policies, privileges and comments follow.
 //!
 //! The steps run as the apply role. Code is created only for a trusted owner, and nothing may name
 //! walbraid's own schemas.
 
+mod access;
 mod admission;
 mod names;
 mod overlay;
+mod policies;
 mod steps;
 
 use std::collections::BTreeSet;
@@ -19,6 +22,7 @@ use walbraid_schemas::ddl::{CAPTURE_SCHEMA, ChangeSubject, SchemaChange};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote::{identifier, qualified, readable};
 
+pub use self::access::{AccessHolder, AccessHolders, AccessPlanner, HolderName, RestrictionStep};
 use crate::deferred::DeferredStatement;
 use crate::name::{split_identifier, unquote_table};
 use crate::object::{CatalogObject, ObjectId, ObjectKind};
@@ -35,6 +39,8 @@ pub struct SubscriberRules {
     pub trusted_roles: Vec<String>,
     /// Its own writes are replicated back, so it has its own ranges of sequence values.
     pub is_two_way: bool,
+    /// Grants are applied instead of reported.
+    pub replicates_grants: bool,
 }
 
 /// The consequence of a failed step.
@@ -144,11 +150,7 @@ impl<'a> CommandPlanner<'a> {
     }
 
     fn subjects(&self) -> impl Iterator<Item = &'a ChangeSubject> + use<'a> {
-        self.change.subjects.iter().filter(|subject| {
-            let is_system = subject.schema.starts_with("pg_") && subject.kind != "EXTENSION";
-            let mut former = subject.renames.iter().filter_map(|one| one.schema.as_ref());
-            !(is_system || is_own_schema(&subject.schema) || former.any(|one| is_own_schema(one)))
-        })
+        self.change.subjects.iter().filter(|one| is_carried(one))
     }
 
     fn trusts(&self, subject: &ChangeSubject) -> bool {
@@ -170,6 +172,9 @@ pub fn omit_tables(change: &mut SchemaChange, is_skipped: impl Fn(&TableName) ->
         let was_skipped = former_name(subject).is_none_or(|former| is_skipped(&former));
         !(subject.is_table() && is_skipped(&name) && was_skipped)
     });
+    if let Some(access) = &mut change.access {
+        access.retain(|one| !(one.subject.is_table() && is_skipped(&one.subject.table_name())));
+    }
 }
 
 /// The name that the subject had before the command, if it was renamed or moved.
@@ -186,8 +191,22 @@ pub fn label_subject(subject: &ChangeSubject) -> String {
     };
     match subject.kind.as_str() {
         "SCHEMA" | "EXTENSION" => format!("{kind} {}", subject.name),
+        access::DEFAULT_PRIVILEGES => {
+            let (owner, objects) = (&subject.owner, subject.name.to_lowercase());
+            match subject.schema.as_str() {
+                "" => format!("future {objects} of {owner}"),
+                schema => format!("future {objects} of {owner} in schema {schema}"),
+            }
+        }
         _ => format!("{kind} {}", readable(&subject.schema, &subject.name)),
     }
+}
+
+/// False for an object in a schema of PostgreSQL or of walbraid.
+fn is_carried(subject: &ChangeSubject) -> bool {
+    let is_system = subject.schema.starts_with("pg_") && subject.kind != "EXTENSION";
+    let mut former = subject.renames.iter().filter_map(|one| one.schema.as_ref());
+    !(is_system || is_own_schema(&subject.schema) || former.any(|one| is_own_schema(one)))
 }
 
 fn is_own_schema(name: &str) -> bool {

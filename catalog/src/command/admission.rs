@@ -10,12 +10,12 @@ use super::{CommandPlan, CommandPlanner, is_own_schema, label_subject};
 use crate::object::{CatalogObject, CatalogSchema, ObjectKind};
 use crate::plan::statements;
 
-/// Whether the object is code, which would run with the privileges of the apply role.
+/// Whether the object is code, which would run with the privileges of the apply role or a reader.
 pub(super) fn is_code(kind: ObjectKind) -> bool {
-    use ObjectKind::{Extension, MaterializedView, Routine, Trigger, View};
+    use ObjectKind::{Extension, MaterializedView, Policy, Routine, Trigger, View};
     matches!(
         kind,
-        Extension | MaterializedView | Routine | Trigger | View
+        Extension | MaterializedView | Policy | Routine | Trigger | View
     )
 }
 

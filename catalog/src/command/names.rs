@@ -5,8 +5,8 @@ use walbraid_schemas::quote::{identifier, literal, qualified};
 
 use super::{CommandPlan, CommandPlanner, CommandStep, StepFailure, label_subject, reference};
 
-/// Kinds that any owner's command creates on the subscriber.
-const STRUCTURE: [&str; 14] = [
+/// Kinds that any owner's command creates on the subscriber. A policy may be a substitute there.
+const STRUCTURE: [&str; 16] = [
     "ATTRIBUTE",
     "COLLATION",
     "COLUMN",
@@ -14,9 +14,11 @@ const STRUCTURE: [&str; 14] = [
     "DEFAULT",
     "DOMAIN",
     "INDEX",
+    "POLICY",
     "PRIMARY KEY",
     "SCHEMA",
     "SEQUENCE",
+    "STATISTICS",
     "TABLE",
     "TYPE",
     "UNIQUE",
@@ -52,6 +54,7 @@ impl CommandPlanner<'_> {
         let part = dropped.part.as_deref();
         let sql = match (kind, part.map(identifier), &dropped.identity) {
             ("DEFAULT", Some(part), _) => format!("ALTER TABLE {whole} ALTER {part} DROP DEFAULT"),
+            ("POLICY", Some(part), _) => format!("DROP POLICY IF EXISTS {part} ON {whole}"),
             (_, _, Some(identity)) => format!("DROP {kind} IF EXISTS {identity}"),
             (_, None, _) => format!("DROP {kind} IF EXISTS {whole}"),
             ("INDEX", Some(part), _) => {
@@ -63,13 +66,13 @@ impl CommandPlanner<'_> {
         let holds_rows = matches!(kind, "TABLE" | "COLUMN" | "CONSTRAINT" | "ATTRIBUTE");
         let failure = match kind {
             _ if dropped.is_implied => StepFailure::Ignore,
-            _ if holds_rows => StepFailure::StopIfPresent,
+            _ if holds_rows || kind == "POLICY" => StepFailure::StopIfPresent,
             _ => StepFailure::ReportIfPresent,
         };
         let mut step = CommandStep::new(label(subject, kind, part), sql, failure);
         step.table = holds_rows.then(|| subject.table_name());
-        step.condition = part.and_then(|index| owns_index(subject, kind, index));
-        let is_carried = kind == "DEFAULT" || dropped.identity.is_none();
+        step.condition = part.and_then(|part| owns_part(subject, kind, part));
+        let is_carried = part.is_some() || dropped.identity.is_none();
         step.role = self.acting_role(subject, is_carried && STRUCTURE.contains(&kind));
         step
     }
@@ -99,7 +102,7 @@ impl CommandPlanner<'_> {
             ("PRIMARY KEY" | "UNIQUE", _) => {
                 format!("ALTER TABLE {whole} ADD CONSTRAINT {to} {kind} USING INDEX {from}")
             }
-            ("TRIGGER", _) => format!("ALTER TRIGGER {from} ON {whole} RENAME TO {to}"),
+            ("TRIGGER" | "POLICY", _) => format!("ALTER {kind} {from} ON {whole} RENAME TO {to}"),
             _ => format!("ALTER {owning} {whole} RENAME {kind} {from} TO {to}"),
         };
         let is_structure = STRUCTURE.contains(&kind) && STRUCTURE.contains(&owning);
@@ -117,7 +120,7 @@ impl CommandPlanner<'_> {
                 literal(&whole),
                 literal(&renamed.from)
             )),
-            _ => owns_index(subject, kind, &renamed.from),
+            _ => owns_part(subject, kind, &renamed.from),
         };
         step.role = self.acting_role(subject, is_structure || kind == "INDEX");
         step
@@ -129,19 +132,24 @@ impl CommandPlanner<'_> {
     }
 }
 
-/// An index's name does not say which table it belongs to.
-fn owns_index(subject: &ChangeSubject, kind: &str, index: &str) -> Option<String> {
+/// The name of an index or of statistics does not say which table they belong to.
+fn owns_part(subject: &ChangeSubject, kind: &str, part: &str) -> Option<String> {
     let [index, table] =
-        [index, &subject.name].map(|name| literal(&qualified(&subject.schema, name)));
-    (kind == "INDEX").then(|| {
-        format!(
+        [part, &subject.name].map(|name| literal(&qualified(&subject.schema, name)));
+    match kind {
+        "INDEX" => Some(format!(
             "SELECT FROM pg_index \
              WHERE (indexrelid, indrelid) = (to_regclass({index}), to_regclass({table}))"
-        )
-    })
+        )),
+        "STATISTICS" => Some(format!(
+            "SELECT FROM pg_statistic_ext WHERE (stxname, stxrelid) = ({}, to_regclass({table}))",
+            literal(part)
+        )),
+        _ => None,
+    }
 }
 
-fn label(subject: &ChangeSubject, kind: &str, part: Option<&str>) -> String {
+pub(super) fn label(subject: &ChangeSubject, kind: &str, part: Option<&str>) -> String {
     match part {
         Some(part) => format!(
             "{} {part} of {}",

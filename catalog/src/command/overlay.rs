@@ -55,6 +55,7 @@ impl<'a> SchemaOverlay<'a> {
         mut described: DescribedObjects<'_>,
         is_provisional: bool,
     ) -> Result<(), Stop> {
+        described.retain(|(_, object)| object.kind() != ObjectKind::Policy);
         described.sort_by_key(|(_, object)| (object.parent.is_some(), object.kind()));
         let whole = described.first().map(|(_, object)| object);
         let whole = whole.filter(|object| object.parent.is_none());
@@ -180,7 +181,7 @@ impl<'a> SchemaOverlay<'a> {
         Ok(true)
     }
 
-    /// Owners and row security are not part of a command. A trusted owner is carried if it can be.
+    /// A trusted owner is carried if it can be. Row-level security follows with the access rules.
     fn keep_local_facts(
         &mut self,
         subject: &ChangeSubject,
@@ -194,21 +195,21 @@ impl<'a> SchemaOverlay<'a> {
             .fact("owner")
             .filter(|one| *one != present && !follows_table)
         {
+            let object = format!("the owner of {object}");
             if self.planner.trusts(subject) {
                 let sql = format!("ALTER {} OWNER TO {owner}", statements::reference(new));
                 self.last
                     .push(CommandStep::new(&object, sql, StepFailure::Report));
             } else {
                 let reason = format!("its owner {} is not in ddl.trusted_roles", subject.owner);
-                self.plan
-                    .reports
-                    .push((format!("the owner of {object}"), reason));
+                self.plan.reports.push((object, reason));
             }
         }
         for fact in ["owner", "row security", "forced row security"] {
             let present = old.and_then(|old| old.fact(fact));
-            if fact != "owner" && new.fact(fact) != present {
-                let reason = "row-level security is not carried".to_owned();
+            let is_described = fact == "owner" || self.planner.change.access.is_some();
+            if !is_described && new.fact(fact) != present {
+                let reason = "row-level security needs a later producer and capture".to_owned();
                 self.plan.reports.push((object.clone(), reason));
             }
             set_fact(new, fact, present);
@@ -348,7 +349,7 @@ impl<'a> SchemaOverlay<'a> {
         column.notes.insert("fill".to_owned(), clause);
     }
 
-    /// The publisher's REVOKE is only reported, so anybody could otherwise call the function.
+    /// Anybody could otherwise act as the function's owner, although grants may be only reported.
     fn protect_definer(&mut self, new: &CatalogObject) {
         let definition = new.fact("definition").unwrap_or_default();
         let head = definition.split("\nAS ").next().unwrap_or_default();
@@ -356,10 +357,10 @@ impl<'a> SchemaOverlay<'a> {
             let sql = format!("REVOKE EXECUTE ON ROUTINE {} FROM PUBLIC", new.id.name);
             self.last
                 .push(CommandStep::new(&new.id, sql, StepFailure::ReportIfPresent));
-            let reason = "nobody is granted a new SECURITY DEFINER function".to_owned();
-            self.plan
-                .reports
-                .push((format!("the grants on {}", new.id), reason));
+            if self.planner.change.access.is_none() {
+                let reason = "nobody is granted a new SECURITY DEFINER function".to_owned();
+                (self.plan.reports).push((format!("the grants on {}", new.id), reason));
+            }
         }
     }
 }
@@ -370,7 +371,7 @@ impl<'a> CommandPlanner<'a> {
     }
 
     /// The subject's objects, without the facts that the subscriber's version lacks.
-    fn convert(&self, subject: &'a ChangeSubject) -> DescribedObjects<'a> {
+    pub(super) fn convert(&self, subject: &'a ChangeSubject) -> DescribedObjects<'a> {
         let convert = |one: &'a ObjectDescription| {
             let names = (one.kind.as_str(), one.schema.as_str(), one.name.as_str());
             let mut object = CatalogObject::from_row(names, one.facts.clone(), one.notes.clone())?;

@@ -65,7 +65,7 @@ impl CommandPlanner<'_> {
     ) -> CommandStep {
         let kind = object.kind();
         let failure = match kind {
-            ObjectKind::Index | ObjectKind::Other => StepFailure::Report,
+            ObjectKind::Index | ObjectKind::Other | ObjectKind::Statistics => StepFailure::Report,
             _ if is_code(kind) => StepFailure::Report,
             _ => StepFailure::Stop,
         };

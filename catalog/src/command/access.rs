@@ -1,0 +1,339 @@
+//! Plans a command's changes to privileges, row-level security and comments.
+//!
+//! Restrictions come first. PostgreSQL only warns of a revocation that does nothing, so the caller
+//! reads the holders again and plans the restrictions once more, which must then find nothing.
+//!
+//! Only the publisher's differences are repeated, so the subscriber's own grants stay. An object
+//! that the command created keeps no privilege that a role of the publisher lacks there.
+
+mod holder;
+mod privileges;
+
+use std::collections::BTreeSet;
+
+use walbraid_schemas::ddl::{
+    AccessChange, AccessRules, ChangeSubject, ObjectPart, PublicationMove, RuleChange,
+};
+use walbraid_schemas::quote::{identifier, literal};
+use walbraid_schemas::{Stop, StopKind};
+
+pub(super) use self::holder::DEFAULT_PRIVILEGES;
+pub use self::holder::{AccessHolder, AccessHolders, HolderName};
+use super::{
+    CommandPlan, CommandPlanner, CommandStep, StepFailure, former_name, is_carried, label_subject,
+};
+use crate::builder::CatalogAddress;
+use crate::object::CatalogObject;
+
+/// A step that takes access away.
+#[derive(Debug)]
+pub struct RestrictionStep {
+    /// The statement. Its failure is ignored, because the next plan shows it.
+    pub step: CommandStep,
+    /// Without it, a role would read more than on the publisher.
+    pub hides_rows: bool,
+}
+
+/// Plans the access rules and comments of one schema change.
+#[derive(Debug)]
+pub struct AccessPlanner<'a> {
+    command: &'a CommandPlanner<'a>,
+    /// The change's entries, followed by one without privileges for each closed object.
+    entries: Vec<AccessChange>,
+    /// The holders as they were before the command.
+    before: AccessHolders,
+    /// The OIDs of the views and routines that the publisher's roles must not use.
+    closed: BTreeSet<u32>,
+}
+
+/// One entry's rules, with their holder on the subscriber.
+struct HeldRules<'a> {
+    subject: &'a ChangeSubject,
+    name: HolderName,
+    label: String,
+    holder: &'a AccessHolder,
+    now: &'a AccessRules,
+    /// `None` if the subscriber has had none of the rules.
+    former: Option<&'a AccessRules>,
+    is_created: bool,
+}
+
+impl<'a> AccessPlanner<'a> {
+    /// A planner that knows of no holder yet.
+    pub fn new(command: &'a CommandPlanner<'a>) -> Self {
+        let entries = command.change.list_access().iter();
+        let entries = entries.filter(|one| is_carried(&one.subject));
+        Self {
+            command,
+            entries: entries.cloned().collect(),
+            before: AccessHolders::new(),
+            closed: BTreeSet::new(),
+        }
+    }
+
+    /// Sets the holders that existed before the command.
+    pub fn set_before(&mut self, before: AccessHolders) {
+        self.before = before;
+    }
+
+    /// The holders to look for, under their present and former names.
+    pub fn list_names(&self) -> BTreeSet<HolderName> {
+        let mut names = BTreeSet::from_iter(self.list_code().map(|one| HolderName::new(one, None)));
+        for entry in &self.entries {
+            let rules = entry.rules.iter().map(|one| one.part.as_ref());
+            let parts = rules.chain(entry.comments.iter().map(|one| one.part.as_ref()));
+            names.extend((parts.chain([None])).map(|part| HolderName::new(&entry.subject, part)));
+        }
+        for subject in self.command.subjects() {
+            let current = names.iter().filter(|one| {
+                (&one.kind, &one.schema, &one.name)
+                    == (&subject.kind, &subject.schema, &subject.name)
+            });
+            let former = Vec::from_iter(current.filter_map(|one| name_formerly(subject, one)));
+            names.extend(former);
+        }
+        names
+    }
+
+    /// Whether the command changes a view or routine.
+    pub fn has_code(&self) -> bool {
+        self.list_code().next().is_some()
+    }
+
+    fn list_code(&self) -> impl Iterator<Item = &'a ChangeSubject> + use<'a> {
+        let is_code = |kind: &str| matches!(kind, "VIEW" | "MATERIALIZED VIEW" | "ROUTINE");
+        (self.command.subjects()).filter(move |one| is_code(&one.kind))
+    }
+
+    /// The views and routines that the command has left different from the publisher's, each with
+    /// its label and OID. `is_refused` says whether the object with this label was only reported.
+    pub fn find_stale(
+        &self,
+        holders: &AccessHolders,
+        is_refused: impl Fn(&str) -> bool,
+    ) -> Vec<(String, u32)> {
+        let mut stale = Vec::new();
+        for subject in self.list_code() {
+            let (name, label) = (HolderName::new(subject, None), label_subject(subject));
+            let former = name_formerly(subject, &name).and_then(|one| holders.get(&one));
+            let Some(holder) = former.or(holders.get(&name)) else {
+                continue;
+            };
+            let whole = subject.objects.iter().find(|one| one.parent.is_none());
+            let described = whole.and_then(|one| {
+                let names = (one.kind.as_str(), one.schema.as_str(), one.name.as_str());
+                CatalogObject::from_row(names, one.facts.clone(), one.notes.clone())
+            });
+            let was_so = (self.before.values()).any(|one| {
+                one.address == holder.address && one.runs_as_owner && !self.changes_owner(subject)
+            });
+            if is_refused(&label)
+                || described.is_some_and(|one| is_refused(&one.id.to_string()))
+                || has_other_privileges(subject, holder) && !was_so
+            {
+                stale.push((label, holder.address.1));
+            }
+        }
+        stale
+    }
+
+    fn changes_owner(&self, subject: &ChangeSubject) -> bool {
+        let entries = self
+            .entries
+            .iter()
+            .filter(|one| one.subject.is_same(subject));
+        let mut rules = entries.flat_map(|one| &one.rules);
+        rules.any(|one| (one.former.as_ref()).is_some_and(|former| former.owner != one.now.owner))
+    }
+
+    /// Takes all privileges of the publisher's roles on a view or routine, and on these columns.
+    pub fn close(&mut self, oid: u32, subject: ChangeSubject, columns: Vec<String>) {
+        self.closed.insert(oid);
+        let kind = "COLUMN".to_owned();
+        let columns = columns.into_iter().map(|name| {
+            let kind = kind.clone();
+            Some(ObjectPart { kind, name })
+        });
+        let mut entry = AccessChange::default();
+        entry.subject = subject;
+        for part in columns.chain([None]) {
+            let mut rules = RuleChange::default();
+            rules.part = part;
+            entry.rules.push(rules);
+        }
+        self.entries.push(entry);
+    }
+
+    fn is_created(&self, address: CatalogAddress) -> bool {
+        self.before.values().all(|one| one.address != address)
+    }
+
+    /// Whether the subject enters the stream, although the subscriber may have had it before.
+    fn enters(&self, subject: &ChangeSubject) -> bool {
+        self.command.subjects().any(|one| {
+            one.is_same(subject) && (one.is_new || one.moves == Some(PublicationMove::Joins))
+        })
+    }
+
+    fn list_rules<'b>(&'b self, holders: &'b AccessHolders) -> Vec<HeldRules<'b>> {
+        let mut all = Vec::new();
+        for AccessChange { subject, rules, .. } in &self.entries {
+            for one in rules {
+                let name = HolderName::new(subject, one.part.as_ref());
+                let Some(holder) = holders.get(&name) else {
+                    continue;
+                };
+                let is_created = self.is_created(holder.address);
+                let is_first = is_created || self.enters(subject);
+                all.push(HeldRules {
+                    subject,
+                    name,
+                    label: label_part(subject, one.part.as_ref()),
+                    holder,
+                    now: &one.now,
+                    former: one.former.as_ref().filter(|_| !is_first),
+                    is_created,
+                });
+            }
+        }
+        all
+    }
+
+    /// The steps that take access away. Fails if the apply role could then not write a table.
+    pub fn plan_restrictions(&self, holders: &AccessHolders) -> Result<Vec<RestrictionStep>, Stop> {
+        let mut steps = Vec::new();
+        for rules in self.list_rules(holders) {
+            let (holder, label) = (rules.holder, &rules.label);
+            let mut push = |sql: String| {
+                let step = CommandStep::new(label, sql, StepFailure::Ignore);
+                let hides_rows = true;
+                steps.push(RestrictionStep { step, hides_rows });
+            };
+            for (is_on, is_present, action) in rules.list_security_changes() {
+                if is_on && holder.filters_apply_role {
+                    return Err(self.refuse_row_security(label));
+                } else if is_on && !is_present {
+                    push(format!("ALTER TABLE {} {action}", holder.identity));
+                }
+            }
+            // The new owner was refused, and the former one would keep reading every row.
+            let former_owner = rules.former.map(|one| &one.owner);
+            if former_owner == Some(&holder.owner)
+                && ![&rules.now.owner, &self.command.rules.role].contains(&&holder.owner)
+                && matches!(&*holder.keyword, "TABLE" | "VIEW" | "MATERIALIZED VIEW")
+            {
+                let table = &holder.identity;
+                push(format!("ALTER TABLE {table} OWNER TO CURRENT_USER"));
+            }
+            steps.extend(self.plan_revocations(&rules));
+        }
+        Ok(steps)
+    }
+
+    fn refuse_row_security(&self, label: &str) -> Stop {
+        let message = format!("row-level security on {label} would apply to the apply role");
+        let role = identifier(&self.command.rules.role);
+        Stop::new(StopKind::SubscriberShape, message)
+            .detail("The role could then not write the table's rows.")
+            .hint(format!(
+                "On the subscriber, run `ALTER ROLE {role} BYPASSRLS`, and restart the consumer."
+            ))
+    }
+
+    /// The steps that give access, and the comments.
+    pub fn plan_rest(&self, holders: &AccessHolders) -> CommandPlan {
+        let mut plan = CommandPlan::default();
+        for rules in self.list_rules(holders) {
+            for (is_on, is_present, action) in rules.list_security_changes() {
+                if !is_on && is_present {
+                    let sql = format!("ALTER TABLE {} {action}", rules.holder.identity);
+                    let step = CommandStep::new(&rules.label, sql, StepFailure::Report);
+                    plan.steps.push(step);
+                }
+            }
+            self.plan_grants(&rules, &mut plan);
+        }
+        for entry in &self.entries {
+            let subject = &entry.subject;
+            if holders.contains_key(&HolderName::new(subject, None)) {
+                self.plan_comments(entry, holders, &mut plan);
+            } else if subject.kind == DEFAULT_PRIVILEGES {
+                let reason = "the subscriber lacks their role or schema".to_owned();
+                plan.reports.push((label_subject(subject), reason));
+            }
+        }
+        plan
+    }
+
+    fn plan_comments(&self, entry: &AccessChange, holders: &AccessHolders, plan: &mut CommandPlan) {
+        let subject = &entry.subject;
+        // An extension brings its own comment, which depends on its version.
+        let is_installed = subject.kind == "EXTENSION" && self.command.subjects().next().is_some();
+        for comment in entry.comments.iter().filter(|_| !is_installed) {
+            let label = format!(
+                "the comment on {}",
+                label_part(subject, comment.part.as_ref())
+            );
+            let Some(holder) = holders.get(&HolderName::new(subject, comment.part.as_ref())) else {
+                if comment.is_changed && comment.text.is_some() {
+                    let reason = "the subscriber lacks that object".to_owned();
+                    plan.reports.push((label, reason));
+                }
+                continue;
+            };
+            let is_due =
+                comment.is_changed || self.is_created(holder.address) || self.enters(subject);
+            if is_due && holder.comment != comment.text {
+                let text = comment.text.as_deref().map_or("NULL".to_owned(), literal);
+                let sql = format!(
+                    "COMMENT ON {} {} IS {text}",
+                    holder.keyword, holder.identity
+                );
+                let step = CommandStep::new(label, sql, StepFailure::Report);
+                plan.steps.push(step);
+            }
+        }
+    }
+}
+
+impl HeldRules<'_> {
+    /// For each setting of row-level security that the publisher changed: its new value, its value
+    /// on the subscriber, and the action of ALTER TABLE.
+    fn list_security_changes(&self) -> Vec<(bool, bool, String)> {
+        let read = |one: &AccessRules| [one.has_row_security, one.forces_row_security];
+        let (now, former) = (read(self.now), self.former.map(read).unwrap_or_default());
+        let present = [
+            self.holder.has_row_security,
+            self.holder.forces_row_security,
+        ];
+        let verbs = [["DISABLE", "ENABLE"], ["NO FORCE", "FORCE"]];
+        let changed = (0..2).filter(|at| now[*at] != former[*at]);
+        let describe = |at: usize| {
+            let verb = verbs[at][usize::from(now[at])];
+            (now[at], present[at], format!("{verb} ROW LEVEL SECURITY"))
+        };
+        changed.map(describe).collect()
+    }
+}
+
+/// Whether a view or routine would read with privileges that it may not have on the publisher.
+fn has_other_privileges(subject: &ChangeSubject, holder: &AccessHolder) -> bool {
+    holder.runs_as_owner && holder.owner != subject.owner && !subject.is_superuser
+}
+
+/// The name that a holder in this subject had before the command, if that was another one.
+fn name_formerly(subject: &ChangeSubject, holder: &HolderName) -> Option<HolderName> {
+    let former = former_name(subject)?;
+    Some(HolderName {
+        schema: former.schema,
+        name: former.name,
+        ..holder.clone()
+    })
+}
+
+fn label_part(subject: &ChangeSubject, part: Option<&ObjectPart>) -> String {
+    let (kind, name) = part
+        .map(|one| (one.kind.as_str(), one.name.as_str()))
+        .unzip();
+    super::names::label(subject, kind.unwrap_or_default(), name)
+}
