@@ -17,6 +17,8 @@ mod scope;
 mod spelling;
 
 pub use builder::{CatalogAddress, SchemaBuilder};
+#[doc(hidden)]
+pub use command::{AccessHolder, AccessHolders, AccessPlanner, HolderName, RestrictionStep};
 pub use command::{
     CommandPlan, CommandPlanner, CommandStep, StepFailure, SubscriberRules, former_name,
     label_subject, omit_tables,
