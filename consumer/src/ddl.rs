@@ -5,6 +5,7 @@
 //! session can see the uncommitted DDL. It commits together with its progress row, its reports, and
 //! the copies that it calls for.
 
+mod access;
 mod context;
 mod copies;
 mod describe;

@@ -62,11 +62,13 @@ impl ChangeApplier<'_> {
         for subject in &change.subjects {
             unknown.extend(self.follow_names(subject).await?);
         }
+        let access = self.prepare_access(&planner).await?;
         self.run_plan(&planner.plan_names()).await?;
         let mut created = BTreeSet::new();
         if change.subjects.iter().any(|one| !one.objects.is_empty()) {
             created = self.apply_objects(&planner).await?;
         }
+        self.apply_access(&planner, access).await?;
         for root in unknown {
             self.copy(&root, "one of its partitions left it").await?;
         }

@@ -235,7 +235,7 @@ fn is_about_rows(step: &CommandStep, code: &str) -> bool {
 }
 
 /// The server's message, unless it can quote a row's value.
-fn describe_refusal(refusal: &DbError) -> String {
+pub(super) fn describe_refusal(refusal: &DbError) -> String {
     let code = refusal.code().code();
     let is_safe = ["0A", "2B", "3F", "42", "55", "58"].contains(&&code[..2]);
     if is_safe && refusal.where_().is_none() || code.starts_with("23") && code != "23000" {
