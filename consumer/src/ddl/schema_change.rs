@@ -44,7 +44,7 @@ pub(super) struct ChangeApplier<'a> {
 impl ChangeApplier<'_> {
     pub(super) async fn apply(mut self, rules: &SubscriberRules) -> Result<(), Failure> {
         let (session, change) = (self.session, self.change);
-        for command in &change.reports {
+        for command in change.reports.iter().filter(|one| !one.is_described) {
             let reason = command.reason.as_deref();
             let reason = reason.unwrap_or("this kind of command is not carried");
             self.report(&command.object, reason).is_compared = command.is_compared;
@@ -52,7 +52,7 @@ impl ChangeApplier<'_> {
         if let Some(cause) = &change.loss {
             self.mark_all(cause).await?;
         }
-        if change.subjects.is_empty() {
+        if change.subjects.is_empty() && change.list_access().is_empty() {
             return Ok(());
         }
         session.batch_execute(DDL_SETTINGS).await?;
