@@ -48,6 +48,14 @@ SELECT 'lacks CREATE on', format('database %I', name),
        format('GRANT CREATE ON DATABASE %I TO %I', name, current_user)
 FROM current_database() name WHERE NOT has_database_privilege(name, 'CREATE') ORDER BY 1, 2";
 
+const ESCAPES_ROW_SECURITY: &str = "
+SELECT rolsuper OR rolbypassrls, format('ALTER ROLE %I BYPASSRLS', rolname) FROM pg_roles
+WHERE rolname = current_user";
+
+const USES_ROW_SECURITY: &str = "
+SELECT EXISTS (SELECT FROM pg_class WHERE relrowsecurity OR relforcerowsecurity)
+    OR EXISTS (SELECT FROM pg_policy)";
+
 /// Other checks report a server that cannot be reached.
 pub(super) async fn findings(config: &Config, is_set_up: bool) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -155,8 +163,22 @@ async fn check_privileges(
             .sql(row.get::<_, &str>(2))
     };
     let mut findings = Vec::from_iter(rows.or_stop("subscriber")?.iter().map(finding));
+    let role = subscriber.query_one(ESCAPES_ROW_SECURITY, &[]).await;
+    let role = role.or_stop("subscriber")?;
+    let mut note = "";
+    if !role.get::<_, bool>(0) {
+        note = "FORCE ROW LEVEL SECURITY would need BYPASSRLS";
+        if let Some(publisher) = publisher
+            && let row = publisher.query_one(USES_ROW_SECURITY, &[]).await
+            && row.or_stop("publisher")?.get(0)
+        {
+            let message = "the publisher uses row-level security, and the role lacks BYPASSRLS";
+            let hint = "Without it, FORCE ROW LEVEL SECURITY on the publisher stops the stream.";
+            findings.push(Finding::warning(PRIVILEGES, message, hint).sql(role.get::<_, &str>(1)));
+        }
+    }
     if findings.is_empty() {
-        findings.push(Finding::good(PRIVILEGES, ""));
+        findings.push(Finding::good(PRIVILEGES, note));
     }
     Ok(findings)
 }

@@ -81,6 +81,7 @@ impl DdlSession {
             rules
                 .trusted_roles
                 .clone_from(&context.options.trusted_roles);
+            rules.replicates_grants = context.options.replicates_grants;
             rules.is_two_way = context.options.may_be_two_way();
             Ok(Self {
                 worker: RowWorker::new(&session, context, &rules.role, conflicts)?,

@@ -21,7 +21,7 @@ SELECT ARRAY(
     LEFT JOIN pg_namespace n ON n.nspname = schema::name, LATERAL (
         SELECT oid FROM pg_class WHERE (relname, relnamespace) = (name::name, n.oid)
         UNION ALL SELECT oid FROM pg_type
-            WHERE (typname, typnamespace) = (name::name, n.oid) AND typtype IN ('e', 'd', 'c')
+            WHERE (typname, typnamespace) = (name::name, n.oid) AND typtype IN ('e', 'd', 'c', 'r')
                 AND NOT EXISTS (SELECT FROM pg_class WHERE oid = typrelid AND relkind <> 'c')
         UNION ALL SELECT oid FROM pg_proc WHERE (proname, pronamespace) = (name::name, n.oid)
         UNION ALL SELECT oid FROM pg_collation WHERE (collname, collnamespace) = (name::name, n.oid)

@@ -4,7 +4,8 @@ use serde_json::json;
 use walbraid_admin::text::printable;
 use walbraid_catalog::label_subject;
 use walbraid_schemas::ddl::{
-    ChangeSubject, DescriptionReason, ObjectDescription, PublicationMove, SchemaChange,
+    AccessChange, ChangeSubject, DescriptionReason, ObjectDescription, PublicationMove,
+    SchemaChange,
 };
 
 use crate::args::Tail;
@@ -17,19 +18,28 @@ pub(super) fn render(change: &SchemaChange, options: &Tail) -> Option<String> {
         let is_named = patterns.any(|one| one.matches_table(&subject.schema, &subject.name));
         !subject.is_needed && (shows_all || subject.is_table() && is_named)
     };
-    let subjects = Vec::from_iter(change.subjects.iter().filter(is_selected));
-    let reports = change.reports.iter().filter(|_| shows_all);
+    let subjects = change.subjects.iter().filter(is_selected);
+    let mut subjects = Vec::from_iter(subjects.map(|one| (one, list_effects(one))));
+    for access in change.list_access() {
+        let effects = list_access_effects(access);
+        match (subjects.iter_mut()).find(|(one, _)| one.is_same(&access.subject)) {
+            Some((_, all)) => all.extend(effects),
+            None if effects.is_empty() || !is_selected(&&access.subject) => {}
+            None => subjects.push((&access.subject, effects)),
+        }
+    }
+    let reports = (change.reports.iter()).filter(|one| shows_all && !one.is_described);
     let reports = Vec::from_iter(reports.map(|report| &report.object));
     if subjects.is_empty() && reports.is_empty() && change.loss.is_none() {
         return None;
     }
     if options.json {
-        let object = |subject: &&ChangeSubject| {
+        let object = |(subject, effects): &(&ChangeSubject, Vec<String>)| {
             json!({
                 "kind": subject.kind.to_lowercase(),
                 "schema": subject.schema,
                 "name": subject.name,
-                "effects": list_effects(subject),
+                "effects": effects,
             })
         };
         return Some(format!(
@@ -41,8 +51,8 @@ pub(super) fn render(change: &SchemaChange, options: &Tail) -> Option<String> {
         ));
     }
     let mut lines = vec![format!("  DDL {}", change.tag)];
-    for subject in subjects {
-        let effects = list_effects(subject).join("; ");
+    for (subject, effects) in subjects {
+        let effects = effects.join("; ");
         lines.push(format!("    {}: {effects}", label_subject(subject)));
     }
     lines.extend((reports.iter()).map(|object| format!("    {object}: not replicated")));
@@ -74,6 +84,17 @@ fn list_effects(subject: &ChangeSubject) -> Vec<String> {
     effects.extend((subject.objects.iter()).filter_map(|one| describe_object(subject, one)));
     effects.extend(subject.checksum.as_ref().map(|_| "rewritten".to_owned()));
     effects
+}
+
+fn list_access_effects(access: &AccessChange) -> Vec<String> {
+    let mut rules = access.rules.iter();
+    let changes_rules = rules.any(|one| one.former.is_some() && one.is_changed());
+    let changes_comments = access.comments.iter().any(|one| one.is_changed);
+    let effects = [
+        changes_rules.then(|| "alter access rules".to_owned()),
+        changes_comments.then(|| "alter comments".to_owned()),
+    ];
+    effects.into_iter().flatten().collect()
 }
 
 fn describe_object(subject: &ChangeSubject, object: &ObjectDescription) -> Option<String> {
