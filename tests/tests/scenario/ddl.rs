@@ -1,5 +1,6 @@
 //! `ddl.mode = "replicate"`: a migration of the publisher alone reaches the subscriber.
 
+mod access;
 mod copies;
 mod publications;
 mod random;
@@ -79,11 +80,11 @@ async fn a_kind_that_is_not_carried_is_reported() {
     let bed = Bed::new().await;
     let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
     let script = "CREATE TABLE t (id int PRIMARY KEY)
-        CREATE POLICY p ON t USING (id > 0)
-        ALTER TABLE t ENABLE ROW LEVEL SECURITY";
+        CREATE RULE r AS ON DELETE TO t DO INSTEAD NOTHING
+        GRANT EXECUTE ON FUNCTION pg_ls_waldir TO pg_read_all_stats";
     migrate(&bed.publisher().await, script).await;
     pipeline.catch_up().await;
-    let expected = "ALTER TABLE: table public.t\nCREATE POLICY: policy p on public.t";
+    let expected = "CREATE RULE: rule r on public.t\nGRANT: function";
     let found = reports(&bed).await;
     let mut lines = Vec::from_iter(found.lines());
     lines.sort_unstable();

@@ -140,7 +140,7 @@ mod long {
     async fn a_report_stays_until_a_comparison_or_the_user_settles_it() {
         let bed = Bed::new().await;
         let mut pipeline = start(&bed).await;
-        let commands = "COMMENT ON TABLE t IS 'note'; CREATE FOREIGN DATA WRAPPER elsewhere";
+        let commands = "GRANT SELECT ON t TO PUBLIC; CREATE FOREIGN DATA WRAPPER elsewhere";
         bed.publisher().await.run(commands).await;
         pipeline.catch_up().await;
         let status = run_json(&pipeline, &["status", "--check"], 0).await;
@@ -148,17 +148,23 @@ mod long {
         let compared = Vec::from_iter(reports.map(|one| &one["compared"]));
         assert_eq!(compared, [true, false], "{status}");
         let text = pipeline.run(&["status"]).await.expect(0).stdout;
-        assert_has(&text, &["COMMENT (table public.t)", "--forget-reports"]);
+        assert_has(
+            &text,
+            &["GRANT (the grants on table public.t)", "--forget-reports"],
+        );
         let diff = pipeline.run(&["schema", "diff"]).await.expect(7).stdout;
-        assert_has(&diff, &["COMMENT (table public.t)", "elsewhere"]);
+        assert_has(
+            &diff,
+            &["GRANT (the grants on table public.t)", "elsewhere"],
+        );
 
-        let comment = "COMMENT ON TABLE t IS 'note'";
-        bed.subscriber().await.run(comment).await;
+        let grant = "GRANT SELECT ON t TO PUBLIC";
+        bed.subscriber().await.run(grant).await;
         let diff = run_json(&pipeline, &["schema", "diff"], 0).await;
         assert_eq!(diff["ddl_reports"].as_array().unwrap().len(), 1, "{diff}");
         let refused = pipeline.run(&["cutover", "--check"]).await.expect(8).stdout;
         assert_has(&refused, &["elsewhere", "--accept 'report:"]);
-        assert!(!refused.contains("COMMENT"), "{refused}");
+        assert!(!refused.contains("GRANT"), "{refused}");
         let accepting = ["cutover", "--check", "--accept", "report"];
         pipeline.run(&accepting).await.expect(0);
 

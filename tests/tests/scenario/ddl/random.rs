@@ -85,7 +85,9 @@ mod long {
         let setting = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
         let seed = setting("WALBRAID_SEED").unwrap_or(seed);
         eprintln!("seed {seed}");
-        let mut pipeline = bed.pipeline_with(config).await;
+        let mut config = config.clone();
+        config.text("ddl", "grants", "replicate");
+        let mut pipeline = bed.pipeline_with(&config).await;
         bed.publisher().await.run(START).await;
         let is_done = AtomicBool::new(false);
         let altering = async {
