@@ -1,8 +1,9 @@
 //! Builds a description from catalog rows, which refer to each other by OID.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant};
+use crate::plan::grants::REVOKED_FROM_OWNER;
 
 /// The OID of a system catalog, the OID of an object in it, and a column number or 0.
 pub type CatalogAddress = (u32, u32, i32);
@@ -63,6 +64,15 @@ impl SchemaBuilder {
         }
     }
 
+    /// Sets the privileges, separated by commas, that an object's owner has given up.
+    #[doc(hidden)]
+    pub fn set_owner_revocations(&mut self, address: CatalogAddress, privileges: &str) {
+        if let Some(&place) = self.places.get(&address) {
+            let facts = &mut self.objects[place].facts;
+            facts.insert(REVOKED_FROM_OWNER.to_owned(), privileges.to_owned());
+        }
+    }
+
     /// Adds a row of `pg_depend`, whose `deptype` is `kind`.
     pub fn add_dependency(&mut self, from: CatalogAddress, to: CatalogAddress, kind: u8) {
         match kind {
@@ -85,6 +95,33 @@ impl SchemaBuilder {
             address = *self.owners.get(&whole)?;
         }
         None
+    }
+
+    /// PostgreSQL records that an expression uses a cast's function, but not the cast. A cast
+    /// without a function may be used by any expression that uses its types.
+    fn link_casts(&mut self) {
+        use ObjectKind::{Column, Composite, Enum, Extension, Other, Routine, Sequence, Table};
+        let mut casts = Vec::new();
+        for cast in (self.objects.iter()).filter(|one| one.notes.contains_key("cast")) {
+            let mut signs: BTreeSet<ObjectId> = cast.needs.clone();
+            if signs.iter().any(|id| id.kind == Routine) {
+                signs.retain(|id| id.kind == Routine);
+            }
+            casts.extend((!signs.is_empty()).then(|| (cast.id.clone(), signs)));
+        }
+        for object in &mut self.objects {
+            let has_expressions = match object.kind() {
+                Column => object.fact("generated").is_some(),
+                Routine => object.notes.contains_key("parsed body"),
+                Composite | Enum | Extension | Other | Sequence | Table => false,
+                _ => true,
+            };
+            for (cast, signs) in casts.iter().filter(|_| has_expressions) {
+                if signs.is_subset(&object.needs) {
+                    object.needs.insert(cast.clone());
+                }
+            }
+        }
     }
 
     /// Links the objects, and returns them.
@@ -111,6 +148,7 @@ impl SchemaBuilder {
                 self.objects[from].needs.insert(id);
             }
         }
+        self.link_casts();
         let schemas = self
             .objects
             .iter()

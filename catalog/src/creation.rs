@@ -11,13 +11,19 @@ use walbraid_schemas::inventory::TableName;
 
 use crate::deferred::DeferredStatement;
 use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
+use crate::plan::grants::REVOKED_FROM_OWNER;
 use crate::plan::{MigrationPlan, MigrationStep, StepTiming, statements};
 use crate::scope::{SchemaScope, owning_column};
 
 /// The facts that a new object does not get.
-const DROPPED_FACTS: [&str; 5] = [
+const DROPPED_FACTS: [&str; 10] = [
     "owner",
+    REVOKED_FROM_OWNER,
     "comment",
+    "attribute comments",
+    "index comment",
+    "not null comment",
+    "internal triggers",
     "compression",
     "row security",
     "forced row security",
@@ -29,6 +35,8 @@ pub struct TableCreation {
     source: CatalogSchema,
     scope: SchemaScope,
     defers: bool,
+    /// The children that get their parents only after their creation, to keep their column order.
+    misordered: BTreeSet<ObjectId>,
     batches: Vec<BTreeSet<ObjectId>>,
     /// The addresses of the objects that pg_dump must create first.
     pub dumped: Vec<(u32, u32)>,
@@ -52,13 +60,6 @@ impl TableCreation {
     pub fn plan(&self, target: &CatalogSchema) -> Vec<CreationBatch> {
         let plan = |ids| self.plan_batch(ids, target);
         self.batches.iter().map(plan).collect()
-    }
-
-    /// The SQL names of the tables to create, including partitions and parents.
-    pub fn list_tables(&self) -> Vec<&str> {
-        let ids = self.batches.iter().flatten();
-        let tables = ids.filter(|id| id.kind == ObjectKind::Table);
-        tables.map(|id| id.name.as_str()).collect()
     }
 
     fn plan_batch(&self, ids: &BTreeSet<ObjectId>, target: &CatalogSchema) -> CreationBatch {
@@ -99,7 +100,9 @@ impl TableCreation {
             .facts
             .retain(|fact, _| !DROPPED_FACTS.contains(&fact.as_str()));
         object.grants = object.initial_grants();
-        object.notes.extend(object.facts.remove_entry("inherits"));
+        if !self.misordered.contains(&object.id) {
+            object.notes.extend(object.facts.remove_entry("inherits"));
+        }
         if self.is_validated_separately(original) {
             object
                 .facts

@@ -90,8 +90,12 @@ pub fn compare(source: &CatalogSchema, target: &CatalogSchema) -> Vec<SchemaDiff
             .parent
             .as_ref()
             .is_none_or(|id| other.get(id).is_some());
-        let has_effect = object.kind() != ObjectKind::DefaultPrivileges
-            || object.grants != object.initial_grants();
+        let has_effect = match object.kind() {
+            ObjectKind::DefaultPrivileges => object.grants != object.initial_grants(),
+            // A clone on a partition has facts only if it was changed by itself.
+            ObjectKind::Trigger => !object.facts.is_empty(),
+            _ => true,
+        };
         has_parent && has_effect
     };
     let mut differences = Vec::new();
@@ -125,9 +129,10 @@ pub fn compare(source: &CatalogSchema, target: &CatalogSchema) -> Vec<SchemaDiff
     differences
 }
 
-/// An index whose build failed on the source is not wanted on the target.
+/// An index whose build failed on the source is not wanted on the target. A partitioned one is
+/// invalid on purpose, until an index of each partition is attached.
 pub(crate) fn is_compared(source: &CatalogObject) -> bool {
-    source.fact("invalid").is_none()
+    source.fact("invalid").is_none() || source.notes.contains_key("partitioned")
 }
 
 fn changed_facts(

@@ -5,6 +5,7 @@
 //! by kind and name, because OIDs mean nothing across servers.
 
 mod builder;
+mod column_order;
 mod command;
 mod creation;
 mod deferred;

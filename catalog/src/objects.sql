@@ -1,5 +1,7 @@
 -- One row for each object that is compared: its kind, address, schema, name, parent's address,
 -- facts and notes. The last two alternate names and values, and a NULL value is the default.
+-- A note whose name begins with a plus sign is a fact that release 0.3.0 does not know. Its consumer
+-- would rebuild an object for an unknown fact. The note "revision" shows that those are present.
 -- $1 is the lower version of the two servers; facts that it lacks are left out.
 -- The comments with a plus sign restrict the query to the objects in $2, an array of OIDs.
 WITH member AS MATERIALIZED (
@@ -17,7 +19,9 @@ WITH member AS MATERIALIZED (
     SELECT c.oid, s.schema, s.qualifier, c.oid::regclass::text AS name, c.relname::text, c.relkind,
         quote_ident(c.relname) AS local, quote_ident(pg_get_userbyid(c.relowner)) AS owner,
         c.relpersistence, c.relreplident, c.relrowsecurity, c.relforcerowsecurity, c.reltype,
-        c.relispartition, c.relfilenode,
+        c.relispartition, c.relfilenode, c.reloftype,
+        (SELECT quote_ident(amname) FROM pg_am
+         WHERE oid = c.relam AND amname <> 'heap' AND (c.relkind <> 'p' OR $1 >= 17)) AS method,
         CASE WHEN c.relispartition THEN pg_get_expr(c.relpartbound, c.oid) END AS bound,
         CASE WHEN c.relispartition THEN (SELECT count(*) FROM pg_partition_ancestors(c.oid))::text
         END AS depth,
@@ -39,6 +43,18 @@ WITH member AS MATERIALIZED (
     WHERE (t.tableoid, t.oid) NOT IN (SELECT * FROM member) /*+ AND t.oid = ANY ($2) +*/
 ), collations AS NOT MATERIALIZED (
     SELECT oid, ' COLLATE ' || oid::regcollation::text AS clause FROM pg_collation
+), index_notes AS NOT MATERIALIZED (
+    -- Of an index, or of the constraint that it belongs to.
+    SELECT c.oid, ARRAY['index name', c.oid::regclass::text,
+        'partitioned', CASE c.relkind WHEN 'I' THEN 'true' END,
+        'parent index', p.indexrelid::regclass::text,
+        '+attached to', CASE WHEN NOT p.indisvalid THEN p.indexrelid::regclass::text END,
+        '+clustered', CASE WHEN x.indisclustered THEN 'true' END,
+        '+statistics targets', (
+            SELECT jsonb_object_agg(attnum, attstattarget::text)::text FROM pg_attribute
+            WHERE attrelid = c.oid AND attstattarget >= 0)] AS notes
+    FROM pg_class c JOIN pg_index x ON x.indexrelid = c.oid
+    LEFT JOIN pg_inherits h ON h.inhrelid = c.oid LEFT JOIN pg_index p ON p.indexrelid = h.inhparent
 )
 SELECT 'schema', 'pg_namespace'::regclass::oid, oid, 0, schema, qualifier, NULL::oid, NULL::oid, 0,
     ARRAY['owner', quote_ident(pg_get_userbyid(nspowner))],
@@ -67,26 +83,23 @@ SELECT 'object', c.tableoid, c.oid, 0, s.schema, 'COLLATION ' || c.oid::regcolla
 FROM pg_collation c JOIN space s ON s.oid = c.collnamespace, to_jsonb(c) j
 WHERE (c.tableoid, c.oid) NOT IN (SELECT * FROM member) /*+ AND c.oid = ANY ($2) +*/
 
--- Of these kinds, only the existence is compared.
+-- A canonical function must exist before its type, so only pg_dump can create such a range.
 UNION ALL
-SELECT 'object', o.class, o.oid, 0, s.schema,
-    CASE i.type WHEN 'aggregate' THEN 'ROUTINE' ELSE upper(i.type) END || ' ' || i.identity,
-    NULL, NULL, 0, ARRAY['owner', quote_ident(pg_get_userbyid(o.owner))],
-    ARRAY['address', o.class || ' ' || o.oid, 'public',
-        CASE i.type WHEN 'aggregate' THEN 'EXECUTE' WHEN 'type' THEN 'USAGE' END]
-FROM (
-    SELECT tableoid, oid, pronamespace, proowner FROM pg_proc WHERE prokind = 'a'
-    UNION ALL SELECT tableoid, oid, typnamespace, typowner FROM pg_type WHERE typtype IN ('b', 'r')
-    UNION ALL SELECT tableoid, oid, relnamespace, relowner FROM pg_class WHERE relkind = 'f'
-    UNION ALL SELECT tableoid, oid, oprnamespace, oprowner FROM pg_operator
-    UNION ALL SELECT tableoid, oid, opcnamespace, opcowner FROM pg_opclass
-    UNION ALL SELECT tableoid, oid, cfgnamespace, cfgowner FROM pg_ts_config
-    UNION ALL SELECT tableoid, oid, dictnamespace, dictowner FROM pg_ts_dict
-    UNION ALL SELECT k.tableoid, k.oid, t.typnamespace, NULL FROM pg_cast k
-        JOIN pg_type t ON t.oid = greatest(k.castsource, k.casttarget)
-) o (class, oid, namespace, owner) JOIN space s ON s.oid = o.namespace,
-    pg_identify_object(o.class, o.oid, 0) i
-WHERE o.oid >= 16384 AND (o.class, o.oid) NOT IN (SELECT * FROM member) /*+ AND false +*/
+SELECT 'object', 'pg_type'::regclass, t.oid, 0, t.schema, 'TYPE ' || t.name, NULL, NULL, 0,
+    ARRAY['owner', t.owner, CASE g.rngcanonical::oid WHEN 0 THEN 'definition' ELSE 'range' END,
+        format('AS RANGE (%s, multirange_type_name = %s)', options, format_type(m.oid, NULL)),
+        'canonical', nullif(g.rngcanonical::oid, 0)::regprocedure::text],
+    ARRAY['public', 'USAGE', 'range', options, 'multirange', quote_ident(m.typname),
+        'multirange schema', m.typnamespace::regnamespace::text,
+        'address', CASE WHEN g.rngcanonical::oid <> 0 THEN 'pg_type'::regclass::oid || ' ' || t.oid END]
+FROM typ t JOIN pg_range g ON g.rngtypid = t.oid JOIN pg_type b ON b.oid = g.rngsubtype
+JOIN pg_type m ON m.oid = g.rngmultitypid JOIN pg_opclass c ON c.oid = g.rngsubopc,
+    concat_ws(', ', 'subtype = ' || format_type(b.oid, NULL),
+        CASE WHEN NOT c.opcdefault THEN
+            format('subtype_opclass = %s.%I', c.opcnamespace::regnamespace, c.opcname) END,
+        'collation = ' || nullif(g.rngcollation, b.typcollation)::regcollation::text,
+        'subtype_diff = ' || nullif(g.rngsubdiff::oid, 0)::regproc::text) options
+WHERE t.typtype = 'r'
 
 UNION ALL
 SELECT 'enum', 'pg_type'::regclass, t.oid, 0, t.schema, t.name, NULL, NULL, 0,
@@ -114,7 +127,10 @@ SELECT 'composite type', 'pg_type'::regclass, t.oid, 0, t.schema, t.name, NULL, 
         FROM pg_attribute a JOIN pg_type b ON b.oid = a.atttypid
         LEFT JOIN collations l ON l.oid = a.attcollation AND l.oid <> b.typcollation
         WHERE a.attrelid = t.typrelid AND a.attnum > 0)],
-    '{public,USAGE}'
+    ARRAY['public', 'USAGE', 'revision', '2', '+attribute comments', (
+        SELECT jsonb_object_agg(quote_ident(a.attname), d.description)::text
+        FROM pg_description d JOIN pg_attribute a ON (a.attrelid, a.attnum) = (d.objoid, d.objsubid)
+        WHERE (d.objoid, d.classoid) = (t.typrelid, 'pg_class'::regclass))]
 FROM typ t WHERE t.typtype = 'c'
 
 UNION ALL
@@ -123,7 +139,9 @@ SELECT 'function', p.tableoid, p.oid, 0, s.schema, p.oid::regprocedure::text, NU
         'definition', rtrim(pg_get_functiondef(p.oid), chr(10)),
         'signature', concat(p.prokind, ' (', pg_get_function_identity_arguments(p.oid), ') ',
                             pg_get_function_result(p.oid), ', defaults: ', p.pronargdefaults)],
-    ARRAY['public', 'EXECUTE', 'qualifier', s.qualifier, 'parsed body',
+    ARRAY['public', 'EXECUTE', 'qualifier', s.qualifier, 'unquoted', p.proname::text,
+        'arguments', to_json(p.proargtypes::oid[]::regtype[])::text,
+        'required arguments', (p.pronargs - p.pronargdefaults)::text, 'parsed body',
         CASE WHEN p.prosqlbody IS NOT NULL OR p.pronargdefaults > 0 THEN quote_ident(p.proname) END]
 FROM pg_proc p JOIN space s ON s.oid = p.pronamespace
 WHERE p.prokind <> 'a' AND (p.tableoid, p.oid) NOT IN (SELECT * FROM member)
@@ -141,19 +159,30 @@ SELECT 'table', 'pg_class'::regclass, r.oid, 0, r.schema, r.name, NULL, NULL, 0,
         'row security', CASE WHEN r.relrowsecurity THEN 'enabled' END,
         'forced row security', CASE WHEN r.relforcerowsecurity THEN 'true' END],
     ARRAY['unquoted', r.relname, 'local', r.local, 'qualifier', r.qualifier, 'from', r.name,
+        'revision', '2', '+access method', r.method,
+        '+of type', format_type(nullif(r.reloftype, 0), NULL),
+        '+detach pending', CASE WHEN parents.is_pending /*+ AND false +*/ THEN 'true' END,
+        -- Their names contain OIDs. A constraint's name on a partition depends on the version.
+        '+internal triggers', (
+            SELECT json_agg(one ORDER BY one COLLATE "C")::text
+            FROM pg_trigger g JOIN pg_constraint k ON k.oid = g.tgconstraint AND k.contype <> 't'
+            JOIN pg_proc f ON f.oid = g.tgfoid, concat_ws(' ', g.tgenabled, f.proname,
+                CASE k.conparentid WHEN 0 THEN k.conname ELSE '' END) one
+            WHERE g.tgrelid = r.oid AND g.tgisinternal AND g.tgenabled <> 'O' AND r.relkind = 'r'),
         'rewritten', CASE WHEN r.relfilenode NOT IN (0, r.oid) THEN 'true' END,
         'expressions', CASE r.relkind WHEN 'p' THEN (
             SELECT json_build_array(pg_get_expr(partexprs, partrelid))::text
             FROM pg_partitioned_table WHERE partrelid = r.oid) END]
 FROM rel r, LATERAL (
-    SELECT json_agg(inhparent::regclass::text ORDER BY inhseqno) FROM pg_inherits
-    WHERE inhrelid = r.oid) parents (names)
+    SELECT json_agg(inhparent::regclass::text ORDER BY inhseqno), bool_or(inhdetachpending)
+    FROM pg_inherits WHERE inhrelid = r.oid) parents (names, is_pending)
 WHERE r.relkind IN ('r', 'p')
 
 UNION ALL
 SELECT CASE r.relkind WHEN 'v' THEN 'view' ELSE 'materialized view' END, 'pg_class'::regclass, r.oid,
     0, r.schema, r.name, NULL, NULL, 0,
-    ARRAY['owner', r.owner, 'options', r.options, 'query', rtrim(pg_get_viewdef(r.oid), ';')], '{}'
+    ARRAY['owner', r.owner, 'options', r.options, 'query', rtrim(pg_get_viewdef(r.oid), ';')],
+    ARRAY['revision', '2', '+access method', r.method]
 FROM rel r WHERE r.relkind IN ('v', 'm')
 
 UNION ALL
@@ -165,12 +194,17 @@ SELECT 'column', 'pg_class'::regclass, r.oid, a.attnum, r.schema,
         'not null name', CASE WHEN a.attislocal AND k.coninhcount = 0 THEN quote_ident(k.conname) END,
         'generated', '(' || pg_get_expr(g.adbin, g.adrelid) || ') '
             || CASE a.attgenerated WHEN 's' THEN 'STORED' ELSE 'VIRTUAL' END,
-        'storage', CASE WHEN a.attstorage <> t.typstorage THEN
-            '{"p": "PLAIN", "e": "EXTERNAL", "m": "MAIN", "x": "EXTENDED"}'::jsonb
-                ->> a.attstorage::text END,
-        'compression', CASE a.attcompression WHEN 'p' THEN 'pglz' WHEN 'l' THEN 'lz4' END,
-        'statistics target', nullif(a.attstattarget, -1)::text] END,
-    ARRAY['table', r.name, 'local', quote_ident(a.attname), 'unquoted', a.attname::text,
+        'storage', u.storage, 'compression', u.compression, 'statistics target', u.target] END,
+    CASE r.relkind WHEN 'm' THEN
+        ARRAY['+storage', u.storage, '+compression', u.compression, '+statistics target', u.target]
+    END || ARRAY['revision', '2',
+        '+column options', CASE WHEN a.attoptions IS NOT NULL THEN
+            to_json(ARRAY(SELECT unnest(a.attoptions) ORDER BY 1))::text END,
+        '+not null no inherit', CASE WHEN k.connoinherit THEN 'true' END,
+        '+not null comment', (
+            SELECT description FROM pg_description
+            WHERE k.oid IS NOT NULL AND (objoid, classoid) = (k.oid, 'pg_constraint'::regclass)),
+        'table', r.name, 'local', quote_ident(a.attname), 'unquoted', a.attname::text,
         'owner', r.owner, 'position', a.attnum::text, 'not null name', quote_ident(k.conname),
         'domain', CASE t.typtype WHEN 'd' THEN 'true' END,
         'inherited', CASE WHEN NOT a.attislocal OR r.relkind IN ('v', 'm') THEN 'true' END,
@@ -188,7 +222,12 @@ JOIN pg_type row_type ON row_type.oid = r.reltype
 LEFT JOIN collations l ON l.oid = a.attcollation AND l.oid <> t.typcollation
 LEFT JOIN pg_attrdef g ON (g.adrelid, g.adnum) = (r.oid, a.attnum) AND a.attgenerated <> ''
 LEFT JOIN pg_constraint k ON (k.conrelid, k.conkey[1]) = (r.oid, a.attnum) AND k.contype = 'n'
-    AND $1 >= 18
+    AND $1 >= 18, LATERAL (
+    SELECT CASE WHEN a.attstorage <> t.typstorage THEN
+            '{"p": "PLAIN", "e": "EXTERNAL", "m": "MAIN", "x": "EXTENDED"}'::jsonb
+                ->> a.attstorage::text END,
+        CASE a.attcompression WHEN 'p' THEN 'pglz' WHEN 'l' THEN 'lz4' END,
+        nullif(a.attstattarget, -1)::text) u (storage, compression, target)
 WHERE r.relkind <> 'S'
 
 UNION ALL
@@ -210,7 +249,13 @@ SELECT CASE d.deptype WHEN 'i' THEN 'identity' ELSE 'sequence' END, 'pg_class'::
             'owner', r.owner, 'owned by', owning,
             'unlogged', CASE WHEN r.relpersistence = 'u' AND $1 >= 15 THEN 'true' END] END,
     ARRAY['table', d.refobjid::regclass::text, 'local', quote_ident(a.attname), 'owner', r.owner,
-        'sequence', r.local]
+        'sequence', r.local, 'revision', '2',
+        'persistence', CASE r.relpersistence WHEN 'u' THEN 'UNLOGGED' ELSE 'LOGGED' END,
+        -- An identity's sequence follows its table, unless it is changed by itself.
+        '+persistence', (
+            SELECT CASE r.relpersistence WHEN 'u' THEN 'UNLOGGED' ELSE 'LOGGED' END FROM pg_class
+            WHERE d.deptype = 'i' AND $1 >= 15 AND oid = d.refobjid
+                AND relpersistence <> r.relpersistence)]
 FROM rel r JOIN pg_sequence s ON s.seqrelid = r.oid
 LEFT JOIN pg_depend d ON (d.classid, d.objid) = ('pg_class'::regclass, r.oid)
     AND d.refclassid = d.classid AND d.deptype IN ('a', 'i')
@@ -233,7 +278,11 @@ SELECT CASE WHEN k.contypid <> 0 THEN 'domain constraint'
         'options', (SELECT to_json(ARRAY(SELECT unnest(reloptions) ORDER BY 1))::text FROM pg_class
                     WHERE oid = i.indexrelid AND relkind = 'i' AND reloptions IS NOT NULL
                         AND k.contype <> 'x')],
-    ARRAY['qualifier', r.qualifier,
+    (SELECT notes FROM index_notes WHERE oid = i.indexrelid) || ARRAY['revision', '2',
+        '+index comment', (
+            SELECT description FROM pg_description
+            WHERE (objoid, classoid) = (i.indexrelid, 'pg_class'::regclass)),
+        'qualifier', r.qualifier,
         'table', coalesce(r.name, t.name), 'local', quote_ident(k.conname), 'position', r.depth,
         'references', nullif(k.confrelid, 0)::regclass::text,
         'index', CASE WHEN i.indisprimary OR i.indisreplident THEN 'key'
@@ -261,7 +310,8 @@ SELECT 'index', c.tableoid, c.oid, 0, r.schema, c.oid::regclass::text, c.tableoi
             ' ON ', CASE c.relkind WHEN 'I' THEN 'ONLY ' END, r.name, ' '))),
         'replica identity', CASE WHEN i.indisreplident THEN 'true' END,
         'invalid', CASE WHEN NOT i.indisvalid THEN 'true' END],
-    ARRAY['table', r.name, 'local', quote_ident(c.relname), 'position', r.depth, 'from', r.name,
+    (SELECT notes FROM index_notes WHERE oid = c.oid) || ARRAY['revision', '2',
+        'table', r.name, 'local', quote_ident(c.relname), 'position', r.depth, 'from', r.name,
         'index', CASE WHEN i.indisreplident THEN 'key' ELSE 'secondary' END,
         'inherited', CASE WHEN c.relispartition THEN pg_partition_root(c.oid)::text END,
         'expressions', CASE WHEN i.indexprs IS NOT NULL OR i.indpred IS NOT NULL THEN to_json(ARRAY(
@@ -279,17 +329,25 @@ SELECT o.kind, o.class, o.oid, 0, r.schema, quote_ident(o.name) || ' ON ' || r.n
     ARRAY['definition', o.definition, 'enabled', CASE o.enabled
         WHEN 'D' THEN 'DISABLE' WHEN 'R' THEN 'ENABLE REPLICA' WHEN 'A' THEN 'ENABLE ALWAYS' END],
     ARRAY['table', r.name, 'local', quote_ident(o.name), 'from', format('%1$s old, %1$s new', r.name),
-        'expressions',
+        'inherited', CASE WHEN o.definition IS NULL THEN 'true' END,
+        'only', CASE WHEN o.differs_from_clones THEN 'ONLY ' END, 'expressions',
         json_build_array(substring(o.definition FROM ' WHEN \((.*)\) EXECUTE FUNCTION '))::text]
 FROM rel r JOIN (
-    SELECT 'trigger', tableoid, oid, tgrelid, tgname, tgenabled, pg_get_triggerdef(oid)
-    FROM pg_trigger
-    WHERE NOT tgisinternal AND tgparentid = 0 AND NOT starts_with(tgname, 'walbraid_track_')
+    -- A trigger's clone on a partition has only its own state. PostgreSQL 14 calls it internal.
+    SELECT 'trigger', tableoid, oid, tgrelid, tgname, tgenabled,
+        CASE tgparentid WHEN 0 THEN pg_get_triggerdef(oid) END, (
+            SELECT true FROM pg_inherits JOIN pg_trigger c ON c.tgrelid = inhrelid
+            WHERE inhparent = g.tgrelid AND c.tgparentid = g.oid AND c.tgenabled <> g.tgenabled
+            LIMIT 1)
+    FROM pg_trigger g
+    WHERE NOT starts_with(tgname, 'walbraid_track_') AND (NOT tgisinternal OR tgparentid <> 0
+        AND (tgconstraint = 0 OR (SELECT contype = 't' FROM pg_constraint WHERE oid = tgconstraint)))
         /*+ AND tgrelid = ANY ($2) +*/
     UNION ALL
-    SELECT 'rule', tableoid, oid, ev_class, rulename, ev_enabled, rtrim(pg_get_ruledef(oid), ';')
+    SELECT 'rule', tableoid, oid, ev_class, rulename, ev_enabled, rtrim(pg_get_ruledef(oid), ';'),
+        NULL
     FROM pg_rewrite WHERE ev_type <> '1' AND oid >= 16384 /*+ AND false +*/
-) o (kind, class, oid, relation, name, enabled, definition) ON o.relation = r.oid
+) o (kind, class, oid, relation, name, enabled, definition, differs_from_clones) ON o.relation = r.oid
 
 UNION ALL
 SELECT 'policy', p.tableoid, p.oid, 0, r.schema, quote_ident(p.polname) || ' ON ' || r.name,
@@ -316,6 +374,7 @@ SELECT 'statistics', x.tableoid, x.oid, 0, s.schema, s.qualifier || '.' || quote
     ARRAY['owner', quote_ident(pg_get_userbyid(x.stxowner)),
         'definition', pg_get_statisticsobjdef(x.oid)],
     ARRAY['table', r.name, 'local', quote_ident(x.stxname), 'qualifier', s.qualifier, 'from', r.name,
+        'revision', '2', '+statistics target', nullif(x.stxstattarget, -1)::text,
         'expressions', to_json(pg_get_statisticsobjdef_expressions(x.oid))::text]
 FROM rel r JOIN pg_statistic_ext x ON x.stxrelid = r.oid JOIN space s ON s.oid = x.stxnamespace
 /*+ WHERE x.stxrelid = ANY ($2) +*/

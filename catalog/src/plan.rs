@@ -10,6 +10,7 @@
 mod existing_rows;
 pub(crate) mod grants;
 mod planner;
+mod properties;
 mod selection;
 pub(crate) mod statements;
 
@@ -54,6 +55,11 @@ pub enum StepAction {
 impl StepAction {
     pub(crate) fn alter(fact: &str) -> Self {
         Self::Alter(fact.to_owned())
+    }
+
+    /// Whether replication can continue correctly if the subscriber refuses the step.
+    pub(crate) fn is_optional(&self) -> bool {
+        matches!(self, Self::Alter(fact) if properties::FACTS.contains(&fact.as_str()))
     }
 }
 

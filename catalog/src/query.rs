@@ -5,12 +5,16 @@ use std::collections::BTreeMap;
 use crate::object::{CatalogObject, ObjectId, ObjectKind};
 
 /// Describes every object. `$1` is the lower major version of the two servers.
-pub const ALL_OBJECTS: &str = include_str!("objects.sql");
+pub const ALL_OBJECTS: &str = concat!(
+    include_str!("objects.sql"),
+    include_str!("other_objects.sql")
+);
 
 /// Like [`ALL_OBJECTS`], for the objects whose OIDs are in `$2` and for their parts. It leaves out
 /// the kinds that replicated DDL does not carry.
 pub fn listed_objects() -> String {
-    ALL_OBJECTS.replace("/*+", "").replace("+*/", "")
+    let query = include_str!("objects.sql");
+    query.replace("/*+", "").replace("+*/", "")
 }
 
 /// The map of an array in which names and values alternate. A NULL value is left out.
@@ -28,9 +32,32 @@ impl CatalogObject {
     ) -> Option<Self> {
         let mut object = Self::new(ObjectId::new(ObjectKind::named(kind)?, name), schema);
         (object.facts, object.notes) = (facts, notes);
+        let later = object.notes.iter().filter_map(read_later_fact);
+        object.facts.extend(later);
         unquote_json(&mut object);
         Some(object)
     }
+
+    /// Fits a captured description to a subscriber of version `major`, whose own object is `old`.
+    /// An earlier capture says nothing about the later facts, so those keep their values.
+    pub(crate) fn adapt_facts(&mut self, old: Option<&Self>, major: u32) {
+        if !self.notes.contains_key("revision") {
+            let notes = old.into_iter().flat_map(|old| &old.notes);
+            self.facts.extend(notes.filter_map(read_later_fact));
+        }
+        let is_partitioned = self.facts.contains_key("partition key");
+        self.facts.retain(|fact, _| match fact.as_str() {
+            "not null no inherit" | "not null comment" => major >= 18,
+            "access method" => major >= 17 || !is_partitioned,
+            "persistence" => major >= 15,
+            _ => true,
+        });
+    }
+}
+
+/// The fact that a note stands for, if its name begins with a plus sign.
+fn read_later_fact((name, value): (&String, &String)) -> Option<(String, String)> {
+    Some((name.strip_prefix('+')?.to_owned(), value.clone()))
 }
 
 /// With `quote_all_identifiers`, older versions quote the type `json` and newer ones do not.
@@ -46,7 +73,8 @@ fn unquote_json(object: &mut CatalogObject) {
         result
     };
     let is_routine = object.id.kind == ObjectKind::Routine;
-    if is_routine || object.id.kind == ObjectKind::Other {
+    let is_other = object.id.kind == ObjectKind::Other;
+    if is_routine || is_other {
         object.id.name = unquote(&object.id.name, "\"json\"");
     }
     for (fact, value) in &mut object.facts {
@@ -57,7 +85,31 @@ fn unquote_json(object: &mut CatalogObject) {
                 let (head, body) = value.split_at(value.find("\n LANGUAGE ").unwrap_or(0));
                 *value = unquote(head, "\"json\"") + body;
             }
+            _ if is_other => *value = unquote(value, "\"json\""),
             _ => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn describe_column(notes: &[Option<&str>]) -> CatalogObject {
+        let names = ("column", "public", "public.t.a");
+        CatalogObject::from_row(names, BTreeMap::new(), pair_values(notes)).expect("a known kind")
+    }
+
+    #[test]
+    fn only_a_capture_that_knows_a_fact_can_reset_it() {
+        let old = describe_column(&[Some("+column options"), Some("[]")]);
+        assert_eq!(old.fact("column options"), Some("[]"));
+        let mut earlier = describe_column(&[]);
+        earlier.adapt_facts(Some(&old), 18);
+        assert_eq!(earlier.facts, old.facts);
+        let notes = ["revision", "2", "+not null no inherit", "true"];
+        let mut current = describe_column(&notes.map(Some));
+        current.adapt_facts(Some(&old), 17);
+        assert_eq!(current.facts, BTreeMap::new());
     }
 }

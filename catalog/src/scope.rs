@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use walbraid_schemas::inventory::TableName;
 
+use crate::column_order::compare_stored_orders;
 use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant};
+use crate::plan::grants::REVOKED_FROM_OWNER;
 
 /// How a table is published.
 #[derive(Clone, Debug, Default)]
@@ -26,7 +28,7 @@ pub struct SchemaScope {
     pub tables: BTreeMap<TableName, ReplicatedTable>,
     /// The schemas that are published whole. The empty name stands for objects without a schema.
     pub whole_schemas: BTreeSet<String>,
-    /// The tables, on either server, that the consumer skips.
+    /// The tables, on either server, that the consumer skips or that a publication excepts.
     pub excluded: BTreeSet<TableName>,
     /// walbraid's quoted role on the publisher. Its read privileges are not compared.
     pub reader: String,
@@ -42,13 +44,16 @@ impl SchemaScope {
         let is_extra = |object: &CatalogObject| {
             source.get(&object.id).is_none() && !skipped.contains(&object.id)
         };
+        let owners = wanted.iter().filter_map(|id| source.get(id)?.fact("owner"));
+        let owners: HashSet<&str> = owners.collect();
         let mut kept: HashSet<ObjectId> = HashSet::new();
         // Kinds are ordered so that a parent comes before its parts, except a view's columns.
         for _ in 0..2 {
             for object in target.objects.values() {
                 let whole = object.parent.clone().or_else(|| object.partition_parent());
                 let is_covered = whole.is_some_and(|whole| kept.contains(&whole))
-                    || object.parent.is_none() && self.whole_schemas.contains(&object.schema);
+                    || object.parent.is_none() && self.whole_schemas.contains(&object.schema)
+                    || self.applies_to_whole_schemas(object) && owners.contains(object.owner());
                 if wanted.contains(&object.id) || is_covered && is_extra(object) {
                     kept.insert(object.id.clone());
                 }
@@ -57,6 +62,14 @@ impl SchemaScope {
         source.objects.retain(|id, _| wanted.contains(id));
         target.objects.retain(|id, _| kept.contains(id));
         self.ignore_own_grants(source, target);
+        compare_stored_orders(source, target);
+    }
+
+    /// Default privileges that name no schema apply to the future objects of every schema.
+    fn applies_to_whole_schemas(&self, object: &CatalogObject) -> bool {
+        object.kind() == ObjectKind::DefaultPrivileges
+            && object.schema.is_empty()
+            && !self.whole_schemas.is_empty()
     }
 
     /// The replicated table through which the rows of a table or partition arrive.
@@ -107,6 +120,7 @@ impl SchemaScope {
         let is_root = |object: &&CatalogObject| match object.kind() {
             _ if object.parent.is_some() => false,
             _ if self.whole_schemas.contains(&object.schema) => true,
+            _ if self.applies_to_whole_schemas(object) => true,
             ObjectKind::Table => self.replicated(source, &object.id).is_some(),
             ObjectKind::Sequence => owning_column(object)
                 .and_then(|column| source.get(&column)?.parent.as_ref())
@@ -170,6 +184,11 @@ impl SchemaScope {
                     self.writers.contains(&grant.grantee) || only_reads && is_readers(grant);
                 !is_own || published.is_some_and(|grants| grants.contains(grant))
             });
+        }
+        for object in (source.objects.values_mut()).chain(target.objects.values_mut()) {
+            if self.writers.contains(object.owner()) {
+                object.facts.remove(REVOKED_FROM_OWNER);
+            }
         }
     }
 }

@@ -77,6 +77,18 @@ pub(super) async fn obstacles(
         CutoverObstacle::new(ObstacleKind::Report, &report.object, text)
     }));
     found.extend(missing_settings(servers).await?);
+    for object in servers.list_uncompared(comparison).await? {
+        if object.is_missing {
+            let text = format!("{object}. Create it there if the application needs it.");
+            found.push(CutoverObstacle::new(
+                ObstacleKind::Schema,
+                object.name,
+                text,
+            ));
+        } else {
+            operator.report(&format!("note      {object}"));
+        }
+    }
     let rows = servers
         .publisher
         .query(OTHER_TABLES, &[&scope.on_publisher])

@@ -3,13 +3,14 @@
 mod executor;
 mod reader;
 mod refused;
+mod uncompared;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use tokio_postgres::SimpleQueryMessage;
 use walbraid_catalog::{
     CatalogSchema, MigrationPlan, ObjectId, ObjectKind, ReplicatedTable, SchemaDifference,
-    SchemaScope, compare, find_respellings,
+    SchemaScope, StepTiming, compare, find_respellings,
 };
 use walbraid_producer::source::facts::facts;
 use walbraid_producer::source::publication;
@@ -19,6 +20,7 @@ use walbraid_schemas::{Stop, StopKind};
 
 pub use self::executor::{CopyPolicy, StepExecutor};
 pub(crate) use self::refused::RefusedObjects;
+pub use self::uncompared::{PARTLY_EQUAL, UncomparedObject};
 use crate::config::Config;
 use crate::servers::copy_targets::list;
 use crate::servers::scope::PublishedScope;
@@ -42,6 +44,15 @@ FROM (SELECT schemaname, tablename, relid,
              bool_and(to_jsonb(t) ->> 'rowfilter' IS NOT NULL) AS is_filtered,
              max(to_jsonb(t) ->> 'attnames')::jsonb AS listed
       FROM %s t WHERE relid = target GROUP BY 1, 2, 3) published";
+
+/// The tables that a publication excepts, from PostgreSQL 19, with their partitions.
+const EXCEPTED_TABLES: &str = "
+WITH RECURSIVE tree (oid) AS (
+    SELECT prrelid FROM pg_publication_rel r JOIN pg_publication p ON p.oid = prpubid
+    WHERE pubname = ANY ($1) AND to_jsonb(r) ->> 'prexcept' = 'true'
+    UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = tree.oid)
+SELECT nspname::text, relname::text
+FROM tree JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = relnamespace";
 
 /// The session's role, and the roles that may apply streams.
 const WRITERS: &str = "
@@ -72,8 +83,20 @@ impl SchemaComparison {
         compare(&self.source, &self.target)
     }
 
+    /// Once no statement is left to run, the plan names every difference that remains.
     pub fn plan(&self, allows_drop: bool) -> MigrationPlan {
-        MigrationPlan::new(&self.source, &self.target, allows_drop)
+        let mut plan = MigrationPlan::new(&self.source, &self.target, allows_drop);
+        if (plan.steps.iter()).all(|step| step.timing == StepTiming::Cutover) {
+            let stepped = plan.steps.iter().map(|step| &step.object);
+            let named = BTreeSet::from_iter(stepped.chain(plan.left.iter().map(|(id, _)| id)));
+            let mut remaining = self.differences();
+            remaining.retain(|one| !named.contains(&one.object));
+            let remedy = "Change it on the subscriber yourself; `walbraid schema diff` shows how.";
+            let remaining = remaining.into_iter();
+            plan.left
+                .extend(remaining.map(|one| (one.object, remedy.to_owned())));
+        }
+        plan
     }
 }
 
@@ -257,6 +280,12 @@ async fn read_scope(
     let published = PublishedScope::read(config, publisher).await?;
     let mut scope = SchemaScope::default();
     scope.tables = read_tables(config, publisher, &published.tables).await?;
+    let publications = &config.producer.publisher.publications;
+    let excepted = publisher.query(EXCEPTED_TABLES, &[publications]).await;
+    for row in excepted.or_stop("publisher")? {
+        let name = TableName::new(row.get::<_, &str>(0), row.get::<_, &str>(1));
+        scope.excluded.insert(name);
+    }
     let reader = publisher
         .query_one("SELECT quote_ident(current_user)", &[])
         .await;

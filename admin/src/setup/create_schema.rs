@@ -11,7 +11,6 @@
 mod archive;
 mod pg_dump;
 mod privileges;
-mod properties;
 mod whole;
 
 use std::collections::BTreeSet;
@@ -202,7 +201,6 @@ impl SetupRun<'_> {
                 self.create_batch(&plan.servers.subscriber, &batch, guard)
                     .await?;
             }
-            properties::copy(&plan.servers, &plan.tables.list_tables()).await?;
         }
         match plan.missing.len() {
             0 => made.say(false, "all replicated tables on the subscriber"),

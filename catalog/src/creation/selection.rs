@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use walbraid_schemas::inventory::TableName;
 
 use super::TableCreation;
+use crate::column_order::find_misordered_children;
 use crate::difference::is_compared;
 use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
 use crate::scope::{SchemaScope, owning_column};
@@ -32,11 +33,15 @@ impl TableCreation {
         let tables = BTreeMap::from_iter(tables.filter_map(|one| Some((one.table_name()?, one))));
         let companions = find_companions(&source, &scope);
         let (mut creation, mut visited) = (Self::default(), BTreeSet::new());
+        creation.misordered = find_misordered_children(&source);
         let (mut batch, mut size) = (BTreeSet::new(), 0);
         for name in missing {
             let mut queue = vec![*tables.get(name).ok_or_else(|| name.clone())?];
             while let Some(object) = queue.pop() {
-                if !visited.insert(&object.id) || comes_by_itself(object, &source, target) {
+                let misordered = &creation.misordered;
+                if !visited.insert(&object.id)
+                    || comes_by_itself(object, (&source, target), misordered)
+                {
                     continue;
                 }
                 let omission = find_omission(object, &source, &scope);
@@ -99,8 +104,13 @@ fn find_companions<'a>(
 }
 
 /// Whether the subscriber has the object or its table, or a parent table passes the object down.
-fn comes_by_itself(object: &CatalogObject, source: &CatalogSchema, target: &CatalogSchema) -> bool {
-    use ObjectKind::{Composite, Constraint, Domain, Enum, Other};
+fn comes_by_itself(
+    object: &CatalogObject,
+    (source, target): (&CatalogSchema, &CatalogSchema),
+    misordered: &BTreeSet<ObjectId>,
+) -> bool {
+    use ObjectKind::{Composite, Constraint, Domain, Enum, Other, Trigger};
+    let comes = |other: &CatalogObject| comes_by_itself(other, (source, target), misordered);
     let has = |id: &ObjectId| target.get(id).is_some();
     let Some(parent) = object.parent.as_ref().and_then(|id| source.get(id)) else {
         // The subscriber's type of that name may be of another kind.
@@ -111,18 +121,28 @@ fn comes_by_itself(object: &CatalogObject, source: &CatalogSchema, target: &Cata
     };
     let is_index = |one: &&CatalogObject| one.notes.contains_key("index");
     let is_passed_down = || {
+        let needs = object.needs.iter().filter_map(|id| source.get(id));
         if is_index(&object) {
-            let needs = object.needs.iter().filter_map(|id| source.get(id));
-            return needs
-                .filter(is_index)
-                .any(|one| comes_by_itself(one, source, target));
+            return needs.filter(is_index).any(comes);
+        } else if object.kind() == Trigger {
+            // A clone needs a statement only for its own state, and only if its parent is created.
+            let mut parents = needs.filter(|one| one.kind() == Trigger);
+            return parents.any(|one| fires_on_replica(one) || comes(one));
         }
         // A partition needs its parent's checks to be attached, except those that come later.
         let is_late = object.fact("not valid").is_some()
             && !source.ancestors(&parent.id).any(|table| has(&table.id));
-        object.kind() == Constraint && (is_late || parent.fact("inherits").is_some())
+        let inherits = parent.fact("inherits").is_some() && !misordered.contains(&parent.id);
+        object.kind() == Constraint && (is_late || inherits)
     };
-    comes_by_itself(parent, source, target) || object.is_inherited() && is_passed_down()
+    comes(parent) || object.is_inherited() && is_passed_down()
+}
+
+fn fires_on_replica(trigger: &CatalogObject) -> bool {
+    matches!(
+        trigger.fact("enabled"),
+        Some("ENABLE ALWAYS" | "ENABLE REPLICA")
+    )
 }
 
 /// The reason why a part of a new table is not created, if it is not.
@@ -131,13 +151,13 @@ fn find_omission(
     source: &CatalogSchema,
     scope: &SchemaScope,
 ) -> Option<&'static str> {
-    match (object.kind(), object.fact("enabled")) {
-        (ObjectKind::Policy, _) => Some(ROW_SECURITY),
-        (ObjectKind::Rule, _) => Some("rules"),
-        (ObjectKind::Trigger, Some("ENABLE ALWAYS" | "ENABLE REPLICA")) => {
+    match object.kind() {
+        ObjectKind::Policy => Some(ROW_SECURITY),
+        ObjectKind::Rule => Some("rules"),
+        ObjectKind::Trigger if fires_on_replica(object) => {
             Some("triggers that would fire again on replicated rows")
         }
-        (ObjectKind::ForeignKey, _) => {
+        ObjectKind::ForeignKey => {
             let referenced = ObjectId::new(ObjectKind::Table, object.note("references"));
             (source.get(&referenced).is_none() || !scope.has_referenced_rows(source, object))
                 .then_some("foreign keys to tables that are not fully replicated")

@@ -5,13 +5,34 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::StepAction;
 use crate::object::{CatalogObject, ObjectKind, PrivilegeGrant};
 
+/// The fact that lists, separated by commas, the privileges that an object's owner has given up.
+pub(crate) const REVOKED_FROM_OWNER: &str = "revoked from the owner";
+
+/// The object as GRANT names it.
+fn name_object(object: &CatalogObject) -> String {
+    match (object.kind(), object.notes.get("granted as")) {
+        (_, Some(name)) => name.clone(),
+        (ObjectKind::View | ObjectKind::MaterializedView, _) => format!("TABLE {}", object.id.name),
+        _ => super::statements::reference(object),
+    }
+}
+
+/// The statements that leave the owner with the privileges that it has on `new`.
+pub(super) fn change_owners_own(new: &CatalogObject, old: &CatalogObject) -> Vec<String> {
+    let (on, owner) = (name_object(new), new.owner());
+    let restore = old.fact(REVOKED_FROM_OWNER);
+    let restore = restore.map(|list| format!("GRANT {list} ON {on} TO {owner}"));
+    let revoke = new.fact(REVOKED_FROM_OWNER);
+    let revoke = revoke.map(|list| format!("REVOKE {list} ON {on} FROM {owner}"));
+    restore.into_iter().chain(revoke).collect()
+}
+
 /// The statements that change the object's privileges from `present` to `wanted`.
 pub(crate) fn change(
     object: &CatalogObject,
     present: &BTreeSet<PrivilegeGrant>,
     wanted: &BTreeSet<PrivilegeGrant>,
 ) -> Vec<(StepAction, String)> {
-    let (name, table) = (&object.id.name, object.note("table"));
     let (prefix, columns, on) = match object.kind() {
         ObjectKind::DefaultPrivileges => (
             format!("ALTER DEFAULT PRIVILEGES {} ", object.note("clause")),
@@ -21,15 +42,9 @@ pub(crate) fn change(
         ObjectKind::Column => (
             String::new(),
             format!(" ({})", object.note("local")),
-            table.to_owned(),
+            object.note("table").to_owned(),
         ),
-        kind => {
-            let on = match kind {
-                ObjectKind::View | ObjectKind::MaterializedView => format!("TABLE {name}"),
-                _ => super::statements::reference(object),
-            };
-            (String::new(), String::new(), on)
-        }
+        _ => (String::new(), String::new(), name_object(object)),
     };
     let grouped = |grants: &mut dyn Iterator<Item = &PrivilegeGrant>| {
         let mut groups: BTreeMap<(String, bool), Vec<String>> = BTreeMap::new();

@@ -1,6 +1,7 @@
 //! Puts the statements of the selected objects in order.
 
 mod drops;
+mod links;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,8 +10,8 @@ use walbraid_schemas::quote::literal;
 use super::StepAction::{self, Create};
 use super::existing_rows::{fill_column, only_widens};
 use super::selection::ObjectSelection;
-use super::statements::{self, FactRemedy, SET_AFTERWARDS};
-use super::{CopyNeed, MigrationPlan, MigrationStep, StepTiming, grants};
+use super::statements::{self, FactRemedy};
+use super::{CopyNeed, MigrationPlan, MigrationStep, StepTiming, grants, properties};
 use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
 
 /// Steps run in this order, and within a phase in the order of their dependencies.
@@ -26,6 +27,8 @@ enum PlanPhase {
     Defaults,
     LateDrops,
     Late,
+    /// These need the final columns, indexes and foreign keys.
+    Last,
     Cutover,
 }
 
@@ -34,7 +37,7 @@ impl PlanPhase {
         match self {
             Self::Labels => StepTiming::First,
             Self::Detach | Self::EarlyDrops | Self::Early | Self::Attach => StepTiming::Early,
-            Self::Defaults | Self::LateDrops | Self::Late => StepTiming::Late,
+            Self::Defaults | Self::LateDrops | Self::Late | Self::Last => StepTiming::Late,
             Self::Cutover => StepTiming::Cutover,
         }
     }
@@ -69,6 +72,7 @@ impl<'a> MigrationPlanner<'a> {
     }
 
     pub(super) fn plan(mut self) -> MigrationPlan {
+        let released = self.release_typed_tables();
         self.plan_drops();
         let (source, selection) = (self.source, &self.selection);
         let touched = selection.created.iter().chain(&selection.altered);
@@ -81,6 +85,8 @@ impl<'a> MigrationPlanner<'a> {
         for object in touched {
             self.plan_object(object);
         }
+        self.bind_typed_tables(&released);
+        self.attach_indexes();
         self.steps.sort_by_key(|(phase, _)| *phase);
         MigrationPlan {
             steps: self.steps.into_iter().map(|(_, step)| step).collect(),
@@ -191,6 +197,9 @@ impl<'a> MigrationPlanner<'a> {
         let is_new = |whole: &CatalogObject| self.selection.created.contains(&whole.id);
         match new.kind() {
             ObjectKind::ForeignKey => PlanPhase::Late,
+            // A table that is attached later would get an index too.
+            _ if new.fact("invalid").is_some() => PlanPhase::Late,
+            ObjectKind::Trigger if new.is_inherited() => PlanPhase::Attach,
             // The source's rows may violate it.
             _ if new.fact("not valid").is_some() && !new.is_inherited() => PlanPhase::Late,
             _ if self.whole(new).is_some_and(is_new) => PlanPhase::Early,
@@ -210,12 +219,13 @@ impl<'a> MigrationPlanner<'a> {
         columns: &[&CatalogObject],
         phase: PlanPhase,
     ) {
-        let is_passed_down =
-            new.is_inherited() && !new.notes.contains_key("index") && !self.is_detached(new);
+        let is_passed_down = new.is_inherited()
+            && !new.notes.contains_key("index")
+            && (new.kind() == ObjectKind::Trigger || !self.is_detached(new));
         let mut blank = new.clone();
         blank
             .facts
-            .retain(|fact, _| !SET_AFTERWARDS.contains(&fact.as_str()));
+            .retain(|fact, _| !statements::is_set_afterwards(fact));
         blank.grants = new.initial_grants();
         match (new.kind(), &new.parent) {
             (ObjectKind::Column, Some(table)) if self.selection.created.contains(table) => {
@@ -223,7 +233,7 @@ impl<'a> MigrationPlanner<'a> {
                 let facts = new
                     .facts
                     .iter()
-                    .filter(|(fact, _)| fact.starts_with("not null"))
+                    .filter(|(fact, _)| fact.starts_with("not null") && *fact != "not null comment")
                     .filter(|_| new.fact("not null") == Some("true"));
                 blank
                     .facts
@@ -370,7 +380,11 @@ impl<'a> MigrationPlanner<'a> {
         facts.retain(|fact| new.fact(fact) != old.fact(fact));
         facts.retain(|fact| *fact != "not null" || !self.inherits_nullability(new));
         // A function gets its owner before it can become SECURITY DEFINER.
-        facts.sort_by_key(|fact| !["owner", "sequence", "type"].contains(&fact.as_str()));
+        facts.sort_by_key(|fact| match fact.as_str() {
+            "owner" | "sequence" | "type" => 0,
+            "not null comment" => 2,
+            _ => 1,
+        });
         for fact in facts.into_iter().map(String::as_str) {
             let FactRemedy::Alter(statements) = statements::remedy(new, old, fact) else {
                 continue;
@@ -390,6 +404,14 @@ impl<'a> MigrationPlanner<'a> {
                 ("not null", Some(_)) if new.kind() == ObjectKind::Column => PlanPhase::Late,
                 ("not null", Some(_)) if self.target.get(id).is_some() => PlanPhase::Late,
                 ("enabled", Some("ENABLE ALWAYS" | "ENABLE REPLICA")) => PlanPhase::Cutover,
+                ("internal triggers", _) if properties::has_replica_triggers(new) => {
+                    PlanPhase::Cutover
+                }
+                ("internal triggers", _) => PlanPhase::Last,
+                ("not null comment", _) if old.fact("not null").is_none() => PlanPhase::Late,
+                ("not null no inherit", None) => PlanPhase::Late,
+                // Another index of the table may take its place.
+                ("clustered", None) => PlanPhase::EarlyDrops,
                 ("owner", Some(owner)) => {
                     self.roles.insert(owner.to_owned());
                     phase

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::statements::{self, FactRemedy};
+use crate::column_order::COLUMN_ORDER;
 use crate::difference::{DifferenceKind, SchemaDifference, compare, is_compared};
 use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
 
@@ -16,6 +17,8 @@ pub(super) struct ObjectSelection {
     pub(super) renamed: BTreeMap<ObjectId, ObjectId>,
     /// Columns that replace one of another name, whose values may have been theirs.
     pub(super) suspects: BTreeSet<ObjectId>,
+    /// Dropped functions whose calls would be ambiguous beside a created one.
+    pub(super) superseded: BTreeSet<ObjectId>,
     pub(super) left: BTreeMap<ObjectId, String>,
     /// Those that are left although the target has them, so that others can still be built on them.
     unchanged: BTreeSet<ObjectId>,
@@ -34,6 +37,7 @@ impl ObjectSelection {
         }
         selection.rebuild_stale_indexes(source, target);
         selection.hold_back_replacements(source, target);
+        selection.find_superseded(source, target);
         selection.add_dependents(source, target, allows_drop);
         // If the old object is dropped with one that it needs, create it instead of renaming it.
         for (new, old) in std::mem::take(&mut selection.renamed) {
@@ -100,7 +104,20 @@ impl ObjectSelection {
         }
     }
 
-    /// Holds back a primary key or identity whose place is taken by an object that is not dropped.
+    fn find_superseded(&mut self, source: &CatalogSchema, target: &CatalogSchema) {
+        let is_routine = |id: &&ObjectId| id.kind == ObjectKind::Routine;
+        let created = self.created.iter().filter(is_routine);
+        let created = Vec::from_iter(created.filter_map(|id| source.get(id)));
+        let dropped = self.dropped.iter().filter(is_routine);
+        for old in dropped.filter_map(|id| target.get(id)) {
+            if created.iter().any(|new| share_a_call(new, old)) {
+                self.superseded.insert(old.id.clone());
+            }
+        }
+    }
+
+    /// Holds back a primary key, identity or function whose place is taken by an object that is
+    /// not dropped.
     fn hold_back_replacements(&mut self, source: &CatalogSchema, target: &CatalogSchema) {
         let is_key = |one: &CatalogObject| {
             one.fact("definition")
@@ -112,6 +129,7 @@ impl ObjectSelection {
                 is_key(old) && is_key(new) && old.parent == new.parent
                     || old.kind() == ObjectKind::Sequence
                         && new.fact("sequence") == Some(&old.id.name)
+                    || share_a_call(new, old) && source.get(&old.id).is_none()
             };
             let Some(new) = self
                 .created
@@ -153,7 +171,7 @@ impl ObjectSelection {
                     );
                     self.left.insert(id.clone(), remedy);
                 }
-                _ if new.kind() == ObjectKind::Other && new.fact("definition").is_none() => {
+                _ if !can_create(new) => {
                     self.leave(id, "Create it on the subscriber yourself.");
                 }
                 old => {
@@ -178,12 +196,15 @@ impl ObjectSelection {
                         id,
                         "Add --allow-drop to replace its values by generated ones.",
                     );
-                } else if holds_data(new, target) {
+                } else if holds_data(new, target) || !can_create(new) {
                     self.unchanged.insert(id.clone());
-                    self.leave(
-                        id,
-                        "Change it on the subscriber yourself, as the migration did.",
-                    );
+                    let remedy = if new.fact(COLUMN_ORDER).is_some() {
+                        "A column stores its row type, whose fields are replicated by position. \
+                         Recreate it in the publisher's order, and resync the tables that use it."
+                    } else {
+                        "Change it on the subscriber yourself, as the migration did."
+                    };
+                    self.leave(id, remedy);
                 } else {
                     self.rebuild(id);
                 }
@@ -220,6 +241,10 @@ impl ObjectSelection {
         let dependents = target.dependents();
         while let Some(id) = queue.pop() {
             let is_dropped = self.dropped.contains(&id);
+            // An expression that exists no longer needs its casts.
+            if (target.get(&id)).is_some_and(|one| one.notes.contains_key("cast")) {
+                continue;
+            }
             for old in dependents.get(&id).into_iter().flatten() {
                 let is_part = old.parent.as_ref() == Some(&id);
                 // PostgreSQL itself converts these with their column.
@@ -231,6 +256,7 @@ impl ObjectSelection {
                 let is_stored = match old.kind() {
                     ObjectKind::Column => old.fact("generated").is_none() && !is_part,
                     ObjectKind::Table | ObjectKind::Sequence => true,
+                    ObjectKind::Other => source.get(&old.id).is_some_and(|new| !can_create(new)),
                     _ => false,
                 };
                 if self.dropped.contains(&old.id) || is_stored || follows_type && !is_dropped {
@@ -291,6 +317,25 @@ impl ObjectSelection {
             }
         }
     }
+}
+
+fn can_create(object: &CatalogObject) -> bool {
+    object.kind() != ObjectKind::Other || object.fact("definition").is_some()
+}
+
+/// Whether both are functions, and some call fits both because of their default arguments.
+fn share_a_call(first: &CatalogObject, second: &CatalogObject) -> bool {
+    let both = [first, second];
+    if both.iter().any(|one| !one.notes.contains_key("arguments"))
+        || (&first.schema, first.note("unquoted")) != (&second.schema, second.note("unquoted"))
+    {
+        return false;
+    }
+    let required = both.map(|one| one.note("required arguments").parse().unwrap_or(usize::MAX));
+    let count = required[0].max(required[1]);
+    let [first, second] = both
+        .map(|one| serde_json::from_str::<Vec<String>>(one.note("arguments")).unwrap_or_default());
+    first.get(..count).is_some() && first.get(..count) == second.get(..count)
 }
 
 /// Whether removing the object only changes a column or a privilege.

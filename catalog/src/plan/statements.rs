@@ -2,7 +2,8 @@
 
 use walbraid_schemas::quote::literal;
 
-use super::StepAction;
+use super::grants::{self, REVOKED_FROM_OWNER};
+use super::{StepAction, properties};
 use crate::object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind};
 
 /// How a fact is changed.
@@ -14,8 +15,13 @@ pub(super) enum FactRemedy {
     Rebuild,
 }
 
-/// The facts that [`create`] leaves to [`remedy`].
-pub(super) const SET_AFTERWARDS: [&str; 15] = [
+/// Whether [`create`] leaves the fact to [`remedy`].
+pub(super) fn is_set_afterwards(fact: &str) -> bool {
+    SET_AFTERWARDS.contains(&fact) || fact != "access method" && properties::FACTS.contains(&fact)
+}
+
+const SET_AFTERWARDS: [&str; 17] = [
+    REVOKED_FROM_OWNER,
     "owner",
     "comment",
     "enabled",
@@ -27,6 +33,7 @@ pub(super) const SET_AFTERWARDS: [&str; 15] = [
     "statistics target",
     "not null",
     "not null name",
+    "not null no inherit",
     "owned by",
     "partition of",
     "inherits",
@@ -94,6 +101,7 @@ pub(crate) fn create_table(
                 sql += &format!(" CONSTRAINT {name}");
             }
             sql += " NOT NULL";
+            sql += &clause(column, "not null no inherit", " NO INHERIT");
         }
         sql
     };
@@ -106,7 +114,8 @@ pub(crate) fn create_table(
         _ => format!(" INHERITS ({})", parents.join(", ")),
     };
     let (unlogged, name) = (clause(table, "unlogged", "UNLOGGED "), &table.id.name);
-    format!("CREATE {unlogged}TABLE {name} ({columns}\n){last}")
+    let method = clause(table, "access method", " USING {}");
+    format!("CREATE {unlogged}TABLE {name} ({columns}\n){last}{method}")
 }
 
 /// Creates an object that is neither a table nor a column.
@@ -115,7 +124,7 @@ pub(crate) fn create(object: &CatalogObject) -> Option<String> {
     let (definition, query) = (value(object, "definition"), value(object, "query"));
     let with = |fact: &str, text: &str| clause(object, fact, text);
     let unlogged = with("unlogged", "UNLOGGED ");
-    let not_valid = with("not valid", " NOT VALID");
+    let (not_valid, only) = (with("not valid", " NOT VALID"), with("invalid", "ONLY "));
     Some(match object.kind() {
         ObjectKind::Schema => format!("CREATE SCHEMA {name}"),
         ObjectKind::Extension => {
@@ -154,15 +163,16 @@ pub(crate) fn create(object: &CatalogObject) -> Option<String> {
             )
         }
         ObjectKind::Constraint | ObjectKind::ForeignKey => {
-            format!("ALTER TABLE {table} ADD CONSTRAINT {local} {definition}{not_valid}")
+            format!("ALTER TABLE {only}{table} ADD CONSTRAINT {local} {definition}{not_valid}")
         }
         ObjectKind::View => format!("CREATE VIEW {name} AS\n{query}"),
         ObjectKind::MaterializedView => {
-            format!("CREATE MATERIALIZED VIEW {name} AS\n{query}\nWITH NO DATA")
+            let method = with("access method", " USING {}");
+            format!("CREATE MATERIALIZED VIEW {name}{method} AS\n{query}\nWITH NO DATA")
         }
         ObjectKind::Index => {
             let unique = with("unique", "UNIQUE ");
-            format!("CREATE {unique}INDEX {local} ON {table} {definition}")
+            format!("CREATE {unique}INDEX {local} ON {only}{table} {definition}")
         }
         ObjectKind::Policy => format!("CREATE POLICY {name} {definition}"),
         ObjectKind::Table | ObjectKind::Column | ObjectKind::DefaultPrivileges => return None,
@@ -214,6 +224,8 @@ pub(super) fn remedy(new: &CatalogObject, old: &CatalogObject, fact: &str) -> Fa
         |set: &str, unset: &str| wanted.map_or(unset.to_owned(), |one| set.replace("{}", one));
     FactRemedy::Alter(match (new.kind(), fact) {
         (_, fact) if fact.starts_with("the grant to ") => Vec::new(),
+        (_, fact) if properties::FACTS.contains(&fact) => properties::change(new, old, fact),
+        (_, REVOKED_FROM_OWNER) => grants::change_owners_own(new, old),
         (_, "comment") => {
             let comment = wanted.map_or("NULL".to_owned(), literal);
             vec![format!("COMMENT ON {object} IS {comment}")]
@@ -223,12 +235,7 @@ pub(super) fn remedy(new: &CatalogObject, old: &CatalogObject, fact: &str) -> Fa
         (_, "owner") => alter(&choose("OWNER TO {}", "OWNER TO CURRENT_USER")),
         (_, "unlogged") => alter(&choose("SET UNLOGGED", "SET LOGGED")),
         (_, "options") => {
-            let names = list(old, fact);
-            let names = Vec::from_iter(names.iter().filter_map(|one| one.split('=').next()));
-            let reset = format!("RESET ({})", names.join(", "));
-            let set = format!("SET ({})", list(new, fact).join(", "));
-            let actions = [old.fact(fact).map(|_| reset), wanted.map(|_| set)];
-            let actions = Vec::from_iter(actions.into_iter().flatten()).join(", ");
+            let actions = properties::change_options(new, old, fact).join(", ");
             if new.kind() == ObjectKind::Constraint {
                 let (schema, index) = (new.note("qualifier"), new.note("local"));
                 vec![format!("ALTER INDEX {schema}.{index} {actions}")]
@@ -237,6 +244,14 @@ pub(super) fn remedy(new: &CatalogObject, old: &CatalogObject, fact: &str) -> Fa
             }
         }
         (ObjectKind::Extension, "schema") => alter(&choose("SET SCHEMA {}", "")),
+        (ObjectKind::Other, "definition" | "range")
+            if new.notes.contains_key("range") && new.note("range") == old.note("range") =>
+        {
+            rename_multirange(new, old)
+        }
+        (ObjectKind::Statistics, "statistics target") => {
+            alter(&choose("SET STATISTICS {}", "SET STATISTICS -1"))
+        }
         (ObjectKind::Enum, "labels") => return add_labels(new, old),
         (ObjectKind::Composite, "attributes") => {
             let (wanted, present) = (list(new, fact), list(old, fact));
@@ -255,6 +270,16 @@ pub(super) fn remedy(new: &CatalogObject, old: &CatalogObject, fact: &str) -> Fa
         (ObjectKind::Column, _) => return alter_column(new, old, fact),
         _ => return alter_part(new, old, fact),
     })
+}
+
+fn rename_multirange(new: &CatalogObject, old: &CatalogObject) -> Vec<String> {
+    let [(schema, name), (old_schema, old_name)] =
+        [new, old].map(|range| (range.note("multirange schema"), range.note("multirange")));
+    let rename = format!("ALTER TYPE {old_schema}.{old_name} RENAME TO {name}");
+    let relocate = format!("ALTER TYPE {old_schema}.{name} SET SCHEMA {schema}");
+    let rename = (name != old_name).then_some(rename);
+    let relocate = (schema != old_schema).then_some(relocate);
+    rename.into_iter().chain(relocate).collect()
 }
 
 /// The action of the statements that [`remedy`] returns.
@@ -393,7 +418,8 @@ fn alter_column(new: &CatalogObject, old: &CatalogObject, fact: &str) -> FactRem
             };
             return FactRemedy::Alter(vec![match added_not_null(new, old) {
                 Some(name) => {
-                    format!("ALTER TABLE {table} ADD CONSTRAINT {name} NOT NULL {local}{not_valid}")
+                    let options = clause(new, "not null no inherit", " NO INHERIT") + not_valid;
+                    format!("ALTER TABLE {table} ADD CONSTRAINT {name} NOT NULL {local}{options}")
                 }
                 None => require(new, state.is_some(), ""),
             }]);
@@ -405,13 +431,21 @@ fn alter_column(new: &CatalogObject, old: &CatalogObject, fact: &str) -> FactRem
                 .map(|(from, to)| format!("ALTER TABLE {table} RENAME CONSTRAINT {from} TO {to}"));
             return FactRemedy::Alter(Vec::from_iter(rename));
         }
+        ("not null no inherit", _) => {
+            let (name, no) = (new.note("not null name"), clause(new, fact, "NO "));
+            let sql = format!("ALTER TABLE {table} ALTER CONSTRAINT {name} {no}INHERIT");
+            let stays = new.fact("not null").and(old.fact("not null"));
+            return FactRemedy::Alter(Vec::from_iter(stays.map(|_| sql)));
+        }
         ("storage", _) => {
             let storage = wanted.unwrap_or_else(|| old.note("storage"));
             format!("SET STORAGE {storage}")
         }
         ("compression", _) => format!("SET COMPRESSION {}", wanted.unwrap_or("DEFAULT")),
         ("statistics target", _) => format!("SET STATISTICS {}", wanted.unwrap_or("-1")),
-        _ => return FactRemedy::Rebuild,
+        ("generated", _) => return FactRemedy::Rebuild,
+        // A fact of a later release is no reason to drop a column's values.
+        _ => return FactRemedy::Alter(Vec::new()),
     };
     FactRemedy::Alter(vec![format!(
         "ALTER TABLE ONLY {table} ALTER {local} {action}"
@@ -447,9 +481,16 @@ fn alter_part(new: &CatalogObject, old: &CatalogObject, fact: &str) -> FactRemed
         }
         // The table, or the index that takes its place, sets this.
         (_, "replica identity", None) => return FactRemedy::Alter(Vec::new()),
+        // It becomes valid when the indexes of its partitions are attached.
+        (_, "invalid", None) if new.notes.contains_key("partitioned") => {
+            return FactRemedy::Alter(Vec::new());
+        }
         (kind, "enabled", _) => {
-            let state = wanted.unwrap_or("ENABLE");
-            format!("ALTER TABLE {table} {state} {} {local}", kind.keyword())
+            let (only, state) = (new.note("only"), wanted.unwrap_or("ENABLE"));
+            format!(
+                "ALTER TABLE {only}{table} {state} {} {local}",
+                kind.keyword()
+            )
         }
         _ => return FactRemedy::Rebuild,
     };

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use walbraid_admin::config::Config;
 use walbraid_admin::schema::{apply, describe_equality};
 use walbraid_admin::servers::ddl::reports;
-use walbraid_admin::servers::schema::{CopyPolicy, SchemaComparer, StepExecutor};
+use walbraid_admin::servers::schema::{CopyPolicy, PARTLY_EQUAL, SchemaComparer, StepExecutor};
 use walbraid_admin::text::shell_word;
 use walbraid_catalog::{CopyNeed, MigrationPlan, ObjectId, SchemaDifference, StepTiming};
 use walbraid_consumer::ddl::DdlReport;
@@ -38,6 +38,7 @@ async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<bool, Stop> {
     let mut reports = reports::read(config, &comparer.subscriber).await?;
     let comparison = comparer.compare_once(config).await?;
     let differences = comparison.differences();
+    let uncompared = comparer.list_uncompared(&comparison).await?;
     reports.retain(|report| !reports::is_settled(report, differences.is_empty()));
     if options.sql {
         // A possible rename is never guessed, so then nothing is dropped.
@@ -51,14 +52,22 @@ async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<bool, Stop> {
             may_empty: false,
         };
         print_sql(&plan, &executor).await?;
+        uncompared.iter().for_each(|one| comment(&one.to_string()));
         reports.retain(|report| !report.is_compared);
         reports::describe(&reports, "-- ").iter().for_each(line);
     } else if options.json {
-        print_json(&to_json(&differences, &comparison.plan(true), &reports));
+        let mut report = to_json(&differences, &comparison.plan(true), &reports);
+        let objects = uncompared.iter();
+        report["not_compared"] = objects
+            .map(|one| json!({"name": one.name, "missing": one.is_missing}))
+            .collect();
+        print_json(&report);
     } else {
         differences.iter().for_each(line);
+        uncompared.iter().for_each(line);
         reports::describe(&reports, "").iter().for_each(line);
         match differences.len() {
+            0 if reports.is_empty() && !uncompared.is_empty() => line(PARTLY_EQUAL),
             0 => line(describe_equality(&reports)),
             count => advice(format_args!(
                 "The subscriber differs in {count} object{}. `walbraid schema apply` changes it, \

@@ -169,7 +169,7 @@ pub(crate) mod long {
     }
 
     #[tokio::test]
-    async fn rare_properties_are_created_or_named() {
+    async fn rare_properties_are_created() {
         const SCHEMA: &str = "
             CREATE DOMAIN small AS int;
             CREATE TYPE span AS RANGE (subtype = small);
@@ -179,30 +179,37 @@ pub(crate) mod long {
             ALTER DOMAIN small ADD CONSTRAINT below CHECK (VALUE < 9) NOT VALID;
             CREATE INDEX lowered ON t (lower(w));
             ALTER INDEX lowered ALTER 1 SET STATISTICS 77;
-            ALTER TABLE t CLUSTER ON t_pkey, ALTER w SET (n_distinct = 5)";
+            ALTER TABLE t CLUSTER ON t_pkey, ALTER w SET (n_distinct = 5);
+            CREATE ACCESS METHOD other TYPE TABLE HANDLER heap_tableam_handler;
+            CREATE TABLE stored (id int PRIMARY KEY) USING other;
+            CREATE TABLE parent (a int CHECK (a > 0));
+            CREATE TABLE child (b int) INHERITS (parent); ALTER TABLE parent ADD c int;
+            CREATE FUNCTION make(int) RETURNS pair RETURN ROW($1, '')::pair;
+            CREATE CAST (int AS pair) WITH FUNCTION make;
+            CREATE TABLE p (id int, v pair DEFAULT 1::pair) PARTITION BY LIST (id);
+            CREATE TABLE p1 PARTITION OF p FOR VALUES IN (1);
+            CREATE TABLE p2 PARTITION OF p DEFAULT;
+            CREATE INDEX partial ON ONLY p (id); CREATE INDEX attached ON p1 (id);
+            ALTER INDEX partial ATTACH PARTITION attached";
         const PROPERTIES: &str = "SELECT concat_ws(' ',
             (SELECT conname FROM pg_constraint WHERE contypid = 'small'::regtype),
             (SELECT reloftype::regtype FROM pg_class WHERE relname = 'typed'),
             (SELECT indexrelid::regclass FROM pg_index WHERE indisclustered),
             (SELECT attoptions FROM pg_attribute WHERE attrelid = 't'::regclass AND attnum = 3),
-            (SELECT attstattarget FROM pg_attribute WHERE attrelid = 'lowered'::regclass))";
-        let pg_dump = Client::find("pg_dump").await;
-        let bed = bed(&pg_dump).await;
-        let publisher = bed.publisher().await;
-        publisher.run(SCHEMA).await;
-        publisher
-            .run(
-                "CREATE ACCESS METHOD other TYPE TABLE HANDLER heap_tableam_handler;
-                 CREATE TABLE stored (id int PRIMARY KEY) USING other",
-            )
-            .await;
+            (SELECT attstattarget FROM pg_attribute WHERE attrelid = 'lowered'::regclass),
+            (SELECT amname FROM pg_class JOIN pg_am m ON m.oid = relam WHERE relname = 'stored'),
+            (SELECT string_agg(attname, '' ORDER BY attnum) FROM pg_attribute
+             WHERE attrelid = 'child'::regclass AND attnum > 0))";
+        let bed = Bed::new().await;
+        bed.publisher().await.run(SCHEMA).await;
         let pipeline = bed.not_set_up(&bed.config());
-        let warnings = create(&pg_dump, &pipeline).await.expect(0).stderr;
-        let statement = "ALTER TABLE public.stored SET ACCESS METHOD other;";
-        assert!(warnings.contains(statement), "{warnings}");
+        let setup = ["setup", "--create-schema"];
+        let outcome = run_under(&[("PATH", "/nonexistent")], &pipeline.config, &setup).await;
+        outcome.expect(0);
+        assert_same_definitions(&bed).await;
         assert_eq!(
             bed.subscriber().await.value(PROPERTIES).await,
-            "below pair t_pkey {n_distinct=5} 77"
+            "below pair t_pkey {n_distinct=5} 77 other abc"
         );
     }
 
@@ -215,8 +222,8 @@ pub(crate) mod long {
             .run(
                 "CREATE FUNCTION gap(int, int) RETURNS float8 IMMUTABLE SECURITY DEFINER
                      RETURN $1 - $2;
-                 CREATE TYPE span AS RANGE (subtype = int, subtype_diff = gap);
-                 CREATE TABLE t (id int PRIMARY KEY, s span)",
+                 CREATE OPERATOR <-> (function = gap, leftarg = int, rightarg = int);
+                 CREATE TABLE t (id int PRIMARY KEY, g float8 DEFAULT (1 <-> 2))",
             )
             .await;
         bed.subscriber().await.run("CREATE TYPE t AS ENUM ()").await;

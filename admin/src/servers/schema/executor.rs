@@ -3,11 +3,14 @@
 use std::collections::BTreeSet;
 
 use tokio_postgres::error::SqlState;
-use walbraid_catalog::{CatalogSchema, CopyNeed, MigrationStep, ObjectId, ObjectKind, StepTiming};
+use walbraid_catalog::{
+    CatalogSchema, CopyNeed, MigrationStep, ObjectId, ObjectKind, StepAction, StepTiming,
+};
 use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::quote::literal;
 
 use super::{RefusedObjects, SchemaComparer};
 use crate::config::Config;
@@ -123,7 +126,11 @@ impl StepExecutor<'_> {
     async fn try_batch<'s>(&self, batch: &[&'s MigrationStep]) -> Result<(), StepFailure<'s>> {
         let subscriber = &self.servers.subscriber;
         for &step in batch {
-            let result = match self.on_empty_table(step) {
+            let fallback = match self.on_empty_table(step) {
+                None => self.restart_sequence(step).await,
+                fallback => fallback,
+            };
+            let result = match fallback {
                 None => subscriber.batch_execute(&step.sql).await,
                 Some(fallback) => {
                     let guarded = format!("SAVEPOINT cast_values; {}", step.sql);
@@ -155,6 +162,29 @@ impl StepExecutor<'_> {
                 table.name
             )
         })
+    }
+
+    /// The SQL that gives a sequence bounds which exclude its present value. It continues from the
+    /// publisher's value, if the role can read that, and otherwise from its start.
+    async fn restart_sequence(&self, step: &MigrationStep) -> Option<String> {
+        let name = match (step.object.kind, &step.action) {
+            (_, StepAction::Alter(fact)) if fact != "definition" => return None,
+            (ObjectKind::Sequence, StepAction::Alter(_)) => step.object.name.as_str(),
+            (ObjectKind::Identity, StepAction::Alter(_)) => {
+                self.source.get(&step.object)?.fact("sequence")?
+            }
+            _ => return None,
+        };
+        let select = format!("SELECT last_value, is_called FROM {name}");
+        let state = self.servers.publisher.query_one(&select, &[]).await;
+        let advance = state.map_or(String::new(), |row| {
+            let (value, is_called): (i64, bool) = (row.get(0), row.get(1));
+            format!("SELECT setval({}, '{value}', {is_called})", literal(name))
+        });
+        Some(format!(
+            "ROLLBACK TO cast_values; {} RESTART; {advance}",
+            step.sql
+        ))
     }
 
     fn describe_failure(&self, step: &MigrationStep, error: tokio_postgres::Error) -> Stop {

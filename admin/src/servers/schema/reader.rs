@@ -18,17 +18,26 @@ const DEPENDENCIES: &str = "
 SELECT classid, objid, objsubid, refclassid, refobjid, refobjsubid, deptype FROM pg_depend
 WHERE objid >= 16384 AND refobjid >= 16384";
 
-/// The privileges of each object that does not have the initial ones. MAINTAIN is new in 17.
+/// The privileges of each object that does not have the initial ones, and those that its owner
+/// has given up. MAINTAIN is new in 17.
 const GRANTS: &str = "
 SELECT o.class, o.oid, o.number, coalesce(g.grantees, '{}'), coalesce(g.privileges, '{}'),
-       coalesce(g.options, '{}')
-FROM (SELECT tableoid, oid, 0, relacl FROM pg_class
-      UNION ALL SELECT 'pg_class'::regclass, attrelid, attnum, attacl FROM pg_attribute
-      UNION ALL SELECT tableoid, oid, 0, nspacl FROM pg_namespace
-      UNION ALL SELECT tableoid, oid, 0, proacl FROM pg_proc
-      UNION ALL SELECT tableoid, oid, 0, typacl FROM pg_type
-      UNION ALL SELECT tableoid, oid, 0, defaclacl FROM pg_default_acl) o (class, oid, number, acl),
-     LATERAL (
+       coalesce(g.options, '{}'), (
+    SELECT string_agg(privilege_type, ', ' ORDER BY privilege_type)
+    FROM aclexplode(acldefault(o.type::\"char\", o.owner))
+    WHERE grantee = o.owner AND (privilege_type <> 'MAINTAIN' OR $1 >= 17) AND privilege_type NOT IN
+        (SELECT privilege_type FROM aclexplode(CASE WHEN cardinality(o.acl) > 0 THEN o.acl END)
+         WHERE grantee = o.owner))
+FROM (SELECT tableoid, oid, 0, relacl, relowner, CASE relkind WHEN 'S' THEN 's' ELSE 'r' END
+      FROM pg_class
+      UNION ALL SELECT 'pg_class'::regclass, attrelid, attnum, attacl, NULL, NULL FROM pg_attribute
+      UNION ALL SELECT tableoid, oid, 0, nspacl, nspowner, 'n' FROM pg_namespace
+      UNION ALL SELECT tableoid, oid, 0, proacl, proowner, 'f' FROM pg_proc
+      UNION ALL SELECT tableoid, oid, 0, typacl, typowner, 'T' FROM pg_type
+      UNION ALL SELECT tableoid, oid, 0, srvacl, srvowner, 'S' FROM pg_foreign_server
+      UNION ALL SELECT tableoid, oid, 0, fdwacl, fdwowner, 'F' FROM pg_foreign_data_wrapper
+      UNION ALL SELECT tableoid, oid, 0, defaclacl, NULL, NULL FROM pg_default_acl
+     ) o (class, oid, number, acl, owner, type), LATERAL (
     SELECT array_agg(CASE grantee WHEN 0 THEN 'PUBLIC'
                      ELSE quote_ident(pg_get_userbyid(grantee)) END),
            array_agg(privilege_type), array_agg(is_grantable)
@@ -61,6 +70,9 @@ pub(super) async fn describe(session: &Session, lowest_major: i32) -> Result<Cat
         let grants =
             grants.map(|((role, privilege), option)| PrivilegeGrant::new(role, privilege, option));
         builder.set_grants(address(&row, 0)?, grants);
+        if let Some(privileges) = row.try_get(6)? {
+            builder.set_owner_revocations(address(&row, 0)?, privileges);
+        }
     }
     for row in session.query(DEPENDENCIES, &[]).await? {
         let kind = row.try_get::<_, i8>(6)?.cast_unsigned();

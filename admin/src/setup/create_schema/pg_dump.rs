@@ -1,5 +1,5 @@
 //! Gets from `pg_dump` the statements for the kinds of objects that the planner cannot create, such
-//! as range types and operators. The password reaches it through the environment.
+//! as aggregates and operators. The password reaches it through the environment.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -132,7 +132,7 @@ async fn find(publisher: &Session) -> Result<PathBuf, Stop> {
         let stop = refusal.unwrap_or_else(|| Stop::new(StopKind::Usage, absent));
         stop.hint(format!(
             "Install pg_dump {needed} or newer (on Debian, postgresql-client-{needed}) and put it \
-             in PATH, or create the range types, operators and similar objects yourself."
+             in PATH, or create the aggregates, operators and similar objects yourself."
         ))
     })
 }

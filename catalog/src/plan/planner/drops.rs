@@ -61,7 +61,9 @@ impl<'a> MigrationPlanner<'a> {
     /// Whether the object can go while rows in the old shape still arrive.
     pub(super) fn is_dropped_early(&self, old: &CatalogObject) -> bool {
         use ObjectKind::{Column, Composite, Default, Domain, Enum, Extension, Other, Table};
-        let is_rebuilt = |id: &ObjectId| self.selection.created.contains(id);
+        let is_rebuilt = |id: &ObjectId| {
+            self.selection.created.contains(id) || self.selection.superseded.contains(id)
+        };
         let is_retyped = |id: &ObjectId| {
             let [new, old] = [self.source, self.target].map(|one| one.get(id)?.fact("type"));
             new.is_some() && new != old
