@@ -1,7 +1,10 @@
 //! `schema diff`, `schema apply` and `setup --create-schema=all`.
 
+mod census;
 mod long;
+mod mutations;
 pub(crate) mod random;
+mod scope;
 
 use serde_json::Value;
 use walbraid_tests::bed::{Bed, PUBLICATION, Pipeline};

@@ -1,0 +1,76 @@
+//! The edges of the comparison: objects without a schema, kinds that it lacks, and excepted tables.
+
+use walbraid_tests::bed::{Bed, PUBLICATION};
+
+use super::{NONE, differences};
+
+const CUTOVER: [&str; 3] = ["cutover", "--quiet-period", "0"];
+
+#[tokio::test]
+async fn a_switch_is_not_safe_while_the_subscriber_would_behave_differently() {
+    let bed = Bed::new().await;
+    bed.both(
+        "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE c (id int PRIMARY KEY REFERENCES t);
+         CREATE FUNCTION audit() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END'",
+    )
+    .await;
+    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    let has_schemas = "SELECT current_setting('server_version_num')::int >= 150000";
+    if publisher.holds(has_schemas).await {
+        let publish = format!("CREATE PUBLICATION {PUBLICATION} FOR TABLES IN SCHEMA public");
+        let replace = format!("DROP PUBLICATION {PUBLICATION}; {publish}");
+        publisher.run(&replace).await;
+    }
+    let mut pipeline = bed.pipeline().await;
+    let trigger = "CREATE EVENT TRIGGER audit ON table_rewrite EXECUTE FUNCTION audit()";
+    let grant = "ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO pg_monitor";
+    publisher.run(&format!("{trigger}; {grant}")).await;
+    subscriber.run("ALTER TABLE c DISABLE TRIGGER ALL").await;
+    let refused = pipeline.run(&CUTOVER).await.expect(8).stdout;
+    for text in [
+        "default privileges",
+        "internal triggers",
+        "event trigger audit",
+    ] {
+        assert!(refused.contains(text), "{refused}");
+    }
+    pipeline.run(&["schema", "apply", "--yes"]).await.expect(0);
+    assert!(
+        subscriber
+            .try_rows("INSERT INTO c VALUES (1)")
+            .await
+            .is_err()
+    );
+    let verdict = pipeline.run(&["schema", "diff"]).await.expect(0).stdout;
+    let expected = "not compared: event trigger audit, which the subscriber lacks\n\
+                    The compared objects are equal, but those above were not compared.\n";
+    assert_eq!(verdict, expected);
+    pipeline.run(&CUTOVER).await.expect(8);
+    subscriber.run(trigger).await;
+    let safe = pipeline.run(&CUTOVER).await.expect(0).stdout;
+    assert!(safe.contains("not compared: event trigger audit"), "{safe}");
+    pipeline.terminate().await;
+}
+
+mod long {
+    use walbraid_tests::stack::Stack;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn tables_that_a_publication_excepts_are_not_demanded() {
+        let bed = Bed::on(Stack::own(19, 19).await).await;
+        bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+        let schema = format!(
+            "CREATE TABLE private (id serial PRIMARY KEY); CREATE VIEW v AS TABLE private;
+             CREATE TABLE p (id int) PARTITION BY LIST (id); CREATE TABLE p1 PARTITION OF p DEFAULT;
+             DROP PUBLICATION {PUBLICATION};
+             CREATE PUBLICATION {PUBLICATION} FOR ALL TABLES EXCEPT (TABLE private, p)"
+        );
+        bed.publisher().await.run(&schema).await;
+        let mut pipeline = bed.pipeline().await;
+        assert_eq!(differences(&pipeline).await, NONE);
+        pipeline.run(&CUTOVER).await.expect(0);
+        pipeline.terminate().await;
+    }
+}
