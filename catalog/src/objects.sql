@@ -198,8 +198,10 @@ SELECT 'column', 'pg_class'::regclass, r.oid, a.attnum, r.schema,
     CASE r.relkind WHEN 'm' THEN
         ARRAY['+storage', u.storage, '+compression', u.compression, '+statistics target', u.target]
     END || ARRAY['revision', '2',
-        '+column options', CASE WHEN a.attoptions IS NOT NULL THEN
-            to_json(ARRAY(SELECT unnest(a.attoptions) ORDER BY 1))::text END,
+        -- PostgreSQL 19 keeps a version number of its own among the options.
+        '+column options', (
+            SELECT json_agg(o ORDER BY o)::text FROM unnest(a.attoptions) o
+            WHERE NOT starts_with(o, 'pg_attver=')),
         '+not null no inherit', CASE WHEN k.connoinherit THEN 'true' END,
         '+not null comment', (
             SELECT description FROM pg_description

@@ -39,7 +39,8 @@ FROM (
         'columns', (
             SELECT string_agg(concat_ws(' ', quote_ident(attname), format_type(atttypid, atttypmod),
                 nullif(attcollation, 0)::regcollation, CASE WHEN attnotnull THEN 'NOT NULL' END,
-                pg_get_expr(adbin, adrelid), attfdwoptions, attoptions, attacl,
+                pg_get_expr(adbin, adrelid), attfdwoptions, attacl,
+                (SELECT array_agg(o) FROM unnest(attoptions) o WHERE NOT starts_with(o, 'pg_attver=')),
                 nullif(attstattarget, -1), col_description(attrelid, attnum)), ', ' ORDER BY attname)
             FROM pg_attribute LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
             WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped),
