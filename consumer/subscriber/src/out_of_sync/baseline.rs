@@ -24,7 +24,7 @@ const RETIRED_MAX: usize = 10_000;
 pub(super) struct Baseline {
     pub(super) inventory: Inventory,
     /// For each member's OID, the subscriber's relation that holds its rows.
-    copies: BTreeMap<u32, u32>,
+    pub(super) copies: BTreeMap<u32, u32>,
     /// Formerly published tables, oldest first. A restarted producer may report them as displaced
     /// again, which must not bring back a cleared mark.
     retired: Vec<u32>,

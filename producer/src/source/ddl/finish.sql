@@ -65,7 +65,7 @@ BEGIN
 END
 $$;
 
--- Default privileges may have granted more. A producer's role keeps its two functions.
+-- Default privileges may have granted more. A producer's role keeps its functions.
 DO $$
 DECLARE
     item text;
@@ -80,7 +80,7 @@ BEGIN
         SELECT format('ALL ON FUNCTION %s FROM %s', p.oid::regprocedure, grantee::regrole)
         FROM pg_proc p, aclexplode(proacl)
         WHERE pronamespace = 'walbraid_ddl'::regnamespace AND grantee <> proowner
-            AND (proname NOT IN ('connect_producer', 'read_state')
+            AND (proname NOT IN ('connect_producer', 'read_state', 'find_calls')
                 OR obj_description(pronamespace, 'pg_namespace') IS NULL)
         UNION
         SELECT format('CREATE ON SCHEMA walbraid_ddl FROM %s',
@@ -96,7 +96,8 @@ $$;
 -- Any role's pg_dump locks and reads these. They hold nothing that the catalog does not show.
 GRANT USAGE ON SCHEMA walbraid_ddl TO PUBLIC;
 GRANT SELECT ON walbraid_ddl.shadow, walbraid_ddl.probe, walbraid_ddl.last_change TO PUBLIC;
-GRANT EXECUTE ON FUNCTION walbraid_ddl.connect_producer, walbraid_ddl.read_state TO {role};
+GRANT EXECUTE ON FUNCTION walbraid_ddl.connect_producer, walbraid_ddl.read_state,
+    walbraid_ddl.find_calls TO {role};
 COMMENT ON SCHEMA walbraid_ddl IS {version};
 
 CREATE EVENT TRIGGER walbraid_ddl_start ON ddl_command_start EXECUTE FUNCTION walbraid_ddl.capture();
