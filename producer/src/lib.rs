@@ -44,6 +44,8 @@ pub use config::{Config, Options};
 pub use finding::{Concern, Finding, Standing};
 pub use pipeline::{run, run_with_options};
 pub use snapshot::describe_tables;
+#[doc(hidden)]
+pub use source::ddl::audit::read_catalog_version;
 pub use source::ddl::{
     CaptureStatus, REMOVE_CAPTURE, REPLICA_IDENTITIES, capture_script, capture_status,
 };

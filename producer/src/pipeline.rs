@@ -398,7 +398,7 @@ impl Producer {
             return Ok(DdlState::default());
         }
         let key = ddl::read_key(&self.config.publisher, self.omits_messages).await?;
-        Ok(DdlState::new(Some(key)))
+        Ok(DdlState::new(key, self.options.drift_interval_ms))
     }
 
     /// What is known of the log before the slot is taken.

@@ -8,6 +8,7 @@
 mod chunk;
 mod column;
 mod difference;
+mod trail;
 
 use std::fmt;
 
@@ -16,6 +17,8 @@ use serde::{Deserialize, Serialize};
 pub use chunk::{HEADER, Reassembler, chunks};
 pub use column::{ALTERED, COLUMN_KIND, ColumnHistory, MemberColumn};
 pub use difference::{Difference, Remedy, differences};
+#[doc(hidden)]
+pub use trail::TableTrail;
 
 /// A subquery: the rows of `pg_publication_tables` for the publications in `$1`, with the table's
 /// OID as `relid`, and as `target` the OID of the table under whose name pgoutput sends it.
@@ -79,13 +82,19 @@ pub struct Inventory {
     pub members: Vec<Member>,
     /// Tables whose changes the producer has sent under a name that another table has now.
     pub displaced: Vec<(u32, TableName)>,
-    /// If DDL is replicated, a number that stays the same while every command is captured.
+    /// If DDL is replicated, a number that stays the same while the capture is in force.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub capture: i64,
+    /// If DDL is replicated, the trails of all tables, ordered by OID. The stamp of OID 0 changes
+    /// when the capture loses its memory.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub trails: Vec<TableTrail>,
 }
 
 impl Inventory {
-    /// Whether the topic has a schema change for every command between this inventory and `next`.
+    /// Whether the topic has a schema change for every command that fired the event triggers
+    /// between this inventory and `next`.
     pub fn is_captured_until(&self, next: &Self) -> bool {
         self.capture != 0 && self.capture == next.capture && self.publications == next.publications
     }

@@ -6,9 +6,13 @@
 //!
 //! The capture never fails a command. A dump omits its key, without which it captures nothing.
 
+pub(crate) mod audit;
 pub(crate) mod signature;
 
+use tokio_postgres::Row;
+use tokio_postgres::types::Type;
 use walbraid_schemas::ddl::CAPTURE_SCHEMA;
+use walbraid_schemas::inventory::TableTrail;
 use walbraid_schemas::{Stop, StopKind, fingerprint, quote};
 use walbraid_wire::{Error, Sql, SqlState};
 
@@ -26,6 +30,8 @@ const SCRIPT: &str = concat!(
     include_str!("ddl/access.sql"),
     include_str!("ddl/keyless.sql"),
     include_str!("ddl/capture.sql"),
+    include_str!("ddl/trail.sql"),
+    include_str!("ddl/drift.sql"),
     include_str!("ddl/finish.sql"),
 );
 
@@ -135,22 +141,41 @@ pub async fn capture_status(sql: &Sql) -> Result<Option<CaptureStatus>, Error> {
     }))
 }
 
-/// The value of [`walbraid_schemas::inventory::Inventory::capture`] in the session's snapshot.
-pub(crate) async fn read_state(sql: &Sql) -> Result<i64, Error> {
+/// Whether the capture has this function, and the session's role may call it.
+async fn may_call(sql: &Sql, function: &str) -> Result<bool, Error> {
     // A schema of this name that a superuser did not make could hold anybody's function.
     let select = "
         SELECT FROM pg_event_trigger t JOIN pg_proc p ON p.oid = t.evtfoid
         WHERE evtname = 'walbraid_ddl_end' AND pronamespace = to_regnamespace('walbraid_ddl')
             AND has_schema_privilege(pronamespace, 'USAGE') AND EXISTS (
-                SELECT FROM pg_proc WHERE pronamespace = p.pronamespace AND proname = 'read_state'
+                SELECT FROM pg_proc WHERE pronamespace = p.pronamespace AND proname = $1
                     AND has_function_privilege(oid, 'EXECUTE'))";
-    if sql.query_typed(select, &[]).await?.is_empty() {
+    let rows = sql.query_typed(select, &[(&function, Type::NAME)]).await?;
+    Ok(!rows.is_empty())
+}
+
+/// The value of [`walbraid_schemas::inventory::Inventory::capture`] in the session's snapshot.
+pub(crate) async fn read_state(sql: &Sql) -> Result<i64, Error> {
+    if !may_call(sql, "read_state").await? {
         return Ok(0);
     }
     let row = sql
         .query_one("SELECT walbraid_ddl.read_state()", &[])
         .await?;
     Ok(row.try_get(0)?)
+}
+
+/// The trails of all tables in the session's snapshot. The capture of an earlier release has none.
+pub(crate) async fn read_trails(sql: &Sql) -> Result<Vec<TableTrail>, Error> {
+    if !may_call(sql, "read_trails").await? {
+        return Ok(Vec::new());
+    }
+    let trail = |row: &Row| -> Result<TableTrail, Error> {
+        let values: (u32, i32, i32) = (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
+        Ok(values.into())
+    };
+    let select = "SELECT tab, stamp, since FROM walbraid_ddl.read_trails()";
+    sql.query(select, &[]).await?.iter().map(trail).collect()
 }
 
 /// Reads the signing key. `skips_messages` says that the claim reads no logical messages.

@@ -178,7 +178,8 @@ impl<'a> ReplicationLoop<'a> {
                 walsender,
                 ddl.is_on(),
                 Arc::clone(&loop_config.inventory_request),
-            ),
+            )
+            .with_audit(publisher, ddl.audit_interval),
             loop_config,
             publisher,
             walsender,

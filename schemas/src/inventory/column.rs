@@ -128,7 +128,7 @@ impl ColumnHistory {
 }
 
 /// The published members of both inventories.
-fn pairs<'o, 'n>(
+pub(super) fn pairs<'o, 'n>(
     old: &'o Inventory,
     new: &'n Inventory,
 ) -> impl Iterator<Item = (&'o Member, &'n Member)> {

@@ -114,17 +114,27 @@ impl Baseline {
         let mut differences = inventory::differences(&self.inventory, next);
         differences.extend(self.columns.differences(&self.inventory, next));
         // Applying the schema changes repeats the others, or marks their tables.
-        let is_carried = options.replicates_ddl && self.inventory.is_captured_until(next);
-        differences.retain(|one| !is_carried || matches!(one.cause, "redefined" | "truncated"));
+        let is_carried =
+            |oid| options.replicates_ddl && self.inventory.is_table_captured_until(next, oid);
+        differences.retain(|one| {
+            !is_carried(one.member.oid) || matches!(one.cause, "redefined" | "truncated")
+        });
+        if options.replicates_ddl {
+            differences.extend(self.inventory.find_unseen_columns(next));
+        }
         let mut marks: Vec<Mark> = differences
             .iter()
             .filter_map(|one| self.mark(one, local))
             .collect();
         let known: HashSet<u32> = self.oids().chain(self.retired.iter().copied()).collect();
+        let is_swap_carried = |oid: u32, table: &TableName| {
+            let mut successors = next.members.iter().filter(|one| one.table == *table);
+            is_carried(oid) && successors.all(|one| is_carried(one.oid))
+        };
         for (_, table) in next
             .displaced
             .iter()
-            .filter(|(oid, _)| !is_carried && !known.contains(oid))
+            .filter(|(oid, table)| !known.contains(oid) && !is_swap_carried(*oid, table))
         {
             let reason = "on the publisher, it was replaced by another table";
             marks.push(Mark::new(table.clone(), "replaced", reason));

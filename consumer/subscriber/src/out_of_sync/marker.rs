@@ -231,8 +231,11 @@ impl MarkTracker {
         // A replicated rename moves the marks itself.
         let replicates_ddl = self.options.replicates_ddl;
         let earlier = self.baseline.iter().map(|one| &one.inventory);
-        let earlier = earlier.filter(|one| !(replicates_ddl && one.is_captured_until(next)));
-        for was in earlier.flat_map(|one| &one.members) {
+        let uncarried = earlier.flat_map(|one| {
+            let is_carried = move |oid| replicates_ddl && one.is_table_captured_until(next, oid);
+            one.members.iter().filter(move |was| !is_carried(was.oid))
+        });
+        for was in uncarried {
             if let Ok(at) = next.members.binary_search_by_key(&was.oid, |now| now.oid)
                 && next.members[at].target() != was.target()
             {

@@ -118,6 +118,7 @@ DECLARE
     wanted jsonb;
     subjects jsonb;
 BEGIN
+    PERFORM walbraid_ddl.note_touched(tops);
     -- Catalog queries see the transaction's snapshot, which can lack another session's command.
     IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
         PERFORM FROM walbraid_ddl.shadow WHERE top = ANY (tops) AND sub >= 0 FOR SHARE SKIP LOCKED;
@@ -324,8 +325,9 @@ $$;
 
 -- No error here fails the application's command. One of the capture becomes a loss, for which
 -- subscribers mark their tables. A read-only transaction changes nothing that is replicated.
+-- The function is STABLE so that record_command sees the catalog as it was before the command.
 CREATE OR REPLACE FUNCTION walbraid_ddl.capture() RETURNS event_trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
     IF current_setting('transaction_read_only')::boolean THEN
         RETURN;
@@ -333,6 +335,7 @@ BEGIN
     BEGIN
         IF walbraid_ddl.read_key() IS NOT NULL THEN
             PERFORM walbraid_ddl.handle_event(tg_event, tg_tag, current_setting('TimeZone'));
+            PERFORM walbraid_ddl.record_command(tg_event, tg_tag);
         END IF;
     EXCEPTION WHEN OTHERS THEN
         RAISE WARNING 'walbraid could not capture this command: %', SQLERRM;

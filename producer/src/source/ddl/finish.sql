@@ -37,7 +37,8 @@ BEGIN
 END
 $$;
 
--- A number that stays the same while every command on tables is captured, and is 0 if one was not.
+-- A number that stays the same while the capture is in force. It is 0 while a table was created,
+-- renamed or dropped unseen. The trails tell more, but earlier releases do not read them.
 CREATE OR REPLACE FUNCTION walbraid_ddl.read_state() RETURNS int8
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 BEGIN
@@ -57,7 +58,10 @@ BEGIN
                     SELECT FROM pg_depend
                     WHERE (classid, objid) = (c.tableoid, c.oid) AND deptype = 'e')) c ON c.oid = s.id
         WHERE (facts ->> 'name', (facts ->> 'space')::oid)
-            IS DISTINCT FROM (relname::text, relnamespace))
+                IS DISTINCT FROM (relname::text, relnamespace)
+            AND NOT EXISTS (
+                SELECT FROM walbraid_ddl.shadow t
+                WHERE (t.class, t.id, t.sub) = (0, coalesce(s.id, c.oid), -3) AND t.facts ? 'prepared'))
     THEN
         RETURN 0;
     END IF;
@@ -99,6 +103,20 @@ GRANT SELECT ON walbraid_ddl.shadow, walbraid_ddl.probe, walbraid_ddl.last_chang
 GRANT EXECUTE ON FUNCTION walbraid_ddl.connect_producer, walbraid_ddl.read_state,
     walbraid_ddl.find_calls TO {role};
 COMMENT ON SCHEMA walbraid_ddl IS {version};
+
+-- Every producer's role gets these too, including those that an earlier release set up.
+DO $$
+DECLARE
+    producer text;
+BEGIN
+    FOR producer IN
+        SELECT grantee::regrole FROM pg_proc, aclexplode(proacl)
+        WHERE oid = 'walbraid_ddl.read_state'::regproc
+    LOOP
+        EXECUTE 'GRANT EXECUTE ON FUNCTION walbraid_ddl.read_trails, walbraid_ddl.audit TO ' || producer;
+    END LOOP;
+END
+$$;
 
 CREATE EVENT TRIGGER walbraid_ddl_start ON ddl_command_start EXECUTE FUNCTION walbraid_ddl.capture();
 CREATE EVENT TRIGGER walbraid_ddl_rewrite ON table_rewrite EXECUTE FUNCTION walbraid_ddl.capture();

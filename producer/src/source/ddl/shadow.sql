@@ -203,7 +203,7 @@ DECLARE
     stored jsonb := (SELECT facts FROM walbraid_ddl.shadow WHERE (class, id, sub) = (0, 0, 0));
 BEGIN
     IF stored = present THEN
-        RETURN false;
+        RETURN walbraid_ddl.settle_prepared();
     END IF;
     INSERT INTO walbraid_ddl.shadow AS s VALUES (0, 0, 0, 0, present)
     ON CONFLICT (class, id, sub) DO UPDATE SET facts = present WHERE s.facts <> present;
@@ -212,6 +212,7 @@ BEGIN
     END IF;
     DELETE FROM walbraid_ddl.shadow WHERE top <> 0;
     INSERT INTO walbraid_ddl.shadow SELECT * FROM walbraid_ddl.read_facts(walbraid_ddl.list_tops());
+    PERFORM walbraid_ddl.restart_trails();
     IF stored IS NOT NULL THEN
         PERFORM walbraid_ddl.emit(jsonb_build_object('tag', 'DDL', 'reports', '[{
             "object": "unknown objects", "is_compared": true,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use tokio_postgres::Row;
 use walbraid_schemas::fingerprint;
-use walbraid_schemas::inventory::{self, COLUMN_KIND, MemberColumn, TableName};
+use walbraid_schemas::inventory::{self, COLUMN_KIND, MemberColumn, TableName, TableTrail};
 use walbraid_wire::{Error, Sql};
 
 use crate::config::Publisher;
@@ -84,6 +84,7 @@ pub(super) struct CatalogSnapshot {
     pub(super) publications: Vec<CatalogPublication>,
     pub(super) tables: BTreeMap<u32, CatalogTable>,
     pub(super) capture: i64,
+    pub(super) trails: Vec<TableTrail>,
     /// The age of the slot's `catalog_xmin`.
     horizon: Option<i32>,
 }
@@ -109,6 +110,7 @@ impl CatalogSnapshot {
         let mut catalog = Self::read_in_transaction(sql, settings).await?;
         catalog.read_columns(sql).await?;
         catalog.capture = ddl::read_state(sql).await?;
+        catalog.trails = ddl::read_trails(sql).await?;
         sql.batch_execute("commit").await?;
         Ok(catalog)
     }
@@ -130,6 +132,7 @@ impl CatalogSnapshot {
             publications,
             tables,
             capture: 0,
+            trails: Vec::new(),
             horizon: row.try_get(3)?,
         })
     }

@@ -47,6 +47,7 @@ pub(super) async fn take(
     let mut inventory = Inventory::default();
     inventory.taken = catalog.taken;
     inventory.capture = catalog.capture;
+    inventory.trails.clone_from(&catalog.trails);
     inventory.last_oid = catalog.tables.last_key_value().map_or(0, |(oid, _)| *oid);
     inventory
         .publications

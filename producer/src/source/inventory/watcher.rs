@@ -17,6 +17,7 @@ use walbraid_wire::{Error, Sql};
 
 use super::{catalog, survey};
 use crate::config::Publisher;
+use crate::source::ddl::audit;
 
 /// The bounds of the pause between polls.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -75,6 +76,15 @@ impl InventoryWatcher {
             received,
             task,
         }
+    }
+
+    /// Also audits the DDL capture at this interval, if there is one.
+    pub(crate) fn with_audit(mut self, settings: &Publisher, interval: Option<Duration>) -> Self {
+        if let Some(interval) = interval {
+            let auditing = audit::audit_repeatedly(settings.clone(), interval);
+            self.task.spawn(auditing);
+        }
+        self
     }
 
     /// Notes how far the walsender has read.
@@ -196,6 +206,7 @@ impl InventoryPoller {
             } else {
                 if !self.replicates_ddl {
                     survey.inventory.capture = 0;
+                    survey.inventory.trails.clear();
                 }
                 survey.inventory.displaced = self.displaced(&survey.inventory);
                 self.latest = Some(Arc::new(survey.inventory));
@@ -248,6 +259,7 @@ fn is_news(previous: &Inventory, latest: &Inventory) -> bool {
     previous.taken != latest.taken
         && (previous.publications != latest.publications
             || previous.capture != latest.capture
+            || previous.has_restarted_trail(latest)
             || !latest.displaced.is_empty()
             || before.ne(after))
 }

@@ -6,6 +6,8 @@
 //! A transaction that holds such a message is a link in either `ddl.mode`, so producers with
 //! different modes write the same chain.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use walbraid_decode::{Change, ChangeKind, Event, LogicalMessage};
 use walbraid_schemas::Lsn;
@@ -27,12 +29,16 @@ pub(crate) struct DdlState {
     /// The link that is being written has a schema change.
     pub(super) is_in_link: bool,
     has_warned: bool,
+    /// `None` if the capture is not audited.
+    pub(super) audit_interval: Option<Duration>,
 }
 
 impl DdlState {
-    pub(crate) fn new(key: Option<SigningKey>) -> Self {
+    pub(crate) fn new(key: SigningKey, audit_interval_ms: u64) -> Self {
+        let interval = Duration::from_millis(audit_interval_ms);
         Self {
-            key,
+            key: Some(key),
+            audit_interval: (audit_interval_ms > 0).then_some(interval),
             ..Self::default()
         }
     }

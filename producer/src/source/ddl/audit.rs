@@ -1,0 +1,89 @@
+//! Has the capture compare the catalog with its shadow, whenever the catalog has changed.
+//!
+//! The capture emits what it finds as reports, which reach the subscribers like any schema change.
+//! Each batch of objects is one short transaction, and no connection is held between audits.
+
+use std::time::{Duration, Instant};
+
+use walbraid_wire::{Error, Sql};
+
+use super::may_call;
+use crate::config::Publisher;
+use crate::source::connect;
+
+const AUDIT_TIME_MAX: Duration = Duration::from_secs(240);
+
+/// How long audits may fail before that is logged as a warning.
+const FAILING_TIME_MAX: Duration = Duration::from_secs(300);
+
+/// The audit gives way to a migration that holds a row of the shadow.
+const SETTINGS: &str =
+    "SET default_transaction_isolation = 'repeatable read'; SET lock_timeout = 50; SET jit = off";
+
+/// Builds the query for [`read_catalog_version`]. The omitted catalogs hold data, not definitions.
+const VERSION_QUERY: &str = "
+SELECT format(
+    'SELECT row(%s, (SELECT sum(hashtextextended(rolname, oid::int8)) FROM pg_roles))::text',
+    string_agg(format('(SELECT sum(hashtextextended(xmin::text, 0)) FROM %s)', oid::regclass), ', '
+        ORDER BY oid))
+FROM pg_class
+WHERE relnamespace = 'pg_catalog'::regnamespace AND relkind = 'r' AND NOT relisshared
+    AND has_table_privilege(oid, 'SELECT') AND NOT starts_with(relname, 'pg_largeobject')
+    AND relname NOT IN ('pg_statistic', 'pg_statistic_ext_data', 'pg_subscription_rel')";
+
+/// A value that changes with every definition in the session's database. It locks only catalogs.
+pub async fn read_catalog_version(sql: &Sql) -> Result<String, Error> {
+    let query: String = sql.query_one(VERSION_QUERY, &[]).await?.try_get(0)?;
+    Ok(sql.query_one(&query, &[]).await?.try_get(0)?)
+}
+
+/// Audits the catalog at this interval, until the future is dropped.
+pub(crate) async fn audit_repeatedly(settings: Publisher, interval: Duration) {
+    let (mut audited, mut failing_since, mut has_warned) = (None, None, false);
+    loop {
+        tokio::time::sleep(interval).await;
+        let auditing = audit_catalog(&settings, audited.take());
+        let error = match tokio::time::timeout(AUDIT_TIME_MAX, auditing).await {
+            Ok(Ok(version)) => {
+                (audited, failing_since, has_warned) = (version, None, false);
+                continue;
+            }
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "the publisher did not respond".to_owned(),
+        };
+        tracing::debug!(error, "could not audit the publisher's catalog");
+        let failing_for = failing_since.get_or_insert_with(Instant::now).elapsed();
+        if failing_for >= FAILING_TIME_MAX && !std::mem::replace(&mut has_warned, true) {
+            tracing::warn!(
+                event = "catalog_not_audited",
+                error,
+                "cannot look for schema changes that fired no event trigger; retrying"
+            );
+        }
+    }
+}
+
+/// Returns the version of the catalog if all of it has been audited.
+async fn audit_catalog(
+    settings: &Publisher,
+    audited: Option<String>,
+) -> Result<Option<String>, Error> {
+    let sql = connect::sql(settings).await?;
+    sql.batch_execute(SETTINGS).await?;
+    // The capture of an earlier release has no audit.
+    let mut version = None;
+    if may_call(&sql, "audit").await? {
+        version = Some(read_catalog_version(&sql).await?);
+    }
+    let mut next = (version.is_some() && version != audited).then_some(0_u32);
+    while let Some(after) = next {
+        let select = "SELECT last, has_skipped FROM walbraid_ddl.audit($1)";
+        let row = sql.query_one(select, &[&after]).await?;
+        next = row.try_get(0)?;
+        if row.try_get(1)? {
+            version = None;
+        }
+    }
+    sql.close().await?;
+    Ok(version)
+}

@@ -1,0 +1,121 @@
+-- The audit: it finds and reports changes that fired no event trigger. It locks no user's relation.
+
+-- The objects that the catalog or the shadow has.
+CREATE OR REPLACE FUNCTION walbraid_ddl.list_known_tops() RETURNS oid[] LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN ARRAY(
+        SELECT unnest(walbraid_ddl.list_tops()) UNION SELECT top FROM walbraid_ddl.shadow WHERE top <> 0);
+END
+$$;
+
+-- Makes the shadow of these objects equal to the catalog, and emits nothing.
+CREATE OR REPLACE FUNCTION walbraid_ddl.absorb_changes(tops oid[]) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    WITH pair AS MATERIALIZED (
+        SELECT coalesce(now.top, was.top) AS top, class, id, sub, now.facts, was.place
+        FROM walbraid_ddl.read_facts(tops) now FULL JOIN (
+            SELECT ctid AS place, * FROM walbraid_ddl.shadow WHERE top = ANY (tops)
+        ) was USING (class, id, sub)
+        WHERE now.facts IS DISTINCT FROM was.facts
+    ), removed AS (
+        DELETE FROM walbraid_ddl.shadow
+        WHERE ctid = ANY (ARRAY(SELECT place FROM pair WHERE facts IS NULL))
+    )
+    INSERT INTO walbraid_ddl.shadow SELECT top, class, id, sub, facts FROM pair WHERE facts IS NOT NULL
+    ON CONFLICT (class, id, sub) DO UPDATE SET top = excluded.top, facts = excluded.facts;
+END
+$$;
+
+-- The objects that differ from their shadow. The inventory judges what is published. REINDEX
+-- CONCURRENTLY gives an index and its comment another OID, and DROP INDEX CONCURRENTLY makes an
+-- index invalid before its event.
+CREATE OR REPLACE FUNCTION walbraid_ddl.find_unseen(tops oid[]) RETURNS oid[]
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN ARRAY(
+        SELECT DISTINCT top FROM (
+            SELECT *, 1 AS weight FROM walbraid_ddl.read_facts(tops)
+            UNION ALL SELECT *, -1 FROM walbraid_ddl.shadow WHERE top = ANY (tops)) u
+        WHERE CASE facts ->> 'kind' WHEN 'COMMENT' THEN id = top WHEN 'INDEX' THEN NOT EXISTS (
+            SELECT FROM pg_index WHERE indexrelid = id AND NOT indisvalid) ELSE true END
+        GROUP BY top, CASE WHEN facts ->> 'kind' <> 'INDEX' THEN id END, sub,
+            facts - '{coverage,rewritten}'::text[]
+        HAVING sum(weight) <> 0);
+END
+$$;
+
+-- The objects that have lost a part unseen. A later command carries the other unseen changes of
+-- its objects, but it only forgets such a part.
+CREATE OR REPLACE FUNCTION walbraid_ddl.find_lost_parts(tops oid[]) RETURNS oid[]
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN ARRAY(
+        SELECT DISTINCT top FROM walbraid_ddl.shadow s
+        WHERE top = ANY (tops) AND sub = 0 AND CASE class
+            WHEN 'pg_constraint'::regclass THEN (SELECT oid FROM pg_constraint WHERE oid = s.id)
+            WHEN 'pg_trigger'::regclass THEN (SELECT oid FROM pg_trigger WHERE oid = s.id)
+            WHEN 'pg_policy'::regclass THEN (SELECT oid FROM pg_policy WHERE oid = s.id)
+            WHEN 'pg_statistic_ext'::regclass THEN (SELECT oid FROM pg_statistic_ext WHERE oid = s.id)
+            ELSE s.id END IS NULL
+            AND NOT EXISTS (SELECT FROM walbraid_ddl.shadow WHERE (class, id, sub) = (0, 0, -4)));
+END
+$$;
+
+-- Emits a report for each object, under its present name if it still exists.
+CREATE OR REPLACE FUNCTION walbraid_ddl.report_unseen(tops oid[]) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    IF tops = '{}' THEN
+        RETURN;
+    END IF;
+    PERFORM walbraid_ddl.emit(jsonb_build_object('tag', 'UNSEEN DDL', 'reports', jsonb_agg(
+        jsonb_build_object('is_compared', true,
+            'reason', 'it fired no event trigger on the publisher',
+            'coverage', walbraid_ddl.name_coverage(facts -> 'coverage'),
+            'object', CASE WHEN facts IS NULL THEN 'default privileges' ELSE concat(
+                lower(facts ->> 'kind'), ' ', (
+                    SELECT nspname || '.' FROM pg_namespace WHERE oid = (facts ->> 'space')::oid
+                        AND facts ->> 'kind' NOT IN ('SCHEMA', 'EXTENSION')),
+                facts ->> 'name') END))))
+    FROM unnest(tops) one LEFT JOIN (
+        SELECT DISTINCT ON (top) top, facts FROM (
+            SELECT *, 1 AS rank FROM walbraid_ddl.read_facts(tops)
+            UNION ALL SELECT *, 2 FROM walbraid_ddl.shadow WHERE top = ANY (tops)) u
+        WHERE id = top AND sub = 0 ORDER BY top, rank) named ON top = one;
+END
+$$;
+
+-- Audits the next objects after OID `after`. `last` is NULL at the end. An object that a migration
+-- may be changing is left for a later call, and sets `has_skipped`. Under REPEATABLE READ, the call
+-- fails rather than overwrite what a command has just stored.
+CREATE OR REPLACE FUNCTION walbraid_ddl.audit(after oid, OUT last oid, OUT has_skipped boolean)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET quote_all_identifiers = on SET extra_float_digits = 3 SET jit = off
+SET max_parallel_workers_per_gather = 0 AS $$
+DECLARE
+    tops oid[];
+    busy oid[];
+BEGIN
+    has_skipped := false;
+    IF walbraid_ddl.read_key() IS NULL THEN
+        RETURN;
+    END IF;
+    PERFORM walbraid_ddl.refresh_shadow();
+    SELECT array_agg(top), max(top) INTO tops, last FROM (
+        SELECT top FROM unnest(walbraid_ddl.list_known_tops()) top
+        WHERE top > after AND (top >= 16384 OR top IN (2200, 'pg_default_acl'::regclass))
+        ORDER BY 1 LIMIT 1000) batch;
+    tops := walbraid_ddl.find_unseen(coalesce(tops, '{}'));
+    IF tops = '{}' THEN
+        RETURN;
+    END IF;
+    busy := ARRAY(
+        SELECT coalesce(relation, objid) FROM pg_locks
+        WHERE mode NOT IN ('AccessShareLock', 'RowShareLock', 'RowExclusiveLock')
+            AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
+        UNION SELECT inhrelid FROM pg_inherits WHERE inhdetachpending);
+    has_skipped := tops && busy;
+    tops := ARRAY(SELECT unnest(tops) EXCEPT SELECT unnest(busy));
+    PERFORM walbraid_ddl.report_unseen(tops);
+    PERFORM walbraid_ddl.absorb_changes(tops);
+END
+$$;
