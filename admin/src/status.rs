@@ -9,6 +9,7 @@
 //! holds the result.
 
 pub mod copies;
+mod drift;
 pub mod export;
 pub mod health;
 pub mod lane;
@@ -33,6 +34,7 @@ use crate::config::Config;
 use crate::servers::copy_progress::CopyProgress;
 use crate::servers::ddl::reports;
 use crate::servers::ddl::running::RunningSchemaChange;
+use crate::servers::drift::is_watched;
 use crate::servers::session::{self, OrStop};
 use crate::servers::stream_state::{SlotState, StreamAnswer, StreamState, find_notice};
 use crate::servers::{progress, refusal, unknown_stream};
@@ -55,6 +57,8 @@ pub struct SubscriberStatus {
     pub marks: Vec<Mark>,
     pub copies: CopyProgress,
     pub reports: Vec<DdlReport>,
+    /// Why it is not known whether the schemas have drifted.
+    pub(crate) drift_failure: Option<String>,
     pub schema_change: Option<RunningSchemaChange>,
     /// Lane 0 stores the prepared transactions of all lanes.
     pub prepared: PreparedStatus,
@@ -235,7 +239,12 @@ async fn ask_subscriber(config: &Config) -> Result<(SubscriberStatus, StreamStat
     }
     let prepared = status::prepared(&session, &stream.name, 0).await?;
     let marks = walbraid_subscriber::out_of_sync::read(&session, &stream.name).await?;
+    let mut drift_failure = None;
+    if is_watched(config) {
+        drift_failure = DdlReport::read_drift_failure(&session, &stream.name).await?;
+    }
     let status = SubscriberStatus {
+        drift_failure,
         order: status::order(&session, &stream.name).await?,
         copies: CopyProgress::read(&session, &stream.name).await?,
         reports: reports::read(config, &session).await?,

@@ -179,6 +179,14 @@ groups:
           summary: >-
             Stream {{ $labels.stream }} has {{ $value }} table(s) out of sync. `walbraid status`
             lists them with the reasons. Run `walbraid resync` to copy them again.
+      - alert: WalbraidSchemaDrift
+        expr: max by (stream) (walbraid_consumer_schema_drift) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The schemas of stream {{ $labels.stream }} have drifted in {{ $value }} object(s).
+            `walbraid status` lists them. Run `walbraid schema apply` to repair them.
       - alert: WalbraidCopyFailing
         expr: max by (stream, table) (walbraid_consumer_copy_failures) >= 3
         for: 5m

@@ -104,6 +104,17 @@ impl Pattern {
     }
 }
 
+/// Whether `text` matches `glob` as a whole, in which only `*` and `?` are special.
+#[doc(hidden)]
+pub fn matches_glob(glob: &str, text: &str) -> bool {
+    let token = |character| match character {
+        '*' => GlobToken::Any,
+        '?' => GlobToken::One,
+        _ => GlobToken::Literal(character),
+    };
+    GlobPattern(glob.chars().map(token).collect()).matches(text)
+}
+
 impl fmt::Display for Pattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)

@@ -10,6 +10,7 @@ use walbraid_subscriber::control::reason::Reason;
 use super::lane::LaneReport;
 use super::report::StreamReport;
 use crate::servers::copy_targets::count;
+use crate::servers::drift::DRIFT_HINT;
 use crate::servers::stream_state::StreamAnswer;
 use crate::status::health::StreamHealth;
 use crate::text::count_of;
@@ -79,6 +80,7 @@ impl StreamVerdict {
         verdict.judge_lanes(&report.lanes, report.subscriber.is_some());
         verdict.judge_servers(report);
         verdict.judge_tables(report);
+        verdict.judge_drift(report);
         verdict.judge_export(report);
         verdict.problems.sort_by_key(|problem| problem.kind);
         verdict
@@ -192,7 +194,9 @@ impl StreamVerdict {
         }
         let (left, reports) = (
             subscriber.copies.statements_left(),
-            subscriber.reports.len(),
+            (subscriber.reports.iter())
+                .filter(|one| !one.is_drift())
+                .count(),
         );
         for (number, noun, rest) in [
             (unfinished.len(), "table", "still to copy"),
@@ -203,6 +207,34 @@ impl StreamVerdict {
                 self.remarks
                     .push(format!("{} {rest}", count_of(number, noun)));
             }
+        }
+    }
+
+    fn judge_drift(&mut self, report: &StreamReport<'_>) {
+        let drift = report.list_drift();
+        if let Some(first) = drift.first() {
+            let predicate = if first.is_unseen() {
+                "changed on the publisher without an event trigger"
+            } else {
+                &first.reason
+            };
+            let reason = Reason {
+                message: format!("{} {predicate}", first.object),
+                detail: None,
+                hint: Some(DRIFT_HINT.to_owned()),
+            };
+            let title = format!("schema drift in {}", count_of(drift.len(), "object"));
+            self.add(ProblemKind::Incomplete, title, Some(reason));
+        }
+        let failure = (report.subscriber.as_ref()).and_then(|one| one.drift_failure.as_ref());
+        // A publisher that has not answered is a problem of its own.
+        if let Some(failure) = failure.filter(|_| report.publisher.is_some()) {
+            let reason = Some(Reason::of(failure.as_str()));
+            self.add(
+                ProblemKind::Unknown,
+                "the schemas were not compared",
+                reason,
+            );
         }
     }
 

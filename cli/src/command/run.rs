@@ -4,6 +4,7 @@
 //! SIGINT, which ask the pipeline to finish what is in flight and end with exit code 0. A second
 //! signal ends the process at once; what was in flight is then done again at the next start.
 
+mod drift;
 pub(crate) mod early;
 
 use std::future::Future;
@@ -92,12 +93,14 @@ fn consumer(
         .with_default_application_name("walbraid consume");
     let early = config.clone();
     let metrics = walbraid_reader::metrics::Metrics::new(&config.stream, registry);
+    let drifted = metrics.schema_drift();
     let pipeline = walbraid_consumer::run_with_options(
         config.consumer,
         config.consumer_options,
         metrics,
         shutdown,
     );
+    let pipeline = drift::watch_beside(early.clone(), drifted, pipeline);
     async move { early::alongside(early::of_subscriber(&early), pipeline).await }
 }
 

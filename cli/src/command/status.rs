@@ -6,6 +6,7 @@ mod text;
 mod view;
 
 use walbraid_admin::config::Config;
+use walbraid_admin::servers::drift::DriftFallback;
 use walbraid_admin::status::read_report;
 use walbraid_schemas::Stop;
 
@@ -15,7 +16,8 @@ use crate::report::output::json as print_json;
 
 /// Prints the status once or repeatedly, or serves it.
 pub(crate) async fn run(config: &Config, options: &StatusArgs) -> Result<(), Stop> {
-    let print = async || print_report(config, options).await;
+    let fallback = DriftFallback::default();
+    let print = async || print_report(config, options, &fallback).await;
     match (options.listen, options.watch) {
         (Some(address), interval) => serve::run(config, address, interval).await,
         (None, Some(interval)) => monitor::watch(options, interval, print).await,
@@ -24,8 +26,13 @@ pub(crate) async fn run(config: &Config, options: &StatusArgs) -> Result<(), Sto
 }
 
 /// Prints the status. A configured server that does not answer leaves gaps and fails the command.
-async fn print_report(config: &Config, options: &StatusArgs) -> Result<(), Stop> {
-    let report = read_report(config).await?;
+async fn print_report(
+    config: &Config,
+    options: &StatusArgs,
+    fallback: &DriftFallback,
+) -> Result<(), Stop> {
+    let mut report = read_report(config).await?;
+    report.complete_drift(fallback).await;
     monitor::begin_report(options);
     if options.json {
         print_json(&report.to_json(qualify_commands));

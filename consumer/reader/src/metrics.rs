@@ -66,6 +66,7 @@ pub enum Operation {
 #[derive(Clone, Debug)]
 pub struct Metrics {
     stream: String,
+    schema_drift: Gauge,
     transactions: Family<LaneLabels, Counter>,
     units: Family<LaneLabels, Counter>,
     group_size: Family<LaneLabels, Histogram, fn() -> Histogram>,
@@ -186,6 +187,7 @@ impl Metrics {
         let seconds: fn() -> Histogram = || Histogram::new(exponential_buckets(0.001, 2.0, 17));
         let metrics = Self {
             stream: stream.to_owned(),
+            schema_drift: Gauge::default(),
             transactions: Family::default(),
             units: Family::default(),
             group_size: Family::new_with_constructor(buckets),
@@ -231,7 +233,16 @@ impl Metrics {
         metrics.copies.register(registry);
         metrics.register_prepared(registry);
         metrics.dependence.register(registry);
+        let help = "Objects whose schema has drifted from the publisher's";
+        registry
+            .sub_registry_with_label(("stream".into(), stream.to_owned().into()))
+            .register("schema_drift", help, metrics.schema_drift());
         metrics
+    }
+
+    #[doc(hidden)]
+    pub fn schema_drift(&self) -> Gauge {
+        self.schema_drift.clone()
     }
 
     fn register(&self, registry: &mut Registry) {

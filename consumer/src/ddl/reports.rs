@@ -14,7 +14,19 @@ use walbraid_wire::Sql;
 /// The object's name is part of an index key, so it is cut to this many characters.
 const OBJECT_CHARS_MAX: usize = 500;
 
-/// A command of the publisher, or a part of one, that was not carried to the subscriber.
+/// The command of a difference that a comparison of the schemas found.
+const DRIFT: &str = "DRIFT";
+
+/// The command with which the capture reports a change that fired no event trigger.
+const UNSEEN: &str = "UNSEEN DDL";
+
+/// The command of a row that is no report. It says why the consumer cannot compare the schemas.
+const DRIFT_FAILURE: &str = "DRIFT CHECK";
+
+/// The command of a report whose real one is not known.
+const UNKNOWN: &str = "DDL";
+
+/// A command of the publisher, or a part of one, that was not carried to the subscriber; or drift.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct DdlReport {
@@ -44,7 +56,8 @@ impl DdlReport {
         }
     }
 
-    pub(super) async fn store(&self, sql: &Sql, stream: &str) -> Result<(), Failure> {
+    #[doc(hidden)]
+    pub async fn store(&self, sql: &Sql, stream: &str) -> Result<(), Failure> {
         let insert = "
             INSERT INTO walbraid.ddl_reports_writer VALUES ($1, $2, $3, $4, $5, $6)
             ON CONFLICT (stream, command, object) DO UPDATE
@@ -61,9 +74,75 @@ impl DdlReport {
     }
 }
 
+/// Drift: a difference between the schemas that replicated DDL does not explain.
+#[doc(hidden)]
+impl DdlReport {
+    /// `reason` is the predicate of a sentence about the object.
+    pub fn of_drift(object: &str, reason: &str) -> Self {
+        Self::new(DRIFT, object, reason, Lsn::INVALID)
+    }
+
+    /// Whether a comparison of the schemas found it.
+    pub fn is_found_drift(&self) -> bool {
+        self.command == DRIFT
+    }
+
+    /// Whether it is about a change that fired no event trigger.
+    pub fn is_unseen(&self) -> bool {
+        self.command == UNSEEN
+    }
+
+    /// Whether it is either kind of drift.
+    pub fn is_drift(&self) -> bool {
+        self.is_found_drift() || self.is_unseen()
+    }
+
+    /// Whether a known command has left its object different.
+    pub fn explains_difference(&self) -> bool {
+        self.is_compared && !self.is_drift() && self.command != UNKNOWN
+    }
+
+    /// The ordinary report for an unseen change that has left only acceptable differences.
+    #[must_use]
+    pub fn without_drift(&self) -> Self {
+        Self::new(UNKNOWN, &self.object, &self.reason, self.commit_lsn)
+    }
+
+    /// Stores why the consumer cannot compare the schemas, or that it can.
+    pub async fn store_drift_failure(
+        sql: &Sql,
+        stream: &str,
+        reason: Option<&str>,
+    ) -> Result<(), Failure> {
+        let row = Self::new(
+            DRIFT_FAILURE,
+            "all objects",
+            reason.unwrap_or(""),
+            Lsn::INVALID,
+        );
+        if reason.is_some() {
+            return row.store(sql, stream).await;
+        }
+        clear_reports(sql, stream, &[row]).await
+    }
+
+    /// Why the consumer cannot compare the schemas, if it has stored that.
+    pub async fn read_drift_failure(sql: &Sql, stream: &str) -> Result<Option<String>, Failure> {
+        if !schema::supports(sql, SchemaFeature::Ddl).await? {
+            return Ok(None);
+        }
+        let select = "SELECT reason FROM walbraid.ddl_reports WHERE (stream, command) = ($1, $2)";
+        let row = sql.query_opt(select, &[&stream, &DRIFT_FAILURE]).await?;
+        Ok(row.map(|row| row.try_get(0)).transpose()?)
+    }
+}
+
 impl fmt::Display for DdlReport {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (command, object, reason) = (&self.command, &self.object, &self.reason);
+        if self.is_found_drift() {
+            return write!(formatter, "drift: {object} {reason}");
+        }
         write!(
             formatter,
             "{command} ({object}) was not replicated: {reason}"
@@ -77,7 +156,8 @@ pub async fn read_reports(sql: &Sql, stream: &str) -> Result<Vec<DdlReport>, Fai
         return Ok(Vec::new());
     }
     let select = "SELECT command, object, reason, is_compared, commit_lsn, reported_at
-                  FROM walbraid.ddl_reports WHERE stream = $1 ORDER BY commit_lsn, reported_at";
+                  FROM walbraid.ddl_reports WHERE stream = $1 AND command <> $2
+                  ORDER BY commit_lsn, reported_at";
     let report = |row: &Row| {
         Ok(DdlReport {
             command: row.try_get(0)?,
@@ -88,7 +168,7 @@ pub async fn read_reports(sql: &Sql, stream: &str) -> Result<Vec<DdlReport>, Fai
             reported_at: row.try_get(5)?,
         })
     };
-    sql.query(select, &[&stream])
+    sql.query(select, &[&stream, &DRIFT_FAILURE])
         .await?
         .iter()
         .map(report)
@@ -115,7 +195,7 @@ pub(crate) async fn report_skipped(
     commit_lsn: Lsn,
 ) -> Result<(), Failure> {
     let object = format!("transaction {xid}");
-    let report = DdlReport::new("DDL", &object, "it was skipped on request", commit_lsn);
+    let report = DdlReport::new(UNKNOWN, &object, "it was skipped on request", commit_lsn);
     report.store(sql, stream).await
 }
 

@@ -1,5 +1,8 @@
 //! The DDL capture does no harm: when it is restored, broken, outdated, or in a read-only database.
 
+mod drift;
+mod unseen;
+
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::clients::Client;
 use walbraid_tests::log::event;

@@ -29,6 +29,7 @@ pub(super) const PAGES: &[ManualPage] = &[
     page!("Guides", "guides", "copy-and-resync"),
     page!("Guides", "guides", "out-of-sync"),
     page!("Guides", "guides", "schema-changes"),
+    page!("Guides", "guides", "schema-drift"),
     page!("Guides", "guides", "manual-migrations"),
     page!("Guides", "guides", "keyless-tables"),
     page!("Guides", "guides", "sequences"),

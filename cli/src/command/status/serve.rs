@@ -12,6 +12,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use walbraid_admin::config::Config;
+use walbraid_admin::servers::drift::DriftFallback;
 use walbraid_admin::servers::schema::SchemaComparer;
 use walbraid_admin::signals::Interrupts;
 use walbraid_admin::status::read_report;
@@ -61,8 +62,12 @@ async fn follow_state(
     board: &StreamBoard,
     interval: Duration,
 ) -> Infallible {
+    let fallback = DriftFallback::default();
     loop {
-        let report = read_report(config).await;
+        let mut report = read_report(config).await;
+        if let Ok(report) = &mut report {
+            report.complete_drift(&fallback).await;
+        }
         page.record(view::measure(report.as_ref().ok()));
         board.publish_state(match &report {
             Ok(report) => view::of_report(report),
