@@ -1,4 +1,5 @@
--- The audit: it finds and reports changes that fired no event trigger. It locks no user's relation.
+-- The audit: it finds changes that fired no event trigger, and reports or carries them. It locks no
+-- user's relation.
 
 -- The objects that the catalog or the shadow has.
 CREATE OR REPLACE FUNCTION walbraid_ddl.list_known_tops() RETURNS oid[] LANGUAGE plpgsql STABLE AS $$
@@ -28,9 +29,9 @@ $$;
 
 -- The objects that differ from their shadow. The inventory judges what is published. REINDEX
 -- CONCURRENTLY gives an index and its comment another OID, and DROP INDEX CONCURRENTLY makes an
--- index invalid before its event.
-CREATE OR REPLACE FUNCTION walbraid_ddl.find_unseen(tops oid[]) RETURNS oid[]
-LANGUAGE plpgsql STABLE AS $$
+-- index invalid before its event. `with_access` includes privileges, row-level security and comments.
+CREATE OR REPLACE FUNCTION walbraid_ddl.find_unseen(tops oid[], with_access boolean DEFAULT true)
+RETURNS oid[] LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN ARRAY(
         SELECT DISTINCT top FROM (
@@ -38,6 +39,7 @@ BEGIN
             UNION ALL SELECT *, -1 FROM walbraid_ddl.shadow WHERE top = ANY (tops)) u
         WHERE CASE facts ->> 'kind' WHEN 'COMMENT' THEN id = top WHEN 'INDEX' THEN NOT EXISTS (
             SELECT FROM pg_index WHERE indexrelid = id AND NOT indisvalid) ELSE true END
+            AND (with_access OR sub >= 0)
         GROUP BY top, CASE WHEN facts ->> 'kind' <> 'INDEX' THEN id END, sub,
             facts - '{coverage,rewritten}'::text[]
         HAVING sum(weight) <> 0);
@@ -71,16 +73,16 @@ BEGIN
         jsonb_build_object('is_compared', true,
             'reason', 'it fired no event trigger on the publisher',
             'coverage', walbraid_ddl.name_coverage(facts -> 'coverage'),
-            'object', CASE WHEN facts IS NULL THEN 'default privileges' ELSE concat(
+            'object', concat(
                 lower(facts ->> 'kind'), ' ', (
                     SELECT nspname || '.' FROM pg_namespace WHERE oid = (facts ->> 'space')::oid
                         AND facts ->> 'kind' NOT IN ('SCHEMA', 'EXTENSION')),
-                facts ->> 'name') END))))
-    FROM unnest(tops) one LEFT JOIN (
+                facts ->> 'name')))))
+    FROM (
         SELECT DISTINCT ON (top) top, facts FROM (
             SELECT *, 1 AS rank FROM walbraid_ddl.read_facts(tops)
             UNION ALL SELECT *, 2 FROM walbraid_ddl.shadow WHERE top = ANY (tops)) u
-        WHERE id = top AND sub = 0 ORDER BY top, rank) named ON top = one;
+        WHERE id = top AND sub = 0 ORDER BY top, rank) named;
 END
 $$;
 
@@ -94,6 +96,8 @@ SET max_parallel_workers_per_gather = 0 AS $$
 DECLARE
     tops oid[];
     busy oid[];
+    reshaped oid[];
+    access jsonb;
 BEGIN
     has_skipped := false;
     IF walbraid_ddl.read_key() IS NULL THEN
@@ -115,7 +119,17 @@ BEGIN
         UNION SELECT inhrelid FROM pg_inherits WHERE inhdetachpending);
     has_skipped := tops && busy;
     tops := ARRAY(SELECT unnest(tops) EXCEPT SELECT unnest(busy));
-    PERFORM walbraid_ddl.report_unseen(tops);
+    reshaped := walbraid_ddl.find_unseen(tops, false);
+    -- Access rules can be described without a lock, so they are carried if nothing else changed.
+    access := coalesce(walbraid_ddl.capture_access(ARRAY(
+        SELECT unnest(tops) EXCEPT SELECT unnest(reshaped || 'pg_default_acl'::regclass::oid)), NULL), '[]');
+    IF 'pg_default_acl'::regclass::oid = ANY (tops) THEN
+        access := access || coalesce(walbraid_ddl.capture_default_privileges(), '[]');
+    END IF;
+    IF access <> '[]' THEN
+        PERFORM walbraid_ddl.emit(jsonb_build_object('tag', 'DDL', 'zone', 'UTC', 'access', access));
+    END IF;
+    PERFORM walbraid_ddl.report_unseen(reshaped);
     PERFORM walbraid_ddl.absorb_changes(tops);
 END
 $$;

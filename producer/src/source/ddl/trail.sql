@@ -62,7 +62,7 @@ $$;
 
 -- Whether a column was added, dropped, renamed, retyped or rewritten since the trail was stored.
 -- VACUUM FULL and CLUSTER write a column's row only to discard its value for older rows, and do so
--- after the table's row.
+-- after the rows of the table and its indexes. A row's `cmin` is valid until it is updated.
 CREATE OR REPLACE FUNCTION walbraid_ddl.has_changed_column(
     tab oid, trail jsonb, may_be_rewritten boolean, ignores_own boolean
 ) RETURNS boolean LANGUAGE plpgsql STABLE AS $$
@@ -70,15 +70,18 @@ DECLARE
     present jsonb := walbraid_ddl.read_columns(tab);
 BEGIN
     RETURN EXISTS (
-        SELECT FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid AND attnum > 0, LATERAL (
+        SELECT FROM pg_attribute a, LATERAL (
             SELECT trail -> 'columns' -> attnum::text, present -> attnum::text) u (was, now)
-        WHERE c.oid = tab AND was -> 1 IS DISTINCT FROM now -> 1
+        WHERE a.attrelid = tab AND attnum > 0 AND was -> 1 IS DISTINCT FROM now -> 1
             AND NOT (ignores_own AND age(a.xmin) <= 0)
             AND (age(a.xmin) > age((trail ->> 'prepared')::xid)) IS NOT TRUE
             AND (was -> 0 IS DISTINCT FROM now -> 0
                 OR may_be_rewritten AND (was ->> 3 = now ->> 3) IS NOT TRUE AND NOT (
-                    was -> 2 = 'true' AND a.xmin = c.xmin
-                    AND a.cmin::text::int8 > c.cmin::text::int8)));
+                    was -> 2 = 'true' AND a.xmax = 0 AND EXISTS (
+                        SELECT FROM pg_class c
+                        WHERE oid = ANY (tab || ARRAY(SELECT indexrelid FROM pg_index WHERE indrelid = tab))
+                            AND c.xmin = a.xmin AND c.xmax = 0
+                            AND c.cmin::text::int8 < a.cmin::text::int8))));
 END
 $$;
 

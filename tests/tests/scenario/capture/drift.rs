@@ -140,8 +140,8 @@ mod long {
     #[tokio::test]
     async fn drift_shows_although_the_consumer_cannot_reach_the_publisher() {
         let bed = Bed::new().await;
-        bed.both(&format!("{TABLE}; CREATE TABLE u (id int PRIMARY KEY)"))
-            .await;
+        let open = "CREATE TABLE u (id int PRIMARY KEY); GRANT SELECT ON u TO PUBLIC";
+        bed.both(&format!("{TABLE}; {open}")).await;
         let mut pipeline = bed.set_up(&watching(&bed)).await;
         pipeline.start_producer();
         let mut config = watching(&bed);
@@ -149,7 +149,8 @@ mod long {
         let alone = bed.write(&config, "consumer");
         pipeline.consumer = Some(Process::start(&alone, &["consume"]));
         pipeline.catch_up().await;
-        let unseen = "SET event_triggers = off; CREATE INDEX unseen ON t (a)";
+        let unseen = "SET event_triggers = off; CREATE INDEX unseen ON t (a);
+            REVOKE SELECT ON u FROM PUBLIC; ALTER TABLE u ENABLE ROW LEVEL SECURITY";
         bed.publisher().await.run(unseen).await;
         until("the audit reports the table", PATIENCE, async || {
             let text = run(&alone, &["status"]).await.expect(0).stdout;
@@ -157,7 +158,11 @@ mod long {
             text.contains(line).then_some(())
         })
         .await;
-        bed.subscriber().await.run("ALTER TABLE u ADD a int").await;
+        let subscriber = bed.subscriber().await;
+        let is_closed = "SELECT relrowsecurity AND NOT has_table_privilege('public', oid, 'SELECT')
+                         FROM pg_class WHERE oid = 'u'::regclass";
+        assert!(subscriber.holds(is_closed).await);
+        subscriber.run("ALTER TABLE u ADD a int").await;
         let objects = ["column public.u.a", "index public.unseen", "table public.t"];
         wait_for_drift(&pipeline, &objects).await;
         pipeline
