@@ -87,6 +87,7 @@ fn consumer(
     registry: &mut Registry,
     shutdown: CancellationToken,
 ) -> impl Future<Output = Result<(), Stop>> + use<> {
+    let watched = config.clone();
     let connect = &mut config.consumer.subscriber.connect;
     *connect = connect
         .clone()
@@ -100,7 +101,7 @@ fn consumer(
         metrics,
         shutdown,
     );
-    let pipeline = drift::watch_beside(early.clone(), drifted, pipeline);
+    let pipeline = drift::watch_beside(watched, drifted, pipeline);
     async move { early::alongside(early::of_subscriber(&early), pipeline).await }
 }
 

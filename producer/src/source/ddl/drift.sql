@@ -27,22 +27,27 @@ BEGIN
 END
 $$;
 
--- The objects that differ from their shadow. The inventory judges what is published. REINDEX
--- CONCURRENTLY gives an index and its comment another OID, and DROP INDEX CONCURRENTLY makes an
--- index invalid before its event. `with_access` includes privileges, row-level security and comments.
-CREATE OR REPLACE FUNCTION walbraid_ddl.find_unseen(tops oid[], with_access boolean DEFAULT true)
-RETURNS oid[] LANGUAGE plpgsql STABLE AS $$
+-- The objects that differ from their shadow. `is_reshaped`: more than their access rules and
+-- comments differ. `keeps_parts`: at most a table's own settings do, which include row-level security.
+--
+-- The inventory judges what is published. REINDEX CONCURRENTLY gives an index and its comment another
+-- OID, and DROP INDEX CONCURRENTLY makes an index invalid before its event.
+CREATE OR REPLACE FUNCTION walbraid_ddl.find_unseen(tops oid[])
+RETURNS TABLE (unseen oid, is_reshaped boolean, keeps_parts boolean) LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN ARRAY(
-        SELECT DISTINCT top FROM (
-            SELECT *, 1 AS weight FROM walbraid_ddl.read_facts(tops)
-            UNION ALL SELECT *, -1 FROM walbraid_ddl.shadow WHERE top = ANY (tops)) u
+    RETURN QUERY
+    WITH differing (top, id, sub, facts, weight) AS (
+        SELECT top, CASE WHEN facts ->> 'kind' <> 'INDEX' THEN id END, sub,
+            facts - '{coverage,rewritten}'::text[], sum(weight)
+        FROM (SELECT *, 1 AS weight FROM walbraid_ddl.read_facts(tops)
+              UNION ALL SELECT *, -1 FROM walbraid_ddl.shadow WHERE top = ANY (tops)) u
         WHERE CASE facts ->> 'kind' WHEN 'COMMENT' THEN id = top WHEN 'INDEX' THEN NOT EXISTS (
             SELECT FROM pg_index WHERE indexrelid = id AND NOT indisvalid) ELSE true END
-            AND (with_access OR sub >= 0)
-        GROUP BY top, CASE WHEN facts ->> 'kind' <> 'INDEX' THEN id END, sub,
-            facts - '{coverage,rewritten}'::text[]
-        HAVING sum(weight) <> 0);
+        GROUP BY 1, 2, 3, 4 HAVING sum(weight) <> 0)
+    SELECT top, bool_or(sub >= 0), bool_and(sub < 0 OR facts ->> 'kind' = 'TABLE')
+        AND count(DISTINCT facts - 'state') FILTER (WHERE sub >= 0) <= 1
+        AND coalesce(sum(weight) FILTER (WHERE sub >= 0), 0) = 0
+    FROM differing GROUP BY top;
 END
 $$;
 
@@ -95,7 +100,7 @@ SET quote_all_identifiers = on SET extra_float_digits = 3 SET jit = off
 SET max_parallel_workers_per_gather = 0 AS $$
 DECLARE
     tops oid[];
-    busy oid[];
+    carried oid[];
     reshaped oid[];
     access jsonb;
 BEGIN
@@ -108,21 +113,23 @@ BEGIN
         SELECT top FROM unnest(walbraid_ddl.list_known_tops()) top
         WHERE top > after AND (top >= 16384 OR top IN (2200, 'pg_default_acl'::regclass))
         ORDER BY 1 LIMIT 1000) batch;
-    tops := walbraid_ddl.find_unseen(coalesce(tops, '{}'));
-    IF tops = '{}' THEN
-        RETURN;
-    END IF;
-    busy := ARRAY(
+    WITH busy AS MATERIALIZED (
         SELECT coalesce(relation, objid) FROM pg_locks
         WHERE mode NOT IN ('AccessShareLock', 'RowShareLock', 'RowExclusiveLock')
             AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
-        UNION SELECT inhrelid FROM pg_inherits WHERE inhdetachpending);
-    has_skipped := tops && busy;
-    tops := ARRAY(SELECT unnest(tops) EXCEPT SELECT unnest(busy));
-    reshaped := walbraid_ddl.find_unseen(tops, false);
-    -- Access rules can be described without a lock, so they are carried if nothing else changed.
-    access := coalesce(walbraid_ddl.capture_access(ARRAY(
-        SELECT unnest(tops) EXCEPT SELECT unnest(reshaped || 'pg_default_acl'::regclass::oid)), NULL), '[]');
+        UNION SELECT inhrelid FROM pg_inherits WHERE inhdetachpending)
+    SELECT bool_or(is_busy) IS TRUE, array_agg(unseen) FILTER (WHERE NOT is_busy),
+        coalesce(array_agg(unseen) FILTER (WHERE is_reshaped AND NOT is_busy), '{}'),
+        coalesce(array_agg(unseen) FILTER (
+            WHERE keeps_parts AND NOT is_busy AND unseen <> 'pg_default_acl'::regclass), '{}')
+    INTO has_skipped, tops, reshaped, carried
+    FROM walbraid_ddl.find_unseen(coalesce(tops, '{}')),
+        LATERAL (SELECT unseen IN (TABLE busy) IS TRUE) u (is_busy);
+    IF tops IS NULL THEN
+        RETURN;
+    END IF;
+    -- Access rules can be described without a lock. A grant must not overtake a policy or a view.
+    access := coalesce(walbraid_ddl.capture_access(carried, NULL), '[]');
     IF 'pg_default_acl'::regclass::oid = ANY (tops) THEN
         access := access || coalesce(walbraid_ddl.capture_default_privileges(), '[]');
     END IF;

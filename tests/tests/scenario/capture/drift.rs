@@ -154,7 +154,7 @@ mod long {
         bed.publisher().await.run(unseen).await;
         until("the audit reports the table", PATIENCE, async || {
             let text = run(&alone, &["status"]).await.expect(0).stdout;
-            let line = "schema drift in 1 object: table public.t changed on the publisher without";
+            let line = "schema drift in 2 objects: table public.t changed on the publisher without";
             text.contains(line).then_some(())
         })
         .await;
@@ -163,7 +163,12 @@ mod long {
                          FROM pg_class WHERE oid = 'u'::regclass";
         assert!(subscriber.holds(is_closed).await);
         subscriber.run("ALTER TABLE u ADD a int").await;
-        let objects = ["column public.u.a", "index public.unseen", "table public.t"];
+        let objects = [
+            "column public.u.a",
+            "index public.unseen",
+            "table public.t",
+            "table public.u",
+        ];
         wait_for_drift(&pipeline, &objects).await;
         pipeline
             .run(&["schema", "apply", "--yes", "--allow-drop"])

@@ -103,7 +103,8 @@ mod long {
 
     /// The objects that the audit would report, and the tables whose trail has broken.
     const SUSPECTED: &str = "SELECT concat(
-        walbraid_ddl.find_unseen(walbraid_ddl.list_known_tops())::regclass[],
+        ARRAY(SELECT unseen::regclass
+              FROM walbraid_ddl.find_unseen(walbraid_ddl.list_known_tops())),
         ARRAY(SELECT tab::regclass FROM walbraid_ddl.read_trails() WHERE since <> 0))";
 
     const OTHER_COMMANDS: &str =
@@ -205,7 +206,8 @@ mod long {
         let mut pipeline = set_up_stopped(&bed).await;
         let prepared = "BEGIN; ALTER TABLE t RENAME a TO former; ALTER TABLE t RENAME b TO a
             ALTER TABLE blue RENAME TO old; ALTER TABLE green RENAME TO blue
-            CREATE TABLE new AS SELECT 1 AS id; PREPARE TRANSACTION 'first'
+            CREATE TABLE new (id int PRIMARY KEY); INSERT INTO new VALUES (1)
+            PREPARE TRANSACTION 'first'
             BEGIN; ALTER TABLE undone DROP a; PREPARE TRANSACTION 'second'";
         migrate(&bed.publisher().await, prepared).await;
         crash(&bed).await;
@@ -225,7 +227,7 @@ mod long {
         publisher.run(prepared).await;
         crash(&bed).await;
         let (publisher, waiting) = (bed.publisher().await, bed.publisher().await);
-        publisher.run("DROP TABLE rebuilds_the_shadow").await;
+        publisher.run("CREATE SCHEMA rebuilds_the_shadow").await;
         // A command that has waited for it cannot be described alone, and becomes a loss.
         tokio::join!(waiting.run("CREATE INDEX ON t (id)"), async {
             wait_for_waiter(&bed).await;
