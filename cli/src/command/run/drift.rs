@@ -16,14 +16,21 @@ pub(super) async fn watch_beside<T>(
     pipeline: impl Future<Output = T>,
 ) -> T {
     let (stop, runtime) = (CancellationToken::new(), Handle::current());
-    let _stops_monitor = stop.clone().drop_guard();
-    if drift::is_watched(&config) {
+    let stops_monitor = stop.clone().drop_guard();
+    let monitor = drift::is_watched(&config).then(|| {
         tokio::task::spawn_blocking(move || {
             let watching = monitor::watch(&config, |count| {
                 drifted.set(i64::try_from(count).unwrap_or(i64::MAX));
             });
             runtime.block_on(stop.run_until_cancelled(Box::pin(watching)));
-        });
+        })
+    });
+    let ended = Box::pin(pipeline).await;
+    drop(stops_monitor);
+    if let Some(monitor) = monitor
+        && let Err(error) = monitor.await
+    {
+        tracing::error!(event = "drift_monitor_failed", %error, "the drift monitor failed");
     }
-    Box::pin(pipeline).await
+    ended
 }
