@@ -99,7 +99,7 @@ impl DdlReport {
 
     /// Whether a known command has left its object different.
     pub fn explains_difference(&self) -> bool {
-        self.is_compared && !self.is_drift() && self.command != UNKNOWN
+        !self.is_drift() && self.command != UNKNOWN
     }
 
     /// The ordinary report for an unseen change that has left only acceptable differences.

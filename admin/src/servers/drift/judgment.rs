@@ -31,6 +31,7 @@ pub(super) struct DriftRules<'a> {
 struct ObjectDrift {
     reason: String,
     is_access_rule: bool,
+    lacks_only_grants: bool,
 }
 
 impl DriftRules<'_> {
@@ -66,6 +67,7 @@ impl DriftRules<'_> {
         (!is_withheld).then(|| ObjectDrift {
             reason: "is missing on the subscriber".to_owned(),
             is_access_rule: id.kind == ObjectKind::Policy,
+            lacks_only_grants: id.kind == ObjectKind::DefaultPrivileges,
         })
     }
 
@@ -76,6 +78,7 @@ impl DriftRules<'_> {
         (!is_for_local_roles).then(|| ObjectDrift {
             reason: "exists only on the subscriber".to_owned(),
             is_access_rule: matches!(kind, ObjectKind::Policy | ObjectKind::DefaultPrivileges),
+            lacks_only_grants: false,
         })
     }
 
@@ -99,6 +102,7 @@ impl DriftRules<'_> {
             is_access_rule: source.id.kind == ObjectKind::Policy
                 || !excess.is_empty()
                 || facts.iter().any(|name| ROW_SECURITY_FACTS.contains(name)),
+            lacks_only_grants: facts.is_empty() && excess.is_empty(),
         })
     }
 
@@ -121,12 +125,18 @@ impl DriftRules<'_> {
 
     fn is_excused(&self, id: &ObjectId, drift: &ObjectDrift) -> bool {
         let (object, accepted) = (id.to_string(), &self.options.accepted_drift);
-        let is_about_it = |report: &DdlReport| match id.kind {
-            // A report and the comparison call these kinds differently.
-            ObjectKind::Other => {
-                (report.object.split_once(' ')).is_some_and(|(_, name)| object.ends_with(name))
+        let lower = object.to_lowercase();
+        let is_about_it = |report: &DdlReport| {
+            let reported = report.object.to_lowercase();
+            if id.kind == ObjectKind::Other {
+                // A report and the comparison call these kinds differently.
+                (reported.split_once(' ')).is_some_and(|(_, name)| lower.ends_with(name))
+            } else if drift.lacks_only_grants {
+                // A report of privileges ends with their object.
+                reported.ends_with(&lower)
+            } else {
+                reported == lower
             }
-            _ => report.object.eq_ignore_ascii_case(&object),
         };
         let mut explanations = self.reports.iter().filter(|one| one.explains_difference());
         accepted.iter().any(|glob| matches_glob(glob, &object))
