@@ -156,8 +156,10 @@ impl ServerFailure {
             "23503" => return Some(FOREIGN_KEY_CHECKED),
             "23514" if self.constraint.is_some() => return Some(CHECK_REFUSED),
             "42883" => return Some(FUNCTION_NOT_FOUND),
-            "55006" => return Some(TRIGGERS_PENDING),
             _ => {}
+        }
+        if let Some(remedy) = explain_pending_triggers(&self.sqlstate) {
+            return Some(remedy);
         }
         let hint = self.hint.as_deref()?;
         let asks = |keyword| hint.contains(keyword);
@@ -243,10 +245,15 @@ const FOREIGN_KEY_CHECKED: &str = "Defer the check: ALTER TABLE … ALTER CONSTR
      INITIALLY DEFERRED. If the referenced row is still missing on the subscriber, insert it, \
      or let the key's triggers fire in origin mode only.";
 
-/// What helps where a table is to be emptied whose rows of the same transaction wait for a check.
-const TRIGGERS_PENDING: &str = "A table with pending deferred checks cannot be truncated. Run \
-     ALTER TABLE … ALTER CONSTRAINT … INITIALLY IMMEDIATE and restart the consumer. You can \
-     revert that once the transaction is applied.";
+/// The remedy, if a statement failed because its table has pending trigger events. Its own
+/// transaction queued them, so a retry cannot help.
+pub fn explain_pending_triggers(sqlstate: &str) -> Option<&'static str> {
+    (sqlstate == "55006").then_some(
+        "A table with pending deferred triggers cannot be truncated or altered. Make them \
+         INITIALLY IMMEDIATE, as with ALTER TABLE … ALTER CONSTRAINT, and restart the consumer. \
+         You can revert that once the transaction is applied.",
+    )
+}
 
 /// What helps where the role may not do what is to be done.
 const RIGHT_MISSING: &str = "The transaction was not applied. Give the role the missing \
