@@ -43,6 +43,7 @@ use walbraid_producer::source::{facts, publication, slot};
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
+use walbraid_subscriber::control::former_labels;
 use walbraid_subscriber::control::schema::{self, Installed};
 use walbraid_subscriber::control::stream::{self, Announced, Stream};
 use walbraid_wire::replication::SystemIdentity;
@@ -216,6 +217,9 @@ impl SetupRun<'_> {
 
     async fn install(&self, made: &mut SetupProgress) -> Result<(), Stop> {
         let installed = schema::install(self.subscriber).await?;
+        if self.config.consumer_options.replicates_ddl {
+            former_labels::install(self.subscriber).await?;
+        }
         made.say(
             installed != Installed::Found,
             match installed {

@@ -13,6 +13,7 @@ pub(crate) mod parking;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use bytes::Bytes;
 use walbraid_schemas::envelope::Change;
 use walbraid_schemas::notice::{Stop, StopKind};
 use walbraid_schemas::row::Reader;
@@ -24,6 +25,7 @@ use crate::sql::batch_form::{self, Allowed, BatchCache, BatchReach, Form};
 use crate::sql::statement::{Mask, Shape, Statement, TableStatements};
 pub use crate::table::column::{MappedColumn, Moves};
 use crate::table::column_map::ColumnMap;
+use crate::table::former_labels::{self, FormerLabels};
 use crate::table::lookup::Lookup;
 pub use crate::table::narrowing::Narrowing;
 pub use crate::table::partition_identity::LeafIdentity;
@@ -61,6 +63,7 @@ pub struct Mapped {
     skipped_in: Option<String>,
     batch: BatchCache,
     narrowings: Vec<(usize, Narrowing)>,
+    former_labels: Vec<(usize, FormerLabels)>,
     excluded: bool,
     parking: Option<parking::ParkingKey>,
     omits_nulls: bool,
@@ -237,6 +240,7 @@ impl Mapped {
             skipped_in: None,
             batch: BatchCache::new(allowed),
             narrowings: Vec::new(),
+            former_labels: Vec::new(),
             excluded: false,
             parking: None,
             omits_nulls: false,
@@ -266,6 +270,25 @@ impl Mapped {
                 let (_, value) = values.find(|(at, _)| at == place)?;
                 narrowing.changes(value.ok()?).then_some(*place)
             })
+    }
+
+    /// Sets the published columns, in the order of their places, that can hold a former label.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_former_labels(mut self, columns: Vec<(usize, FormerLabels)>) -> Self {
+        self.former_labels = columns;
+        self
+    }
+
+    pub(crate) fn has_former_labels(&self) -> bool {
+        !self.former_labels.is_empty()
+    }
+
+    /// Gives the enum values in `row` their present labels.
+    pub(crate) fn replace_labels(&self, row: &mut Bytes) {
+        if let Some(new) = former_labels::replace_in_row(self.table(), &self.former_labels, row) {
+            *row = new;
+        }
     }
 
     /// Whether the table's changes are dropped.

@@ -2,6 +2,7 @@
 
 pub mod column;
 pub(crate) mod column_map;
+pub mod former_labels;
 pub mod keys;
 pub mod lookup;
 pub(crate) mod narrowing;

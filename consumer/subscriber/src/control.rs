@@ -1,6 +1,7 @@
 //! The `walbraid` schema on the subscriber, and its rows for streams and lanes.
 
 pub mod fan_out;
+pub mod former_labels;
 pub mod layout;
 pub mod queries;
 pub mod reason;

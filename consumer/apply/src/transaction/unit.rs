@@ -11,7 +11,7 @@ use walbraid_schemas::chain::Position;
 use walbraid_schemas::envelope::{Change, LinkKind, Origin};
 use walbraid_schemas::lsn::Lsn;
 
-use crate::mapping::{MappingError, Target};
+use crate::mapping::{MappingError, Target, table_of};
 use crate::transaction::store_call::{StoreCall, StoredRecord};
 
 /// Numbers units in the order of the log; never given twice by one engine.
@@ -46,10 +46,13 @@ impl Piece {
     }
 
     /// A piece that holds about that many bytes; `targets` is what the changes' table numbers stand
-    /// for. Changes of excluded tables are dropped.
+    /// for. Changes of excluded tables are dropped, and former enum labels are replaced.
     pub fn new(mut changes: Vec<Change>, targets: Vec<Target>, size_bytes: usize) -> Self {
         if targets.iter().flatten().any(|mapped| mapped.is_excluded()) {
             drop_excluded(&mut changes, &targets);
+        }
+        if targets.iter().flatten().any(|one| one.has_former_labels()) {
+            replace_labels(&mut changes, &targets);
         }
         let truncates = changes
             .iter()
@@ -115,6 +118,23 @@ fn drop_excluded(changes: &mut Vec<Change>, targets: &[Target]) {
         }
         Change::Message { .. } => true,
     });
+}
+
+fn replace_labels(changes: &mut [Change], targets: &[Target]) {
+    for change in changes {
+        let Some(mapped) = table_of(change, targets) else {
+            continue;
+        };
+        let (old, new) = match change {
+            Change::Insert { new, .. } => (None, Some(new)),
+            Change::Update { old, new, .. } => (old.as_mut(), Some(new)),
+            Change::Delete { old, .. } => (Some(old), None),
+            Change::Truncate { .. } | Change::Message { .. } => continue,
+        };
+        for row in old.map(|old| &mut old.row).into_iter().chain(new) {
+            mapped.replace_labels(row);
+        }
+    }
 }
 
 fn mapping_error<'a>(change: &Change, targets: &'a [Target]) -> Option<&'a Arc<MappingError>> {

@@ -13,6 +13,7 @@
 //! transaction has ended, which may wait for just this: what a later part of it says of another.
 
 mod fingerprint;
+pub(crate) mod former_labels;
 mod fragments;
 mod invalidation;
 mod keys;

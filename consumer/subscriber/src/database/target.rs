@@ -2,12 +2,14 @@
 
 use std::sync::Arc;
 
+use tokio_postgres::types::Type;
 use walbraid_apply::mapping::{LeafIdentity, Mapped, Narrowing, Target, ValueType};
 use walbraid_apply::table::relation::Relation;
 use walbraid_reader::config::{Options, is_work_table};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::table::Table;
 
+use crate::database::catalog::former_labels::{self, RenamedLabels};
 use crate::database::catalog::value_types::ValueTypes;
 use crate::database::catalog::{Session, leaves};
 
@@ -36,9 +38,17 @@ pub async fn map(
     let columns = &mapped.relation().columns;
     let oids = columns.iter().map(|column| column.type_oid).collect();
     let types = ValueTypes::read(session, oids).await?;
-    let mut narrowings = Vec::new();
+    let may_have_enums = (columns.iter()).any(|column| Type::from_oid(column.type_oid).is_none());
+    let renamed = if options.replicates_ddl && may_have_enums {
+        former_labels::read(session).await?
+    } else {
+        RenamedLabels::new()
+    };
+    let (mut narrowings, mut labels) = (Vec::new(), Vec::new());
     for (place, (mapped, source)) in mapped.columns().iter().zip(published_types).enumerate() {
         let column = &columns[mapped.column];
+        let former = types.find_labels(column.type_oid, &renamed);
+        labels.extend(former.map(|former| (place, former)));
         let target = types.resolve(column.type_oid, column.type_modifier);
         if let Some(narrowing) = Narrowing::between(source, &target)
             && !options.allows_narrowing(schema, name, &column.name)
@@ -46,5 +56,6 @@ pub async fn map(
             narrowings.push((place, narrowing));
         }
     }
-    Ok(Ok(Arc::new(mapped.with_narrowings(narrowings))))
+    let mapped = mapped.with_narrowings(narrowings);
+    Ok(Ok(Arc::new(mapped.with_former_labels(labels))))
 }

@@ -5,8 +5,10 @@ use std::collections::HashMap;
 use tokio_postgres::types::{Oid, Type};
 use tokio_postgres::{Client, Error, Row};
 use walbraid_apply::mapping::ValueType;
+use walbraid_apply::table::former_labels::FormerLabels;
 use walbraid_reader::error::Failure;
 
+use super::former_labels::RenamedLabels;
 use super::session::Session;
 
 /// The types that each type is built from, recursively. `kind` is `typtype`, or `a` for an array.
@@ -57,6 +59,27 @@ impl ValueTypes {
             parts.push((row.try_get(2)?, row.try_get(3)?));
         }
         Ok(known)
+    }
+
+    /// The places in the type where one of the `renamed` labels can occur, if there are any.
+    pub(crate) fn find_labels(&self, oid: Oid, renamed: &RenamedLabels) -> Option<FormerLabels> {
+        if let Some(labels) = renamed.get(&oid) {
+            return Some(FormerLabels::Enum(labels.clone()));
+        }
+        let (kind, parts) = self.0.get(&oid)?;
+        let mut parts = parts
+            .iter()
+            .map(|(part, _)| self.find_labels(*part, renamed));
+        match kind.as_str() {
+            "d" => parts.next()?,
+            "a" => Some(FormerLabels::Array(Box::new(parts.next()??))),
+            "r" => Some(FormerLabels::Range(Box::new(parts.next()??))),
+            _ => {
+                let fields = Vec::from_iter(parts);
+                let has_labels = fields.iter().any(Option::is_some);
+                has_labels.then_some(FormerLabels::Composite(fields))
+            }
+        }
     }
 
     /// The recursion ends because PostgreSQL rejects a type that contains itself.
