@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use tokio_postgres::Row;
 use walbraid_kafka::snapshot::SideTopics;
-use walbraid_reader::config::is_work_table;
+use walbraid_reader::config::is_skipped_work_table;
 use walbraid_schemas::finding::Finding;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind, quote};
@@ -82,7 +82,8 @@ pub(crate) async fn side_topic_policies(config: &Config) -> Vec<Finding> {
 /// The tables that this subscriber replicates, in order and without duplicates.
 pub(crate) fn select(config: &Config, tables: impl Iterator<Item = TableName>) -> Vec<TableName> {
     let is_skipped = |TableName { schema, name, .. }: &TableName| {
-        config.consumer_options.excludes(schema, name) || is_work_table(schema, name)
+        let options = &config.consumer_options;
+        options.excludes(schema, name) || is_skipped_work_table(options, schema, name)
     };
     let selected: BTreeSet<TableName> = tables.filter(|table| !is_skipped(table)).collect();
     selected.into_iter().collect()

@@ -14,7 +14,7 @@ use walbraid_catalog::{
 };
 use walbraid_producer::source::facts::facts;
 use walbraid_producer::source::publication;
-use walbraid_reader::config::is_work_table;
+use walbraid_reader::config::is_skipped_work_table;
 use walbraid_schemas::inventory::{PUBLICATION_TABLES, TableName};
 use walbraid_schemas::{Stop, StopKind};
 
@@ -184,7 +184,8 @@ impl SchemaComparer {
             self.scope
                 .excluded
                 .extend(tables.filter(|TableName { schema, name, .. }| {
-                    config.consumer_options.excludes(schema, name) || is_work_table(schema, name)
+                    config.consumer_options.excludes(schema, name)
+                        || is_skipped_work_table(&config.consumer_options, schema, name)
                 }));
         }
         self.scope.restrict(&mut source, &mut target);

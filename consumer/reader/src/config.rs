@@ -11,7 +11,7 @@ mod pattern;
 pub use self::conflicts::{ConflictType, Conflicts, Resolution, Rules};
 pub use self::lanes::{Bundle, LaneOrder};
 pub use self::options::Options;
-pub use self::pattern::{Pattern, PatternError, is_work_table};
+pub use self::pattern::{Pattern, PatternError, is_skipped_work_table, is_work_table};
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -136,7 +136,9 @@ impl ChangeSubject {
             self.renames.clear();
             self.drops.clear();
         }
-        let keeps_unchanged = self.is_needed || now.is_some() && now != before;
+        // A consumer may have skipped a table under its former name.
+        let is_renamed = self.is_table() && self.renames.iter().any(|one| one.schema.is_some());
+        let keeps_unchanged = self.is_needed || is_renamed || now.is_some() && now != before;
         self.objects.retain_mut(|object| {
             let read = std::mem::take(&mut object.reads).into_iter();
             let has_rows = read.chain(object.references.take()).all(|all| {

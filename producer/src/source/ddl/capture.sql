@@ -163,7 +163,8 @@ BEGIN
                 UNION ALL
                 SELECT p.top, p.class, p.id, p.sub, NULL FROM pair p JOIN differing d USING (top)
                 WHERE p.now IS NOT NULL AND d.now ->> 'kind' = 'TABLE'
-                    AND NOT d.was -> 'coverage' @> (d.now -> 'coverage')
+                    AND (NOT d.was -> 'coverage' @> (d.now -> 'coverage')
+                        OR (d.was -> 'name', d.was -> 'space') <> (d.now -> 'name', d.now -> 'space'))
             ) u (top, class, id, sub, reason) ORDER BY class, id, sub, reason) u)
     INTO changes, wanted;
     IF changes IS NULL OR NOT describes THEN
