@@ -1,4 +1,4 @@
-//! A statement that waits for a copy, and the form in which the subscriber stores it.
+//! A statement that waits for a copy or runs beside the stream, and the form that it is stored in.
 //!
 //! The stored text is a comment line with the statement's data as JSON, followed by the SQL. It is
 //! therefore valid SQL as a whole. Releases up to 0.2.0 stored only the SQL, and only such text is
@@ -6,13 +6,15 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
-use walbraid_schemas::ddl::ChangeSubject;
+use serde_json::{Value, from_value, json};
+use walbraid_schemas::Lsn;
+use walbraid_schemas::ddl::{ChangeSubject, SchemaChange};
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::quote::{identifier, qualified};
 
 use crate::command::former_name;
 use crate::name::{find_qualified, unquote_table};
-use crate::object::{CatalogSchema, ObjectKind};
+use crate::object::{CatalogObject, CatalogSchema, ObjectKind};
 use crate::plan::{MigrationStep, StepAction};
 
 const HEADER: &str = "-- walbraid ";
@@ -29,6 +31,8 @@ pub struct DeferredStatement {
     pub checked_key: Option<(String, String)>,
     /// Whether it attaches an index to its parent, as only statements of earlier releases do.
     pub attaches_index: bool,
+    /// Set if it builds an index beside the stream.
+    pub build: Option<IndexBuild>,
 }
 
 impl DeferredStatement {
@@ -62,9 +66,7 @@ impl DeferredStatement {
 
     /// Whether the statement may no longer work after the change of `subject`.
     pub fn is_affected_by(&self, subject: &ChangeSubject) -> bool {
-        let name = former_name(subject).unwrap_or_else(|| subject.table_name());
-        self.uses.contains(&name)
-            || subject.kind == "SCHEMA" && self.uses.iter().any(|one| one.schema == name.name)
+        is_among(subject, &self.uses)
     }
 
     /// The text to store.
@@ -79,8 +81,9 @@ impl DeferredStatement {
             let (data, sql) = text.strip_prefix(HEADER)?.split_once('\n')?;
             let data: Value = serde_json::from_str(data).ok()?;
             Some(Self {
-                uses: serde_json::from_value(data["uses"].clone()).ok()?,
-                checked_key: serde_json::from_value(data["checked_key"].clone()).ok()?,
+                uses: from_value(data["uses"].clone()).ok()?,
+                checked_key: from_value(data["checked_key"].clone()).ok()?,
+                build: IndexBuild::decode(&data),
                 ..Self::unrelated(sql.to_owned())
             })
         };
@@ -90,7 +93,6 @@ impl DeferredStatement {
     /// Reads SQL of pg_dump or of an earlier release. Both qualify every name.
     fn parse_released(text: &str) -> Self {
         let sql = text.trim_end().trim_end_matches(';');
-        let names = std::iter::successors(find_qualified(sql), |(_, rest)| find_qualified(rest));
         let added_key = || {
             let rest = sql
                 .strip_prefix("ALTER TABLE ")?
@@ -101,11 +103,159 @@ impl DeferredStatement {
         };
         Self {
             sql: text.to_owned(),
-            uses: names.map(|(name, _)| name).collect(),
+            uses: list_names(sql),
             checked_key: added_key().filter(|_| !sql.ends_with(" NOT VALID")),
             attaches_index: sql.starts_with("ALTER INDEX "),
+            build: None,
         }
     }
+}
+
+/// A concurrent index of the publisher, which the subscriber builds beside the stream.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct IndexBuild {
+    /// The index's schema and name.
+    pub index: TableName,
+    /// Its table.
+    pub table: TableName,
+    /// The table under whose name the rows are published and copied.
+    pub target: Option<TableName>,
+    /// The publisher's transaction that created it.
+    pub commit_lsn: Lsn,
+    /// Its table with that table's ancestors, and the types and functions that it names.
+    pub uses: BTreeSet<TableName>,
+    /// Statements of later commands that need the index, and run once it is built.
+    pub follow_ups: Vec<String>,
+    /// The quoted index of the table's parent, to which one of those attaches it.
+    pub parent: Option<String>,
+    is_unique: bool,
+    /// The part of CREATE INDEX that follows the table.
+    definition: String,
+}
+
+impl IndexBuild {
+    /// The stored text of every index build, and of no other statement, starts with this.
+    pub const STORED_PREFIX: &str = r#"-- walbraid {"build":"#;
+
+    /// The build of `index`, which `change` describes. The caller adds the table's ancestors.
+    pub fn new(index: &CatalogObject, change: &SchemaChange, commit_lsn: Lsn) -> Option<Self> {
+        let (table, definition) = (
+            unquote_table(index.note("table"))?,
+            index.fact("definition")?,
+        );
+        let mut subjects = change.subjects.iter();
+        let subject = subjects.find(|one| one.is_concurrent && one.table_name() == table)?;
+        let mut uses = list_names(definition);
+        uses.extend(subject.target.iter().chain([&table]).cloned());
+        Some(Self {
+            index: unquote_table(&index.id.name)?,
+            table,
+            target: subject.target.clone(),
+            commit_lsn,
+            uses,
+            is_unique: index.fact("unique").is_some(),
+            definition: definition.to_owned(),
+            ..Self::default()
+        })
+    }
+
+    /// Creates the index. It must run outside a transaction.
+    pub fn create_sql(&self) -> String {
+        self.format_creation("CONCURRENTLY ")
+    }
+
+    /// Drops the index. It must run outside a transaction.
+    pub fn drop_sql(&self) -> String {
+        self.format_drop("CONCURRENTLY ")
+    }
+
+    /// Creates the index in a transaction, in place of what an interrupted build has left.
+    pub fn blocking_sql(&self) -> String {
+        let own = [self.format_drop(""), self.format_creation("")];
+        [&own[..], &self.follow_ups].concat().join("; ")
+    }
+
+    fn format_creation(&self, manner: &str) -> String {
+        let unique = if self.is_unique { "UNIQUE " } else { "" };
+        let table = qualified(&self.table.schema, &self.table.name);
+        let (name, definition) = (identifier(&self.index.name), &self.definition);
+        format!("CREATE {unique}INDEX {manner}{name} ON {table} {definition}")
+    }
+
+    fn format_drop(&self, manner: &str) -> String {
+        let index = qualified(&self.index.schema, &self.index.name);
+        format!("DROP INDEX {manner}IF EXISTS {index}")
+    }
+
+    /// Whether the change may need the index, or outdate its statement.
+    pub fn is_affected_by(&self, change: &SchemaChange) -> bool {
+        change.subjects.iter().any(|subject| {
+            let mut objects = subject.objects.iter();
+            if subject.is_concurrent {
+                return objects.any(|one| unquote_table(&one.name).as_ref() == Some(&self.index));
+            }
+            let mut referenced = objects.filter_map(|one| one.notes.get("references"));
+            let is_used =
+                |name: &String| unquote_table(name).is_some_and(|t| self.uses.contains(&t));
+            let is_changed = !subject.is_new && !subject.is_needed;
+            is_changed && (subject.kind == "EXTENSION" || is_among(subject, &self.uses))
+                || self.is_unique && referenced.any(is_used)
+        })
+    }
+
+    /// Whether the change drops the index or its table.
+    pub fn is_dropped_by(&self, change: &SchemaChange) -> bool {
+        let subjects = change.subjects.iter();
+        let own = subjects.filter(|one| one.is_table() && one.table_name() == self.table);
+        own.flat_map(|subject| &subject.drops).any(|one| {
+            (one.part.as_ref()).is_none_or(|part| one.kind == "INDEX" && *part == self.index.name)
+        })
+    }
+
+    /// The text to store. Releases up to 0.3.0 run it as an ordinary deferred statement.
+    pub fn encode(&self) -> String {
+        let build = json!({
+            "index": self.index,
+            "table": self.table,
+            "target": self.target,
+            "follow_ups": self.follow_ups,
+            "parent": self.parent,
+            "commit_lsn": self.commit_lsn.0,
+            "unique": self.is_unique,
+            "definition": self.definition,
+        });
+        let (prefix, uses, sql) = (Self::STORED_PREFIX, json!(self.uses), self.blocking_sql());
+        format!("{prefix}{build},\"checked_key\":null,\"uses\":{uses}}}\n{sql}")
+    }
+
+    fn decode(data: &Value) -> Option<Self> {
+        let build = data.get("build")?;
+        Some(Self {
+            index: from_value(build["index"].clone()).ok()?,
+            table: from_value(build["table"].clone()).ok()?,
+            target: from_value(build["target"].clone()).ok()?,
+            follow_ups: from_value(build["follow_ups"].clone()).ok()?,
+            parent: from_value(build["parent"].clone()).ok()?,
+            commit_lsn: Lsn(build["commit_lsn"].as_u64()?),
+            uses: from_value(data["uses"].clone()).ok()?,
+            is_unique: build["unique"].as_bool()?,
+            definition: build["definition"].as_str()?.to_owned(),
+        })
+    }
+}
+
+/// The schema-qualified names in `sql`.
+fn list_names(sql: &str) -> BTreeSet<TableName> {
+    let names = std::iter::successors(find_qualified(sql), |(_, rest)| find_qualified(rest));
+    names.map(|(name, _)| name).collect()
+}
+
+/// Whether the subject was one of `names`, or the schema of one.
+fn is_among(subject: &ChangeSubject, names: &BTreeSet<TableName>) -> bool {
+    let name = former_name(subject).unwrap_or_else(|| subject.table_name());
+    names.contains(&name)
+        || subject.kind == "SCHEMA" && names.iter().any(|one| one.schema == name.name)
 }
 
 #[cfg(test)]
@@ -142,8 +292,78 @@ mod tests {
             ("TABLE", "public", "customers", false),
         ] {
             let subject = json!({ "kind": kind, "schema": schema, "name": name, "owner": "app" });
-            let subject = serde_json::from_value(subject).expect("every other field is optional");
+            let subject = from_value(subject).expect("every other field is optional");
             assert_eq!(key.is_affected_by(&subject), expected, "{schema}.{name}");
+        }
+    }
+
+    fn unique_build() -> IndexBuild {
+        let name = |name| TableName::new("a", name);
+        IndexBuild {
+            index: name("i"),
+            table: name("t"),
+            uses: BTreeSet::from(["t", "root", "f"].map(name)),
+            follow_ups: vec!["SELECT".to_owned()],
+            is_unique: true,
+            definition: "USING btree (a.f(c))".to_owned(),
+            ..IndexBuild::default()
+        }
+    }
+
+    #[test]
+    fn a_stored_build_is_also_a_statement_for_earlier_releases() {
+        let (build, text) = (unique_build(), unique_build().encode());
+        assert!(text.starts_with(IndexBuild::STORED_PREFIX));
+        let stored = DeferredStatement::decode(&text);
+        let sql = r#"DROP INDEX IF EXISTS "a"."i"; CREATE UNIQUE INDEX "i" ON "a"."t" USING btree"#;
+        assert_eq!(stored.sql, format!("{sql} (a.f(c)); SELECT"));
+        assert_eq!(stored.uses, build.uses);
+        assert_eq!(stored.build, Some(build));
+    }
+
+    #[test]
+    fn a_change_waits_for_a_build_cancels_it_or_passes_it() {
+        let (passes, waits, cancels) = ((false, false), (true, false), (true, true));
+        let index = |name: &str| json!([{ "kind": "index", "name": name }]);
+        let dropping = |part: Value| json!([{ "kind": "INDEX", "part": part }]);
+        let key = json!([{ "notes": { "references": "a.t" } }]);
+        for (mut subject, expected) in [
+            (json!({ "name": "t" }), waits),
+            (json!({ "name": "root" }), waits),
+            (json!({ "name": "other" }), passes),
+            (json!({ "name": "f", "kind": "ROUTINE" }), waits),
+            (
+                json!({ "name": "f", "kind": "ROUTINE", "is_needed": true }),
+                passes,
+            ),
+            (
+                json!({ "name": "u", "is_new": true, "objects": key }),
+                waits,
+            ),
+            (
+                json!({ "name": "t", "is_concurrent": true, "objects": index("a.j") }),
+                passes,
+            ),
+            (
+                json!({ "name": "t", "is_concurrent": true, "objects": index("a.i") }),
+                waits,
+            ),
+            (json!({ "name": "t", "drops": dropping(json!("j")) }), waits),
+            (
+                json!({ "name": "t", "drops": dropping(json!("i")) }),
+                cancels,
+            ),
+            (
+                json!({ "name": "t", "drops": dropping(Value::Null) }),
+                cancels,
+            ),
+        ] {
+            subject["schema"] = json!("a");
+            subject["kind"] = subject.get("kind").cloned().unwrap_or(json!("TABLE"));
+            let change = from_value(json!({ "subjects": [&subject] })).expect("it is valid");
+            let build = unique_build();
+            let found = (build.is_affected_by(&change), build.is_dropped_by(&change));
+            assert_eq!(found, expected, "{subject}");
         }
     }
 

@@ -27,7 +27,7 @@ pub use command::{
 #[doc(hidden)]
 pub use creation::{CreationBatch, TableCreation};
 #[doc(hidden)]
-pub use deferred::DeferredStatement;
+pub use deferred::{DeferredStatement, IndexBuild};
 pub use difference::{DifferenceKind, SchemaDifference, compare};
 pub use object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant};
 pub use plan::{CopyNeed, MigrationPlan, MigrationStep, StepAction, StepTiming};

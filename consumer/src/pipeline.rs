@@ -35,6 +35,7 @@ use walbraid_subscriber::database::side_session;
 
 use self::assignment::MemberAssignment;
 use self::standby::StandbyNotice;
+use crate::ddl::IndexBuilder;
 use crate::lane::context::{BundleShare, LaneContext, clients};
 use crate::lane::isolation::Replan;
 use crate::lane::peers::SharedExchange;
@@ -122,6 +123,9 @@ async fn consume(
 ) -> Result<(), Stop> {
     let mut layout = known.layout;
     let mut trouble = Retry::new("consumer group membership");
+    let stream = (&known.stream, known.database_oid);
+    let index_builder = IndexBuilder::new(&config, &options, stream, metrics);
+    let mut building = Box::pin(index_builder.run());
     loop {
         let (tell, events) = mpsc::unbounded_channel();
         let group = Group::join(&clients(&config), &config.kafka.topic, tell);
@@ -130,6 +134,7 @@ async fn consume(
             options: Arc::clone(&options),
             known: &known,
             metrics,
+            index_builder: &index_builder,
             group: Arc::new(group?),
             assignment: MemberAssignment::new(layout),
             exchange: SharedExchange::default(),
@@ -142,7 +147,10 @@ async fn consume(
             has_others: false,
             tasks: JoinSet::new(),
         };
-        let left = lanes.follow(events, &mut trouble, shutdown).await;
+        let left = tokio::select! {
+            left = lanes.follow(events, &mut trouble, shutdown) => left,
+            never = &mut building => match never {},
+        };
         let finished = lanes.finish().await;
         layout = StoredLayout {
             has_new_lanes: false,
@@ -266,6 +274,7 @@ struct MemberLanes<'a> {
     options: Arc<Options>,
     known: &'a StreamSetup,
     metrics: &'a Metrics,
+    index_builder: &'a IndexBuilder,
     group: Arc<Group>,
     assignment: MemberAssignment,
     exchange: SharedExchange,
@@ -500,6 +509,7 @@ impl MemberLanes<'_> {
             self.metrics,
         );
         context.exchange = self.exchange.clone();
+        context.wake_index_builder = Arc::clone(&self.index_builder.wake);
         self.lives += 1;
         let life = self.lives;
         let stop = CancellationToken::new();

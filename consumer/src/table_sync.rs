@@ -7,6 +7,8 @@ mod barrier;
 mod deferred;
 pub(crate) mod gate;
 mod holders;
+#[doc(hidden)]
+pub mod index_builds;
 mod joining;
 pub(crate) mod loader;
 mod progress;

@@ -1,5 +1,6 @@
 //! `ddl`: what replicated DDL and sequences cost the stream and the publisher, how soon a new
-//! column is on the subscriber, and what a backfill costs in a transaction with DDL.
+//! column is on the subscriber, what a backfill costs in a transaction with DDL, and how far rows
+//! lag during a concurrent index build.
 
 use std::time::{Duration, Instant};
 
@@ -7,12 +8,12 @@ use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;
 use walbraid_tests::session::Session;
 use walbraid_tests::stack::Server;
-use walbraid_tests::wait::until;
+use walbraid_tests::wait::{moment, until};
 
 use crate::backlog::watch;
 use crate::machine::Reading;
-use crate::small;
 use crate::summary::Samples;
+use crate::{latency, small};
 
 const TRANSACTIONS: u64 = 60_000;
 const BACKFILL_ROWS: u32 = 400_000;
@@ -22,11 +23,16 @@ const BATCH_TABLES: usize = 100;
 /// How often each command runs. The first run warms the session, and does not count.
 const REPEATS: u32 = 16;
 const LONGEST: Duration = Duration::from_secs(120);
+/// How long the subscriber computes the values of the concurrent index.
+const BUILD_SECONDS: u64 = 20;
+/// The lag is measured for this much longer, so that it includes the build's start and end.
+const BUILD_MARGIN_SECONDS: u64 = 15;
 
 const THROUGHPUT_FLOOR: f64 = 0.9;
 const COMMAND_CEILING_MS: f64 = 10.0;
 const VISIBLE_CEILING_MS: f64 = 1_000.0;
 const BACKFILL_CEILING: f64 = 1.3;
+const BUILD_LAG_CEILING_MS: f64 = 1_000.0;
 
 /// `#` stands for the number of the repeat.
 const COMMANDS: [&str; 8] = [
@@ -40,10 +46,11 @@ const COMMANDS: [&str; 8] = [
     "DROP TABLE new#",
 ];
 
-/// Returns whether all four figures are within their limits.
+/// Returns whether all five figures are within their limits.
 pub(crate) async fn run(rounds: u32, percent: u32) -> bool {
     let ratio = compare_throughput(rounds, TRANSACTIONS * u64::from(percent) / 100).await;
     let backfill = compare_backfills(rounds, BACKFILL_ROWS * percent / 100).await;
+    let (build_s, build_lag_ms) = measure_index_build().await;
     let tables = (TABLES * percent / 100).max(REPEATS);
     let (plain, captured) = (create_tables(tables).await, create_tables(tables).await);
     let mut pipeline = captured
@@ -62,7 +69,12 @@ pub(crate) async fn run(rounds: u32, percent: u32) -> bool {
         "ddl: a backfill in a transaction with DDL takes {backfill:.2}× the CPU time of the \
          consumer and the subscriber (ceiling {BACKFILL_CEILING}×)"
     );
+    println!(
+        "ddl: during a concurrent index build of {build_s:.0} s, rows lag by at most \
+         {build_lag_ms:.0} ms (ceiling {BUILD_LAG_CEILING_MS} ms)"
+    );
     backfill <= BACKFILL_CEILING
+        && build_lag_ms <= BUILD_LAG_CEILING_MS
         && ratio >= THROUGHPUT_FLOOR
         && extra_ms <= COMMAND_CEILING_MS
         && visible_ms <= VISIBLE_CEILING_MS
@@ -154,6 +166,57 @@ async fn compare_backfills(rounds: u32, rows: u32) -> f64 {
     pipeline.terminate().await;
     let [without, with] = &seconds;
     with.over(without).median()
+}
+
+/// The duration of a concurrent index build on a table that is being written to, and the longest
+/// lag of those writes in milliseconds.
+async fn measure_index_build() -> (f64, f64) {
+    let bed = Bed::new().await;
+    small::prepare(&bed).await;
+    bed.subscriber().await.run("TRUNCATE stock").await;
+    // The rows with negative keys are never updated. Each keeps the subscriber busy for a second.
+    let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+    for (session, seconds) in [(&publisher, 0), (&subscriber, 1)] {
+        let create = format!(
+            "CREATE FUNCTION costly(id bigint) RETURNS bigint IMMUTABLE LANGUAGE plpgsql AS $$
+             DECLARE done timestamptz := clock_timestamp() + interval '{seconds} s';
+             BEGIN WHILE id < 0 AND clock_timestamp() < done LOOP END LOOP; RETURN id; END $$"
+        );
+        session.run(&create).await;
+    }
+    let fill =
+        format!("INSERT INTO stock SELECT -i, 0, '' FROM generate_series(1, {BUILD_SECONDS}) i");
+    publisher.run(&fill).await;
+    let mut pipeline = bed.pipeline_with(&configure(&bed, "replicate")).await;
+    pipeline.catch_up().await;
+    let build = async {
+        moment(Duration::from_secs(latency::WARM_UP_SECONDS + 2)).await;
+        let create = "CREATE INDEX CONCURRENTLY by_cost ON stock (costly(id))";
+        publisher.run(create).await;
+        let began = Instant::now();
+        let is_valid = "SELECT EXISTS (
+            SELECT FROM pg_index WHERE indexrelid = to_regclass('by_cost') AND indisvalid)";
+        until("the index is built", LONGEST, async || {
+            subscriber.holds(is_valid).await.then_some(())
+        })
+        .await;
+        (began, Instant::now())
+    };
+    let write = async {
+        let lags = latency::measure(&bed, &mut 0, BUILD_SECONDS + BUILD_MARGIN_SECONDS).await;
+        (lags, Instant::now())
+    };
+    let ((began, built), (lags, written)) = tokio::join!(build, write);
+    assert!(built < written, "the build outlasted the measurement");
+    pipeline.catch_up().await;
+    bed.assert_equal().await;
+    pipeline.terminate().await;
+    let seconds = (built - began).as_secs_f64();
+    assert!(
+        seconds >= BUILD_SECONDS as f64,
+        "the build took {seconds} s"
+    );
+    (seconds, lags.quantile(1.0))
 }
 
 async fn create_tables(tables: u32) -> Bed {

@@ -35,6 +35,11 @@ pub(super) async fn obstacles(
 }
 
 fn deferred(deferred: &Deferred) -> CutoverObstacle {
+    if let Some(index) = &deferred.index {
+        let text =
+            format!("index {index} is not built yet. Run `walbraid wait` while a consumer runs.");
+        return CutoverObstacle::new(ObstacleKind::Deferred, deferred.id.to_string(), text);
+    }
     let statement = Vec::from_iter(deferred.statement.split_whitespace()).join(" ");
     let state = match &deferred.error {
         Some(error) => format!("failed ({error})"),

@@ -1,9 +1,13 @@
 //! The progress of a subscriber's table copies, for `status` and `wait`.
 
+mod index;
+
 use indicatif::{DecimalBytes, HumanCount, HumanDuration};
+use walbraid_consumer::table_sync::index_builds::read_pending_indexes;
 use walbraid_consumer::table_sync::{self, Deferred, Progress, State};
 use walbraid_schemas::Stop;
 
+use self::index::IndexProgress;
 use crate::servers::session::Session;
 
 /// Every table that was ever requested, and the schema statements that have yet to run.
@@ -11,13 +15,25 @@ use crate::servers::session::Session;
 pub struct CopyProgress {
     pub tables: Vec<Progress>,
     pub statements: Vec<Deferred>,
+    /// The indexes that some of those statements build beside the stream.
+    pub indexes: Vec<IndexProgress>,
 }
 
 impl CopyProgress {
     pub async fn read(subscriber: &Session, stream: &str) -> Result<Self, Stop> {
         let tables = table_sync::read(subscriber, stream).await?;
         let statements = table_sync::deferred(subscriber, stream).await?;
-        Ok(Self { tables, statements })
+        let mut indexes = Vec::new();
+        if statements.iter().any(|one| one.index.is_some()) {
+            for pending in read_pending_indexes(subscriber, stream).await? {
+                indexes.push(IndexProgress::read(subscriber, pending).await?);
+            }
+        }
+        Ok(Self {
+            tables,
+            statements,
+            indexes,
+        })
     }
 
     /// The tables that are not ready: those with an error first, those not started last.

@@ -46,3 +46,7 @@ pub fn summarize(progress: &CopyProgress) -> String {
         ),
     }
 }
+
+pub(super) fn indexes_json(progress: &CopyProgress) -> Value {
+    progress.indexes.iter().map(|one| one.to_json()).collect()
+}

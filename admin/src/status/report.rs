@@ -119,6 +119,7 @@ impl StreamReport<'_> {
             "lanes": Vec::from_iter(self.lanes.iter().map(|lane| lane.json(stream, render_hint))),
             "out_of_sync": subscriber.map(|one| out_of_sync::json(&one.marks)),
             "tables": subscriber.map(|one| copies::tables_json(&one.copies)),
+            "index_builds": subscriber.map(|one| copies::indexes_json(&one.copies)),
             "deferred_statements": subscriber.map(|one| copies::statements_json(&one.copies)),
             "ddl_reports": subscriber.map(|one| reports::to_json(&one.reports)),
             "drift": self.drift_to_json(),

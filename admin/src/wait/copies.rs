@@ -27,6 +27,8 @@ const CATALOG_DELAY_MAX: Duration = Duration::from_secs(90);
 const FAILURES_MAX: u32 = 3;
 /// How many marks a timeout describes with their reason.
 const MARKS_DESCRIBED_MAX: usize = 3;
+/// How many pending indexes a timeout describes.
+const INDEXES_DESCRIBED_MAX: usize = 3;
 
 /// The copies and marks that are left when a wait times out.
 #[derive(Default)]
@@ -99,9 +101,13 @@ impl PendingCopies {
             (Some(_), number) => Some(format!("the copies of {number} tables")),
             (None, _) => (progress.statements_left() > 0).then(|| "its index builds".to_owned()),
         };
-        let copies = remaining(progress);
+        let has_copies =
+            !unfinished.is_empty() || progress.statements_left() > progress.indexes.len();
+        let copies = remaining(progress).filter(|_| has_copies);
         let mut details =
             Vec::from_iter(copies.map(|text| format!("Table copies are not finished: {text}.")));
+        let indexes = progress.indexes.iter().take(INDEXES_DESCRIBED_MAX);
+        details.extend(indexes.map(|index| format!("The {index}.")));
         let (described, others) = marks.split_at(marks.len().min(MARKS_DESCRIBED_MAX));
         for mark in described {
             let (table, reason) = (&mark.table, &mark.reason);

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use serde_json::{Value, json};
 use walbraid_admin::config::Config;
 use walbraid_admin::schema::{apply, describe_equality};
+use walbraid_admin::servers::copy_progress::CopyProgress;
 use walbraid_admin::servers::ddl::reports;
 use walbraid_admin::servers::schema::{CopyPolicy, PARTLY_EQUAL, SchemaComparer, StepExecutor};
 use walbraid_admin::text::shell_word;
@@ -63,6 +64,14 @@ async fn diff(config: &Config, options: &SchemaDiffArgs) -> Result<bool, Stop> {
             .collect();
         print_json(&report);
     } else {
+        if config.consumer_options.replicates_ddl {
+            let progress = CopyProgress::read(&comparer.subscriber, &config.stream).await?;
+            for index in &progress.indexes {
+                advice(format_args!(
+                    "The {index}. `walbraid wait` returns when it is done."
+                ));
+            }
+        }
         differences.iter().for_each(line);
         uncompared.iter().for_each(line);
         reports::describe(&reports, "").iter().for_each(line);

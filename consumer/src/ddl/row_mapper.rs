@@ -6,7 +6,7 @@ use std::sync::Arc;
 use walbraid_apply::mapping::{Mapped, Target, ValueType};
 use walbraid_apply::park_changes;
 use walbraid_apply::transaction::unit::{Piece, Transaction};
-use walbraid_reader::config::is_work_table;
+use walbraid_reader::config::is_skipped_work_table;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Change, StopKind, Table, quote};
@@ -136,7 +136,7 @@ impl RowMapper {
                 return Ok(Ok(Arc::new(mapped)));
             }
         }
-        if batch.creates_tables && !is_work_table(&name.schema, &name.name) {
+        if batch.creates_tables && !is_skipped_work_table(options, &name.schema, &name.name) {
             self.create_table(session, table, &name).await?;
         }
         let relation = catalog::read(session, &table.schema, &table.name).await?;

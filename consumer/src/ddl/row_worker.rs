@@ -37,6 +37,8 @@ const UNIT: UnitId = UnitId(0);
 pub(crate) enum DdlFailure {
     /// It must be read again, and applied row by row with conflict detection.
     NeedsRerun,
+    /// It must be read again once the index builds with these ids have ended.
+    AwaitsIndexes(Vec<i32>),
     Other(Failure),
 }
 

@@ -69,6 +69,7 @@ impl ChangeApplier<'_> {
             created = self.apply_objects(&planner).await?;
         }
         self.apply_access(&planner, access).await?;
+        self.follow_labels().await?;
         for root in unknown {
             self.copy(&root, "one of its partitions left it").await?;
         }
@@ -95,7 +96,10 @@ impl ChangeApplier<'_> {
         let stream = &self.context.config.stream;
         let tables = out_of_sync::published_tables(self.session, stream).await?;
         for table in BTreeSet::from_iter(tables.unwrap_or_default()) {
-            if !self.context.options.excludes(&table.schema, &table.name) {
+            // The last inventory can still list a table that has just been dropped.
+            if !self.context.options.excludes(&table.schema, &table.name)
+                && find_table(self.session, &table).await?.is_some()
+            {
                 let reason = format!("it may have missed a schema change, because {cause}");
                 self.copies.mark(Mark::new(table, "interrupted", reason));
             }
@@ -115,7 +119,8 @@ impl ChangeApplier<'_> {
         for row in pending {
             let id: i32 = row.try_get(0)?;
             let statement = DeferredStatement::decode(row.try_get(1)?);
-            if !changed.iter().any(|one| statement.is_affected_by(one)) {
+            if statement.build.is_some() || !changed.iter().any(|one| statement.is_affected_by(one))
+            {
                 continue;
             }
             match &statement.checked_key {
@@ -123,13 +128,26 @@ impl ChangeApplier<'_> {
                     foreign_keys::postpone_check(session, stream, (table, key), Some(&statement))
                         .await?;
                 }
-                None if attempt(session, &statement.sql).await?.is_some() => continue,
+                None if !self.try_deferred(&statement.sql).await? => continue,
                 None => {}
             }
             let delete = "DELETE FROM walbraid.deferred_ddl_writer WHERE id = $1";
             session.query(delete, &[&id]).await?;
         }
         Ok(())
+    }
+
+    /// Returns whether the statement succeeded. Rows that a copy will replace need not allow it.
+    async fn try_deferred(&mut self, sql: &str) -> Result<bool, Failure> {
+        let Some(refusal) = attempt(self.session, sql).await? else {
+            return Ok(true);
+        };
+        let named = refusal.schema().zip(refusal.table());
+        let Some((schema, name)) = named.filter(|_| refusal.code().code().starts_with("23")) else {
+            return Ok(false);
+        };
+        let table = TableName::new(schema, name);
+        Ok(self.empty_table(&table, &table).await? && attempt(self.session, sql).await?.is_none())
     }
 
     /// Moves the copies and marks of a renamed or dropped subject. Returns the table that loses a

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use tokio_postgres::error::DbError;
+use walbraid_apply::change::failure::explain_pending_triggers;
 use walbraid_catalog::{CommandPlan, CommandStep, StepFailure};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
@@ -24,14 +25,13 @@ const NO_CAST: [&str; 2] = ["42804", "42846"];
 
 const FOREIGN_KEY_VIOLATION: &str = "23503";
 
-/// The table has pending trigger events. This transaction queued them, so a retry cannot help.
-const OBJECT_IN_USE: &str = "55006";
-
 /// Returns the server's refusal of a statement, or fails if the error is temporary.
-fn read_refusal(error: tokio_postgres::Error) -> Result<DbError, Failure> {
+pub(super) fn read_refusal(error: tokio_postgres::Error) -> Result<DbError, Failure> {
     match (error.as_db_error().cloned(), Failure::from(error)) {
         (Some(refusal), Failure::Definite(_)) => Ok(refusal),
-        (Some(refusal), _) if refusal.code().code() == OBJECT_IN_USE => Ok(refusal),
+        (Some(refusal), _) if explain_pending_triggers(refusal.code().code()).is_some() => {
+            Ok(refusal)
+        }
         (_, failure) => Err(failure),
     }
 }
@@ -76,7 +76,9 @@ impl ChangeApplier<'_> {
             {
                 continue;
             }
-            self.run_step(step).await?;
+            if !self.defer_index(step).await? {
+                self.run_step(step).await?;
+            }
         }
         Ok(())
     }
@@ -173,7 +175,7 @@ impl ChangeApplier<'_> {
 
     /// Empties `table` and has it copied, if its rows need not be the publisher's. `stepped` is the
     /// table that the step names.
-    async fn empty_table(
+    pub(super) async fn empty_table(
         &mut self,
         table: &TableName,
         stepped: &TableName,
@@ -248,20 +250,22 @@ pub(super) fn describe_refusal(refusal: &DbError) -> String {
 fn refuse(object: &str, statement: &str, refusal: &DbError) -> Stop {
     let remedy = match refusal.code().code() {
         "42501" => "The apply role must own the object, and may need CREATE on its schema.",
-        OBJECT_IN_USE => {
-            "The transaction's rows have queued deferred triggers on the subscriber. Make those \
-             INITIALLY IMMEDIATE until it is applied."
-        }
         code if code.starts_with("22") || code.starts_with("23") => {
             "The subscriber's rows do not allow it. Repair them, or run `walbraid resync`."
         }
         _ => "`walbraid schema diff` shows what else differs.",
     };
+    let hint = explain_pending_triggers(refusal.code().code()).map_or_else(
+        || {
+            format!(
+                "Fix the cause or make the change on the subscriber yourself, and restart the \
+                 consumer. {remedy}"
+            )
+        },
+        str::to_owned,
+    );
     let message = format!("cannot change {object}: {}", describe_refusal(refusal));
     Stop::new(StopKind::SubscriberShape, message)
         .detail(format!("Statement: {statement};"))
-        .hint(format!(
-            "Fix the cause or make the change on the subscriber yourself, and restart the \
-             consumer. {remedy}"
-        ))
+        .hint(hint)
 }

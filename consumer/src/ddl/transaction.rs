@@ -5,25 +5,23 @@ use std::sync::Arc;
 use bytes::Bytes;
 use walbraid_apply::transaction::prepared::Wanted;
 use walbraid_apply::transaction::unit::{Ending, Transaction};
-use walbraid_catalog::{former_name, label_subject, omit_tables};
-use walbraid_reader::config::is_work_table;
+use walbraid_catalog::{former_name, label_subject};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::ddl::{EarlyRows, SchemaChange};
 use walbraid_schemas::envelope::{LinkKind, decode_change};
-use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Change, Part, StopKind, Table};
 use walbraid_subscriber::prepared::store;
 use walbraid_subscriber::{conflicts, sequences};
 
 use super::context::{DdlContext, DdlSession};
 use super::copies::CopyLedger;
+use super::index_builds::{defer_attachment, defer_comments, find_awaited};
 use super::reports::{DdlReport, set_last_applied};
 use super::row_mapper::{RowBatch, RowMapper};
 use super::row_worker::{DdlAttempt, DdlFailure};
 use super::schema_change::ChangeApplier;
-
-/// The schemas in which pg_repack and pg_reorg keep their work objects.
-const WORK_SCHEMAS: [&str; 2] = ["repack", "reorg"];
+use super::skipped_tables::{admit_renamed, omit_skipped};
+use crate::table_sync::index_builds::read_pending_indexes;
 
 /// Where a transaction ends, for its progress row.
 pub(crate) struct LinkEnd {
@@ -147,7 +145,7 @@ impl DdlTransaction {
         &mut self,
         context: &DdlContext,
         mut change: SchemaChange,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), DdlFailure> {
         self.rows.forget_mappings();
         if let Some(command) = change.opens {
             self.open_commands.push(command);
@@ -156,12 +154,16 @@ impl DdlTransaction {
         if change.closes {
             self.open_commands.pop();
         }
-        omit_tables(&mut change, |TableName { schema, name, .. }| {
-            context.options.excludes(schema, name) || is_work_table(schema, name)
-        });
-        change.subjects.retain(|subject| {
-            subject.is_table() || !WORK_SCHEMAS.contains(&subject.schema.as_str())
-        });
+        let sql = &self.session.sql;
+        omit_skipped(&mut change, &context.options);
+        admit_renamed(sql, &mut change, &context.options).await?;
+        let mut pending = read_pending_indexes(sql, &context.config.stream).await?;
+        defer_attachment(sql, &mut change, &mut pending).await?;
+        defer_comments(sql, &mut change, &mut pending).await?;
+        let awaited = find_awaited(&change, &pending);
+        if !awaited.is_empty() {
+            return Err(DdlFailure::AwaitsIndexes(awaited));
+        }
         for subject in &change.subjects {
             let is_written =
                 former_name(subject).is_some_and(|one| self.rows.written.contains(&one));
@@ -182,7 +184,7 @@ impl DdlTransaction {
             self.summary.0 = format!("{}{}", change.tag, subject.unwrap_or_default());
         }
         self.summary.1 += 1;
-        let applier = ChangeApplier {
+        let mut applier = ChangeApplier {
             session: &self.session.sql,
             context,
             change: &change,
@@ -191,7 +193,8 @@ impl DdlTransaction {
             reports: &mut self.reports,
             provisional: &mut self.rows.provisional,
         };
-        applier.apply(&self.session.rules).await
+        applier.end_builds(&pending).await?;
+        Ok(applier.apply(&self.session.rules).await?)
     }
 
     /// Commits with the progress row, and returns the session.

@@ -15,6 +15,7 @@
 //! the last usable record. The task therefore ends only when it is told to.
 
 mod ddl;
+mod index_builds;
 mod outlet;
 
 use std::sync::Arc;

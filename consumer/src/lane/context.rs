@@ -55,6 +55,8 @@ pub(crate) struct LaneContext {
     pub(crate) owner: Uuid,
     /// Wakes the loader of table copies, which runs beside lane 0.
     pub(crate) wake_loader: Arc<Notify>,
+    /// Wakes the process's index builder.
+    pub(crate) wake_index_builder: Arc<Notify>,
     /// The errors that the rows show until an attempt gets past them.
     pub(super) held: HeldStates,
     /// The origin of the engine's clock.
@@ -111,6 +113,7 @@ impl LaneContext {
             member: member_name(),
             owner: Uuid::new_v4(),
             wake_loader: Arc::default(),
+            wake_index_builder: Arc::default(),
             held: HeldStates::default(),
             born: Instant::now(),
             since: SystemTime::now(),

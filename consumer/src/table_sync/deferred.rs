@@ -1,7 +1,7 @@
 //! Stores DDL that the consumer runs after a copy, or once it has reached an LSN.
 
 use tokio_postgres::types::PgLsn;
-use walbraid_catalog::DeferredStatement;
+use walbraid_catalog::{DeferredStatement, IndexBuild};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
@@ -9,6 +9,7 @@ use walbraid_subscriber::control::schema::{self, SchemaFeature};
 use walbraid_subscriber::database::encoding::escaped;
 use walbraid_wire::Sql;
 
+use super::index_builds::{cancel_all, interrupt_all, is_build_sql};
 use super::progress::table_name;
 
 /// A subquery: the LSN below which all lanes of stream `$1` have applied or parked everything.
@@ -34,6 +35,8 @@ pub struct Deferred {
     pub statement: String,
     /// Why it failed. It runs again when a consumer starts.
     pub error: Option<String>,
+    /// The schema and name of the index, if the statement builds one beside the stream.
+    pub index: Option<TableName>,
 }
 
 /// Stores a statement to run after the load of `table`, or once all tables are ready. Statements
@@ -53,7 +56,8 @@ pub async fn defer(
     Ok(())
 }
 
-/// Stores statements to run once all tables are ready and every lane has reached `lsn`.
+/// Stores statements to run once all tables are ready and every lane has reached `lsn`. They must
+/// complete the schema, because they replace the pending index builds.
 pub async fn defer_until(
     sql: &Sql,
     stream: &str,
@@ -64,14 +68,17 @@ pub async fn defer_until(
                   SELECT $1, $2, unnest($3::text[])";
     sql.execute(insert, &[&stream, &PgLsn::from(lsn.0), &statements])
         .await?;
-    Ok(())
+    cancel_all(sql, stream).await
 }
 
-/// Deletes the statements that remain.
+/// Deletes the statements that remain. A concurrent index build is only interrupted, because it
+/// does nothing if its index exists by then.
 pub async fn clear_deferred(sql: &Sql, stream: &str) -> Result<(), Failure> {
-    let delete = "DELETE FROM walbraid.deferred_ddl_writer WHERE stream = $1";
-    sql.execute(delete, &[&stream]).await?;
-    Ok(())
+    let is_build = is_build_sql();
+    let delete =
+        format!("DELETE FROM walbraid.deferred_ddl_writer WHERE stream = $1 AND NOT {is_build}");
+    sql.execute(&delete, &[&stream]).await?;
+    interrupt_all(sql, stream).await
 }
 
 /// The statements that remain, in order.
@@ -84,11 +91,17 @@ pub async fn deferred(sql: &Sql, stream: &str) -> Result<Vec<Deferred>, Failure>
                   FROM walbraid.deferred_ddl WHERE stream = $1 ORDER BY id";
     for row in sql.query(select, &[&stream]).await? {
         let schema: Option<&str> = row.try_get(0)?;
+        let DeferredStatement {
+            sql: text, build, ..
+        } = DeferredStatement::decode(row.try_get(3)?);
+        // An earlier release may have stored an error, which does not keep an index from its build.
+        let error: Option<String> = row.try_get(4)?;
         all.push(Deferred {
             id: row.try_get(2)?,
             table: schema.map(|_| table_name(sql, &row)).transpose()?,
-            statement: DeferredStatement::decode(row.try_get(3)?).sql,
-            error: row.try_get(4)?,
+            statement: build.as_ref().map_or(text, IndexBuild::create_sql),
+            error: error.filter(|_| build.is_none()),
+            index: build.map(|build| build.index),
         });
     }
     Ok(all)

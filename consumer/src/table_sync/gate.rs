@@ -31,6 +31,7 @@ use walbraid_subscriber::database::fence::LOCK_CLASS;
 use walbraid_wire::Sql;
 
 use super::deferred::is_reached_sql;
+use super::index_builds::is_build_sql;
 use super::progress::table_name;
 use super::request::due;
 use super::writers;
@@ -189,10 +190,12 @@ pub(crate) async fn require_owner(sql: &Sql, stream: &str, owner: Uuid) -> Resul
     found.map(drop).ok_or(Failure::Fenced)
 }
 
-/// An epoch's periodic check for work for the loader, and for a loader that waits at the gate.
+/// An epoch's periodic check for work for the loader and the index builder, and for a loader that
+/// waits at the gate.
 pub(crate) struct GateWatch {
     options: Arc<Options>,
     loader: Arc<Notify>,
+    index_builder: Arc<Notify>,
     /// Cancelled when the epoch must end.
     pub(crate) pause: CancellationToken,
     /// When to call [`Self::poll`].
@@ -201,10 +204,15 @@ pub(crate) struct GateWatch {
 }
 
 impl GateWatch {
-    pub(crate) fn new(options: &Arc<Options>, loader: &Arc<Notify>) -> Self {
+    pub(crate) fn new(
+        options: &Arc<Options>,
+        loader: &Arc<Notify>,
+        index_builder: &Arc<Notify>,
+    ) -> Self {
         Self {
             options: Arc::clone(options),
             loader: Arc::clone(loader),
+            index_builder: Arc::clone(index_builder),
             pause: CancellationToken::new(),
             due_at: Instant::now(),
             has_schema: false,
@@ -226,18 +234,24 @@ impl GateWatch {
             return Ok(false);
         }
         self.has_schema = true;
-        let is_reached = is_reached_sql();
+        let (is_reached, is_build) = (is_reached_sql(), is_build_sql());
         let select = format!(
             "
             SELECT bool_or(state = 'catching_up'),
                    EXISTS (SELECT FROM walbraid.deferred_ddl_writer d
-                           WHERE stream = $1 AND (error IS NULL OR $2) AND {is_reached}),
-                   EXISTS (SELECT FROM walbraid.out_of_sync_writer WHERE stream = $1)
+                           WHERE stream = $1 AND (error IS NULL OR $2) AND {is_reached}
+                             AND NOT {is_build}),
+                   EXISTS (SELECT FROM walbraid.out_of_sync_writer WHERE stream = $1),
+                   EXISTS (SELECT FROM walbraid.deferred_ddl_writer
+                           WHERE stream = $1 AND {is_build})
             FROM walbraid.table_sync_writer WHERE stream = $1 AND state <> 'ready'"
         );
         let row = sql.query_one(&select, &[&stream, &is_first]).await?;
         let catches_up: Option<bool> = row.try_get(0)?;
         let (has_ddl, has_marks): (bool, bool) = (row.try_get(1)?, row.try_get(2)?);
+        if row.try_get(3)? {
+            self.index_builder.notify_one();
+        }
         let may_repair = has_marks && self.options.snapshot.initial;
         if catches_up.is_some()
             || has_ddl

@@ -2,8 +2,10 @@
 
 mod access;
 mod copies;
+mod index_builds;
 mod publications;
 mod random;
+mod renames;
 mod rows;
 mod transactions;
 mod trust;

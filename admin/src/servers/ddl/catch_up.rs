@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tokio_postgres::types::PgLsn;
+use walbraid_consumer::table_sync::index_builds::read_pending_indexes;
 use walbraid_schemas::Stop;
 
 use crate::config::Config;
@@ -86,7 +87,10 @@ async fn catch_up(
     poll_within(timeout, POLL, async || {
         let state = StreamState::read_consumers(subscriber, stream).await?;
         if state.has_reached(&target) == StreamAnswer::Yes {
-            return Ok(Some(true));
+            // A running consumer has yet to build the indexes of concurrent commands.
+            let pending = read_pending_indexes(subscriber, stream).await?;
+            let is_building = state.may_advance() && pending.iter().any(|one| one.is_due);
+            return Ok((!is_building).then_some(true));
         }
         let has_stopped = state.lanes.iter().any(|row| row.stop_kind.is_some());
         Ok((has_stopped || !state.may_advance()).then_some(false))

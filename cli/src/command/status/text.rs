@@ -51,6 +51,7 @@ pub(super) fn print(report: &StreamReport<'_>, is_verbose: bool) {
     }
     if let Some(subscriber) = &report.subscriber {
         subscriber.schema_change.iter().for_each(line);
+        (subscriber.copies.indexes.iter().take(COPY_LINES_MAX)).for_each(line);
         print_copies(&subscriber.copies);
         print_marks(&subscriber.marks, &subscriber.copies);
         print_reports(&subscriber.reports);

@@ -128,6 +128,8 @@ fn describe_lanes(report: &StreamReport<'_>) -> PagePanel {
     notes.extend(describe_activity(&report.lanes));
     let schema_change = report.subscriber.iter().flat_map(|one| &one.schema_change);
     notes.extend(schema_change.map(ToString::to_string));
+    let indexes = report.subscriber.iter().flat_map(|one| &one.copies.indexes);
+    notes.extend(indexes.map(ToString::to_string));
     let prepared = (report.lanes.iter()).filter_map(|one| one.prepared.lines().into_iter().next());
     notes.extend(prepared.map(|total| format!("prepared: {total}")));
     PagePanel::with_notes(notes).table(LANE_HEADINGS, report.lanes.iter().map(LaneReport::cells))

@@ -1,11 +1,23 @@
 //! Metrics of replicated DDL.
 
+use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use super::{LaneLabels, LaneMetrics};
+use super::{LaneLabels, LaneMetrics, Metrics};
+
+#[derive(Clone, Debug, EncodeLabelSet, Eq, Hash, PartialEq)]
+struct StreamLabels {
+    stream: String,
+}
+
+#[derive(Clone, Debug, EncodeLabelSet, Eq, Hash, PartialEq)]
+struct OutcomeLabels {
+    stream: String,
+    outcome: &'static str,
+}
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct DdlFamilies {
@@ -13,6 +25,17 @@ pub(super) struct DdlFamilies {
     reports: Family<LaneLabels, Counter>,
     copies: Family<LaneLabels, Counter>,
     running: Family<LaneLabels, Gauge>,
+    indexes_pending: Family<StreamLabels, Gauge>,
+    index_builds: Family<OutcomeLabels, Counter>,
+}
+
+/// The metrics of a process's index builder.
+#[derive(Clone, Debug)]
+pub struct IndexBuildMetrics {
+    pub pending: Gauge,
+    pub built: Counter,
+    pub failed: Counter,
+    pub interrupted: Counter,
 }
 
 /// The metrics of one lane.
@@ -37,6 +60,27 @@ impl DdlFamilies {
         registry.register("ddl_copies", help, self.copies.clone());
         let help = "1 while a transaction with schema changes is being applied";
         registry.register("ddl_running", help, self.running.clone());
+        let help = "Indexes that have yet to be built beside the stream";
+        registry.register("ddl_indexes_pending", help, self.indexes_pending.clone());
+        let help = "Attempts to build an index beside the stream, by outcome";
+        registry.register("ddl_index_builds", help, self.index_builds.clone());
+    }
+}
+
+impl Metrics {
+    #[doc(hidden)]
+    pub fn index_builds(&self) -> IndexBuildMetrics {
+        let count = |outcome| {
+            let stream = self.stream.clone();
+            (self.ddl.index_builds).get_or_create_owned(&OutcomeLabels { stream, outcome })
+        };
+        let stream = self.stream.clone();
+        IndexBuildMetrics {
+            pending: (self.ddl.indexes_pending).get_or_create_owned(&StreamLabels { stream }),
+            built: count("built"),
+            failed: count("failed"),
+            interrupted: count("interrupted"),
+        }
     }
 }
 

@@ -14,6 +14,8 @@
 //!    written one itself.
 //! 4. *A batch fails, or a row violates a unique index.* The mapper remembers the commit LSN, and
 //!    has the epoch start again for a rerun.
+//! 5. *A schema change needs an index that is still being built.* The mapper rolls the transaction
+//!    back, waits for the build, and has the epoch start again.
 
 use std::sync::Arc;
 
@@ -168,6 +170,10 @@ impl RecordMapper {
                 match self.apply_record(record, position, requests, outlet).await {
                     Ok(()) => {}
                     Err(DdlFailure::Other(failure)) => return Err(failure),
+                    Err(DdlFailure::AwaitsIndexes(ids)) => {
+                        self.await_index_builds(&ids, outlet).await?;
+                        return Err(end_epoch(None, outlet).await);
+                    }
                     Err(DdlFailure::NeedsRerun) => {
                         if let Some(ddl) = &mut self.ddl {
                             ddl.rerun_lsn = Some(commit_lsn);

@@ -118,7 +118,7 @@ impl<'a> Epoch<'a> {
             maintenance: Maintenance {
                 recordings,
                 conflicts,
-                gate: GateWatch::new(&lane.options, &lane.wake_loader),
+                gate: GateWatch::new(&lane.options, &lane.wake_loader, &lane.wake_index_builder),
                 store: StoreWatch::new(offsets.acknowledged(), age_warning, lane.metrics.clone()),
                 explainer: ExplainWriter::new(explained_seen, lane.since),
             },

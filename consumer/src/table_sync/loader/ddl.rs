@@ -14,6 +14,7 @@ use super::context::LoaderContext;
 use super::sessions::{SEARCH_PATH_HINT, needs_search_path, redact};
 use super::store::error_text;
 use crate::table_sync::deferred::is_reached_sql;
+use crate::table_sync::index_builds::is_build_sql;
 
 /// Lanes queue behind DDL that waits for a lock, so the wait is short. It exceeds the default
 /// `deadlock_timeout`, after which PostgreSQL cancels a blocking autovacuum.
@@ -98,10 +99,11 @@ pub(super) async fn run(
     table: Option<&TableName>,
 ) -> Result<(), Failure> {
     let (stream, is_reached) = (&context.stream.name, is_reached_sql());
+    let is_build = is_build_sql();
     let next = format!(
         "
         SELECT id, statement FROM walbraid.deferred_ddl_writer d
-        WHERE stream = $1 AND error IS NULL AND {is_reached}
+        WHERE stream = $1 AND error IS NULL AND {is_reached} AND NOT {is_build}
           AND ((table_schema, table_name) = ($2::text, $3::text) OR $2 IS NULL AND NOT EXISTS (
                SELECT FROM walbraid.table_sync_writer WHERE stream = $1 AND state <> 'ready'))
         ORDER BY id LIMIT 1"

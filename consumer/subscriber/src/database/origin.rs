@@ -90,6 +90,12 @@ impl LaneOrigins {
         format!("{}ddl", self.prefix())
     }
 
+    /// The name of the origin under which indexes are built beside the stream.
+    #[doc(hidden)]
+    pub fn index_builds(&self) -> String {
+        format!("{}index", self.prefix())
+    }
+
     /// Reserves the lowest-numbered free origin until the session ends. All engines of a stream use
     /// the origins of lane 0, so a rebalance leaves none behind.
     #[doc(hidden)]

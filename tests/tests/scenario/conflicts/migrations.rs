@@ -61,6 +61,33 @@ mod long {
     }
 
     #[tokio::test]
+    async fn a_concurrent_index_is_not_sent_back_and_lets_the_peer_write() {
+        let mut mesh = running_pair(Some("replicate")).await;
+        let (a, b, reader) = (mesh.node(A).await, mesh.node(B).await, mesh.node(B).await);
+        a.run("INSERT INTO t VALUES (1)").await;
+        mesh.drain().await;
+        reader
+            .run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT")
+            .await;
+        a.run("CREATE INDEX CONCURRENTLY i ON t (id)").await;
+        until_holds(&b, "SELECT to_regclass('i') IS NOT NULL").await;
+        b.run("INSERT INTO t VALUES (2)").await;
+        reader.run("COMMIT").await;
+        mesh.drain().await;
+        b.run("INSERT INTO t VALUES (3)").await;
+        mesh.drain().await;
+        assert_eq!(mesh.agreed("t").await, "(1) (2) (3)");
+        let is_valid = "SELECT indisvalid FROM pg_index WHERE indexrelid = 'i'::regclass";
+        assert!(b.holds(is_valid).await);
+        let back = mesh.stream(B, A).consumer();
+        assert_eq!(
+            back.count_in_log(event("ddl_applied").with("CREATE INDEX")),
+            0
+        );
+        mesh.finish().await;
+    }
+
+    #[tokio::test]
     async fn a_row_that_waited_for_a_new_column_marks_its_table() {
         let mut mesh = running_pair(None).await;
         let (a, b) = (mesh.node(A).await, mesh.node(B).await);
