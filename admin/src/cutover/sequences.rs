@@ -1,8 +1,8 @@
 //! Sets the subscriber's sequences so that they continue as the publisher's would.
 //!
 //! Sequences correspond by their owning column, or else by name. Column values are used only where
-//! the publisher's sequence cannot be read. A sequence never moves backwards unless it cycles, so
-//! the step is safe to repeat.
+//! the publisher's sequence cannot be read. A sequence moves backwards only if it cycles or has run
+//! out, so the step is safe to repeat. Its next value must be one that an INSERT can use.
 
 use std::collections::BTreeMap;
 
@@ -13,6 +13,7 @@ use walbraid_schemas::names::OWN_SCHEMA;
 use walbraid_schemas::sequences::SEQUENCE_USES;
 use walbraid_schemas::{Stop, quote};
 use walbraid_subscriber::inspect::{self, Published};
+use walbraid_subscriber::sequences::next_value::{SequenceUses, ValueFit, is_from_earlier_pass};
 
 use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
@@ -40,6 +41,12 @@ WHERE c.relpersistence <> 't' AND n.nspname NOT IN ($1, 'walbraid_ddl') ORDER BY
 
 const NEEDS_PRIVILEGES: &str = "cannot be set. Grant SELECT and UPDATE on it, and USAGE on its \
     schema, to walbraid's role on the subscriber.";
+
+const EXHAUSTED: &str = "has no usable value left, so the next INSERT would fail. Give it or its \
+    column a wider type, or restart it at unused values.";
+
+/// A taken value is passed in the lower part of a range, in its ordinary part, and at its end.
+const ADVANCES_MAX: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct SequenceState {
@@ -116,27 +123,11 @@ impl CatalogSequence {
         )
     }
 
-    /// The statement that makes this sequence continue after `source`, or why there is none.
-    fn follow(&self, source: SequenceState, is_two_way: bool) -> Result<Option<String>, String> {
-        let Some(state) = self.state else {
-            return match source.is_used() {
-                true => Err(NEEDS_PRIVILEGES.to_owned()),
-                false => Ok(None),
-            };
-        };
-        let Some((value, is_called)) = state.continuation(source, is_two_way) else {
-            return Ok(None);
-        };
-        if !(self.limits.0.into()..=self.limits.1.into()).contains(&value) {
-            return Err(format!(
-                "cannot be set to {value}, which is outside its limits on the subscriber. Run \
-                 `walbraid schema apply`."
-            ));
-        }
-        let name = quote::literal(&quote::qualified(&self.schema, &self.name));
-        Ok(Some(format!(
-            "SELECT setval({name}, {value}, {is_called});"
-        )))
+    /// The value that follows `last_value` and `is_called`, if the limits allow it.
+    fn find_next(&self, state: SequenceState, (last, is_called): (i128, bool)) -> Option<i64> {
+        let next = last + i128::from(state.increment) * i128::from(is_called);
+        let next = i64::try_from(next).ok();
+        next.filter(|next| (self.limits.0..=self.limits.1).contains(next))
     }
 }
 
@@ -173,11 +164,86 @@ async fn read(sql: &Session, relations: &[Oid]) -> Result<Vec<CatalogSequence>, 
 /// Sets sequences, or in a rehearsal only finds out whether it could.
 struct SequenceWriter<'a> {
     subscriber: &'a Session,
+    uses: SequenceUses,
+    is_two_way: bool,
     is_rehearsal: bool,
     statements: usize,
 }
 
 impl SequenceWriter<'_> {
+    /// Makes `target` continue after `source`. Returns why it cannot, if so.
+    async fn follow(
+        &mut self,
+        target: &CatalogSequence,
+        source: SequenceState,
+    ) -> Result<Option<String>, Stop> {
+        let Some(state) = target.state else {
+            let is_needed = source.is_used() || self.is_rehearsal;
+            return Ok(is_needed.then(|| NEEDS_PRIVILEGES.to_owned()));
+        };
+        let own = (state.last_value.into(), state.is_called);
+        let mut wanted = state.continuation(source, self.is_two_way).unwrap_or(own);
+        // Each node of a two-way pair has its own range.
+        if wanted == own && !self.is_two_way {
+            let definition = (state.start, state.increment, target.limits);
+            if is_from_earlier_pass(definition, state.last_value, source.last_value)
+                || self.test_next(target, state, own).await? == ValueFit::OutOfRange
+            {
+                wanted = (source.last_value.into(), source.is_called);
+            }
+        }
+        if !(target.limits.0.into()..=target.limits.1.into()).contains(&wanted.0) {
+            return Ok(Some(format!(
+                "cannot be set to {}, which is outside its limits on the subscriber. Run \
+                 `walbraid schema apply`.",
+                wanted.0
+            )));
+        }
+        let Some((value, is_called)) = self.pass_rows(target, state, wanted).await? else {
+            return Ok(Some(EXHAUSTED.to_owned()));
+        };
+        let name = quote::literal(&quote::qualified(&target.schema, &target.name));
+        let statement = format!("SELECT setval({name}, {value}, {is_called});");
+        let statement = ((value, is_called) != own).then_some(statement);
+        self.set(target, statement.as_deref()).await
+    }
+
+    async fn test_next(
+        &self,
+        target: &CatalogSequence,
+        state: SequenceState,
+        position: (i128, bool),
+    ) -> Result<ValueFit, Stop> {
+        match target.find_next(state, position) {
+            Some(next) => Ok(self
+                .uses
+                .test_value(self.subscriber, target.oid, next)
+                .await?),
+            None if state.cycles => Ok(ValueFit::Usable),
+            None => Ok(ValueFit::OutOfRange),
+        }
+    }
+
+    /// `position`, or a later one if a row has its next value. `None` if no value is left.
+    async fn pass_rows(
+        &self,
+        target: &CatalogSequence,
+        state: SequenceState,
+        mut position: (i128, bool),
+    ) -> Result<Option<(i128, bool)>, Stop> {
+        for _ in 0..=ADVANCES_MAX {
+            let fit = self.test_next(target, state, position).await?;
+            let (ValueFit::Taken, Some(next)) = (fit, target.find_next(state, position)) else {
+                return Ok((fit == ValueFit::Usable).then_some(position));
+            };
+            let last = self.uses.find_last_row(self.subscriber, target.oid, next);
+            let (last, next) = (i128::from(last.await?), i128::from(next));
+            // Whole steps keep the remainder of an interleaved sequence.
+            position = (last - (last - next) % i128::from(state.increment), true);
+        }
+        Ok(None)
+    }
+
     /// Returns why the sequence cannot be set, if so.
     async fn set(
         &mut self,
@@ -227,6 +293,8 @@ pub(super) async fn advance(
         .collect();
     let mut writer = SequenceWriter {
         subscriber,
+        uses: SequenceUses::read(subscriber, &scope.published.tables).await?,
+        is_two_way: options.require_origins,
         is_rehearsal,
         statements: 0,
     };
@@ -248,10 +316,7 @@ pub(super) async fn advance(
             }
             (Some(state), Some(target)) => {
                 without_source.remove(&target.oid);
-                match target.follow(state, options.require_origins) {
-                    Ok(statement) => writer.set(target, statement.as_deref()).await?,
-                    Err(problem) => Some(problem),
-                }
+                writer.follow(target, state).await?
             }
         };
         let problem = problem.filter(|_| source.is_needed(scope));

@@ -120,6 +120,7 @@ impl SequenceWriter {
             let version: String = open.query_one(catalog::VERSION, &[]).await?.try_get(0)?;
             if version != self.version {
                 self.rows.forget_tables();
+                self.polled.reopen_changed(&open).await?;
                 self.version = version;
             }
             self.apply_polled(&open).await?;

@@ -7,15 +7,20 @@
 //!
 //! 1. A sequence is raised before the row that needs it is written. `setval` is not transactional,
 //!    so this can happen on any session, and its WAL precedes the row's commit.
-//! 2. A sequence only moves forward, unless it cycles. TRUNCATE is therefore applied without
-//!    RESTART IDENTITY, which would undo what was raised for the rows that follow it.
+//! 2. A sequence only moves forward, unless it cycles or the publisher's has begun another pass
+//!    through its range. TRUNCATE is therefore applied without RESTART IDENTITY, which would undo
+//!    what was raised for the rows that follow it.
+//! 3. A migration that replaces or redefines a sequence raises it again before it commits.
 
 pub mod catalog;
 mod fragments;
+pub mod next_value;
 pub mod polls;
-mod range;
+pub(crate) mod range;
 pub mod rows;
 mod update;
+
+use std::collections::BTreeSet;
 
 use tokio_postgres::Client;
 use walbraid_reader::error::Failure;
@@ -32,21 +37,38 @@ use self::update::SequenceUpdate;
 /// it ends. The session must have `pg_catalog` first in its `search_path`.
 pub async fn raise_past_rows(client: &Client, tables: &[TableName]) -> Result<(), Failure> {
     for column in catalog::fed_columns(client, tables).await? {
-        let Some(last) = last_value(client, &column, column.range.limit()).await? else {
-            continue;
-        };
-        let mut values = vec![last];
-        if column.range.may_be_sentinel(last) {
-            let ordinary = last_value(client, &column, column.range.ordinary_limit()).await?;
-            values.splice(..0, ordinary);
-        }
-        for value in values {
+        for value in last_values(client, &column).await? {
             if let Some(update) = SequenceUpdate::past_row(&column, value) {
                 update.run(client, None).await?;
             }
         }
     }
     Ok(())
+}
+
+/// Like [`raise_past_rows`], at the end of a transaction with schema changes. It adds the tables
+/// whose sequences that transaction has changed to those that it has `written`.
+pub async fn raise_after_migration(
+    client: &Client,
+    mut written: BTreeSet<TableName>,
+) -> Result<(), Failure> {
+    written.extend(catalog::migrated_tables(client).await?);
+    raise_past_rows(client, &Vec::from_iter(written)).await
+}
+
+/// The column's farthest value, after the values that can fulfill its precondition.
+async fn last_values(client: &Client, column: &FedColumn) -> Result<Vec<i64>, Failure> {
+    let mut values: Vec<i64> = Vec::new();
+    for limit in column.range.part_limits().rev() {
+        let is_known = |value: &i64| !column.sequence.is_later(*value, limit);
+        if !values.first().is_some_and(is_known) {
+            let Some(value) = last_value(client, column, limit).await? else {
+                break;
+            };
+            values.insert(0, value);
+        }
+    }
+    Ok(values)
 }
 
 /// The column's farthest value within its sequence's range, up to `limit`.

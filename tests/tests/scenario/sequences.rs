@@ -1,6 +1,7 @@
 //! `sequences.mode = "replicate"`: the subscriber's sequences stay ahead of its rows.
 
 mod long;
+mod migrations;
 
 use walbraid_tests::bed::Bed;
 use walbraid_tests::config::Config;

@@ -19,6 +19,7 @@ use walbraid_schemas::sequences::SEQUENCE_USES;
 use super::published::Published;
 use super::replicated_sequences::applied_tables;
 use crate::sequences::catalog::fed_columns;
+use crate::sequences::range::ValueRange;
 
 /// How long the largest number of a column is looked for: an index gives it at once.
 const LOOK: &str = "SET statement_timeout = '1s'";
@@ -34,7 +35,7 @@ SELECT DISTINCT ON (3, u.root, 2)
                           s.seqstart)::text END,
        q.oid, s.seqstart,
        CASE WHEN s.seqincrement > 0 THEN least(s.seqmax, types.largest)
-            ELSE greatest(s.seqmin, -types.largest - 1) END
+            ELSE greatest(s.seqmin, -types.largest - 1) END, s.seqincrement, s.seqmin
 FROM ROWS FROM (pg_catalog.unnest($1::text[]), pg_catalog.unnest($2::text[])) AS w (schema, name)
 JOIN pg_catalog.pg_namespace n ON n.nspname = w.schema
 JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = w.name
@@ -127,6 +128,13 @@ async fn examine(
             lags: None,
             bound: 0,
         };
+        // After a restart from below, the rows of the earlier pass are not ahead of the sequence.
+        if let Some(next) = column.next.as_ref().and_then(|next| next.parse().ok())
+            && let range = ValueRange::new(column.start, row.get(8), (row.get(9), column.limit))
+            && let Some(limit) = range.lower_limit(next)
+        {
+            (column.start, column.limit) = (next, limit);
+        }
         if sequences.is_none_or(|wanted| wanted.contains(&column.oid)) {
             column.measure(subscriber).await?;
             columns.push(column);

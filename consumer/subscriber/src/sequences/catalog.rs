@@ -35,7 +35,7 @@ macro_rules! describe {
 /// it and has no default, as an identity does. A computed default says nothing about the sequence.
 /// Rows are usually inserted through a partition's root, so the root's sequences count too.
 const FED_COLUMNS: &str = describe!(
-    "w.number, a.attname, y.typlen",
+    "w.number, a.attname, y.typlen, c.oid AS relation",
     r"
 FROM ROWS FROM (unnest($1), unnest($2)) WITH ORDINALITY AS w (schema, name, number)
 JOIN pg_namespace n ON n.nspname = w.schema::name
@@ -75,13 +75,27 @@ CROSS JOIN LATERAL (SELECT coalesce(
     ""
 );
 
+/// The tables that use a sequence which this transaction has created or altered, or has named in a
+/// default. Its locks tell its work from that of other sessions.
+const MIGRATED_TABLES: &str = "
+WITH own AS MATERIALIZED (
+    SELECT relation FROM pg_locks
+    WHERE pid = pg_backend_pid() AND mode IN ('ShareRowExclusiveLock', 'AccessExclusiveLock'))
+SELECT DISTINCT n.nspname, c.relname
+FROM {uses} u JOIN pg_sequence s ON s.seqrelid = u.sequence
+JOIN pg_class c ON c.oid = u.relation JOIN pg_namespace n ON n.oid = c.relnamespace
+WHERE (u.sequence IN (TABLE own) OR u.relation IN (TABLE own) AND EXISTS (
+          SELECT FROM pg_attrdef
+          WHERE adrelid = u.relation AND adnum = u.number AND age(xmin) <= 0))
+  AND pg_has_role(c.relowner, 'USAGE')";
+
 /// Changes when a sequence or a default is created, altered or dropped.
 pub const VERSION: &str = "
 SELECT concat((SELECT sum(hashtextextended(xmin::text, 0)) FROM pg_sequence), ' ',
               (SELECT sum(hashtextextended(xmin::text, 0)) FROM pg_attrdef))";
 
 /// A sequence on the subscriber.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub struct LocalSequence {
     pub oid: Oid,
     /// Its qualified name, for messages.
@@ -116,6 +130,10 @@ impl LocalSequence {
         })
     }
 
+    pub(super) fn range(&self) -> ValueRange {
+        ValueRange::new(self.start, self.increment, (self.min, self.max))
+    }
+
     pub(super) fn is_ascending(&self) -> bool {
         self.increment > 0
     }
@@ -134,6 +152,7 @@ impl LocalSequence {
 #[derive(Debug)]
 pub(crate) struct FedColumn {
     pub(super) table: TableName,
+    pub(super) relation: Oid,
     pub(super) name: String,
     pub(crate) sequence: Arc<LocalSequence>,
     pub(super) range: ValueRange,
@@ -157,6 +176,7 @@ pub(crate) async fn fed_columns(
         let limits = (sequence.min.max(-largest - 1), sequence.max.min(largest));
         Ok(FedColumn {
             table: tables[place(row)?].clone(),
+            relation: row.try_get("relation")?,
             name: row.try_get("attname")?,
             range: ValueRange::new(sequence.start, sequence.increment, limits),
             sequence: Arc::new(sequence),
@@ -165,6 +185,17 @@ pub(crate) async fn fed_columns(
     let select = FED_COLUMNS.replace("{uses}", SEQUENCE_USES);
     let rows = client.query_typed(&select, &parameters).await?;
     rows.iter().map(column).collect()
+}
+
+/// The tables whose sequences the open transaction may have put behind their rows.
+pub(super) async fn migrated_tables(client: &Client) -> Result<Vec<TableName>, Error> {
+    let select = MIGRATED_TABLES.replace("{uses}", SEQUENCE_USES);
+    let name = |row: &Row| {
+        let (schema, name): (&str, &str) = (row.try_get(0)?, row.try_get(1)?);
+        Ok(TableName::new(schema, name))
+    };
+    let rows = client.query_typed(&select, &[]).await?;
+    rows.iter().map(name).collect()
 }
 
 /// The subscriber's counterpart of each of the publisher's sequences, if it has one.

@@ -3,6 +3,9 @@
 //! A poll can be ahead of the stream, and so name a sequence that a later migration creates. A
 //! value that cannot be set therefore never stops the stream. It stays pending, is tried again, and
 //! is reported if that does not help. It is dropped when a whole round has not repeated it.
+//!
+//! That migration can also replace or redefine a sequence that has got its value. The producer does
+//! not repeat an unchanged value at once, so the last one of each sequence is kept.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,9 +44,14 @@ struct UnsetReason {
     may_pass: bool,
 }
 
-/// The polled values that have not been set yet.
+/// The last polled value of each sequence.
 #[derive(Default)]
-pub struct PolledValues(BTreeMap<SequenceName, PendingValue>);
+pub struct PolledValues {
+    /// Those that have not been set yet.
+    pending: BTreeMap<SequenceName, PendingValue>,
+    /// The others, each with the sequence as it was then.
+    settled: BTreeMap<SequenceName, (PendingValue, Arc<LocalSequence>)>,
+}
 
 /// Whether `consumer.exclude_tables` matches the sequence or the table that owns it.
 pub(crate) fn is_excluded(options: &Options, sequence: &SequenceName) -> bool {
@@ -55,19 +63,22 @@ pub(crate) fn is_excluded(options: &Options, sequence: &SequenceName) -> bool {
 
 impl PolledValues {
     pub fn count(&self) -> usize {
-        self.0.len()
+        self.pending.len()
     }
 
     pub fn receive(&mut self, batch: SequenceBatch, options: &Options) {
         if batch.starts_round {
-            self.0
+            self.pending
                 .retain(|_, pending| std::mem::take(&mut pending.is_current));
+            self.settled
+                .retain(|_, (settled, _)| std::mem::take(&mut settled.is_current));
         }
         for polled in batch.values {
             if is_excluded(options, &polled.sequence) {
                 continue;
             }
-            let earlier = self.0.get(&polled.sequence);
+            self.settled.remove(&polled.sequence);
+            let earlier = self.pending.get(&polled.sequence);
             let pending = PendingValue {
                 value: polled.value,
                 cycles: polled.cycles,
@@ -75,36 +86,60 @@ impl PolledValues {
                 is_current: true,
                 is_reported: earlier.is_some_and(|earlier| earlier.is_reported),
             };
-            self.0.insert(polled.sequence, pending);
+            self.pending.insert(polled.sequence, pending);
         }
+    }
+
+    /// Makes the values pending again whose sequences were replaced or redefined since.
+    pub async fn reopen_changed(&mut self, client: &Client) -> Result<(), Failure> {
+        if self.settled.is_empty() {
+            return Ok(());
+        }
+        let found = catalog::find(client, &Vec::from_iter(self.settled.keys())).await?;
+        for ((name, (value, was)), now) in std::mem::take(&mut self.settled).into_iter().zip(found)
+        {
+            if now.is_some_and(|now| now != was) {
+                // The value may be from before the change, so a failure is not reported.
+                let reopened = PendingValue {
+                    is_current: false,
+                    since: Instant::now(),
+                    ..value
+                };
+                self.pending.insert(name, reopened);
+            } else {
+                self.settled.insert(name, (value, was));
+            }
+        }
+        Ok(())
     }
 
     /// Sets the pending values that can be set, and returns the number of statements. Fails only
     /// if the session does.
     pub async fn apply(&mut self, client: &Client, rows: &mut RowTracker) -> Result<u64, Failure> {
-        let names: Vec<_> = self.0.keys().collect();
+        let names: Vec<_> = self.pending.keys().collect();
         let found = catalog::find(client, &names).await?;
         let known = &*rows;
-        let attempts = self.0.values().zip(found);
+        let attempts = self.pending.values().zip(found.iter().cloned());
         let attempts = attempts.map(|(pending, local)| pending.set(client, local, known));
         let outcomes = join_all(attempts).await;
-        let mut outcomes = outcomes
-            .into_iter()
-            .collect::<Result<Vec<_>, _>>()?
-            .into_iter();
+        let outcomes = outcomes.into_iter().collect::<Result<Vec<_>, _>>()?;
         let mut statements = 0;
-        self.0.retain(|name, pending| match outcomes.next() {
-            Some(Err(reason)) => {
-                pending.report(name, &reason);
-                true
+        let attempted = std::mem::take(&mut self.pending).into_iter().zip(found);
+        for (((name, mut value), local), outcome) in attempted.zip(outcomes) {
+            match outcome {
+                Err(reason) => {
+                    value.report(&name, &reason);
+                    self.pending.insert(name, value);
+                }
+                Ok(set) => {
+                    if let Some((update, reached)) = set {
+                        statements += 1;
+                        rows.note(&update, reached);
+                    }
+                    self.settled.extend(local.map(|one| (name, (value, one))));
+                }
             }
-            Some(Ok(Some((update, reached)))) => {
-                statements += 1;
-                rows.note(&update, reached);
-                false
-            }
-            _ => false,
-        });
+        }
         Ok(statements)
     }
 }
@@ -135,10 +170,14 @@ impl PendingValue {
                         apply`.";
             return unset(text.to_owned(), true);
         }
-        if nearest != self.value || rows.has_reached(&local, self.value) {
+        if nearest != self.value {
             return Ok(Ok(None));
         }
         let update = SequenceUpdate::to_polled(local, self.value, self.cycles);
+        let has_reached = |value| rows.has_reached(&update.sequence, value);
+        if has_reached(self.value) && !update.restart.is_some_and(|(from, _)| has_reached(from)) {
+            return Ok(Ok(None));
+        }
         match update.run(client, Some(LOCK_TIMEOUT)).await {
             Ok(reached) => Ok(Ok(Some((update, reached)))),
             Err(Failure::Transient(error)) if error.cause == Cause::Connection => {
@@ -186,7 +225,7 @@ mod tests {
         polled.receive(batch(false, &["kept"]), &options);
         assert_eq!(polled.count(), 2);
         polled.receive(batch(true, &[]), &options);
-        assert!(polled.0.keys().map(|one| &one.name).eq(["kept"]));
+        assert!(polled.pending.keys().map(|one| &one.name).eq(["kept"]));
     }
 
     #[test]
@@ -197,6 +236,6 @@ mod tests {
             options.exclude_tables.push(pattern);
         }
         polled.receive(batch(true, &["a", "b", "c"]), &options);
-        assert!(polled.0.keys().map(|one| &one.name).eq(["c"]));
+        assert!(polled.pending.keys().map(|one| &one.name).eq(["c"]));
     }
 }

@@ -21,9 +21,9 @@ use super::update::SequenceUpdate;
 /// Tables kept; beyond it, all are forgotten by [`RowTracker::trim`].
 const TABLES_MAX: usize = 10_000;
 
-/// The updates that some rows need. Those with a precondition come last, because the others may
-/// fulfill it.
-pub type RowUpdates = BTreeMap<(bool, Oid), SequenceUpdate>;
+/// The updates that some rows need, by precondition and sequence. An earlier one may fulfill the
+/// precondition of a later one: only a rising sequence has two different preconditions.
+pub type RowUpdates = BTreeMap<(Option<i64>, Oid), SequenceUpdate>;
 
 /// A table of the topic, and its fed columns in the order of their places in a row.
 struct TrackedTable {
@@ -87,8 +87,14 @@ impl RowTracker {
     }
 
     /// Forgets the sentinels, since a sequence may have come near them, and an excess of tables.
+    /// Another lane's poll may also have set a sequence back to its lower part.
     pub fn trim(&mut self) {
         self.sentinels.clear();
+        for (_, column) in self.tables.values().flat_map(|table| &table.columns) {
+            if column.range.has_lower_part() {
+                self.reached.remove(&column.sequence.oid);
+            }
+        }
         if self.tables.len() > TABLES_MAX {
             self.forget_tables();
         }
@@ -164,7 +170,7 @@ impl RowTracker {
         if self.has_reached(sequence, value) || self.sentinels.contains(&(sequence.oid, value)) {
             return;
         }
-        let key = (column.range.may_be_sentinel(value), sequence.oid);
+        let key = (column.range.precondition(value), sequence.oid);
         let known = updates.get(&key);
         if known.is_none_or(|known| sequence.is_later(value, known.value)) {
             updates.extend(SequenceUpdate::past_row(column, value).map(|update| (key, update)));
@@ -179,10 +185,16 @@ impl RowTracker {
         lock_timeout: Option<&str>,
     ) -> Result<(), Failure> {
         let mut outcome = Ok(());
-        for has_precondition in [false, true] {
-            let due = updates
-                .values()
-                .filter(|update| update.precondition.is_some() == has_precondition);
+        // A round has at most one update of each sequence.
+        let (mut rounds, mut counts) = (Vec::<Vec<_>>::new(), BTreeMap::new());
+        for update in updates.values() {
+            let count = counts.entry(update.sequence.oid).or_insert(0);
+            rounds.resize_with(rounds.len().max(*count + 1), Vec::new);
+            rounds[*count].push(update);
+            *count += 1;
+        }
+        for round in rounds {
+            let due = round.into_iter();
             let results = join_all(due.clone().map(|one| one.run(client, lock_timeout))).await;
             for (update, result) in due.zip(results) {
                 let noted = result.map(|reached| self.note(update, reached));

@@ -22,7 +22,8 @@ const UPDATE: &str = "
 SELECT CASE WHEN $6 AND value <> $2
                  OR sign($2::numeric - value) = $5
                     AND sign($4::numeric - value) IS DISTINCT FROM $5
-            THEN setval($1::regclass, $3) ELSE value END
+            THEN setval($1::regclass, $3)
+            WHEN sign($8::numeric - value) <> $5 THEN setval($1::regclass, $9) ELSE value END
 FROM (SELECT coalesce(pg_sequence_last_value($1::regclass), nextval($1::regclass))
       FROM (SELECT pg_advisory_xact_lock(2002873459, $1::int4)
             FROM (SELECT pg_sequence_last_value($1::regclass)
@@ -44,6 +45,8 @@ pub struct SequenceUpdate {
     pub(super) precondition: Option<i64>,
     /// Whether the sequence may also move backward.
     is_exact: bool,
+    /// A sequence that has reached the first value is set back to the second.
+    pub(super) restart: Option<(i64, i64)>,
 }
 
 impl SequenceUpdate {
@@ -55,13 +58,18 @@ impl SequenceUpdate {
             target: column.range.with_margin(value),
             precondition: column.range.precondition(value),
             is_exact: false,
+            restart: None,
         })
     }
 
     /// The update for the `value` of the publisher's sequence.
     pub(super) fn to_polled(sequence: Arc<LocalSequence>, value: i64, cycles: bool) -> Self {
+        let range = sequence.range();
+        let earlier_pass = range.earlier_pass(value);
         Self {
             is_exact: cycles && sequence.cycles,
+            // The margin covers the rows that were applied since the poll.
+            restart: earlier_pass.map(|from| (from, range.with_margin(value))),
             sequence,
             value,
             target: value,
@@ -80,6 +88,7 @@ impl SequenceUpdate {
             return Err(Failure::Definite(stop));
         }
         let direction: i32 = if sequence.is_ascending() { 1 } else { -1 };
+        let (restart_from, restart_at) = self.restart.unzip();
         let parameters = [
             (&sequence.oid as _, Type::OID),
             (&self.value as _, Type::INT8),
@@ -88,6 +97,8 @@ impl SequenceUpdate {
             (&direction as _, Type::INT4),
             (&self.is_exact as _, Type::BOOL),
             (&lock_timeout as _, Type::TEXT),
+            (&restart_from as _, Type::INT8),
+            (&restart_at as _, Type::INT8),
         ];
         let rows = client.query_typed(UPDATE, &parameters).await?;
         Ok(rows[0].try_get(0)?)
