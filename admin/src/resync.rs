@@ -1,46 +1,66 @@
 //! `walbraid resync`: requests a new copy of tables and returns. The consumer does the work.
+//!
+//! With `--all`, it also recovers a broken stream, the subscriber's schema and the export.
+
+mod export;
 
 use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind, quote};
 use walbraid_subscriber::control::schema::{self, UPGRADE_HINT};
+use walbraid_subscriber::control::stream::Stream;
 use walbraid_subscriber::out_of_sync;
 
 use crate::config::Config;
 use crate::operator::{Operator, confirm};
 use crate::options::ResyncArgs;
+use crate::schema::restore::{self, SchemaRestorer};
 use crate::servers::capture::{self, CAPTURE_NAME};
 use crate::servers::copy_targets::{self, count, list};
+use crate::servers::recovery::{self, RecoveryAction};
 use crate::servers::session::{self, OrStop, Session};
-use crate::servers::{recovery, unknown_stream};
+use crate::servers::unknown_stream;
 
 const APPLICATION: &str = "walbraid resync";
 
-/// Requests all named tables, or none if one of them cannot be copied.
+/// Requests all named tables, or none if one of them cannot be copied. Returns false if the schema
+/// was to be restored, and has a difference that no statement removes.
 pub async fn request_copies(
     config: &Config,
     options: &ResyncArgs,
-    operator: &dyn Operator,
-) -> Result<(), Stop> {
+    operator: &'static dyn Operator,
+) -> Result<bool, Stop> {
     let subscriber = session::writing_subscriber(config, APPLICATION).await?;
     let stream = unknown_stream::require(config, &subscriber).await?;
     let tables = tables(config, options, &subscriber).await?;
-    copy_targets::require_existing(&subscriber, &tables).await?;
-    let recovery = match options.all {
-        true => recovery::diagnose(config, &subscriber, &stream).await?,
-        false => None,
-    };
-    let mut consequence = format!(
+    let is_whole = options.all && config.sides.publisher;
+    let mut restorer = None;
+    if is_whole && restore::is_wanted(config) {
+        restorer = Some(SchemaRestorer::open(config, options, &stream, operator).await?);
+    }
+    let changes_schema = restorer.as_ref().is_some_and(|one| one.has_work);
+    let mut recovery = None;
+    if options.all {
+        recovery = recovery::diagnose(config, &subscriber, &stream, changes_schema).await?;
+    }
+    // A stream that continues brings its schema changes itself.
+    let mut restorer = restorer.filter(|_| recovery.is_some());
+    if restorer.is_none() {
+        copy_targets::require_existing(&subscriber, &tables).await?;
+    }
+    let mut consequences = Vec::from_iter(recovery.as_ref().map(|one| one.consequence(&stream)));
+    consequences.push(format!(
         "A new copy replaces all rows of {} on the subscriber: {}. Changes made only on the \
          subscriber are lost.",
         count(tables.len()),
         list(&tables)
-    );
-    if let Some(recovery) = &recovery {
-        consequence = format!("{} {consequence}", recovery.consequence(&stream));
+    ));
+    consequences.extend(restorer.as_ref().map(|one| one.consequence().to_owned()));
+    if options.all && config.export.is_some() {
+        consequences.push(export::CONSEQUENCE.to_owned());
     }
-    confirm(operator, "resync", &consequence, options.yes).await?;
-    if options.all && config.sides.publisher {
+    confirm(operator, "resync", &consequences.join(" "), options.yes).await?;
+    if is_whole {
         repair_capture(config, operator).await?;
     }
     if !out_of_sync::is_available(&subscriber).await? {
@@ -48,24 +68,48 @@ pub async fn request_copies(
         upgraded.map_err(|failure| failure.into_stop().hint(UPGRADE_HINT))?;
     }
     copy_targets::create_side_topics(config).await?;
-    let recovery = match recovery {
-        Some(recovery) => {
-            recovery
-                .prepare(config, &subscriber, &stream, operator)
-                .await?
-        }
-        None => None,
-    };
-    match recovery {
-        Some(recovery) => recovery.run(config, &subscriber, &stream, operator).await?,
-        None => request(&subscriber, &stream.name, &tables).await?,
+    if let Some(action) = recovery {
+        let prepared = action.prepare(config, &subscriber, &stream, changes_schema, operator);
+        recovery = prepared.await?;
     }
+    let tables = if let Some(action) = recovery {
+        let target = (&subscriber, &stream);
+        recover(config, action, target, restorer.as_mut(), operator).await?
+    } else {
+        restorer = None;
+        request(&subscriber, &stream.name, &tables).await?;
+        tables
+    };
     operator.report(&format!(
         "requested a copy of {}: {}",
         count(tables.len()),
         list(&tables)
     ));
-    Ok(())
+    if options.all {
+        export::reset_if_lost(config, operator).await?;
+    }
+    if let Some(restorer) = restorer {
+        return restorer.conclude();
+    } else if is_whole {
+        restore::report_differences(config, operator).await;
+    }
+    Ok(true)
+}
+
+/// Restarts the stream, and returns the tables that are copied.
+async fn recover(
+    config: &Config,
+    action: RecoveryAction,
+    (subscriber, stream): (&Session, &Stream),
+    restorer: Option<&mut SchemaRestorer<'_>>,
+    operator: &dyn Operator,
+) -> Result<Vec<TableName>, Stop> {
+    let start = action.begin(config, subscriber, stream, operator).await?;
+    let mut schema = None;
+    if let Some(restorer) = restorer {
+        schema = Some(restorer.restore().await.map_err(recovery::unfinished)?);
+    }
+    (start.restart(config, subscriber, stream, schema.as_ref(), operator)).await
 }
 
 /// A restored publisher has no working capture. It must have one before the new slot starts.

@@ -1,8 +1,10 @@
-//! Makes the subscriber's schema like the publisher's, for `walbraid schema apply`.
+//! Makes the subscriber's schema like the publisher's, for `schema apply` and `resync --all`.
 
 pub mod apply;
 mod backlog;
+mod migration;
 mod replicated;
+pub(crate) mod restore;
 
 use walbraid_consumer::ddl::DdlReport;
 

@@ -155,7 +155,7 @@ async fn run(command: CliCommand, config: config::Config) -> Result<ExitCode, St
         CliCommand::Resync(_) if config.lone_export().is_some() => {
             Err(command::export::refuse_resync())
         }
-        CliCommand::Resync(options) => resync::run(&config, &options).await,
+        CliCommand::Resync(options) => return resync::run(&config, &options).await,
         CliCommand::MarkSynced(options) => mark_synced::run(&config, &options).await,
         CliCommand::Teardown(options) => teardown::run(&config, &options).await,
         CliCommand::Demo(options) => match options.only {

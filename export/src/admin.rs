@@ -4,10 +4,10 @@ use std::time::{Duration, SystemTime};
 
 use walbraid_kafka::snapshot::Control;
 use walbraid_reader::error::Failure;
-use walbraid_reader::log::transactions::ReadPosition;
+use walbraid_reader::log::transactions::{ReadPosition, TransactionReader};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::snapshot::Message;
-use walbraid_schemas::{Lsn, Stop};
+use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::config::ExportConfig;
 use crate::producer::TransactionalProducer;
@@ -101,6 +101,32 @@ impl ExportWatch {
     /// Whether an exporter is in the group. A killed one stays until its session times out.
     pub async fn has_exporter(&self) -> Result<bool, Stop> {
         Ok(self.reader.has_member(self.group.clone()).await?)
+    }
+
+    /// Whether the export needs a reset, because the topic no longer continues at its position. One
+    /// with existing rows follows a recreated stream by itself.
+    #[doc(hidden)]
+    pub async fn needs_reset(&self, config: &ExportConfig) -> Result<bool, Stop> {
+        let mut requests = self.state.requests.values();
+        let is_requested = requests.any(|request| *request == ExportRequest::Reset);
+        let Some(progress) = self.state.progress.as_ref().filter(|_| !is_requested) else {
+            return Ok(false);
+        };
+        let position = ReadPosition::from_json(&progress.position)?;
+        let (source, options) = (&config.source, &config.source_options);
+        let read = async {
+            let mut reader = TransactionReader::resume(source, options, &position, false).await?;
+            reader.poll_piece().await.map(drop)
+        };
+        let has_stopped = (self.state.stop.as_ref())
+            .is_some_and(|stop| stop.kind == StopKind::LogTruncated.name());
+        match read.await.map_err(Failure::into_stop) {
+            // The record of a prepared transaction can expire before the position does.
+            Ok(()) => Ok(has_stopped),
+            Err(stop) if stop.kind == StopKind::Incarnation => Ok(!config.exports_existing_rows),
+            Err(stop) if stop.kind.is_loss_of_stream() => Ok(true),
+            Err(stop) => Err(stop),
+        }
     }
 
     /// Cancels the export's copies and deletes its state topic. The table topics stay.

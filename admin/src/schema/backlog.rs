@@ -11,20 +11,22 @@ use walbraid_reader::config::is_work_table;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::names::OWN_SCHEMA;
-use walbraid_schemas::{Lsn, Stop, Table};
-use walbraid_subscriber::control::stream::Stream;
+use walbraid_schemas::{LinkKind, Lsn, Stop, Table};
+use walbraid_subscriber::control::stream::{self, Stream};
 use walbraid_subscriber::hold;
 use walbraid_subscriber::inspect::tail::{Start, Tail};
 
 use crate::config::Config;
 use crate::operator::Operator;
+use crate::servers::progress::request_heartbeat;
 use crate::servers::schema::SchemaComparer;
 use crate::servers::session::OrStop;
-use crate::servers::stream_state::{BacklogFinding, SlotState, StreamState};
+use crate::servers::stream_state::{BacklogFinding, SlotState, StreamState, poll_within};
 use crate::wait;
 
 /// How long a running stream gets to show that it has no backlog.
 const CATCH_UP: Duration = Duration::from_secs(3);
+const SLOT_POLL: Duration = Duration::from_millis(50);
 
 /// What lies between the subscriber's progress and the publisher's present position.
 pub(super) struct StreamBacklog {
@@ -57,9 +59,7 @@ impl StreamBacklog {
         if backlog.await_end(config, servers, CATCH_UP).await? {
             return Ok(backlog);
         }
-        let progress = hold::progress(&servers.subscriber, &stream.name).await;
-        let applied = progress.or_stop("subscriber")?.into_values().min();
-        let applied = applied.unwrap_or(stream.start_lsn);
+        let applied = read_applied(servers, stream).await?;
         // The slot comes first: what has left it since is found in the topic.
         let slot = SlotState::read(config, &servers.publisher, &stream.slot).await?;
         let in_slot = (slot.peek(config, &servers.publisher, applied, Duration::ZERO)).await?;
@@ -118,15 +118,59 @@ impl StreamBacklog {
     }
 }
 
+/// Whether the slot or the topic may hold a schema change that the subscriber has yet to apply.
+pub(super) async fn may_hold_schema_changes(
+    config: &Config,
+    servers: &SchemaComparer,
+) -> Result<bool, Stop> {
+    let publisher = &servers.publisher;
+    let stream = stream::require(&servers.subscriber, &config.stream).await?;
+    let end = inspect::committed_lsn(publisher).await;
+    let (end, applied) = (
+        end.or_stop("publisher")?,
+        read_applied(servers, &stream).await?,
+    );
+    request_heartbeat(config, publisher).await;
+    // The slot comes first: what has left it since is found in the topic.
+    let is_slot_clear = poll_within(CATCH_UP, SLOT_POLL, async || {
+        let slot = SlotState::read(config, publisher, &stream.slot).await?;
+        if slot.is_read() {
+            return Ok((slot.confirmed_lsn() >= Some(end)).then_some(true));
+        }
+        let found = slot.peek(config, publisher, applied, CATCH_UP).await?;
+        Ok(Some(matches!(found, None | Some(BacklogFinding::Lost(_)))))
+    });
+    if is_slot_clear.await? != Some(true) {
+        return Ok(true);
+    }
+    let mut tail = open_tail(config, applied).await?;
+    while let Some(tail) = &mut tail
+        && let Some(piece) = tail.next_piece().await?
+        && piece.part.commit_lsn <= end
+    {
+        // The PREPARE with the schema changes can precede the applied position.
+        if matches!(piece.part.kind, LinkKind::Ddl | LinkKind::CommitPrepared) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The position up to which all lanes have applied the stream.
+async fn read_applied(servers: &SchemaComparer, stream: &Stream) -> Result<Lsn, Stop> {
+    let progress = hold::progress(&servers.subscriber, &stream.name).await;
+    let applied = progress.or_stop("subscriber")?.into_values().min();
+    Ok(applied.unwrap_or(stream.start_lsn))
+}
+
+async fn open_tail(config: &Config, after: Lsn) -> Result<Option<Tail>, Failure> {
+    let start = Start::Lsn(Lsn(after.0 + 1));
+    Tail::open(&config.consumer, &config.consumer_options, start, false).await
+}
+
 async fn read_shapes(config: &Config, from: Lsn, end: Lsn) -> Result<Vec<Arc<Table>>, Failure> {
     let options = &config.consumer_options;
-    let mut tail = Tail::open(
-        &config.consumer,
-        options,
-        Start::Lsn(Lsn(from.0 + 1)),
-        false,
-    )
-    .await?;
+    let mut tail = open_tail(config, from).await?;
     let (mut seen, mut shapes) = (HashSet::new(), Vec::new());
     while let Some(tail) = &mut tail
         && let Some(piece) = tail.next_piece().await?

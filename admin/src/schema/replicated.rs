@@ -2,30 +2,39 @@
 //!
 //! A schema change that is still on its way would find its objects in a later state. One that is
 //! applied after the publisher was described would look like a difference, and be undone.
+//!
+//! Only a stream that has stopped at an error is overtaken, because the command is its remedy. A
+//! consumer that is merely absent is waited for, unless no schema change can be on its way.
 
 use std::time::Duration;
 
+use tokio::time::Instant;
 use tokio_postgres::types::PgLsn;
 use walbraid_consumer::ddl::DdlReport;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::control::schema;
 
+use super::backlog::may_hold_schema_changes;
 use crate::config::Config;
 use crate::servers::ddl::catch_up::{DDL_SCHEMA_VERSION, SettledComparison, read_last_change};
 use crate::servers::ddl::reports;
 use crate::servers::schema::{SchemaComparer, SchemaComparison};
 use crate::servers::session::Session;
+use crate::servers::stream_state::{StreamState, poll_within};
+
+const CONSUMER_POLL: Duration = Duration::from_millis(250);
 
 /// The state of DDL replication at the time of the first comparison.
 pub(super) struct ReplicatedDdl {
     /// The reports of commands that the publisher's description includes.
     pub(super) reports: Vec<DdlReport>,
-    /// Whether the stream was caught up, and its last schema change. `None` without replicated DDL.
+    /// Whether the stream had applied all schema changes, and the last one that it had applied.
+    /// `None` without replicated DDL.
     stream: Option<(bool, Option<PgLsn>)>,
 }
 
 impl ReplicatedDdl {
-    /// Makes the first comparison. If DDL is replicated, a running stream must catch up first.
+    /// Makes the first comparison. If DDL is replicated, the stream must catch up first.
     pub(super) async fn compare(
         config: &Config,
         servers: &mut SchemaComparer,
@@ -37,13 +46,7 @@ impl ReplicatedDdl {
             let (reports, stream) = (reports::read(config, &servers.subscriber).await?, None);
             return Ok((servers.compare(config).await?, Self { reports, stream }));
         }
-        let Some(settled) = SettledComparison::make(config, servers, timeout).await? else {
-            let seconds = timeout.as_secs_f64();
-            let message = format!("the stream did not catch up within {seconds} s");
-            return Err(Stop::new(StopKind::WaitTimedOut, message)
-                .detail("Schema changes may still be on their way, so nothing was changed.")
-                .hint("Repeat the command once `walbraid wait` returns, or raise --timeout."));
-        };
+        let settled = await_schema_changes(config, servers, timeout).await?;
         let mut reports = reports::read(config, &servers.subscriber).await?;
         // Reports of later changes are not settled by this comparison.
         let now = read_last_change(config, &servers.subscriber).await?;
@@ -63,9 +66,9 @@ impl ReplicatedDdl {
         if self.may_be_pending() {
             tracing::warn!(
                 event = "stream_not_running",
-                hint = "If you can, start the stream first. If it stops at one of them later, \
-                        pass over that transaction with `walbraid skip`.",
-                "the stream is not running, so schema changes may still be on their way; they \
+                hint = "If it stops at one of them later, pass over that transaction with \
+                        `walbraid skip`, or run `walbraid resync --all`.",
+                "the stream has stopped, so schema changes may still be on their way; they \
                  will find their objects in the publisher's latest state"
             );
         }
@@ -85,6 +88,52 @@ impl ReplicatedDdl {
                     .hint("Repeat the command."))
             }
             _ => Ok(()),
+        }
+    }
+}
+
+/// Compares the schemas once no schema change is on its way, or the stream has stopped at an error.
+async fn await_schema_changes(
+    config: &Config,
+    servers: &mut SchemaComparer,
+    timeout: Duration,
+) -> Result<SettledComparison, Stop> {
+    let (began, seconds) = (Instant::now(), timeout.as_secs_f64());
+    let time_out = |message: String, hint: &str| {
+        Stop::new(StopKind::WaitTimedOut, message)
+            .detail("Schema changes or index builds may still be pending, so nothing was changed.")
+            .hint(hint)
+    };
+    let has_stopped = |state: &StreamState| state.lanes.iter().any(|row| row.stop_kind.is_some());
+    loop {
+        let Some(mut settled) = SettledComparison::make(config, servers, timeout).await? else {
+            let message = format!("the stream did not catch up within {seconds} s");
+            let hint = "Repeat the command once `walbraid wait` returns, or raise --timeout.";
+            return Err(time_out(message, hint));
+        };
+        let subscriber = &servers.subscriber;
+        if settled.is_caught_up
+            || has_stopped(&StreamState::read_lanes(subscriber, &config.stream).await?)
+        {
+            return Ok(settled);
+        }
+        if !may_hold_schema_changes(config, servers).await?
+            && read_last_change(config, subscriber).await? == settled.last_change
+        {
+            settled.is_caught_up = true;
+            return Ok(settled);
+        }
+        tracing::info!(event = "consumer_awaited", "waiting for the consumer");
+        let left = timeout.saturating_sub(began.elapsed());
+        let returned = poll_within(left, CONSUMER_POLL, async || {
+            let state = StreamState::read_consumers(subscriber, &config.stream).await?;
+            Ok((state.may_advance() || has_stopped(&state)).then_some(()))
+        });
+        if returned.await?.is_none() || left.is_zero() {
+            let message = format!("no consumer applied the stream within {seconds} s");
+            let hint = "Start the consumer, and repeat the command. If the stream cannot \
+                        continue, run `walbraid resync --all` instead.";
+            return Err(time_out(message, hint));
         }
     }
 }

@@ -4,6 +4,9 @@
 //! the topic are replaced first, and the subscriber follows in one transaction. If the run ends
 //! between the two, the next one finds a sound topic of another incarnation and joins it, as every
 //! further subscriber does.
+//!
+//! With replicated DDL, the caller restores the schema between the two. The stream then starts
+//! where the publisher's schema was read, and the consumer discards what the topic has before that.
 
 mod diagnosis;
 
@@ -14,6 +17,7 @@ use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::chain::Position;
+use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
 use walbraid_subscriber::control::stream::{self, Stream};
 
@@ -33,6 +37,16 @@ pub(crate) struct RestartPoint {
     incarnation: Incarnation,
     lsn: Lsn,
     positions: Vec<Position>,
+}
+
+/// The state of the publisher that the subscriber's schema was given.
+pub(crate) struct RestoredSchema {
+    /// A position at which the publisher had this schema.
+    pub(crate) lsn: Lsn,
+    /// The tables that were replicated then.
+    pub(crate) tables: Vec<TableName>,
+    /// The statements that wait for the copies, as the subscriber stores them.
+    pub(crate) deferred: Vec<String>,
 }
 
 /// What a stream needs besides new copies.
@@ -78,6 +92,7 @@ impl RecoveryAction {
         config: &Config,
         subscriber: &Session,
         stream: &Stream,
+        must_restart: bool,
         operator: &dyn Operator,
     ) -> Result<Option<Self>, Stop> {
         let Self::EmptyTopic { cause } = self else {
@@ -85,31 +100,31 @@ impl RecoveryAction {
         };
         copy_targets::side_topics(config).empty_main_topic().await?;
         operator.report(&format!("emptied the topic: {cause}"));
-        diagnose(config, subscriber, stream)
+        diagnose(config, subscriber, stream, must_restart)
             .await
             .map_err(unfinished)
     }
 
-    /// Restarts the stream and requests a copy of every table.
-    pub(crate) async fn run(
+    /// Announces the recovery, and recreates the slot if that is needed.
+    pub(crate) async fn begin(
         self,
         config: &Config,
         subscriber: &Session,
         old: &Stream,
         operator: &dyn Operator,
-    ) -> Result<(), Stop> {
+    ) -> Result<RestartPoint, Stop> {
         restart::begin(subscriber, &old.name).await?;
         // Someone else may have recovered the stream while the confirmation was open.
         let recovery = match self {
-            Self::Recreate { .. } => diagnose(config, subscriber, old).await?,
+            Self::Recreate { .. } => diagnose(config, subscriber, old, false).await?,
             other => Some(other),
         };
         let publisher = session::primary(config, APPLICATION).await?;
         let identity = session::identify(config).await?;
-        let start = match recovery {
+        match recovery {
             Some(Self::Rejoin(start)) => {
                 fan_out::refuse_prepared_ddl(&publisher).await?;
-                start
+                Ok(start)
             }
             Some(Self::Recreate {
                 cause,
@@ -120,33 +135,53 @@ impl RecoveryAction {
                 config.producer.stream = producer_stream;
                 recreate(&config, &publisher, subscriber, identity.timeline, operator)
                     .await
-                    .map_err(unfinished)?
+                    .map_err(unfinished)
             }
             Some(Self::EmptyTopic { cause }) => {
-                return Err(unfinished(Stop::new(StopKind::Undecodable, cause)));
+                Err(unfinished(Stop::new(StopKind::Undecodable, cause)))
             }
-            None => {
-                return Err(unfinished(Stop::new(
-                    StopKind::Usage,
-                    "the stream has resumed meanwhile",
-                )));
-            }
-        };
+            None => Err(unfinished(Stop::new(
+                StopKind::Usage,
+                "the stream has resumed meanwhile",
+            ))),
+        }
+    }
+}
+
+impl RestartPoint {
+    /// Moves the subscriber here, and requests a copy of every table. Returns those tables.
+    pub(crate) async fn restart(
+        self,
+        config: &Config,
+        subscriber: &Session,
+        old: &Stream,
+        schema: Option<&RestoredSchema>,
+        operator: &dyn Operator,
+    ) -> Result<Vec<TableName>, Stop> {
+        let identity = session::identify(config).await?;
         let new = Stream {
-            incarnation: start.incarnation,
-            start_lsn: start.lsn,
+            incarnation: self.incarnation,
+            start_lsn: schema.map_or(self.lsn, |schema| schema.lsn.max(self.lsn)),
             publisher_system_identifier: identity.system_identifier,
             publisher_database: identity.database.unwrap_or_default(),
             ..old.clone()
         };
         // Read after the start is fixed, so that each table is either copied or reported as new.
         let inventory = out_of_sync::inventory(config).await?;
-        let tables = copy_targets::replicated(config, &publisher).await?;
+        let tables = if let Some(schema) = schema {
+            schema.tables.clone()
+        } else {
+            let publisher = session::primary(config, APPLICATION).await?;
+            copy_targets::replicated(config, &publisher).await?
+        };
         let switch = async {
             let begin = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL synchronous_commit = on; \
                          SET LOCAL lock_timeout = '1min'";
             subscriber.batch_execute(begin).await?;
-            restart::restart(subscriber, old, &new, &start.positions).await?;
+            restart::restart(subscriber, old, &new, &self.positions).await?;
+            for statement in schema.map_or(&[][..], |schema| &schema.deferred) {
+                table_sync::defer(subscriber, &new.name, None, statement).await?;
+            }
             walbraid_subscriber::out_of_sync::set_baseline(subscriber, &new.name, inventory)
                 .await?;
             table_sync::request(subscriber, &new.name, &tables, Reason::Resync).await?;
@@ -160,7 +195,7 @@ impl RecoveryAction {
             new.name, new.start_lsn
         ));
         operator.report("start the producer and the consumer if they are not running");
-        Ok(())
+        Ok(tables)
     }
 }
 
@@ -207,7 +242,8 @@ async fn recreate(
     Err(Stop::new(StopKind::TopicMismatch, message).hint("Stop it."))
 }
 
-fn unfinished(mut stop: Stop) -> Stop {
+/// Adds the remedy to an error that ends a recovery halfway.
+pub(crate) fn unfinished(mut stop: Stop) -> Stop {
     let hint = stop.hint.take().map(|hint| hint + " ").unwrap_or_default();
     stop.hint(format!(
         "{hint}No copy was requested: run \"walbraid resync --all\" again."

@@ -1,5 +1,7 @@
 //! `walbraid resync`: requests new copies of tables.
 
+use std::process::ExitCode;
+
 use walbraid_admin::config::Config;
 use walbraid_admin::options::ResyncArgs;
 use walbraid_admin::resync;
@@ -7,9 +9,14 @@ use walbraid_schemas::Stop;
 
 use crate::report::hint::advice;
 use crate::report::terminal::Terminal;
+use crate::report::verdict::NegativeVerdict;
 
-pub(crate) async fn run(config: &Config, options: &ResyncArgs) -> Result<(), Stop> {
-    resync::request_copies(config, options, &Terminal).await?;
+pub(crate) async fn run(config: &Config, options: &ResyncArgs) -> Result<ExitCode, Stop> {
+    let is_restored = Box::pin(resync::request_copies(config, options, &Terminal)).await?;
     advice("the producer and the consumer make the copy; \"walbraid wait\" shows its progress");
-    Ok(())
+    Ok(if is_restored {
+        ExitCode::SUCCESS
+    } else {
+        NegativeVerdict::Different.into()
+    })
 }

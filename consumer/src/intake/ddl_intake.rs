@@ -72,6 +72,8 @@ pub(super) enum DdlPhase {
 pub(crate) struct DdlIntake {
     pub(super) context: DdlContext,
     pub(crate) lanes: OwnedLanes,
+    /// The subscriber's schema and copies contain every transaction that commits before this.
+    pub(super) start_lsn: Lsn,
     /// Judges records as the engine's reader will, so that no repeated or void one is applied.
     pub(super) chain: Option<Reader>,
     /// The transactions that are known to hold schema changes, and are not applied yet.
@@ -87,10 +89,11 @@ pub(crate) struct DdlIntake {
 }
 
 impl DdlIntake {
-    pub(crate) fn new(context: DdlContext) -> Self {
+    pub(crate) fn new(context: DdlContext, start_lsn: Lsn) -> Self {
         Self {
             context,
             lanes: OwnedLanes::default(),
+            start_lsn,
             chain: None,
             xids: HashSet::new(),
             rerun_lsn: None,

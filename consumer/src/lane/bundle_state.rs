@@ -75,7 +75,8 @@ impl BundleState {
         );
         let admission = Admission::new(&config.stream, &lane.bundle.lanes);
         let mut mapper = RecordMapper::new(topic, tables, catalog, admission, marks);
-        mapper.ddl = (lane.options.replicates_ddl).then(|| DdlIntake::new(lane.ddl()));
+        let intake = || DdlIntake::new(lane.ddl(), lane.stream.start_lsn);
+        mapper.ddl = lane.options.replicates_ddl.then(intake);
         mapper.sequences = SequenceWriter::new(&lane.options, &lane.metrics);
         Ok(Self {
             epoch: 0,

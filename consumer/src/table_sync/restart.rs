@@ -55,6 +55,11 @@ pub async fn begin(client: &Client, stream: &str) -> Result<(), Failure> {
     Err(Failure::definite(StopKind::Usage, message))
 }
 
+/// Ends the consumers' sessions. After [`begin`], they wait for the end of the recovery.
+pub async fn suspend(client: &Client, stream: &str) -> Result<(), Failure> {
+    fence(client, stream).await
+}
+
 /// Replaces `old` with `new`, which has one lane at each position. The caller must request a copy
 /// of every table in the same transaction.
 pub async fn restart(

@@ -4,6 +4,7 @@
 //! until the subscriber repeats the DDL that caused them.
 
 mod baseline;
+mod known;
 mod local;
 mod mark;
 mod marker;
@@ -13,6 +14,7 @@ mod snapshot;
 mod store;
 
 pub use baseline::{pending, published_tables, set_baseline};
+pub use known::known_members;
 pub use mark::{Mark, NARROWED, REPAIR_HINT};
 pub use marker::MarkTracker;
 pub use snapshot::MarkSnapshot;

@@ -1,6 +1,7 @@
 //! `resync --all` restarts a stream that cannot continue.
 
 mod on_error;
+mod schema;
 
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;

@@ -29,11 +29,13 @@ const PRODUCER_PATIENCE: Duration = Duration::from_secs(60);
 const CATCH_UP: Duration = Duration::from_secs(10);
 const PRODUCER_POLL: Duration = Duration::from_millis(500);
 
-/// The recovery that the stream needs. `None` if requesting the copies is enough.
+/// The recovery that the stream needs. `None` if requesting the copies is enough, which it never
+/// is if the subscriber `must_restart`.
 pub(crate) async fn diagnose(
     config: &Config,
     subscriber: &Session,
     stream: &Stream,
+    must_restart: bool,
 ) -> Result<Option<RecoveryAction>, Stop> {
     if !config.sides.publisher {
         return refuse_if_broken(subscriber, stream).await.map(|()| None);
@@ -62,6 +64,7 @@ pub(crate) async fn diagnose(
         subscriber,
         stream,
         system_identifier,
+        must_restart,
     };
     let (wal_end, _) = inspect::wal_position(&publisher)
         .await
@@ -112,6 +115,7 @@ struct StreamExamination<'a> {
     subscriber: &'a Session,
     stream: &'a Stream,
     system_identifier: String,
+    must_restart: bool,
 }
 
 impl StreamExamination<'_> {
@@ -168,7 +172,8 @@ impl StreamExamination<'_> {
             // The check above has shown that a stopped producer can resume from this subscriber.
             return Ok(recreate(format!("topic \"{}\" is empty", kafka.topic)).filter(|_| is_held));
         };
-        if incarnation == self.stream.incarnation && self.is_applied().await? {
+        if incarnation == self.stream.incarnation && !self.must_restart && self.is_applied().await?
+        {
             return Ok(None);
         }
         let Some(confirmed) = slot.and_then(|slot| slot.confirmed_flush_lsn) else {

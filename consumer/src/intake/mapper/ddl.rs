@@ -62,6 +62,15 @@ pub(super) fn restore_kind(record: &mut FetchedRecord) {
     }
 }
 
+/// Removes the changes of a part from before the stream's start. `resync --all` puts that start
+/// where it read the publisher's schema, which can be ahead of the topic.
+fn discard_before(record: &mut FetchedRecord, start_lsn: Lsn) {
+    if let Some(part) = part_mut(record).filter(|part| part.commit_lsn < start_lsn) {
+        (part.tables, part.changes, part.fragment) = Default::default();
+        restore_kind(record);
+    }
+}
+
 fn part_mut(record: &mut FetchedRecord) -> Option<&mut Part> {
     match &mut record.envelope.as_mut().ok()?.body {
         Body::Part(part) => Some(part),
@@ -80,6 +89,9 @@ fn part_of(record: &FetchedRecord) -> Option<(&Envelope, &Part)> {
 impl RecordMapper {
     /// Decides without waiting. Every record of the log must come here once, in order.
     pub(super) fn route(&mut self, record: &mut FetchedRecord) -> RecordRoute {
+        if let Some(ddl) = &self.ddl {
+            discard_before(record, ddl.start_lsn);
+        }
         let (Some(ddl), Ok(envelope)) = (&mut self.ddl, &record.envelope) else {
             restore_kind(record);
             return RecordRoute::Map;
@@ -198,6 +210,9 @@ impl RecordMapper {
         record: &mut FetchedRecord,
         outlet: &mut MapperOutlet,
     ) -> Result<(), Failure> {
+        if let Some(ddl) = &self.ddl {
+            discard_before(record, ddl.start_lsn);
+        }
         let original = part_of(record).map(|(_, part)| part);
         let Some(original) = original.filter(|part| part.kind == LinkKind::Ddl).cloned() else {
             return Ok(());

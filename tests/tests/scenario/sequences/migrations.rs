@@ -104,7 +104,8 @@ mod long {
         publisher
             .run(
                 "ALTER SEQUENCE purged_id_seq RESTART 100;
-                 DROP SEQUENCE by_client; CREATE SEQUENCE by_client; SELECT setval('by_client', 77)",
+                 DROP SEQUENCE by_client; CREATE SEQUENCE by_client;
+                 SELECT setval('by_client', 77)",
             )
             .await;
         pipeline.catch_up().await;

@@ -44,7 +44,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "admin/src",
         "config options signals text < operator < servers \
-         < check doctor init resync setup status teardown verify wait < cutover schema",
+         < check doctor init setup status teardown verify wait < cutover schema < resync",
     ),
     ("cli/src", "args < report < command < demo"),
     (

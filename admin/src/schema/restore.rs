@@ -1,0 +1,307 @@
+//! The schema's part of `resync --all`: makes up for the schema changes that the stream has lost.
+//!
+//! The consumers are suspended, and the publisher is described at a known WAL position. The stream
+//! restarts at that position, so no earlier schema change is applied and no later one is missed.
+//!
+//! No rows in the old shape will arrive, so defaults and drops run at once. The subscriber's rows
+//! are stale, so constraints and indexes wait for the copies.
+
+mod limits;
+mod renames;
+
+use std::collections::BTreeSet;
+
+use walbraid_catalog::{
+    CopyNeed, DeferredStatement, MigrationPlan, MigrationStep, ObjectId, ObjectKind, StepAction,
+};
+use walbraid_consumer::table_sync::{clear_deferred, restart};
+use walbraid_producer::inspect;
+use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_subscriber::control::stream::Stream;
+
+use self::limits::{ReplicationLimits, WithheldObjects};
+use super::migration::{MigrationRound, ROUNDS_MAX, SchemaMigration, deferred_sql, runnable};
+use crate::config::Config;
+use crate::operator::Operator;
+use crate::options::ResyncArgs;
+use crate::servers::copy_targets::{list, missing};
+use crate::servers::fan_out;
+use crate::servers::recovery::RestoredSchema;
+use crate::servers::schema::{CopyPolicy, SchemaComparer, SchemaComparison};
+use crate::servers::session::OrStop;
+use crate::text::{count_of, printable};
+
+const APPLICATION: &str = "walbraid resync";
+
+/// Descriptions of the publisher, of which two consecutive ones must agree.
+const DESCRIPTIONS_MAX: usize = 10;
+
+/// Whether `resync --all` restores the schema. Without replicated DDL it is the user's, and in
+/// two-way replication a difference can be this node's own migration.
+pub(crate) fn is_wanted(config: &Config) -> bool {
+    config.consumer_options.replicates_ddl && !config.consumer_options.may_be_two_way()
+}
+
+/// Says if a schema that is not restored differs. A failure does not end the command.
+pub(crate) async fn report_differences(config: &Config, operator: &dyn Operator) {
+    let count = async {
+        let mut servers = SchemaComparer::open(config, APPLICATION).await?;
+        Ok::<_, Stop>(servers.compare_once(config).await?.differences().len())
+    };
+    match count.await {
+        Ok(0) => {}
+        Ok(count) => operator.report(&format!(
+            "the subscriber's schema differs in {} and was not changed; see `walbraid schema diff`",
+            count_of(count, "object")
+        )),
+        Err(stop) => operator.report(&format!("the schemas were not compared: {}", stop.message)),
+    }
+}
+
+/// Gives the subscriber the schema that the lost schema changes would have given it.
+pub(crate) struct SchemaRestorer<'a> {
+    config: &'a Config,
+    options: &'a ResyncArgs,
+    stream: &'a Stream,
+    operator: &'static dyn Operator,
+    migration: SchemaMigration<'a>,
+    limits: ReplicationLimits,
+    /// Whether the first comparison calls for a statement.
+    pub(crate) has_work: bool,
+    /// The last comparison, without the differences that replication would not have removed.
+    comparison: SchemaComparison,
+    withheld: WithheldObjects,
+    deferred: Vec<MigrationStep>,
+}
+
+impl<'a> SchemaRestorer<'a> {
+    /// Compares the schemas, and changes nothing.
+    pub(crate) async fn open(
+        config: &'a Config,
+        options: &'a ResyncArgs,
+        stream: &'a Stream,
+        operator: &'static dyn Operator,
+    ) -> Result<Self, Stop> {
+        let mut servers = SchemaComparer::open(config, APPLICATION).await?;
+        let mut comparison = servers.compare(config).await?;
+        let limits = ReplicationLimits::read(config, &servers).await?;
+        let withheld = limits.restrict(&mut comparison);
+        let may_drop = options.allow_drop || !options.yes;
+        let missing = missing(&servers.subscriber, &servers.published.tables).await?;
+        let has_work = runnable(&comparison.plan(may_drop)).next().is_some() || !missing.is_empty();
+        // A command that ends halfway leaves a copy request with each statement that needs one.
+        let mut migration = SchemaMigration::new(config, servers, CopyPolicy::Always);
+        (migration.allows_drop, migration.may_empty) = (options.allow_drop, true);
+        Ok(Self {
+            config,
+            options,
+            stream,
+            operator,
+            migration,
+            limits,
+            has_work,
+            comparison,
+            withheld,
+            deferred: Vec::new(),
+        })
+    }
+
+    /// A description for the confirmation.
+    pub(crate) fn consequence(&self) -> &'static str {
+        if self.options.allow_drop {
+            "The subscriber gets the publisher's schema, and what only it has is dropped."
+        } else {
+            "The subscriber gets the publisher's schema. Dropping an object needs another \
+             confirmation, or --allow-drop."
+        }
+    }
+
+    /// Changes the schema. The recovery must have been announced.
+    pub(crate) async fn restore(&mut self) -> Result<RestoredSchema, Stop> {
+        let lsn = self.describe_publisher().await?;
+        self.ask_to_drop().await;
+        let plan = self.comparison.plan(self.migration.allows_drop);
+        self.require_essentials(&plan)?;
+        self.migration.servers.require_roles(&plan.roles).await?;
+        // The plan includes whatever these statements have yet to do.
+        clear_deferred(&self.migration.servers.subscriber, &self.config.stream).await?;
+        self.compare_again().await?;
+        let plan = self.comparison.plan(self.migration.allows_drop);
+        runnable(&plan).for_each(|step| self.operator.show_statement(&step.sql));
+        self.migrate().await?;
+        self.require_essentials(&self.comparison.plan(self.migration.allows_drop))?;
+        let encode = |step: &MigrationStep| {
+            let mut statement = DeferredStatement::new(step, &self.comparison.source);
+            statement.sql = deferred_sql(step);
+            statement.encode()
+        };
+        Ok(RestoredSchema {
+            lsn,
+            tables: self.migration.servers.published.tables.clone(),
+            deferred: self.deferred.iter().map(encode).collect(),
+        })
+    }
+
+    /// Follows renames and compares the schemas. Returns a WAL position that lies between two equal
+    /// descriptions of the publisher.
+    async fn describe_publisher(&mut self) -> Result<Lsn, Stop> {
+        let (config, servers) = (self.config, &mut self.migration.servers);
+        restart::suspend(&servers.subscriber, &config.stream).await?;
+        servers.refresh(config).await?;
+        renames::follow(config, servers, self.stream, self.operator).await?;
+        let mut earlier = None;
+        for _ in 0..DESCRIPTIONS_MAX {
+            let lsn = inspect::committed_lsn(&servers.publisher).await;
+            let lsn = lsn.or_stop("publisher")?;
+            fan_out::refuse_prepared_ddl(&servers.publisher).await?;
+            // This precedes one description and follows the other, so it agrees with both.
+            self.limits = ReplicationLimits::read(config, servers).await?;
+            servers.refresh(config).await?;
+            self.comparison = servers.compare(config).await?;
+            let now = (
+                self.comparison.source.clone(),
+                servers.published.tables.clone(),
+            );
+            if earlier.as_ref() == Some(&now) {
+                self.withheld = self.limits.restrict(&mut self.comparison);
+                return Ok(lsn);
+            }
+            earlier = Some(now);
+        }
+        let message = "the publisher's schema changes too often to be read at one position";
+        Err(Stop::new(StopKind::WaitTimedOut, message).hint("Let the migration finish."))
+    }
+
+    /// A lost DROP cannot be told from an object that the user created on the subscriber.
+    async fn ask_to_drop(&mut self) {
+        if self.options.yes || self.options.allow_drop {
+            return;
+        }
+        let [mut dropped, anyway] = [true, false].map(|allows_drop| {
+            let steps = self.comparison.plan(allows_drop).steps.into_iter();
+            let drops = steps.filter(|step| step.action == StepAction::Drop);
+            BTreeSet::from_iter(drops.map(|step| step.object))
+        });
+        dropped.retain(|object| !anyway.contains(object));
+        if !dropped.is_empty() {
+            let lines = dropped.iter().map(ToString::to_string);
+            let lines = String::from_iter(lines.map(|one| format!("\n  {}", printable(&one))));
+            let question =
+                format!("These objects exist only on the subscriber:{lines}\nDrop them?");
+            self.migration.allows_drop = self.operator.ask(question).await == Some(true);
+        }
+    }
+
+    async fn migrate(&mut self) -> Result<(), Stop> {
+        for _ in 0..ROUNDS_MAX {
+            let mut steps = match self.migration.plan_round(&self.comparison) {
+                MigrationRound::Early(early) => early,
+                MigrationRound::Late(mut late) => {
+                    let first_waiting = late.iter().position(may_need_rows);
+                    let waiting = late.split_off(first_waiting.unwrap_or(late.len()));
+                    if !self.migration.may_have_effect(&late) {
+                        self.deferred = waiting;
+                        break;
+                    }
+                    late
+                }
+            };
+            // Every table is copied, and by now the publisher may lack the column.
+            for step in &mut steps {
+                if let Some(CopyNeed::UnlessNull(table, _)) = &step.copy {
+                    step.copy = Some(CopyNeed::UnknownValues(table.clone()));
+                }
+            }
+            self.migration.run_round(steps, &self.comparison).await?;
+            self.compare_again().await?;
+        }
+        Ok(())
+    }
+
+    async fn compare_again(&mut self) -> Result<(), Stop> {
+        self.comparison = self.migration.servers.compare(self.config).await?;
+        self.withheld = self.limits.restrict(&mut self.comparison);
+        Ok(())
+    }
+
+    /// Fails if an object is left out without which a copy would fail, or show rows to a reader
+    /// that the publisher hides.
+    fn require_essentials(&self, plan: &MigrationPlan) -> Result<(), Stop> {
+        let (comparison, refused) = (&self.comparison, &self.migration.refused);
+        let executor = self.migration.executor(comparison);
+        let is_essential = |id: &ObjectId| {
+            let Some(object) = comparison.source.get(id) else {
+                return id.kind == ObjectKind::Policy;
+            };
+            let table = object.parent.as_ref().unwrap_or(id);
+            let is_missing = comparison.target.get(id).is_none();
+            let holds_rows = matches!(id.kind, ObjectKind::Table | ObjectKind::Column);
+            id.kind == ObjectKind::Policy
+                || holds_rows && is_missing && !executor.replicated(table).is_empty()
+        };
+        let untrusted = "It is or needs code of an owner that is not in \"ddl.trusted_roles\". Add \
+                         the owner there, or create the object with `walbraid schema apply`.";
+        let withheld = self.withheld.essential.iter().map(|id| (id, untrusted));
+        let left = plan.left.iter().filter(|(id, _)| is_essential(id));
+        let refusals = (plan.steps.iter())
+            .filter(|step| is_essential(&step.object) || may_hide_rows(step))
+            .filter_map(|step| Some((&step.object, refused.reason(&step.object)?)));
+        let mut all = withheld
+            .chain(left.map(|(id, why)| (id, why.as_str())))
+            .chain(refusals);
+        all.next().map_or(Ok(()), |(object, why)| {
+            Err(Stop::new(
+                StopKind::SubscriberShape,
+                format!("cannot restore {object}"),
+            )
+            .hint(why))
+        })
+    }
+
+    /// Reports what is deferred and left. Returns false if a difference is left that neither the
+    /// user nor the settings have chosen, and fails if the subscriber has refused a statement.
+    pub(crate) fn conclude(self) -> Result<bool, Stop> {
+        let (comparison, operator) = (&self.comparison, self.operator);
+        if !self.deferred.is_empty() {
+            operator.report(&format!(
+                "the consumer runs the last {} after the copy",
+                count_of(self.deferred.len(), "statement")
+            ));
+        }
+        let left = self.migration.list_left(comparison, &self.deferred, None);
+        for text in &left {
+            operator.report(&format!("left: {text}"));
+        }
+        if !self.withheld.all.is_empty() {
+            operator.report(&format!(
+                "left, because replicated DDL would only report them: the grants, owner or code \
+                 of {}",
+                list(&Vec::from_iter(&self.withheld.all))
+            ));
+        }
+        if !left.is_empty() || !self.withheld.all.is_empty() {
+            operator.report(
+                "the schemas still differ; see `walbraid schema diff` and `walbraid schema apply`",
+            );
+        }
+        let plan = comparison.plan(self.migration.allows_drop);
+        let is_deferred = |step: &MigrationStep| self.deferred.contains(step);
+        let is_restored = runnable(&plan).all(is_deferred) && comparison.plan(true).left.is_empty();
+        let mut errors = self.migration.refused.errors.into_iter();
+        errors.next().map_or(Ok(is_restored), Err)
+    }
+}
+
+fn may_hide_rows(step: &MigrationStep) -> bool {
+    match &step.action {
+        StepAction::Alter(fact) => ["row security", "forced row security"].contains(&fact.as_str()),
+        action => *action == StepAction::Revoke,
+    }
+}
+
+/// Whether a late step may examine rows, or depend on one that does. The others come first.
+fn may_need_rows(step: &MigrationStep) -> bool {
+    let is_default = step.object.kind == ObjectKind::Default
+        || matches!(&step.action, StepAction::Alter(fact) if fact == "default");
+    step.action != StepAction::Drop && !is_default
+}

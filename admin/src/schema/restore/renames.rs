@@ -1,0 +1,134 @@
+//! Repeats the renames of tables and columns that the stream has lost.
+//!
+//! A comparison by name takes a rename for a drop and a creation. The subscriber's last inventory
+//! has the publisher's OIDs and column numbers, which tell the two apart. Whatever it does not
+//! show, such as two names that were exchanged, is left to the comparison.
+
+use std::collections::{BTreeSet, HashMap};
+
+use tokio_postgres::types::Oid;
+use walbraid_schemas::inventory::{Member, TableName};
+use walbraid_schemas::{Stop, quote};
+use walbraid_subscriber::control::stream::Stream;
+use walbraid_subscriber::out_of_sync::known_members;
+
+use crate::config::Config;
+use crate::operator::Operator;
+use crate::servers::out_of_sync;
+use crate::servers::schema::SchemaComparer;
+use crate::servers::session::{self, OrStop};
+
+/// Every relation, and for a table its columns if it inherits none.
+const RELATIONS: &str = "
+SELECT c.oid, nspname::text, relname::text, ARRAY(
+    SELECT attname::text FROM pg_attribute
+    WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND relkind = 'r'
+      AND NOT EXISTS (SELECT FROM pg_inherits WHERE inhrelid = c.oid))
+FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace";
+
+/// Renames the subscriber's tables and columns, in one transaction.
+pub(super) async fn follow(
+    config: &Config,
+    servers: &SchemaComparer,
+    stream: &Stream,
+    operator: &dyn Operator,
+) -> Result<(), Stop> {
+    let identity = session::identify(config).await?;
+    if identity.system_identifier != stream.publisher_system_identifier
+        || identity.database.as_ref() != Some(&stream.publisher_database)
+    {
+        return Ok(());
+    }
+    let subscriber = &servers.subscriber;
+    let mut local = HashMap::<Oid, (TableName, Vec<String>)>::new();
+    for row in subscriber
+        .query(RELATIONS, &[])
+        .await
+        .or_stop("subscriber")?
+    {
+        let name = TableName::new(row.get::<_, &str>(1), row.get::<_, &str>(2));
+        local.insert(row.get(0), (name, row.get(3)));
+    }
+    let members = out_of_sync::inventory(config).await?.members;
+    let (mut statements, mut moves) = (Vec::new(), Vec::new());
+    for (was, relation) in known_members(subscriber, &stream.name).await? {
+        let now = members.binary_search_by_key(&was.oid, |one| one.oid).ok();
+        let Some((now, (name, columns))) = now.map(|at| &members[at]).zip(local.get(&relation))
+        else {
+            continue;
+        };
+        // A partition's rows can be in a table that stands for its root.
+        let is_own = was.root.is_none() || *name == was.table;
+        if is_own && servers.published.tables.binary_search(now.target()).is_ok() {
+            statements.extend(rename_columns(name, columns, (&was, now)));
+            moves.push((name.clone(), now.table.clone()));
+        }
+    }
+    let schemas = subscriber.query("SELECT nspname::text FROM pg_namespace", &[]);
+    let schemas = schemas.await.or_stop("subscriber")?;
+    let mut schemas = BTreeSet::<String>::from_iter(schemas.iter().map(|row| row.get(0)));
+    let taken = BTreeSet::from_iter(local.into_values().map(|(name, _)| name));
+    for (from, to) in order_renames(moves, taken) {
+        let schema = quote::identifier(&to.schema);
+        if schemas.insert(to.schema.clone()) {
+            statements.push(format!("CREATE SCHEMA {schema}"));
+        }
+        if from.schema != to.schema {
+            let table = quote::qualified(&from.schema, &from.name);
+            statements.push(format!("ALTER TABLE {table} SET SCHEMA {schema}"));
+        }
+        if from.name != to.name {
+            let table = quote::qualified(&to.schema, &from.name);
+            let name = quote::identifier(&to.name);
+            statements.push(format!("ALTER TABLE {table} RENAME TO {name}"));
+        }
+    }
+    statements
+        .iter()
+        .for_each(|sql| operator.show_statement(sql));
+    (subscriber.batch_execute(&statements.join(";\n")).await).or_stop("subscriber")
+}
+
+fn rename_columns(
+    table: &TableName,
+    columns: &[String],
+    (was, now): (&Member, &Member),
+) -> Vec<String> {
+    let renames = was.columns.iter().filter_map(|old| {
+        let new = now.columns.iter().find(|new| new.number == old.number)?;
+        Some((old.name.clone(), new.name.clone()))
+    });
+    let table = quote::qualified(&table.schema, &table.name);
+    let statement = |(from, to): (String, String)| {
+        let (from, to) = (quote::identifier(&from), quote::identifier(&to));
+        format!("ALTER TABLE {table} RENAME COLUMN {from} TO {to}")
+    };
+    let ordered = order_renames(renames.collect(), columns.iter().cloned().collect());
+    ordered.into_iter().map(statement).collect()
+}
+
+/// The renames whose old name is `taken` and whose new name is or becomes free, in that order.
+fn order_renames<N: Clone + Ord>(mut renames: Vec<(N, N)>, mut taken: BTreeSet<N>) -> Vec<(N, N)> {
+    let mut ordered = Vec::new();
+    renames.retain(|(from, to)| from != to && taken.contains(from));
+    while let Some(at) = renames.iter().position(|(_, to)| !taken.contains(to)) {
+        let (from, to) = renames.swap_remove(at);
+        if taken.remove(&from) {
+            taken.insert(to.clone());
+            ordered.push((from, to));
+        }
+    }
+    ordered
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_freed_before_it_is_taken_and_an_exchange_is_left_out() {
+        let renames = vec![('a', 'b'), ('b', 'c'), ('x', 'y'), ('y', 'x'), ('m', 'n')];
+        let ordered = order_renames(renames, BTreeSet::from(['a', 'b', 'x', 'y']));
+        assert_eq!(ordered, [('b', 'c'), ('a', 'b')]);
+    }
+}
