@@ -208,7 +208,7 @@ impl DdlTransaction {
             xid, commit_lsn, ..
         } = self.attempt.transaction;
         if context.options.replicates_sequences {
-            sequences::raise_past_rows(sql, &Vec::from_iter(self.rows.written)).await?;
+            sequences::raise_after_migration(sql, self.rows.written).await?;
         }
         conflicts::track_changed_tables(sql, &context.options).await?;
         for report in &self.reports {
