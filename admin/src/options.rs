@@ -40,6 +40,9 @@ pub struct ResyncArgs {
     /// Replaces the subscriber's rows without asking for confirmation
     #[arg(long, short)]
     pub yes: bool,
+    /// With --all and replicated DDL, drops what only the subscriber has without asking
+    #[arg(long, conflicts_with = "tables")]
+    pub allow_drop: bool,
 }
 
 /// Options of `teardown`.
