@@ -24,7 +24,7 @@ use crate::options::SchemaApplyArgs;
 use crate::servers::copy_targets::{self, count, list};
 use crate::servers::ddl::reports;
 use crate::servers::out_of_sync;
-use crate::servers::schema::{CopyPolicy, SchemaComparer, SchemaComparison};
+use crate::servers::schema::{CopyPolicy, PARTLY_EQUAL, SchemaComparer, SchemaComparison};
 use crate::servers::session::OrStop;
 
 struct ApplyCommand<'a> {
@@ -286,12 +286,20 @@ impl ApplyCommand<'_> {
         for line in reports::describe(&open, "-- ") {
             self.operator.report(&line);
         }
+        let uncompared = self.migration.servers.list_uncompared(comparison).await?;
+        for object in &uncompared {
+            self.operator.report(&format!("-- {object}"));
+        }
         if !left.is_empty() {
             self.operator.report("-- The schemas still differ.");
             return Ok(false);
         } else if is_equal {
-            self.operator
-                .report(&format!("-- {}", super::describe_equality(&open)));
+            let verdict = if open.is_empty() && !uncompared.is_empty() {
+                PARTLY_EQUAL
+            } else {
+                super::describe_equality(&open)
+            };
+            self.operator.report(&format!("-- {verdict}"));
         }
         Ok(true)
     }
