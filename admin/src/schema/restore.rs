@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use walbraid_catalog::{
     CopyNeed, DeferredStatement, MigrationPlan, MigrationStep, ObjectId, ObjectKind, StepAction,
 };
-use walbraid_consumer::table_sync::{clear_deferred, restart};
+use walbraid_consumer::table_sync::{clear_deferred, index_builds, restart};
 use walbraid_producer::inspect;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::control::stream::Stream;
@@ -124,7 +124,9 @@ impl<'a> SchemaRestorer<'a> {
         self.require_essentials(&plan)?;
         self.migration.servers.require_roles(&plan.roles).await?;
         // The plan includes whatever these statements have yet to do.
-        clear_deferred(&self.migration.servers.subscriber, &self.config.stream).await?;
+        let (subscriber, stream) = (&self.migration.servers.subscriber, &self.config.stream);
+        index_builds::cancel_all(subscriber, stream).await?;
+        clear_deferred(subscriber, stream).await?;
         self.compare_again().await?;
         let plan = self.comparison.plan(self.migration.allows_drop);
         runnable(&plan).for_each(|step| self.operator.show_statement(&step.sql));

@@ -70,6 +70,7 @@ pub async fn restart(
 ) -> Result<(), Failure> {
     let name = &old.name;
     fence(sql, name).await?;
+    table_sync::index_builds::interrupt_all(sql, name).await?;
     let database = stream::database_oid(sql).await?;
     for lane in stream::lanes(sql, name).await? {
         stream::origins(database, old, lane).drop_all(sql).await?;
