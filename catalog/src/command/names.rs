@@ -41,11 +41,27 @@ impl CommandPlanner<'_> {
         }
         drops.sort_by_key(|(is_implied, step)| *is_implied && step.table.is_some());
         renames.sort_by_key(|(is_implied, _)| *is_implied);
-        let steps = drops.into_iter().chain(renames);
+        let steps = drops.into_iter().chain(renames).map(|(_, step)| step);
         CommandPlan {
-            steps: steps.map(|(_, step)| step).collect(),
+            steps: self.plan_untyping().into_iter().chain(steps).collect(),
             ..CommandPlan::default()
         }
+    }
+
+    /// A typed table leaves its type while that changes, so no statement needs CASCADE. The planner
+    /// restores the relationship.
+    fn plan_untyping(&self) -> Vec<CommandStep> {
+        let changes_type = self.subjects().any(|one| one.kind == "TYPE");
+        let is_typed = |subject: &&ChangeSubject| {
+            let mut objects = subject.objects.iter();
+            changes_type && !subject.is_new && objects.any(|one| one.notes.contains_key("+of type"))
+        };
+        let untype = |table: &ChangeSubject| {
+            let name = qualified(&table.schema, &table.name);
+            let sql = format!("ALTER TABLE {name} NOT OF");
+            CommandStep::new(label_subject(table), sql, StepFailure::Ignore)
+        };
+        self.subjects().filter(is_typed).map(untype).collect()
     }
 
     fn plan_drop(&self, subject: &ChangeSubject, dropped: &ObjectDrop) -> CommandStep {

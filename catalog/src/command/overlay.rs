@@ -115,6 +115,7 @@ impl<'a> SchemaOverlay<'a> {
         present: &BTreeSet<ObjectId>,
     ) -> Result<bool, Stop> {
         let old = self.target.get(&new.id).cloned();
+        new.adapt_facts(old.as_ref(), self.planner.rules.major);
         let is_needed = description.reason == DescriptionReason::Needed;
         let stays = match new.kind() {
             ObjectKind::Routine | ObjectKind::Enum => false,
@@ -133,7 +134,7 @@ impl<'a> SchemaOverlay<'a> {
                     self.source.objects.remove(&id);
                 }
             }
-            if !subject.is_table() {
+            if !subject.is_table() && (old.is_none() || subject.kind == "VIEW") {
                 return Ok(true);
             }
         }
@@ -154,7 +155,8 @@ impl<'a> SchemaOverlay<'a> {
             && old
                 .as_ref()
                 .is_some_and(|old| old.fact("type") == new.fact("type"));
-        if !runs_nothing_new
+        let is_inherited_trigger = new.kind() == ObjectKind::Trigger && new.is_inherited();
+        if !(runs_nothing_new || is_inherited_trigger)
             && !self
                 .planner
                 .admits(subject, (description, &new), &mut self.plan)?

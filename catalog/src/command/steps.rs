@@ -65,6 +65,7 @@ impl CommandPlanner<'_> {
     ) -> CommandStep {
         let kind = object.kind();
         let failure = match kind {
+            _ if planned.action.is_optional() => StepFailure::Report,
             ObjectKind::Index | ObjectKind::Other | ObjectKind::Statistics => StepFailure::Report,
             _ if is_code(kind) => StepFailure::Report,
             _ => StepFailure::Stop,

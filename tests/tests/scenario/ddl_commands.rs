@@ -140,8 +140,10 @@ mod long {
     async fn a_report_stays_until_a_comparison_or_the_user_settles_it() {
         let bed = Bed::new().await;
         let mut pipeline = start(&bed).await;
-        let commands = "GRANT SELECT ON t TO PUBLIC; CREATE FOREIGN DATA WRAPPER elsewhere";
-        bed.publisher().await.run(commands).await;
+        let grant = "GRANT SELECT ON t TO PUBLIC";
+        bed.publisher().await.run(grant).await;
+        bed.both("CREATE LANGUAGE elsewhere HANDLER plpgsql_call_handler")
+            .await;
         pipeline.catch_up().await;
         let status = run_json(&pipeline, &["status", "--check"], 0).await;
         let reports = status["ddl_reports"].as_array().unwrap().iter();
@@ -158,7 +160,6 @@ mod long {
             &["GRANT (the grants on table public.t)", "elsewhere"],
         );
 
-        let grant = "GRANT SELECT ON t TO PUBLIC";
         bed.subscriber().await.run(grant).await;
         let diff = run_json(&pipeline, &["schema", "diff"], 0).await;
         assert_eq!(diff["ddl_reports"].as_array().unwrap().len(), 1, "{diff}");

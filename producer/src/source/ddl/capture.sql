@@ -254,6 +254,7 @@ BEGIN
         IF tag IN ('GRANT', 'REVOKE', 'DROP OWNED') THEN
             SELECT array_agg(DISTINCT f.found), bool_and(is_known) IS NOT FALSE INTO others, knows_all
             FROM walbraid_ddl.find_regranted() f;
+            PERFORM walbraid_ddl.note_touched(others);
         END IF;
         -- A release that cannot apply access rules and comments relies on their reports.
         SELECT array_agg(owning) FILTER (WHERE is_carried OR is_described AND classid IS NOT NULL
@@ -267,9 +268,10 @@ BEGIN
                 'is_compared', command_tag IN ('COMMENT', 'GRANT', 'REVOKE',
                         'ALTER DEFAULT PRIVILEGES', 'REFRESH MATERIALIZED VIEW')
                     OR object_type IN ('policy', 'rule', 'statistics object')
-                    OR starts_with(command_tag, 'CREATE ') AND object_type IN ('aggregate', 'cast',
-                        'foreign table', 'operator', 'operator class', 'type',
-                        'text search configuration', 'text search dictionary')))
+                    OR command_tag <> 'SECURITY LABEL' AND (starts_with(object_type, 'text search')
+                        OR object_type IN ('access method', 'aggregate', 'cast', 'conversion',
+                            'foreign-data wrapper', 'foreign table', 'operator', 'operator class',
+                            'operator family', 'server', 'type'))))
             FILTER (WHERE NOT is_carried)
         INTO tops, others, reports
         FROM pg_event_trigger_ddl_commands(), walbraid_ddl.top_of(classid, objid) owning, LATERAL (
@@ -296,7 +298,16 @@ BEGIN
             -- Any role can make this setting, so it hides only what `schema diff` compares.
             AND NOT (command_tag IN ('COMMENT', 'GRANT', 'REVOKE')
                 AND current_setting('walbraid.installs', true) IS NOT DISTINCT FROM 'on');
-        IF tag = 'DROP OWNED' THEN
+        IF tag = 'ALTER TABLE' THEN
+            -- The command does not name a rule that it enables or disables.
+            SELECT nullif(coalesce(reports, '[]') || coalesce(jsonb_agg(jsonb_build_object(
+                    'object', format('rule %s on %s', rulename, replace(ev_class::regclass::text, '"', '')),
+                    'is_compared', true,
+                    'coverage', walbraid_ddl.name_coverage(walbraid_ddl.coverage_of(ev_class, 0)))),
+                '[]'), '[]')
+            INTO reports FROM pg_rewrite
+            WHERE ev_class = ANY (tops) AND rulename <> '_RETURN' AND age(xmin) <= 0;
+        ELSIF tag = 'DROP OWNED' THEN
             tops := ARRAY(SELECT polrelid FROM pg_policy WHERE age(xmin) <= 0);
         END IF;
         IF tops IS NOT NULL OR tag LIKE '% PUBLICATION' OR early = 'script' THEN

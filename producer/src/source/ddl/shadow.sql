@@ -88,7 +88,9 @@ BEGIN
         UNION ALL
         SELECT r.oid, 'pg_class'::regclass, r.oid, attnum, 'COLUMN', attname, attinhcount > 0,
             row(atttypid, atttypmod, attcollation, attnotnull, attidentity, attgenerated,
-                attstorage, attcompression, attstattarget, attoptions,
+                attstorage, attcompression, attstattarget,
+                -- PostgreSQL 19 maintains this option itself.
+                ARRAY(SELECT o FROM unnest(attoptions) o WHERE NOT starts_with(o, 'pg_attver=')),
                 CASE WHEN atthasdef THEN (
                     SELECT adbin FROM pg_attrdef WHERE (adrelid, adnum) = (r.oid, attnum)) END,
                 CASE WHEN attnotnull THEN (
