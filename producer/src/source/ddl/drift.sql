@@ -57,8 +57,8 @@ CREATE OR REPLACE FUNCTION walbraid_ddl.find_lost_parts(tops oid[]) RETURNS oid[
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN ARRAY(
-        SELECT DISTINCT top FROM walbraid_ddl.shadow s
-        WHERE top = ANY (tops) AND sub = 0 AND CASE class
+        SELECT DISTINCT top FROM (SELECT * FROM walbraid_ddl.shadow WHERE top = ANY (tops) OFFSET 0) s
+        WHERE sub = 0 AND CASE class
             WHEN 'pg_constraint'::regclass THEN (SELECT oid FROM pg_constraint WHERE oid = s.id)
             WHEN 'pg_trigger'::regclass THEN (SELECT oid FROM pg_trigger WHERE oid = s.id)
             WHEN 'pg_policy'::regclass THEN (SELECT oid FROM pg_policy WHERE oid = s.id)
