@@ -156,7 +156,8 @@ impl<'a> SchemaOverlay<'a> {
                 .as_ref()
                 .is_some_and(|old| old.fact("type") == new.fact("type"));
         let is_inherited_trigger = new.kind() == ObjectKind::Trigger && new.is_inherited();
-        if !(runs_nothing_new || is_inherited_trigger)
+        let needs_admission = !runs_nothing_new && !is_inherited_trigger;
+        if needs_admission
             && !self
                 .planner
                 .admits(subject, (description, &new), &mut self.plan)?
