@@ -53,7 +53,8 @@ FROM affected, LATERAL (
     FROM pg_proc WHERE (tableoid, oid) = (class, id) AND prosecdef
     UNION ALL
     SELECT CASE relkind WHEN 'v' THEN 'VIEW' ELSE 'MATERIALIZED VIEW' END, relnamespace, relname,
-        NULL, ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = id AND attacl IS NOT NULL),
+        NULL,
+        ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = id AND attacl IS NOT NULL),
         NULL, NULL
     FROM pg_class WHERE (tableoid, oid) = (class, id) AND NOT EXISTS (
         SELECT FROM pg_options_to_table(reloptions)

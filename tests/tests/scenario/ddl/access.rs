@@ -137,8 +137,10 @@ mod long {
         let tables = ["absent", "untrusted", "listed", "reading", "open"];
         for table in tables {
             bed.both(&format!(
-                "CREATE TABLE {table} (id int PRIMARY KEY, a int); GRANT SELECT ON {table} TO PUBLIC;
-                 ALTER TABLE {table} ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON {table} USING (true)"
+                "CREATE TABLE {table} (id int PRIMARY KEY, a int);
+                 GRANT SELECT ON {table} TO PUBLIC;
+                 ALTER TABLE {table} ENABLE ROW LEVEL SECURITY;
+                 CREATE POLICY p ON {table} USING (true)"
             ))
             .await;
         }
@@ -149,7 +151,8 @@ mod long {
         .await;
         let publish = format!(
             "DROP PUBLICATION {PUBLICATION}; INSERT INTO banned VALUES (1);
-             CREATE PUBLICATION {PUBLICATION} FOR TABLE absent, untrusted, listed (id), reading, open"
+             CREATE PUBLICATION {PUBLICATION}
+                 FOR TABLE absent, untrusted, listed (id), reading, open"
         );
         publisher.run(&publish).await;
         let mut pipeline = bed.pipeline_with(&granting(&bed)).await;
