@@ -16,9 +16,9 @@ fn assert_says(outcome: Outcome, code: i32, text: &str) {
 async fn setup_refuses_a_copy_that_cannot_work_before_it_changes_anything() {
     let bed = Bed::new().await;
     let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
-    // Only pg_dump can create a range type.
-    let schema = "CREATE TYPE span AS RANGE (subtype = float8);
-        CREATE TABLE t (id int PRIMARY KEY, during span)";
+    // Only pg_dump can create an operator.
+    let schema = "CREATE OPERATOR <-> (function = int4mi, leftarg = int, rightarg = int);
+        CREATE TABLE t (id int PRIMARY KEY, gap int DEFAULT (1 <-> 2))";
     publisher.run(schema).await;
     let pipeline = bed.not_set_up(bed.config().text("snapshot", "mode", "initial"));
     assert_says(pipeline.run(&["setup"]).await, 26, "--create-schema");
@@ -32,7 +32,8 @@ async fn setup_refuses_a_copy_that_cannot_work_before_it_changes_anything() {
     std::fs::set_permissions(&old, PermissionsExt::from_mode(0o755)).unwrap();
     assert_says(create().await, 2, "version 13 is too old");
 
-    publisher.run("DROP TYPE span CASCADE").await;
+    let remove = "ALTER TABLE t DROP gap; DROP OPERATOR <-> (int, int)";
+    publisher.run(remove).await;
     subscriber
         .run("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
         .await;

@@ -188,9 +188,9 @@ async fn setup_warns_of_tables_that_refuse_updates_and_its_remedy_works() {
 async fn setup_prefers_the_pg_dump_of_the_publishers_version() {
     let bed = Bed::new().await;
     let publisher = bed.publisher().await;
-    // Only pg_dump can create a range type.
-    let schema = "CREATE TYPE span AS RANGE (subtype = float8);
-        CREATE TABLE t (id int PRIMARY KEY, during span)";
+    // Only pg_dump can create an operator.
+    let schema = "CREATE OPERATOR <-> (function = int4mi, leftarg = int, rightarg = int);
+        CREATE TABLE t (id int PRIMARY KEY, gap int DEFAULT (1 <-> 2))";
     publisher.run(schema).await;
     let major = "SELECT current_setting('server_version_num')::int / 10000";
     let major: u32 = publisher.value(major).await.parse().unwrap();
