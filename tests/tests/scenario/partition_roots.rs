@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use walbraid_tests::bed::{Bed, PUBLICATION};
+use walbraid_tests::wait::{PATIENCE, until};
 
 const TREE: &str = "
     CREATE TABLE root (id int PRIMARY KEY) PARTITION BY RANGE (id);
@@ -61,6 +62,15 @@ async fn a_switch_between_root_and_partitions_marks_only_tables_that_lack_rows()
     };
     for (via_root, id) in [(true, 1), (false, 2)] {
         switch(via_root, id).await;
+        // `wait` does not wait for an inventory that marks nothing.
+        let is_stored = format!(
+            "SELECT EXISTS (SELECT FROM walbraid.inventories WHERE {via_root} =
+                 (convert_from(baseline, 'UTF8')::jsonb @? '$.**.members[*].root'))"
+        );
+        until("the switch is noticed", PATIENCE, async || {
+            subscriber.holds(&is_stored).await.then_some(())
+        })
+        .await;
         pipeline.catch_up().await;
         let status = pipeline.run(&["status", "--json"]).await.expect(0).stdout;
         let status: Value = status.parse().unwrap();
