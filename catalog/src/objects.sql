@@ -1,6 +1,6 @@
 -- One row for each object that is compared: its kind, address, schema, name, parent's address,
 -- facts and notes. The last two alternate names and values, and a NULL value is the default.
--- A note whose name begins with a plus sign is a fact that release 0.3.0 does not know. Its consumer
+-- A note whose name begins with a plus sign is a fact that release 0.2.0 does not know. Its consumer
 -- would rebuild an object for an unknown fact. The note "revision" shows that those are present.
 -- $1 is the lower version of the two servers; facts that it lacks are left out.
 -- The comments with a plus sign restrict the query to the objects in $2, an array of OIDs.

@@ -104,7 +104,6 @@ async fn await_schema_changes(
             .detail("Schema changes or index builds may still be pending, so nothing was changed.")
             .hint(hint)
     };
-    let has_stopped = |state: &StreamState| state.lanes.iter().any(|row| row.stop_kind.is_some());
     loop {
         let Some(mut settled) = SettledComparison::make(config, servers, timeout).await? else {
             let message = format!("the stream did not catch up within {seconds} s");
@@ -113,7 +112,7 @@ async fn await_schema_changes(
         };
         let subscriber = &servers.subscriber;
         if settled.is_caught_up
-            || has_stopped(&StreamState::read_lanes(subscriber, &config.stream).await?)
+            || (StreamState::read_lanes(subscriber, &config.stream).await?).has_stopped_lane()
         {
             return Ok(settled);
         }
@@ -127,7 +126,7 @@ async fn await_schema_changes(
         let left = timeout.saturating_sub(began.elapsed());
         let returned = poll_within(left, CONSUMER_POLL, async || {
             let state = StreamState::read_consumers(subscriber, &config.stream).await?;
-            Ok((state.may_advance() || has_stopped(&state)).then_some(()))
+            Ok((state.may_advance() || state.has_stopped_lane()).then_some(()))
         });
         if returned.await?.is_none() || left.is_zero() {
             let message = format!("no consumer applied the stream within {seconds} s");

@@ -149,6 +149,11 @@ impl StreamState {
         }
     }
 
+    /// Whether a lane has stopped at an error.
+    pub(crate) fn has_stopped_lane(&self) -> bool {
+        self.lanes.iter().any(|row| row.stop_kind.is_some())
+    }
+
     /// Whether waiting can help: a consumer is alive, or was a moment ago and may be reconnecting.
     pub(crate) fn may_advance(&self) -> bool {
         self.lanes.iter().any(|row| {

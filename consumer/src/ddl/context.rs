@@ -59,8 +59,7 @@ impl DdlSession {
         ]);
         let open = async {
             let sql = side_session::open_with(&subscriber.worker(), &settings).await?;
-            // Ends a long statement when this process dies. Some platforms refuse the setting.
-            let _ = (sql.batch_execute("SET client_connection_check_interval = 1000")).await;
+            let _ = sql.batch_execute(side_session::CHECK_CLIENT).await;
             let session = Session::new(sql).await?;
             fence(&session, lanes).await?;
             if !schema::supports(&session, SchemaFeature::Ddl).await? {

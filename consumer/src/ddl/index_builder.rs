@@ -289,8 +289,7 @@ impl IndexBuilder {
             ("client_min_messages", "error"),
         ]);
         let sql = side_session::open_with(&self.config.subscriber.worker(), &settings).await?;
-        // Ends the build when this process dies. Some platforms refuse the setting.
-        let _ = (sql.batch_execute("SET client_connection_check_interval = 1000")).await;
+        let _ = sql.batch_execute(side_session::CHECK_CLIENT).await;
         if !index_builds::claim(&sql, pending.id).await? {
             return Ok(None);
         }

@@ -51,7 +51,7 @@ impl RuleChange {
     }
 }
 
-/// Who may use an object or part.
+/// The owner, privileges and row-level security of an object or part.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
 #[non_exhaustive]

@@ -97,7 +97,7 @@ impl ReplicationLimits {
                 ObjectKind::Column if !new.parent.as_ref().is_some_and(is_table) => continue,
                 ObjectKind::Table | ObjectKind::Column => is_missing,
                 // Only the lack of a permissive policy is sure to hide rows.
-                ObjectKind::Policy => !(is_missing && is_permissive(new)),
+                ObjectKind::Policy => !(is_missing && new.notes.contains_key("permissive")),
                 _ => false,
             };
             withheld.all.insert(new.id.clone());
@@ -221,10 +221,6 @@ impl ReplicationLimits {
 
 fn is_table(id: &ObjectId) -> bool {
     id.kind == ObjectKind::Table
-}
-
-fn is_permissive(policy: &CatalogObject) -> bool {
-    (policy.fact("definition")).is_some_and(|clauses| clauses.starts_with("AS PERMISSIVE"))
 }
 
 /// Without the capture's function, every expression counts.

@@ -92,7 +92,7 @@ async fn catch_up(
             let is_building = state.may_advance() && pending.iter().any(|one| one.is_due);
             return Ok((!is_building).then_some(true));
         }
-        let has_stopped = state.lanes.iter().any(|row| row.stop_kind.is_some());
+        let has_stopped = state.has_stopped_lane();
         Ok((has_stopped || !state.may_advance()).then_some(false))
     })
     .await

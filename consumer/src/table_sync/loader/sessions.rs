@@ -30,9 +30,6 @@ const LOADER_CLASS: i32 = 0x7761_6c6c;
 /// The pause between two attempts to take the lock from an earlier loader.
 const FENCE_PAUSE: Duration = Duration::from_millis(50);
 
-/// Ends a long statement when this process dies. Some server platforms refuse the setting.
-const CHECK_CLIENT: &str = "SET client_connection_check_interval = 1000";
-
 const RELEASE_ORIGIN: &str = "SELECT pg_replication_origin_session_reset()";
 
 pub(super) const SEARCH_PATH_HINT: &str = "Functions in constraints, indexes, defaults and \
@@ -238,7 +235,7 @@ async fn open(context: &LoaderContext, origin: Option<&str>) -> Result<LoaderSes
         ("standard_conforming_strings", "on"),
     ]);
     let sql = side_session::open_with(&context.config.subscriber.worker(), &settings).await?;
-    let _ = sql.batch_execute(CHECK_CLIENT).await;
+    let _ = sql.batch_execute(side_session::CHECK_CLIENT).await;
     sql.batch_execute(&share_lock_sql(stream)).await?;
     require_owner(&sql, stream, context.owner).await?;
     if let Some(origin) = origin {
@@ -266,7 +263,7 @@ async fn open_worker(context: ReplayContext<'_>) -> Result<WriterSession, Failur
         shared_origins: None,
     };
     let mut session = WriterSession::open_unfenced(&config).await?;
-    let _ = session.query(CHECK_CLIENT).await;
+    let _ = session.query(side_session::CHECK_CLIENT).await;
     session.query(&share_lock_sql(stream)).await?;
     require_owner(context.session, stream, loader.owner).await?;
     Ok(session)

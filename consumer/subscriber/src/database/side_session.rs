@@ -19,6 +19,10 @@ const SETTINGS: &[(&str, &str)] = &[
     ("jit", "off"),
 ];
 
+/// Ends a long statement when this process dies. Some server platforms refuse the setting.
+#[doc(hidden)]
+pub const CHECK_CLIENT: &str = "SET client_connection_check_interval = 1000";
+
 /// Opens a side session.
 pub async fn open(options: &ConnectOptions, name: &str) -> Result<Sql, Failure> {
     let mut settings = SETTINGS.to_vec();
