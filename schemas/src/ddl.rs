@@ -121,6 +121,9 @@ pub struct ChangeSubject {
     /// The command was CREATE INDEX CONCURRENTLY on it.
     #[serde(skip_serializing_if = "is_default")]
     pub is_concurrent: bool,
+    /// For a typed table that loses a part: its type, as SQL writes it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub of_type: Option<String>,
     /// The publications that cover it. The producer removes them.
     #[serde(skip_serializing_if = "is_default")]
     pub coverage: Vec<PublicationCoverage>,

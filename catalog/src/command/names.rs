@@ -41,27 +41,35 @@ impl CommandPlanner<'_> {
         }
         drops.sort_by_key(|(is_implied, step)| *is_implied && step.table.is_some());
         renames.sort_by_key(|(is_implied, _)| *is_implied);
-        let steps = drops.into_iter().chain(renames).map(|(_, step)| step);
+        let (mut steps, retyping) = self.plan_untyping();
+        steps.extend(drops.into_iter().chain(renames).map(|(_, step)| step));
+        steps.extend(retyping);
         CommandPlan {
-            steps: self.plan_untyping().into_iter().chain(steps).collect(),
+            steps,
             ..CommandPlan::default()
         }
     }
 
-    /// A typed table leaves its type while that changes, so no statement needs CASCADE. The planner
-    /// restores the relationship.
-    fn plan_untyping(&self) -> Vec<CommandStep> {
-        let changes_type = self.subjects().any(|one| one.kind == "TYPE");
-        let is_typed = |subject: &&ChangeSubject| {
-            let mut objects = subject.objects.iter();
-            changes_type && !subject.is_new && objects.any(|one| one.notes.contains_key("+of type"))
-        };
-        let untype = |table: &ChangeSubject| {
-            let name = qualified(&table.schema, &table.name);
-            let sql = format!("ALTER TABLE {name} NOT OF");
-            CommandStep::new(label_subject(table), sql, StepFailure::Ignore)
-        };
-        self.subjects().filter(is_typed).map(untype).collect()
+    /// A typed table leaves its type while that changes, so no statement needs CASCADE. Returns the
+    /// steps before and after the drops and renames. The planner binds a described table again.
+    fn plan_untyping(&self) -> (Vec<CommandStep>, Vec<CommandStep>) {
+        let (mut before, mut after) = (Vec::new(), Vec::new());
+        if !self.subjects().any(|one| one.kind == "TYPE") {
+            return (before, after);
+        }
+        for table in self.subjects().filter(|one| !one.is_new) {
+            let alter = |action: &str| {
+                let name = qualified(&table.schema, &table.name);
+                let sql = format!("ALTER TABLE {name} {action}");
+                CommandStep::new(label_subject(table), sql, StepFailure::Ignore)
+            };
+            let is_described = (table.objects.iter()).any(|one| one.notes.contains_key("+of type"));
+            if is_described || table.of_type.is_some() {
+                before.push(alter("NOT OF"));
+            }
+            after.extend((table.of_type.iter()).map(|name| alter(&format!("OF {name}"))));
+        }
+        (before, after)
     }
 
     fn plan_drop(&self, subject: &ChangeSubject, dropped: &ObjectDrop) -> CommandStep {

@@ -37,6 +37,8 @@ BEGIN
         ELSE walbraid_ddl.name_subject(t.id, t.facts) || jsonb_build_object('schema', d.schema)
             || CASE WHEN t.facts ->> 'kind' IN ('TYPE', 'DOMAIN') THEN
                 jsonb_build_object('coverage', walbraid_ddl.name_coverage(NULL)) ELSE '{}' END
+            || jsonb_build_object('of_type', (
+                SELECT reloftype::regtype::text FROM pg_class WHERE oid = t.id AND reloftype <> 0))
         END || jsonb_build_object('drops', jsonb_build_array(jsonb_build_object(
             'kind', coalesce(d.facts ->> 'kind', CASE object_type WHEN 'default value' THEN 'DEFAULT'
                 WHEN 'statistics object' THEN 'STATISTICS' ELSE upper(object_type) END),
