@@ -252,6 +252,10 @@ impl<'a> AccessPlanner<'a> {
                 }
             }
             self.plan_grants(&rules, &mut plan);
+            if rules.now.withheld != rules.former.map_or(&[][..], |one| &one.withheld) {
+                let reason = "its owner's own privileges changed, and the apply role may need them";
+                plan.reports.push((rules.label, reason.to_owned()));
+            }
         }
         for entry in &self.entries {
             let subject = &entry.subject;

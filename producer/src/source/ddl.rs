@@ -28,6 +28,7 @@ const SCRIPT: &str = concat!(
     include_str!("ddl/shadow.sql"),
     include_str!("ddl/describe.sql"),
     include_str!("ddl/access.sql"),
+    include_str!("ddl/roles.sql"),
     include_str!("ddl/keyless.sql"),
     include_str!("ddl/capture.sql"),
     include_str!("ddl/trail.sql"),

@@ -62,6 +62,9 @@ pub struct AccessRules {
     /// The privileges of other roles.
     #[serde(skip_serializing_if = "is_default")]
     pub grants: Vec<RoleGrant>,
+    /// The privileges that the owner has revoked from itself.
+    #[serde(skip_serializing_if = "is_default")]
+    pub withheld: Vec<String>,
     /// Row-level security is enabled.
     #[serde(skip_serializing_if = "is_default")]
     pub has_row_security: bool,

@@ -86,7 +86,7 @@ async fn a_kind_that_is_not_carried_is_reported() {
         GRANT EXECUTE ON FUNCTION pg_ls_waldir TO pg_read_all_stats";
     migrate(&bed.publisher().await, script).await;
     pipeline.catch_up().await;
-    let expected = "CREATE RULE: rule r on public.t\nGRANT: function";
+    let expected = "CREATE RULE: rule r on public.t\nGRANT: function pg_catalog.pg_ls_waldir()";
     let found = reports(&bed).await;
     let mut lines = Vec::from_iter(found.lines());
     lines.sort_unstable();

@@ -16,6 +16,18 @@ BEGIN
 END
 $$;
 
+-- The privileges that the owner has revoked from itself, or NULL. `code` is that of acldefault.
+CREATE OR REPLACE FUNCTION walbraid_ddl.list_withheld(acl aclitem[], code text, owner oid) RETURNS jsonb
+LANGUAGE plpgsql IMMUTABLE STRICT AS $$
+BEGIN
+    RETURN (
+        SELECT jsonb_agg(privilege_type ORDER BY privilege_type COLLATE "C") FROM (
+            SELECT privilege_type FROM aclexplode(acldefault(code::"char", owner)) WHERE grantee = owner
+            EXCEPT SELECT privilege_type FROM aclexplode(CASE WHEN cardinality(acl) > 0 THEN acl END)
+            WHERE grantee = owner) w);
+END
+$$;
+
 -- The access rules and comments of these rows of `read_structure`.
 CREATE OR REPLACE FUNCTION walbraid_ddl.read_access(objects walbraid_ddl.shadow[])
 RETURNS SETOF walbraid_ddl.shadow LANGUAGE plpgsql STABLE
@@ -36,9 +48,11 @@ BEGIN
     SELECT h.top, h.class, h.id, -1, jsonb_strip_nulls(jsonb_build_object(
         'kind', 'ACCESS', 'column', place, 'owner', a.owner::int8,
         'grants', walbraid_ddl.list_grants(coalesce(acl, acldefault(code::"char", a.owner)), a.owner),
+        'withheld', walbraid_ddl.list_withheld(acl, code, a.owner),
         'has_row_security', nullif(secures, false), 'forces_row_security', nullif(forces, false)))
     FROM holder h, LATERAL (
-        SELECT relacl, 'r', relowner, relrowsecurity, relforcerowsecurity FROM pg_class
+        SELECT relacl, CASE relkind WHEN 'S' THEN 's' ELSE 'r' END, relowner, relrowsecurity,
+            relforcerowsecurity FROM pg_class
         WHERE h.class = 'pg_class'::regclass AND oid = h.id
         UNION ALL SELECT nspacl, 'n', nspowner, false, false FROM pg_namespace
         WHERE h.class = 'pg_namespace'::regclass AND oid = h.id
@@ -78,29 +92,33 @@ $$;
 
 -- The event trigger names no objects for GRANT, REVOKE and DROP OWNED. These are the ones whose
 -- catalog row this transaction may have written, and whose privileges are not those in the shadow.
-CREATE OR REPLACE FUNCTION walbraid_ddl.find_regranted() RETURNS TABLE (found oid, is_known boolean)
+-- `unknown` is the name of one that the shadow does not hold.
+CREATE OR REPLACE FUNCTION walbraid_ddl.find_regranted() RETURNS TABLE (found oid, unknown text)
 LANGUAGE plpgsql STABLE SET enable_seqscan = on SET enable_hashjoin = off SET enable_mergejoin = off
 AS $$
 BEGIN
     RETURN QUERY
-    SELECT coalesce(s.top, o.id), s.top IS NOT NULL OR o.sub < -1 AND EXISTS (
-        SELECT FROM walbraid_ddl.shadow WHERE (class, id, sub) = (o.class, o.id, -1))
+    SELECT coalesce(s.top, o.id), CASE WHEN s.top IS NULL AND NOT EXISTS (
+            SELECT FROM walbraid_ddl.shadow WHERE (class, id, sub) = (o.class, o.id, -1))
+        THEN (pg_identify_object(o.class, o.id, 0)).identity END
     FROM (
-        SELECT tableoid, oid, -1, relacl, relowner, relnamespace FROM pg_class
+        SELECT tableoid, oid, -1, relacl, CASE relkind WHEN 'S' THEN 's' ELSE 'r' END, relowner,
+            relnamespace FROM pg_class
         WHERE relacl IS NOT NULL AND age(xmin) <= 0
-        UNION ALL SELECT tableoid, oid, -1, nspacl, nspowner, oid FROM pg_namespace
+        UNION ALL SELECT tableoid, oid, -1, nspacl, 'n', nspowner, oid FROM pg_namespace
         WHERE nspacl IS NOT NULL AND age(xmin) <= 0
-        UNION ALL SELECT tableoid, oid, -1, proacl, proowner, pronamespace FROM pg_proc
+        UNION ALL SELECT tableoid, oid, -1, proacl, 'f', proowner, pronamespace FROM pg_proc
         WHERE proacl IS NOT NULL AND age(xmin) <= 0
-        UNION ALL SELECT tableoid, oid, -1, typacl, typowner, typnamespace FROM pg_type
+        UNION ALL SELECT tableoid, oid, -1, typacl, 'T', typowner, typnamespace FROM pg_type
         WHERE typacl IS NOT NULL AND age(xmin) <= 0
-        UNION ALL SELECT 'pg_class'::regclass, attrelid, -1 - 2 * attnum, attacl, 1::oid,
+        UNION ALL SELECT 'pg_class'::regclass, attrelid, -1 - 2 * attnum, attacl, NULL, 1::oid,
             (SELECT relnamespace FROM pg_class WHERE oid = attrelid)
         FROM pg_attribute WHERE attacl IS NOT NULL AND attnum > 0 AND age(xmin) <= 0
-    ) o (class, id, sub, acl, owner, space) LEFT JOIN LATERAL (
+    ) o (class, id, sub, acl, code, owner, space) LEFT JOIN LATERAL (
         SELECT top, facts FROM walbraid_ddl.shadow
         WHERE (class, id, sub) = (o.class, o.id, o.sub) OFFSET 0) s ON true
-    WHERE s.facts -> 'grants' IS DISTINCT FROM walbraid_ddl.list_grants(o.acl, o.owner)
+    WHERE (s.facts -> 'grants', s.facts -> 'withheld') IS DISTINCT FROM (
+            walbraid_ddl.list_grants(o.acl, o.owner), walbraid_ddl.list_withheld(o.acl, o.code, o.owner))
         AND (s.top IS NOT NULL OR o.space <> pg_my_temp_schema()
             AND (SELECT nspname FROM pg_namespace WHERE oid = o.space)
                 NOT IN ('walbraid', 'walbraid_ddl', 'information_schema')
@@ -110,11 +128,15 @@ BEGIN
                     AND initprivs = o.acl))
     UNION ALL
     -- A column that has lost its last privilege.
-    SELECT s.top, true FROM walbraid_ddl.shadow s
+    SELECT s.top, NULL FROM walbraid_ddl.shadow s
     WHERE s.sub < -2 AND s.sub % 2 = -1 AND s.class = 'pg_class'::regclass AND EXISTS (
         SELECT FROM pg_attribute
         WHERE attrelid = s.id AND attnum = ((-1 - s.sub) / 2)::int2 AND attacl IS NULL
-            AND age(xmin) <= 0 OFFSET 0);
+            AND age(xmin) <= 0 OFFSET 0)
+    UNION ALL
+    SELECT oid, fdwname::text FROM pg_foreign_data_wrapper WHERE fdwacl IS NOT NULL AND age(xmin) <= 0
+    UNION ALL
+    SELECT oid, srvname::text FROM pg_foreign_server WHERE srvacl IS NOT NULL AND age(xmin) <= 0;
 END
 $$;
 
@@ -165,7 +187,7 @@ BEGIN
                 CASE WHEN space <> 0 THEN walbraid_ddl.object_coverage(space, space) END)),
         'rules', jsonb_build_array(jsonb_build_object(
             'now', walbraid_ddl.name_access(coalesce(now, initial)),
-            'former', walbraid_ddl.name_access(coalesce(was, initial))))))
+            'former', walbraid_ddl.name_former_access(coalesce(was, initial), now)))))
     INTO entries
     FROM differing JOIN pg_roles r ON r.oid = id CROSS JOIN LATERAL (
         SELECT (coalesce(now, was) ->> 'space')::oid, coalesce(now, was) ->> 'objects') o (space, code)
@@ -173,6 +195,7 @@ BEGIN
         walbraid_ddl.list_grants(
             CASE WHEN space = 0 AND code IN ('f', 'T') THEN acldefault(code::"char", id) END, id)) initial
     WHERE space = 0 OR n.oid IS NOT NULL;
+    PERFORM walbraid_ddl.note_grantees(jsonb_agg(facts)) FROM walbraid_ddl.read_default_privileges();
     RETURN entries;
 END
 $$;
@@ -214,13 +237,15 @@ BEGIN
     WHERE was IS DISTINCT FROM now OR top = ANY (wholes) OR sub % 2 = 0 AND id = ANY (described);
     IF changes IS NULL THEN
         RETURN NULL;
+    ELSIF changes @? '$[*].now.grants[*]' THEN
+        PERFORM walbraid_ddl.note_grantees(jsonb_path_query_array(changes, '$[*].now'));
     END IF;
     RETURN (
         WITH entry AS (
             SELECT c.top, jsonb_agg(jsonb_build_object('part', part,
                     'now', walbraid_ddl.name_access(coalesce(now, '{}')),
-                    'former', walbraid_ddl.name_access(
-                        coalesce(was, CASE WHEN c.sub < -1 THEN '{}'::jsonb END)))
+                    'former', walbraid_ddl.name_former_access(
+                        coalesce(was, CASE WHEN c.sub < -1 THEN '{}'::jsonb END), now))
                     ORDER BY c.sub DESC) FILTER (WHERE c.sub % 2 <> 0) AS rules,
                 jsonb_agg(jsonb_build_object('part', part, 'is_changed', was IS DISTINCT FROM now,
                     'text', (SELECT description FROM pg_description
@@ -245,16 +270,5 @@ BEGIN
                     walbraid_ddl.object_coverage(e.top, (facts ->> 'space')::oid)) END)) ORDER BY e.top)
         FROM entry e, LATERAL (
             SELECT facts FROM walbraid_ddl.shadow WHERE top = e.top AND id = top AND sub = 0 OFFSET 0) t);
-END
-$$;
-
--- With these, a subscriber can tell its own roles from the publisher's. NULL if there are too many.
-CREATE OR REPLACE FUNCTION walbraid_ddl.list_roles() RETURNS jsonb
-LANGUAGE plpgsql STABLE SET enable_seqscan = on AS $$
-BEGIN
-    RETURN (
-        SELECT coalesce(jsonb_agg(rolname), '[]')
-        FROM (SELECT rolname FROM pg_roles WHERE NOT starts_with(rolname, 'pg_') LIMIT 1001) r
-        HAVING count(*) <= 1000);
 END
 $$;

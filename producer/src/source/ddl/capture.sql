@@ -231,7 +231,7 @@ DECLARE
         WHEN tag IN ('CREATE EXTENSION', 'ALTER EXTENSION') THEN 'script' END;
     tops oid[];
     others oid[];
-    knows_all boolean := true;
+    unknown text[];
     subjects jsonb;
     access jsonb;
     reports jsonb;
@@ -254,8 +254,9 @@ BEGIN
         subjects := walbraid_ddl.capture_drops(tag = 'DROP INDEX' AND walbraid_ddl.refresh_shadow());
     ELSE
         IF tag IN ('GRANT', 'REVOKE', 'DROP OWNED') THEN
-            SELECT array_agg(DISTINCT f.found), bool_and(is_known) IS NOT FALSE INTO others, knows_all
-            FROM walbraid_ddl.find_regranted() f;
+            SELECT array_agg(DISTINCT f.found),
+                array_agg(DISTINCT f.unknown) FILTER (WHERE f.unknown IS NOT NULL)
+            INTO others, unknown FROM walbraid_ddl.find_regranted() f;
             PERFORM walbraid_ddl.note_touched(others);
         END IF;
         -- A release that cannot apply access rules and comments relies on their reports.
@@ -263,7 +264,9 @@ BEGIN
                 AND (command_tag <> 'COMMENT' OR object_type IN ('index', 'table constraint'))),
             others || array_agg(owning) FILTER (WHERE command_tag = 'COMMENT'),
             jsonb_agg(DISTINCT jsonb_build_object('is_described', is_described,
-                'object', concat_ws(' ', lower(object_type), replace(object_identity, '"', '')),
+                'object', concat_ws(' ', lower(object_type), replace(coalesce(object_identity,
+                    unknown[1] || CASE WHEN cardinality(unknown) > 1 THEN ' and others' ELSE '' END),
+                    '"', '')),
                 'coverage', CASE WHEN schema_name IS NOT NULL OR owning <> objid THEN
                     walbraid_ddl.name_coverage(walbraid_ddl.coverage_of(
                         owning, to_regnamespace(quote_ident(schema_name)))) END,
@@ -285,7 +288,7 @@ BEGIN
                     SELECT FROM pg_type WHERE (tableoid, oid) = (classid, objid)
                         AND (typtype NOT IN ('e', 'd', 'c', 'r', 'm') OR EXISTS (
                             SELECT FROM pg_range WHERE rngtypid = owning AND rngcanonical <> 0))), CASE
-                WHEN command_tag IN ('GRANT', 'REVOKE') THEN knows_all AND object_type IN (
+                WHEN command_tag IN ('GRANT', 'REVOKE') THEN unknown IS NULL AND object_type IN (
                     'TABLE', 'SEQUENCE', 'FUNCTION', 'PROCEDURE', 'ROUTINE', 'SCHEMA', 'TYPE', 'DOMAIN')
                 WHEN command_tag = 'COMMENT' THEN EXISTS (
                     SELECT FROM walbraid_ddl.shadow

@@ -212,8 +212,12 @@ BEGIN
     IF NOT FOUND THEN
         RETURN false;
     END IF;
-    DELETE FROM walbraid_ddl.shadow WHERE top <> 0;
+    -- In a restored database, the OIDs of roles mean other roles.
+    DELETE FROM walbraid_ddl.shadow
+    WHERE top <> 0 OR class = 'pg_authid'::regclass AND (stored - 2 = present - 2) IS NOT TRUE;
     INSERT INTO walbraid_ddl.shadow SELECT * FROM walbraid_ddl.read_facts(walbraid_ddl.list_tops());
+    PERFORM walbraid_ddl.note_grantees(jsonb_agg(DISTINCT facts)) FROM walbraid_ddl.shadow
+    WHERE facts ->> 'kind' = 'ACCESS';
     PERFORM walbraid_ddl.restart_trails();
     IF stored IS NOT NULL THEN
         PERFORM walbraid_ddl.emit(jsonb_build_object('tag', 'DDL', 'reports', '[{

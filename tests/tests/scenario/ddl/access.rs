@@ -130,6 +130,37 @@ mod long {
     }
 
     #[tokio::test]
+    async fn a_revocation_also_applies_to_the_former_names_of_its_role() {
+        let bed = Bed::new().await;
+        let [early, late, mirrored] = create_roles(&bed, ["early", "late", "mirrored"]).await;
+        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        bed.both(&format!(
+            "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE kept (id int PRIMARY KEY);
+             GRANT SELECT ON t, kept TO {early}, {mirrored}"
+        ))
+        .await;
+        let mut pipeline = bed.pipeline_with(&granting(&bed)).await;
+        let script = format!(
+            "INSERT INTO t VALUES (1); INSERT INTO kept VALUES (1); GRANT SELECT (id) ON t TO {late}
+             ALTER ROLE {early} RENAME TO {early}2; ALTER ROLE {late} RENAME TO {late}2
+             GRANT INSERT ON kept TO {early}2"
+        );
+        migrate(&publisher, &script).await;
+        pipeline.catch_up().await;
+        assert_eq!(list_rows(&subscriber, &late).await, "t:1");
+        bed.both(&format!("ALTER ROLE {mirrored} RENAME TO {mirrored}2"))
+            .await;
+        let revoke = format!("REVOKE ALL ON t FROM {early}2, {late}2, {mirrored}2");
+        publisher.run(&revoke).await;
+        pipeline.catch_up().await;
+        assert_eq!(list_rows(&subscriber, &late).await, "");
+        for role in [early, format!("{mirrored}2")] {
+            assert_eq!(list_rows(&subscriber, &role).await, "kept:1", "{role}");
+        }
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
     async fn a_policy_that_cannot_be_created_closes_its_table() {
         let bed = Bed::new().await;
         let [reader, owner] = create_roles(&bed, ["reader", "owner"]).await;
