@@ -161,7 +161,8 @@ BEGIN
         FROM (
             SELECT DISTINCT ON (class, id, sub) * FROM (
                 SELECT top, class, id, sub, CASE WHEN was IS NULL THEN 'new' ELSE 'changed' END
-                FROM matched WHERE now IS NOT NULL AND was -> 'state' IS DISTINCT FROM now -> 'state'
+                FROM matched WHERE now IS NOT NULL AND (was -> 'state', was -> 'is_clustered')
+                    IS DISTINCT FROM (now -> 'state', now -> 'is_clustered')
                 UNION ALL
                 SELECT p.top, p.class, p.id, p.sub, NULL FROM pair p JOIN differing d USING (top)
                 WHERE p.now IS NOT NULL AND d.now ->> 'kind' = 'TABLE'

@@ -112,7 +112,7 @@ BEGIN
         SELECT greatest(conrelid, contypid), 'pg_constraint'::regclass, k.oid, 0, 'CONSTRAINT',
             conname, coninhcount > 0,
             row(convalidated, condeferrable, condeferred, to_jsonb(k) -> 'conenforced', (
-                SELECT row(indisvalid, indisreplident, reloptions, indisclustered, relispartition, ARRAY(
+                SELECT row(indisvalid, indisreplident, reloptions, relispartition, ARRAY(
                     SELECT description FROM pg_description
                     WHERE (objoid, classoid) = (c.oid, c.tableoid)))
                 FROM pg_index JOIN pg_class c ON c.oid = indexrelid
@@ -123,7 +123,7 @@ BEGIN
         WHERE contype IN ('p', 'u', 'x', 'c') OR contype = 'f' AND conparentid = 0
         UNION ALL
         SELECT indrelid, 'pg_class'::regclass, indexrelid, 0, 'INDEX', relname, false,
-            row(indisvalid, indisreplident, reloptions, indisclustered, relispartition,
+            row(indisvalid, indisreplident, reloptions, relispartition,
                 CASE WHEN indexprs IS NOT NULL THEN ARRAY(
                     SELECT attstattarget FROM pg_attribute WHERE attrelid = indexrelid ORDER BY attnum) END,
                 CASE WHEN NOT indisvalid THEN ARRAY(
@@ -159,7 +159,14 @@ BEGIN
         'kind', p.kind, 'name', p.name, 'is_inherited', p.is_inherited,
         'state', hashtextextended(p.state, 0)) || CASE p.kind WHEN 'STATISTICS' THEN (
             SELECT jsonb_build_object('home', stxnamespace::int8) FROM pg_statistic_ext
-            WHERE oid = p.id) ELSE '{}' END
+            WHERE oid = p.id)
+        -- CLUSTER sets this without an event trigger, so the audit must tell it from the state.
+        ELSE jsonb_strip_nulls(jsonb_build_object('is_clustered', CASE
+            WHEN p.kind IN ('INDEX', 'CONSTRAINT') THEN (
+                SELECT true FROM pg_index WHERE indisclustered AND indexrelid = CASE p.kind
+                    WHEN 'INDEX' THEN p.id ELSE (
+                        SELECT conindid FROM pg_constraint WHERE oid = p.id AND contype <> 'f') END
+            ) END)) END
     FROM part p;
 END
 $$;
