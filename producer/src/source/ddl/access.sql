@@ -127,12 +127,13 @@ BEGIN
                 WHERE (objoid, classoid, objsubid) = (o.id, o.class, (-1 - o.sub) / 2)
                     AND initprivs = o.acl))
     UNION ALL
-    -- A column that has lost its last privilege.
+    -- A column that has lost its last privilege, or whose row was written without a change. The
+    -- table's trail must follow that too.
     SELECT s.top, NULL FROM walbraid_ddl.shadow s
     WHERE s.sub < -2 AND s.sub % 2 = -1 AND s.class = 'pg_class'::regclass AND EXISTS (
         SELECT FROM pg_attribute
-        WHERE attrelid = s.id AND attnum = ((-1 - s.sub) / 2)::int2 AND attacl IS NULL
-            AND age(xmin) <= 0 OFFSET 0)
+        WHERE attrelid = s.id AND attnum = ((-1 - s.sub) / 2)::int2 AND age(xmin) <= 0
+        OFFSET 0)
     UNION ALL
     SELECT oid, fdwname::text FROM pg_foreign_data_wrapper WHERE fdwacl IS NOT NULL AND age(xmin) <= 0
     UNION ALL
