@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tokio_postgres::types::PgLsn;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
@@ -21,6 +22,9 @@ use crate::table_sync::{self, Reason, table_name};
 const MIGRATED: &str = "migrated";
 
 /// Foreign keys do not cascade in replica mode.
+///
+/// An inventory can be read before the schema changes that it has seen. Its marks already have the
+/// names from after them, so this statement and the next leave them alone.
 const FORGET: &str = "
 WITH gone AS (
     DELETE FROM walbraid.table_sync_writer
@@ -28,15 +32,24 @@ WITH gone AS (
 parked AS (DELETE FROM walbraid.parked_writer WHERE table_id IN (TABLE gone)),
 shapes AS (DELETE FROM walbraid.parked_definitions_writer WHERE table_id IN (TABLE gone)),
 chunks AS (DELETE FROM walbraid.copy_chunks_writer WHERE table_id IN (TABLE gone))
-DELETE FROM walbraid.out_of_sync_writer WHERE (stream, table_schema, table_name) = ($1, $2, $3)";
+DELETE FROM walbraid.out_of_sync_writer
+WHERE (stream, table_schema, table_name) = ($1, $2, $3) AND (seen_lsn > $4) IS NOT TRUE";
 
 /// A NULL name stands for every table of the schema.
 const RENAME: &str = "
 WITH copies AS (
     UPDATE walbraid.table_sync_writer SET table_schema = $4, table_name = coalesce($5, table_name)
-    WHERE (stream, table_schema, table_name) = ($1, $2, coalesce($3, table_name)))
+    WHERE (stream, table_schema, table_name) = ($1, $2, coalesce($3, table_name))),
+repeated AS (
+    DELETE FROM walbraid.out_of_sync_writer m USING walbraid.out_of_sync_writer later
+    WHERE (m.stream, m.table_schema, m.table_name) = ($1, $2, coalesce($3, m.table_name))
+        AND (later.stream, later.table_schema, later.table_name, later.cause, later.subject)
+            = ($1, $4, coalesce($5, m.table_name), m.cause, m.subject)
+        AND (m.seen_lsn > $6) IS NOT TRUE
+    RETURNING m.table_name, m.cause, m.subject)
 UPDATE walbraid.out_of_sync_writer SET table_schema = $4, table_name = coalesce($5, table_name)
-WHERE (stream, table_schema, table_name) = ($1, $2, coalesce($3, table_name))";
+WHERE (stream, table_schema, table_name) = ($1, $2, coalesce($3, table_name))
+    AND (seen_lsn > $6) IS NOT TRUE AND (table_name, cause, subject) NOT IN (TABLE repeated)";
 
 /// The next snapshot will hold the parked changes.
 const RESTART: &str = "
@@ -195,11 +208,14 @@ impl CopyLedger {
     ) -> Result<u64, Failure> {
         let stored = |name: &str| escaped(session.server_encoding(), name).into_owned();
         let key = |table: &TableName| (stored(&table.schema), stored(&table.name));
+        let lsn = PgLsn::from(commit_lsn.0);
         for change in &self.names {
             let (from, to) = match change {
                 NameChange::Forget(table) => {
                     let (schema, name) = key(table);
-                    session.query(FORGET, &[&stream, &schema, &name]).await?;
+                    session
+                        .query(FORGET, &[&stream, &schema, &name, &lsn])
+                        .await?;
                     continue;
                 }
                 NameChange::Table(from, to) => {
@@ -209,7 +225,7 @@ impl CopyLedger {
                 NameChange::Schema(from, to) => ((stored(from), None), (stored(to), None)),
             };
             session
-                .query(RENAME, &[&stream, &from.0, &from.1, &to.0, &to.1])
+                .query(RENAME, &[&stream, &from.0, &from.1, &to.0, &to.1, &lsn])
                 .await?;
         }
         for mark in self.marks {

@@ -122,6 +122,8 @@ mod long {
         DROP INDEX CONCURRENTLY other.i
         GRANT SELECT (a) ON other.t TO PUBLIC
         VACUUM FULL other.t
+        GRANT SELECT (id) ON trunk, other.leaf TO PUBLIC
+        REVOKE ALL ON other.leaf FROM pg_monitor; TRUNCATE other.leaf
         CREATE DOMAIN other.d AS int; ALTER TABLE other.t ADD d other.d
         DROP DOMAIN other.d CASCADE
         DROP PUBLICATION listed
@@ -167,6 +169,30 @@ mod long {
             unseen.run("COMMIT").await;
         });
         assert_marked(&bed, &mut pipeline, "t").await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_mark_survives_the_drops_and_renames_that_came_before_it() {
+        let bed = Bed::new().await;
+        create_tables(&bed, "blue green").await;
+        let mut pipeline = set_up_stopped(&bed).await;
+        let script = "INSERT INTO blue VALUES (2); ALTER TABLE blue RENAME TO old
+            ALTER TABLE green RENAME TO blue; DROP TABLE old
+            SET event_triggers = off; ALTER TABLE blue ALTER a TYPE int USING a * 100";
+        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        migrate(&publisher, script).await;
+        // The consumer then reads the inventory together with the schema changes.
+        pipeline.start_producer();
+        let lsn = publisher.value("SELECT pg_current_wal_lsn()").await;
+        bed.until_confirmed(&lsn).await;
+        pipeline.start_consumer();
+        let marked = event("table_out_of_sync");
+        pipeline.consumer().expect_in_log(marked.clone());
+        pipeline.consumer().wait_for_log(marked).await;
+        pipeline.catch_up().await;
+        let altered = format!("{MARKED} WHERE cause = 'altered'");
+        assert_eq!(subscriber.value(&altered).await, "blue");
         pipeline.terminate().await;
     }
 
