@@ -6,6 +6,7 @@
 //! No rows in the old shape will arrive, so defaults and drops run at once. The subscriber's rows
 //! are stale, so constraints and indexes wait for the copies.
 
+mod labels;
 mod limits;
 mod renames;
 
@@ -19,6 +20,7 @@ use walbraid_producer::inspect;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::control::stream::Stream;
 
+use self::labels::LabelRename;
 use self::limits::{ReplicationLimits, WithheldObjects};
 use super::migration::{MigrationRound, ROUNDS_MAX, SchemaMigration, deferred_sql, runnable};
 use crate::config::Config;
@@ -127,6 +129,13 @@ impl<'a> SchemaRestorer<'a> {
         let (subscriber, stream) = (&self.migration.servers.subscriber, &self.config.stream);
         index_builds::cancel_all(subscriber, stream).await?;
         clear_deferred(subscriber, stream).await?;
+        if self.migration.allows_drop {
+            for rename in LabelRename::find_all(&self.comparison) {
+                let sql = rename.to_sql();
+                self.operator.show_statement(&sql);
+                subscriber.batch_execute(&sql).await.or_stop("subscriber")?;
+            }
+        }
         self.compare_again().await?;
         let plan = self.comparison.plan(self.migration.allows_drop);
         runnable(&plan).for_each(|step| self.operator.show_statement(&step.sql));
@@ -185,8 +194,10 @@ impl<'a> SchemaRestorer<'a> {
             BTreeSet::from_iter(drops.map(|step| step.object))
         });
         dropped.retain(|object| !anyway.contains(object));
-        if !dropped.is_empty() {
+        let labels = LabelRename::find_all(&self.comparison);
+        if !dropped.is_empty() || !labels.is_empty() {
             let lines = dropped.iter().map(ToString::to_string);
+            let lines = lines.chain(labels.iter().map(LabelRename::describe));
             let lines = String::from_iter(lines.map(|one| format!("\n  {}", printable(&one))));
             let question =
                 format!("These objects exist only on the subscriber:{lines}\nDrop them?");

@@ -117,6 +117,34 @@ mod long {
         pipeline.terminate().await;
     }
 
+    #[tokio::test]
+    async fn exchanged_tables_and_renamed_labels_and_partition_keys_are_restored() {
+        let bed = Bed::new().await;
+        bed.both(
+            "CREATE TYPE mood AS ENUM ('sad', 'fine');
+             CREATE TABLE blue (id int PRIMARY KEY, m mood);
+             CREATE TABLE green (id int PRIMARY KEY);
+             CREATE TABLE tree (id int PRIMARY KEY) PARTITION BY LIST (id);
+             CREATE TABLE one PARTITION OF tree FOR VALUES IN (1);
+             CREATE TABLE two PARTITION OF tree FOR VALUES IN (2)",
+        )
+        .await;
+        let mut pipeline = bed.pipeline_with(&replicating(&bed)).await;
+        let rows = "INSERT INTO blue VALUES (1, 'sad'); INSERT INTO tree VALUES (1), (2)";
+        bed.publisher().await.run(rows).await;
+        pipeline.catch_up().await;
+        let script = "ALTER TABLE blue RENAME TO spare; ALTER TABLE green RENAME TO blue
+            ALTER TABLE spare RENAME TO green
+            ALTER TYPE mood RENAME VALUE 'sad' TO 'low'
+            ALTER TYPE mood ADD VALUE 'calm' AFTER 'low'
+            ALTER TABLE tree RENAME id TO kind";
+        lose(&bed, &mut pipeline, script).await;
+        pipeline.run(RESYNC_AND_DROP).await.expect(0);
+        pipeline.start_consumer();
+        assert_same(&bed, &pipeline).await;
+        pipeline.terminate().await;
+    }
+
     /// A prepared transaction blocks slot creation on the whole server, so this test has its own.
     #[tokio::test]
     async fn schema_changes_that_are_still_in_the_slot_are_not_applied_again() {
