@@ -59,6 +59,8 @@ pub struct SubscriberStatus {
     pub reports: Vec<DdlReport>,
     /// Why it is not known whether the schemas have drifted.
     pub(crate) drift_failure: Option<String>,
+    /// The objects that the last comparison left out, and the differences that it tolerated.
+    pub schema_notes: Vec<DdlReport>,
     pub schema_change: Option<RunningSchemaChange>,
     /// Lane 0 stores the prepared transactions of all lanes.
     pub prepared: PreparedStatus,
@@ -239,12 +241,14 @@ async fn ask_subscriber(config: &Config) -> Result<(SubscriberStatus, StreamStat
     }
     let prepared = status::prepared(&session, &stream.name, 0).await?;
     let marks = walbraid_subscriber::out_of_sync::read(&session, &stream.name).await?;
-    let mut drift_failure = None;
+    let (mut drift_failure, mut schema_notes) = (None, Vec::new());
     if is_watched(config) {
         drift_failure = DdlReport::read_drift_failure(&session, &stream.name).await?;
+        schema_notes = DdlReport::read_notes(&session, &stream.name).await?;
     }
     let status = SubscriberStatus {
         drift_failure,
+        schema_notes,
         order: status::order(&session, &stream.name).await?,
         copies: CopyProgress::read(&session, &stream.name).await?,
         reports: reports::read(config, &session).await?,

@@ -10,6 +10,13 @@ pub const ALL_OBJECTS: &str = concat!(
     include_str!("other_objects.sql")
 );
 
+/// Like [`ALL_OBJECTS`], without the fact `query` of views. Printing that locks the view's tables
+/// until the end of the transaction.
+#[doc(hidden)]
+pub fn objects_without_queries() -> String {
+    ALL_OBJECTS.replace("pg_get_viewdef(r.oid)", "NULL::text")
+}
+
 /// Like [`ALL_OBJECTS`], for the objects whose OIDs are in `$2` and for their parts. It leaves out
 /// the kinds that replicated DDL does not carry.
 pub fn listed_objects() -> String {

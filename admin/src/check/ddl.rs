@@ -14,7 +14,7 @@ use crate::servers::capture::{CaptureDefect, REPLACE_CAPTURE_HINT};
 use crate::servers::copy_progress::CopyProgress;
 use crate::servers::copy_targets::{self, list};
 use crate::servers::ddl::catch_up::{DDL_SCHEMA_VERSION, SettledComparison};
-use crate::servers::schema::SchemaComparer;
+use crate::servers::schema::{SchemaComparer, UncomparedObject};
 use crate::servers::session::{self, OrStop, Session};
 
 const CAPTURE: &str = "publisher: DDL capture";
@@ -52,6 +52,11 @@ const ESCAPES_ROW_SECURITY: &str = "
 SELECT rolsuper OR rolbypassrls, format('ALTER ROLE %I BYPASSRLS', rolname) FROM pg_roles
 WHERE rolname = current_user";
 
+const MAY_COMPARE_SPELLINGS: &str = "
+SELECT has_database_privilege(name, 'TEMPORARY'),
+       format('GRANT TEMPORARY ON DATABASE %I TO %I', name, current_user)
+FROM current_database() name";
+
 const USES_ROW_SECURITY: &str = "
 SELECT EXISTS (SELECT FROM pg_class WHERE relrowsecurity OR relforcerowsecurity)
     OR EXISTS (SELECT FROM pg_policy)";
@@ -74,7 +79,7 @@ pub(super) async fn findings(config: &Config, is_set_up: bool) -> Vec<Finding> {
     findings.extend(found.unwrap_or_else(|cause| vec![unchecked(PRIVILEGES, &cause)]));
     if is_set_up {
         let found = check_schema(config, &subscriber).await;
-        findings.push(found.unwrap_or_else(|cause| unchecked(SCHEMA, &cause)));
+        findings.extend(found.unwrap_or_else(|cause| vec![unchecked(SCHEMA, &cause)]));
     }
     findings
 }
@@ -177,20 +182,29 @@ async fn check_privileges(
             findings.push(Finding::warning(PRIVILEGES, message, hint).sql(role.get::<_, &str>(1)));
         }
     }
+    let temporary = subscriber.query_one(MAY_COMPARE_SPELLINGS, &[]).await;
+    let temporary = temporary.or_stop("subscriber")?;
+    if !temporary.get::<_, bool>(0) {
+        let message = "the role lacks TEMPORARY on the database";
+        let hint = "Without it, two spellings of the same expression count as schema drift.";
+        findings.push(Finding::warning(PRIVILEGES, message, hint).sql(temporary.get::<_, &str>(1)));
+    }
     if findings.is_empty() {
         findings.push(Finding::good(PRIVILEGES, note));
     }
     Ok(findings)
 }
 
-async fn check_schema(config: &Config, subscriber: &Session) -> Result<Finding, Stop> {
+async fn check_schema(config: &Config, subscriber: &Session) -> Result<Vec<Finding>, Stop> {
     if schema::version(subscriber).await? < Some(DDL_SCHEMA_VERSION) {
         let message = "schema \"walbraid\" on the subscriber is too old to replicate DDL";
         let stop = Stop::new(StopKind::SubscriberShape, message).hint(UPGRADE_HINT);
-        return Ok(Finding::error(SCHEMA, stop));
+        return Ok(vec![Finding::error(SCHEMA, stop)]);
     }
     let mut servers = SchemaComparer::open(config, "walbraid check").await?;
-    let mut differences = servers.compare_once(config).await?.differences();
+    let comparison = servers.compare_once(config).await?;
+    let mut differences = comparison.differences();
+    let uncompared = judge_uncompared(&servers.list_uncompared(&comparison).await?);
     let copies = CopyProgress::read(subscriber, &config.stream).await?;
     let mut is_caught_up = false;
     // The indexes of a table that is being copied may be deferred.
@@ -202,7 +216,13 @@ async fn check_schema(config: &Config, subscriber: &Session) -> Result<Finding, 
         (differences, is_caught_up) = (settled.comparison.differences(), settled.is_caught_up);
     }
     if differences.is_empty() {
-        return Ok(Finding::good(SCHEMA, "equal to the publisher's"));
+        let verdict = if uncompared.is_some() {
+            "the compared objects are equal"
+        } else {
+            "equal to the publisher's"
+        };
+        let finding = Finding::good(SCHEMA, verdict);
+        return Ok([finding].into_iter().chain(uncompared).collect());
     }
     let (state, hint) = if is_caught_up {
         (
@@ -218,5 +238,18 @@ async fn check_schema(config: &Config, subscriber: &Session) -> Result<Finding, 
     };
     let objects = list(&Vec::from_iter(differences.iter().map(|one| &one.object)));
     let message = format!("the schemas differ, {state}: {objects}");
-    Ok(Finding::warning(SCHEMA, message, hint))
+    let finding = Finding::warning(SCHEMA, message, hint);
+    Ok([finding].into_iter().chain(uncompared).collect())
+}
+
+/// Names the objects that the comparison leaves out, and warns if the subscriber lacks one.
+fn judge_uncompared(objects: &[UncomparedObject]) -> Option<Finding> {
+    let names = list(&Vec::from_iter(objects.iter().map(|one| &one.name)));
+    let message = format!("not compared: {names}");
+    if objects.iter().any(|one| one.is_missing) {
+        let hint = "`walbraid schema diff` shows which of them the subscriber lacks. Create those \
+                    there if the application needs them.";
+        return Some(Finding::warning(SCHEMA, message, hint));
+    }
+    (!objects.is_empty()).then(|| Finding::good(SCHEMA, message))
 }

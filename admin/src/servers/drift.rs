@@ -39,8 +39,8 @@ pub(crate) fn list_drifted(reports: &[DdlReport]) -> Vec<&DdlReport> {
     drift.filter(|one| objects.insert(&one.object)).collect()
 }
 
-/// The drift, or why it is not known.
-type DriftAnswer = Result<Vec<DdlReport>, Stop>;
+/// The drift and the notes, or why they are not known.
+type DriftAnswer = Result<(Vec<DdlReport>, Vec<DdlReport>), Stop>;
 
 /// The comparison that `status` makes in the monitor's place, at most once per interval.
 #[derive(Default)]
@@ -65,7 +65,7 @@ async fn compare_now(config: &Config, reports: &[DdlReport]) -> DriftAnswer {
     let comparison = DriftComparison::make(config, reports, COMPARISON_TIME_MAX).await?;
     if comparison.suspects.is_empty() || comparison.is_exact(config, CATCH_UP).await? == Some(true)
     {
-        return Ok(comparison.suspects);
+        return Ok((comparison.suspects, comparison.notes));
     }
     let message = "they differ, but schema changes may be on their way";
     Err(Stop::new(StopKind::WaitTimedOut, message))

@@ -8,6 +8,7 @@ mod uncompared;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tokio_postgres::SimpleQueryMessage;
+use tokio_postgres::error::SqlState;
 use walbraid_catalog::{
     CatalogSchema, MigrationPlan, ObjectId, ObjectKind, ReplicatedTable, SchemaDifference,
     SchemaScope, StepTiming, compare, find_respellings,
@@ -61,6 +62,13 @@ UNION
 SELECT quote_ident(pg_get_userbyid(a.grantee))
 FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, aclexplode(c.relacl) a
 WHERE n.nspname = 'walbraid' AND c.relname = 'lanes' AND a.privilege_type = 'UPDATE'";
+
+/// The errors that say nothing about whether the subscriber can create a probe's object.
+const INTERRUPTIONS: [SqlState; 3] = [
+    SqlState::LOCK_NOT_AVAILABLE,
+    SqlState::QUERY_CANCELED,
+    SqlState::T_R_DEADLOCK_DETECTED,
+];
 
 /// Sessions on both servers, and the publisher's description.
 pub struct SchemaComparer {
@@ -226,7 +234,11 @@ impl SchemaComparer {
         let messages = match self.subscriber.simple_query(&batch).await {
             Err(error) if error.as_db_error().is_some() => {
                 let rolled_back = self.subscriber.batch_execute("ROLLBACK").await;
-                return rolled_back.or_stop("subscriber").map(|()| None);
+                rolled_back.or_stop("subscriber")?;
+                if error.code().is_some_and(|one| INTERRUPTIONS.contains(one)) {
+                    return Err(error).or_stop("subscriber");
+                }
+                return Ok(None);
             }
             messages => messages.or_stop("subscriber")?,
         };

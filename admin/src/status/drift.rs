@@ -17,10 +17,10 @@ impl StreamReport<'_> {
             return;
         }
         match fallback.find_drift(self.config, &subscriber.reports).await {
-            Ok(found) => {
+            Ok((found, notes)) => {
                 subscriber.reports.retain(|one| !one.is_found_drift());
                 subscriber.reports.splice(..0, found);
-                subscriber.drift_failure = None;
+                (subscriber.drift_failure, subscriber.schema_notes) = (None, notes);
             }
             Err(stop) => subscriber.drift_failure = Some(stop.message),
         }
@@ -40,10 +40,19 @@ impl StreamReport<'_> {
         if found.is_empty() && !is_known {
             return Value::Null;
         }
-        let object = |one: &DdlReport| {
-            let since = rfc3339(one.reported_at);
-            json!({"object": one.object, "reason": one.reason, "since": since})
-        };
-        found.into_iter().map(object).collect()
+        found.into_iter().map(to_json).collect()
     }
+
+    /// Null if the schemas are not compared.
+    pub(super) fn schema_notes_to_json(&self) -> Value {
+        let subscriber = self.subscriber.as_ref().filter(|_| is_watched(self.config));
+        subscriber.map_or(Value::Null, |one| {
+            one.schema_notes.iter().map(to_json).collect()
+        })
+    }
+}
+
+fn to_json(finding: &DdlReport) -> Value {
+    let since = rfc3339(finding.reported_at);
+    json!({"object": finding.object, "reason": finding.reason, "since": since})
 }

@@ -123,6 +123,7 @@ impl StreamReport<'_> {
             "deferred_statements": subscriber.map(|one| copies::statements_json(&one.copies)),
             "ddl_reports": subscriber.map(|one| reports::to_json(&one.reports)),
             "drift": self.drift_to_json(),
+            "schema_notes": self.schema_notes_to_json(),
             "schema_change": schema_change.map(RunningSchemaChange::to_json),
             "export": self.export.as_ref().map(|export| export.to_json(self.topic_lsn())),
             "away": Vec::from_iter(self.away.iter().map(|stop| &stop.message)),

@@ -202,6 +202,7 @@ impl StreamVerdict {
             (unfinished.len(), "table", "still to copy"),
             (left, "index or constraint statement", "left"),
             (reports, "schema change", "not replicated"),
+            (subscriber.schema_notes.len(), "note", "on the schema"),
         ] {
             if number > 0 {
                 self.remarks

@@ -23,6 +23,12 @@ const UNSEEN: &str = "UNSEEN DDL";
 /// The command of a row that is no report. It says why the consumer cannot compare the schemas.
 const DRIFT_FAILURE: &str = "DRIFT CHECK";
 
+/// The command of a row that is no report. It names what a comparison has left out or tolerated.
+const NOTE: &str = "DRIFT NOTE";
+
+/// The command that fills a materialized view. It changes no definition.
+const REFRESH: &str = "REFRESH MATERIALIZED VIEW";
+
 /// The command of a report whose real one is not known.
 const UNKNOWN: &str = "DDL";
 
@@ -82,6 +88,18 @@ impl DdlReport {
         Self::new(DRIFT, object, reason, Lsn::INVALID)
     }
 
+    /// A finding of a comparison that is no drift. `reason` is a predicate too.
+    pub fn of_note(object: &str, reason: &str) -> Self {
+        Self::new(NOTE, object, reason, Lsn::INVALID)
+    }
+
+    /// The notes of the last comparison, which [`read_reports`] omits.
+    pub async fn read_notes(sql: &Sql, stream: &str) -> Result<Vec<Self>, Failure> {
+        let mut rows = read_rows(sql, stream).await?;
+        rows.retain(|row| row.command == NOTE);
+        Ok(rows)
+    }
+
     /// Whether a comparison of the schemas found it.
     pub fn is_found_drift(&self) -> bool {
         self.command == DRIFT
@@ -99,7 +117,7 @@ impl DdlReport {
 
     /// Whether a known command has left its object different.
     pub fn explains_difference(&self) -> bool {
-        !self.is_drift() && self.command != UNKNOWN
+        !self.is_drift() && self.command != UNKNOWN && self.command != REFRESH
     }
 
     /// The ordinary report for an unseen change that has left only acceptable differences.
@@ -142,6 +160,8 @@ impl fmt::Display for DdlReport {
         let (command, object, reason) = (&self.command, &self.object, &self.reason);
         if self.is_found_drift() {
             return write!(formatter, "drift: {object} {reason}");
+        } else if command == NOTE {
+            return write!(formatter, "note: {object} {reason}");
         }
         write!(
             formatter,
@@ -152,12 +172,17 @@ impl fmt::Display for DdlReport {
 
 /// The stream's reports, oldest first.
 pub async fn read_reports(sql: &Sql, stream: &str) -> Result<Vec<DdlReport>, Failure> {
+    let mut rows = read_rows(sql, stream).await?;
+    rows.retain(|row| row.command != NOTE && row.command != DRIFT_FAILURE);
+    Ok(rows)
+}
+
+async fn read_rows(sql: &Sql, stream: &str) -> Result<Vec<DdlReport>, Failure> {
     if !schema::supports(sql, SchemaFeature::Ddl).await? {
         return Ok(Vec::new());
     }
     let select = "SELECT command, object, reason, is_compared, commit_lsn, reported_at
-                  FROM walbraid.ddl_reports WHERE stream = $1 AND command <> $2
-                  ORDER BY commit_lsn, reported_at";
+                  FROM walbraid.ddl_reports WHERE stream = $1 ORDER BY commit_lsn, reported_at";
     let report = |row: &Row| {
         Ok(DdlReport {
             command: row.try_get(0)?,
@@ -168,7 +193,7 @@ pub async fn read_reports(sql: &Sql, stream: &str) -> Result<Vec<DdlReport>, Fai
             reported_at: row.try_get(5)?,
         })
     };
-    sql.query(select, &[&stream, &DRIFT_FAILURE])
+    sql.query(select, &[&stream])
         .await?
         .iter()
         .map(report)

@@ -1,7 +1,7 @@
 //! One comparison for drift, and the test of whether its differences were only in flight.
 //!
-//! PostgreSQL locks the tables of a view until the end of the transaction that prints it. A second
-//! session on each server therefore ends the comparison as soon as anything waits for it.
+//! PostgreSQL locks a table while it prints a definition that refers to it. A second session on
+//! each server therefore ends the comparison as soon as anything waits for it.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::config::Config;
 use crate::servers::copy_progress::CopyProgress;
 use crate::servers::ddl::catch_up::read_last_change;
 use crate::servers::progress::request_heartbeat;
-use crate::servers::schema::SchemaComparer;
+use crate::servers::schema::{SchemaComparer, UncomparedObject};
 use crate::servers::session::{self, OrStop, Session};
 use crate::servers::stream_state::{StreamAnswer, StreamState, WalTarget, poll_within};
 
@@ -40,6 +40,8 @@ const ROLES: &str = "SELECT quote_ident(rolname) FROM pg_roles";
 pub(super) struct DriftComparison {
     /// The differences that are drift unless they were in flight. Access rules come first.
     pub(super) suspects: Vec<DdlReport>,
+    /// The objects that were not compared, and the differences that only tune a server.
+    pub(super) notes: Vec<DdlReport>,
     /// Whether there was no difference at all, not even an accepted one.
     pub(super) are_equal: bool,
     /// False if only access rules were judged, because the subscriber is still being built.
@@ -81,6 +83,7 @@ impl DriftComparison {
         // What is published must be read after `before`, like the definitions.
         servers.refresh(config).await?;
         let comparison = servers.compare_once(config).await?;
+        let uncompared = servers.list_uncompared(&comparison).await?;
         guards.shutdown().await;
 
         let (publisher, subscriber) = (&servers.publisher, &servers.subscriber);
@@ -92,16 +95,18 @@ impl DriftComparison {
             options: &config.consumer_options,
             reports,
             publisher_roles: roles.iter().map(|row| row.get(0)).collect(),
-            apply_roles: &servers.scope.writers,
+            scope: &servers.scope,
             is_being_built: !copies.unfinished().is_empty() || copies.statements_left() > 0,
         };
         let differences = comparison.differences();
-        let suspects = rules.find_drift(&comparison, &differences);
+        let (suspects, mut notes) = rules.find_drift(&comparison, &differences);
+        notes.extend(uncompared.iter().map(note_uncompared));
         if !suspects.is_empty() {
             request_heartbeat(config, publisher).await;
         }
         Ok(Self {
             suspects,
+            notes,
             are_equal: differences.is_empty(),
             is_complete: !rules.is_being_built,
             before,
@@ -129,6 +134,15 @@ impl DriftComparison {
             is_unchanged && !config.consumer_options.may_be_two_way(),
         ))
     }
+}
+
+fn note_uncompared(object: &UncomparedObject) -> DdlReport {
+    let reason = if object.is_missing {
+        "is not compared, and the subscriber lacks it"
+    } else {
+        "is not compared"
+    };
+    DdlReport::of_note(&object.name, reason)
 }
 
 /// The version alone would miss an object that was created and dropped again.

@@ -3,10 +3,11 @@
 //! Invariant: only `ddl.accepted_drift` excuses a difference in row-level security or a policy, or
 //! a privilege that a role of the publisher has only on the subscriber.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 use walbraid_catalog::{
     CatalogObject, DifferenceKind, ObjectId, ObjectKind, PrivilegeGrant, SchemaDifference,
+    SchemaScope,
 };
 use walbraid_consumer::ddl::DdlReport;
 use walbraid_reader::config::Options;
@@ -22,7 +23,7 @@ pub(super) struct DriftRules<'a> {
     pub(super) options: &'a Options,
     pub(super) reports: &'a [DdlReport],
     pub(super) publisher_roles: BTreeSet<String>,
-    pub(super) apply_roles: &'a BTreeSet<String>,
+    pub(super) scope: &'a SchemaScope,
     /// Copies or deferred statements are unfinished, so indexes and the like may be missing.
     pub(super) is_being_built: bool,
 }
@@ -32,16 +33,20 @@ struct ObjectDrift {
     reason: String,
     is_access_rule: bool,
     lacks_only_grants: bool,
+    /// It is the result of tuning or maintaining one server, and changes neither rows nor access.
+    is_tuning: bool,
 }
 
 impl DriftRules<'_> {
-    /// One report for each object that has drifted, those with access rules first.
+    /// One report for each object that has drifted, those with access rules first; and one note for
+    /// each that is only tuned differently.
     pub(super) fn find_drift(
         &self,
         comparison: &SchemaComparison,
         differences: &[SchemaDifference],
-    ) -> Vec<DdlReport> {
-        let mut found = Vec::new();
+    ) -> (Vec<DdlReport>, Vec<DdlReport>) {
+        let (mut found, mut notes) = (Vec::new(), Vec::new());
+        let prerequisites = self.list_prerequisites(comparison);
         for difference in differences {
             let id = &difference.object;
             let (source, target) = (comparison.source.get(id), comparison.target.get(id));
@@ -50,15 +55,38 @@ impl DriftRules<'_> {
                     self.judge_changed(source, target)
                 }
                 (DifferenceKind::Extra, _, Some(target)) => self.judge_extra(target),
+                _ if prerequisites.contains(id) => None,
                 _ => self.judge_missing(id),
             };
-            found.extend(drift.filter(|one| !self.is_excused(id, one)).map(|one| {
-                let report = DdlReport::of_drift(&id.to_string(), &one.reason);
-                (!one.is_access_rule, report)
-            }));
+            let Some(drift) = drift.filter(|one| !self.is_excused(id, one)) else {
+                continue;
+            };
+            if drift.is_tuning {
+                notes.push(DdlReport::of_note(&id.to_string(), &drift.reason));
+            } else {
+                let report = DdlReport::of_drift(&id.to_string(), &drift.reason);
+                found.push((!drift.is_access_rule, report));
+            }
         }
         found.sort_by_key(|(is_later, _)| *is_later);
-        found.into_iter().map(|(_, report)| report).collect()
+        (found.into_iter().map(|(_, report)| report).collect(), notes)
+    }
+
+    /// The unpublished objects that a missing or different object needs. They are compared only for
+    /// its sake, so the judgment of that object covers their absence.
+    fn list_prerequisites<'c>(&self, comparison: &'c SchemaComparison) -> HashSet<&'c ObjectId> {
+        let SchemaComparison { source, target } = comparison;
+        let differs =
+            |one: &&CatalogObject| (target.get(&one.id)).is_none_or(|old| old.facts != one.facts);
+        let is_unpublished = |one: &&CatalogObject| {
+            let mut tables = source.ancestors(&one.id).filter_map(|one| one.table_name());
+            one.parent.is_none()
+                && !self.scope.whole_schemas.contains(&one.schema)
+                && !tables.any(|table| self.scope.tables.contains_key(&table))
+        };
+        let needs = (source.objects.values().filter(differs)).flat_map(|one| &one.needs);
+        let needed = needs.filter_map(|id| source.get(id));
+        needed.filter(is_unpublished).map(|one| &one.id).collect()
     }
 
     fn judge_missing(&self, id: &ObjectId) -> Option<ObjectDrift> {
@@ -68,6 +96,7 @@ impl DriftRules<'_> {
             reason: "is missing on the subscriber".to_owned(),
             is_access_rule: id.kind == ObjectKind::Policy,
             lacks_only_grants: id.kind == ObjectKind::DefaultPrivileges,
+            is_tuning: false,
         })
     }
 
@@ -79,6 +108,13 @@ impl DriftRules<'_> {
             reason: "exists only on the subscriber".to_owned(),
             is_access_rule: matches!(kind, ObjectKind::Policy | ObjectKind::DefaultPrivileges),
             lacks_only_grants: false,
+            is_tuning: match kind {
+                // REINDEX CONCURRENTLY keeps an invalid twin of each index while it runs.
+                ObjectKind::Index => {
+                    target.fact("unique").is_none() || target.fact("invalid").is_some()
+                }
+                _ => matches!(kind, ObjectKind::Statistics | ObjectKind::Extension),
+            },
         })
     }
 
@@ -103,6 +139,7 @@ impl DriftRules<'_> {
                 || !excess.is_empty()
                 || facts.iter().any(|name| ROW_SECURITY_FACTS.contains(name)),
             lacks_only_grants: facts.is_empty() && excess.is_empty(),
+            is_tuning: facts == ["clustered"],
         })
     }
 
@@ -111,7 +148,7 @@ impl DriftRules<'_> {
     fn is_local_fact(&self, source: &CatalogObject, target: &CatalogObject, name: &str) -> bool {
         let is_sequence = matches!(target.id.kind, ObjectKind::Sequence | ObjectKind::Identity);
         match name {
-            "owner" => (target.fact(name)).is_some_and(|owner| self.apply_roles.contains(owner)),
+            "owner" => (target.fact(name)).is_some_and(|owner| self.scope.writers.contains(owner)),
             "definition" => is_sequence && self.options.may_be_two_way(),
             "enabled" => matches!(source.fact(name), Some("ENABLE ALWAYS" | "ENABLE REPLICA")),
             _ => false,

@@ -29,8 +29,10 @@ const SIGHTINGS_MIN: u32 = 3;
 /// After this many failed rounds in a row, `status` learns that the drift is not known.
 const FAILURES_MAX: u32 = 3;
 
-/// A short interval is lengthened to this multiple of a comparison's duration, up to a limit.
+/// A short interval is lengthened to this multiple of a comparison's duration, up to a limit that
+/// is both a multiple of the interval and absolute.
 const PAUSE_FACTOR: u32 = 10;
+const LENGTHENING_MAX: u32 = 50;
 const LENGTHENED_PAUSE_MAX: Duration = Duration::from_secs(150);
 
 /// The number of objects that are stored, and the number that one round logs.
@@ -48,8 +50,9 @@ pub async fn watch(config: &Config, show_count: impl Fn(usize)) -> Infallible {
         failures: 0,
         comparison_time: Duration::ZERO,
     };
+    let pause_max = (interval.saturating_mul(LENGTHENING_MAX)).min(LENGTHENED_PAUSE_MAX);
     loop {
-        let pause = (monitor.comparison_time * PAUSE_FACTOR).min(LENGTHENED_PAUSE_MAX);
+        let pause = (monitor.comparison_time * PAUSE_FACTOR).min(pause_max);
         sleep(interval.max(pause)).await;
         match timeout(ROUND_TIME_MAX, Box::pin(monitor.run_round())).await {
             Ok(Ok(count)) => show_count(count),
@@ -142,10 +145,9 @@ impl DriftMonitor<'_> {
         is_exact: bool,
     ) -> Result<bool, Stop> {
         let stream = &self.config.stream;
-        let is_same = |one: &DdlReport, other: &DdlReport| {
-            one.object == other.object && one.reason == other.reason
-        };
         comparison.suspects.truncate(STORED_MAX);
+        comparison.notes.truncate(STORED_MAX);
+        replace_notes(subscriber, stream, &comparison.notes).await?;
         let earlier = std::mem::take(&mut self.sightings);
         for suspect in comparison.suspects {
             let seen = earlier.iter().find(|(one, _)| is_same(one, &suspect));
@@ -193,6 +195,28 @@ impl DriftMonitor<'_> {
         }
         Ok(is_final)
     }
+}
+
+fn is_same(one: &DdlReport, other: &DdlReport) -> bool {
+    one.object == other.object && one.reason == other.reason
+}
+
+/// A note that is already stored keeps its time.
+async fn replace_notes(
+    subscriber: &Session,
+    stream: &str,
+    notes: &[DdlReport],
+) -> Result<(), Stop> {
+    let stored = DdlReport::read_notes(subscriber, stream).await?;
+    let (kept, obsolete): (Vec<_>, Vec<_>) =
+        (stored.into_iter()).partition(|one| notes.iter().any(|note| is_same(one, note)));
+    clear_reports(subscriber, stream, &obsolete).await?;
+    for note in notes {
+        if !kept.iter().any(|one| is_same(one, note)) {
+            note.store(subscriber, stream).await?;
+        }
+    }
+    Ok(())
 }
 
 async fn read_input(config: &Config, subscriber: &Session) -> Result<ComparisonInput, Stop> {

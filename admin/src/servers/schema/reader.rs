@@ -1,14 +1,21 @@
 //! Reads the description of one database from its catalog.
+//!
+//! PostgreSQL keeps the locks that it takes to print a query. Each view is therefore printed by
+//! itself, and a rollback to a savepoint releases its tables before the next.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
-use tokio_postgres::{Error, Row};
+use tokio_postgres::{Error, Row, SimpleQueryMessage};
 use walbraid_catalog::{
-    ALL_OBJECTS, CatalogAddress, CatalogObject, CatalogSchema, PrivilegeGrant, SchemaBuilder,
-    pair_values,
+    CatalogAddress, CatalogObject, CatalogSchema, ObjectKind, PrivilegeGrant, SchemaBuilder,
+    objects_without_queries, pair_values,
 };
 
 use crate::servers::session::Session;
+
+const RELEASE_LOCKS: &str = "ROLLBACK TO SAVEPOINT printing";
+
+const VIEWS_PER_REQUEST: usize = 500;
 
 const COMMENTS: &str = "
 SELECT classoid, objoid, objsubid, description FROM pg_description
@@ -48,12 +55,27 @@ WHERE o.acl IS NOT NULL AND (o.oid >= 16384 OR o.class = 'pg_namespace'::regclas
 /// Describes the database at one moment. `lowest_major` is the lower version of both servers.
 pub(super) async fn describe(session: &Session, lowest_major: i32) -> Result<CatalogSchema, Error> {
     session
-        .batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
+        .batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SAVEPOINT printing")
         .await?;
     let mut builder = SchemaBuilder::default();
-    for row in session.query(ALL_OBJECTS, &[&lowest_major]).await? {
+    let select = objects_without_queries();
+    let rows = session.query(&select, &[&lowest_major]).await?;
+    session.batch_execute(RELEASE_LOCKS).await?;
+    let mut views = Vec::new();
+    for row in &rows {
+        let kind = ObjectKind::named(row.try_get(0)?);
+        if matches!(kind, Some(ObjectKind::View | ObjectKind::MaterializedView)) {
+            views.push(address(row, 1)?);
+        }
+    }
+    views.sort_unstable();
+    let mut queries = print_views(session, &views).await?;
+    for row in rows {
         let names = (row.try_get(0)?, row.try_get(4)?, row.try_get(5)?);
-        let Some(object) = CatalogObject::from_row(names, pairs(&row, 9)?, pairs(&row, 10)?) else {
+        let mut facts = pairs(&row, 9)?;
+        let query = queries.remove(&address(&row, 1)?);
+        facts.extend(query.map(|query| ("query".to_owned(), query)));
+        let Some(object) = CatalogObject::from_row(names, facts, pairs(&row, 10)?) else {
             continue;
         };
         let has_parent = row.try_get::<_, Option<u32>>(6)?.is_some();
@@ -80,6 +102,28 @@ pub(super) async fn describe(session: &Session, lowest_major: i32) -> Result<Cat
     }
     session.batch_execute("COMMIT").await?;
     Ok(builder.finish())
+}
+
+/// The query of each view that still exists.
+async fn print_views(
+    session: &Session,
+    views: &[CatalogAddress],
+) -> Result<HashMap<CatalogAddress, String>, Error> {
+    let mut queries = HashMap::new();
+    for batch in views.chunks(VIEWS_PER_REQUEST) {
+        let statements = String::from_iter(batch.iter().map(|(_, oid, _)| {
+            format!("SELECT rtrim(pg_get_viewdef({oid}::oid), ';'); {RELEASE_LOCKS};")
+        }));
+        let messages = session.simple_query(&statements).await?;
+        let printed = messages.iter().filter_map(|message| match message {
+            SimpleQueryMessage::Row(row) => Some(row.get(0)),
+            _ => None,
+        });
+        for (view, query) in batch.iter().zip(printed) {
+            queries.extend(query.map(|query| (*view, query.to_owned())));
+        }
+    }
+    Ok(queries)
 }
 
 fn address(row: &Row, at: usize) -> Result<CatalogAddress, Error> {

@@ -55,6 +55,8 @@ pub(super) fn print(report: &StreamReport<'_>, is_verbose: bool) {
         print_copies(&subscriber.copies);
         print_marks(&subscriber.marks, &subscriber.copies);
         print_reports(&subscriber.reports);
+        let notes = reports::describe(&subscriber.schema_notes, "");
+        notes.iter().for_each(line);
     }
     if let Some(export) = &report.export {
         let lines = export.describe(report.topic_lsn(), is_verbose);

@@ -175,8 +175,11 @@ fn describe_marks(marks: &[Mark], copies: &CopyProgress) -> PagePanel {
 
 fn describe_reports(subscriber: &SubscriberStatus) -> PagePanel {
     let reports = &subscriber.reports;
-    if reports.is_empty() {
+    let notes = Vec::from_iter(subscriber.schema_notes.iter().map(ToString::to_string));
+    if reports.is_empty() && notes.is_empty() {
         return PagePanel::with_note("None.");
+    } else if reports.is_empty() {
+        return PagePanel::with_notes(notes);
     }
     let rows = reports.iter().map(|one| {
         let command = format!("{} ({})", one.command, one.object);
@@ -187,7 +190,7 @@ fn describe_reports(subscriber: &SubscriberStatus) -> PagePanel {
     } else {
         MANUAL_REMEDY
     };
-    PagePanel::default()
+    PagePanel::with_notes(notes)
         .table(["Command", "Reason"], rows)
         .hint(hint)
 }

@@ -31,21 +31,24 @@ $$;
 -- comments differ. `keeps_parts`: at most a table's own settings do, which include row-level security.
 --
 -- The inventory judges what is published. REINDEX CONCURRENTLY gives an index and its comment another
--- OID, and DROP INDEX CONCURRENTLY makes an index invalid before its event.
+-- OID, and DROP INDEX CONCURRENTLY makes an index invalid before its event. An index that differs
+-- only in the mark that CLUSTER sets has the weight 0, and reshapes nothing.
 CREATE OR REPLACE FUNCTION walbraid_ddl.find_unseen(tops oid[])
 RETURNS TABLE (unseen oid, is_reshaped boolean, keeps_parts boolean) LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN QUERY
     WITH differing (top, id, sub, facts, weight) AS (
         SELECT top, CASE WHEN facts ->> 'kind' <> 'INDEX' THEN id END, sub,
-            facts - '{coverage,rewritten}'::text[], sum(weight)
+            facts - '{coverage,rewritten,is_clustered}'::text[], sum(weight)
         FROM (SELECT *, 1 AS weight FROM walbraid_ddl.read_facts(tops)
               UNION ALL SELECT *, -1 FROM walbraid_ddl.shadow WHERE top = ANY (tops)) u
         WHERE CASE facts ->> 'kind' WHEN 'COMMENT' THEN id = top WHEN 'INDEX' THEN NOT EXISTS (
             SELECT FROM pg_index WHERE indexrelid = id AND NOT indisvalid) ELSE true END
-        GROUP BY 1, 2, 3, 4 HAVING sum(weight) <> 0)
-    SELECT top, bool_or(sub >= 0), bool_and(sub < 0 OR facts ->> 'kind' = 'TABLE')
-        AND count(DISTINCT facts - 'state') FILTER (WHERE sub >= 0) <= 1
+        GROUP BY 1, 2, 3, 4
+        HAVING sum(weight) <> 0 OR sum(weight) FILTER (WHERE facts ? 'is_clustered') <> 0)
+    SELECT top, bool_or(sub >= 0 AND weight <> 0),
+        bool_and(sub < 0 OR weight = 0 OR facts ->> 'kind' = 'TABLE')
+        AND count(DISTINCT facts - 'state') FILTER (WHERE sub >= 0 AND weight <> 0) <= 1
         AND coalesce(sum(weight) FILTER (WHERE sub >= 0), 0) = 0
     FROM differing GROUP BY top;
 END

@@ -1,5 +1,6 @@
 //! Drift from any cause shows in `status`, and nothing else does.
 
+use std::cell::Cell;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
@@ -75,7 +76,7 @@ async fn changes_by_hand_are_drift_until_they_are_repaired_or_accepted() {
     bed.publisher().await.run(reported).await;
     pipeline.catch_up().await;
     let deliberate = format!(
-        "CREATE INDEX local_a ON t (a); CREATE ROLE {role}; GRANT SELECT ON t, u TO {role}"
+        "CREATE UNIQUE INDEX local_a ON t (a); CREATE ROLE {role}; GRANT SELECT ON t, u TO {role}"
     );
     let by_hand = "ALTER TABLE t DISABLE ROW LEVEL SECURITY; ALTER POLICY p ON t USING (true);
         GRANT SELECT ON u TO PUBLIC; ALTER TABLE t DROP b";
@@ -105,11 +106,110 @@ async fn changes_by_hand_are_drift_until_they_are_repaired_or_accepted() {
     pipeline.terminate().await;
 }
 
+#[tokio::test]
+async fn a_comparison_that_waits_for_one_view_holds_no_table_of_another() {
+    let bed = Bed::new().await;
+    bed.both(&format!(
+        "{TABLE}; CREATE VIEW first AS SELECT a FROM t; CREATE VIEW second AS SELECT 1"
+    ))
+    .await;
+    let pipeline = bed.not_set_up(&bed.config());
+    let (holder, publisher) = (bed.publisher().await, bed.publisher().await);
+    holder.run("BEGIN; LOCK second").await;
+    let held = "SELECT (SELECT count(*) FROM pg_locks
+                        WHERE pid = wanted.pid AND relation = 't'::regclass)
+        FROM pg_locks wanted JOIN pg_database d ON d.oid = database
+        WHERE datname = current_database() AND relation = 'second'::regclass AND waitstart < now()";
+    let was_seen = Cell::new(false);
+    // The command gives up after its lock timeout.
+    let compare = async {
+        while !was_seen.get() {
+            pipeline.run(&["schema", "diff"]).await;
+        }
+    };
+    let observe = async {
+        let count = until("the comparison waits", PATIENCE, async || {
+            publisher.rows(held).await.concat().pop().flatten()
+        })
+        .await;
+        was_seen.set(true);
+        holder.run("ROLLBACK").await;
+        count
+    };
+    assert_eq!(tokio::join!(compare, observe).1, "0");
+}
+
 mod long {
     use walbraid_tests::process::run;
 
     use super::*;
     use crate::ddl::migrate;
+    use crate::ddl_commands::as_role;
+
+    #[tokio::test]
+    async fn tuning_and_uncompared_objects_are_notes_and_a_report_explains_what_it_needs() {
+        let bed = Bed::new().await;
+        let view = "CREATE MATERIALIZED VIEW m AS SELECT 1 AS one";
+        bed.both(&format!("{TABLE}; CREATE INDEX t_a ON t (a); {view}"))
+            .await;
+        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        let mut config = watching(&bed);
+        config.text("publisher", "publication", "listed");
+        let listed = "CREATE PUBLICATION listed FOR TABLES IN SCHEMA public";
+        publisher.run(listed).await;
+        let mut pipeline = bed.set_up(&config).await;
+        let script = "REFRESH MATERIALIZED VIEW m
+            CREATE SCHEMA side; CREATE TABLE side.u (id int); CREATE VIEW v AS TABLE side.u
+            CREATE TYPE shell
+            CLUSTER t USING t_a";
+        migrate(&publisher, script).await;
+        let by_hand = "CREATE INDEX local ON t (b); DROP MATERIALIZED VIEW m";
+        subscriber.run(by_hand).await;
+        pipeline.start_producer();
+        pipeline.start_consumer();
+        pipeline.consumer().expect_in_log(event("schema_drift"));
+        let is_audited = "SELECT count(*) = 0 FROM walbraid_ddl.find_unseen(ARRAY['t'::regclass])";
+        until("the audit has seen CLUSTER", PATIENCE, async || {
+            publisher.holds(is_audited).await.then_some(())
+        })
+        .await;
+        publisher.run("INSERT INTO t VALUES (1)").await;
+        pipeline.catch_up().await;
+        wait_for_drift(&pipeline, &["materialized view public.m"]).await;
+
+        subscriber.run(view).await;
+        let status = wait_for_drift(&pipeline, &[]).await;
+        assert_eq!(status["health"], "healthy");
+        assert_eq!(status["schema_notes"].as_array().unwrap().len(), 3);
+        let mut reports = status["ddl_reports"].as_array().unwrap().iter();
+        assert!(reports.all(|one| one["object"] != "table public.t"));
+        let notes = [
+            "3 notes on the schema",
+            "note: index public.t_a differs in clustered",
+            "note: index public.local exists only on the subscriber",
+            "note: type public.shell is not compared, and the subscriber lacks it",
+        ];
+        assert_has(&pipeline.run(&["status"]).await.expect(0).stdout, &notes);
+        let checked = pipeline.run(&["check"]).await.expect(0).stdout;
+        assert_has(&checked, &["not compared: type public.shell"]);
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn check_warns_if_spellings_cannot_be_compared() {
+        let bed = Bed::new().await;
+        let (name, subscriber) = (&bed.name, bed.subscriber().await);
+        let pipeline = bed.not_set_up(&replicating(&bed));
+        let restricted = format!(
+            "CREATE ROLE {name} LOGIN PASSWORD 'secret';
+             REVOKE TEMPORARY ON DATABASE {name} FROM PUBLIC"
+        );
+        subscriber.run(&restricted).await;
+        let url = format!("subscriber.url={}", as_role(&bed.subscriber_url, name));
+        let checked = pipeline.run(&["check", "--set", &url]).await.stdout;
+        let grant = format!("GRANT TEMPORARY ON DATABASE {name} TO {name};");
+        assert_has(&checked, &[&grant]);
+    }
 
     #[tokio::test]
     async fn an_unseen_change_is_drift_and_one_in_flight_is_not() {
@@ -185,7 +285,8 @@ mod long {
     async fn the_comparison_gives_way_to_a_migration() {
         let bed = Bed::new().await;
         bed.both(&format!(
-            "{TABLE}; CREATE VIEW first AS SELECT a FROM t; CREATE VIEW second AS SELECT 1"
+            "{TABLE}; CREATE VIEW first AS SELECT a FROM t; CREATE VIEW second AS SELECT 1;
+             CREATE OR REPLACE VIEW first AS SELECT a FROM t, second"
         ))
         .await;
         let mut pipeline = bed.pipeline_with(&watching(&bed)).await;
@@ -196,7 +297,7 @@ mod long {
         let (holder, publisher) = (bed.publisher().await, bed.publisher().await);
         holder.run("BEGIN; LOCK second").await;
         publisher.run("CREATE SCHEMA changes_the_catalog").await;
-        // The comparison has printed the first view, and has just begun to wait for the second.
+        // The comparison prints the first view, and has just begun to wait for the second.
         let holds_table = "SELECT count(*) > 0 FROM pg_locks held JOIN pg_locks wanted USING (pid)
             WHERE held.relation = 't'::regclass AND wanted.relation = 'second'::regclass
                 AND wanted.waitstart > clock_timestamp() - interval '500 ms'";
