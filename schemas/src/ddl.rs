@@ -7,6 +7,7 @@
 
 mod access;
 mod coverage;
+mod object_kind;
 
 use std::collections::BTreeMap;
 
@@ -208,6 +209,7 @@ pub struct ObjectDescription {
     /// Why it is here.
     pub reason: DescriptionReason,
     /// The name of its kind.
+    #[serde(with = "object_kind")]
     pub kind: String,
     /// Its address on the publisher.
     pub address: ObjectAddress,
