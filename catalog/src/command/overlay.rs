@@ -125,6 +125,7 @@ impl<'a> SchemaOverlay<'a> {
             _ => old.is_some(),
         };
         if is_needed && stays {
+            self.attach_sequence(subject, &new, old.as_ref());
             return Ok(true);
         }
         if new.kind() == ObjectKind::Column {
@@ -182,6 +183,30 @@ impl<'a> SchemaOverlay<'a> {
         }
         self.source.objects.insert(new.id.clone(), new);
         Ok(true)
+    }
+
+    /// A sequence that another table uses can arrive before the table that owns it.
+    fn attach_sequence(
+        &mut self,
+        subject: &ChangeSubject,
+        new: &CatalogObject,
+        old: Option<&CatalogObject>,
+    ) {
+        let (Some(column), Some(old)) = (new.fact("owned by"), old) else {
+            return;
+        };
+        let id = ObjectId::new(ObjectKind::Column, column);
+        if old.fact("owned by").is_some() || self.source.get(&id).is_none() {
+            return;
+        }
+        let alter = format!("ALTER SEQUENCE {}", new.id.name);
+        let mut sql = format!("{alter} OWNED BY {column}");
+        // Both must have the same owner, and the table has its own by then.
+        if let Some(owner) = new.fact("owner").filter(|_| self.planner.trusts(subject)) {
+            sql = format!("{alter} OWNER TO {owner}; {sql}");
+        }
+        self.last
+            .push(CommandStep::new(&new.id, sql, StepFailure::Report));
     }
 
     /// A trusted owner is carried if it can be. Row-level security follows with the access rules.

@@ -159,6 +159,11 @@ BEGIN
                             AND relkind <> 'S')
                 UNION ALL SELECT tableoid, oid, 0 FROM pg_attrdef
                 WHERE (adrelid, adnum) = (node.id, node.sub)
+                -- A column can own a sequence that only clients call.
+                UNION ALL SELECT classid, objid, 0 FROM pg_depend
+                WHERE (refclassid, refobjid, refobjsubid) = (node.class, node.id, node.sub)
+                    AND node.sub > 0 AND deptype = 'a' AND classid = 'pg_class'::regclass
+                    AND EXISTS (SELECT FROM pg_sequence WHERE seqrelid = objid OFFSET 0)
                 UNION ALL SELECT s.class, s.id, s.sub FROM walbraid_ddl.shadow s
                 WHERE s.top = node.id AND node.class = 'pg_type'::regclass) next)
         SELECT id FROM node EXCEPT SELECT top FROM w);

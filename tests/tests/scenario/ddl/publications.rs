@@ -61,6 +61,30 @@ mod long {
     }
 
     #[tokio::test]
+    async fn a_table_that_joins_gets_the_sequences_that_it_owns() {
+        let bed = Bed::new().await;
+        bed.both("CREATE TABLE t (id int PRIMARY KEY)").await;
+        publish(&bed, "FOR TABLE t").await;
+        let mut config = replicating(&bed);
+        config.set("ddl", "trusted_roles", "[\"pg_monitor\"]");
+        let mut pipeline = bed.pipeline_with(&config).await;
+        let script = format!(
+            "CREATE TABLE joins (id serial PRIMARY KEY, own serial, called int)
+             CREATE SEQUENCE called OWNED BY joins.called; ALTER TABLE joins OWNER TO pg_monitor
+             ALTER TABLE t ALTER id SET DEFAULT nextval('joins_id_seq')
+             ALTER PUBLICATION {PUBLICATION} ADD TABLE joins; INSERT INTO t DEFAULT VALUES"
+        );
+        migrate(&bed.publisher().await, &script).await;
+        pipeline.catch_up().await;
+        let owned = "SELECT string_agg(pg_get_serial_sequence('joins', name), ' ')
+                     FROM unnest('{id,own,called}'::text[]) name";
+        let expected = "public.joins_id_seq public.joins_own_seq public.called";
+        assert_eq!(bed.subscriber().await.value(owned).await, expected);
+        pipeline.run(&["schema", "diff"]).await.expect(0);
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
     async fn an_excluded_table_is_left_alone() {
         let bed = Bed::new().await;
         let mut config = replicating(&bed);
