@@ -143,6 +143,11 @@ impl<'a> MigrationPlanner<'a> {
                 detached.notes.remove("inherited");
                 self.plan_facts(new, &detached, phase);
             }
+            Some(old) if self.selection.released_domains.contains(&old.id) => {
+                let mut released = old.clone();
+                released.facts.remove("default");
+                self.plan_facts(new, &released, phase);
+            }
             Some(old) => self.plan_facts(new, old, phase),
             None => {
                 self.planned.insert(&new.id, phase);

@@ -19,6 +19,8 @@ pub(super) struct ObjectSelection {
     pub(super) suspects: BTreeSet<ObjectId>,
     /// Dropped functions whose calls would be ambiguous beside a created one.
     pub(super) superseded: BTreeSet<ObjectId>,
+    /// Altered domains whose default must go first, because it uses a dropped object.
+    pub(super) released_domains: BTreeSet<ObjectId>,
     pub(super) left: BTreeMap<ObjectId, String>,
     /// Those that are left although the target has them, so that others can still be built on them.
     unchanged: BTreeSet<ObjectId>,
@@ -50,6 +52,7 @@ impl ObjectSelection {
             }
         }
         selection.add_parts(source);
+        selection.released_domains = &selection.released_domains & &selection.altered;
         selection
     }
 
@@ -262,6 +265,13 @@ impl ObjectSelection {
                 if self.dropped.contains(&old.id) || is_stored || follows_type && !is_dropped {
                     continue;
                 }
+                if source.get(&old.id).is_some() && needs_only_for_default(old, &id) {
+                    if !self.left.contains_key(&old.id) {
+                        self.released_domains.insert(old.id.clone());
+                        self.altered.insert(old.id.clone());
+                    }
+                    continue;
+                }
                 if source.get(&old.id).is_some() {
                     self.rebuild(&old.id);
                 } else if allows_drop || is_part && is_dropped {
@@ -321,6 +331,14 @@ impl ObjectSelection {
 
 fn can_create(object: &CatalogObject) -> bool {
     object.kind() != ObjectKind::Other || object.fact("definition").is_some()
+}
+
+/// Whether the object is a domain that can stop using `needed` by losing its default.
+fn needs_only_for_default(object: &CatalogObject, needed: &ObjectId) -> bool {
+    use ObjectKind::{Domain, Extension, Routine, Sequence};
+    object.kind() == Domain
+        && object.fact("default").is_some()
+        && matches!(needed.kind, Extension | Routine | Sequence)
 }
 
 /// Whether both are functions, and some call fits both because of their default arguments.

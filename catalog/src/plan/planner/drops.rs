@@ -24,6 +24,11 @@ impl<'a> MigrationPlanner<'a> {
                 self.push(PlanPhase::Early, &old.id, StepAction::Require(false), sql);
             }
         }
+        for id in self.selection.released_domains.clone() {
+            let sql = format!("ALTER DOMAIN {} DROP DEFAULT", id.name);
+            let action = StepAction::alter("default");
+            self.push(PlanPhase::EarlyDrops, &id, action, sql);
+        }
         if self.selection.dropped.is_empty() {
             return;
         }

@@ -145,3 +145,33 @@ async fn an_object_that_the_role_cannot_create_holds_back_only_what_needs_it() {
     pipeline.run(&APPLY).await.expect(0);
     assert_eq!(differences(&pipeline).await, NONE);
 }
+
+#[tokio::test]
+async fn a_domain_stays_when_the_object_in_its_default_is_dropped() {
+    let bed = Bed::new().await;
+    bed.both(
+        "CREATE FUNCTION first() RETURNS int RETURN 1; CREATE FUNCTION pick() RETURNS int RETURN 2;
+         CREATE SEQUENCE counter; CREATE EXTENSION \"uuid-ossp\";
+         CREATE DOMAIN replaced int DEFAULT first(); CREATE DOMAIN extended int DEFAULT pick();
+         CREATE DOMAIN counted int DEFAULT nextval('counter');
+         CREATE DOMAIN random uuid DEFAULT uuid_generate_v4();
+         CREATE TABLE t (id int PRIMARY KEY, a replaced, b extended, c counted, d random)",
+    )
+    .await;
+    bed.publisher()
+        .await
+        .run(
+            "ALTER DOMAIN replaced SET DEFAULT 3; ALTER DOMAIN counted DROP DEFAULT;
+             ALTER DOMAIN extended DROP DEFAULT; ALTER DOMAIN random SET DEFAULT gen_random_uuid();
+             DROP FUNCTION first, pick; DROP SEQUENCE counter; DROP EXTENSION \"uuid-ossp\";
+             CREATE FUNCTION pick(int DEFAULT 4) RETURNS int RETURN $1;
+             ALTER DOMAIN extended SET DEFAULT pick()",
+        )
+        .await;
+    let pipeline = bed.not_set_up(&bed.config());
+    let apply = [&APPLY[..], &["--allow-drop"]].concat();
+    pipeline.run(&apply).await.expect(0);
+    assert_eq!(differences(&pipeline).await, NONE);
+    let insert = "INSERT INTO t VALUES (1) RETURNING (a, b, c, d IS NULL)";
+    assert_eq!(bed.subscriber().await.value(insert).await, "(3,4,,f)");
+}
