@@ -126,22 +126,18 @@ impl StepExecutor<'_> {
     async fn try_batch<'s>(&self, batch: &[&'s MigrationStep]) -> Result<(), StepFailure<'s>> {
         let subscriber = &self.servers.subscriber;
         for &step in batch {
-            let fallback = match self.on_empty_table(step) {
-                None => self.restart_sequence(step).await,
-                fallback => fallback,
+            let fallbacks = [self.restart_sequence(step).await, self.on_empty_table(step)];
+            let mut result = if fallbacks.iter().all(Option::is_none) {
+                subscriber.batch_execute(&step.sql).await
+            } else {
+                let guarded = format!("SAVEPOINT cast_values; {}", step.sql);
+                subscriber.batch_execute(&guarded).await
             };
-            let result = match fallback {
-                None => subscriber.batch_execute(&step.sql).await,
-                Some(fallback) => {
-                    let guarded = format!("SAVEPOINT cast_values; {}", step.sql);
-                    match subscriber.batch_execute(&guarded).await {
-                        Err(error) if is_value_error(&error) => {
-                            subscriber.batch_execute(&fallback).await
-                        }
-                        result => result,
-                    }
+            for fallback in fallbacks.iter().flatten() {
+                if result.as_ref().is_err_and(is_value_error) {
+                    result = subscriber.batch_execute(fallback).await;
                 }
-            };
+            }
             result.map_err(|error| (step, error))?;
         }
         Ok(())
@@ -167,13 +163,22 @@ impl StepExecutor<'_> {
     /// The SQL that gives a sequence bounds which exclude its present value. It continues from the
     /// publisher's value, if the role can read that, and otherwise from its start.
     async fn restart_sequence(&self, step: &MigrationStep) -> Option<String> {
-        let name = match (step.object.kind, &step.action) {
-            (_, StepAction::Alter(fact)) if fact != "definition" => return None,
-            (ObjectKind::Sequence, StepAction::Alter(_)) => step.object.name.as_str(),
-            (ObjectKind::Identity, StepAction::Alter(_)) => {
-                self.source.get(&step.object)?.fact("sequence")?
+        let StepAction::Alter(fact) = &step.action else {
+            return None;
+        };
+        let identity = ObjectId::new(ObjectKind::Identity, &step.object.name);
+        let name = match (step.object.kind, fact.as_str()) {
+            (ObjectKind::Sequence, "definition") => step.object.name.as_str(),
+            // An identity's sequence takes the type of its column.
+            (ObjectKind::Identity, "definition") | (ObjectKind::Column, "type") => {
+                self.source.get(&identity)?.fact("sequence")?
             }
             _ => return None,
+        };
+        let sql = if step.object.kind == ObjectKind::Column {
+            format!("ALTER SEQUENCE IF EXISTS {name} RESTART; {}", step.sql)
+        } else {
+            format!("{} RESTART", step.sql)
         };
         let select = format!("SELECT last_value, is_called FROM {name}");
         let state = self.servers.publisher.query_one(&select, &[]).await;
@@ -181,10 +186,7 @@ impl StepExecutor<'_> {
             let (value, is_called): (i64, bool) = (row.get(0), row.get(1));
             format!("SELECT setval({}, '{value}', {is_called})", literal(name))
         });
-        Some(format!(
-            "ROLLBACK TO cast_values; {} RESTART; {advance}",
-            step.sql
-        ))
+        Some(format!("ROLLBACK TO cast_values; {sql}; {advance}"))
     }
 
     fn describe_failure(&self, step: &MigrationStep, error: tokio_postgres::Error) -> Stop {
