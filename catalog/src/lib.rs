@@ -31,6 +31,6 @@ pub use deferred::{DeferredStatement, IndexBuild};
 pub use difference::{DifferenceKind, SchemaDifference, compare};
 pub use object::{CatalogObject, CatalogSchema, ObjectId, ObjectKind, PrivilegeGrant};
 pub use plan::{CopyNeed, MigrationPlan, MigrationStep, StepAction, StepTiming};
-pub use query::{ALL_OBJECTS, listed_objects, objects_without_queries, pair_values};
+pub use query::{ALL_OBJECTS, listed_objects, listed_parts, objects_without_queries, pair_values};
 pub use scope::{ReplicatedTable, SchemaScope};
 pub use spelling::{SpellingProbe, find_respellings};

@@ -4,10 +4,25 @@ use std::collections::BTreeMap;
 
 use crate::object::{CatalogObject, ObjectId, ObjectKind};
 
+/// The query that consists of these branches.
+macro_rules! join_branches {
+    ($first:literal $(, $next:literal)*) => {
+        concat!(
+            include_str!("query/common.sql"),
+            include_str!(concat!("query/", $first, ".sql")),
+            $("UNION ALL\n", include_str!(concat!("query/", $next, ".sql")),)*
+        )
+    };
+}
+
 /// Describes every object. `$1` is the lower major version of the two servers.
-pub const ALL_OBJECTS: &str = concat!(
-    include_str!("objects.sql"),
-    include_str!("other_objects.sql")
+pub const ALL_OBJECTS: &str = join_branches!(
+    "wholes",
+    "columns",
+    "constraints",
+    "indexes",
+    "other_parts",
+    "uncarried"
 );
 
 /// Like [`ALL_OBJECTS`], without the fact `query` of views. Printing that locks the view's tables
@@ -20,7 +35,29 @@ pub fn objects_without_queries() -> String {
 /// Like [`ALL_OBJECTS`], for the objects whose OIDs are in `$2` and for their parts. It leaves out
 /// the kinds that replicated DDL does not carry.
 pub fn listed_objects() -> String {
-    let query = include_str!("objects.sql");
+    restrict_to_list(join_branches!(
+        "wholes",
+        "columns",
+        "constraints",
+        "indexes",
+        "other_parts"
+    ))
+}
+
+/// Like [`listed_objects`], for one class of parts each. The server starts them much faster.
+#[doc(hidden)]
+pub fn listed_parts() -> [(&'static str, String); 3] {
+    [
+        ("columns", restrict_to_list(join_branches!("columns"))),
+        (
+            "constraints",
+            restrict_to_list(join_branches!("constraints")),
+        ),
+        ("indexes", restrict_to_list(join_branches!("indexes"))),
+    ]
+}
+
+fn restrict_to_list(query: &str) -> String {
     query.replace("/*+", "").replace("+*/", "")
 }
 

@@ -105,9 +105,11 @@ pub struct CaptureStatus {
 }
 
 fn script() -> String {
-    SCRIPT
-        .replace("{objects}", &walbraid_catalog::listed_objects())
-        .replace("{identities}", REPLICA_IDENTITIES.trim_end())
+    let mut script = SCRIPT.replace("{objects}", &walbraid_catalog::listed_objects());
+    for (class, query) in walbraid_catalog::listed_parts() {
+        script = script.replace(&format!("{{listed {class}}}"), &query);
+    }
+    script.replace("{identities}", REPLICA_IDENTITIES.trim_end())
 }
 
 fn version() -> String {

@@ -1,15 +1,34 @@
 -- Descriptions of changed objects, in the server's own text.
 
-CREATE OR REPLACE FUNCTION walbraid_ddl.read_objects(integer, oid[])
+-- The function of an earlier release had no third parameter.
+DROP FUNCTION IF EXISTS walbraid_ddl.read_objects(integer, oid[]);
+
+-- The third parameter names the only class of parts that the caller needs, or is NULL. Starting the
+-- whole query takes most of a small command's time.
+CREATE OR REPLACE FUNCTION walbraid_ddl.read_objects(integer, oid[], text)
 RETURNS TABLE (o_kind text, o_class oid, o_id oid, o_sub integer, o_schema text, o_name text,
     o_parent_class oid, o_parent_id oid, o_parent_sub integer, o_facts text[], o_notes text[])
 LANGUAGE plpgsql STABLE
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off AS $objects$
 BEGIN
-    RETURN QUERY
-    SELECT a::text, b::oid, c::oid, d::integer, e::text, f::text, g::oid, h::oid, i::integer,
-        j::text[], k::text[]
-    FROM ({objects}) described (a, b, c, d, e, f, g, h, i, j, k);
+    CASE $3
+    WHEN 'columns' THEN
+        RETURN QUERY SELECT a::text, b::oid, c::oid, d::integer, e::text, f::text, g::oid, h::oid,
+            i::integer, j::text[], k::text[]
+        FROM ({listed columns}) described (a, b, c, d, e, f, g, h, i, j, k);
+    WHEN 'constraints' THEN
+        RETURN QUERY SELECT a::text, b::oid, c::oid, d::integer, e::text, f::text, g::oid, h::oid,
+            i::integer, j::text[], k::text[]
+        FROM ({listed constraints}) described (a, b, c, d, e, f, g, h, i, j, k);
+    WHEN 'indexes' THEN
+        RETURN QUERY SELECT a::text, b::oid, c::oid, d::integer, e::text, f::text, g::oid, h::oid,
+            i::integer, j::text[], k::text[]
+        FROM ({listed indexes}) described (a, b, c, d, e, f, g, h, i, j, k);
+    ELSE
+        RETURN QUERY SELECT a::text, b::oid, c::oid, d::integer, e::text, f::text, g::oid, h::oid,
+            i::integer, j::text[], k::text[]
+        FROM ({objects}) described (a, b, c, d, e, f, g, h, i, j, k);
+    END CASE;
 END
 $objects$;
 
@@ -107,7 +126,11 @@ BEGIN
             SELECT walbraid_ddl.name_coverage(walbraid_ddl.coverage_of(confrelid, 0))
             FROM pg_constraint WHERE oid = o_id) END))
     FROM walbraid_ddl.read_objects(current_setting('server_version_num')::integer / 10000,
-        ARRAY(SELECT DISTINCT top FROM w))
+        ARRAY(SELECT DISTINCT top FROM w), (
+            SELECT CASE WHEN bool_and(sub > 0) THEN 'columns'
+                WHEN bool_and(class = 'pg_constraint'::regclass) THEN 'constraints'
+                WHEN bool_and(class = 'pg_class'::regclass AND id <> top AND sub = 0) THEN 'indexes' END
+            FROM w))
     JOIN w ON w.class = CASE WHEN o_parent_sub > 0 THEN 1259::oid ELSE o_class END
             AND w.id = CASE WHEN o_parent_sub > 0 AND o_kind <> 'sequence' THEN o_parent_id ELSE o_id END
             AND w.sub = CASE WHEN o_kind = 'sequence' THEN 0 ELSE greatest(o_sub, o_parent_sub) END,

@@ -10,12 +10,8 @@ use walbraid_tests::workspace::root;
 
 const CENSUS: &str = include_str!("census.txt");
 
-/// The files that hold the comparison's SQL.
-const QUERIES: [&str; 3] = [
-    "catalog/src/objects.sql",
-    "catalog/src/other_objects.sql",
-    "admin/src/servers/schema/reader.rs",
-];
+/// The file that holds the comparison's SQL for privileges, comments and dependencies.
+const READER: &str = "admin/src/servers/schema/reader.rs";
 
 const COLUMNS: &str = "
 SELECT relname, attname FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
@@ -68,8 +64,10 @@ async fn check_server(session: &Session) -> BTreeSet<CatalogColumn> {
 
 #[test]
 fn the_census_agrees_with_the_queries_and_the_manual() {
-    let read = |path: &str| std::fs::read_to_string(root().join(path)).unwrap();
-    let sql = QUERIES.map(read).concat();
+    let queries = std::fs::read_dir(root().join("catalog/src/query")).unwrap();
+    let files = queries.map(|file| file.unwrap().path());
+    let read = |path| std::fs::read_to_string(path).unwrap();
+    let sql = String::from_iter(files.chain([root().join(READER)]).map(read));
     let words = BTreeSet::from_iter(sql.split(|one: char| !one.is_alphanumeric() && one != '_'));
     let exceptions = read_exceptions();
     let mut unused = BTreeSet::from_iter(&exceptions);

@@ -1,7 +1,5 @@
-
--- This continues objects.sql with the kinds that replicated DDL does not carry. The planner creates
--- those that have a definition. The facts of the others are named after their catalog columns.
-UNION ALL
+-- The kinds that replicated DDL does not carry. The planner creates those that have a definition.
+-- The facts of the others are named after their catalog columns.
 SELECT 'object', o.class, o.oid, 0, coalesce(s.schema, ''),
     CASE i.type WHEN 'aggregate' THEN 'ROUTINE' ELSE upper(translate(i.type, '-', ' ')) END
         || ' ' || i.identity,

@@ -1,0 +1,59 @@
+-- The start of the query, whose branches are in the other files of this folder.
+-- One row for each object that is compared: its kind, address, schema, name, parent's address,
+-- facts and notes. The last two alternate names and values, and a NULL value is the default.
+-- A note whose name begins with a plus sign is a fact that release 0.2.0 does not know. Its consumer
+-- would rebuild an object for an unknown fact. The note "revision" shows that those are present.
+-- $1 is the lower version of the two servers; facts that it lacks are left out.
+-- The comments with a plus sign restrict the query to the objects in $2, an array of OIDs.
+WITH member AS MATERIALIZED (
+    SELECT classid, objid FROM pg_depend
+    WHERE objid >= 16384 AND objsubid = 0 AND (deptype = 'e' OR deptype = 'i'
+        AND classid IN ('pg_proc'::regclass, 'pg_cast'::regclass, 'pg_type'::regclass))
+        /*+ AND classid = ANY ('{pg_class,pg_type,pg_proc,pg_namespace,pg_collation}'::regclass[])
+            AND objid = ANY ($2) +*/
+), space AS MATERIALIZED (
+    SELECT oid, nspname::text AS schema, quote_ident(nspname) AS qualifier, nspowner
+    FROM pg_namespace
+    WHERE nspname NOT IN ('walbraid', 'walbraid_ddl', 'information_schema')
+        AND NOT starts_with(nspname, 'pg_')
+), rel AS MATERIALIZED (
+    SELECT c.oid, s.schema, s.qualifier, c.oid::regclass::text AS name, c.relname::text, c.relkind,
+        quote_ident(c.relname) AS local, quote_ident(pg_get_userbyid(c.relowner)) AS owner,
+        c.relpersistence, c.relreplident, c.relrowsecurity, c.relforcerowsecurity, c.reltype,
+        c.relispartition, c.relfilenode, c.reloftype,
+        (SELECT quote_ident(amname) FROM pg_am
+         WHERE oid = c.relam AND amname <> 'heap' AND (c.relkind <> 'p' OR $1 >= 17)) AS method,
+        CASE WHEN c.relispartition THEN pg_get_expr(c.relpartbound, c.oid) END AS bound,
+        CASE WHEN c.relispartition THEN (SELECT count(*) FROM pg_partition_ancestors(c.oid))::text
+        END AS depth,
+        (SELECT json_agg(o ORDER BY o)::text FROM (
+            SELECT unnest(c.reloptions)
+            UNION ALL
+            SELECT 'toast.' || unnest(reloptions) FROM pg_class WHERE oid = c.reltoastrelid) o (o)
+        ) AS options
+    FROM pg_class c JOIN space s ON s.oid = c.relnamespace
+    WHERE c.relkind IN ('r', 'p', 'v', 'm', 'S')
+        AND (c.tableoid, c.oid) NOT IN (SELECT * FROM member)
+        /*+ AND c.oid = ANY ($2 || ARRAY(
+            SELECT objid FROM pg_depend
+            WHERE refclassid = 'pg_class'::regclass AND refobjid = ANY ($2) AND deptype = 'i')) +*/
+), typ AS MATERIALIZED (
+    SELECT t.*, s.schema, format_type(t.oid, NULL) AS name,
+        quote_ident(pg_get_userbyid(t.typowner)) AS owner
+    FROM pg_type t JOIN space s ON s.oid = t.typnamespace
+    WHERE (t.tableoid, t.oid) NOT IN (SELECT * FROM member) /*+ AND t.oid = ANY ($2) +*/
+), collations AS NOT MATERIALIZED (
+    SELECT oid, ' COLLATE ' || oid::regcollation::text AS clause FROM pg_collation
+), index_notes AS NOT MATERIALIZED (
+    -- Of an index, or of the constraint that it belongs to.
+    SELECT c.oid, ARRAY['index name', c.oid::regclass::text,
+        'partitioned', CASE c.relkind WHEN 'I' THEN 'true' END,
+        'parent index', p.indexrelid::regclass::text,
+        '+attached to', CASE WHEN NOT p.indisvalid THEN p.indexrelid::regclass::text END,
+        '+clustered', CASE WHEN x.indisclustered THEN 'true' END,
+        '+statistics targets', (
+            SELECT jsonb_object_agg(attnum, attstattarget::text)::text FROM pg_attribute
+            WHERE attrelid = c.oid AND attstattarget >= 0)] AS notes
+    FROM pg_class c JOIN pg_index x ON x.indexrelid = c.oid
+    LEFT JOIN pg_inherits h ON h.inhrelid = c.oid LEFT JOIN pg_index p ON p.indexrelid = h.inhparent
+)
