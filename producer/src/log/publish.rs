@@ -369,7 +369,8 @@ mod tests {
     #[test]
     fn a_batch_that_the_broker_had_already_has_no_offsets() {
         let known = RDKafkaRespErr::RD_KAFKA_RESP_ERR_DUPLICATE_SEQUENCE_NUMBER;
-        let (offsets, code) = sent(&[known]);
+        // Timing decides how many batches the records form, so every one gets this response.
+        let (offsets, code) = sent(&[known; RECORDS as usize]);
         assert_eq!((offsets, code), (vec![None; RECORDS as usize], None));
     }
 
