@@ -515,14 +515,8 @@ mod long {
         })
         .await;
         let command = ["cutover", "--verify", "--quiet-period", "0"];
-        assert!(
-            pipeline
-                .run(&command)
-                .await
-                .expect(8)
-                .stdout
-                .contains("missing id=\"30\"")
-        );
+        let refusal = pipeline.run(&command).await.expect(8).stdout;
+        assert!(refusal.contains("missing id=\"30\""), "{refusal}");
         subscriber.run("INSERT INTO hot2 VALUES (30, 0)").await;
         let messages = async {
             loop {
@@ -537,7 +531,8 @@ mod long {
             () = messages => {}
         }
         let next = "SELECT (nextval('\"it''s\"'), nextval('ahead'), nextval('ids'))";
-        assert_eq!(subscriber.value(next).await, "(-41,100,2)");
+        // The publisher's next value of `ids` is the key of one of the 30 rows.
+        assert_eq!(subscriber.value(next).await, "(-41,100,31)");
         pipeline.terminate().await;
     }
 }
