@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 use walbraid_reader::error::{Cause, Failure};
 use walbraid_reader::log::transactions::{Piece, ReadPosition, TransactionReader};
+use walbraid_schemas::inventory::Inventory;
 use walbraid_schemas::{LinkKind, Lsn, Part, StopKind};
 
 use crate::config::ExportConfig;
@@ -29,7 +30,7 @@ const BACKLOG_FACTOR: u32 = 10;
 pub(crate) const BUSY_POLL: Duration = Duration::from_millis(2);
 const IDLE_POLL: Duration = Duration::from_millis(20);
 const IDLE_TIME: Duration = Duration::from_secs(2);
-/// How often requests and inventories are looked for.
+/// How often requests are looked for.
 const UPKEEP_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the table topics are compared with the state.
 const TOPICS_INTERVAL: Duration = Duration::from_secs(10);
@@ -115,14 +116,16 @@ impl<'a> ExportSession<'a> {
                 self.reader.position(),
                 self.written.1.max(self.reader.covered_lsn()),
             );
-            if self.reader.covered_lsn() >= self.rows_due_lsn {
-                self.export_rows(self.reader.covered_lsn()).await?;
-            }
-            if now >= upkeep_at {
+            // A position must not be committed without the inventories that precede it.
+            let inventories = self.reader.take_inventories();
+            if now >= upkeep_at || !inventories.is_empty() {
                 upkeep_at = now + UPKEEP_INTERVAL;
-                if !Box::pin(self.follow_tables()).await? {
+                if !Box::pin(self.follow_tables(inventories)).await? {
                     return Ok(SessionEnd::Restart);
                 }
+            }
+            if self.reader.covered_lsn() >= self.rows_due_lsn {
+                self.export_rows(self.reader.covered_lsn()).await?;
             }
             let factor = if is_idle { 1 } else { BACKLOG_FACTOR };
             let interval = self.context.config.commit_interval * factor;
@@ -160,7 +163,7 @@ impl<'a> ExportSession<'a> {
     }
 
     /// Applies new inventories and requests. Returns false if the session must end.
-    async fn follow_tables(&mut self) -> Result<bool, Failure> {
+    async fn follow_tables(&mut self, inventories: Vec<Inventory>) -> Result<bool, Failure> {
         let state = &mut self.writer.state;
         self.state_reader.read_fetched(state, true)?;
         if state
@@ -171,7 +174,6 @@ impl<'a> ExportSession<'a> {
             self.commit().await?;
             return Ok(false);
         }
-        let inventories = self.reader.take_inventories();
         let has_news = !inventories.is_empty() || !state.requests.is_empty();
         for inventory in inventories {
             follow_inventory(state, &self.context.config, inventory);
