@@ -105,9 +105,17 @@ pub struct CaptureStatus {
 }
 
 fn script() -> String {
-    let mut script = SCRIPT.replace("{objects}", &walbraid_catalog::listed_objects());
+    let with_result_types = |query: String| {
+        format!(
+            "SELECT a::text, b::oid, c::oid, d::integer, e::text, f::text, g::oid, h::oid, \
+             i::integer, j::text[], k::text[] FROM ({query}) described (a, b, c, d, e, f, g, h, \
+             i, j, k)"
+        )
+    };
+    let objects = with_result_types(walbraid_catalog::listed_objects());
+    let mut script = SCRIPT.replace("{objects}", &objects);
     for (class, query) in walbraid_catalog::listed_parts() {
-        script = script.replace(&format!("{{listed {class}}}"), &query);
+        script = script.replace(&format!("{{listed {class}}}"), &with_result_types(query));
     }
     script.replace("{identities}", REPLICA_IDENTITIES.trim_end())
 }

@@ -90,9 +90,18 @@ BEGIN
 END
 $$;
 
+-- False only if the session's statistics show that this transaction has updated no row of the catalog.
+CREATE OR REPLACE FUNCTION walbraid_ddl.may_have_updated(catalog regclass) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN NOT current_setting('track_counts')::boolean OR pg_stat_get_xact_tuples_updated(catalog) > 0;
+END
+$$;
+
 -- The event trigger names no objects for GRANT, REVOKE and DROP OWNED. These are the ones whose
 -- catalog row this transaction may have written, and whose privileges are not those in the shadow.
--- `unknown` is the name of one that the shadow does not hold.
+-- `unknown` is the name of one that the shadow does not hold. The scans test a row's age first,
+-- because that needs none of its columns.
 CREATE OR REPLACE FUNCTION walbraid_ddl.find_regranted() RETURNS TABLE (found oid, unknown text)
 LANGUAGE plpgsql STABLE SET enable_seqscan = on SET enable_hashjoin = off SET enable_mergejoin = off
 AS $$
@@ -104,16 +113,20 @@ BEGIN
     FROM (
         SELECT tableoid, oid, -1, relacl, CASE relkind WHEN 'S' THEN 's' ELSE 'r' END, relowner,
             relnamespace FROM pg_class
-        WHERE relacl IS NOT NULL AND age(xmin) <= 0
+        WHERE walbraid_ddl.may_have_updated('pg_class')
+            AND CASE WHEN age(xmin) <= 0 THEN relacl IS NOT NULL END
         UNION ALL SELECT tableoid, oid, -1, nspacl, 'n', nspowner, oid FROM pg_namespace
         WHERE nspacl IS NOT NULL AND age(xmin) <= 0
         UNION ALL SELECT tableoid, oid, -1, proacl, 'f', proowner, pronamespace FROM pg_proc
-        WHERE proacl IS NOT NULL AND age(xmin) <= 0
+        WHERE walbraid_ddl.may_have_updated('pg_proc')
+            AND CASE WHEN age(xmin) <= 0 THEN proacl IS NOT NULL END
         UNION ALL SELECT tableoid, oid, -1, typacl, 'T', typowner, typnamespace FROM pg_type
-        WHERE typacl IS NOT NULL AND age(xmin) <= 0
+        WHERE walbraid_ddl.may_have_updated('pg_type')
+            AND CASE WHEN age(xmin) <= 0 THEN typacl IS NOT NULL END
         UNION ALL SELECT 'pg_class'::regclass, attrelid, -1 - 2 * attnum, attacl, NULL, 1::oid,
             (SELECT relnamespace FROM pg_class WHERE oid = attrelid)
-        FROM pg_attribute WHERE attacl IS NOT NULL AND attnum > 0 AND age(xmin) <= 0
+        FROM pg_attribute WHERE walbraid_ddl.may_have_updated('pg_attribute')
+            AND CASE WHEN age(xmin) <= 0 THEN attacl IS NOT NULL AND attnum > 0 END
     ) o (class, id, sub, acl, code, owner, space) LEFT JOIN LATERAL (
         SELECT top, facts FROM walbraid_ddl.shadow
         WHERE (class, id, sub) = (o.class, o.id, o.sub) OFFSET 0) s ON true

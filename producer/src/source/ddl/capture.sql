@@ -97,7 +97,8 @@ BEGIN
                   WHERE refclassid = 'pg_class'::regclass AND refobjid = ANY (tops)
                       AND deptype = 'n' OFFSET 0) d
             WHERE d.classid = 'pg_constraint'::regclass AND NOT EXISTS (
-                SELECT FROM walbraid_ddl.shadow WHERE (class, id, sub) = (d.classid, d.objid, 0)));
+                SELECT FROM walbraid_ddl.shadow WHERE (class, id, sub) = (d.classid, d.objid, 0)
+                OFFSET 0));
     END IF;
     tops := ARRAY(
         WITH RECURSIVE tree (id) AS (

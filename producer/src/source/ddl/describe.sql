@@ -12,22 +12,10 @@ LANGUAGE plpgsql STABLE
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off AS $objects$
 BEGIN
     CASE $3
-    WHEN 'columns' THEN
-        RETURN QUERY SELECT a::text, b::oid, c::oid, d::integer, e::text, f::text, g::oid, h::oid,
-            i::integer, j::text[], k::text[]
-        FROM ({listed columns}) described (a, b, c, d, e, f, g, h, i, j, k);
-    WHEN 'constraints' THEN
-        RETURN QUERY SELECT a::text, b::oid, c::oid, d::integer, e::text, f::text, g::oid, h::oid,
-            i::integer, j::text[], k::text[]
-        FROM ({listed constraints}) described (a, b, c, d, e, f, g, h, i, j, k);
-    WHEN 'indexes' THEN
-        RETURN QUERY SELECT a::text, b::oid, c::oid, d::integer, e::text, f::text, g::oid, h::oid,
-            i::integer, j::text[], k::text[]
-        FROM ({listed indexes}) described (a, b, c, d, e, f, g, h, i, j, k);
-    ELSE
-        RETURN QUERY SELECT a::text, b::oid, c::oid, d::integer, e::text, f::text, g::oid, h::oid,
-            i::integer, j::text[], k::text[]
-        FROM ({objects}) described (a, b, c, d, e, f, g, h, i, j, k);
+    WHEN 'columns' THEN RETURN QUERY {listed columns};
+    WHEN 'constraints' THEN RETURN QUERY {listed constraints};
+    WHEN 'indexes' THEN RETURN QUERY {listed indexes};
+    ELSE RETURN QUERY {objects};
     END CASE;
 END
 $objects$;

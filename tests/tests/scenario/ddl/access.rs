@@ -130,6 +130,30 @@ mod long {
     }
 
     #[tokio::test]
+    async fn a_revocation_applies_with_and_without_the_servers_statistics() {
+        let bed = Bed::new().await;
+        let [reader] = create_roles(&bed, ["reader"]).await;
+        let mut pipeline = bed.pipeline_with(&granting(&bed)).await;
+        let subscriber = bed.subscriber().await;
+        bed.publisher().await.run(&create_table("t")).await;
+        for setting in ["on", "off"] {
+            for (command, expected) in [
+                ("GRANT SELECT (id) ON t TO", "t:1 t:2"),
+                ("REVOKE SELECT (id) ON t FROM", ""),
+                ("GRANT SELECT ON t TO", "t:1 t:2"),
+                ("REVOKE SELECT ON t FROM", ""),
+            ] {
+                // A new session has counted no update of a catalog yet.
+                let script = format!("SET track_counts = {setting}; {command} {reader}");
+                bed.publisher().await.run(&script).await;
+                pipeline.catch_up().await;
+                assert_eq!(list_rows(&subscriber, &reader).await, expected, "{script}");
+            }
+        }
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
     async fn a_revocation_also_applies_to_the_former_names_of_its_role() {
         let bed = Bed::new().await;
         let [early, late, mirrored] = create_roles(&bed, ["early", "late", "mirrored"]).await;
