@@ -253,6 +253,15 @@ pub struct RewriteChecksum {
     pub changed: Vec<String>,
     /// The row count and the sum of the rows' hashes; `None` if they are unknown.
     pub sum: Option<String>,
+    /// The columns to which this command may have given other values. Unlike `changed`, it omits
+    /// casts between integers. `None` from a capture that does not tell.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "is_default")]
+    pub recomputed: Option<Vec<String>>,
+    /// Whether the command made the table logged.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "is_default")]
+    pub was_unlogged: bool,
 }
 
 /// A command whose effect is not carried.

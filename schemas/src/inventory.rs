@@ -90,6 +90,12 @@ pub struct Inventory {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trails: Vec<TableTrail>,
+    /// The labels of the enums in published columns, in order: the enum's OID, the label's, and
+    /// the transaction that added or renamed the label, or 0. A composite type has its OID, 0, and
+    /// a hash of its attributes.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub labels: Vec<(u32, u32, u32)>,
 }
 
 impl Inventory {
@@ -158,10 +164,27 @@ pub struct Member {
     /// Its published columns, without generated ones.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub columns: Vec<MemberColumn>,
+    /// The highest column number, also of dropped and unpublished columns.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub last_column: i16,
+    /// The OID of `root`.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub root_oid: Option<u32>,
+    /// The OID of its primary key, if that was added in a later transaction than the table, or
+    /// after REPLICA IDENTITY FULL; otherwise 0.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub added_key: u32,
+    /// When the first row of a new file was written.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub first_row: RowAge,
 }
 
-fn is_zero(hash: &i64) -> bool {
-    *hash == 0
+fn is_zero<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 impl Member {
@@ -169,6 +192,28 @@ impl Member {
     pub fn target(&self) -> &TableName {
         self.root.as_ref().unwrap_or(&self.table)
     }
+
+    /// The OID under which its changes are published.
+    #[doc(hidden)]
+    pub fn target_oid(&self) -> u32 {
+        self.root_oid.unwrap_or(self.oid)
+    }
+}
+
+/// When a row was written, relative to the last command that altered its table.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum RowAge {
+    /// Up to that command in its transaction, as ALTER TABLE writes rows.
+    Same,
+    /// Afterwards, as are all rows after a TRUNCATE.
+    Later,
+    /// Before, as VACUUM FULL keeps rows, or at an unknown time.
+    #[default]
+    #[serde(other)]
+    Earlier,
 }
 
 /// What a table contained when it became published.

@@ -27,6 +27,7 @@ const SCRIPT: &str = concat!(
     include_str!("ddl/coverage.sql"),
     include_str!("ddl/shadow.sql"),
     include_str!("ddl/describe.sql"),
+    include_str!("ddl/rewrite.sql"),
     include_str!("ddl/access.sql"),
     include_str!("ddl/roles.sql"),
     include_str!("ddl/keyless.sql"),

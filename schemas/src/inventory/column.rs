@@ -36,6 +36,33 @@ pub struct MemberColumn {
     /// discard `attmissingval`. ALTER COLUMN TYPE writes it before.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follows_table: bool,
+    /// Whether its catalog row is as CREATE TABLE left it.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_original: bool,
+    /// Whether it was added without a default, and the table has not been altered since.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_blank: bool,
+    /// The OIDs of the enums and composite types that its values can contain.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub enums: Vec<u32>,
+}
+
+impl Member {
+    /// Whether a rewrite since `was` may have computed new values for a column that existed then.
+    #[doc(hidden)]
+    pub fn is_recomputed(&self, was: &Self, before: &MemberColumn, now: &MemberColumn) -> bool {
+        let was_compacted = before.has_missing && now.follows_table && before.kind == now.kind;
+        self.is_rewritten_since(was.file) && before.xid != now.xid && !was_compacted
+    }
+
+    /// Whether rows may have been carried from `file` into another one.
+    #[doc(hidden)]
+    pub fn is_rewritten_since(&self, file: u32) -> bool {
+        self.file != file && !matches!(self.storage, Storage::Emptied | Storage::Refilled)
+    }
 }
 
 /// The names and types that columns had in earlier inventories. A migration can span several.
@@ -82,9 +109,7 @@ impl ColumnHistory {
             let mut earlier = self.retyped.get(&now.oid).into_iter().flatten();
             return earlier.any(|one| one.name == column.name && one.kind == column.kind);
         }
-        let was_compacted = before.has_missing && column.follows_table;
-        let was_emptied = matches!(now.storage, Storage::Emptied | Storage::Refilled);
-        was.file != now.file && before.xid != column.xid && !was_compacted && !was_emptied
+        now.is_recomputed(was, before, column)
     }
 
     /// Remembers the columns of `old` that `new` has under another name or type, or not at all.

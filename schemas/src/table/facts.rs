@@ -26,13 +26,22 @@ pub struct TableFacts {
     pub oid: u32,
     /// False if the table was no longer in the catalog. The members below are then empty.
     pub is_known: bool,
-    /// The columns of the primary key, in the key's order.
+    /// The columns of the primary key, in the key's order, unless it is deferrable.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub primary_key: Vec<String>,
     /// The columns of a unique index that can stand in for a missing primary key: the replica
-    /// identity's index, or else the first by name that has no predicate or expression.
+    /// identity's index, or else the first by name that has no predicate or expression, and
+    /// whose values two rows can never share.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unique_key: Vec<String>,
+    /// Whether that index is NULLS NOT DISTINCT.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_null_unique: bool,
+    /// The columns of the index that would come first, but is deferrable or nullable.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ambiguous_key: Vec<String>,
     /// All columns, published or not.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub columns: Vec<ColumnFacts>,
@@ -45,6 +54,10 @@ pub struct TableFacts {
 pub struct ColumnFacts {
     /// The column's name.
     pub name: String,
+    /// Its `attnum`, which a rename keeps. Earlier producers do not write it.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub number: Option<i16>,
     /// Whether the column or its domain is NOT NULL.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_required: bool,

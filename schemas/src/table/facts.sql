@@ -32,6 +32,7 @@ WITH RECURSIVE columns AS (
 ), described AS (
     SELECT c.attrelid, json_agg(json_build_object(
         'name', c.attname,
+        'number', c.attnum,
         'is_required', nullif(c.attnotnull OR t.typnotnull, false),
         -- A default cannot name a column, so the table need not be given, and is then not locked.
         'default', (
@@ -46,26 +47,49 @@ WITH RECURSIVE columns AS (
     JOIN types t ON t.start = c.atttypid AND NOT t.is_element
     LEFT JOIN types e ON e.start = c.atttypid AND e.is_element
     GROUP BY c.attrelid
+), indexes AS (
+    SELECT i.indrelid, i.indisprimary, key.names, nulls.is_null_unique,
+        key.is_nullable AND NOT nulls.is_null_unique OR EXISTS (
+            -- A partition's index can be deferrable although its parent's is not.
+            WITH RECURSIVE tree (oid) AS (
+                SELECT i.indexrelid
+                UNION ALL
+                SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = tree.oid
+            )
+            SELECT FROM tree
+            WHERE NOT (SELECT indimmediate FROM pg_index WHERE indexrelid = tree.oid)
+        ) AS is_ambiguous,
+        row_number() OVER (
+            PARTITION BY i.indrelid ORDER BY i.indisprimary DESC, i.indisreplident DESC, c.relname
+        ) AS place
+    FROM pg_index i
+    JOIN pg_class c ON c.oid = i.indexrelid
+    CROSS JOIN LATERAL (
+        SELECT array_agg(a.attname ORDER BY k.place) AS names,
+            bool_or(NOT a.attnotnull AND NOT t.typnotnull) AS is_nullable
+        FROM unnest(i.indkey) WITH ORDINALITY AS k (attnum, place)
+        JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.attnum
+        JOIN pg_type t ON t.oid = a.atttypid
+        WHERE k.place <= i.indnkeyatts
+    ) key
+    -- PostgreSQL 14 lacks this column.
+    CROSS JOIN LATERAL (
+        SELECT (to_jsonb(i) ->> 'indnullsnotdistinct')::bool IS TRUE AS is_null_unique
+    ) nulls
+    WHERE i.indrelid = ANY ($1::oid[]) AND i.indisunique AND (i.indisvalid OR i.indisprimary)
+        AND i.indpred IS NULL AND i.indexprs IS NULL
 )
 SELECT wanted.oid, json_strip_nulls(json_build_object(
     'database', current_database(),
     'is_known', EXISTS (SELECT FROM pg_class WHERE oid = wanted.oid),
     CASE WHEN best.indisprimary THEN 'primary_key' ELSE 'unique_key' END, best.names,
+    'is_null_unique', nullif(best.is_null_unique, false),
+    'ambiguous_key', CASE WHEN first.is_ambiguous THEN first.names END,
     'columns', described.facts
 ))::text
 FROM unnest($1::oid[]) AS wanted (oid)
 LEFT JOIN described ON described.attrelid = wanted.oid
-LEFT JOIN LATERAL (
-    SELECT i.indisprimary, ARRAY(
-        SELECT a.attname
-        FROM unnest(i.indkey) WITH ORDINALITY AS k (attnum, place)
-        JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.attnum
-        WHERE k.place <= i.indnkeyatts
-        ORDER BY k.place) AS names
-    FROM pg_index i
-    JOIN pg_class c ON c.oid = i.indexrelid
-    WHERE i.indrelid = wanted.oid AND i.indisunique AND (i.indisvalid OR i.indisprimary)
-        AND i.indpred IS NULL AND i.indexprs IS NULL
-    ORDER BY i.indisprimary DESC, i.indisreplident DESC, c.relname
-    LIMIT 1
-) best ON true
+LEFT JOIN indexes first ON first.indrelid = wanted.oid AND first.place = 1
+LEFT JOIN (
+    SELECT DISTINCT ON (indrelid) * FROM indexes WHERE NOT is_ambiguous ORDER BY indrelid, place
+) best ON best.indrelid = wanted.oid

@@ -211,7 +211,9 @@ BEGIN
                 THEN coalesce(s.was, t.facts) -> 'coverage' END) END,
         'checksum', CASE WHEN s.was ? 'rewritten' AND t.facts ->> 'kind' = 'TABLE'
                 AND NOT t.facts ? 'is_unlogged' AND t.facts -> 'coverage' <> '[]'
-            THEN walbraid_ddl.sum_rows(s.top, s.was ? 'is_unlogged') END) ORDER BY s.top)
+            THEN walbraid_ddl.sum_rows(s.top, s.was ? 'is_unlogged')
+                || jsonb_build_object('recomputed', s.was -> 'rewritten',
+                    'was_unlogged', s.was ? 'is_unlogged') END) ORDER BY s.top)
     INTO subjects
     FROM subject s LEFT JOIN walbraid_ddl.describe(wanted) ON owning = s.top, LATERAL (
         SELECT facts FROM walbraid_ddl.shadow WHERE top = s.top AND id = top AND sub = 0 OFFSET 0) t;
@@ -237,6 +239,7 @@ DECLARE
     subjects jsonb;
     access jsonb;
     reports jsonb;
+    context text;
 BEGIN
     IF event = 'ddl_command_start' THEN
         -- DROP INDEX CONCURRENTLY refuses a transaction that has written.
@@ -249,7 +252,12 @@ BEGIN
         RETURN;
     ELSIF event = 'table_rewrite' THEN
         tops := ARRAY[pg_event_trigger_table_rewrite_oid()];
-        UPDATE walbraid_ddl.shadow SET facts = facts || '{"rewritten": true}'
+        -- The command of a client has only the lines of this function, its call and its caller.
+        GET DIAGNOSTICS context = PG_CONTEXT;
+        UPDATE walbraid_ddl.shadow SET facts = facts || jsonb_build_object('rewritten',
+            walbraid_ddl.list_recomputed(tops[1], pg_event_trigger_table_rewrite_reason(), CASE
+                WHEN tag = 'ALTER TABLE' AND cardinality(string_to_array(context, chr(10))) = 3
+                THEN current_query() END))
         WHERE (class, id, sub) = ('pg_class'::regclass::oid, tops[1], 0);
         RETURN;
     ELSIF event = 'sql_drop' THEN

@@ -50,6 +50,8 @@ pub(super) struct CatalogTable {
     pub(super) has_estimate: bool,
     /// It was created with PARTITION OF and has never been detached.
     pub(super) is_original_partition: bool,
+    pub(super) last_column: i16,
+    pub(super) added_key: u32,
     pub(super) created: CommandStamp,
     pub(super) altered: CommandStamp,
     pub(super) attached: CommandStamp,
@@ -85,6 +87,8 @@ pub(super) struct CatalogSnapshot {
     pub(super) tables: BTreeMap<u32, CatalogTable>,
     pub(super) capture: i64,
     pub(super) trails: Vec<TableTrail>,
+    /// As in the inventory, but of all enums.
+    pub(super) labels: Vec<(u32, u32, u32)>,
     /// The age of the slot's `catalog_xmin`.
     horizon: Option<i32>,
 }
@@ -101,6 +105,33 @@ select oid, pubname, to_jsonb(p)::text, xmin::text::oid, puballtables, pubviaroo
        pubinsert::int4 + 2 * pubupdate::int4 + 4 * pubdelete::int4 + 8 * pubtruncate::int4
        + 16 * coalesce(to_jsonb(p) ->> 'pubgencols' = 's', false)::int4
   from pg_publication p where pubname = any ($1) order by oid";
+
+const COLUMNS: &str = include_str!("columns.sql");
+
+/// An enum's array type is created with its first labels, and their dependency never changes.
+const LABELS: &str = "
+select enumtypid, oid, case when exists (
+    select from pg_depend d
+     where refclassid = 'pg_type'::regclass and refobjid = enumtypid and deptype = 'i'
+       and d.xmin = e.xmin and d.cmin = e.cmin) then 0 else xmin::text::oid end
+  from pg_enum e
+union all select reltype, 0, hashtext(array(
+    select attnum from pg_attribute where attrelid = c.oid and not attisdropped order by 1)::text)
+  from pg_class c where relkind = 'c'
+order by 1, 2";
+
+/// Each type whose values can contain those of an enum or a composite type, with the latter.
+const ENUM_HOLDERS: &str = "
+with recursive part (inner_type, outer_type) as materialized (
+    select greatest(typbasetype, typelem), oid from pg_type where oid >= 16384
+    union all select rngsubtype, unnest(array[rngtypid, rngmultitypid]) from pg_range
+    union all select atttypid, reltype from pg_attribute join pg_class c on c.oid = attrelid
+     where atttypid >= 16384 and reltype <> 0
+), holder (oid, enum) as (
+    select oid, oid from pg_type where typtype = 'e'
+    union select reltype, reltype from pg_class where relkind = 'c'
+    union select outer_type, enum from holder join part on inner_type = holder.oid)
+select oid, array_agg(enum order by enum) from holder group by 1";
 
 impl CatalogSnapshot {
     /// Reads the snapshot. After an error the session must not be used again.
@@ -133,30 +164,31 @@ impl CatalogSnapshot {
             tables,
             capture: 0,
             trails: Vec::new(),
+            labels: Vec::new(),
             horizon: row.try_get(3)?,
         })
     }
 
-    /// A default that was written with the column shows that the command was not VACUUM FULL.
     async fn read_columns(&mut self, sql: &Sql) -> Result<(), Error> {
-        let query = format!(
-            "select c.oid, a.attnum, a.attname, {COLUMN_KIND}, a.xmin::text::oid, a.atthasmissing,
-                    c.relfilenode <> c.oid and a.xmin = c.xmin
-                        and a.cmin::text::int8 > c.cmin::text::int8
-                        and d.xmin is distinct from a.xmin
-               from pg_class c
-               join pg_attribute a on a.attrelid = c.oid and a.attnum > 0 and a.attgenerated = ''
-               join pg_type t on t.oid = a.atttypid
-               left join pg_attrdef d on d.adrelid = c.oid and d.adnum = a.attnum
-              where c.relkind = 'r' and c.relpersistence = 'p' and c.oid >= 16384
-              order by 1, 2"
-        );
+        for row in sql.query(LABELS, &[]).await? {
+            let label = (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
+            self.labels.push(label);
+        }
+        let mut holders = HashMap::<u32, Vec<u32>>::new();
+        if !self.labels.is_empty() {
+            for row in sql.query(ENUM_HOLDERS, &[]).await? {
+                holders.insert(row.try_get(0)?, row.try_get(1)?);
+            }
+        }
+        let query = COLUMNS.replace("{kind}", COLUMN_KIND);
         for row in sql.query(&query, &[]).await? {
             if let Some(table) = self.tables.get_mut(&row.try_get(0)?) {
                 let mut column = MemberColumn::default();
                 (column.number, column.name) = (row.try_get(1)?, row.try_get(2)?);
                 (column.kind, column.xid) = (row.try_get(3)?, row.try_get(4)?);
                 (column.has_missing, column.follows_table) = (row.try_get(5)?, row.try_get(6)?);
+                (column.is_original, column.is_blank) = (row.try_get(7)?, row.try_get(8)?);
+                column.enums = holders.get(&row.try_get(9)?).cloned().unwrap_or_default();
                 table.columns.push(column);
             }
         }
@@ -232,7 +264,11 @@ async fn tables(sql: &Sql) -> Result<BTreeMap<u32, CatalogTable>, Error> {
                      where u.attrelid = c.oid and u.attnum > 0
                        and u.xmin = a.xmin and u.cmin = a.cmin),
                 {created} as created, {altered} as altered, {attached} as attached,
-                {entered_schema} as entered_schema
+                {entered_schema} as entered_schema, c.relnatts, coalesce((
+                    select k.oid from pg_constraint k
+                     where k.conrelid = c.oid and k.contype = 'p' and (not k.xmin = a.xmin
+                        or c.relreplident = 'f' and k.xmin = c.xmin
+                            and k.cmin::text::int8 > c.cmin::text::int8)), 0) as added_key
            from pg_class c
            join pg_namespace n on n.oid = c.relnamespace
            join pg_attribute a on a.attrelid = c.oid and a.attnum = -1
@@ -256,6 +292,8 @@ async fn tables(sql: &Sql) -> Result<BTreeMap<u32, CatalogTable>, Error> {
             file: row.try_get(7)?,
             has_estimate: row.try_get(8)?,
             is_original_partition: row.try_get(9)?,
+            last_column: row.try_get("relnatts")?,
+            added_key: row.try_get("added_key")?,
             created: CommandStamp::read(row, "created")?,
             altered: CommandStamp::read(row, "altered")?,
             attached: CommandStamp::read(row, "attached")?,
@@ -278,8 +316,10 @@ pub(super) async fn version(
         "pg_class where relkind in ('r', 'p') and relpersistence <> 't'",
         // Renaming or dropping a column does not update the table's row.
         "pg_attribute where attrelid >= 16384 and attnum > 0 and attrelid in (
-            select oid from pg_class where relkind = 'r' and relpersistence = 'p')",
+            select oid from pg_class where relkind in ('r', 'c') and relpersistence = 'p')",
         "pg_namespace",
+        "pg_constraint where contype = 'p'",
+        "pg_enum",
         "pg_event_trigger",
         "pg_inherits",
         "pg_publication",

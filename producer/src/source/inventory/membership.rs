@@ -39,6 +39,8 @@ pub(super) fn of(
     member.oid = table.oid;
     member.table = table.name.clone();
     member.root = (target > 0).then(|| lineage[target].name.clone());
+    member.root_oid = (target > 0).then(|| lineage[target].oid);
+    (member.last_column, member.added_key) = (table.last_column, table.added_key);
     member.file = table.file;
     member.definition = definition(&routes, target, lineage[target]);
     member.columns = published_columns(&routes, target, table);

@@ -4,7 +4,7 @@
 //! filled. Comparing the rows' `xmin` and `cmin` with the catalog's tells the two cases apart. No
 //! column values are read, but the role needs SELECT on the table.
 
-use walbraid_schemas::inventory::{Entry, Storage};
+use walbraid_schemas::inventory::{Entry, RowAge, Storage};
 use walbraid_schemas::quote;
 use walbraid_wire::{Error, Sql};
 
@@ -49,22 +49,25 @@ pub(super) async fn entry(
 /// What created the file of a table that is not empty. ALTER TABLE gives the rows its own xid,
 /// VACUUM FULL keeps each row's `xmin`, and rows that follow a TRUNCATE have a later command. A
 /// rewrite is not reported if a change to a column can explain it.
-pub(super) async fn storage(sql: &Sql, table: &CatalogTable) -> Result<Storage, Error> {
+/// Also returns the first row's age.
+pub(super) async fn storage(sql: &Sql, table: &CatalogTable) -> Result<(Storage, RowAge), Error> {
     let name = quote::qualified(&table.name.schema, &table.name.name);
     let CommandStamp { xid, command, .. } = table.altered;
     let since = format!("age(xmin) between 0 and age('{xid}'::xid)");
     let query = format!(
         "select xmin = '{xid}'::xid and cmin::text::int8 <= {command}, ctid = '(0,1)' and {since},
-                exists (select from pg_attribute where attrelid = $1 and {since})
+                exists (select from pg_attribute where attrelid = $1 and {since}), {since}
            from only {name} limit 1"
     );
     let Some(row) = sql.query_opt(&query, &[&table.oid]).await? else {
-        return Ok(Storage::Other);
+        return Ok((Storage::Other, RowAge::Earlier));
     };
     let column_changed = row.try_get(2)? && table.created.xid != xid;
-    Ok(match (row.try_get(0)?, row.try_get(1)?) {
-        (true, _) if !column_changed => Storage::Rewritten,
-        (false, true) => Storage::Refilled,
-        _ => Storage::Other,
+    Ok(match (row.try_get(0)?, row.try_get(1)?, row.try_get(3)?) {
+        (true, ..) if column_changed => (Storage::Other, RowAge::Same),
+        (true, ..) => (Storage::Rewritten, RowAge::Same),
+        (false, true, _) => (Storage::Refilled, RowAge::Later),
+        (false, false, true) => (Storage::Other, RowAge::Later),
+        (false, false, false) => (Storage::Other, RowAge::Earlier),
     })
 }

@@ -1,6 +1,6 @@
 //! Builds an inventory from a catalog snapshot, examining only the tables that changed.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use walbraid_schemas::inventory::{Entry, Inventory, Member, Storage};
 use walbraid_wire::{Error, Sql, SqlState};
@@ -80,7 +80,7 @@ pub(super) async fn take(
             doubts.entered = None;
             if known.file == member.file {
                 doubts.file = false;
-                member.storage = known.storage;
+                (member.storage, member.first_row) = (known.storage, known.first_row);
                 member.truncated_by = known.truncated_by;
             }
         }
@@ -96,6 +96,10 @@ pub(super) async fn take(
         member.entry = known.map_or(member.entry, |known| known.entry);
         inventory.members.push(member);
     }
+    let columns = inventory.members.iter().flat_map(|member| &member.columns);
+    let enums: HashSet<&u32> = columns.flat_map(|column| &column.enums).collect();
+    inventory.labels = catalog.labels;
+    inventory.labels.retain(|label| enums.contains(&label.0));
     Ok(InventorySurvey {
         inventory,
         was_disturbed,
@@ -128,7 +132,8 @@ async fn examine(
         member.entry = probe::entry(sql, table, entered, doubts.is_new).await?;
     }
     if doubts.file {
-        let storage = probe::storage(sql, table).await?;
+        let (storage, first_row) = probe::storage(sql, table).await?;
+        member.first_row = first_row;
         if storage == Storage::Rewritten || member.storage != Storage::Truncated {
             member.storage = storage;
         }

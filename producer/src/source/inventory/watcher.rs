@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 use walbraid_schemas::Lsn;
-use walbraid_schemas::inventory::{Inventory, Member, Storage, TableName};
+use walbraid_schemas::inventory::{Inventory, Member, RowAge, Storage, TableName};
 use walbraid_wire::{Error, Sql};
 
 use super::{catalog, survey};
@@ -249,8 +249,11 @@ impl InventoryPoller {
 fn is_news(previous: &Inventory, latest: &Inventory) -> bool {
     let significant = |member: &Member| {
         let mut member = member.clone();
-        if member.root.is_none() && member.storage != Storage::Rewritten {
-            member.storage = Storage::Other;
+        if member.root.is_none()
+            && member.storage != Storage::Rewritten
+            && member.first_row != RowAge::Same
+        {
+            (member.storage, member.first_row) = (Storage::Other, RowAge::Earlier);
             member.file = 0;
         }
         member
@@ -259,6 +262,7 @@ fn is_news(previous: &Inventory, latest: &Inventory) -> bool {
     previous.taken != latest.taken
         && (previous.publications != latest.publications
             || previous.capture != latest.capture
+            || previous.labels != latest.labels
             || previous.has_restarted_trail(latest)
             || !latest.displaced.is_empty()
             || before.ne(after))
