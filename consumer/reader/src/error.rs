@@ -8,6 +8,9 @@
 //! For an error inside a unit, the engine decides whether it is final (`apply::rule`). This module
 //! only says what its SQLSTATE means in that case.
 
+#[doc(hidden)]
+pub mod repair;
+
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 

@@ -20,12 +20,6 @@ use walbraid_subscriber::database::encoding::legible;
 /// Interrupted epochs in a row after which the next one is not expected to work.
 const INTERRUPTIONS_MIN: u32 = 2;
 
-/// Whether two attempts met the same error.
-pub(super) fn is_same_error(one: &Stop, other: &Stop) -> bool {
-    (one.kind, &one.detail, &one.hint) == (other.kind, &other.detail, &other.hint)
-        && remove_end_lsn(&one.message) == remove_end_lsn(&other.message)
-}
-
 /// The stop of one lane.
 struct HeldStop {
     lane: u32,
@@ -188,6 +182,8 @@ impl HeldStates {
 
 #[cfg(test)]
 mod tests {
+    use walbraid_reader::error::repair::is_same_error;
+
     use super::*;
 
     const LONG_AGO: SystemTime = SystemTime::UNIX_EPOCH;

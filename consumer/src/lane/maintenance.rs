@@ -3,6 +3,7 @@
 //!
 //! The flusher calls it between flushes. It must use the flusher's session, which holds the locks.
 
+use walbraid_reader::error::repair::is_same_error;
 use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::{Lsn, Stop};
 use walbraid_subscriber::conflicts::ConflictRecorder;
@@ -12,7 +13,6 @@ use walbraid_subscriber::diagnostics::explain::ExplainWriter;
 use walbraid_subscriber::diagnostics::recording::requests::RecordingRequests;
 use walbraid_subscriber::prepared::store::watch::StoreWatch;
 
-use crate::lane::held_states::is_same_error;
 use crate::lane::rows::BundleRows;
 use crate::lane::side_session::SideSession;
 use crate::table_sync::gate::GateWatch;

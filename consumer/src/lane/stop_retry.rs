@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 use walbraid_apply::engine::Status;
 use walbraid_reader::config::application_name;
+use walbraid_reader::error::repair::{FIXED_AFTER_IDLE, RepairAttempts};
 use walbraid_reader::error::{Failure, in_time};
-use walbraid_schemas::backoff::BackOff;
 use walbraid_schemas::stop_text::{HintContext, render_hint};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::control::{schema, status};
@@ -22,20 +22,7 @@ use walbraid_subscriber::database::{holder, side_session};
 use walbraid_wire::Sql;
 
 use crate::lane::context::LaneContext;
-use crate::lane::held_states::is_same_error;
 use crate::lane::isolation;
-
-/// The pauses between attempts. `walbraid wait` allows 10 s for one that follows a repair.
-const BACK_OFF: BackOff = BackOff {
-    first_ms: 1_000,
-    max_ms: 3_000,
-};
-
-/// An attempt that is slow to fail is followed by a pause of its own length, up to this.
-const SLOW_PAUSE_MAX: Duration = Duration::from_secs(60);
-
-/// How long an attempt must have nothing to apply before the error counts as fixed.
-const FIXED_AFTER_IDLE: Duration = Duration::from_secs(5);
 
 /// Whether a change on the subscriber can fix such an error, with no loss to the stream.
 fn is_repairable(kind: StopKind) -> bool {
@@ -81,8 +68,7 @@ pub(super) async fn adopt_stops(lane: &LaneContext, sql: &Sql) {
 
 /// The error that a bundle waits at.
 struct AwaitedRepair {
-    stop: Stop,
-    attempts: u32,
+    attempts: RepairAttempts,
     /// How much of a large transaction the last attempt had sent when it failed.
     failed_at_bytes: u64,
     /// Holds the lock of a waiting consumer.
@@ -102,7 +88,7 @@ pub(super) struct StopRetry {
 impl StopRetry {
     /// The error at which the bundle stopped, until an attempt gets past it.
     pub(super) fn failure(&self) -> Option<&Stop> {
-        self.awaited.as_ref().map(|awaited| &awaited.stop)
+        self.awaited.as_ref().map(|awaited| &awaited.attempts.stop)
     }
 
     /// Notes that an epoch starts.
@@ -144,23 +130,17 @@ impl StopRetry {
         took: Duration,
         stop: &CancellationToken,
     ) -> Result<(), Stop> {
-        let error = without_restart(error);
         let earlier = self.awaited.take();
-        let repeated = earlier
-            .as_ref()
-            .filter(|earlier| is_same_error(&earlier.stop, &error));
-        let attempts = repeated.map_or(1, |earlier| earlier.attempts.saturating_add(1));
-        let mut pause = BACK_OFF.pause(attempts);
-        if repeated.is_some() {
-            pause = pause.max(took.min(SLOW_PAUSE_MAX));
-        } else {
-            log_stop(lane, &error);
+        let before = earlier.as_ref().map(|earlier| &earlier.attempts);
+        let attempts = RepairAttempts::count_failure(before, without_restart(error));
+        let pause = attempts.choose_pause(took);
+        if attempts.is_new() {
+            log_stop(lane, &attempts.stop);
         }
         for (_, metrics) in &lane.lane_metrics {
             metrics.set_state(true, false);
         }
         let awaited = self.awaited.insert(AwaitedRepair {
-            stop: error,
             attempts,
             failed_at_bytes: self.sent_bytes,
             session: earlier.and_then(|earlier| earlier.session),

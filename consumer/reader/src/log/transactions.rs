@@ -28,7 +28,7 @@ use self::partition::PartitionReader;
 use self::position::LanePosition;
 pub use self::position::ReadPosition;
 use crate::config::{Config, Options};
-use crate::error::{Failure, Trouble};
+use crate::error::{Cause, Failure, Transient, Trouble};
 use crate::log::client::Clients;
 use crate::log::fetch::Reader;
 use crate::log::table_cache::Tables;
@@ -361,7 +361,8 @@ impl TransactionReader {
                 let message = format!("cannot read schema {} from the registry", wanted.schema_id);
                 let mut stop = Stop::new(StopKind::RegistryUnreachable, message);
                 stop.detail = self.trouble.reason();
-                Failure::Definite(stop.hint("Check \"registry.url\"."))
+                let (cause, stop) = (Cause::Registry, stop.hint("Check \"registry.url\"."));
+                Failure::Transient(Transient { cause, stop })
             })??);
         }
         Ok(Piece {
