@@ -88,7 +88,7 @@ impl<'a> StreamReport<'a> {
         let slot = &config.producer.publisher.slot;
         // Creating the Kafka and HTTP clients blocks. They come first, so that this time does not
         // count against the databases' timeouts.
-        let (ends, registry_away, export, subscriber, mut publisher) = tokio::join!(
+        let (ends, registry_away, mut export, subscriber, mut publisher) = tokio::join!(
             inspect_all(&config.producer.kafka, refusal::PATIENCE),
             unreachable_registry(config),
             Box::pin(ask_export(config)),
@@ -114,6 +114,12 @@ impl<'a> StreamReport<'a> {
         state.slot = slot;
         away.extend(ends.as_ref().err().cloned());
         away.extend(registry_away.clone());
+        let link_lsn = ends.iter().flatten().filter_map(|end| end.link_lsn).max();
+        if let Ok(Some(report)) = &mut export
+            && let Err(stop) = report.judge_stall(link_lsn).await
+        {
+            export = Err(stop);
+        }
         // If Kafka is unreachable, that is reported once.
         away.extend(export.as_ref().err().filter(|_| ends.is_ok()).cloned());
         Ok(Self {

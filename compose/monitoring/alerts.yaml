@@ -224,6 +224,29 @@ groups:
           summary: >-
             No exporter is working on stream {{ $labels.stream }}. Run `walbraid status` for the
             cause and remedy.
+      # Under `walbraid run`, the process stays up and replicates after the export's error.
+      - alert: WalbraidExportStopped
+        expr: >-
+          max by (stream) (walbraid_export_stopped) == 1
+          unless max by (stream) (walbraid_export_active) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The export of stream {{ $labels.stream }} has stopped at an error. Run `walbraid status`
+            for the cause, and fix it before the topic's retention removes the backlog.
+      - alert: WalbraidExportStalled
+        expr: >-
+          max by (stream) (walbraid_export_quiet_seconds) > 60
+          and (max by (stream) (walbraid_export_tables_pending and walbraid_export_active == 1) > 0
+          or max by (stream) (walbraid_producer_published_lsn)
+          > max by (stream) (walbraid_export_exported_lsn))
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The export of stream {{ $labels.stream }} has work, and has made no progress for
+            {{ $value | humanizeDuration }}. Run `walbraid status` for the cause and remedy.
       - alert: WalbraidExportMarked
         expr: max by (stream) (walbraid_export_tables_marked and walbraid_export_active == 1) > 0
         labels: {severity: warning}

@@ -180,9 +180,27 @@ tests:
         values: 1x10
       - series: walbraid_export_tables_marked{stream="marked", instance="b"}
         values: 2x10
+      - series: walbraid_export_stopped{stream="bad", instance="a"}
+        values: 1x10
+      - series: walbraid_export_stopped{stream="marked", instance="a"}
+        values: 1x10
+      - series: walbraid_export_quiet_seconds{stream="stalled"}
+        values: 0+60x10
+      - series: walbraid_export_exported_lsn{stream="stalled"}
+        values: 100x10
+      - series: walbraid_producer_published_lsn{stream="stalled"}
+        values: 200x10
+      - series: walbraid_export_quiet_seconds{stream="idle"}
+        values: 0+60x10
+      - series: walbraid_export_exported_lsn{stream="idle"}
+        values: 100x10
+      - series: walbraid_producer_published_lsn{stream="idle"}
+        values: 100x10
     promql_expr_test:
       - expr: count by (alertname, stream) (ALERTS{alertstate="firing"})
         eval_time: 10m
         exp_samples:
           - {labels: '{alertname="WalbraidNotExporting", stream="bad"}', value: 1}
+          - {labels: '{alertname="WalbraidExportStopped", stream="bad"}', value: 1}
+          - {labels: '{alertname="WalbraidExportStalled", stream="stalled"}', value: 1}
           - {labels: '{alertname="WalbraidExportMarked", stream="marked"}', value: 1}

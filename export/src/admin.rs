@@ -5,11 +5,12 @@ use std::time::{Duration, SystemTime};
 use walbraid_kafka::snapshot::Control;
 use walbraid_reader::error::Failure;
 use walbraid_reader::log::transactions::{ReadPosition, TransactionReader};
-use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::inventory::{Inventory, TableName};
 use walbraid_schemas::snapshot::Message;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::config::ExportConfig;
+use crate::listing::has_followed;
 use crate::producer::TransactionalProducer;
 use crate::state::{ExportRequest, ExportState, ExportStop, REQUEST_PREFIX, TableListing, encode};
 use crate::state_topic::{StateReader, write_records};
@@ -38,7 +39,8 @@ pub struct ExportStatus {
 pub struct ExportedTable {
     /// Its name.
     pub name: TableName,
-    /// While its existing rows are due, how many have been exported.
+    /// While its existing rows are due, how many have been exported. It is 0 again while its
+    /// changes catch up with the other tables.
     pub copied_rows: Option<u64>,
     /// Why its events may be incomplete.
     pub mark: Option<String>,
@@ -46,7 +48,7 @@ pub struct ExportedTable {
 
 /// Follows the state of an export.
 pub struct ExportWatch {
-    reader: StateReader,
+    pub(crate) reader: StateReader,
     state: ExportState,
     group: String,
 }
@@ -72,7 +74,7 @@ impl ExportWatch {
     /// The state, including the records that have arrived since the last call.
     pub fn read_status(&mut self) -> Result<ExportStatus, Stop> {
         self.reader.read_fetched(&mut self.state, false)?;
-        let (state, progress) = (&self.state, self.state.progress.as_ref());
+        let (state, progress) = (&self.state, self.state.find_oldest_progress());
         let commit_time_us = progress
             .map(|one| one.commit_time_us)
             .filter(|time| *time > 0);
@@ -81,7 +83,9 @@ impl ExportWatch {
             tables.filter(|(_, one)| one.listing == TableListing::Listed || one.mark.is_some());
         let tables = shown.map(|(name, table)| ExportedTable {
             name: name.clone(),
-            copied_rows: table.copy.as_ref().map(|copy| copy.rows),
+            copied_rows: table
+                .is_pending()
+                .then(|| table.copy.as_ref().map_or(0, |copy| copy.rows)),
             mark: table.mark.clone(),
         });
         let renamed = state
@@ -98,6 +102,12 @@ impl ExportWatch {
         })
     }
 
+    /// Whether the last status reflects every migration that `inventory` shows.
+    #[doc(hidden)]
+    pub fn has_followed(&self, inventory: &Inventory) -> bool {
+        has_followed(&self.state, inventory)
+    }
+
     /// Whether an exporter is in the group. A killed one stays until its session times out.
     pub async fn has_exporter(&self) -> Result<bool, Stop> {
         Ok(self.reader.has_member(self.group.clone()).await?)
@@ -109,7 +119,7 @@ impl ExportWatch {
     pub async fn needs_reset(&self, config: &ExportConfig) -> Result<bool, Stop> {
         let mut requests = self.state.requests.values();
         let is_requested = requests.any(|request| *request == ExportRequest::Reset);
-        let Some(progress) = self.state.progress.as_ref().filter(|_| !is_requested) else {
+        let Some(progress) = self.state.find_oldest_progress().filter(|_| !is_requested) else {
             return Ok(false);
         };
         let position = ReadPosition::from_json(&progress.position)?;

@@ -11,6 +11,8 @@ use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::pattern::Pattern;
 
+use crate::listing::is_skipped_work_table;
+
 /// Everything that one export is told. Start from [`ExportConfig::new`] and set fields.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -44,6 +46,10 @@ pub struct ExportConfig {
     pub commit_interval: Duration,
     /// Kafka's `transaction.timeout.ms`.
     pub transaction_timeout: Duration,
+    /// Whether the exporter keeps trying after an error that needs a person, instead of exiting.
+    pub waits_on_error: bool,
+    /// Whether a table whose values changed without events is exported again, instead of marked.
+    pub exports_again_on_rewrite: bool,
 }
 
 impl ExportConfig {
@@ -64,6 +70,8 @@ impl ExportConfig {
             message_bytes_max: 8 << 20,
             commit_interval: Duration::from_millis(25),
             transaction_timeout: Duration::from_secs(900),
+            waits_on_error: false,
+            exports_again_on_rewrite: false,
         }
     }
 
@@ -78,11 +86,13 @@ impl ExportConfig {
         self.group_id.clone().unwrap_or_else(|| self.state_topic())
     }
 
-    /// Whether the table filters select this table.
+    /// Whether the table filters select this table. A work table of a maintenance tool is selected
+    /// only by its exact name.
     pub fn includes(&self, table: &TableName) -> bool {
         let matches = |pattern: &Pattern| pattern.matches_table(&table.schema, &table.name);
         (self.include_tables.is_empty() || self.include_tables.iter().any(matches))
             && !self.exclude_tables.iter().any(matches)
+            && !is_skipped_work_table(self, table)
     }
 
     pub(crate) fn side_topics(&self) -> SideTopics {

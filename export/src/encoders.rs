@@ -1,23 +1,29 @@
 //! Prepares a table for its events: finds its facts, creates its topic and registers its schemas.
 
-use std::collections::HashMap;
-use std::time::{Duration, Instant};
+mod registration;
+mod subject;
+mod topic_keys;
 
+use std::collections::HashMap;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
 use walbraid_debezium::{TableEncoder, TransactionEncoder};
-use walbraid_kafka::error::ErrorCode;
 use walbraid_kafka::registry::RegistryClient;
-use walbraid_reader::error::{Cause, Failure};
+use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, StopKind, Table, names};
 
+use self::registration::TableRegistration;
+use self::topic_keys::TopicKeyReader;
 use crate::config::ExportConfig;
-use crate::listing::{compare_key, mark_table};
-use crate::state::{ExportState, TableListing};
+use crate::listing::mark_table;
+use crate::registry_watch::RegistryWatch;
+use crate::state::{ExportState, KeyHistory, TableListing};
 use crate::table_topics::TableTopics;
 
-/// How often the registry is checked for a loss of its data.
-const WATCH_INTERVAL: Duration = Duration::from_secs(10);
+/// The tables whose schemas are registered at a time.
+const CONCURRENT_TABLES: usize = 8;
 
 /// Builds encoders that are ready to use.
 pub(crate) struct EncoderFactory<'a> {
@@ -26,20 +32,22 @@ pub(crate) struct EncoderFactory<'a> {
     pub(crate) topics: TableTopics<'a>,
     /// The table that uses each Avro name.
     avro_names: HashMap<String, TableName>,
-    /// The first id that was registered, the registry's text for it, and when that was compared.
-    watched: Option<(i32, String, Instant)>,
+    watch: RegistryWatch,
+    key_reader: TopicKeyReader,
+    /// One entry for each time that a table's keys changed. Its earlier encoders are then void.
+    pub(crate) changed_keys: Vec<TableName>,
 }
 
 impl<'a> EncoderFactory<'a> {
     pub(crate) fn new(config: &'a ExportConfig, state: &ExportState) -> Result<Self, Failure> {
-        let (source, options) = (&config.source, &config.source_options.registry);
-        let registry = RegistryClient::new(&source.registry, options, &source.kafka.topic);
         Ok(Self {
             config,
-            registry: registry.map_err(Failure::Definite)?,
+            registry: open_registry(config).map_err(Failure::Definite)?,
             topics: TableTopics::new(config, state)?,
             avro_names: HashMap::new(),
-            watched: None,
+            watch: RegistryWatch::default(),
+            key_reader: TopicKeyReader::default(),
+            changed_keys: Vec::new(),
         })
     }
 
@@ -66,21 +74,113 @@ impl<'a> EncoderFactory<'a> {
         table: &Table,
         facts: &TableFacts,
     ) -> Result<TableEncoder, Failure> {
+        let registration = self.begin_registration(state, (table, facts)).await?;
+        let registered = registration.register_schemas(&self.registry, &self.config.events);
+        let registered = registered.await?;
+        self.store_registration(state, registered).await
+    }
+
+    /// The encoders of different tables, with far fewer waits than one by one.
+    pub(crate) async fn build_table_encoders(
+        &mut self,
+        state: &mut ExportState,
+        tables: &[(&Table, &TableFacts)],
+    ) -> Result<Vec<TableEncoder>, Failure> {
+        let name = |(table, _): &(&Table, &TableFacts)| TableName::new(&table.schema, &table.name);
+        let names = Vec::from_iter(tables.iter().map(name));
+        self.topics.prepare_topics(state, &names).await?;
+        let mut registrations = Vec::new();
+        for definition in tables {
+            registrations.push(self.begin_registration(state, *definition).await?);
+        }
+        let mut pending = Vec::new();
+        for registration in registrations {
+            pending.push(registration.register_schemas(&self.registry, &self.config.events));
+        }
+        let registered = stream::iter(pending).buffered(CONCURRENT_TABLES);
+        let registered: Vec<_> = registered.try_collect().await?;
+        let mut encoders = Vec::new();
+        for registration in registered {
+            encoders.push(self.store_registration(state, registration).await?);
+        }
+        Ok(encoders)
+    }
+
+    /// Prepares the table's topic, and finds the forms of the keys in it.
+    async fn begin_registration<'t>(
+        &mut self,
+        state: &mut ExportState,
+        (table, facts): (&'t Table, &'t TableFacts),
+    ) -> Result<TableRegistration<'t>, Failure> {
         let (config, name) = (self.config, TableName::new(&table.schema, &table.name));
-        let encoder = TableEncoder::new(table, facts, &config.events);
-        let mut encoder = encoder.map_err(Failure::Definite)?;
+        let encoder = TableEncoder::new(table, facts, &config.events).map_err(Failure::Definite)?;
         self.topics.prepare_topic(state, &name).await?;
         self.check_avro_name(state, &name, &encoder)
             .map_err(Failure::Definite)?;
-        let schemas = [encoder.key_schema(), encoder.value_schema()];
-        let [key, value] = self.register(encoder.topic(), schemas).await?;
-        encoder.set_schema_ids(key, value);
-        compare_key(
-            state,
-            &name,
-            encoder.key_columns().map(str::to_owned).collect(),
-        );
-        Ok(encoder)
+        let entry = state.tables().get(&name).cloned().unwrap_or_default();
+        let has_other_writer = entry.schemas.key.is_some() || config.start_lsn.is_some();
+        let history = entry.schemas.key_history.clone();
+        let mut registration = TableRegistration {
+            name,
+            definition: (table, facts),
+            encoder,
+            schemas: entry.schemas,
+            forms: Vec::new(),
+            loss: None,
+            value_id: None,
+        };
+        match history {
+            Some(history) if history.topic_id == entry.topic_id => {
+                registration.forms = history.forms;
+            }
+            // A topic with the events of an earlier export has marked its table.
+            None if has_other_writer || entry.mark.is_some() => {
+                let topic = registration.encoder.topic();
+                let found = self.key_reader.read_keys(config, &self.registry, topic);
+                let found = found.await?;
+                if found.has_records {
+                    registration.adopt_keys(found);
+                } else if has_other_writer {
+                    registration.adopt_subject(&self.registry).await?;
+                }
+            }
+            _ => {}
+        }
+        Ok(registration)
+    }
+
+    /// Records the table's key, and marks the table if existing rows lose theirs.
+    async fn store_registration(
+        &mut self,
+        state: &mut ExportState,
+        registration: TableRegistration<'_>,
+    ) -> Result<TableEncoder, Failure> {
+        let has_earlier_form = registration.has_earlier_form();
+        let (name, mut schemas) = (registration.name, registration.schemas);
+        let entry = state.tables().get(&name);
+        schemas.key_history = Some(KeyHistory {
+            topic_id: entry.and_then(|one| one.topic_id.clone()),
+            forms: registration.forms,
+            has_earlier_form,
+        });
+        // Readers that have emptied the table, and have had no event since, hold no earlier key.
+        let copy = entry.and_then(|one| one.copy.as_ref().filter(|_| one.awaits_all_rows()));
+        let repair = schemas.repair_request.take();
+        let are_readers_empty = copy.is_some_and(|copy| Some(&copy.request) == repair.as_ref());
+        if entry.is_none_or(|one| one.schemas != schemas) {
+            let entry = state.change_table(&name);
+            (entry.schemas, entry.first_key) = (schemas, None);
+        }
+        if let Some(reason) = registration.loss {
+            if !are_readers_empty {
+                mark_table(state, &name, &reason);
+            }
+            self.changed_keys.push(name);
+        }
+        if let Some(id) = registration.value_id {
+            self.watch.note_schema(&self.registry, id).await?;
+        }
+        Ok(registration.encoder)
     }
 
     /// The encoder of BEGIN and END events, if they are configured.
@@ -92,8 +192,15 @@ impl<'a> EncoderFactory<'a> {
         }
         let mut encoder = TransactionEncoder::new(&self.config.events);
         let schemas = [encoder.key_schema(), encoder.value_schema()];
-        let [key, value] = self.register(encoder.topic(), schemas).await?;
-        encoder.set_schema_ids(key, value);
+        let mut ids = [0; 2];
+        for ((id, schema), role) in ids.iter_mut().zip(schemas).zip(["key", "value"]) {
+            let Some(schema) = schema else { continue };
+            let subject = format!("{}-{role}", encoder.topic());
+            let registered = self.registry.register_checked(&subject, schema).await;
+            *id = registered.map_err(walbraid_kafka::Error::retrying_login)?;
+            self.watch.note_schema(&self.registry, *id).await?;
+        }
+        encoder.set_schema_ids(ids[0], ids[1]);
         self.topics
             .admin
             .create_event_topic(self.config, encoder.topic())
@@ -120,79 +227,23 @@ impl<'a> EncoderFactory<'a> {
                     "cannot export table {name}: its Avro name \"{avro_name}\" is that of table \
                      {other}"
                 );
-                let hint = "List it in \"export.exclude_tables\". To export it, rename it too.";
+                let hint = "Set export.name_adjustment = \"avro_unicode\", or list the table in \
+                    \"export.exclude_tables\".";
                 Err(Stop::new(StopKind::TopicMismatch, message).hint(hint))
             }
             _ => Ok(()),
         }
     }
 
-    /// The ids of the key's and the value's schema, or 0 where there is none.
-    async fn register(
-        &mut self,
-        topic: &str,
-        schemas: [Option<&str>; 2],
-    ) -> Result<[u32; 2], Failure> {
-        let mut ids = [0; 2];
-        for ((id, schema), role) in ids.iter_mut().zip(schemas).zip(["key", "value"]) {
-            let Some(schema) = schema else { continue };
-            let subject = format!("{topic}-{role}");
-            let registered = self.registry.register_checked(&subject, schema).await;
-            *id = registered.map_err(|error| explain_refusal(error, &subject))?;
-            if self.watched.is_none() {
-                let text = self.registry.schema(id.cast_signed()).await?;
-                self.watched = text.map(|text| (id.cast_signed(), text, Instant::now()));
-            }
-        }
-        Ok(ids)
-    }
-
-    /// Fails if the registry has lost its data, which makes the encoders' ids wrong. An unreachable
-    /// registry is ignored, because the export needs it only for new schemas.
+    /// Fails if the registry has lost its data, which makes the encoders' ids wrong.
     pub(crate) async fn watch_registry(&mut self, state: &mut ExportState) -> Result<(), Failure> {
-        const TIMEOUT: Duration = Duration::from_millis(250);
-        let due = self
-            .watched
-            .as_mut()
-            .filter(|one| one.2.elapsed() >= WATCH_INTERVAL);
-        let Some((id, text, compared_at)) = due else {
-            return Ok(());
-        };
-        *compared_at = Instant::now();
-        match tokio::time::timeout(TIMEOUT, self.registry.schema(*id)).await {
-            Ok(Ok(now)) if now.as_ref() != Some(text) => {}
-            _ => return Ok(()),
-        }
-        let written = state.tables().iter().filter(|(_, one)| one.has_events);
-        let listed = written.filter(|(_, one)| one.listing != TableListing::Gone);
-        for table in Vec::from_iter(listed.map(|(table, _)| table.clone())) {
-            mark_table(
-                state,
-                &table,
-                "the schema registry lost the schemas of its events",
-            );
-        }
-        let message = "schema registry has lost the export's schemas".to_owned();
-        Err(Failure::transient(
-            Cause::Registry,
-            StopKind::RegistryIncompatible,
-            message,
-        ))
+        self.watch.compare(&self.registry, state).await
     }
 }
 
-/// Words the registry's "409 Conflict" for the owner of a table topic.
-fn explain_refusal(mut error: walbraid_kafka::Error, subject: &str) -> Failure {
-    if error.code == Some(ErrorCode::SchemaConflict) {
-        error.stop.message = format!("the new schema of subject \"{subject}\" is not compatible");
-        error.stop.hint = Some(format!(
-            "Make sure that the topic's readers accept the table's new columns. Then set the \
-             subject's compatibility to NONE (PUT /config/{subject} with \
-             {{\"compatibility\":\"NONE\"}}), and start the export again. Nothing is lost \
-             meanwhile."
-        ));
-    }
-    error.retrying_login().into()
+fn open_registry(config: &ExportConfig) -> Result<RegistryClient, Stop> {
+    let (source, options) = (&config.source, &config.source_options.registry);
+    RegistryClient::new(&source.registry, options, &source.kafka.topic)
 }
 
 /// The error for records of a producer that does not serve an export.

@@ -7,14 +7,19 @@
 
 mod admin;
 mod config;
+mod context;
 mod copies;
 mod encoders;
+mod event_output;
+mod links;
 mod listing;
 mod metrics;
 mod pipeline;
 mod prepared;
 mod producer;
 mod read_back;
+mod registry_watch;
+mod replay;
 mod session;
 mod state;
 mod state_topic;
@@ -27,6 +32,8 @@ pub use admin::{
     ExportStatus, ExportWatch, ExportedTable, check_transactions, create_export, send_requests,
 };
 pub use config::ExportConfig;
-pub use listing::{MARK_HINT, check_topic_names};
+pub use listing::MARK_HINT;
 pub use pipeline::run;
 pub use state::{ExportRequest, ExportStop};
+pub use table_topics::check_topic_names;
+pub use topics::{check_state_topic, check_topic_collisions};

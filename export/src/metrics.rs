@@ -10,6 +10,8 @@ use prometheus_client::registry::Registry;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ExportMetrics {
     pub(crate) active: Gauge,
+    pub(crate) stopped: Gauge,
+    pub(crate) quiet_seconds: Gauge,
     pub(crate) events: Counter,
     pub(crate) transactions: Counter,
     pub(crate) existing_rows: Counter,
@@ -64,6 +66,16 @@ impl ExportMetrics {
                 "active",
                 "1 while this process exports, otherwise 0",
                 &metrics.active,
+            ),
+            (
+                "stopped",
+                "1 while this process's export is stopped at an error, otherwise 0",
+                &metrics.stopped,
+            ),
+            (
+                "quiet_seconds",
+                "Time since this exporter last made progress; 0 on standby",
+                &metrics.quiet_seconds,
             ),
             (
                 "exported_lsn",

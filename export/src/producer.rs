@@ -3,6 +3,9 @@
 //! After an error, the outcome of the open transaction is unknown. Open a new producer, and read
 //! the state topic to learn it.
 
+mod transaction_log;
+
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -35,6 +38,7 @@ pub(crate) struct TransactionalProducer {
     client: Client<KafkaProducer>,
     state_topic: String,
     opened_at: Mutex<Option<Instant>>,
+    records: AtomicU64,
 }
 
 impl TransactionalProducer {
@@ -78,12 +82,16 @@ impl TransactionalProducer {
                 .into(),
             state_topic,
             opened_at: Mutex::new(None),
+            records: AtomicU64::default(),
         };
         client::prompt_producer_id(&*producer.client, &producer.state_topic);
-        producer
-            .call(|client| client.init_transactions(3 * REQUEST_TIMEOUT))
-            .await?;
+        producer.init_transactions().await?;
         Ok(producer)
+    }
+
+    /// The number of events that have been sent, committed or not.
+    pub(crate) fn count_records(&self) -> u64 {
+        self.records.load(Ordering::Relaxed)
     }
 
     /// How long the current transaction has been open.
@@ -93,6 +101,8 @@ impl TransactionalProducer {
 
     /// Adds events to the transaction, waiting while the queue is full.
     pub(crate) async fn send(&self, topic: &str, events: &EventBuffer) -> Result<(), Failure> {
+        self.records
+            .fetch_add(events.len() as u64, Ordering::Relaxed);
         for event in events.iter() {
             let mut record = BaseRecord::to(topic);
             (record.key, record.payload) = (event.key, event.value);

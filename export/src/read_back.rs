@@ -11,8 +11,10 @@ use walbraid_schemas::{Stop, StopKind, frame};
 /// Fails unless every Avro key and value is exactly one datum of its schema.
 pub(crate) fn read_back_events(encoder: &TableEncoder, events: &EventBuffer) -> Result<(), Stop> {
     for event in events.iter() {
+        let framed_key = event.key.and_then(|key| frame::split(key).ok());
+        let key_schema = framed_key.and_then(|(id, _)| encoder.find_key_schema(id.cast_unsigned()));
         let parts = [
-            (encoder.key_schema(), event.key),
+            (key_schema.or(encoder.key_schema()), event.key),
             (encoder.value_schema(), event.value),
         ];
         if parts

@@ -4,15 +4,26 @@
 //! Requests and stop records are written outside transactions. Each value is JSON, and the last
 //! value of a key counts.
 
+mod copy;
+mod progress;
+mod request;
+mod schemas;
+mod stop;
+mod table;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use walbraid_schemas::inventory::{self, Inventory, Reassembler, TableName};
-use walbraid_schemas::{Incarnation, Lsn, Stop, StopKind};
+use walbraid_schemas::{Incarnation, Stop, StopKind};
 
-/// The version of the records. It is stored in [`ExportProgress`].
-const FORMAT: u32 = 1;
+pub(crate) use copy::*;
+pub(crate) use progress::*;
+pub use request::*;
+pub(crate) use schemas::*;
+pub use stop::*;
+pub(crate) use table::*;
 
 const PROGRESS_KEY: &str = "progress";
 /// Each exporter writes a new value when it takes over.
@@ -29,183 +40,6 @@ const ANY_INCARNATION: Incarnation = Incarnation([0; 16]);
 
 /// A key, and its value or a tombstone.
 pub(crate) type StateRecord = (String, Option<Vec<u8>>);
-
-/// How far the stream has been exported.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-pub(crate) struct ExportProgress {
-    format: u32,
-    /// The reader's position, in its own text.
-    pub(crate) position: String,
-    /// The export consists of the transactions that end above this LSN.
-    pub(crate) start_lsn: Lsn,
-    /// Every transaction that ends up to this LSN has been exported.
-    pub(crate) exported_lsn: Lsn,
-    /// The commit time of the last transaction, in microseconds since 1970.
-    pub(crate) commit_time_us: i64,
-    /// The prepared transactions that await their outcome.
-    pub(crate) prepared: Vec<PendingPrepare>,
-    /// Whether `prepared` includes those from before `start_lsn`.
-    pub(crate) has_earlier_prepared: bool,
-    /// Set while a transaction that had to be split is unfinished.
-    pub(crate) split: Option<SplitTransaction>,
-}
-
-impl ExportProgress {
-    /// The progress of an export that starts at `position`, which is after `start_lsn`.
-    pub(crate) fn start(position: String, start_lsn: Lsn) -> Self {
-        Self {
-            format: FORMAT,
-            position,
-            start_lsn,
-            exported_lsn: start_lsn,
-            ..Self::default()
-        }
-    }
-}
-
-/// A PREPARE in the main topic.
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
-pub(crate) struct PendingPrepare {
-    pub(crate) xid: u32,
-    pub(crate) end_lsn: Lsn,
-}
-
-/// The exported part of a transaction.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
-pub(crate) struct SplitTransaction {
-    pub(crate) commit_lsn: Lsn,
-    pub(crate) changes: u64,
-}
-
-/// The export's state of one table.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-#[serde(default)]
-pub(crate) struct TableState {
-    pub(crate) listing: TableListing,
-    /// Whether its topic has been written to.
-    pub(crate) has_events: bool,
-    /// The id of its topic, if that exists.
-    pub(crate) topic_id: Option<String>,
-    /// The columns of its events' key.
-    pub(crate) key: Option<Vec<String>>,
-    /// The last commit with changes that it published under another name, until an inventory shows
-    /// whether it kept that name.
-    pub(crate) renamed_lsn: Option<Lsn>,
-    /// Its changes that commit below this LSN are part of its existing rows, and are dropped.
-    pub(crate) copied_lsn: Lsn,
-    /// Set while its existing rows are due.
-    pub(crate) copy: Option<CopyState>,
-    /// Why its topic may not add up to the table.
-    pub(crate) mark: Option<String>,
-}
-
-impl TableState {
-    /// Whether all of its rows are about to be exported.
-    pub(crate) fn awaits_all_rows(&self) -> bool {
-        self.copy.as_ref().is_some_and(|copy| copy.rows == 0)
-    }
-}
-
-/// A table's place in the inventories.
-#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum TableListing {
-    /// Its changes arrived before an inventory that lists it.
-    #[default]
-    Unlisted,
-    Listed,
-    /// It is no longer published or selected.
-    Gone,
-}
-
-/// The export of a table's existing rows.
-#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
-#[serde(default)]
-pub(crate) struct CopyState {
-    /// The id of the request in the control topic.
-    pub(crate) request: String,
-    /// Whether the rows replace the changes before the snapshot, instead of following them.
-    pub(crate) is_first: bool,
-    /// The id of the copy that `chunks` and `rows` belong to.
-    pub(crate) copy: String,
-    /// One bit for each chunk that has been exported.
-    pub(crate) chunks: Vec<u64>,
-    pub(crate) rows: u64,
-}
-
-impl CopyState {
-    /// A copy with a new request id.
-    pub(crate) fn request(is_first: bool) -> Self {
-        Self {
-            request: uuid::Uuid::new_v4().to_string(),
-            is_first,
-            ..Self::default()
-        }
-    }
-
-    pub(crate) fn has_chunk(&self, number: u64) -> bool {
-        let word = self.chunks.get((number / 64) as usize);
-        word.is_some_and(|word| word & 1 << (number % 64) != 0)
-    }
-
-    pub(crate) fn add_chunk(&mut self, number: u64) {
-        let word = (number / 64) as usize;
-        self.chunks.resize(self.chunks.len().max(word + 1), 0);
-        self.chunks[word] |= 1 << (number % 64);
-    }
-
-    pub(crate) fn count_chunks(&self) -> u64 {
-        let counts = self.chunks.iter().map(|word| word.count_ones());
-        counts.map(u64::from).sum()
-    }
-}
-
-/// A user's request to the exporter.
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
-#[serde(tag = "type", rename_all = "snake_case")]
-#[non_exhaustive]
-pub enum ExportRequest {
-    /// Exports the table's rows again, and clears its mark.
-    Again {
-        /// The table.
-        table: TableName,
-    },
-    /// Clears the table's mark.
-    ClearMark {
-        /// The table.
-        table: TableName,
-    },
-    /// Discards the position and starts like a new export.
-    Reset,
-}
-
-/// Why the exporter is not working.
-#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
-#[non_exhaustive]
-pub struct ExportStop {
-    /// The error's name in `docs/reference/errors.md`.
-    pub kind: String,
-    /// The error's primary message.
-    pub message: String,
-    /// Its DETAIL.
-    pub detail: Option<String>,
-    /// Its HINT.
-    pub hint: Option<String>,
-    /// Whether the exporter keeps trying.
-    pub is_retrying: bool,
-}
-
-impl ExportStop {
-    pub(crate) fn new(stop: &Stop, is_retrying: bool) -> Self {
-        Self {
-            kind: stop.kind.name().to_owned(),
-            message: stop.message.clone(),
-            detail: stop.detail.clone(),
-            hint: stop.hint.clone(),
-            is_retrying,
-        }
-    }
-}
 
 /// The content of the state topic, and the changes that are not written yet.
 #[derive(Debug, Default)]
@@ -228,11 +62,7 @@ impl ExportState {
     pub(crate) fn apply(&mut self, key: &str, value: Option<&[u8]>) -> Result<(), Stop> {
         if key == PROGRESS_KEY {
             self.progress = parse(key, value)?;
-            if self
-                .progress
-                .as_ref()
-                .is_some_and(|one| one.format != FORMAT)
-            {
+            if self.progress.as_ref().is_some_and(|one| !one.is_readable()) {
                 return Err(unreadable(key));
             }
         } else if let Some(name) = key.strip_prefix(TABLE_PREFIX) {
@@ -264,6 +94,23 @@ impl ExportState {
         Ok(())
     }
 
+    /// The progress that all tables have made.
+    pub(crate) fn find_oldest_progress(&self) -> Option<&ExportProgress> {
+        self.progress.as_ref().map(ExportProgress::find_oldest)
+    }
+
+    /// The progress of the held tables, if there are any.
+    pub(crate) fn find_replay(&self) -> Option<&ExportProgress> {
+        self.progress.as_ref()?.replay.as_deref()
+    }
+
+    /// Whether the main reader has committed only a part of its next transaction.
+    pub(crate) fn is_split(&self) -> bool {
+        self.progress
+            .as_ref()
+            .is_some_and(|one| one.split.is_some())
+    }
+
     pub(crate) fn tables(&self) -> &BTreeMap<TableName, TableState> {
         &self.tables
     }
@@ -288,6 +135,8 @@ impl ExportState {
         let is_same = |old: &Inventory| {
             (&old.members, &old.publications, old.last_oid)
                 == (&new.members, &new.publications, new.last_oid)
+                && (old.capture, &old.trails, &old.labels)
+                    == (new.capture, &new.trails, &new.labels)
         };
         if !self.inventory.as_ref().is_some_and(is_same) {
             let chunks = inventory::chunks(&new, ANY_INCARNATION, INVENTORY_PIECE_BYTES);
@@ -309,6 +158,15 @@ impl ExportState {
         self.changed_records
             .extend(requests.keys().map(|key| (key.clone(), None)));
         requests.into_values().collect()
+    }
+
+    /// Writes the stop record with the next commit, unless it is there.
+    pub(crate) fn set_stop(&mut self, stop: ExportStop) {
+        if self.stop.as_ref() != Some(&stop) {
+            self.changed_records
+                .push((STOP_KEY.to_owned(), Some(encode(&stop))));
+            self.stop = Some(stop);
+        }
     }
 
     /// Removes the stop record with the next commit.
@@ -356,6 +214,8 @@ fn unreadable(key: &str) -> Stop {
 
 #[cfg(test)]
 mod tests {
+    use walbraid_schemas::Lsn;
+
     use super::*;
 
     fn replay(records: &[StateRecord]) -> ExportState {
@@ -392,6 +252,18 @@ mod tests {
         state.remove_table(&table);
         records.extend(state.take_changes());
         assert!(replay(&records).tables.is_empty());
+    }
+
+    #[test]
+    fn the_progress_has_a_later_format_only_during_a_replay() {
+        let mut progress = ExportProgress::start("here".to_owned(), Lsn(7));
+        let before = encode(&progress);
+        progress.begin_replay();
+        assert_eq!(serde_json::json!(progress)["format"], 2);
+        let read = replay(&[("progress".to_owned(), Some(encode(&progress)))]);
+        assert_eq!(encode(read.find_replay().unwrap()), before);
+        progress.end_replay();
+        assert_eq!(encode(&progress), before);
     }
 
     #[test]

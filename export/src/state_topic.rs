@@ -1,28 +1,37 @@
 //! Reads the committed records of the state topic, and writes those that need no transaction.
 
 use std::borrow::Cow;
+use std::ops::Range;
 use std::time::Duration;
 
-use rdkafka::Message;
 use rdkafka::consumer::Consumer;
-use rdkafka::error::KafkaError;
+use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
 use rdkafka::producer::{FutureProducer, FutureRecord};
+use rdkafka::{ClientConfig, Message};
 use walbraid_kafka::Error;
 use walbraid_kafka::client::{self, Client, LastError, Probe};
 use walbraid_kafka::error::classify_call;
 use walbraid_kafka::topic::{RangeReader, WHOLE_PARTITION};
 
+use crate::admin::ExportWatch;
 use crate::config::ExportConfig;
-use crate::state::{ExportState, OWNER_KEY, StateRecord};
+use crate::state::{ExportState, ExportStop, OWNER_KEY, REQUEST_PREFIX, STOP_KEY, StateRecord};
 use crate::topics::{REQUEST_TIMEOUT, with_privileges};
+use crate::writer::read_clock_us;
 
 /// Reading fails after this long without a record.
 const SILENCE: Duration = Duration::from_secs(30);
+
+/// The key of the records that show progress while the position stands still.
+pub(crate) const ACTIVITY_KEY: &str = "activity";
 
 /// A reader of the state topic, from its first record on.
 pub(crate) struct StateReader {
     reader: RangeReader<Probe>,
     topic: String,
+    settings: ClientConfig,
+    /// The time of the last record that showed progress, in milliseconds since 1970.
+    active_at_ms: Option<i64>,
 }
 
 impl StateReader {
@@ -33,20 +42,42 @@ impl StateReader {
             .set("queued.max.messages.kbytes", "4096")
             .set("fetch.queue.backoff.ms", "5")
             .set("fetch.wait.max.ms", "100");
-        let failed = |error| classify_call(&error, Some(&topic));
-        let probe = client::create::<_, Probe>(&settings, LastError::default()).map_err(failed)?;
-        let mut reader = RangeReader::new(probe, &topic, SILENCE).skipping_unreadable();
-        reader
-            .assign([(0, WHOLE_PARTITION)], true)
-            .map_err(failed)?;
-        Ok(Self { reader, topic })
+        Ok(Self {
+            reader: open_range(&settings, &topic, WHOLE_PARTITION, true)?,
+            topic,
+            settings,
+            active_at_ms: None,
+        })
     }
 
-    /// Reads to the end of the topic.
+    /// Reads to the end of the topic, for a process that only watches the export.
     pub(crate) async fn read_all(&mut self, state: &mut ExportState) -> Result<(), Error> {
         let failed = |error| classify(error, &self.topic);
         while let Some(record) = self.reader.next().await.map_err(failed)? {
-            state.apply(&read_key(&record), record.payload())?;
+            apply_watched(state, &record, &mut self.active_at_ms)?;
+        }
+        self.read_held_back(state).await
+    }
+
+    /// Reads the requests and stops behind an open transaction. They are in no transaction, but a
+    /// reader of committed records gets them only when that one ends, which a killed exporter's
+    /// does at its timeout. The records that remove them are delivered later as usual.
+    async fn read_held_back(&self, state: &mut ExportState) -> Result<(), Error> {
+        let start = self.reader.position(0).unwrap_or(WHOLE_PARTITION.start);
+        let end = client::cached_end_offset(&***self.reader.client(), &self.topic, 0);
+        // One offset is left after a commit, for its marker.
+        if end.is_some_and(|end| end <= start.max(0) + 1) {
+            return Ok(());
+        }
+        let mut settings = self.settings.clone();
+        settings.set("isolation.level", "read_uncommitted");
+        let mut reader = open_range(&settings, &self.topic, start..WHOLE_PARTITION.end, false)?;
+        let failed = |error| classify(error, &self.topic);
+        while let Some(record) = reader.next().await.map_err(failed)? {
+            let key = read_key(&record);
+            if record.payload().is_some() && (key == STOP_KEY || key.starts_with(REQUEST_PREFIX)) {
+                state.apply_foreign(&key, record.payload())?;
+            }
         }
         Ok(())
     }
@@ -65,6 +96,7 @@ impl StateReader {
                 let key = read_key(&record);
                 state.apply(&key, record.payload())?;
                 if key == OWNER_KEY && record.payload() == Some(owner) {
+                    hide_awaited_stop(state);
                     return Ok(());
                 }
             }
@@ -81,8 +113,9 @@ impl StateReader {
         while let Some(record) = self.reader.next_fetched().map_err(failed)? {
             if is_owner {
                 state.apply_foreign(&read_key(&record), record.payload())?;
+                hide_awaited_stop(state);
             } else {
-                state.apply(&read_key(&record), record.payload())?;
+                apply_watched(state, &record, &mut self.active_at_ms)?;
             }
         }
         Ok(())
@@ -103,6 +136,53 @@ impl StateReader {
     }
 }
 
+impl ExportWatch {
+    /// How long the export has shown no progress, as of the last [`Self::read_status`].
+    #[doc(hidden)]
+    pub fn measure_quiet_time(&self) -> Option<Duration> {
+        let quiet_ms = (read_clock_us() / 1_000).saturating_sub(self.reader.active_at_ms?);
+        Some(Duration::from_millis(quiet_ms.max(0).unsigned_abs()))
+    }
+}
+
+fn open_range(
+    settings: &ClientConfig,
+    topic: &str,
+    range: Range<i64>,
+    follows: bool,
+) -> Result<RangeReader<Probe>, Error> {
+    let failed = |error| classify_call(&error, Some(topic));
+    let probe = client::create::<_, Probe>(settings, LastError::default()).map_err(failed)?;
+    let mut reader = RangeReader::new(probe, topic, SILENCE).skipping_unreadable();
+    reader.assign([(0, range)], follows).map_err(failed)?;
+    Ok(reader)
+}
+
+/// Applies a record for a process that only watches the export.
+fn apply_watched(
+    state: &mut ExportState,
+    record: &impl Message,
+    active_at_ms: &mut Option<i64>,
+) -> Result<(), Error> {
+    let position = |state: &ExportState| Some(state.find_oldest_progress()?.exported_lsn);
+    let (key, before) = (read_key(record), position(state));
+    state.apply(&key, record.payload())?;
+    let after = position(state);
+    if after != before || key == ACTIVITY_KEY {
+        *active_at_ms = record.timestamp().to_millis();
+    }
+    // The exporter removes the record of a passed stop only a moment after its commit.
+    let is_passed = |stop: &mut ExportStop| stop.commit_lsn.is_some() && after > stop.commit_lsn;
+    state.stop.take_if(is_passed);
+    Ok(())
+}
+
+/// A session removes the stop that it sees with its first commit. That of a waiting exporter must
+/// stay until an attempt is past the error.
+fn hide_awaited_stop(state: &mut ExportState) {
+    state.stop.take_if(|stop| stop.is_waiting);
+}
+
 fn read_key(record: &impl Message) -> Cow<'_, str> {
     String::from_utf8_lossy(record.key().unwrap_or_default())
 }
@@ -117,7 +197,29 @@ pub(crate) async fn write_records(
     records: &[StateRecord],
 ) -> Result<(), Error> {
     let topic = config.state_topic();
-    let failed = |error: KafkaError| classify(error, &topic);
+    let keyed = records.iter().map(|(key, value)| {
+        let mut record = FutureRecord::to(&topic).key(key.as_str());
+        record.payload = value.as_deref();
+        record
+    });
+    let sent = send_records(config, Vec::from_iter(keyed)).await;
+    sent.map_err(|error| classify(error, &topic))
+}
+
+/// Whether Kafka stores a record without a key in the state topic. Readers ignore such a record.
+pub(crate) async fn accepts_keyless_record(config: &ExportConfig) -> Result<bool, Error> {
+    let topic = config.state_topic();
+    match send_records(config, vec![FutureRecord::to(&topic)]).await {
+        Ok(()) => Ok(true),
+        Err(KafkaError::MessageProduction(Code::InvalidRecord | Code::InvalidMessage)) => Ok(false),
+        Err(error) => Err(classify(error, &topic)),
+    }
+}
+
+async fn send_records(
+    config: &ExportConfig,
+    records: Vec<FutureRecord<'_, str, [u8]>>,
+) -> KafkaResult<()> {
     let mut settings = config.configure_writing();
     settings
         .set("enable.idempotence", "false")
@@ -128,20 +230,15 @@ pub(crate) async fn write_records(
             REQUEST_TIMEOUT.as_millis().to_string(),
         );
     let producer = client::create::<_, FutureProducer<_>>(&settings, LastError::default());
-    let producer = Client::from(producer.map_err(failed)?);
+    let producer = Client::from(producer?);
     let mut deliveries = Vec::new();
-    for (key, value) in records {
-        let mut record = FutureRecord::<str, [u8]>::to(&topic).partition(0).key(key);
-        record.payload = value.as_deref();
-        deliveries.push(
-            producer
-                .send_result(record)
-                .map_err(|(error, _)| failed(error))?,
-        );
+    for record in records {
+        let delivery = producer.send_result(record.partition(0));
+        deliveries.push(delivery.map_err(|(error, _)| error)?);
     }
     for delivery in deliveries {
-        let delivered = delivery.await.map_err(|_| failed(KafkaError::Canceled))?;
-        delivered.map_err(|(error, _)| failed(error))?;
+        let delivered = delivery.await.map_err(|_| KafkaError::Canceled)?;
+        delivered.map_err(|(error, _)| error)?;
     }
     Ok(())
 }

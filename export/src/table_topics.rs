@@ -4,12 +4,15 @@
 //! in a topic to which the export has not written are of another table or an earlier export, whose
 //! rows may no longer exist.
 
-use std::collections::{BTreeSet, HashMap};
+mod names;
+
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 
 use rdkafka::consumer::Consumer;
 use rdkafka::error::KafkaResult;
+use rdkafka::{Offset, TopicPartitionList};
 use tokio_util::sync::CancellationToken;
 use walbraid_debezium::topic_name;
 use walbraid_kafka::Error;
@@ -21,9 +24,11 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 
 use crate::config::ExportConfig;
-use crate::listing::{check_topic_names, mark_table};
+use crate::listing::mark_table;
 use crate::state::{ExportState, TableListing};
-use crate::topics::{REQUEST_TIMEOUT, TopicAdmin, with_privileges};
+use crate::topics::{REQUEST_TIMEOUT, TopicAdmin, fold_name, with_privileges};
+
+pub use names::check_topic_names;
 
 /// The topics of one session.
 pub(crate) struct TableTopics<'a> {
@@ -33,6 +38,8 @@ pub(crate) struct TableTopics<'a> {
     owners: HashMap<String, TableName>,
     /// Opened for the first topic that must be looked into.
     reader: Option<Client<Probe>>,
+    /// False once the state topic's settings have turned out to be hidden.
+    may_read_settings: bool,
 }
 
 impl<'a> TableTopics<'a> {
@@ -45,6 +52,7 @@ impl<'a> TableTopics<'a> {
             admin: TopicAdmin::new(config)?,
             owners: current.map(owner).collect(),
             reader: None,
+            may_read_settings: true,
         })
     }
 
@@ -54,18 +62,33 @@ impl<'a> TableTopics<'a> {
         state: &mut ExportState,
         table: &TableName,
     ) -> Result<(), Failure> {
-        self.claim_topic(state, table).map_err(Failure::Definite)?;
-        // The topic of a table that has gone is not watched.
-        let entry = state.tables().get(table);
-        if entry.is_none_or(|one| one.topic_id.is_none() || one.listing == TableListing::Gone) {
-            let topic = name_topic(self.config, table);
-            self.admin.create_event_topic(self.config, &topic).await?;
-            self.compare_topics(state, std::slice::from_ref(table))
-                .await?;
-        }
+        self.prepare_topics(state, std::slice::from_ref(table))
+            .await?;
         if !state.tables().get(table).is_some_and(|one| one.has_events) {
             state.change_table(table).has_events = true;
         }
+        Ok(())
+    }
+
+    /// Creates the topics of several tables with few requests. [`Self::prepare_topic`] must still
+    /// precede each table's events, but then sends none.
+    pub(crate) async fn prepare_topics(
+        &mut self,
+        state: &mut ExportState,
+        tables: &[TableName],
+    ) -> Result<(), Failure> {
+        let mut unknown = Vec::new();
+        for table in tables {
+            self.claim_topic(state, table).map_err(Failure::Definite)?;
+            // The topic of a table that has gone is not watched.
+            let entry = state.tables().get(table);
+            if entry.is_none_or(|one| one.topic_id.is_none() || one.listing == TableListing::Gone) {
+                unknown.push(table.clone());
+            }
+        }
+        let names = name_topics(self.config, &unknown);
+        let created = self.admin.create_event_topics(self.config, &names).await?;
+        self.compare_topics(state, &unknown, &created).await?;
         Ok(())
     }
 
@@ -81,41 +104,50 @@ impl<'a> TableTopics<'a> {
     }
 
     /// Compares the topics of all current tables with their state. Returns whether one has gone.
+    /// Fails if the state topic has been reconfigured to lose records.
     pub(crate) async fn compare_all(&mut self, state: &mut ExportState) -> Result<bool, Failure> {
+        if self.may_read_settings {
+            self.may_read_settings = self.admin.check_state_settings(self.config).await?;
+        }
         let current = state
             .tables()
             .iter()
             .filter(|(_, one)| one.listing != TableListing::Gone);
         let tables = Vec::from_iter(current.map(|(table, _)| table.clone()));
-        self.compare_topics(state, &tables).await
+        self.compare_topics(state, &tables, &HashSet::new()).await
     }
 
+    /// `created` has the topics that this exporter has just created.
     async fn compare_topics(
         &mut self,
         state: &mut ExportState,
         tables: &[TableName],
+        created: &HashSet<String>,
     ) -> Result<bool, Failure> {
-        let config = self.config;
-        let names = BTreeSet::from_iter(tables.iter().map(|table| name_topic(config, table)));
-        let mut ids = self.admin.find_ids(names.iter().cloned().collect()).await?;
+        let (config, names) = (self.config, name_topics(self.config, tables));
+        let mut topics = self.admin.describe(&names).await?;
         let stored = |state: &ExportState, table| state.tables().get(table)?.topic_id.clone();
-        let is_missing = |table| !ids.contains_key(&name_topic(config, table));
+        let is_missing = |table| !topics.contains_key(&name_topic(config, table));
         // A broker that has just started may not know the topic yet.
         if tables
             .iter()
             .any(|table| stored(state, table).is_some() && is_missing(table))
         {
             tokio::time::sleep(RECHECK_DELAY).await;
-            ids = self.admin.find_ids(names.into_iter().collect()).await?;
+            topics = self.admin.describe(&names).await?;
         }
-        let mut has_loss = false;
+        let (mut has_loss, mut inherited) = (false, HashMap::new());
         for table in tables {
-            let (topic, before) = (name_topic(config, table), stored(state, table));
-            if before.as_ref() == ids.get(&topic) {
+            let (name, before) = (name_topic(config, table), stored(state, table));
+            let topic = topics.get(&name);
+            let partitions = topic.map(|one| one.partitions);
+            if before.as_ref() == topic.map(|one| &one.id) {
+                compare_partitions(state, table, partitions);
                 continue;
             }
             let entry = state.change_table(table);
-            entry.topic_id = ids.get(&topic).cloned();
+            entry.topic_partitions = partitions;
+            entry.topic_id = topic.map(|one| one.id.clone());
             has_loss |= before.is_some();
             if before.is_some() && entry.has_events && !entry.awaits_all_rows() {
                 mark_table(state, table, "its topic was deleted");
@@ -123,20 +155,23 @@ impl<'a> TableTopics<'a> {
                 && !entry.has_events
                 // An export with a start LSN continues the topics of another program.
                 && config.start_lsn.is_none()
-                && self.has_committed_record(topic).await?
+                && !created.contains(&name)
             {
-                mark_table(
-                    state,
-                    table,
-                    "its topic has events of an earlier export or table",
-                );
+                inherited.extend(topic.map(|one| (name, (table, one.partitions))));
+            }
+        }
+        let shapes = inherited.iter().map(|(name, one)| (name.clone(), one.1));
+        for name in self.find_written_topics(Vec::from_iter(shapes)).await? {
+            let table = inherited[&name].0;
+            if self.has_committed_record(name).await? {
+                let reason = "its topic has events of an earlier export or table";
+                mark_table(state, table, reason);
             }
         }
         Ok(has_loss)
     }
 
-    /// Offsets do not tell: an exporter that was killed leaves aborted records.
-    async fn has_committed_record(&mut self, topic: String) -> Result<bool, Failure> {
+    fn open_reader(&mut self) -> Result<Arc<Probe>, Failure> {
         let reader = match &self.reader {
             Some(reader) => reader,
             None => {
@@ -149,7 +184,30 @@ impl<'a> TableTopics<'a> {
                 self.reader.insert(reader.into())
             }
         };
-        let reader = RangeReader::new(Arc::clone(reader), &topic, 6 * REQUEST_TIMEOUT);
+        Ok(Arc::clone(reader))
+    }
+
+    /// The topics that may have records, of those given with their number of partitions.
+    async fn find_written_topics(
+        &mut self,
+        topics: Vec<(String, usize)>,
+    ) -> Result<BTreeSet<String>, Failure> {
+        if topics.is_empty() {
+            return Ok(BTreeSet::new());
+        }
+        let client = self.open_reader()?;
+        let find = move || {
+            // Without the offsets, each topic is read, and that reports any lasting error.
+            let written = list_written_topics(&client, &topics);
+            written.unwrap_or_else(|_| topics.into_iter().map(|(name, _)| name).collect())
+        };
+        let found = tokio::task::spawn_blocking(find).await;
+        found.map_err(|_| Failure::Shutdown)
+    }
+
+    /// Offsets do not tell: an exporter that was killed leaves aborted records.
+    async fn has_committed_record(&mut self, topic: String) -> Result<bool, Failure> {
+        let reader = RangeReader::new(self.open_reader()?, &topic, 6 * REQUEST_TIMEOUT);
         let cancel = CancellationToken::new();
         let _guard = cancel.clone().drop_guard();
         let read = move || Ok(read_first_record(reader.skipping_unreadable(), &cancel)?);
@@ -157,6 +215,38 @@ impl<'a> TableTopics<'a> {
             .await
             .unwrap_or(Err(Failure::Shutdown))
     }
+}
+
+/// More partitions move most keys, and their earlier events are then never replaced or deleted. A
+/// lower number comes from a broker that lags. An earlier release stored none.
+fn compare_partitions(state: &mut ExportState, table: &TableName, partitions: Option<usize>) {
+    let before = (state.tables().get(table)).and_then(|one| one.topic_partitions);
+    if partitions > before {
+        let entry = state.change_table(table);
+        entry.topic_partitions = partitions;
+        if before.is_some() && entry.has_events && entry.has_key() {
+            let reason = "its topic got more partitions, which moves its keys";
+            mark_table(state, table, reason);
+        }
+    }
+}
+
+/// Reads the end offsets of all topics with one request to each broker.
+fn list_written_topics(
+    client: &Probe,
+    topics: &[(String, usize)],
+) -> KafkaResult<BTreeSet<String>> {
+    let mut ends = TopicPartitionList::new();
+    for (name, partitions) in topics {
+        for partition in (0..).take(*partitions) {
+            ends.add_partition(name, partition)
+                .set_offset(Offset::End)?;
+        }
+    }
+    let ends = client.offsets_for_times(ends, REQUEST_TIMEOUT)?;
+    let mut written = ends.elements();
+    written.retain(|one| one.error().is_err() || one.offset() != Offset::Offset(0));
+    Ok(written.iter().map(|one| one.topic().to_owned()).collect())
 }
 
 /// Whether any partition has a committed record.
@@ -194,6 +284,12 @@ fn name_topic(config: &ExportConfig, table: &TableName) -> String {
     topic_name(&config.events, &table.schema, &table.name)
 }
 
+/// The distinct topics of the tables.
+fn name_topics(config: &ExportConfig, tables: &[TableName]) -> Vec<String> {
+    let names = tables.iter().map(|table| name_topic(config, table));
+    Vec::from_iter(BTreeSet::from_iter(names))
+}
+
 fn fold_topic(config: &ExportConfig, table: &TableName) -> String {
-    name_topic(config, table).replace('.', "_")
+    fold_name(&name_topic(config, table))
 }

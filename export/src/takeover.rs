@@ -9,11 +9,13 @@ use walbraid_schemas::notice::SET_UP_OR_RESYNC;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
 use crate::config::ExportConfig;
+use crate::context::SessionContext;
 use crate::copies::CopyExporter;
-use crate::listing::{follow_inventory, follow_requests, reset_state};
+use crate::links::BUSY_POLL;
+use crate::listing::{follow_inventory, reset_state};
 use crate::producer::TransactionalProducer;
-use crate::session::{BUSY_POLL, ExportSession, SessionContext};
-use crate::state::{ExportProgress, ExportState, OWNER_KEY};
+use crate::session::ExportSession;
+use crate::state::{ExportProgress, ExportState, OWNER_KEY, follow_requests};
 use crate::state_topic::StateReader;
 use crate::writer::ExportWriter;
 
@@ -43,7 +45,7 @@ pub(crate) async fn open_session<'a>(
         None => open_reader(config, Start::End).await?,
     };
     // The previous exporter may have read past an inventory without storing it.
-    let mut copies = CopyExporter::open(config, metrics, reader.incarnation()).await?;
+    let mut copies = CopyExporter::open(config, reader.incarnation()).await?;
     copies.request_inventory().await?;
     let mut inventory = state.inventory().cloned().unwrap_or_default();
     if is_new {

@@ -1,21 +1,33 @@
 //! Creates and deletes the export's topics.
 
-use std::collections::HashMap;
+mod collision;
+mod compaction;
+
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rdkafka::admin::{AdminClient, AdminOptions};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
-use walbraid_kafka::client::{self, Client, LastError};
+use walbraid_kafka::client::{self, Client, LastError, TopicDescription};
 use walbraid_kafka::error::{classify, classify_call};
+use walbraid_kafka::topic::{TopicRefusal, find_twice};
 use walbraid_kafka::{Error, topic};
+use walbraid_reader::error::Failure;
 use walbraid_schemas::{Stop, StopKind};
 
 use crate::config::ExportConfig;
 
+pub use collision::check_topic_collisions;
+pub(crate) use collision::{COLLISION_DETAIL, fold_name};
+pub use compaction::check_state_topic;
+
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(30);
 const PROPAGATION_POLL: Duration = Duration::from_millis(5);
+/// Limits one request. A controller refuses one that needs over 10,000 metadata records.
+const BATCH_TOPICS_MAX: usize = 200;
+const BATCH_PARTITIONS_MAX: usize = 1_000;
 
 /// The state topic gets a record and a transaction marker with every commit. Compaction removes
 /// both only from closed segments, and the markers only after `delete.retention.ms`.
@@ -61,21 +73,29 @@ impl TopicAdmin {
         response.map_err(|error| with_privileges(classify_call(&error, Some(name))))
     }
 
-    /// The ids of those topics that exist, by name.
-    pub(crate) async fn find_ids(
+    /// Fails if the topic does not exist.
+    pub(crate) async fn require_topic(&self, name: &str, hint: &str) -> Result<(), Failure> {
+        let found = find_twice(|| async { self.exists(name).await.map(|is| is.then_some(())) });
+        found.await?.ok_or_else(|| {
+            let message = format!("topic \"{name}\" does not exist");
+            Failure::Definite(Stop::new(StopKind::TopicMissing, message).hint(hint))
+        })
+    }
+
+    /// Those topics that exist, by name.
+    pub(crate) async fn describe(
         &self,
-        names: Vec<String>,
-    ) -> Result<HashMap<String, String>, Error> {
-        topic::find_ids(&self.0, names)
-            .await
-            .map_err(with_privileges)
+        names: &[String],
+    ) -> Result<HashMap<String, TopicDescription>, Error> {
+        let described = topic::describe_all(&self.0, names.to_vec()).await;
+        described.map_err(with_privileges)
     }
 
     /// Creates the state topic, and returns false if it exists.
     pub(crate) async fn create_state_topic(&self, config: &ExportConfig) -> Result<bool, Error> {
-        let shape = (1, config.replication_factor);
-        self.create(&config.state_topic(), shape, &STATE_SETTINGS)
-            .await
+        let (names, shape) = ([config.state_topic()], (1, config.replication_factor));
+        let created = self.create(&names, shape, &STATE_SETTINGS).await?;
+        Ok(!created.is_empty())
     }
 
     /// Creates a topic for events, and returns false if it exists.
@@ -84,38 +104,65 @@ impl TopicAdmin {
         config: &ExportConfig,
         name: &str,
     ) -> Result<bool, Error> {
-        let limit = config.message_bytes_max.to_string();
-        let settings = [("max.message.bytes", &*limit)];
-        self.create(
-            name,
-            (config.partitions, config.replication_factor),
-            &settings,
-        )
-        .await
+        let created = self.create_event_topics(config, &[name.to_owned()]).await?;
+        Ok(!created.is_empty())
     }
 
+    /// Creates topics for events, and returns those that did not exist. The names must differ.
+    pub(crate) async fn create_event_topics(
+        &self,
+        config: &ExportConfig,
+        names: &[String],
+    ) -> Result<HashSet<String>, Error> {
+        let limit = config.message_bytes_max.to_string();
+        let shape = (config.partitions, config.replication_factor);
+        let topics = BATCH_PARTITIONS_MAX / config.partitions.max(1) as usize;
+        let (settings, mut created) = ([("max.message.bytes", &*limit)], HashSet::new());
+        for batch in names.chunks(topics.clamp(1, BATCH_TOPICS_MAX)) {
+            created.extend(self.create(batch, shape, &settings).await?);
+        }
+        Ok(created)
+    }
+
+    /// Asks only for the missing topics, because the user may lack CREATE on the others.
     async fn create(
         &self,
-        name: &str,
+        names: &[String],
         shape: (i32, i32),
         settings: &[(&'static str, &str)],
-    ) -> Result<bool, Error> {
-        if self.exists(name).await? {
-            return Ok(false);
+    ) -> Result<Vec<String>, Error> {
+        let (existing, mut missing) = (self.describe(names).await?, names.to_vec());
+        missing.retain(|name| !existing.contains_key(name));
+        if missing.is_empty() {
+            return Ok(missing);
         }
-        let created = topic::create(&self.0, name, shape, settings).await;
-        let is_new = created.map_err(|refusal| {
-            let mut error = with_privileges(classify(refusal.code, &refusal.reason, Some(name)));
-            if error.stop.kind == StopKind::Usage {
-                error.stop = error.stop.hint(
-                    "Change \"export.message_bytes_max\", \"export.partitions\" or \
-                     \"kafka.replication_factor\", or create the topic yourself.",
-                );
+        let results = topic::create_all(&self.0, &missing, shape, settings).await;
+        let mut created = Vec::new();
+        for (name, result) in missing.iter().zip(results) {
+            match result {
+                Ok(is_new) => created.extend(is_new.then(|| name.clone())),
+                Err(refusal) => return Err(self.explain_refusal(name, &refusal).await),
             }
-            error
-        })?;
-        self.await_existence(name, true).await?;
-        Ok(is_new)
+        }
+        self.await_existence(&missing, true).await;
+        Ok(created)
+    }
+
+    async fn explain_refusal(&self, name: &str, refusal: &TopicRefusal) -> Error {
+        if refusal.code == Code::InvalidTopic {
+            return self
+                .explain_invalid_name(name, &refusal.reason)
+                .await
+                .into();
+        }
+        let mut error = with_privileges(classify(refusal.code, &refusal.reason, Some(name)));
+        if error.stop.kind == StopKind::Usage {
+            error.stop = error.stop.hint(
+                "Change \"export.message_bytes_max\", \"export.partitions\" or \
+                 \"kafka.replication_factor\", or create the topic yourself.",
+            );
+        }
+        error
     }
 
     /// Deletes a topic, and returns false if it does not exist.
@@ -129,17 +176,21 @@ impl TopicAdmin {
         if let Some(Err((_, code))) = results.map_err(failed)?.pop() {
             return Err(failed(KafkaError::AdminOp(code)));
         }
-        self.await_existence(name, false).await?;
+        self.await_existence(&[name.to_owned()], false).await;
         Ok(true)
     }
 
     /// Later requests report a broker that still disagrees at the deadline.
-    async fn await_existence(&self, name: &str, exists: bool) -> Result<(), Error> {
+    async fn await_existence(&self, names: &[String], exists: bool) {
         let deadline = Instant::now() + PROPAGATION_TIMEOUT;
-        while self.exists(name).await.ok() != Some(exists) && Instant::now() < deadline {
+        let expected = if exists { names.len() } else { 0 };
+        while Instant::now() < deadline {
+            let found = self.describe(names).await;
+            if found.is_ok_and(|found| found.len() == expected) {
+                return;
+            }
             tokio::time::sleep(PROPAGATION_POLL).await;
         }
-        Ok(())
     }
 }
 

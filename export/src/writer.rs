@@ -4,49 +4,31 @@
 //! The exception is a transaction that would outlast Kafka's timeout. It is split, and the progress
 //! says how many of its changes to drop when it is read again.
 
-use std::collections::HashMap;
+mod tables;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use walbraid_debezium::{
-    EncodeError, EventBuffer, EventSource, RowChange, TableEncoder, TransactionEncoder,
-};
+use walbraid_debezium::{EventSource, RowChange, TransactionEncoder};
 use walbraid_reader::error::Failure;
 use walbraid_reader::log::transactions::Piece;
-use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::table::facts::TableFacts;
-use walbraid_schemas::{Change, Lsn, Part, Stop, StopKind, Table, TableRef};
+use walbraid_schemas::{Change, Lsn, Part, StopKind, Table};
 
 use crate::config::ExportConfig;
-use crate::encoders::EncoderFactory;
-use crate::listing::note_alias;
+use crate::event_output::{EventOutput, TableOutput};
 use crate::metrics::ExportMetrics;
 use crate::producer::TransactionalProducer;
-use crate::read_back::read_back_events;
-use crate::state::{ExportState, SplitTransaction};
+use crate::state::{ExportProgress, ExportState, SplitTransaction};
+use tables::StreamTables;
 
-/// The cache of tables is emptied between transactions when it has this many definitions.
-const TABLES_MAX: usize = 10_000;
-
-/// A table definition with its encoder.
-pub(crate) struct TableOutput {
-    table: Arc<Table>,
-    facts: TableFacts,
-    encoder: TableEncoder,
-    /// Whether an event of this encoder has been read back.
-    is_checked: bool,
-}
-
-/// A table definition that changes refer to.
-struct StreamTable {
-    name: TableName,
-    is_included: bool,
-    /// Changes that commit below this LSN are dropped.
-    copied_lsn: Lsn,
-    /// Whether the inventory may know the table under another name.
-    may_be_alias: bool,
-    /// Built at the first change that is exported.
-    output: Option<Box<TableOutput>>,
+/// The reader whose links are being written.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum ReaderRole {
+    /// It writes the transaction metadata, and the changes of the tables that are not held.
+    Main,
+    /// It writes the changes of the held tables.
+    Replay,
 }
 
 /// The publisher transaction that is being written.
@@ -62,23 +44,17 @@ struct OpenTransaction {
     is_early: bool,
 }
 
-/// The part of the writer that turns one change into records.
-struct EventOutput<'a> {
-    producer: &'a TransactionalProducer,
-    factory: EncoderFactory<'a>,
-    buffer: EventBuffer,
-    metadata: Option<TransactionEncoder>,
-    uncommitted_events: u64,
-}
-
 /// The output of one exporter.
 pub(crate) struct ExportWriter<'a> {
     pub(crate) state: ExportState,
     config: &'a ExportConfig,
-    metrics: &'a ExportMetrics,
+    pub(crate) metrics: &'a ExportMetrics,
     output: EventOutput<'a>,
-    tables: HashMap<TableRef, StreamTable>,
+    tables: StreamTables<'a>,
+    role: ReaderRole,
     open: OpenTransaction,
+    /// The last transaction of the other reader.
+    parked: OpenTransaction,
     uncommitted_transactions: u64,
     committed_at: Instant,
 }
@@ -91,24 +67,38 @@ impl<'a> ExportWriter<'a> {
         state: ExportState,
     ) -> Result<Self, Failure> {
         count_tables(metrics, &state);
-        let mut factory = EncoderFactory::new(config, &state)?;
-        let output = EventOutput {
-            metadata: factory.build_transaction_encoder().await?,
-            producer,
-            factory,
-            buffer: EventBuffer::default(),
-            uncommitted_events: 0,
-        };
+        let output = EventOutput::new(config, producer, &state).await?;
         Ok(Self {
             state,
             config,
             metrics,
             output,
-            tables: HashMap::new(),
+            tables: StreamTables::new(config),
+            role: ReaderRole::Main,
             open: OpenTransaction::default(),
+            parked: OpenTransaction::default(),
             uncommitted_transactions: 0,
             committed_at: Instant::now(),
         })
+    }
+
+    /// Passes the writer to a reader. Call it only between transactions.
+    pub(crate) fn set_role(&mut self, role: ReaderRole) {
+        if std::mem::replace(&mut self.role, role) != role {
+            std::mem::swap(&mut self.open, &mut self.parked);
+        }
+        if role == ReaderRole::Main && self.state.find_replay().is_none() {
+            self.parked = OpenTransaction::default();
+        }
+    }
+
+    /// The progress of the current reader, which the next commit writes.
+    pub(crate) fn change_progress(&mut self) -> Option<&mut ExportProgress> {
+        let progress = self.state.progress.as_mut()?;
+        match self.role {
+            ReaderRole::Main => Some(progress),
+            ReaderRole::Replay => progress.replay.as_deref_mut(),
+        }
     }
 
     /// Whether a Kafka transaction is open.
@@ -123,11 +113,9 @@ impl<'a> ExportWriter<'a> {
 
     /// Starts the transaction that `commit` completes.
     pub(crate) fn begin_transaction(&mut self, commit: &Part) {
-        if self.tables.len() >= TABLES_MAX {
-            self.tables.clear();
-        }
-        let progress = self.state.progress.as_ref();
-        let split = progress.and_then(|progress| progress.split);
+        self.tables.limit_size();
+        let progress = self.change_progress();
+        let split = progress.as_ref().and_then(|progress| progress.split);
         let split = split.filter(|split| split.commit_lsn == commit.commit_lsn);
         let is_early = progress.is_some_and(|progress| commit.commit_lsn < progress.start_lsn);
         let previous_end_lsn = self
@@ -148,6 +136,10 @@ impl<'a> ExportWriter<'a> {
     /// Writes the changes of the transaction's next piece.
     pub(crate) async fn write_piece(&mut self, piece: &Piece) -> Result<(), Failure> {
         self.open.source.now_us = read_clock_us();
+        if !self.open.is_early && self.role == ReaderRole::Main {
+            let (state, lsn) = (&mut self.state, self.open.source.commit_lsn);
+            (self.tables.follow_piece(state, &self.output, piece, lsn)).await?;
+        }
         for change in &piece.part.changes {
             let (tables, change) = match change {
                 Change::Insert { table, new } => (one(table), RowChange::Insert { new }),
@@ -183,59 +175,55 @@ impl<'a> ExportWriter<'a> {
                 Failure::definite(StopKind::Undecodable, message)
             })?;
         let (state, open) = (&mut self.state, &mut self.open);
-        let known = self.tables.entry(*reference).or_insert_with(|| {
-            let name = TableName::new(&table.schema, &table.name);
-            StreamTable {
-                is_included: self.config.includes(&name),
-                copied_lsn: state
-                    .tables()
-                    .get(&name)
-                    .map_or(Lsn::INVALID, |one| one.copied_lsn),
-                may_be_alias: true,
-                output: None,
-                name,
-            }
-        });
-        if !known.is_included || open.is_early || open.source.commit_lsn < known.copied_lsn {
+        if open.is_early {
             return Ok(());
         }
-        let output = match &mut known.output {
-            Some(output) => output,
-            None => {
-                let facts = Box::pin(self.output.factory.find_facts(reference.schema_id, table));
-                let facts = facts.await?;
-                let built = Box::pin(self.output.build(state, Arc::clone(table), facts)).await?;
-                known.output.insert(Box::new(built))
-            }
+        let lsn = open.source.commit_lsn;
+        let found = self
+            .tables
+            .find_table(state, &self.output, (*reference, table), lsn);
+        let Some(known) = found.await? else {
+            return Ok(());
         };
-        if known.may_be_alias {
-            let (oid, lsn) = (output.facts.oid, open.source.commit_lsn);
-            known.may_be_alias = note_alias(state, (oid, &known.name), lsn);
-        }
         let is_new = open.changes >= open.committed_changes;
         if !std::mem::replace(&mut open.has_begun, true) {
-            let begin = TransactionEncoder::begin;
+            let (begin, is_sent) = (
+                TransactionEncoder::begin,
+                is_new && self.role == ReaderRole::Main,
+            );
             self.output
-                .write_metadata(&open.source, begin, is_new)
+                .write_metadata(&open.source, begin, is_sent)
                 .await?;
         }
-        self.output
-            .write_row(state, output, change, &open.source, is_new)
-            .await
+        if known.choose_reader(lsn) == self.role {
+            let output = known.find_output(state, &mut self.output, table).await?;
+            return self
+                .output
+                .write_row(state, output, change, &open.source, is_new)
+                .await;
+        }
+        // Both readers number a transaction's events alike.
+        if self.config.events.has_transaction_metadata
+            && let Some(counter) = known.find_counter(&self.output, table)
+        {
+            self.output.count_row(counter, change, &open.source);
+        }
+        Ok(())
     }
 
     /// Ends the transaction. The caller records the position after it before the next commit.
     pub(crate) async fn end_transaction(&mut self, end_lsn: Lsn) -> Result<(), Failure> {
         self.open.source.end_lsn = end_lsn;
-        if self.open.has_begun {
+        if self.open.has_begun && self.role == ReaderRole::Main {
             let end = TransactionEncoder::end;
             self.output
                 .write_metadata(&self.open.source, end, true)
                 .await?;
             self.uncommitted_transactions += 1;
         }
-        if let Some(progress) = &mut self.state.progress {
-            progress.commit_time_us = self.open.source.commit_time_us;
+        let commit_time_us = self.open.source.commit_time_us;
+        if let Some(progress) = self.change_progress() {
+            progress.commit_time_us = commit_time_us;
             progress.split.take_if(|split| split.commit_lsn < end_lsn);
         }
         Ok(())
@@ -262,8 +250,8 @@ impl<'a> ExportWriter<'a> {
             );
         }
         self.open.committed_changes = self.open.committed_changes.max(changes);
-        if let Some(progress) = &mut self.state.progress {
-            let changes = self.open.committed_changes;
+        let changes = self.open.committed_changes;
+        if let Some(progress) = self.change_progress() {
             progress.split = Some(SplitTransaction {
                 commit_lsn,
                 changes,
@@ -273,16 +261,12 @@ impl<'a> ExportWriter<'a> {
         self.commit().await
     }
 
-    /// An encoder for the rows of a copy.
-    pub(crate) async fn prepare_copy(
+    /// The encoders for the rows of different tables' copies.
+    pub(crate) async fn prepare_copies(
         &mut self,
-        table: &Table,
-        facts: &TableFacts,
-    ) -> Result<TableOutput, Failure> {
-        let table = Arc::new(table.clone());
-        self.output
-            .build(&mut self.state, table, facts.clone())
-            .await
+        tables: Vec<(Arc<Table>, TableFacts)>,
+    ) -> Result<Vec<TableOutput>, Failure> {
+        self.output.build_all(&mut self.state, tables).await
     }
 
     /// Writes one row of a copy.
@@ -298,12 +282,9 @@ impl<'a> ExportWriter<'a> {
             .await
     }
 
-    /// Drops a table's changes that commit below `lsn`, because its existing rows include them.
-    pub(crate) fn set_copied_lsn(&mut self, name: &TableName, lsn: Lsn) {
-        self.state.change_table(name).copied_lsn = lsn;
-        for table in self.tables.values_mut().filter(|one| one.name == *name) {
-            table.copied_lsn = lsn;
-        }
+    /// Makes the tables' new holds and copied LSNs take effect.
+    pub(crate) fn reload_tables(&mut self) {
+        self.tables.reload_positions(&self.state);
     }
 
     /// Fails, after committing the marks, if the registry has lost the export's schemas. Call it
@@ -345,7 +326,7 @@ impl<'a> ExportWriter<'a> {
             let lag_us = (read_clock_us() - progress.commit_time_us).max(0);
             metrics
                 .exported_lsn
-                .set(progress.exported_lsn.0.cast_signed());
+                .set(progress.find_oldest().exported_lsn.0.cast_signed());
             metrics.lag_seconds.set(if transactions > 0 {
                 lag_us as f64 / 1e6
             } else {
@@ -365,87 +346,9 @@ impl<'a> ExportWriter<'a> {
     }
 }
 
-impl EventOutput<'_> {
-    async fn build(
-        &mut self,
-        state: &mut ExportState,
-        table: Arc<Table>,
-        facts: TableFacts,
-    ) -> Result<TableOutput, Failure> {
-        Ok(TableOutput {
-            encoder: self
-                .factory
-                .build_table_encoder(state, &table, &facts)
-                .await?,
-            table,
-            facts,
-            is_checked: false,
-        })
-    }
-
-    async fn write_row(
-        &mut self,
-        state: &mut ExportState,
-        output: &mut TableOutput,
-        change: RowChange<'_>,
-        source: &EventSource,
-        is_new: bool,
-    ) -> Result<(), Failure> {
-        let is_change = !matches!(change, RowChange::Read { .. });
-        loop {
-            self.buffer.clear();
-            let metadata = self.metadata.as_mut().filter(|_| is_change);
-            let column = match output
-                .encoder
-                .encode(change, source, metadata, &mut self.buffer)
-            {
-                Ok(()) => break,
-                Err(EncodeError::Refused(stop)) => return Err(Failure::Definite(stop)),
-                Err(EncodeError::NullInRequired { column }) => column,
-            };
-            let before = output.facts.clone();
-            output.facts.allow_null(&column);
-            if output.facts == before {
-                return Err(Failure::Definite(null_in_key(&output.table, &column)));
-            }
-            let encoder = self
-                .factory
-                .build_table_encoder(state, &output.table, &output.facts);
-            (output.encoder, output.is_checked) = (Box::pin(encoder).await?, false);
-        }
-        if !std::mem::replace(&mut output.is_checked, true) {
-            read_back_events(&output.encoder, &self.buffer).map_err(Failure::Definite)?;
-        }
-        if is_new {
-            self.uncommitted_events += self.buffer.len() as u64;
-            self.producer
-                .send(output.encoder.topic(), &self.buffer)
-                .await?;
-        }
-        Ok(())
-    }
-
-    async fn write_metadata(
-        &mut self,
-        source: &EventSource,
-        encode: fn(&mut TransactionEncoder, &EventSource, &mut EventBuffer),
-        is_new: bool,
-    ) -> Result<(), Failure> {
-        let Some(metadata) = &mut self.metadata else {
-            return Ok(());
-        };
-        self.buffer.clear();
-        encode(metadata, source, &mut self.buffer);
-        if is_new {
-            self.producer.send(metadata.topic(), &self.buffer).await?;
-        }
-        Ok(())
-    }
-}
-
 fn count_tables(metrics: &ExportMetrics, state: &ExportState) {
     let tables = || state.tables().values();
-    let pending = tables().filter(|one| one.copy.is_some()).count();
+    let pending = tables().filter(|one| one.is_pending()).count();
     let marked = tables().filter(|one| one.mark.is_some()).count();
     metrics.tables_pending.set(pending as i64);
     metrics.tables_marked.set(marked as i64);
@@ -453,13 +356,6 @@ fn count_tables(metrics: &ExportMetrics, state: &ExportState) {
 
 fn one(index: &u32) -> &[u32] {
     std::slice::from_ref(index)
-}
-
-fn null_in_key(table: &Table, column: &str) -> Stop {
-    let name = TableName::new(&table.schema, &table.name);
-    let message = format!("cannot export table {name}: required column \"{column}\" is NULL");
-    Stop::new(StopKind::Undecodable, message)
-        .hint("Choose another key with \"export.key_columns\".")
 }
 
 /// The current time, in microseconds since 1970.

@@ -16,8 +16,8 @@ use rdkafka::{ClientConfig, ClientContext};
 
 pub use events::{Verbosity, log_line, on_error};
 pub use lifecycle::{Client, close, prompt_producer_id};
-pub use native::{Handle, cached_end_offset, flush, read_headers};
-pub(crate) use native::{create_topic, describe_topics};
+pub(crate) use native::{AdminError, create_topics, describe_topics};
+pub use native::{Handle, TopicDescription, cached_end_offset, flush, read_headers};
 pub use probe::{LastError, Probe, request};
 pub use sasl::{SASL_PROPERTIES, validate_sasl};
 

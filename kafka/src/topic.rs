@@ -10,9 +10,9 @@ mod unreadable;
 mod version;
 
 pub use access::{may_join, may_write};
-pub use creation::{TopicRefusal, create};
+pub use creation::{TopicRefusal, create, create_all};
 pub use existence::{RECHECK_DELAY, UnknownTopicCount, find_twice, watermarks};
-pub use ids::find_ids;
+pub use ids::{describe_all, find_ids};
 #[doc(hidden)]
 pub use reader::{RangeReader, ReadError, WHOLE_PARTITION};
 pub use schema_scan::SchemaScan;

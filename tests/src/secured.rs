@@ -19,17 +19,23 @@ pub struct SecuredKafka {
 impl SecuredKafka {
     /// Starts the brokers.
     pub async fn start(brokers: usize) -> Self {
-        Self::launch(brokers, 0).await
+        Self::launch(brokers, 0, brokers).await
     }
 
     /// Starts one broker that demands a new login every four seconds. On a busy machine, a client
     /// can miss that deadline and be disconnected.
     pub async fn with_short_sessions() -> Self {
-        Self::launch(1, 4_000).await
+        Self::launch(1, 4_000, 1).await
     }
 
-    async fn launch(brokers: usize, session_ms: u32) -> Self {
-        let arguments: [&str; 2] = [&brokers.to_string(), &session_ms.to_string()];
+    /// Starts one broker that, as by Kafka's default, wants three replicas of its transaction log.
+    pub async fn without_transaction_log() -> Self {
+        Self::launch(1, 0, 3).await
+    }
+
+    async fn launch(brokers: usize, session_ms: usize, log_replicas: usize) -> Self {
+        let arguments = [brokers, session_ms, log_replicas].map(|number| number.to_string());
+        let arguments = arguments.each_ref().map(String::as_str);
         Self {
             service: Service::start("secured_kafka", &arguments).await,
         }
@@ -56,7 +62,8 @@ impl SecuredKafka {
             .text("kafka", "sasl.password_file", &file);
     }
 
-    /// Grants an operation such as `READ` on a `topic` or `group`.
+    /// Grants an operation such as `READ` on a `topic`, `group` or `transactional_id`. A name that
+    /// ends in a period is a prefix.
     pub async fn allow(&self, user: &str, resource: &str, name: &str, operation: &str) {
         self.service
             .call(json!(["allow", user, resource, name, operation]))

@@ -1,6 +1,6 @@
 """A Kafka cluster with TLS, SASL and ACLs.
 
-    python3 -m stack.secured_kafka DIRECTORY BROKERS SESSION_MS
+    python3 -m stack.secured_kafka DIRECTORY BROKERS SESSION_MS TRANSACTION_LOG_REPLICAS
 
 Clients log in by SCRAM-SHA-512, or by OAUTHBEARER with unsigned JWTs. `admin` is a superuser. A
 plaintext listener serves the brokers and the test itself. A broker demands a new login after
@@ -25,10 +25,10 @@ from .report import Failure
 
 READY_S = 180
 CREATE_ACLS, ALTER_SCRAM_CREDENTIALS = 30, 51
-RESOURCES = {"topic": 2, "group": 3}
+RESOURCES = {"topic": 2, "group": 3, "transactional_id": 5}
 OPERATIONS = {"READ": 3, "WRITE": 4, "CREATE": 5, "DELETE": 6, "DESCRIBE": 8,
               "DESCRIBE_CONFIGS": 10}
-LITERAL, ALLOW, SHA_512, ITERATIONS = 3, 3, 2, 4096
+LITERAL, PREFIXED, ALLOW, SHA_512, ITERATIONS = 3, 4, 3, 2, 4096
 # A node runs no registry, so its secured listener takes that port of its block.
 SECURED = "registry"
 
@@ -48,6 +48,9 @@ default.replication.factor={brokers}
 min.insync.replicas={majority}
 offsets.topic.num.partitions=1
 offsets.topic.replication.factor={brokers}
+transaction.state.log.num.partitions=1
+transaction.state.log.replication.factor={log_replicas}
+transaction.state.log.min.isr={majority}
 group.initial.rebalance.delay.ms=0
 ssl.keystore.type=PEM
 ssl.keystore.location={keystore}
@@ -73,8 +76,8 @@ def compact(value: bytes) -> bytes:
 class Cluster:
     """Each node is a stack of its own, with its own ports and log."""
 
-    def __init__(self, directory: Path, brokers: int, session_ms: int) -> None:
-        self.session_ms = session_ms
+    def __init__(self, directory: Path, brokers: int, session_ms: int, log_replicas: int) -> None:
+        self.session_ms, self.log_replicas = session_ms, log_replicas
         certificates.make(Stack(directory))
         tls = directory / "tls"
         self.keystore = tls / "server.pem"
@@ -93,7 +96,7 @@ class Cluster:
         properties = PROPERTIES.format(
             number=number, voters=voters, listeners=listeners, data=node.home / "kafka",
             controller=node.ports["kafka_controller"], keystore=self.keystore, brokers=brokers,
-            majority=brokers // 2 + 1, session_ms=self.session_ms)
+            majority=brokers // 2 + 1, session_ms=self.session_ms, log_replicas=self.log_replicas)
         process: subprocess.Popen[bytes] = kafka.launch(
             node, "kafka", properties, "walbraid-secured-testA")
         return process
@@ -134,7 +137,8 @@ class Cluster:
         self.alter(ALTER_SCRAM_CREDENTIALS, 0, b"\0\1\2" + upsert + b"\0\0", 11 + len(user))
 
     def allow(self, user: str, resource: str, name: str, operation: str) -> None:
-        acl = (bytes([RESOURCES[resource]]) + string(name) + bytes([LITERAL])
+        pattern = PREFIXED if name.endswith(".") else LITERAL
+        acl = (bytes([RESOURCES[resource]]) + string(name) + bytes([pattern])
                + string(f"User:{user}") + string("*") + bytes([OPERATIONS[operation], ALLOW]))
         self.alter(CREATE_ACLS, 1, struct.pack(">i", 1) + acl, 12)
 
@@ -144,7 +148,7 @@ class Cluster:
 
 def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    cluster = Cluster(Path(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3]))
+    cluster = Cluster(Path(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3]), int(sys.argv[4]))
     try:
         cluster.start()
         for user in ("admin", "alice"):

@@ -1,15 +1,22 @@
 //! Checks the export: its tables' events and topics, its Kafka privileges, and its state.
 
-use walbraid_debezium::TableEncoder;
-use walbraid_export::{ExportConfig, ExportWatch, check_transactions};
+mod compatibility;
+mod keys;
+
+use walbraid_debezium::{EventFormat, TableEncoder};
+use walbraid_export::{
+    ExportConfig, ExportWatch, check_state_topic, check_topic_collisions, check_transactions,
+};
 use walbraid_kafka::topic::may_join;
-use walbraid_schemas::finding::Finding;
+use walbraid_schemas::finding::{CheckId, Finding};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::pattern::Pattern;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Stop, StopKind, Table};
 
-use super::unchecked;
+use self::compatibility::{COMPATIBILITY, check_levels};
+use self::keys::check_key;
+use super::{has_passed, unchecked};
 use crate::config::Config;
 use crate::servers::export::{describe_marks, describe_stop, list_tables};
 use crate::servers::{copy_targets, session};
@@ -23,24 +30,34 @@ pub(super) async fn check(config: &Config, has_kafka: bool, findings: &mut Vec<F
     let Some(export) = &config.export else {
         return;
     };
-    if config.sides.publisher
-        && let Err(stop) = check_tables(config, export, findings).await
+    let mut tables = Vec::new();
+    if config.sides.publisher {
+        match check_tables(config, export, has_kafka, findings).await {
+            Ok(found) => tables = found,
+            Err(stop) if stop.kind == StopKind::TopicMismatch => {
+                findings.push(Finding::error(TABLES, stop));
+            }
+            Err(stop) => findings.push(unchecked(TABLES, &stop)),
+        }
+    }
+    if export.events.format == EventFormat::Avro
+        && has_passed(findings, CheckId::RegistryConnection)
     {
-        findings.push(match stop.kind {
-            StopKind::TopicMismatch => Finding::error(TABLES, stop),
-            _ => unchecked(TABLES, &stop),
-        });
+        let levels = check_levels(export, &tables).await;
+        findings.extend(levels.unwrap_or_else(|stop| vec![unchecked(COMPATIBILITY, &stop)]));
     }
     if has_kafka && let Err(stop) = check_kafka(export, findings).await {
         findings.push(Finding::error(STATE, stop));
     }
 }
 
+/// Returns the exported tables.
 async fn check_tables(
     config: &Config,
     export: &ExportConfig,
+    has_kafka: bool,
     findings: &mut Vec<Finding>,
-) -> Result<(), Stop> {
+) -> Result<Vec<TableName>, Stop> {
     let tables = list_tables(config, export).await?;
     let before = findings.len();
     if export.exports_existing_rows {
@@ -51,9 +68,15 @@ async fn check_tables(
     let described = walbraid_producer::describe_tables(publisher, &tables).await?;
     findings.extend(find_unused_patterns(export, &tables, &described));
     for (table, facts) in described {
-        if let Err(stop) = TableEncoder::new(&table, &facts, &export.events) {
-            let subject = format!("export: table {}.{}", table.schema, table.name);
-            findings.push(Finding::error(&subject, stop));
+        match TableEncoder::new(&table, &facts, &export.events) {
+            Ok(encoder) => {
+                let named = &export.events.key_columns;
+                findings.extend(check_key((&table, &facts), &encoder, named));
+            }
+            Err(stop) => {
+                let subject = format!("export: table {}.{}", table.schema, table.name);
+                findings.push(Finding::error(&subject, stop));
+            }
         }
     }
     if tables.is_empty() {
@@ -66,7 +89,10 @@ async fn check_tables(
     } else if findings[before..].iter().all(|one| one.stop().is_none()) {
         findings.push(Finding::good(TABLES, copy_targets::count(tables.len())));
     }
-    Ok(())
+    if has_kafka {
+        check_topic_collisions(export, &tables).await?;
+    }
+    Ok(tables)
 }
 
 /// Warns of patterns that select nothing. A mistyped one could expose a column or omit a table.
@@ -118,6 +144,7 @@ async fn check_kafka(export: &ExportConfig, findings: &mut Vec<Finding>) -> Resu
         let hint = "Add that ACL, or set \"export.group_id\".";
         return Err(Stop::new(StopKind::KafkaAuthorization, message).hint(hint));
     }
+    findings.extend(check_state_topic(export).await?);
     let mut has_exporter = false;
     if let Some(mut watch) = ExportWatch::open(export).await? {
         has_exporter = watch.has_exporter().await?;

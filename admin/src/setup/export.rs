@@ -5,7 +5,7 @@
 //! can be repeated or torn down. If the slot already serves the topic, the export joins it.
 
 use uuid::Uuid;
-use walbraid_export::{ExportConfig, create_export};
+use walbraid_export::{ExportConfig, check_state_topic, check_topic_collisions, create_export};
 use walbraid_kafka::snapshot::Subscriber;
 use walbraid_producer::join;
 use walbraid_producer::log::{growth, reader, topic};
@@ -29,6 +29,17 @@ pub(super) async fn check_tables(config: &Config, publisher: &Session) -> Result
     let tables = list_tables(config, export).await?;
     if export.exports_existing_rows {
         copy_targets::require_readable(publisher, &tables).await?;
+    }
+    // The later steps report a Kafka that is unavailable.
+    let has_kafka = match check_topic_collisions(export, &tables).await {
+        Err(stop) if stop.kind == StopKind::TopicMismatch => return Err(stop),
+        checked => checked.is_ok(),
+    };
+    if has_kafka
+        && let Ok(Some(finding)) = check_state_topic(export).await
+        && let Some(stop) = finding.stop()
+    {
+        return Err(stop.clone());
     }
     Ok(())
 }

@@ -1,5 +1,7 @@
 //! The export's part of `walbraid status`.
 
+use std::time::{Duration, Instant};
+
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
 use walbraid_export::{ExportConfig, ExportStatus, ExportWatch, MARK_HINT};
@@ -12,18 +14,28 @@ use crate::text::time::rfc3339;
 
 /// The number of marked tables in the text form.
 const MARKS_MAX: usize = 50;
+/// An export that has work and shows no progress for this long is stalled.
+const STALL_TIME: Duration = Duration::from_secs(30);
+/// An export that was idle has shown no progress either. It gets this long to start on new work.
+const STALL_CONFIRMATION: Duration = Duration::from_secs(3);
+const STALL_POLL: Duration = Duration::from_millis(50);
 
 /// The export's state and liveness, as Kafka has them.
 pub struct ExportReport {
     prefix: String,
     status: ExportStatus,
     has_exporter: bool,
+    /// Open until the stall has been judged.
+    watch: Option<ExportWatch>,
+    /// How long a stalled export has shown no progress.
+    stalled_for: Option<Duration>,
 }
 
 impl ExportReport {
     pub async fn read(export: &ExportConfig) -> Result<Self, Stop> {
         let (mut status, mut has_exporter) = (ExportStatus::default(), false);
-        if let Some(mut watch) = ExportWatch::open(export).await? {
+        let mut watch = ExportWatch::open(export).await?;
+        if let Some(watch) = &mut watch {
             has_exporter = watch.has_exporter().await?;
             status = watch.read_status()?;
         }
@@ -31,7 +43,30 @@ impl ExportReport {
             prefix: export.events.topic_prefix.clone(),
             status,
             has_exporter,
+            watch,
+            stalled_for: None,
         })
+    }
+
+    /// Finds out whether the export is stalled, given the topic's last transaction. A member of
+    /// the group may be frozen, or no exporter at all, so only the state topic counts.
+    pub(super) async fn judge_stall(&mut self, link_lsn: Option<Lsn>) -> Result<(), Stop> {
+        let Some(mut watch) = self.watch.take() else {
+            return Ok(());
+        };
+        let began = Instant::now();
+        loop {
+            let has_work = self.measure_lag(link_lsn) > Some(0) || self.count_pending() > 0;
+            let quiet = watch.measure_quiet_time();
+            if !has_work || quiet < Some(STALL_TIME) || matches!(self.state(), "stopped" | "down") {
+                return Ok(());
+            } else if began.elapsed() >= STALL_CONFIRMATION {
+                self.stalled_for = quiet;
+                return Ok(());
+            }
+            tokio::time::sleep(STALL_POLL).await;
+            self.status = watch.read_status()?;
+        }
     }
 
     pub fn state(&self) -> &'static str {
@@ -39,6 +74,7 @@ impl ExportReport {
             Some(stop) if !stop.is_retrying => "stopped",
             _ if !self.has_exporter => "down",
             Some(_) => "retrying",
+            None if self.stalled_for.is_some() => "stalled",
             None if self.status.exported_lsn.is_none() => "starting",
             None if self.count_pending() > 0 => "copying",
             None => "running",
@@ -80,7 +116,7 @@ impl ExportReport {
         describe_marks(&self.status).count()
     }
 
-    /// Why the export is stopped, retrying or down.
+    /// Why the export is stopped, retrying, down or stalled.
     pub fn explain(&self) -> Option<Reason> {
         let absent = || Reason {
             hint: Some("Start \"walbraid export\" or \"walbraid run\".".to_owned()),
@@ -88,7 +124,23 @@ impl ExportReport {
         };
         let stop = describe_stop(&self.status);
         let reason = stop.as_ref().map(Reason::from);
-        reason.or_else(|| (!self.has_exporter).then(absent))
+        let reason = reason.or_else(|| (!self.has_exporter).then(absent));
+        reason.or_else(|| self.explain_stall())
+    }
+
+    fn explain_stall(&self) -> Option<Reason> {
+        let seconds = self.stalled_for?.as_secs();
+        let hint = if self.count_pending() > 0 {
+            "It waits for existing rows. Their copy needs a running producer, and the end of the \
+             publisher's open transactions. Also check the exporter's log."
+        } else {
+            "Check the exporter's log, and that only exporters use its consumer group. If it does \
+             not respond, restart it."
+        };
+        Some(Reason {
+            hint: Some(hint.to_owned()),
+            ..Reason::of(format!("it has made no progress for {seconds} s"))
+        })
     }
 
     /// The lines of the text form, without what [`Self::explain`] returns.
@@ -104,7 +156,8 @@ impl ExportReport {
             let rows: u64 = status.tables.iter().filter_map(|one| one.copied_rows).sum();
             let tables = count(pending);
             lines.push(format!(
-                "  changes wait for the existing rows of {tables} ({rows} written)"
+                "  the changes of {tables} wait for existing rows ({rows} written), and are not \
+                 atomic with other tables' changes until they have caught up"
             ));
         }
         let marks = describe_marks(status).take(MARKS_MAX);

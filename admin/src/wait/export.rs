@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 use walbraid_export::{ExportConfig, ExportStatus, ExportWatch};
 use walbraid_producer::log::{reader, topic};
-use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::inventory::{Inventory, TableName};
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::control::reason::Reason;
 
@@ -14,8 +14,8 @@ use super::{LOG_POLL_MS, OLD_STOP_MS, because};
 use crate::config::Config;
 use crate::servers::copy_targets::{count, list};
 use crate::servers::export::{describe_marks, describe_stop, list_tables, require_state};
-use crate::servers::refusal;
 use crate::servers::stream_state::{find_notice, poll};
+use crate::servers::{out_of_sync, refusal};
 
 const POLL: Duration = Duration::from_millis(20);
 const CREATION_POLL: Duration = Duration::from_millis(250);
@@ -76,6 +76,7 @@ impl<'a> ExportWait<'a> {
         // A stop from before the wait may already be repaired, with its process starting again.
         let mut check_at = Instant::now() + Duration::from_millis(OLD_STOP_MS);
         self.tables = self.list_awaited_tables().await?;
+        let mut catalogs = Vec::from_iter(self.read_catalog().await?);
         let mut watch = poll(CREATION_POLL, async || {
             match ExportWatch::open(self.export).await {
                 Err(stop) if stop.kind == StopKind::KafkaUnreachable => Ok(None),
@@ -91,7 +92,8 @@ impl<'a> ExportWait<'a> {
         let old_stop = watch.read_status()?.stop;
         poll(POLL, async || {
             self.status = watch.read_status()?;
-            if self.is_reached() {
+            let has_followed = |catalog| watch.has_followed(catalog);
+            if self.is_reached() && (catalogs.is_empty() || catalogs.iter().any(has_followed)) {
                 return Ok(Some(()));
             }
             let is_check_due = Instant::now() >= check_at;
@@ -106,6 +108,8 @@ impl<'a> ExportWait<'a> {
                 // A table may have been dropped before the export saw it.
                 let published = self.list_awaited_tables().await?;
                 self.tables.retain(|table| published.contains(table));
+                catalogs.truncate(1);
+                catalogs.extend(self.read_catalog().await?);
                 check_at = Instant::now() + Duration::from_millis(LOG_POLL_MS);
             }
             Ok(None)
@@ -120,6 +124,14 @@ impl<'a> ExportWait<'a> {
         Ok(HashSet::from_iter(
             list_tables(self.config, self.export).await?,
         ))
+    }
+
+    /// The publisher's catalog, whose migrations the export must have followed.
+    async fn read_catalog(&self) -> Result<Option<Inventory>, Stop> {
+        if !self.awaits_tables {
+            return Ok(None);
+        }
+        out_of_sync::inventory(self.config).await.map(Some)
     }
 
     async fn has_stream(&self) -> bool {

@@ -12,6 +12,9 @@ pub(crate) struct ExportArgs {
     /// Clears the marks of tables whose readers need no repair
     #[arg(long, value_name = "TABLE", num_args = 1..)]
     pub(crate) clear_mark: Vec<String>,
+    /// Lets these tables' next schemas pass, although the registry finds them incompatible
+    #[arg(long, value_name = "TABLE", num_args = 1..)]
+    pub(crate) accept_schema: Vec<String>,
     /// Has the exporter discard its position and start like a new export
     #[arg(long)]
     pub(crate) reset: bool,
@@ -20,6 +23,7 @@ pub(crate) struct ExportArgs {
 impl ExportArgs {
     /// Whether the command runs the exporter.
     pub(crate) fn runs_exporter(&self) -> bool {
-        self.again.is_empty() && self.clear_mark.is_empty() && !self.reset
+        let tables = [&self.again, &self.clear_mark, &self.accept_schema];
+        tables.iter().all(|list| list.is_empty()) && !self.reset
     }
 }

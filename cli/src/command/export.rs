@@ -1,11 +1,11 @@
-//! `walbraid export --again`, `--clear-mark` and `--reset`: requests to the exporter.
+//! The options of `walbraid export` that are requests to the exporter, such as `--again`.
 //!
 //! A request waits in the export's state topic, so the exporter need not be running.
 
 use walbraid_admin::config::Config;
 use walbraid_admin::servers::copy_targets::list;
 use walbraid_admin::servers::export::{require_export, require_state};
-use walbraid_export::{ExportRequest, ExportStatus, send_requests};
+use walbraid_export::{ExportConfig, ExportRequest, ExportStatus, send_requests};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::pattern::Pattern;
 use walbraid_schemas::{Stop, StopKind};
@@ -16,6 +16,9 @@ use crate::report::hint::advice;
 pub(crate) async fn run(config: &Config, options: &ExportArgs) -> Result<(), Stop> {
     let export = require_export(config)?;
     let status = require_state(export).await?.read_status()?;
+    if !options.accept_schema.is_empty() {
+        return accept_schemas(export, &status, &options.accept_schema).await;
+    }
     let again = select_tables(&status, &options.again)?;
     let cleared = select_tables(&status, &options.clear_mark)?;
     let what = match (&again[..], &cleared[..]) {
@@ -39,6 +42,51 @@ pub(crate) async fn run(config: &Config, options: &ExportArgs) -> Result<(), Sto
         "asked the exporter to {what}; \"walbraid wait\" returns when it has"
     ));
     Ok(())
+}
+
+async fn accept_schemas(
+    export: &ExportConfig,
+    status: &ExportStatus,
+    patterns: &[String],
+) -> Result<(), Stop> {
+    let mut requests = Vec::new();
+    for text in patterns {
+        // The export can stop at a table that is not listed yet, or has since been dropped.
+        let tables = match parse_table_name(text) {
+            Some(table) => vec![table],
+            None => select_tables(status, std::slice::from_ref(text))?,
+        };
+        let found = ExportRequest::accept_schemas(export, &tables).await?;
+        if found.is_empty() {
+            let message = format!("table \"{text}\": the registry has no schema of its events");
+            let hint = "A table's first schema is always accepted. Check the table's name.";
+            return Err(Stop::new(StopKind::Usage, message).hint(hint));
+        }
+        requests.extend(found);
+    }
+    send_requests(export, &requests).await?;
+    advice(format_args!(
+        "asked the exporter to accept the next schema of {}; a transitive compatibility level then \
+         becomes its plain form. Start the exporter if it has ended.",
+        patterns.join(", ")
+    ));
+    Ok(())
+}
+
+/// The table that a pattern names with its schema and without a wildcard.
+fn parse_table_name(text: &str) -> Option<TableName> {
+    let [schema, name] = Pattern::of_tables(text).ok()?.to_like().map(|like| {
+        let (mut name, mut characters) = (String::new(), like.chars());
+        while let Some(character) = characters.next() {
+            name.push(match character {
+                '%' | '_' => return None,
+                '\\' => characters.next()?,
+                _ => character,
+            });
+        }
+        Some(name)
+    });
+    Some(TableName::new(schema?, name?))
 }
 
 /// The error of `walbraid resync` for a stream that has only an export.

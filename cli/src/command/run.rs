@@ -25,6 +25,9 @@ use walbraid_schemas::{Stop, StopKind};
 use crate::report::listener::HttpListener;
 use crate::report::page::StatusPage;
 
+const RESUME_HINT: &str = "To resume the export, run \"walbraid export\" beside this process, or \
+    restart it. With export.on_error = \"wait\", it would retry by itself.";
+
 /// Runs the producer.
 pub(crate) async fn produce(config: Config) -> Result<(), Stop> {
     let (mut registry, shutdown) = (Registry::default(), CancellationToken::new());
@@ -47,7 +50,8 @@ pub(crate) async fn export(config: Config) -> Result<(), Stop> {
     run("exporter", &config, registry, shutdown, pipeline).await
 }
 
-/// Runs every configured part. When one stops, the others finish their work and stop too.
+/// Runs every configured part. When the producer or the consumer stops, the others finish their
+/// work and stop too. The export's error ends only the export.
 pub(crate) async fn run_all(config: Config) -> Result<(), Stop> {
     let (mut registry, shutdown) = (Registry::default(), CancellationToken::new());
     let mut parts = vec![producer(config.clone(), &mut registry, shutdown.clone()).boxed_local()];
@@ -55,7 +59,8 @@ pub(crate) async fn run_all(config: Config) -> Result<(), Stop> {
         parts.push(consumer(config.clone(), &mut registry, shutdown.clone()).boxed_local());
     }
     if let Some(export) = config.export.clone() {
-        parts.push(walbraid_export::run(export, &mut registry, shutdown.clone()).boxed_local());
+        let exporter = walbraid_export::run(export, &mut registry, shutdown.clone());
+        parts.push(contain_export(exporter, shutdown.clone()).boxed_local());
     }
     let role = match (config.sides.subscriber, &config.export) {
         (true, None) => "producer and consumer",
@@ -67,6 +72,29 @@ pub(crate) async fn run_all(config: Config) -> Result<(), Stop> {
         .map(|part| part.inspect(|_| shutdown.cancel()));
     let pipeline = join_all(parts).map(Result::from_iter);
     run(role, &config, registry, shutdown.clone(), pipeline).await
+}
+
+/// Logs the export's error, and then lasts until the shutdown.
+///
+/// The error changes neither `/health` nor the exit code, because a restart for it would interrupt
+/// replication. Without a subscriber, the producer still keeps WAL from accumulating.
+async fn contain_export(
+    exporter: impl Future<Output = Result<(), Stop>>,
+    shutdown: CancellationToken,
+) -> Result<(), Stop> {
+    if let Err(stop) = exporter.await {
+        let remedy = stop.hint.map(|hint| hint + " ").unwrap_or_default();
+        tracing::error!(
+            event = "export_stopped",
+            kind = stop.kind.name(),
+            detail = stop.detail,
+            hint = format!("{remedy}{RESUME_HINT}"),
+            "{}; the export has stopped, and replication continues",
+            stop.message
+        );
+    }
+    shutdown.cancelled().await;
+    Ok(())
 }
 
 fn producer(

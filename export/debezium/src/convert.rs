@@ -1,12 +1,10 @@
 //! Converts one value of a column to the value of its field. This is the export's innermost loop.
 
-use std::io::Write;
-
 use walbraid_schemas::Value;
-use walbraid_schemas::text::name_non_finite;
 
 use crate::DecimalMode;
 use crate::field_type::{ArrayPlaceholder, ArrayType, FieldType, MONEY_SCALE, TimeUnit};
+use crate::float_text::push_float_text;
 use crate::parse::array::{ArrayReader, push_hstore_json};
 use crate::parse::binary::{push_bits, push_hex, read_srid};
 use crate::parse::decimal::{DecimalText, strip_currency};
@@ -296,8 +294,8 @@ fn push_text_form(value: Value<'_>, out: &mut Vec<u8>) -> Result<(), ValueProble
     match value {
         Value::Bool(value) => out.push(if value { b't' } else { b'f' }),
         Value::Int(value) => push_integer(out, value),
-        Value::Float4(value) => push_float_text(value, value.into(), 6, out),
-        Value::Float8(value) => push_float_text(value, value, 15, out),
+        Value::Float4(value) => push_float_text(value, 6, out),
+        Value::Float8(value) => push_float_text(value, 15, out),
         Value::Bytes(bytes) => {
             out.extend_from_slice(b"\\x");
             let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
@@ -306,32 +304,4 @@ fn push_text_form(value: Value<'_>, out: &mut Vec<u8>) -> Result<(), ValueProble
         _ => return Err(ValueProblem::Malformed),
     }
     Ok(())
-}
-
-/// PostgreSQL writes a float without an exponent if that is from -4 to below `exponent_limit`.
-fn push_float_text(
-    value: impl std::fmt::Display + std::fmt::LowerExp,
-    wide: f64,
-    exponent_limit: i32,
-    out: &mut Vec<u8>,
-) {
-    if !wide.is_finite() {
-        return out.extend_from_slice(name_non_finite(wide).as_bytes());
-    }
-    // Writing to a vector cannot fail.
-    let start = out.len();
-    let _ = write!(out, "{value:e}");
-    let mark = start
-        + out[start..]
-            .iter()
-            .take_while(|byte| **byte != b'e')
-            .count();
-    let exponent: i32 = parse_number(&out[mark + 1..]).unwrap_or(0);
-    let _ = if (-4..exponent_limit).contains(&exponent) {
-        out.truncate(start);
-        write!(out, "{value}")
-    } else {
-        out.truncate(mark);
-        write!(out, "e{exponent:+03}")
-    };
 }

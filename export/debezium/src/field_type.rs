@@ -84,10 +84,7 @@ pub(crate) fn map_column(
     facts: Option<&ColumnFacts>,
     settings: &EventSettings,
 ) -> Option<TypeMapping> {
-    let domain_modifier = facts.and_then(|facts| facts.column_type.modifier);
-    let modifier = Some(column.type_modifier)
-        .filter(|set| *set >= 0)
-        .or(domain_modifier);
+    let modifier = find_modifier(column, facts);
     let map = |name: &str, type_facts: Option<&TypeFacts>| match type_facts
         .and_then(|facts| facts.labels.as_ref())
     {
@@ -126,6 +123,14 @@ pub(crate) fn map_column(
             Some(map_array(&name, bytes(), ValuePresence::Required))
         }
     })
+}
+
+/// The type modifier of the column, or else of its domain.
+pub(crate) fn find_modifier(column: &Column, facts: Option<&ColumnFacts>) -> Option<i32> {
+    let domain_modifier = facts.and_then(|facts| facts.column_type.modifier);
+    Some(column.type_modifier)
+        .filter(|set| *set >= 0)
+        .or(domain_modifier)
 }
 
 pub(crate) fn enum_schema(allowed: &str) -> ConnectSchema {
@@ -222,13 +227,18 @@ fn map_built_in(name: &str, modifier: Option<i32>, decimals: DecimalMode) -> Opt
     })
 }
 
-fn map_numeric(modifier: Option<i32>, decimals: DecimalMode) -> TypeMapping {
+/// The precision and the scale of a `numeric`.
+pub(crate) fn unpack_numeric(modifier: Option<i32>) -> Option<(i32, i32)> {
     // After an offset of 4, the modifier has the precision in its high half, and the scale as a
     // signed number in its 11 lowest bits.
     let packed = modifier
         .filter(|modifier| *modifier >= 4)
         .map(|modifier| modifier - 4);
-    let limits = packed.map(|packed| (packed >> 16, packed << 21 >> 21));
+    packed.map(|packed| (packed >> 16, packed << 21 >> 21))
+}
+
+fn map_numeric(modifier: Option<i32>, decimals: DecimalMode) -> TypeMapping {
+    let limits = unpack_numeric(modifier);
     let precise = match limits {
         Some((precision, scale)) => ConnectType::Bytes
             .named(DECIMAL)

@@ -2,6 +2,12 @@
 //!
 //! The replica identity's flags describe the table at the time of the change, and the catalog can
 //! describe a later time. So the flags decide wherever they mark the key.
+//!
+//! Two rows must never share a key, or the events of one would replace or delete the other. So a
+//! deferrable or nullable index is the key only if the settings name its columns.
+
+mod conversion;
+pub(crate) mod form;
 
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Identity, Stop, Table};
@@ -32,8 +38,15 @@ pub(crate) fn choose_key(
         return Err(refusal::refuse_unknown_key(table));
     }
     let has_primary_key = !facts.primary_key.is_empty();
-    let catalog_key = if has_primary_key {
+    let is_nullable = |name: &String| facts.find_column(name).is_some_and(|one| !one.is_required);
+    let catalog_key: &[String] = if has_primary_key {
         &facts.primary_key
+    } else if table.identity != Identity::Index
+        && !facts.is_null_unique
+        && facts.unique_key.iter().any(is_nullable)
+    {
+        // The facts of an earlier producer, or a row from before the column became NOT NULL.
+        &[]
     } else {
         &facts.unique_key
     };
@@ -47,7 +60,10 @@ pub(crate) fn choose_key(
             .filter(|(_, column)| column.key)
             .map(|(index, _)| index),
     );
-    if do_flags_mark_key && !key.is_empty() {
+    // A partition's key can be deferrable, although its root's flags mark it.
+    let is_ambiguous = key.len() == facts.ambiguous_key.len()
+        && (key.iter()).all(|index| facts.ambiguous_key.contains(&table.columns[*index].name));
+    if do_flags_mark_key && !key.is_empty() && !is_ambiguous {
         let find_place = |index: &usize| {
             catalog_key
                 .iter()

@@ -9,10 +9,12 @@
 
 mod buffer;
 mod change;
+mod compatibility;
 mod convert;
 mod default;
 mod envelope;
 mod field_type;
+mod float_text;
 mod key;
 mod names;
 mod parse;
@@ -28,7 +30,11 @@ mod writer;
 
 pub use buffer::{EventBuffer, EventHeader, KafkaEvent};
 pub use change::{EncodeError, EventSource, OldRow, RowChange, SnapshotMark};
+#[doc(hidden)]
+pub use compatibility::{FieldChanges, FieldConflict};
+#[doc(hidden)]
+pub use key::form::{KeyComparison, KeyForm, KeyLoss};
 pub use names::topic_name;
-pub use settings::{DecimalMode, EventFormat, EventSettings, UnknownTypeMode};
+pub use settings::{DecimalMode, EventFormat, EventSettings, NameAdjustment, UnknownTypeMode};
 pub use table::TableEncoder;
 pub use transaction::TransactionEncoder;

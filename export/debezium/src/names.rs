@@ -2,15 +2,19 @@
 
 use walbraid_schemas::Table;
 
-use crate::{EventFormat, EventSettings};
+use crate::{EventFormat, EventSettings, NameAdjustment};
 
 /// The topic of a table. Each character that Kafka does not allow becomes `_`.
+///
+/// With [`NameAdjustment::AvroUnicode`], a character outside ASCII is escaped instead, so that
+/// such names do not collide. Topics of other tables stay as Debezium names them.
 pub fn topic_name(settings: &EventSettings, schema: &str, table: &str) -> String {
+    let mut name = format!("{}.{schema}.{table}", settings.topic_prefix);
+    if settings.name_adjustment == NameAdjustment::AvroUnicode {
+        name = escape_illegal(&name, |_, c| c.is_ascii());
+    }
     let is_legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-    replace_illegal(
-        &format!("{}.{schema}.{table}", settings.topic_prefix),
-        is_legal,
-    )
+    replace_illegal(&name, is_legal)
 }
 
 /// Replaces as Java does, which counts a character outside the Basic Multilingual Plane twice.
@@ -20,30 +24,68 @@ fn replace_illegal(name: &str, is_legal: impl Fn(char) -> bool) -> String {
         .collect()
 }
 
-/// A field's name in the format. In Avro, each illegal character becomes `_`, and `_` precedes a
-/// leading digit.
-pub(crate) fn field_name(format: EventFormat, name: &str) -> String {
-    if format == EventFormat::Json {
+/// Writes each illegal character as `_u` and its UTF-16 code. `is_legal` also gets the position.
+fn escape_illegal(name: &str, is_legal: impl Fn(usize, char) -> bool) -> String {
+    let mut escaped = String::new();
+    for (index, c) in name.char_indices() {
+        if is_legal(index, c) {
+            escaped.push(c);
+            continue;
+        }
+        for unit in c.encode_utf16(&mut [0; 2]) {
+            // Debezium adds two zeros or none, so a code can have three digits.
+            let zeros = if *unit <= 0xff { "00" } else { "" };
+            escaped.push_str(&format!("_u{zeros}{unit:x}"));
+        }
+    }
+    escaped
+}
+
+/// A field's name under the settings. In Avro by default, each illegal character becomes `_`, and
+/// `_` precedes a leading digit.
+pub(crate) fn field_name(settings: &EventSettings, name: &str) -> String {
+    if settings.name_adjustment == NameAdjustment::AvroUnicode {
+        return escape_illegal(name, is_plain);
+    }
+    if settings.format == EventFormat::Json {
         return name.to_owned();
     }
-    let mut legal = replace_illegal(name, |c| c.is_ascii_alphanumeric());
-    if legal
+    start_legally(replace_illegal(name, |c| c.is_ascii_alphanumeric()))
+}
+
+/// Whether `avro_unicode` keeps a character. It escapes `_`, which starts its escapes.
+fn is_plain(index: usize, c: char) -> bool {
+    c.is_ascii_alphabetic() || index > 0 && c.is_ascii_digit()
+}
+
+fn start_legally(mut name: String) -> String {
+    if name
         .chars()
         .next()
         .is_none_or(|first| first.is_ascii_digit())
     {
-        legal.insert(0, '_');
+        name.insert(0, '_');
     }
-    legal
+    name
 }
 
 /// The namespace of a topic's schemas.
-pub(crate) fn schema_namespace(format: EventFormat, topic: &str) -> String {
-    let parts: Vec<_> = topic
-        .split('.')
-        .map(|part| field_name(format, part))
-        .collect();
-    parts.join(".")
+pub(crate) fn schema_namespace(settings: &EventSettings, topic: &str) -> String {
+    if settings.name_adjustment != NameAdjustment::AvroUnicode {
+        return Vec::from_iter(topic.split('.').map(|part| field_name(settings, part))).join(".");
+    }
+    let escaped = escape_illegal(topic, |index, c| {
+        is_plain(index, c) || index > 0 && c == '.'
+    });
+    if settings.format == EventFormat::Json {
+        return escaped;
+    }
+    Vec::from_iter(
+        escaped
+            .split('.')
+            .map(|part| start_legally(part.to_owned())),
+    )
+    .join(".")
 }
 
 /// A table's name for a message.

@@ -74,7 +74,10 @@ pub(crate) fn refuse_field_name(table: &Table, column: &Column, field: &str) -> 
         .detail(format!(
             "Its name in Avro is \"{field}\", and so is that of another column."
         ))
-        .hint("Add one of them to export.exclude_columns, or set export.format to \"json\".")
+        .hint(
+            "Set export.name_adjustment to \"avro_unicode\" or export.format to \"json\", or add \
+             one of the columns to export.exclude_columns.",
+        )
 }
 
 pub(crate) fn refuse_topic_name(table: &Table, limit_bytes: usize) -> Stop {

@@ -1,7 +1,7 @@
 //! Writes chosen columns of a row as a struct: the key, or the `before` or `after` of an event.
 
 use walbraid_schemas::table::facts::TableFacts;
-use walbraid_schemas::{Identity, Stop, Table, Value};
+use walbraid_schemas::{Column, Identity, Stop, Table, Value};
 
 use crate::convert::{ScratchBuffers, write_text, write_value};
 use crate::default::{choose_zero, find_default};
@@ -10,7 +10,7 @@ use crate::names::field_name;
 use crate::parse::ValueProblem;
 use crate::schema::{ConnectSchema, ConnectType};
 use crate::writer::{ValuePresence, ValueSyntax, ValueWriter};
-use crate::{EncodeError, EventFormat, EventSettings, UnknownTypeMode, refusal};
+use crate::{EncodeError, EventFormat, EventSettings, FieldChanges, UnknownTypeMode, refusal};
 
 /// The encoder of one struct.
 #[derive(Debug)]
@@ -42,13 +42,14 @@ impl RowEncoder {
         table: &Table,
         facts: &TableFacts,
         settings: &EventSettings,
-        part: RowPart,
+        (part, changes): (RowPart, &FieldChanges),
         columns: &[usize],
     ) -> Result<(Self, ConnectType), Stop> {
         let (mut fields, mut schemas) = (Vec::new(), Vec::<(String, ConnectSchema)>::new());
         for &index in columns {
             let column = &table.columns[index];
-            let Some((field, schema)) = FieldEncoder::new(table, index, facts, settings) else {
+            let Some((mut field, mut schema)) = FieldEncoder::new(table, index, facts, settings)
+            else {
                 if part == RowPart::Value && settings.unknown_types == UnknownTypeMode::Omit {
                     continue;
                 }
@@ -56,6 +57,10 @@ impl RowEncoder {
             };
             if schemas.iter().any(|(name, _)| **name == *field.name) {
                 return Err(refusal::refuse_field_name(table, column, &field.name));
+            }
+            changes.change_field(&field.name, &mut schema);
+            if field.presence != schema.presence() {
+                (field.presence, field.filler) = (schema.presence(), None);
             }
             schemas.push((field.name.to_string(), schema));
             fields.push(field);
@@ -71,6 +76,19 @@ impl RowEncoder {
     /// The indexes of its columns in the table.
     pub(crate) fn list_columns(&self) -> impl Iterator<Item = usize> {
         self.fields.iter().map(|field| field.column)
+    }
+
+    /// The index of each column with its conversion.
+    pub(crate) fn list_conversions(&self) -> impl Iterator<Item = (usize, &FieldType)> {
+        self.fields
+            .iter()
+            .map(|field| (field.column, &field.field_type))
+    }
+
+    /// The index of the column that has this field.
+    pub(crate) fn find_column(&self, field: &str) -> Option<usize> {
+        let found = self.fields.iter().find(|one| *one.name == *field);
+        found.map(|one| one.column)
     }
 
     /// Writes the struct. `row` has one value for each column of `table`.
@@ -121,6 +139,11 @@ fn is_identity_key(table: &Table, index: usize) -> bool {
     table.columns[index].key && table.identity != Identity::Full
 }
 
+pub(crate) fn is_text_column(table: &Table, column: &Column, settings: &EventSettings) -> bool {
+    let mut patterns = settings.text_columns.iter();
+    patterns.any(|pattern| pattern.matches_column(&table.schema, &table.name, &column.name))
+}
+
 impl FieldEncoder {
     /// Returns `None` if the settings give the column's type no field.
     fn new(
@@ -134,9 +157,7 @@ impl FieldEncoder {
         let is_required =
             is_identity_key(table, index) || facts.is_some_and(|facts| facts.is_required);
         let facts = facts.filter(|facts| facts.column_type.name == column.type_name);
-        let mut text_columns = settings.text_columns.iter();
-        let is_text = text_columns
-            .any(|pattern| pattern.matches_column(&table.schema, &table.name, &column.name));
+        let is_text = is_text_column(table, column, settings);
         let (field_type, mut schema) = if is_text {
             map_as_text()
         } else {
@@ -159,7 +180,7 @@ impl FieldEncoder {
         };
         let field = Self {
             column: index,
-            name: field_name(settings.format, &column.name).into(),
+            name: field_name(settings, &column.name).into(),
             field_type,
             presence: schema.presence(),
             filler: filler.map(Into::into),

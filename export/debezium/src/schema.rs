@@ -1,11 +1,12 @@
 //! Kafka Connect schemas, and the frame that announces one in a key or value.
 //!
-//! A schema exists only while an encoder is built. The encoder keeps its text, from `avro` or
-//! `json`. Both texts have the same members in the same order as the Java converters write them,
-//! because a registry identifies a schema by its text, and Kafka partitions by a key's bytes.
+//! An encoder writes a schema's text, from `avro` or `json`. Both texts have the same members in
+//! the same order as the Java converters write them, because a registry identifies a schema by its
+//! text, and Kafka partitions by a key's bytes.
 
 mod avro;
 mod json;
+pub(crate) mod parsed;
 
 use std::ops::Range;
 
@@ -44,6 +45,11 @@ pub(crate) struct ConnectSchema {
 pub(crate) const DECIMAL: &str = "org.apache.kafka.connect.data.Decimal";
 /// The parameter of [`DECIMAL`] that holds the precision.
 pub(crate) const PRECISION: &str = "connect.decimal.precision";
+
+/// The text before the schema in a key or value of `JsonConverter`.
+pub(crate) const JSON_HEAD: &str = r#"{"schema":"#;
+/// The text between that schema and the payload.
+pub(crate) const JSON_MIDDLE: &str = r#","payload":"#;
 
 impl ConnectType {
     pub(crate) fn required(self) -> ConnectSchema {
@@ -123,7 +129,7 @@ pub(crate) enum RecordFrame {
     /// A zero byte and the registry's id for `schema` precede the data.
     Avro { schema: Box<str>, id: u32 },
     /// An object holds the schema and then the payload. `head` is its text up to the payload.
-    Json { head: Box<[u8]> },
+    Json { head: Box<str> },
 }
 
 impl RecordFrame {
@@ -134,19 +140,30 @@ impl RecordFrame {
             out: &mut text,
         };
         match format {
-            EventFormat::Avro => {
-                avro::write_schema(schema, &mut writer);
-                Self::Avro {
-                    schema: String::from_utf8_lossy(&text).into(),
-                    id: 0,
-                }
-            }
-            EventFormat::Json => {
-                writer.begin_struct();
-                json::write_schema(schema, None, writer.begin_field("schema"));
-                writer.begin_field("payload");
-                Self::Json { head: text.into() }
-            }
+            EventFormat::Avro => avro::write_schema(schema, &mut writer),
+            EventFormat::Json => json::write_schema(schema, None, &mut writer),
+        }
+        let id = (format == EventFormat::Avro).then_some(0);
+        Self::of_text(&String::from_utf8_lossy(&text), id)
+    }
+
+    /// The frame of an Avro schema with its id, or of a JSON schema.
+    pub(crate) fn of_text(schema: &str, id: Option<u32>) -> Self {
+        match id {
+            Some(id) => Self::Avro {
+                schema: schema.into(),
+                id,
+            },
+            None => Self::Json {
+                head: format!("{JSON_HEAD}{schema}{JSON_MIDDLE}").into(),
+            },
+        }
+    }
+
+    pub(crate) fn schema_text(&self) -> &str {
+        match self {
+            Self::Avro { schema, .. } => schema,
+            Self::Json { head } => &head[JSON_HEAD.len()..head.len() - JSON_MIDDLE.len()],
         }
     }
 
@@ -180,7 +197,7 @@ impl RecordFrame {
                 })?;
             }
             Self::Json { head } => {
-                out.extend_from_slice(head);
+                out.extend_from_slice(head.as_bytes());
                 write_payload(&mut ValueWriter {
                     syntax: ValueSyntax::Json,
                     out,

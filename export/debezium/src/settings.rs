@@ -37,6 +37,8 @@ pub struct EventSettings {
     /// `export.text_columns`: columns to export as strings in PostgreSQL's text form, which can
     /// hold every value of every type.
     pub text_columns: Vec<Pattern>,
+    /// `export.name_adjustment`: how characters that Avro does not allow in a name are written.
+    pub name_adjustment: NameAdjustment,
 }
 
 impl Default for EventSettings {
@@ -54,6 +56,7 @@ impl Default for EventSettings {
             exclude_columns: Vec::new(),
             key_columns: Vec::new(),
             text_columns: Vec::new(),
+            name_adjustment: NameAdjustment::default(),
         }
     }
 }
@@ -95,4 +98,15 @@ pub enum UnknownTypeMode {
     Bytes,
     /// `"text"`: PostgreSQL's text form as a string.
     Text,
+}
+
+/// The form of illegal characters in names, as Debezium's `field.name.adjustment.mode`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum NameAdjustment {
+    /// `"avro"`: an underscore.
+    #[default]
+    Avro,
+    /// `"avro_unicode"`: `_u` and the hexadecimal code, also for an underscore, and also in JSON.
+    AvroUnicode,
 }

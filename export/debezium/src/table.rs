@@ -8,7 +8,9 @@ use walbraid_schemas::{OldKind, Stop, Table, Value, row};
 use crate::buffer::EventEntry;
 use crate::envelope::{SourceEncoder, envelope_schema, write_fine_times};
 use crate::key::choose_key;
+use crate::key::form::{FormEncoder, TableKey};
 use crate::names::{schema_namespace, topic_name};
+use crate::parse::ValueProblem;
 use crate::parse::copy::convert_line;
 use crate::row::{RowEncoder, RowPart};
 use crate::schema::{ConnectSchema, ConnectType, RecordFrame};
@@ -16,8 +18,8 @@ use crate::transaction::EventOrder;
 use crate::writer::ValuePresence::Optional;
 use crate::writer::{ValueSyntax, ValueWriter};
 use crate::{
-    EncodeError, EventBuffer, EventSettings, EventSource, OldRow, RowChange, TransactionEncoder,
-    refusal,
+    EncodeError, EventBuffer, EventSettings, EventSource, FieldChanges, KeyComparison, KeyForm,
+    KeyLoss, OldRow, RowChange, TransactionEncoder, refusal,
 };
 
 /// Kafka's limit on the name of a topic.
@@ -33,7 +35,9 @@ pub struct TableEncoder {
     namespace: String,
     /// `schema.table`, as the END event lists it.
     collection: String,
-    key: Option<(RowEncoder, RecordFrame)>,
+    key: Option<TableKey>,
+    /// The forms of the topic's keys, oldest first. Without any, the key is written as Debezium's.
+    key_forms: Vec<FormEncoder>,
     key_columns: Vec<usize>,
     row: RowEncoder,
     value_frame: RecordFrame,
@@ -48,11 +52,22 @@ impl TableEncoder {
     ///
     /// Fails if its key is not known, or if a column has no field in the format.
     pub fn new(table: &Table, facts: &TableFacts, settings: &EventSettings) -> Result<Self, Stop> {
+        Self::with_changes(table, facts, settings, &FieldChanges::default())
+    }
+
+    /// Like [`Self::new`], with changes to the fields of the values.
+    #[doc(hidden)]
+    pub fn with_changes(
+        table: &Table,
+        facts: &TableFacts,
+        settings: &EventSettings,
+        changes: &FieldChanges,
+    ) -> Result<Self, Stop> {
         let topic = topic_name(settings, &table.schema, &table.name);
         if topic.len() > TOPIC_NAME_MAX_BYTES {
             return Err(refusal::refuse_topic_name(table, TOPIC_NAME_MAX_BYTES));
         }
-        let namespace = schema_namespace(settings.format, &topic);
+        let namespace = schema_namespace(settings, &topic);
         let name_struct = |fields: ConnectType, name| ConnectSchema {
             name: Some(format!("{namespace}.{name}")),
             ..fields.required()
@@ -68,12 +83,20 @@ impl TableEncoder {
         let key = if key_columns.is_empty() {
             None
         } else {
-            let (key, fields) =
-                RowEncoder::new(table, facts, settings, RowPart::Key, &key_columns)?;
-            Some((key, build_frame(&name_struct(fields, "Key"))?))
+            let part = (RowPart::Key, &FieldChanges::default());
+            let (key, fields) = RowEncoder::new(table, facts, settings, part, &key_columns)?;
+            let schema = name_struct(fields, "Key");
+            let frame = build_frame(&schema)?;
+            Some(TableKey::new(
+                (table, facts),
+                settings,
+                (key, frame),
+                schema,
+            ))
         };
         let columns = choose_value_columns(table, settings);
-        let (row, fields) = RowEncoder::new(table, facts, settings, RowPart::Value, &columns)?;
+        let part = (RowPart::Value, changes);
+        let (row, fields) = RowEncoder::new(table, facts, settings, part, &columns)?;
         let mut value_schema = name_struct(fields, "Value");
         if !settings.is_flattened {
             value_schema = envelope_schema(&namespace, value_schema);
@@ -92,6 +115,7 @@ impl TableEncoder {
             topic,
             namespace,
             key,
+            key_forms: Vec::new(),
             key_columns,
             row,
         })
@@ -115,7 +139,7 @@ impl TableEncoder {
 
     /// The Avro schema of the keys, or `None` for JSON or a table without a key.
     pub fn key_schema(&self) -> Option<&str> {
-        self.key.as_ref().and_then(|(_, frame)| frame.avro_schema())
+        self.key.as_ref().and_then(|key| key.frame.avro_schema())
     }
 
     /// The Avro schema of the values, or `None` for JSON.
@@ -125,10 +149,54 @@ impl TableEncoder {
 
     /// Sets the registry's ids of the two schemas. Call it before the first Avro event.
     pub fn set_schema_ids(&mut self, key: u32, value: u32) {
-        if let Some((_, frame)) = &mut self.key {
-            frame.set_schema_id(key);
+        if let Some(own) = &mut self.key {
+            own.frame.set_schema_id(key);
         }
         self.value_frame.set_schema_id(value);
+    }
+
+    /// The name of the column that has this field in the values.
+    #[doc(hidden)]
+    pub fn find_column(&self, field: &str) -> Option<&str> {
+        Some(&self.table.columns[self.row.find_column(field)?].name)
+    }
+
+    /// Compares the forms of the topic's keys with the table's key, and removes those that cannot
+    /// hold its existing keys.
+    #[doc(hidden)]
+    pub fn compare_key_forms(&self, forms: &mut Vec<KeyForm>) -> KeyComparison {
+        match &self.key {
+            Some(key) => key.compare_forms(forms),
+            None => KeyComparison {
+                needs_form: false,
+                loss: forms.drain(..).next().map(|_| KeyLoss::Columns),
+            },
+        }
+    }
+
+    /// The form of the keys that the `earlier` ones cannot hold. The caller sets its Avro id.
+    #[doc(hidden)]
+    pub fn create_key_form(&self, earlier: &[KeyForm], changes: &FieldChanges) -> Option<KeyForm> {
+        Some(self.key.as_ref()?.create_form(earlier, changes))
+    }
+
+    /// Writes each key in the first of these forms that holds it. They must have been compared,
+    /// and completed with a new form if they needed one.
+    #[doc(hidden)]
+    pub fn set_key_forms(&mut self, forms: &[KeyForm]) {
+        let Some(key) = &self.key else { return };
+        let build = |form: &KeyForm| key.build_encoder(&mut form.clone(), &mut None);
+        self.key_forms = forms.iter().filter_map(build).collect();
+    }
+
+    /// The Avro schema of the keys that have this id.
+    #[doc(hidden)]
+    pub fn find_key_schema(&self, id: u32) -> Option<&str> {
+        let frames = self.key_forms.iter().map(|form| &form.frame);
+        let mut frames = frames.chain(self.key.as_ref().map(|key| &key.frame));
+        let found =
+            frames.find(|one| matches!(one, RecordFrame::Avro { id: own, .. } if *own == id));
+        found.and_then(RecordFrame::avro_schema)
     }
 
     /// Appends the events of one change, of which there are up to three.
@@ -174,10 +242,10 @@ impl TableEncoder {
 
     /// Fails if `is_missing` holds for a column of the key.
     fn require_key(&self, is_missing: impl Fn(usize) -> bool) -> Result<(), Stop> {
-        let Some((key, _)) = &self.key else {
+        let Some(key) = &self.key else {
             return Ok(());
         };
-        match key.list_columns().find(|index| is_missing(*index)) {
+        match key.row.list_columns().find(|index| is_missing(*index)) {
             Some(index) => Err(refusal::refuse_key_outside_identity(
                 &self.table,
                 &self.table.columns[index],
@@ -331,17 +399,27 @@ impl ChangeWriter<'_> {
     }
 
     fn write_key(&mut self, row: RowValues<'_>) -> Result<Option<Range<usize>>, EncodeError> {
-        let Some((key, frame)) = &self.encoder.key else {
+        let Some(key) = &self.encoder.key else {
             return Ok(None);
         };
         self.encoder
             .require_key(|index| matches!(row[index], Value::NotSent | Value::Unchanged))?;
         let (table, scratch) = (&self.encoder.table, &mut self.out.scratch);
-        frame
-            .write_record(&mut self.out.bytes, |writer| {
-                key.write_row(table, row, writer, scratch)
-            })
-            .map(Some)
+        let (forms, bytes) = (&self.encoder.key_forms, &mut self.out.bytes);
+        if let Some(written) = forms
+            .iter()
+            .find_map(|form| form.write_key(row, bytes, scratch))
+        {
+            return Ok(Some(written));
+        }
+        // If no form holds the key, this finds the column and the cause.
+        let write = |writer: &mut ValueWriter<'_>| key.row.write_row(table, row, writer, scratch);
+        let written = key.frame.write_record(bytes, write)?;
+        if !forms.is_empty() {
+            let column = &table.columns[self.encoder.key_columns[0]];
+            return Err(refusal::refuse_value(table, column, ValueProblem::OutOfRange).into());
+        }
+        Ok(Some(written))
     }
 
     fn write_header(
@@ -349,7 +427,7 @@ impl ChangeWriter<'_> {
         name: &'static str,
         row: RowValues<'_>,
     ) -> Result<Option<(&'static str, Range<usize>)>, EncodeError> {
-        let Some((key, _)) = &self.encoder.key else {
+        let Some(key) = &self.encoder.key else {
             return Ok(None);
         };
         let start = self.out.bytes.len();
@@ -357,7 +435,15 @@ impl ChangeWriter<'_> {
             syntax: ValueSyntax::Header,
             out: &mut self.out.bytes,
         };
-        key.write_row(&self.encoder.table, row, &mut writer, &mut self.out.scratch)?;
+        let scratch = &mut self.out.scratch;
+        for form in &self.encoder.key_forms {
+            if form.write_fields(row, &mut writer, scratch).is_some() {
+                return Ok(Some((name, start..writer.out.len())));
+            }
+            writer.out.truncate(start);
+        }
+        key.row
+            .write_row(&self.encoder.table, row, &mut writer, scratch)?;
         Ok(Some((name, start..self.out.bytes.len())))
     }
 

@@ -5,7 +5,9 @@
 #![allow(clippy::unwrap_used)]
 
 mod events;
+mod keys;
 mod random;
+mod schemas;
 mod values;
 
 use apache_avro::Schema;

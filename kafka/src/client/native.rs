@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use std::ffi::{CStr, CString, c_char};
 use std::time::Duration;
 
-use rdkafka::admin::{AdminClient, NewTopic, TopicReplication};
+use rdkafka::admin::AdminClient;
 use rdkafka::client::Client;
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext, StreamConsumer};
 use rdkafka::message::BorrowedMessage;
@@ -196,40 +196,47 @@ pub fn read_headers<'a>(
     })
 }
 
-/// Creates a topic and blocks until the broker responds. A failure includes the broker's reason,
-/// which rdkafka discards.
-pub(crate) fn create_topic(
+/// An error code, and the reason that the broker or the client gave.
+pub(crate) type AdminError = (RDKafkaErrorCode, String);
+
+/// Creates topics of one shape in one request, and blocks until the broker responds. Returns the
+/// errors by name. They include the broker's reason, which rdkafka discards.
+pub(crate) fn create_topics(
     client: &impl Handle,
-    topic: &NewTopic<'_>,
+    names: &[String],
+    (partitions, replicas): (i32, i32),
+    settings: &[(&str, String)],
     timeout: Duration,
-) -> Result<(), (RDKafkaErrorCode, String)> {
+) -> Result<HashMap<String, AdminError>, AdminError> {
     let invalid = |reason: String| (RDKafkaErrorCode::InvalidArgument, reason);
-    let text = |text| CString::new(text).map_err(|error| invalid(error.to_string()));
-    let name = text(topic.name)?;
-    let mut settings = Vec::new();
-    for (key, value) in &topic.config {
-        settings.push((text(key)?, text(value)?));
+    let text = |text: &str| CString::new(text).map_err(|error| invalid(error.to_string()));
+    let names = Result::<Vec<_>, _>::from_iter(names.iter().map(|name| text(name)))?;
+    let mut pairs = Vec::new();
+    for (key, value) in settings {
+        pairs.push((text(key)?, text(value)?));
     }
-    let TopicReplication::Fixed(replicas) = topic.replication else {
-        return Err(invalid("replica assignments are not supported".to_owned()));
-    };
     let (handle, mut reason) = (client.handle().native_ptr(), [0u8; 512]);
     // SAFETY: the client and the strings outlive the calls, which copy them, and both lengths are
     // those of `reason`. Each object is destroyed once, after its last use. The request has its own
     // timeout, so the poll returns its result event, which owns the strings read from it.
     unsafe {
-        let mut request = bindings::rd_kafka_NewTopic_new(
-            name.as_ptr(),
-            topic.num_partitions,
-            replicas,
-            reason.as_mut_ptr().cast(),
-            reason.len(),
-        );
-        if request.is_null() {
-            return Err(invalid(owned(reason.as_ptr().cast())));
-        }
-        for (key, value) in &settings {
-            bindings::rd_kafka_NewTopic_set_config(request, key.as_ptr(), value.as_ptr());
+        let mut requests = Vec::new();
+        for name in &names {
+            let request = bindings::rd_kafka_NewTopic_new(
+                name.as_ptr(),
+                partitions,
+                replicas,
+                reason.as_mut_ptr().cast(),
+                reason.len(),
+            );
+            if request.is_null() {
+                bindings::rd_kafka_NewTopic_destroy_array(requests.as_mut_ptr(), requests.len());
+                return Err(invalid(owned(reason.as_ptr().cast())));
+            }
+            for (key, value) in &pairs {
+                bindings::rd_kafka_NewTopic_set_config(request, key.as_ptr(), value.as_ptr());
+            }
+            requests.push(request);
         }
         let operation = bindings::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_CREATETOPICS;
         let options = bindings::rd_kafka_AdminOptions_new(handle, operation);
@@ -239,39 +246,54 @@ pub(crate) fn create_topic(
             reason.as_mut_ptr().cast(),
             reason.len(),
         );
-        let queue = bindings::rd_kafka_queue_new(handle);
-        bindings::rd_kafka_CreateTopics(handle, &raw mut request, 1, options, queue);
-        bindings::rd_kafka_NewTopic_destroy(request);
+        let (queue, length) = (bindings::rd_kafka_queue_new(handle), requests.len());
+        bindings::rd_kafka_CreateTopics(handle, requests.as_mut_ptr(), length, options, queue);
+        bindings::rd_kafka_NewTopic_destroy_array(requests.as_mut_ptr(), length);
         bindings::rd_kafka_AdminOptions_destroy(options);
         let event = bindings::rd_kafka_queue_poll(queue, -1);
         bindings::rd_kafka_queue_destroy(queue);
         if event.is_null() {
             return Err((RDKafkaErrorCode::Unknown, "no response".to_owned()));
         }
-        let mut code = bindings::rd_kafka_event_error(event);
-        let mut reason = bindings::rd_kafka_event_error_string(event);
+        let code = RDKafkaErrorCode::from(bindings::rd_kafka_event_error(event));
+        let reason = owned(bindings::rd_kafka_event_error_string(event));
         let (result, mut count) = (bindings::rd_kafka_event_CreateTopics_result(event), 0);
-        if code == RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR && !result.is_null() {
+        let mut errors = HashMap::new();
+        if code == RDKafkaErrorCode::NoError && !result.is_null() {
             let topics = bindings::rd_kafka_CreateTopics_result_topics(result, &raw mut count);
-            if count > 0 {
-                code = bindings::rd_kafka_topic_result_error(*topics);
-                reason = bindings::rd_kafka_topic_result_error_string(*topics);
+            for topic in (0..count).map(|index| *topics.add(index)) {
+                let code = RDKafkaErrorCode::from(bindings::rd_kafka_topic_result_error(topic));
+                if code != RDKafkaErrorCode::NoError {
+                    let name = owned(bindings::rd_kafka_topic_result_name(topic));
+                    let reason = owned(bindings::rd_kafka_topic_result_error_string(topic));
+                    errors.insert(name, (code, reason));
+                }
             }
         }
-        let reason = owned(reason);
         bindings::rd_kafka_event_destroy(event);
-        match code.into() {
-            RDKafkaErrorCode::NoError => Ok(()),
+        match code {
+            RDKafkaErrorCode::NoError => Ok(errors),
             code => Err((code, reason)),
         }
     }
 }
 
-/// The id or the error of each topic, by name. Blocks until the client's request timeout at most.
+/// A topic that exists.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct TopicDescription {
+    /// Brokers without topic ids give all zeros.
+    pub id: String,
+    /// The number of its partitions.
+    pub partitions: usize,
+}
+
+/// The description or the error of each topic, by name. Blocks for the request timeout at most.
 pub(crate) fn describe_topics(
     client: &impl Handle,
     names: &[String],
-) -> Result<HashMap<String, Result<String, RDKafkaErrorCode>>, RDKafkaErrorCode> {
+) -> Result<HashMap<String, Result<TopicDescription, RDKafkaErrorCode>>, RDKafkaErrorCode> {
     let names: Result<Vec<_>, _> = names.iter().map(|name| CString::new(&**name)).collect();
     let names = names.map_err(|_| RDKafkaErrorCode::InvalidArgument)?;
     let mut pointers: Vec<_> = names.iter().map(|name| name.as_ptr()).collect();
@@ -301,7 +323,9 @@ pub(crate) fn describe_topics(
                 let description = if error.is_null() {
                     let high = bindings::rd_kafka_Uuid_most_significant_bits(id);
                     let low = bindings::rd_kafka_Uuid_least_significant_bits(id);
-                    Ok(format!("{high:016x}{low:016x}"))
+                    let (id, mut partitions) = (format!("{high:016x}{low:016x}"), 0);
+                    bindings::rd_kafka_TopicDescription_partitions(topic, &raw mut partitions);
+                    Ok(TopicDescription { id, partitions })
                 } else {
                     Err(bindings::rd_kafka_error_code(error).into())
                 };

@@ -10,8 +10,8 @@ use reqwest::Method;
 use schema_registry_converter::async_impl::schema_registry::{SrSettings, post_schema};
 use schema_registry_converter::schema_registry_common::{SchemaType, SuppliedSchema};
 use serde::Deserialize;
-use serde::de::IgnoredAny;
-use serde_json::json;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use walbraid_schemas::{Registry, Stop, names};
 
@@ -57,6 +57,12 @@ struct Stored {
     schema: String,
 }
 
+#[derive(Deserialize)]
+struct SubjectVersion {
+    id: u32,
+    schema: String,
+}
+
 impl RegistryClient {
     /// Creates a client without connecting.
     pub fn new(config: &Registry, options: &RegistryOptions, topic: &str) -> Result<Self, Stop> {
@@ -98,7 +104,7 @@ impl RegistryClient {
     /// A table can change in any way, so the subject's compatibility is set to NONE if the user may
     /// do so. Some registries allow that only once the subject exists.
     pub async fn register(&self, subject: &str, schema: &str) -> Result<i32, Error> {
-        let relaxed = self.disable_compatibility(subject).await;
+        let relaxed = self.set_compatibility(subject, "NONE").await;
         let Registered { id } = match self.post_version(subject, schema).await {
             Ok(registered) => registered,
             Err(fault) => {
@@ -109,7 +115,7 @@ impl RegistryClient {
             }
         };
         if relaxed.is_err()
-            && let Err(error) = self.disable_compatibility(subject).await
+            && let Err(error) = self.set_compatibility(subject, "NONE").await
             && !self
                 .has_warned_of_compatibility
                 .swap(true, Ordering::Relaxed)
@@ -129,11 +135,7 @@ impl RegistryClient {
     /// The converter's errors do not say whether a retry can help, so a failed request is repeated
     /// through this client, which classifies the response.
     pub async fn register_checked(&self, subject: &str, schema: &str) -> Result<u32, Error> {
-        let mut converter = self.converter.lock().await;
-        if converter.is_none() {
-            *converter = self.transport.configure_converter().await;
-        }
-        if let Some(settings) = &*converter {
+        if let Some(settings) = &self.configure_converter().await {
             let supplied = SuppliedSchema::new(None, SchemaType::Avro, schema.to_owned());
             if let Ok(registered) = post_schema(settings, self.segment(subject), supplied).await {
                 return Ok(registered.id);
@@ -141,11 +143,20 @@ impl RegistryClient {
         }
         // Its error can quote a URL with a password.
         tracing::debug!("repeating the registration of subject \"{subject}\"");
-        *converter = None;
+        *self.converter.lock().await = None;
         match self.post_version(subject, schema).await {
             Ok(Registered { id }) => Ok(id.cast_unsigned()),
             Err(fault) => Err(fault.classify(RequestTarget::Subject(subject))),
         }
+    }
+
+    /// The lock is not held during a registration, so that several can run at once.
+    async fn configure_converter(&self) -> Option<SrSettings> {
+        let mut converter = self.converter.lock().await;
+        if converter.is_none() {
+            *converter = self.transport.configure_converter().await;
+        }
+        converter.clone()
     }
 
     async fn post_version(&self, subject: &str, schema: &str) -> Result<Registered, RegistryFault> {
@@ -154,11 +165,39 @@ impl RegistryClient {
         self.transport.send(Method::POST, &path, body).await
     }
 
-    async fn disable_compatibility(&self, subject: &str) -> Result<IgnoredAny, Error> {
+    /// Sets a subject's compatibility level.
+    #[doc(hidden)]
+    pub async fn set_compatibility(&self, subject: &str, level: &str) -> Result<(), Error> {
         let path = format!("config/{}", self.segment(subject));
-        let body = Some(json!({ "compatibility": "NONE" }));
+        let body = Some(json!({ "compatibility": level }));
         let response = self.transport.send(Method::PUT, &path, body).await;
+        let response = response.map(|IgnoredAny| ());
         response.map_err(|fault| fault.classify(RequestTarget::Compatibility))
+    }
+
+    /// The compatibility level of a subject, or else that of its context or of the registry. An
+    /// empty `subject` asks only for those defaults.
+    #[doc(hidden)]
+    pub async fn read_compatibility(&self, subject: &str) -> Result<Option<String>, Error> {
+        let mut scopes = vec![self.segment(subject), self.segment(""), String::new()];
+        scopes.dedup();
+        for scope in scopes {
+            let path = format!("config/{scope}");
+            let response = self.transport.get(path.trim_end_matches('/')).await;
+            // Some registries use no error code for a subject without a level of its own.
+            if matches!(response, Err(RegistryFault::Unexpected(_))) && !scope.is_empty() {
+                continue;
+            }
+            let config: Option<Value> = optional(response, RequestTarget::Compatibility)?;
+            let level = config.as_ref().and_then(|config| {
+                let level = config.get("compatibilityLevel");
+                level.or_else(|| config.get("compatibility"))?.as_str()
+            });
+            if let Some(level) = level {
+                return Ok(Some(level.to_owned()));
+            }
+        }
+        Ok(None)
     }
 
     /// The schema with this id, or `None` if the registry does not know the id.
@@ -177,16 +216,28 @@ impl RegistryClient {
 
     /// Every version of a subject's schema.
     pub async fn schemas_of(&self, subject: &str) -> Result<Vec<String>, Error> {
-        let mut schemas = Vec::new();
-        for version in self.versions(subject).await? {
+        let versions = self.read_versions(subject).await?.into_iter();
+        Ok(versions.map(|Stored { schema }| schema).collect())
+    }
+
+    /// The id and the schema of every version of a subject, oldest first.
+    #[doc(hidden)]
+    pub async fn versions_of(&self, subject: &str) -> Result<Vec<(u32, String)>, Error> {
+        let versions = self.read_versions(subject).await?.into_iter();
+        Ok(Vec::from_iter(
+            versions.map(|SubjectVersion { id, schema }| (id, schema)),
+        ))
+    }
+
+    async fn read_versions<T: DeserializeOwned>(&self, subject: &str) -> Result<Vec<T>, Error> {
+        let (mut versions, mut found) = (self.versions(subject).await?, Vec::new());
+        versions.sort_unstable();
+        for version in versions {
             let path = format!("subjects/{}/versions/{version}", self.segment(subject));
-            let stored = optional(
-                self.transport.get(&path).await,
-                RequestTarget::Subject(subject),
-            )?;
-            schemas.extend(stored.map(|Stored { schema }| schema));
+            let response = self.transport.get(&path).await;
+            found.extend(optional(response, RequestTarget::Subject(subject))?);
         }
-        Ok(schemas)
+        Ok(found)
     }
 
     async fn versions(&self, subject: &str) -> Result<Vec<i64>, Error> {

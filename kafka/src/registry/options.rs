@@ -20,6 +20,10 @@ pub struct RegistryOptions {
     pub key_file: Option<PathBuf>,
     /// The schema context, with or without its leading dot.
     pub context: Option<String>,
+    /// Whether a 404 without one of the registry's own error codes is a temporary failure, instead
+    /// of a missing schema or subject. A proxy responds so while it has no route to the registry.
+    #[doc(hidden)]
+    pub requires_error_codes: bool,
     pub(super) headers: HeaderMap,
 }
 

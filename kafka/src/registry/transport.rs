@@ -1,5 +1,6 @@
 //! Sends one registry request: credentials, failover between addresses, and rate limits.
 
+use std::ops::RangeInclusive;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -31,6 +32,9 @@ const THROTTLED_TIMEOUTS: u32 = 2;
 
 /// How much of the registry's error message is shown.
 const MESSAGE_CHARS_MAX: usize = 1_000;
+
+/// The API's error codes for a subject, version, schema or setting that does not exist.
+const NOT_FOUND: RangeInclusive<u64> = 40_401..=40_499;
 
 pub(super) struct RegistryTransport {
     config: Registry,
@@ -170,6 +174,11 @@ impl RegistryTransport {
                 .map_err(|why| RegistryFault::Unexpected(why.to_string()));
         }
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
+        let has_code = (body["error_code"].as_u64()).is_some_and(|code| NOT_FOUND.contains(&code));
+        if status == StatusCode::NOT_FOUND && self.options.requires_error_codes && !has_code {
+            let reason = format!("{status} without an error code of the registry");
+            return Err(RegistryFault::Unexpected(reason));
+        }
         let mut message = body["message"].as_str().unwrap_or("no details");
         if status == StatusCode::UNAUTHORIZED {
             TokenCache::renew_all();

@@ -1,12 +1,12 @@
-//! Creates a topic, and keeps the broker's reason for a refusal.
+//! Creates topics, and keeps the broker's reason for a refusal.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rdkafka::admin::{NewTopic, TopicReplication};
 use rdkafka::error::RDKafkaErrorCode as Code;
 
-use crate::client::{self, Handle};
+use crate::client::{self, AdminError, Handle};
 
 const OPERATION_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -30,43 +30,62 @@ pub async fn create(
     (partitions, replicas): (i32, i32),
     settings: &[(&'static str, &str)],
 ) -> Result<bool, TopicRefusal> {
-    let (admin, name) = (Arc::clone(admin), name.to_owned());
-    let own = |(key, value): &(&'static str, &str)| (*key, (*value).to_owned());
-    let settings: Vec<_> = settings.iter().map(own).collect();
-    let task = tokio::task::spawn_blocking(move || {
-        let mut topic = NewTopic::new(&name, partitions, TopicReplication::Fixed(replicas));
-        topic.config = settings
-            .iter()
-            .map(|(key, value)| (*key, &**value))
-            .collect();
-        with_fallback(topic, |topic| {
-            client::create_topic(&*admin, topic, OPERATION_TIMEOUT)
-        })
-    });
-    match task
-        .await
-        .unwrap_or_else(|error| Err((Code::Unknown, error.to_string())))
-    {
-        Ok(()) => Ok(true),
-        Err((Code::TopicAlreadyExists, _)) => Ok(false),
-        Err((code, reason)) => Err(TopicRefusal { code, reason }),
-    }
+    let mut results = create_all(admin, &[name.to_owned()], (partitions, replicas), settings).await;
+    results.swap_remove(0)
 }
 
-/// Repeats a refused request without the optional setting.
+/// Like [`create`], for several topics in one request. The results are in the order of `names`.
+#[doc(hidden)]
+pub async fn create_all(
+    admin: &Arc<impl Handle>,
+    names: &[String],
+    shape: (i32, i32),
+    settings: &[(&'static str, &str)],
+) -> Vec<Result<bool, TopicRefusal>> {
+    let (admin, wanted) = (Arc::clone(admin), names.to_vec());
+    let own = |(key, value): &(&'static str, &str)| (*key, (*value).to_owned());
+    let settings = settings.iter().map(own).collect();
+    let task = tokio::task::spawn_blocking(move || {
+        with_fallback(wanted, settings, |names, settings| {
+            let response =
+                client::create_topics(&*admin, names, shape, settings, OPERATION_TIMEOUT);
+            response.unwrap_or_else(|error| fail_all(names, &error))
+        })
+    });
+    let errors = task.await;
+    let errors =
+        errors.unwrap_or_else(|error| fail_all(names, &(Code::Unknown, error.to_string())));
+    let read_result = |name| match errors.get(name).cloned() {
+        None => Ok(true),
+        Some((Code::TopicAlreadyExists, _)) => Ok(false),
+        Some((code, reason)) => Err(TopicRefusal { code, reason }),
+    };
+    names.iter().map(read_result).collect()
+}
+
+fn fail_all(names: &[String], error: &AdminError) -> HashMap<String, AdminError> {
+    let fail = |name: &String| (name.clone(), error.clone());
+    names.iter().map(fail).collect()
+}
+
+/// Repeats the request for the refused topics without the optional setting. Returns the errors.
 fn with_fallback(
-    mut topic: NewTopic<'_>,
-    request: impl Fn(&NewTopic<'_>) -> Result<(), (Code, String)>,
-) -> Result<(), (Code, String)> {
-    match request(&topic) {
-        Err((Code::PolicyViolation | Code::InvalidConfig | Code::InvalidRequest, _))
-            if topic.config.iter().any(|(key, _)| *key == OPTIONAL_SETTING) =>
-        {
-            topic.config.retain(|(key, _)| *key != OPTIONAL_SETTING);
-            request(&topic)
-        }
-        result => result,
+    mut names: Vec<String>,
+    mut settings: Vec<(&str, String)>,
+    request: impl Fn(&[String], &[(&str, String)]) -> HashMap<String, AdminError>,
+) -> HashMap<String, AdminError> {
+    use Code::{InvalidConfig, InvalidRequest, PolicyViolation};
+    let mut errors = request(&names, &settings);
+    names.retain(|name| {
+        let code = errors.get(name).map(|(code, _)| *code);
+        matches!(code, Some(PolicyViolation | InvalidConfig | InvalidRequest))
+    });
+    if !names.is_empty() && settings.iter().any(|(key, _)| *key == OPTIONAL_SETTING) {
+        settings.retain(|(key, _)| *key != OPTIONAL_SETTING);
+        errors.retain(|name, _| !names.contains(name));
+        errors.extend(request(&names, &settings));
     }
+    errors
 }
 
 #[cfg(test)]
@@ -76,17 +95,15 @@ mod tests {
     #[test]
     fn only_the_optional_setting_is_given_up() {
         let create = |forbidden: &str| {
-            let topic = NewTopic::new("t", 1, TopicReplication::Fixed(1))
-                .set("cleanup.policy", "delete")
-                .set("segment.bytes", "1");
-            with_fallback(topic, |topic| {
-                match topic.config.iter().any(|(key, _)| *key == forbidden) {
-                    true => Err((Code::PolicyViolation, forbidden.to_owned())),
-                    false => Ok(()),
-                }
+            let settings = [("cleanup.policy", "delete"), ("segment.bytes", "1")];
+            let settings = settings.map(|(key, value)| (key, value.to_owned()));
+            with_fallback(vec!["t".to_owned()], settings.into(), |names, settings| {
+                let is_refused = settings.iter().any(|(key, _)| *key == forbidden);
+                let refused = if is_refused { names } else { &[] };
+                fail_all(refused, &(Code::PolicyViolation, forbidden.to_owned()))
             })
         };
-        assert_eq!(create("segment.bytes"), Ok(()));
-        assert_eq!(create("cleanup.policy").unwrap_err().1, "cleanup.policy");
+        assert_eq!(create("segment.bytes"), HashMap::new());
+        assert_eq!(create("cleanup.policy")["t"].1, "cleanup.policy");
     }
 }

@@ -25,7 +25,7 @@ pub(crate) fn replicating(bed: &Bed) -> Config {
     config
 }
 
-fn with_lanes(mut config: Config, order: &str) -> Config {
+pub(crate) fn with_lanes(mut config: Config, order: &str) -> Config {
     config
         .set("kafka", "partitions", 4)
         .text("lanes", "order", order);

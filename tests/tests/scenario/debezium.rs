@@ -3,7 +3,7 @@
 //! The tests of one run share a Kafka Connect worker while they overlap.
 
 mod difference;
-mod topics;
+pub(crate) mod topics;
 
 mod long {
     use std::collections::BTreeMap;
@@ -140,6 +140,7 @@ mod long {
         }
         let (pipeline, mut process) = start_export(&bed, &config).await;
         process.expect_in_log(event("no_replica_identity"));
+        process.expect_in_log(event("export_incomplete").with("export.truncates"));
 
         for line in include_str!("debezium/changes.sql").lines() {
             publisher.run(line).await;

@@ -2,8 +2,16 @@
 //!
 //! These tests read JSON events. `debezium` compares the formats with the real connector.
 
+mod again;
 mod exactly_once;
+mod keys;
+mod migrations;
+mod reader;
 mod refusals;
+mod services;
+mod whole;
+
+use std::collections::BTreeMap;
 
 use rdkafka::Message;
 use serde_json::Value;
@@ -12,7 +20,11 @@ use walbraid_tests::committed::CommittedReader;
 use walbraid_tests::config::Config;
 use walbraid_tests::log::event;
 use walbraid_tests::process::Process;
+use walbraid_tests::registry::set_compatibility;
 use walbraid_tests::topic::Topic;
+use walbraid_tests::wait::{PATIENCE, until};
+
+use self::reader::assert_adds_up;
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, v text)";
 const MARKED: &str = "may be incomplete";
@@ -54,6 +66,36 @@ async fn wait(pipeline: &Pipeline) -> String {
 async fn status(pipeline: &Pipeline) -> Value {
     let status = pipeline.run(&["status", "--json"]).await.expect(0);
     status.stdout.parse::<Value>().unwrap()["export"].take()
+}
+
+fn start_marking(pipeline: &Pipeline, command: &str) -> Process {
+    let mut process = start(pipeline, command);
+    process.expect_in_log(event("export_incomplete"));
+    process
+}
+
+async fn set_level(bed: &Bed, table: &str, level: &str) {
+    for role in ["key", "value"] {
+        let subject = format!("{}.public.{table}-{role}", bed.name);
+        set_compatibility(&bed.stack.addresses.registry_url, &subject, level).await;
+    }
+}
+
+async fn read_marks(pipeline: &Pipeline) -> BTreeMap<String, String> {
+    let status = status(pipeline).await;
+    let tables = status["tables"].as_array().unwrap().iter();
+    let read = |one: &Value| {
+        let [table, mark] = ["table", "mark"].map(|name| one[name].as_str().map(str::to_owned));
+        table.zip(mark)
+    };
+    tables.filter_map(read).collect()
+}
+
+async fn await_state(pipeline: &Pipeline, state: &str) -> Value {
+    until(&format!("the export is {state}"), PATIENCE, async || {
+        Some(status(pipeline).await).filter(|status| status["state"] == state)
+    })
+    .await
 }
 
 /// An event as its operation and the values of its row, ordered by column name.
@@ -123,6 +165,7 @@ async fn a_stream_without_a_subscriber_exports_existing_rows_and_then_changes() 
     wait(&pipeline).await;
     let expected = ["r 1 a", "r 2 c", "c 3 d", "d 1 null", "tombstone", "c 4 a"];
     assert_eq!(events(&bed, "t").await, expected);
+    assert_adds_up(&bed, &["t"]).await;
     assert_eq!(status(&pipeline).await["state"], "running");
     pipeline.run(&["check"]).await.expect(0);
     assert!(
@@ -170,7 +213,7 @@ mod long {
             .text("snapshot", "mode", "initial")
             .text("ddl", "mode", "replicate");
         let pipeline = bed.set_up(&config).await;
-        let process = start(&pipeline, "run");
+        let process = start_marking(&pipeline, "run");
         wait(&pipeline).await;
         let mut expected = vec!["r 1 a".to_owned()];
         for id in 2..20 {
@@ -191,6 +234,8 @@ mod long {
         assert_eq!(events(&bed, "t").await, expected);
         // Under FULL, only the catalog knows the key: a change of `v` is no change of the key.
         assert_eq!(events(&bed, "u").await, ["c 1 e", "u 1 f"]);
+        assert_adds_up(&bed, &["u"]).await;
+        assert!(read_marks(&pipeline).await.keys().eq(["t"]));
         bed.assert_equal().await;
         process.terminate().await;
         publisher.until_free(&bed.name).await;
@@ -407,7 +452,7 @@ mod long {
             "-c",
             &format!("{print}{script}"),
         ]);
-        let output = tokio::time::timeout(5 * walbraid_tests::wait::PATIENCE, python.output());
+        let output = tokio::time::timeout(5 * PATIENCE, python.output());
         let output = output.await.unwrap().unwrap();
         let expected = "r {'id': 1, 'v': 'first'}\nTrue\nd {'id': 1, 'v': None}\n\
             c {'id': 3, 'v': 'end'}\n";

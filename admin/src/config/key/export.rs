@@ -38,6 +38,12 @@ pub(super) const KEYS: &[ConfigKey] = &[
         Default("stop"),
         "",
     ),
+    key(
+        "export.name_adjustment",
+        Choice(&["avro", "avro_unicode"]),
+        Default("avro"),
+        "",
+    ),
     key("export.transaction_metadata", Flag, Default("false"), ""),
     key("export.truncates", Flag, Default("false"), ""),
     key("export.tombstones", Flag, Default("true"), ""),
@@ -62,4 +68,16 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "ms",
     ),
     key("export.group_id", Text, Optional, ""),
+    key(
+        "export.on_error",
+        Choice(&["exit", "wait"]),
+        Default("exit"),
+        "",
+    ),
+    key(
+        "export.on_rewrite",
+        Choice(&["mark", "again"]),
+        Default("mark"),
+        "",
+    ),
 ];

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use walbraid_debezium::{DecimalMode, EventFormat, EventSettings, UnknownTypeMode};
+use walbraid_debezium::{DecimalMode, EventFormat, EventSettings, NameAdjustment, UnknownTypeMode};
 use walbraid_export::ExportConfig;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::pattern::Pattern;
@@ -29,6 +29,8 @@ pub(super) fn read_section(check: &mut ConfigValidator, config: &Config) -> Opti
     export.exports_existing_rows = check.text("export.snapshot") == "initial";
     export.start_lsn = read_start(check, export.exports_existing_rows);
     export.group_id = check.optional("export.group_id");
+    export.waits_on_error = check.text("export.on_error") == "wait";
+    export.exports_again_on_rewrite = check.text("export.on_rewrite") == "again";
     export.partitions = check.number("export.partitions");
     export.message_bytes_max = check.number("export.message_bytes_max");
     export.commit_interval = Duration::from_millis(check.number("export.commit_interval_ms"));
@@ -77,6 +79,9 @@ fn read_events(check: &mut ConfigValidator) -> EventSettings {
         "text" => UnknownTypeMode::Text,
         _ => UnknownTypeMode::Stop,
     };
+    if check.text("export.name_adjustment") == "avro_unicode" {
+        events.name_adjustment = NameAdjustment::AvroUnicode;
+    }
     events.has_transaction_metadata = check.flag("export.transaction_metadata");
     events.has_truncates = check.flag("export.truncates");
     events.has_tombstones = check.flag("export.tombstones");

@@ -224,7 +224,7 @@ function showExport(metrics) {
     metrics.find((series) => series.name === `export_${name}`)?.value;
   const marked = read("tables_marked");
   const row = [
-    read("active") ? "running" : warning("retrying or on standby"),
+    read("active") ? "running" : warning(read("stopped") ? "stopped" : "retrying or on standby"),
     ...["events_total", "existing_rows_total", "tables_pending"].map((name) => number(read(name))),
     marked ? warning(number(marked)) : number(marked),
   ];

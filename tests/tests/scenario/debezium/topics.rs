@@ -23,25 +23,36 @@ struct TopicPrefix {
 }
 
 /// The topics of one exporter. Dropping this deletes them.
-pub(super) struct EventTopics {
+pub(crate) struct EventTopics {
     topics: TopicPrefix,
     registry_url: String,
 }
 
+/// A reader that continues where it stopped, and leaves the topics in place.
+pub(crate) struct EventReader {
+    topics: TopicPrefix,
+    registry_url: String,
+    /// The next offset of each topic and partition.
+    offsets: PartitionOffsets,
+    schemas: HashMap<u32, (String, Schema)>,
+}
+
+type PartitionOffsets = HashMap<(String, i32), i64>;
+
 /// One record. Avro's bytes become strings with one character for each byte.
-pub(super) struct DecodedEvent {
+pub(crate) struct DecodedEvent {
     /// The topic's name after the prefix.
-    pub(super) topic: String,
-    pub(super) partition: i32,
-    pub(super) key: Option<Vec<u8>>,
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    pub(crate) key: Option<Vec<u8>>,
     /// The text of the value's schema: from the registry, or from the JSON around the payload.
-    pub(super) schema: String,
-    pub(super) value: Value,
-    pub(super) headers: Vec<(String, String)>,
+    pub(crate) schema: String,
+    pub(crate) value: Value,
+    pub(crate) headers: Vec<(String, String)>,
 }
 
 impl EventTopics {
-    pub(super) fn new(bed: &Bed, prefix: &str) -> Self {
+    pub(crate) fn new(bed: &Bed, prefix: &str) -> Self {
         Self {
             topics: TopicPrefix {
                 kafka: bed.topic.kafka.clone(),
@@ -52,21 +63,44 @@ impl EventTopics {
     }
 
     /// All events, in the order of each partition.
-    pub(super) async fn read(&self) -> Vec<DecodedEvent> {
-        let topics = self.topics.clone();
-        let records = tokio::task::spawn_blocking(move || topics.read_records())
+    pub(crate) async fn read(&self) -> Vec<DecodedEvent> {
+        let TopicPrefix { kafka, prefix } = self.topics.clone();
+        EventReader::new(kafka, prefix, &self.registry_url)
+            .read_new()
+            .await
+    }
+}
+
+impl EventReader {
+    /// `prefix` includes its final dot.
+    pub(crate) fn new(kafka: String, prefix: String, registry_url: &str) -> Self {
+        Self {
+            topics: TopicPrefix { kafka, prefix },
+            registry_url: registry_url.to_owned(),
+            offsets: HashMap::new(),
+            schemas: HashMap::new(),
+        }
+    }
+
+    /// The events since the last call, in the order of each partition.
+    pub(crate) async fn read_new(&mut self) -> Vec<DecodedEvent> {
+        let (topics, offsets) = (self.topics.clone(), self.offsets.clone());
+        let records = tokio::task::spawn_blocking(move || topics.read_records(&offsets))
             .await
             .unwrap();
-        let (mut events, mut schemas) = (Vec::new(), HashMap::new());
+        let mut events = Vec::new();
         for record in records {
+            let partition = (record.topic().to_owned(), record.partition());
+            self.offsets.insert(partition, record.offset() + 1);
             let (schema, value) = match record.payload() {
                 None => (String::new(), Value::Null),
                 Some([0, a, b, c, d, datum @ ..]) => {
                     let id = u32::from_be_bytes([*a, *b, *c, *d]);
-                    if !schemas.contains_key(&id) {
-                        schemas.extend([(id, self.fetch_schema(id).await)]);
+                    if !self.schemas.contains_key(&id) {
+                        let schema = self.fetch_schema(id).await;
+                        self.schemas.insert(id, schema);
                     }
-                    let (text, schema) = &schemas[&id];
+                    let (text, schema) = &self.schemas[&id];
                     (text.clone(), decode_avro(schema, datum))
                 }
                 Some(json) => {
@@ -152,6 +186,8 @@ impl TopicPrefix {
             .set("enable.auto.commit", "false")
             .set("enable.partition.eof", "true")
             .set("isolation.level", "read_committed")
+            .set("reconnect.backoff.ms", "20")
+            .set("fetch.wait.max.ms", "20")
             .create()
             .unwrap()
     }
@@ -173,9 +209,14 @@ impl TopicPrefix {
     }
 
     /// Reads each partition to its end. Nothing may write to them meanwhile.
-    fn read_records(&self) -> Vec<OwnedMessage> {
+    fn read_records(&self, offsets: &PartitionOffsets) -> Vec<OwnedMessage> {
         let consumer = self.connect();
-        let partitions = self.list_partitions(&consumer);
+        let mut partitions = self.list_partitions(&consumer);
+        for ((topic, partition), offset) in offsets {
+            partitions
+                .set_partition_offset(topic, *partition, Offset::Offset(*offset))
+                .unwrap();
+        }
         consumer.assign(&partitions).unwrap();
         let (mut records, mut ended, started) = (Vec::new(), 0, Instant::now());
         while ended < partitions.count() {

@@ -74,7 +74,7 @@ mod long {
     }
 
     #[tokio::test]
-    async fn an_incompatible_schema_stops_the_export_until_the_registry_allows_it() {
+    async fn an_incompatible_schema_stops_the_export_until_it_is_accepted() {
         let bed = Bed::new().await;
         let publisher = bed.publisher().await;
         publisher
@@ -88,22 +88,37 @@ mod long {
         wait(&pipeline).await;
         let (registry, topic) = (&bed.stack.addresses.registry_url, topic(&bed, "t"));
         let subject = format!("{}-value", topic.name);
-        set_compatibility(registry, &subject, "BACKWARD").await;
+        set_compatibility(registry, &subject, "BACKWARD_TRANSITIVE").await;
+        exporter.expect_in_log(event("export_incomplete"));
         publisher
             .run("ALTER TABLE t ALTER v TYPE bool USING true; INSERT INTO t VALUES (2)")
             .await;
-        assert!(exporter.stops(25).await.contains("compatibility to NONE"));
+        let message = exporter.stops(25).await;
+        for part in ["column \"v\"", "walbraid export --accept-schema public.t"] {
+            assert!(message.contains(part), "{message}");
+        }
 
-        set_compatibility(registry, &subject, "NONE").await;
-        let exporter = start(&pipeline, "export");
+        let accept = async |table| pipeline.run(&["export", "--accept-schema", table]).await;
+        accept("public.other").await.expect(2);
+        accept("public.t").await.expect(0);
+        let mut exporter = start(&pipeline, "export");
+        exporter.expect_in_log(event("export_incomplete"));
+        publisher
+            .run("ALTER TABLE t ADD w int; INSERT INTO t VALUES (3)")
+            .await;
         wait(&pipeline).await;
         let count = |count: &mut u32, _| {
             *count += 1;
             true
         };
         let reader = walbraid_tests::committed::CommittedReader::open(&topic);
-        assert_eq!(reader.read(0, count).await, 2);
-        exporter.terminate().await;
+        assert_eq!(reader.read(0, count).await, 3);
+
+        // The acceptance was for one schema.
+        publisher
+            .run("ALTER TABLE t ALTER w TYPE text; INSERT INTO t VALUES (4)")
+            .await;
+        assert!(exporter.stops(25).await.contains("column \"w\""));
         pipeline.terminate().await;
     }
 
@@ -190,7 +205,7 @@ mod long {
                 r#"ALTER TABLE back RENAME TO away; DELETE FROM away;
                    ALTER TABLE away RENAME TO back;
                    ALTER TABLE computed ADD n float8 DEFAULT random();
-                   ALTER TABLE kept ADD n int, ALTER k TYPE bigint;
+                   ALTER TABLE kept ADD n int;
                    ALTER TABLE keyed DROP CONSTRAINT keyed_pkey, ADD PRIMARY KEY (k);
                    DELETE FROM keyed; DROP TABLE "old name";
                    ALTER TABLE renamed RENAME TO renamed2; UPDATE renamed2 SET k = 3"#,

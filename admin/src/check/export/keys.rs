@@ -1,0 +1,49 @@
+//! Warns of exported tables whose rows can share a key, or that have no key for that reason.
+
+use walbraid_debezium::TableEncoder;
+use walbraid_schemas::Table;
+use walbraid_schemas::finding::Finding;
+use walbraid_schemas::pattern::Pattern;
+use walbraid_schemas::table::facts::TableFacts;
+
+const SUBJECT: &str = "export: keys";
+
+/// `named` has the patterns of `export.key_columns`.
+pub(super) fn check_key(
+    (table, facts): (&Table, &TableFacts),
+    encoder: &TableEncoder,
+    named: &[Pattern],
+) -> Option<Finding> {
+    let name = format!("{}.{}", table.schema, table.name);
+    let key = Vec::from_iter(encoder.key_columns());
+    if key.is_empty() && !facts.ambiguous_key.is_empty() {
+        let message = format!(
+            "the events of table {name} have no key, because its unique index on ({}) is \
+             deferrable or nullable",
+            facts.ambiguous_key.join(", ")
+        );
+        let hint = "Add a unique index that is neither. If no two rows ever share those values, \
+            not even within a statement, list the columns in \"export.key_columns\".";
+        let summary = "the events have no key, because the unique index is deferrable or nullable";
+        return Some(Finding::warning(SUBJECT, message, hint).grouped(SUBJECT, summary, name));
+    }
+    let is_named = key.iter().any(|column| {
+        let mut patterns = named.iter();
+        patterns.any(|pattern| pattern.matches_column(&table.schema, &table.name, column))
+    });
+    let includes = |index: &[String]| {
+        !index.is_empty() && index.iter().all(|column| key.contains(&column.as_str()))
+    };
+    if !is_named || includes(&facts.primary_key) || includes(&facts.unique_key) {
+        return None;
+    }
+    let message = format!(
+        "\"export.key_columns\" gives table {name} the key ({}), which does not include its unique \
+         key",
+        key.join(", ")
+    );
+    let hint = "Make sure that no two rows ever share those values, not even as NULL or within a \
+        statement. Otherwise a reader that keeps the last event of each key loses rows.";
+    let summary = "\"export.key_columns\" does not include the table's unique key";
+    Some(Finding::warning(SUBJECT, message, hint).grouped(SUBJECT, summary, name))
+}

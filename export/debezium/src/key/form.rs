@@ -1,0 +1,365 @@
+//! Keeps the bytes of a table's keys across changes of its definition and of the settings.
+//!
+//! Kafka partitions and compacts by a key's bytes, which include its schema or that schema's id.
+//! So each key is written in the oldest form of its topic that can hold it, and a new form is added
+//! only for values that no earlier one holds.
+
+use std::ops::Range;
+
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use walbraid_schemas::table::facts::TableFacts;
+use walbraid_schemas::{Table, Value};
+
+use super::conversion::{ColumnType, KeyConversion};
+use crate::convert::ScratchBuffers;
+use crate::field_type::{FieldType, find_modifier};
+use crate::row::{RowEncoder, is_text_column};
+use crate::schema::parsed::{ParsedField, parse_fields};
+use crate::schema::{ConnectSchema, ConnectType, JSON_HEAD, JSON_MIDDLE, RecordFrame};
+use crate::writer::{ValuePresence, ValueWriter};
+use crate::{EventFormat, EventSettings, FieldChanges};
+
+/// A schema that keys of a topic have, and the columns that its fields stand for. It is stored.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+pub struct KeyForm {
+    /// The schema's text.
+    pub schema: String,
+    /// The registry's id of an Avro schema. A JSON schema has none.
+    pub id: Option<u32>,
+    /// One for each field, or none if the form was found in the topic.
+    columns: Vec<KeyColumn>,
+}
+
+/// A column of a key when it was last seen.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[serde(default)]
+struct KeyColumn {
+    name: String,
+    /// The table's OID and the column's number.
+    address: Option<(u32, i16)>,
+    /// An enum's labels, separated by commas.
+    labels: Option<String>,
+    /// The type for which the field was made, if that is known.
+    first_type: Option<ColumnType>,
+}
+
+impl KeyForm {
+    /// The form of the Avro keys that have this schema id.
+    pub fn of_avro(id: u32, schema: String) -> Self {
+        Self {
+            schema,
+            id: Some(id),
+            columns: Vec::new(),
+        }
+    }
+
+    /// The form of a key that `JsonConverter` wrote with its schema.
+    pub fn of_json(key: &[u8]) -> Option<Self> {
+        let rest = key.strip_prefix(JSON_HEAD.as_bytes())?;
+        let mut values = serde_json::Deserializer::from_slice(rest).into_iter::<IgnoredAny>();
+        values.next()?.ok()?;
+        let (schema, rest) = rest.split_at(values.byte_offset());
+        rest.starts_with(JSON_MIDDLE.as_bytes()).then_some(Self {
+            schema: String::from_utf8(schema.to_vec()).ok()?,
+            id: None,
+            columns: Vec::new(),
+        })
+    }
+
+    /// Whether both give each key the same bytes, provided that one registry has both.
+    pub fn writes_like(&self, other: &Self) -> bool {
+        let mut columns = self.columns.iter().zip(&other.columns);
+        self.schema == other.schema
+            && columns.all(|(own, other)| own.first_type == other.first_type)
+    }
+
+    /// The names of its fields.
+    pub fn list_fields(&self) -> Vec<String> {
+        let fields = parse_fields(&self.schema).into_iter().flatten();
+        fields.map(|field| field.name).collect()
+    }
+}
+
+/// The result of comparing a topic's forms with a table's key.
+#[derive(Debug, Default)]
+pub struct KeyComparison {
+    /// Whether some keys need a further form.
+    pub needs_form: bool,
+    /// Why existing rows may have other keys than in their earlier events.
+    pub loss: Option<KeyLoss>,
+}
+
+/// A reason why existing keys cannot keep their bytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeyLoss {
+    /// The key consists of other columns.
+    Columns,
+    /// The keys had the other format.
+    Format,
+    /// The earlier field cannot hold the values of this column's new type.
+    Type(String),
+    /// This column has taken the name of another.
+    Replaced(String),
+    /// A label of this column's enum has gone.
+    Label(String),
+}
+
+/// A table's key as Debezium writes it.
+#[derive(Debug)]
+pub(crate) struct TableKey {
+    pub(crate) row: RowEncoder,
+    pub(crate) frame: RecordFrame,
+    schema: ConnectSchema,
+    format: EventFormat,
+    fields: Vec<TableKeyField>,
+}
+
+#[derive(Debug)]
+struct TableKeyField {
+    /// The index of the column in the table.
+    index: usize,
+    name: String,
+    address: Option<(u32, i16)>,
+    column_type: ColumnType,
+    field_type: FieldType,
+    parsed: ParsedField,
+}
+
+/// Writes the keys that one form holds.
+#[derive(Debug)]
+pub(crate) struct FormEncoder {
+    pub(crate) frame: RecordFrame,
+    fields: Vec<FormField>,
+    /// Whether it holds every key of the table.
+    pub(crate) is_total: bool,
+}
+
+#[derive(Debug)]
+struct FormField {
+    /// The index of the column in the table.
+    index: usize,
+    name: String,
+    presence: ValuePresence,
+    conversion: KeyConversion,
+}
+
+impl TableKey {
+    pub(crate) fn new(
+        (table, facts): (&Table, &TableFacts),
+        settings: &EventSettings,
+        (row, frame): (RowEncoder, RecordFrame),
+        schema: ConnectSchema,
+    ) -> Self {
+        let parsed = parse_fields(frame.schema_text()).unwrap_or_default();
+        let describe = |((index, field_type), parsed): ((usize, &FieldType), ParsedField)| {
+            let column = &table.columns[index];
+            let found = facts.find_column(&column.name);
+            let of_type = found.filter(|one| one.column_type.name == column.type_name);
+            TableKeyField {
+                index,
+                name: column.name.clone(),
+                address: found.and_then(|one| Some((facts.oid, one.number?))),
+                column_type: ColumnType {
+                    name: column.type_name.clone(),
+                    modifier: find_modifier(column, of_type),
+                    is_enum: of_type.is_some_and(|one| one.column_type.labels.is_some()),
+                    is_text: is_text_column(table, column, settings),
+                },
+                field_type: field_type.clone(),
+                parsed,
+            }
+        };
+        Self {
+            fields: row.list_conversions().zip(parsed).map(describe).collect(),
+            format: settings.format,
+            row,
+            frame,
+            schema,
+        }
+    }
+
+    /// Removes the forms that cannot hold existing keys, and notes the columns in the others.
+    pub(crate) fn compare_forms(&self, forms: &mut Vec<KeyForm>) -> KeyComparison {
+        let mut comparison = KeyComparison {
+            needs_form: true,
+            loss: None,
+        };
+        forms.retain_mut(|form| {
+            let built = self.build_encoder(form, &mut comparison.loss);
+            comparison.needs_form &= !built.as_ref().is_some_and(|one| one.is_total);
+            built.is_some()
+        });
+        comparison
+    }
+
+    /// The form for the keys that the `earlier` ones cannot hold. It has their fields' names.
+    pub(crate) fn create_form(&self, earlier: &[KeyForm], changes: &FieldChanges) -> KeyForm {
+        let mut schema = self.schema.clone();
+        if let ConnectType::Struct(fields) = &mut schema.base {
+            let last = earlier.last();
+            let names = last.map(KeyForm::list_fields).unwrap_or_default();
+            for ((name, field), own) in fields.iter_mut().zip(&self.fields) {
+                let mut columns = last.into_iter().flat_map(|form| &form.columns).zip(&names);
+                if let Some((_, kept)) = columns.find(|(column, _)| column.name == own.name) {
+                    name.clone_from(kept);
+                }
+                changes.change_field(name, field);
+            }
+        }
+        let describe = |own: &TableKeyField| KeyColumn {
+            name: own.name.clone(),
+            // The catalog lacks a column that has been renamed since the change.
+            address: own.address.or_else(|| {
+                let mut columns = earlier.last()?.columns.iter();
+                columns.find(|column| column.name == own.name)?.address
+            }),
+            labels: own.parsed.labels.clone(),
+            first_type: Some(own.column_type.clone()),
+        };
+        let frame = RecordFrame::new(&schema, self.format);
+        KeyForm {
+            schema: frame.schema_text().to_owned(),
+            id: frame.avro_schema().map(|_| 0),
+            columns: self.fields.iter().map(describe).collect(),
+        }
+    }
+
+    /// Returns `None` if the form cannot hold existing keys. The first problem is left in `loss`.
+    pub(crate) fn build_encoder(
+        &self,
+        form: &mut KeyForm,
+        loss: &mut Option<KeyLoss>,
+    ) -> Option<FormEncoder> {
+        let mut report = |found| {
+            loss.get_or_insert(found);
+        };
+        if form.id.is_some() != (self.format == EventFormat::Avro) {
+            report(KeyLoss::Format);
+            return None;
+        }
+        let parsed = parse_fields(&form.schema).unwrap_or_default();
+        let is_from_topic = form.columns.is_empty();
+        form.columns.resize_with(parsed.len(), KeyColumn::default);
+        let (mut fields, mut is_total) = (Vec::<FormField>::new(), true);
+        for (old, column) in parsed.into_iter().zip(&mut form.columns) {
+            let own = self.find_field(&old, column);
+            let own = own.filter(|own| fields.iter().all(|other| other.index != own.index));
+            let Some(own) = own else {
+                report(KeyLoss::Columns);
+                return None;
+            };
+            let is_same_field = old.field_type == own.parsed.field_type;
+            if is_from_topic {
+                column.labels.clone_from(&old.labels);
+                column.first_type = is_same_field.then(|| own.column_type.clone());
+            }
+            let was = column.first_type.as_ref();
+            let conversion = if is_same_field && was == Some(&own.column_type) {
+                Some(KeyConversion::unchanged(&own.field_type))
+            } else {
+                let new = (&own.parsed.field_type, &own.column_type);
+                KeyConversion::choose((&old.field_type, was), new)
+            };
+            let Some(conversion) = conversion else {
+                report(KeyLoss::Type(own.name.clone()));
+                return None;
+            };
+            if let Some(found) = column.follow_field(own) {
+                report(found);
+            }
+            let holds_null = old.presence != ValuePresence::Required
+                || own.parsed.presence == ValuePresence::Required;
+            is_total &= conversion.is_total && holds_null;
+            fields.push(FormField {
+                index: own.index,
+                name: old.name,
+                presence: old.presence,
+                conversion,
+            });
+        }
+        if fields.len() != self.fields.len() {
+            report(KeyLoss::Columns);
+            return None;
+        }
+        Some(FormEncoder {
+            frame: RecordFrame::of_text(&form.schema, form.id),
+            fields,
+            is_total,
+        })
+    }
+
+    fn find_field(&self, old: &ParsedField, column: &KeyColumn) -> Option<&TableKeyField> {
+        let has_address = |own: &&TableKeyField| {
+            own.address
+                .is_some_and(|address| column.address == Some(address))
+        };
+        let has_name = |own: &&TableKeyField| {
+            own.name == column.name || column.name.is_empty() && own.parsed.name == old.name
+        };
+        let fields = || self.fields.iter();
+        fields()
+            .find(has_address)
+            .or_else(|| fields().find(has_name))
+    }
+}
+
+impl KeyColumn {
+    /// Notes the column's present state, and returns why its values may have changed unseen.
+    fn follow_field(&mut self, own: &TableKeyField) -> Option<KeyLoss> {
+        let addresses = self.address.zip(own.address);
+        let is_replaced = addresses.is_some_and(|(was, is)| was.0 == is.0 && was.1 != is.1);
+        let labels = self.labels.as_ref().zip(own.parsed.labels.as_ref());
+        let lacks_label = labels.is_some_and(|(was, is)| {
+            let mut was = was.split(',');
+            was.any(|label| is.split(',').all(|other| other != label))
+        });
+        self.name.clone_from(&own.name);
+        self.address = own.address.or(self.address);
+        self.labels.clone_from(&own.parsed.labels);
+        if is_replaced {
+            Some(KeyLoss::Replaced(own.name.clone()))
+        } else {
+            lacks_label.then(|| KeyLoss::Label(own.name.clone()))
+        }
+    }
+}
+
+impl FormEncoder {
+    /// Appends the key with its frame, or nothing if the form cannot hold it.
+    pub(crate) fn write_key(
+        &self,
+        row: &[Value<'_>],
+        out: &mut Vec<u8>,
+        scratch: &mut ScratchBuffers,
+    ) -> Option<Range<usize>> {
+        let start = out.len();
+        let write =
+            |writer: &mut ValueWriter<'_>| self.write_fields(row, writer, scratch).ok_or(());
+        let written = self.frame.write_record(out, write);
+        written.map_err(|()| out.truncate(start)).ok()
+    }
+
+    /// After `None`, the writer can hold a part of the key.
+    pub(crate) fn write_fields(
+        &self,
+        row: &[Value<'_>],
+        writer: &mut ValueWriter<'_>,
+        scratch: &mut ScratchBuffers,
+    ) -> Option<()> {
+        writer.begin_struct();
+        for field in &self.fields {
+            writer.begin_field(&field.name);
+            match (row[field.index], field.presence) {
+                (Value::Null, ValuePresence::Required) => return None,
+                (Value::Null, presence) => writer.write_null(presence),
+                (value, presence) => {
+                    let writer = writer.mark_present(presence);
+                    field.conversion.write_value(value, writer, scratch)?;
+                }
+            }
+        }
+        writer.end_struct();
+        Some(())
+    }
+}

@@ -1,0 +1,195 @@
+//! Decides between new rows and a mark, once a table has changed without events.
+//!
+//! A table that no inventory has listed yet may be a migration's scratch table. Its divergence is
+//! stored, and takes effect only if the table is listed.
+
+use walbraid_schemas::Lsn;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::pattern::Pattern;
+
+use super::mark_after_events;
+use crate::config::ExportConfig;
+use crate::state::{Divergence, ExportState, TableListing, TableState};
+
+/// A change of a column that gives no events.
+#[derive(Clone, Copy)]
+pub(super) enum ColumnChange<'a> {
+    /// It was added, and existing rows have NULL.
+    Added,
+    /// It was added, and existing rows have one constant.
+    Defaulted,
+    /// It was added, and a rewrite gave each row a value.
+    Computed,
+    Dropped,
+    /// It had this name before.
+    Renamed(&'a str),
+    /// It may be another column than the one that had its name.
+    Replaced,
+    /// Its type was changed, which may have changed its values.
+    Rewritten,
+    /// A label of its enum was renamed, or its composite type has other attributes.
+    Relabeled,
+}
+
+/// Applies what happened to tables up to `lsn` to the state.
+pub(super) struct TableRepair<'a> {
+    pub(super) state: &'a mut ExportState,
+    pub(super) config: &'a ExportConfig,
+    pub(super) lsn: Lsn,
+}
+
+impl TableRepair<'_> {
+    /// The state of a table, unless it has gone or its existing rows are later than `lsn`.
+    pub(super) fn find_table(&self, table: &TableName) -> Option<&TableState> {
+        let entry = self.state.tables().get(table)?;
+        (entry.listing != TableListing::Gone && entry.copied_lsn <= self.lsn).then_some(entry)
+    }
+
+    /// Whether readers may have rows of the table. If the export leaves out the existing rows,
+    /// readers have those from elsewhere.
+    fn has_read_rows(&self, entry: &TableState) -> bool {
+        entry.has_events
+            || entry.identity.is_some()
+            || entry.listing == TableListing::Listed && !self.config.exports_existing_rows
+    }
+
+    /// Exports the table again if that repairs it and is allowed, and otherwise marks it.
+    pub(super) fn repair_table(&mut self, table: &TableName, divergence: Divergence) {
+        let Some(entry) = self.find_table(table) else {
+            return;
+        };
+        if entry.listing == TableListing::Unlisted {
+            return self.defer_repair(table, divergence);
+        }
+        if !self.has_read_rows(entry) {
+            // The snapshot of a requested copy can precede the change.
+            if divergence.may_add_rows || entry.copy.is_some() {
+                self.state.change_table(table).request_rows();
+            }
+        } else if divergence.needs_deletes || !entry.has_key() {
+            // Rows without a key cannot replace earlier ones.
+            mark_after_events(self.state, table, &divergence.reason);
+        } else if entry.awaits_all_rows() {
+            self.state.change_table(table).request_rows();
+        } else if self.config.exports_again_on_rewrite {
+            let reason = divergence.reason;
+            tracing::info!(
+                event = "export_again_started",
+                "exporting table {table} again: {reason}"
+            );
+            self.state.change_table(table).request_rows();
+        } else {
+            mark_after_events(self.state, table, &divergence.reason);
+        }
+    }
+
+    /// Stores a divergence that matters only if a later inventory lists the table.
+    pub(super) fn defer_repair(&mut self, table: &TableName, divergence: Divergence) {
+        let is_news = |entry: &TableState| match &entry.deferred {
+            Some((_, earlier)) => divergence.needs_deletes && !earlier.needs_deletes,
+            None => self.has_read_rows(entry) || entry.copy.is_some(),
+        };
+        if self.find_table(table).is_some_and(is_news) {
+            self.state.change_table(table).deferred = Some((self.lsn, divergence));
+        }
+    }
+
+    /// Marks a table that got a new key constraint, if rows may have shared a key without it.
+    pub(super) fn follow_new_key(&mut self, table: &TableName) {
+        if self
+            .find_table(table)
+            .is_some_and(|one| one.has_assumed_key)
+        {
+            let reason = "rows may have shared a key before its constraint was added";
+            self.repair_table(table, Divergence::of_stale_rows(reason));
+        }
+    }
+
+    /// Follows a table or partition that may have gained and lost rows while it was unlogged.
+    pub(super) fn follow_unlogged(&mut self, table: &TableName, reason: &str) {
+        if self.state.tables().contains_key(table) {
+            let mut divergence = Divergence::of_stale_rows(reason);
+            divergence.may_add_rows = true;
+            self.repair_table(table, divergence);
+        } else if self.config.includes(table) {
+            let divergence = Divergence::of_new_rows(reason.to_owned());
+            self.state.change_table(table).deferred = Some((self.lsn, divergence));
+        }
+    }
+
+    /// Repairs the table if the change makes the column differ from its events.
+    pub(super) fn follow_column(
+        &mut self,
+        table: &TableName,
+        name: &str,
+        change: ColumnChange<'_>,
+    ) {
+        let entry = self.find_table(table);
+        let Some(entry) = entry.filter(|one| self.has_read_rows(one) || one.copy.is_some()) else {
+            return;
+        };
+        let former_name = match change {
+            ColumnChange::Renamed(former_name) => former_name,
+            _ => name,
+        };
+        let mut key = entry
+            .find_key()
+            .into_iter()
+            .flatten()
+            .chain(&entry.renamed_key);
+        let is_key = key.any(|column| column == name || column == former_name);
+        if !is_key && !self.exports_column(table, name) && !self.exports_column(table, former_name)
+        {
+            return;
+        }
+        let reason = match change {
+            ColumnChange::Dropped => {
+                let entry = self.state.change_table(table);
+                entry.dropped_columns.insert(name.to_owned());
+                return;
+            }
+            ColumnChange::Added | ColumnChange::Defaulted
+                if entry.dropped_columns.contains(name) =>
+            {
+                format!("its column \"{name}\" was dropped and added again")
+            }
+            ColumnChange::Added => return,
+            ColumnChange::Defaulted => {
+                format!("its existing rows got the default of the new column \"{name}\"")
+            }
+            ColumnChange::Computed => {
+                "it got a column whose values were computed for its existing rows".to_owned()
+            }
+            ColumnChange::Renamed(_) => {
+                format!("its column \"{former_name}\" was renamed to \"{name}\"")
+            }
+            ColumnChange::Replaced => {
+                format!("its column \"{name}\" may have been replaced or renamed")
+            }
+            ColumnChange::Rewritten => {
+                format!("a migration may have changed the values of its column \"{name}\"")
+            }
+            ColumnChange::Relabeled => {
+                format!("the enum or composite type of its column \"{name}\" was changed")
+            }
+        };
+        let mut divergence = Divergence::of_values(reason);
+        if is_key && former_name != name {
+            // A key keeps its bytes when its column is renamed.
+            let entry = self.state.change_table(table);
+            entry.renamed_key.insert(name.to_owned());
+        } else {
+            // A person must decide whether an excluded column is exported under its new name.
+            divergence.needs_deletes = is_key || !self.exports_column(table, former_name);
+        }
+        self.repair_table(table, divergence);
+    }
+
+    fn exports_column(&self, table: &TableName, column: &str) -> bool {
+        let (events, TableName { schema, name, .. }) = (&self.config.events, table);
+        let matches = |pattern: &Pattern| pattern.matches_column(schema, name, column);
+        let mut included = events.include_columns.iter();
+        let is_filtered = included.clone().any(|one| one.matches_table(schema, name));
+        (!is_filtered || included.any(matches)) && !events.exclude_columns.iter().any(matches)
+    }
+}

@@ -1,0 +1,48 @@
+//! The durable progress of exporting a table's existing rows.
+
+use serde::{Deserialize, Serialize};
+
+/// The export of a table's existing rows.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub(crate) struct CopyState {
+    /// The id of the request in the control topic.
+    pub(crate) request: String,
+    /// Whether the rows replace the changes before the snapshot, instead of following them.
+    pub(crate) is_first: bool,
+    /// The id of the copy that `chunks` and `rows` belong to.
+    pub(crate) copy: String,
+    /// One bit for each chunk that has been exported.
+    pub(crate) chunks: Vec<u64>,
+    pub(crate) rows: u64,
+    /// The producer could not make the copy, so it is requested again after the current replay.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_postponed: bool,
+}
+
+impl CopyState {
+    /// A copy with a new request id.
+    pub(crate) fn request(is_first: bool) -> Self {
+        Self {
+            request: uuid::Uuid::new_v4().to_string(),
+            is_first,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn has_chunk(&self, number: u64) -> bool {
+        let word = self.chunks.get((number / 64) as usize);
+        word.is_some_and(|word| word & 1 << (number % 64) != 0)
+    }
+
+    pub(crate) fn add_chunk(&mut self, number: u64) {
+        let word = (number / 64) as usize;
+        self.chunks.resize(self.chunks.len().max(word + 1), 0);
+        self.chunks[word] |= 1 << (number % 64);
+    }
+
+    pub(crate) fn count_chunks(&self) -> u64 {
+        let counts = self.chunks.iter().map(|word| word.count_ones());
+        counts.map(u64::from).sum()
+    }
+}

@@ -1,0 +1,84 @@
+//! The durable positions of the export.
+
+use serde::{Deserialize, Serialize};
+use walbraid_schemas::Lsn;
+
+/// The version of the state's records.
+const FORMAT: u32 = 1;
+/// The version during a replay. Version 0.2.0 would lose the held changes, and refuses it.
+const REPLAY_FORMAT: u32 = 2;
+
+/// How far the stream has been exported.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+pub(crate) struct ExportProgress {
+    format: u32,
+    /// The reader's position, in its own text.
+    pub(crate) position: String,
+    /// The export consists of the transactions that end above this LSN.
+    pub(crate) start_lsn: Lsn,
+    /// Every transaction that ends up to this LSN has been exported.
+    pub(crate) exported_lsn: Lsn,
+    /// The commit time of the last transaction, in microseconds since 1970.
+    pub(crate) commit_time_us: i64,
+    /// The prepared transactions that await their outcome.
+    pub(crate) prepared: Vec<PendingPrepare>,
+    /// Whether `prepared` includes those from before `start_lsn`.
+    pub(crate) has_earlier_prepared: bool,
+    /// Set while a transaction that had to be split is unfinished.
+    pub(crate) split: Option<SplitTransaction>,
+    /// The progress of the held tables, which the other fields do not cover.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) replay: Option<Box<Self>>,
+}
+
+impl ExportProgress {
+    /// The progress of an export that starts at `position`, which is after `start_lsn`.
+    pub(crate) fn start(position: String, start_lsn: Lsn) -> Self {
+        Self {
+            format: FORMAT,
+            position,
+            start_lsn,
+            exported_lsn: start_lsn,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn is_readable(&self) -> bool {
+        self.format
+            == if self.replay.is_some() {
+                REPLAY_FORMAT
+            } else {
+                FORMAT
+            }
+    }
+
+    /// The progress that all tables have made.
+    pub(crate) fn find_oldest(&self) -> &Self {
+        self.replay.as_deref().unwrap_or(self)
+    }
+
+    /// Starts a replay at this position, unless one is running.
+    pub(crate) fn begin_replay(&mut self) {
+        if self.replay.is_none() {
+            (self.replay, self.format) = (Some(Box::new(self.clone())), REPLAY_FORMAT);
+        }
+    }
+
+    pub(crate) fn end_replay(&mut self) {
+        (self.replay, self.format) = (None, FORMAT);
+    }
+}
+
+/// A PREPARE in the main topic.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+pub(crate) struct PendingPrepare {
+    pub(crate) xid: u32,
+    pub(crate) end_lsn: Lsn,
+}
+
+/// The exported part of a transaction.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+pub(crate) struct SplitTransaction {
+    pub(crate) commit_lsn: Lsn,
+    pub(crate) changes: u64,
+}

@@ -1,0 +1,169 @@
+//! The durable state of one table.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use walbraid_schemas::Lsn;
+
+use super::{CopyState, TableSchemas};
+
+/// The export's state of one table.
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
+pub(crate) struct TableState {
+    pub(crate) listing: TableListing,
+    /// Whether its topic has been written to.
+    pub(crate) has_events: bool,
+    /// The id of its topic, if that exists.
+    pub(crate) topic_id: Option<String>,
+    /// The number of its topic's partitions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) topic_partitions: Option<usize>,
+    #[serde(flatten)]
+    pub(crate) schemas: TableSchemas,
+    /// The last commit with changes that it published under another name, until an inventory shows
+    /// whether it kept that name.
+    pub(crate) renamed_lsn: Option<Lsn>,
+    /// Its changes that commit below this LSN are part of its existing rows, and are dropped.
+    pub(crate) copied_lsn: Lsn,
+    /// Set while its existing rows are due.
+    pub(crate) copy: Option<CopyState>,
+    /// Set while the replay writes its changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) hold: Option<TableHold>,
+    /// Why its topic may not add up to the table.
+    pub(crate) mark: Option<String>,
+    /// The OID of the table whose changes the topic has, and the commit of the first one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) identity: Option<(u32, Lsn)>,
+    /// The columns of changes that did not match the inventory, each with its first commit. The
+    /// next inventory is compared with them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) definitions: Vec<(Lsn, Vec<String>)>,
+    /// A divergence that takes effect if an inventory after this LSN lists the table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) deferred: Option<(Lsn, Divergence)>,
+    /// The key of its first change, until that has given an event.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) first_key: Option<Vec<String>>,
+    /// New names of key columns, which the key itself gets only with the next event.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) renamed_key: BTreeSet<String>,
+    /// Dropped columns whose values readers may still have.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) dropped_columns: BTreeSet<String>,
+    /// The tables that had changes under this name while no inventory listed them: each OID, and
+    /// the first commit.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) unlisted_sources: Vec<(u32, Lsn)>,
+    /// The commit of its last TRUNCATE.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) truncated_lsn: Option<Lsn>,
+    /// Whether it had an UPDATE or DELETE under REPLICA IDENTITY FULL. Such a change gets the key
+    /// of the catalog, which may not have been in force at the time.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_assumed_key: bool,
+}
+
+impl TableState {
+    /// Whether its topic lacks rows or changes that the export is about to write.
+    pub(crate) fn is_pending(&self) -> bool {
+        self.copy.is_some() || self.hold.is_some()
+    }
+
+    /// The copy that belongs to the current replay.
+    pub(crate) fn find_due_copy(&self) -> Option<&CopyState> {
+        self.copy.as_ref().filter(|copy| !copy.is_postponed)
+    }
+
+    /// Whether all of its rows are about to be exported.
+    pub(crate) fn awaits_all_rows(&self) -> bool {
+        self.copy.as_ref().is_some_and(|copy| copy.rows == 0)
+    }
+
+    /// The columns of its events' key, if they are known.
+    pub(crate) fn find_key(&self) -> Option<&[String]> {
+        self.schemas.key.as_deref().or(self.first_key.as_deref())
+    }
+
+    /// Whether its events are known to have a key.
+    pub(crate) fn has_key(&self) -> bool {
+        self.find_key().is_some_and(|key| !key.is_empty())
+    }
+
+    /// Requests all of its rows from a new snapshot, in place of any running copy.
+    pub(crate) fn request_rows(&mut self) {
+        let is_first = self.copy.as_ref().is_some_and(|copy| copy.is_first);
+        if self.copy.as_ref().is_none_or(|copy| !copy.is_postponed) {
+            self.copy = Some(CopyState::request(is_first && self.copied_lsn.is_invalid()));
+        }
+        self.dropped_columns.clear();
+    }
+
+    /// Forgets what is known of its events, because it is marked if it is ever listed again.
+    pub(crate) fn forget_history(&mut self) {
+        (self.identity, self.deferred, self.first_key) = (None, None, None);
+        self.definitions.clear();
+        self.renamed_key.clear();
+        self.dropped_columns.clear();
+    }
+}
+
+/// A table's part in the replay.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+pub(crate) struct TableHold {
+    /// The replay writes its changes that commit at or above this LSN.
+    pub(crate) lsn: Lsn,
+    /// The mark that it gets when the replay ends.
+    pub(crate) mark: Option<String>,
+}
+
+/// A change of a table's rows that gave no events.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+pub(crate) struct Divergence {
+    /// The text of the mark.
+    pub(crate) reason: String,
+    /// Whether readers may have keys that the table lacks, which new rows cannot repair.
+    pub(crate) needs_deletes: bool,
+    /// Whether a table that was empty may have rows now.
+    pub(crate) may_add_rows: bool,
+}
+
+impl Divergence {
+    /// The table has the same keys, with other values.
+    pub(crate) fn of_values(reason: String) -> Self {
+        Self {
+            reason,
+            needs_deletes: false,
+            may_add_rows: false,
+        }
+    }
+
+    /// The table has rows that its topic lacks.
+    pub(crate) fn of_new_rows(reason: String) -> Self {
+        Self {
+            may_add_rows: true,
+            ..Self::of_values(reason)
+        }
+    }
+
+    /// The table has lost rows.
+    pub(crate) fn of_stale_rows(reason: &str) -> Self {
+        Self {
+            needs_deletes: true,
+            ..Self::of_values(reason.to_owned())
+        }
+    }
+}
+
+/// A table's place in the inventories.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum TableListing {
+    /// Its changes arrived before an inventory that lists it.
+    #[default]
+    Unlisted,
+    Listed,
+    /// It is no longer published or selected.
+    Gone,
+}

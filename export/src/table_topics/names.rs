@@ -1,0 +1,47 @@
+//! Checks that each table can have a topic of its own.
+
+use std::collections::BTreeMap;
+
+use walbraid_debezium::{NameAdjustment, topic_name};
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::{Stop, StopKind};
+
+use crate::config::ExportConfig;
+use crate::topics::{COLLISION_DETAIL, fold_name};
+
+const HINT: &str = "List the table in \"export.exclude_tables\". To export it, rename it \
+    afterwards, or give it a second export with another \"export.topic_prefix\".";
+const UNICODE_HINT: &str = " Alternatively, set export.name_adjustment = \"avro_unicode\".";
+
+/// Fails if two tables would share a topic, or a table would use one of the stream's own. Kafka
+/// also refuses two names that differ only in `.` and `_`.
+pub fn check_topic_names<'a>(
+    config: &ExportConfig,
+    tables: impl IntoIterator<Item = &'a TableName>,
+) -> Result<(), Stop> {
+    const NAME_BYTES_MAX: usize = 249;
+    let main = &config.source.kafka.topic;
+    let own = ["", ".control", ".snapshot", ".subscribers"].map(|suffix| format!("{main}{suffix}"));
+    let own = own.into_iter().chain([config.state_topic()]);
+    let mut owners: BTreeMap<String, Option<&TableName>> =
+        own.map(|name| (fold_name(&name), None)).collect();
+    for table in tables {
+        let topic = topic_name(&config.events, &table.schema, &table.name);
+        let owner = owners.insert(fold_name(&topic), Some(table));
+        let problem = match owner {
+            Some(Some(other)) if other != table => format!("collides with that of table {other}"),
+            Some(None) => "is one of the stream's own".to_owned(),
+            _ if topic.len() > NAME_BYTES_MAX => "has a name of over 249 characters".to_owned(),
+            _ => continue,
+        };
+        let message = format!("cannot export table {table}: its topic \"{topic}\" {problem}");
+        let mut stop = Stop::new(StopKind::TopicMismatch, message);
+        stop.detail = (topic.len() <= NAME_BYTES_MAX).then(|| COLLISION_DETAIL.to_owned());
+        let is_ascii = |table: &TableName| table.schema.is_ascii() && table.name.is_ascii();
+        let can_escape = config.events.name_adjustment != NameAdjustment::AvroUnicode
+            && (owner.flatten()).is_some_and(|other| !is_ascii(other) || !is_ascii(table));
+        let alternative = if can_escape { UNICODE_HINT } else { "" };
+        return Err(stop.hint(format!("{HINT}{alternative}")));
+    }
+    Ok(())
+}

@@ -1,0 +1,187 @@
+//! Exporting one table again while the others continue.
+
+use serde_json::json;
+use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::config::Config;
+use walbraid_tests::log::event;
+use walbraid_tests::process::Process;
+use walbraid_tests::session::Session;
+use walbraid_tests::wait::{PATIENCE, until};
+
+use super::{TABLE, alone, await_state, events, read_marks, start, start_marking, status, wait};
+use crate::debezium::topics::EventTopics;
+
+/// Starts an export of the tables `t` and `other`, which have one row each.
+async fn start_export(bed: &Bed, config: &Config) -> (Pipeline, Process) {
+    let create = format!(
+        "{TABLE}; CREATE TABLE other (id int PRIMARY KEY);
+         INSERT INTO t VALUES (1, 'a'); INSERT INTO other VALUES (1)"
+    );
+    bed.publisher().await.run(&create).await;
+    let mut pipeline = bed.set_up(config).await;
+    pipeline.start_producer();
+    let exporter = start_marking(&pipeline, "export");
+    wait(&pipeline).await;
+    (pipeline, exporter)
+}
+
+/// Requests the rows of `t`. Their copy waits for the transaction of the returned session.
+async fn begin_blocked_copy(bed: &Bed, pipeline: &Pipeline) -> Session {
+    let blocker = bed.publisher().await;
+    blocker.run("BEGIN; SELECT pg_current_xact_id()").await;
+    pipeline.run(&["export", "--again", "t"]).await.expect(0);
+    await_state(pipeline, "copying").await;
+    blocker
+}
+
+async fn await_other_events(bed: &Bed, count: usize) {
+    until("the other table continues", PATIENCE, async || {
+        (events(bed, "other").await.len() == count).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn other_tables_continue_while_one_is_exported_again_and_a_kill_loses_nothing() {
+    let bed = Bed::new().await;
+    let publisher = bed.publisher().await;
+    let mut config = alone(&bed);
+    config
+        .set("export", "transaction_metadata", true)
+        .set("publisher", "two_phase", true);
+    config
+        .set("kafka", "partitions", 2)
+        .text("lanes", "key", "id");
+    let (mut pipeline, exporter) = start_export(&bed, &config).await;
+    let write = |id| format!("INSERT INTO other VALUES ({id}); INSERT INTO t VALUES ({id}, 'b')");
+    let gid = format!("'{} held'", bed.name);
+    publisher
+        .run(&format!("BEGIN; {}; PREPARE TRANSACTION {gid}", write(2)))
+        .await;
+    wait(&pipeline).await;
+
+    let blocker = begin_blocked_copy(&bed, &pipeline).await;
+    let is_waiting = "SELECT count(*) > 0 FROM pg_stat_activity
+        WHERE datname = current_database() AND wait_event = 'transactionid'";
+    until("the copy waits", PATIENCE, async || {
+        publisher.holds(is_waiting).await.then_some(())
+    })
+    .await;
+    let complete_lsn = status(&pipeline).await["exported_lsn"].take();
+    publisher.run(&format!("COMMIT PREPARED {gid}")).await;
+    publisher.run(&write(3)).await;
+    await_other_events(&bed, 3).await;
+    assert_eq!(events(&bed, "t").await, ["r 1 a"]);
+    assert_eq!(status(&pipeline).await["exported_lsn"], complete_lsn);
+    let report = pipeline.run(&["status"]).await.expect(0).stdout;
+    assert!(report.contains("not atomic"), "{report}");
+
+    exporter.kill().await;
+    let earlier_copies = pipeline
+        .producer()
+        .count_in_log(event("table_read_started"));
+    blocker.run("COMMIT").await;
+    until("the copy has its snapshot", PATIENCE, async || {
+        let copies = pipeline
+            .producer()
+            .count_in_log(event("table_read_started"));
+        (copies > earlier_copies).then_some(())
+    })
+    .await;
+    publisher.run(&write(4)).await;
+    let exporter = start(&pipeline, "export");
+    wait(&pipeline).await;
+    let expected = [
+        "r 1 a", "c 2 b", "c 3 b", "r 1 a", "r 2 b", "r 3 b", "c 4 b",
+    ];
+    assert_eq!(events(&bed, "t").await, expected);
+    assert_eq!(events(&bed, "other").await, ["r 1", "c 2", "c 3", "c 4"]);
+    exporter.terminate().await;
+    pipeline.terminate().await;
+
+    let all = EventTopics::new(&bed, &bed.name).read().await;
+    let list = |topic: &str, pointer: &str| {
+        let events = all.iter().filter(|event| event.topic == topic);
+        json!(Vec::from_iter(
+            events.filter_map(|event| event.value.pointer(pointer))
+        ))
+    };
+    assert_eq!(
+        list("transaction", "/event_count"),
+        json!([null, 2, null, 2, null, 2])
+    );
+    assert_eq!(
+        list("public.t", "/transaction/total_order"),
+        json!([2, 2, 2])
+    );
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_held_table_is_marked_only_after_the_events_that_readers_must_discard() {
+        let bed = Bed::new().await;
+        let (mut pipeline, exporter) = start_export(&bed, &alone(&bed)).await;
+        let blocker = begin_blocked_copy(&bed, &pipeline).await;
+        let changes = "INSERT INTO t VALUES (2, 'b'); TRUNCATE t; INSERT INTO other VALUES (2)";
+        bed.publisher().await.run(changes).await;
+        await_other_events(&bed, 2).await;
+        assert_eq!(read_marks(&pipeline).await, [].into());
+        pipeline.run(&["export", "--again", "t"]).await.expect(0);
+        blocker.run("COMMIT").await;
+        wait(&pipeline).await;
+        assert_eq!(events(&bed, "t").await, ["r 1 a", "c 2 b"]);
+        assert!(read_marks(&pipeline).await["t"].contains("truncated"));
+        exporter.terminate().await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_table_that_cannot_be_copied_is_reported_and_holds_up_no_other() {
+        let bed = Bed::new().await;
+        let (publisher, role) = (bed.publisher().await, &bed.name);
+        let create = format!("CREATE ROLE {role} LOGIN REPLICATION PASSWORD 'secret'");
+        publisher
+            .run(&format!("{create} IN ROLE pg_read_all_data"))
+            .await;
+        let url = bed
+            .publisher_url
+            .replace("postgres@", &format!("{role}:secret@"));
+        let (mut pipeline, mut exporter) =
+            start_export(&bed, alone(&bed).text("publisher", "url", &url)).await;
+        pipeline
+            .producer()
+            .expect_in_log(event("table_read_failed"));
+        exporter.expect_in_log(event("retry_started"));
+        publisher
+            .run(&format!(
+                "REVOKE pg_read_all_data FROM {role}; GRANT SELECT ON other TO {role}"
+            ))
+            .await;
+        pipeline.run(&["export", "--again", "t"]).await.expect(0);
+        await_state(&pipeline, "retrying").await;
+        publisher
+            .run("UPDATE t SET v = 'b'; INSERT INTO other VALUES (2)")
+            .await;
+        await_other_events(&bed, 2).await;
+        assert_eq!(status(&pipeline).await["state"], "retrying");
+        pipeline
+            .run(&["export", "--again", "other"])
+            .await
+            .expect(0);
+        await_other_events(&bed, 4).await;
+        await_state(&pipeline, "retrying").await;
+        publisher
+            .run(&format!("GRANT pg_read_all_data TO {role}"))
+            .await;
+        wait(&pipeline).await;
+        assert_eq!(events(&bed, "t").await, ["r 1 a", "u 1 b", "r 1 b"]);
+        await_state(&pipeline, "running").await;
+        exporter.terminate().await;
+        pipeline.terminate().await;
+        publisher
+            .run(&format!("DROP OWNED BY {role}; DROP ROLE {role}"))
+            .await;
+    }
+}
