@@ -1,6 +1,7 @@
 //! `export`: from the slot to the table topics against Debezium's source connector, the time from a
-//! commit to its event, and the exporter's memory.
+//! commit to its event, also beside a table that is exported again, and the exporter's memory.
 
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -17,18 +18,21 @@ use crate::summary::{Samples, Verdict};
 const TRANSACTIONS: u64 = 100_000;
 /// Each transaction has two events in `sold`, and two in `stock`.
 const EVENTS_PER_TABLE: u64 = 2;
-const LATENCY_TRANSACTIONS: u32 = 2_000;
+const LATENCY_TIME: Duration = Duration::from_secs(10);
 const LATENCY_INTERVAL: Duration = Duration::from_millis(5);
 const LARGE_ROWS: u64 = 5_000_000;
+const AGAIN_ROWS: u64 = 3_000_000;
 const TABLES: u64 = 3_000;
 const LONGEST: Duration = Duration::from_secs(900);
 
 const LATENCY_CEILING_MS: f64 = 150.0;
+const LAG_CEILING_MS: f64 = 5_000.0;
+const FIRST_EXPORT_CEILING: Duration = Duration::from_secs(100);
 const MEMORY_CEILING_BYTES: u64 = 256_000_000;
 
 /// Runs one part, or all. Returns `None` for an unknown part.
 pub(crate) async fn run(part: &str, rounds: u32, percent: u64) -> Option<bool> {
-    let parts = ["latency", "large", "tables", "throughput"];
+    let parts = ["latency", "again", "large", "tables", "throughput"];
     let chosen = parts
         .into_iter()
         .filter(|one| part == "all" || part == *one);
@@ -36,6 +40,7 @@ pub(crate) async fn run(part: &str, rounds: u32, percent: u64) -> Option<bool> {
     for part in chosen {
         let is_within = match part {
             "latency" => measure_latency().await,
+            "again" => measure_lag_beside_rows(AGAIN_ROWS * percent / 100).await,
             "large" => measure_large_transaction(LARGE_ROWS * percent / 100).await,
             "tables" => measure_many_tables(TABLES * percent / 100).await,
             _ => compare_throughput(rounds, TRANSACTIONS * percent / 100).await,
@@ -167,31 +172,30 @@ async fn compare_throughput(rounds: u32, transactions: u64) -> bool {
     verdict.passed()
 }
 
-/// From sending an INSERT until a `read_committed` reader has its event, at 200 transactions/s.
-async fn measure_latency() -> bool {
-    let bed = Bed::new().await;
-    let publisher = bed.publisher().await;
-    publisher
-        .run("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (0)")
-        .await;
-    let config = set_up(&bed, "initial").await;
-    let process = Process::start(&config, &["run"]);
-    publisher.run("UPDATE t SET id = id").await;
-    wait(&config).await;
-    let reader = open_reader(&bed, &bed.name, "t");
+/// The milliseconds from sending an INSERT into `t` until a `read_committed` reader has its event,
+/// at 200 transactions/s for as long as `period` takes. Each transaction also runs `statement`.
+async fn sample_delays(bed: &Bed, statement: &str, period: impl Future<Output = ()>) -> Samples {
+    let (publisher, reader) = (bed.publisher().await, open_reader(bed, &bed.name, "t"));
     reader.read((), |(), _| true).await;
+    let (is_over, total) = (Cell::new(false), Cell::new(usize::MAX));
     let writing = async {
         let (began, mut sent) = (Instant::now(), Vec::new());
-        for id in 1..=LATENCY_TRANSACTIONS {
-            moment((LATENCY_INTERVAL * id).saturating_sub(began.elapsed())).await;
+        while sent.len() < total.get() {
+            let id = sent.len() + 1;
+            moment((LATENCY_INTERVAL * id as u32).saturating_sub(began.elapsed())).await;
+            if is_over.get() {
+                total.set(id);
+            }
             sent.push(Instant::now());
-            publisher.run(&format!("INSERT INTO t VALUES ({id})")).await;
+            publisher
+                .run(&format!("INSERT INTO t VALUES ({id}); {statement}"))
+                .await;
         }
         sent
     };
     let reading = async {
         let mut seen = Vec::new();
-        while seen.len() < LATENCY_TRANSACTIONS as usize {
+        while seen.len() < total.get() {
             let note = |seen: &mut Vec<Instant>, _| {
                 seen.push(Instant::now());
                 true
@@ -200,10 +204,64 @@ async fn measure_latency() -> bool {
         }
         seen
     };
-    let ((sent, seen), mut delays) = (tokio::join!(writing, reading), Samples::default());
+    let timing = async {
+        period.await;
+        is_over.set(true);
+    };
+    let ((sent, seen, ()), mut delays) =
+        (tokio::join!(writing, reading, timing), Samples::default());
     for (sent, seen) in sent.into_iter().zip(seen) {
         delays.push((seen - sent).as_secs_f64() * 1_000.0);
     }
+    delays
+}
+
+/// Starts an export without existing rows, and lets it create the topic of `t`.
+async fn start_sampled_export(bed: &Bed) -> (PathBuf, Process) {
+    let publisher = bed.publisher().await;
+    publisher.run("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let config = set_up(bed, "never").await;
+    let process = Process::start(&config, &["run"]);
+    publisher.run("INSERT INTO t VALUES (0)").await;
+    wait(&config).await;
+    (config, process)
+}
+
+/// The lag of `t` while a table that the same transactions change is exported again.
+async fn measure_lag_beside_rows(rows: u64) -> bool {
+    let bed = Bed::new().await;
+    let create = format!(
+        "CREATE TABLE large AS SELECT i AS id, md5(i::text) AS v, now() AS at
+         FROM generate_series(1, {rows}) i; ALTER TABLE large ADD PRIMARY KEY (id)"
+    );
+    bed.publisher().await.run(&create).await;
+    let ((config, process), began) = (start_sampled_export(&bed).await, Instant::now());
+    let export = async {
+        command(&config, &["export", "--again", "large"])
+            .await
+            .expect(0);
+        wait(&config).await;
+    };
+    let delays = sample_delays(&bed, "UPDATE large SET at = now() WHERE id = 1", export).await;
+    let (seconds, longest) = (began.elapsed().as_secs_f64(), delays.quantile(1.0));
+    process.terminate().await;
+    let updates = count_events(open_reader(&bed, &bed.name, "t")).await - 1;
+    assert_eq!(
+        count_events(open_reader(&bed, &bed.name, "large")).await,
+        rows + updates
+    );
+    println!(
+        "export again: {rows} rows in {seconds:.0} s; the lag of another table was p50 {:.0} ms, \
+         and at most {longest:.0} ms (ceiling {LAG_CEILING_MS} ms)",
+        delays.median()
+    );
+    longest <= LAG_CEILING_MS
+}
+
+async fn measure_latency() -> bool {
+    let bed = Bed::new().await;
+    let (_, process) = start_sampled_export(&bed).await;
+    let delays = sample_delays(&bed, "", moment(LATENCY_TIME)).await;
     process.terminate().await;
     let (median, p99) = (delays.median(), delays.quantile(0.99));
     println!(
@@ -258,11 +316,13 @@ async fn measure_memory(bed: &Bed, what: &str, statements: &[String]) -> bool {
     exporter.terminate().await;
     producer.terminate().await;
     println!(
-        "export memory: {} MB for {what} (ceiling {} MB); started in {:.0} s, changes took {:.0} s",
+        "export memory: {} MB for {what} (ceiling {} MB); the first export took {:.0} s \
+         (ceiling {} s), and the changes {:.0} s",
         peak / 1_000_000,
         MEMORY_CEILING_BYTES / 1_000_000,
         copied.as_secs_f64(),
+        FIRST_EXPORT_CEILING.as_secs(),
         (began.elapsed() - copied).as_secs_f64()
     );
-    peak < MEMORY_CEILING_BYTES
+    peak < MEMORY_CEILING_BYTES && copied <= FIRST_EXPORT_CEILING
 }
