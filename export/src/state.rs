@@ -25,7 +25,8 @@ pub(crate) use schemas::*;
 pub use stop::*;
 pub(crate) use table::*;
 
-const PROGRESS_KEY: &str = "progress";
+/// The last record of each commit.
+pub(crate) const PROGRESS_KEY: &str = "progress";
 /// Each exporter writes a new value when it takes over.
 pub(crate) const OWNER_KEY: &str = "owner";
 pub(crate) const STOP_KEY: &str = "stop";
@@ -183,12 +184,14 @@ impl ExportState {
 
     /// The records that bring the topic up to date.
     pub(crate) fn take_changes(&mut self) -> Vec<StateRecord> {
-        let mut records = std::mem::take(&mut self.changed_records);
+        let mut records = Vec::new();
         for table in std::mem::take(&mut self.changed_tables) {
             let name = serde_json::json!([table.schema, table.name]);
             let value = self.tables.get(&table).map(encode);
             records.push((format!("{TABLE_PREFIX}{name}"), value));
         }
+        // A watcher must see the effect of a request or an inventory no later than their records.
+        records.append(&mut self.changed_records);
         records.push((PROGRESS_KEY.to_owned(), self.progress.as_ref().map(encode)));
         records
     }
@@ -243,7 +246,8 @@ mod tests {
         records.extend(state.take_changes());
 
         // Compaction keeps the later pieces of the larger inventory.
-        for records in [&records[..], &records[1..]] {
+        let compacted = [&records[..1], &records[2..]].concat();
+        for records in [&records, &compacted] {
             let read = replay(records);
             assert_eq!(read.progress, state.progress);
             assert_eq!(read.tables, state.tables);

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use rdkafka::consumer::Consumer;
@@ -15,7 +16,9 @@ use walbraid_kafka::topic::{RangeReader, WHOLE_PARTITION};
 
 use crate::admin::ExportWatch;
 use crate::config::ExportConfig;
-use crate::state::{ExportState, ExportStop, OWNER_KEY, REQUEST_PREFIX, STOP_KEY, StateRecord};
+use crate::state::{
+    ExportState, ExportStop, OWNER_KEY, PROGRESS_KEY, REQUEST_PREFIX, STOP_KEY, StateRecord,
+};
 use crate::topics::{REQUEST_TIMEOUT, with_privileges};
 use crate::writer::read_clock_us;
 
@@ -53,25 +56,33 @@ impl StateReader {
     /// Reads to the end of the topic, for a process that only watches the export.
     pub(crate) async fn read_all(&mut self, state: &mut ExportState) -> Result<(), Error> {
         let failed = |error| classify(error, &self.topic);
+        let client = Arc::clone(self.reader.client());
+        let read_end = || client::cached_end_offset(&*client, &self.topic, 0);
+        let mut end = None;
         while let Some(record) = self.reader.next().await.map_err(failed)? {
             apply_watched(state, &record, &mut self.active_at_ms)?;
+            // The client reports the end only after an empty fetch, which a busy export prevents.
+            end = end.or_else(read_end);
+            if end.is_some_and(|end| record.offset() >= end) && read_key(&record) == PROGRESS_KEY {
+                return Ok(());
+            }
         }
-        self.read_held_back(state).await
+        self.read_held_back(state, end.or_else(read_end).unwrap_or(WHOLE_PARTITION.end))
+            .await
     }
 
     /// Reads the requests and stops behind an open transaction. They are in no transaction, but a
     /// reader of committed records gets them only when that one ends, which a killed exporter's
     /// does at its timeout. The records that remove them are delivered later as usual.
-    async fn read_held_back(&self, state: &mut ExportState) -> Result<(), Error> {
+    async fn read_held_back(&self, state: &mut ExportState, end: i64) -> Result<(), Error> {
         let start = self.reader.position(0).unwrap_or(WHOLE_PARTITION.start);
-        let end = client::cached_end_offset(&***self.reader.client(), &self.topic, 0);
         // One offset is left after a commit, for its marker.
-        if end.is_some_and(|end| end <= start.max(0) + 1) {
+        if end <= start.max(0) + 1 {
             return Ok(());
         }
         let mut settings = self.settings.clone();
         settings.set("isolation.level", "read_uncommitted");
-        let mut reader = open_range(&settings, &self.topic, start..WHOLE_PARTITION.end, false)?;
+        let mut reader = open_range(&settings, &self.topic, start..end, false)?;
         let failed = |error| classify(error, &self.topic);
         while let Some(record) = reader.next().await.map_err(failed)? {
             let key = read_key(&record);
@@ -123,7 +134,7 @@ impl StateReader {
 
     /// Whether the export's consumer group has a member.
     pub(crate) async fn has_member(&self, group: String) -> Result<bool, Error> {
-        let consumer = std::sync::Arc::clone(self.reader.client());
+        let consumer = Arc::clone(self.reader.client());
         let request = move || {
             let list = consumer.fetch_group_list(Some(&group), REQUEST_TIMEOUT)?;
             // The state suffices. A group without members is "Empty" or "Dead".

@@ -1,12 +1,14 @@
 //! Exporting one table again while the others continue.
 
+use std::time::Duration;
+
 use serde_json::json;
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::config::Config;
 use walbraid_tests::log::event;
 use walbraid_tests::process::Process;
 use walbraid_tests::session::Session;
-use walbraid_tests::wait::{PATIENCE, until};
+use walbraid_tests::wait::{PATIENCE, moment, until};
 
 use super::{TABLE, alone, await_state, events, read_marks, start, start_marking, status, wait};
 use crate::debezium::topics::EventTopics;
@@ -114,6 +116,38 @@ async fn other_tables_continue_while_one_is_exported_again_and_a_kill_loses_noth
         list("public.t", "/transaction/total_order"),
         json!([2, 2, 2])
     );
+}
+
+#[tokio::test]
+async fn commands_end_while_the_export_commits_without_a_pause() {
+    let bed = Bed::new().await;
+    let publisher = bed.publisher().await;
+    let (mut pipeline, exporter) = start_export(&bed, &alone(&bed)).await;
+    let writing = async {
+        loop {
+            publisher.run("UPDATE t SET v = md5(v)").await;
+            moment(Duration::from_millis(5)).await;
+        }
+    };
+    let commands = async {
+        for _ in 0..3 {
+            pipeline.run(&["export", "--again", "t"]).await.expect(0);
+            wait(&pipeline).await;
+            assert_eq!(status(&pipeline).await["state"], "running");
+        }
+    };
+    tokio::select! { () = writing => {}, () = commands => {} }
+    publisher.run("UPDATE t SET v = 'last'").await;
+    wait(&pipeline).await;
+    // Each exported row stands directly after the change that gave it its value.
+    let events = events(&bed, "t").await;
+    let rows = Vec::from_iter(events.windows(2).filter(|pair| pair[1].starts_with('r')));
+    assert!(
+        rows.len() == 3 && rows.iter().all(|pair| pair[0][1..] == pair[1][1..]),
+        "{rows:?}"
+    );
+    exporter.terminate().await;
+    pipeline.terminate().await;
 }
 
 mod long {
