@@ -8,7 +8,7 @@ use super::REPLACED;
 use super::renames::note_alias;
 use super::repair::{ColumnChange, TableRepair};
 use crate::config::ExportConfig;
-use crate::state::{Divergence, ExportState, TableListing};
+use crate::state::{ExportState, TableDivergence, TableListing};
 
 /// Follows a replicated command that commits at `lsn`.
 pub(crate) fn follow_schema_change(
@@ -21,7 +21,7 @@ pub(crate) fn follow_schema_change(
     if let Some(loss) = &change.loss {
         let reason = format!("a schema change may be missing, because {loss}");
         for table in Vec::from_iter(repair.state.tables().keys().cloned()) {
-            repair.repair_table(&table, Divergence::of_stale_rows(&reason));
+            repair.repair_table(&table, TableDivergence::of_stale_rows(&reason));
         }
     }
     for subject in change.subjects.iter().filter(|one| one.is_table()) {
@@ -41,12 +41,12 @@ fn follow_removal(repair: &mut TableRepair<'_>, subject: &ChangeSubject) {
     let name = subject.table_name();
     if *former != name {
         let reason = format!("partition {name} was dropped, detached or no longer published");
-        repair.repair_table(former, Divergence::of_stale_rows(&reason));
+        repair.repair_table(former, TableDivergence::of_stale_rows(&reason));
     } else if subject.is_dropped() {
-        repair.defer_repair(former, Divergence::of_stale_rows(REPLACED));
+        repair.defer_repair(former, TableDivergence::of_stale_rows(REPLACED));
     } else {
         let reason = "it was unlogged or unpublished for a time";
-        repair.defer_repair(former, Divergence::of_stale_rows(reason));
+        repair.defer_repair(former, TableDivergence::of_stale_rows(reason));
     }
 }
 
@@ -120,7 +120,8 @@ pub(crate) fn follow_truncate(
     }
     if !config.events.has_truncates {
         let reason = "it was truncated, and \"export.truncates\" is off";
-        TableRepair { state, config, lsn }.repair_table(&name, Divergence::of_stale_rows(reason));
+        TableRepair { state, config, lsn }
+            .repair_table(&name, TableDivergence::of_stale_rows(reason));
     }
 }
 
@@ -145,7 +146,7 @@ pub(crate) fn follow_row(
         && inventory.is_some_and(|one| lsn.0 < one.taken.1 && one.capture == 0);
     let mut repair = TableRepair { state, config, lsn };
     if expected.is_some_and(|expected| expected != oid) {
-        repair.repair_table(&name, Divergence::of_stale_rows(REPLACED));
+        repair.repair_table(&name, TableDivergence::of_stale_rows(REPLACED));
     }
     if let Some(member) = member.as_ref().filter(|_| precedes_inventory) {
         for column in table.columns.iter().filter(|one| is_retyped(member, one)) {

@@ -13,7 +13,7 @@ use walbraid_schemas::inventory::{
 
 use super::REPLACED;
 use super::repair::{ColumnChange, TableRepair};
-use crate::state::{Divergence, ExportState};
+use crate::state::{ExportState, TableDivergence};
 
 const UNEXPLAINED_REWRITE: &str = "it was rewritten and may have been unlogged for a time";
 
@@ -22,7 +22,7 @@ pub(super) fn compare_members(
     state: &ExportState,
     old: &Inventory,
     new: &Inventory,
-) -> BTreeMap<TableName, Vec<Divergence>> {
+) -> BTreeMap<TableName, Vec<TableDivergence>> {
     // A replicated command says whether its rewrite made the table unlogged.
     let mut explained = new.clone();
     for member in &mut explained.members {
@@ -40,7 +40,7 @@ pub(super) fn compare_members(
         {
             continue;
         }
-        let divergence = Divergence {
+        let divergence = TableDivergence {
             reason: match member.root {
                 Some(_) => format!("partition {} {event}", member.table),
                 None => format!("it {event}"),
@@ -173,7 +173,7 @@ fn compare_partition(
             "partition {} may have been truncated separately from its root",
             now.table
         );
-        repair.repair_table(now.target(), Divergence::of_stale_rows(&reason));
+        repair.repair_table(now.target(), TableDivergence::of_stale_rows(&reason));
     }
 }
 
@@ -267,7 +267,7 @@ fn compare_identity(repair: &mut TableRepair<'_>, now: &Member) {
     if now.root.is_some() == now.root_oid.is_some()
         && identity.is_some_and(|(oid, since)| oid != now.target_oid() && since < lsn)
     {
-        repair.repair_table(table, Divergence::of_stale_rows(REPLACED));
+        repair.repair_table(table, TableDivergence::of_stale_rows(REPLACED));
         repair.state.change_table(table).identity = None;
     }
 }

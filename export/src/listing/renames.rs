@@ -6,7 +6,7 @@ use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::{Inventory, TableName};
 
 use super::hold::mark_after_events;
-use crate::state::{Divergence, ExportState, TableListing, TableState};
+use crate::state::{ExportState, TableDivergence, TableListing, TableState};
 
 /// Notes that the table with this OID committed changes at `lsn` under `name`, which need not be
 /// exported. Returns true if the inventory has another name for it.
@@ -54,7 +54,7 @@ fn suspect_rename(state: &mut ExportState, table: &TableName, lsn: Lsn) {
 pub(super) fn compare_unlisted_sources(
     state: &mut ExportState,
     new: &Inventory,
-    found: &mut BTreeMap<TableName, Vec<Divergence>>,
+    found: &mut BTreeMap<TableName, Vec<TableDivergence>>,
 ) {
     let targets: HashMap<_, _> = new
         .members
@@ -74,7 +74,7 @@ pub(super) fn compare_unlisted_sources(
         for (oid, _) in entry.unlisted_sources.extract_if(.., |one| is_due(one)) {
             if let Some(&target) = targets.get(&oid).filter(|target| ***target != name) {
                 let divergence =
-                    Divergence::of_new_rows(format!("it was previously published as {name}"));
+                    TableDivergence::of_new_rows(format!("it was previously published as {name}"));
                 found.entry(target.clone()).or_default().push(divergence);
             }
         }

@@ -9,7 +9,7 @@ use walbraid_schemas::pattern::Pattern;
 
 use super::mark_after_events;
 use crate::config::ExportConfig;
-use crate::state::{Divergence, ExportState, TableListing, TableState};
+use crate::state::{ExportState, TableDivergence, TableListing, TableState};
 
 /// A change of a column that gives no events.
 #[derive(Clone, Copy)]
@@ -54,7 +54,7 @@ impl TableRepair<'_> {
     }
 
     /// Exports the table again if that repairs it and is allowed, and otherwise marks it.
-    pub(super) fn repair_table(&mut self, table: &TableName, divergence: Divergence) {
+    pub(super) fn repair_table(&mut self, table: &TableName, divergence: TableDivergence) {
         let Some(entry) = self.find_table(table) else {
             return;
         };
@@ -84,7 +84,7 @@ impl TableRepair<'_> {
     }
 
     /// Stores a divergence that matters only if a later inventory lists the table.
-    pub(super) fn defer_repair(&mut self, table: &TableName, divergence: Divergence) {
+    pub(super) fn defer_repair(&mut self, table: &TableName, divergence: TableDivergence) {
         let is_news = |entry: &TableState| match &entry.deferred {
             Some((_, earlier)) => divergence.needs_deletes && !earlier.needs_deletes,
             None => self.has_read_rows(entry) || entry.copy.is_some(),
@@ -101,18 +101,18 @@ impl TableRepair<'_> {
             .is_some_and(|one| one.has_assumed_key)
         {
             let reason = "rows may have shared a key before its constraint was added";
-            self.repair_table(table, Divergence::of_stale_rows(reason));
+            self.repair_table(table, TableDivergence::of_stale_rows(reason));
         }
     }
 
     /// Follows a table or partition that may have gained and lost rows while it was unlogged.
     pub(super) fn follow_unlogged(&mut self, table: &TableName, reason: &str) {
         if self.state.tables().contains_key(table) {
-            let mut divergence = Divergence::of_stale_rows(reason);
+            let mut divergence = TableDivergence::of_stale_rows(reason);
             divergence.may_add_rows = true;
             self.repair_table(table, divergence);
         } else if self.config.includes(table) {
-            let divergence = Divergence::of_new_rows(reason.to_owned());
+            let divergence = TableDivergence::of_new_rows(reason.to_owned());
             self.state.change_table(table).deferred = Some((self.lsn, divergence));
         }
     }
@@ -173,7 +173,7 @@ impl TableRepair<'_> {
                 format!("the enum or composite type of its column \"{name}\" was changed")
             }
         };
-        let mut divergence = Divergence::of_values(reason);
+        let mut divergence = TableDivergence::of_values(reason);
         if is_key && former_name != name {
             // A key keeps its bytes when its column is renamed.
             let entry = self.state.change_table(table);

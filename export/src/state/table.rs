@@ -42,7 +42,7 @@ pub(crate) struct TableState {
     pub(crate) definitions: Vec<(Lsn, Vec<String>)>,
     /// A divergence that takes effect if an inventory after this LSN lists the table.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) deferred: Option<(Lsn, Divergence)>,
+    pub(crate) deferred: Option<(Lsn, TableDivergence)>,
     /// The key of its first change, until that has given an event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) first_key: Option<Vec<String>>,
@@ -120,7 +120,7 @@ pub(crate) struct TableHold {
 
 /// A change of a table's rows that gave no events.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
-pub(crate) struct Divergence {
+pub(crate) struct TableDivergence {
     /// The text of the mark.
     pub(crate) reason: String,
     /// Whether readers may have keys that the table lacks, which new rows cannot repair.
@@ -129,7 +129,7 @@ pub(crate) struct Divergence {
     pub(crate) may_add_rows: bool,
 }
 
-impl Divergence {
+impl TableDivergence {
     /// The table has the same keys, with other values.
     pub(crate) fn of_values(reason: String) -> Self {
         Self {
