@@ -92,10 +92,6 @@ async fn serve(context: &Arc<CopierContext>) -> Result<Infallible, Error> {
     };
     let mut inventory_requests = 0;
     loop {
-        let requests = service.control.ledger().inventory_requests();
-        if std::mem::replace(&mut inventory_requests, requests) < requests {
-            context.inventory_request.notify_one();
-        }
         if service
             .trim_at
             .take_if(|at| *at <= Instant::now())
@@ -104,6 +100,11 @@ async fn serve(context: &Arc<CopierContext>) -> Result<Infallible, Error> {
             service.trim().await;
         }
         service.publish().await?;
+        // Trimming and publishing also read the control topic, which then wakes nothing below.
+        let requests = service.control.ledger().inventory_requests();
+        if std::mem::replace(&mut inventory_requests, requests) < requests {
+            context.inventory_request.notify_one();
+        }
         service.schedule();
         let wake_at = service.wake_at();
         let timer = sleep_until(wake_at.unwrap_or_else(Instant::now));
