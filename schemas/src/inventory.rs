@@ -99,6 +99,13 @@ pub struct Inventory {
 }
 
 impl Inventory {
+    /// The member with this OID.
+    #[doc(hidden)]
+    pub fn find_member(&self, oid: u32) -> Option<&Member> {
+        let index = self.members.binary_search_by_key(&oid, |one| one.oid);
+        self.members.get(index.ok()?)
+    }
+
     /// Whether the topic has a schema change for every command that fired the event triggers
     /// between this inventory and `next`.
     pub fn is_captured_until(&self, next: &Self) -> bool {

@@ -9,6 +9,7 @@ use crate::parse::array::{ArrayReader, push_hstore_json};
 use crate::parse::binary::{push_bits, push_hex, read_srid};
 use crate::parse::decimal::{DecimalText, strip_currency};
 use crate::parse::{ValueProblem, parse_number, temporal};
+use crate::row::RowPart;
 use crate::writer::{ValuePresence, ValueSyntax, ValueWriter, push_integer};
 
 /// The text that Debezium writes in place of an unchanged TOAST value.
@@ -32,6 +33,7 @@ pub(crate) struct ScratchBuffers {
 /// Writes a value that is not NULL.
 pub(crate) fn write_value(
     field_type: &FieldType,
+    part: RowPart,
     value: Value<'_>,
     writer: &mut ValueWriter<'_>,
     scratch: &mut ScratchBuffers,
@@ -46,7 +48,7 @@ pub(crate) fn write_value(
         (_, Value::Unchanged) => write_placeholder(field_type, writer)?,
         (FieldType::Text, _) => {
             scratch.converted.clear();
-            push_text_form(value, &mut scratch.converted)?;
+            push_text_form(value, part, &mut scratch.converted)?;
             writer.write_string(&scratch.converted);
         }
         _ => return Err(ValueProblem::Malformed),
@@ -290,12 +292,12 @@ fn write_placeholder(
 }
 
 /// Appends PostgreSQL's text form of a value that the topic holds in binary form.
-fn push_text_form(value: Value<'_>, out: &mut Vec<u8>) -> Result<(), ValueProblem> {
+fn push_text_form(value: Value<'_>, part: RowPart, out: &mut Vec<u8>) -> Result<(), ValueProblem> {
     match value {
         Value::Bool(value) => out.push(if value { b't' } else { b'f' }),
         Value::Int(value) => push_integer(out, value),
-        Value::Float4(value) => push_float_text(value, 6, out),
-        Value::Float8(value) => push_float_text(value, 15, out),
+        Value::Float4(value) => push_float_text(value, 6, part, out),
+        Value::Float8(value) => push_float_text(value, 15, part, out),
         Value::Bytes(bytes) => {
             out.extend_from_slice(b"\\x");
             let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);

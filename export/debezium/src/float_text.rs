@@ -3,11 +3,15 @@
 //! Both PostgreSQL and Rust write the fewest digits that identify the float, but they settle ties
 //! differently. Of two equally near numbers, PostgreSQL takes the one with an even last digit. It
 //! also never takes a number that lies exactly between two floats.
+//!
+//! A key has Rust's digits, because 0.2.0 wrote those and a key must keep its bytes.
 
 use std::fmt::LowerExp;
 use std::str::FromStr;
 
 use walbraid_schemas::text::name_non_finite;
+
+use crate::row::RowPart;
 
 /// Below this, a number between two floats has more digits than either of them.
 const MIDPOINT_MIN: f64 = (1 << 24) as f64;
@@ -17,7 +21,7 @@ const NUDGE_DIGITS: usize = 40;
 const FLOAT_DIGITS_MAX: usize = 17;
 
 /// PostgreSQL writes a float without an exponent if that is from -4 to below `exponent_limit`.
-pub(crate) fn push_float_text<F>(value: F, exponent_limit: i32, out: &mut Vec<u8>)
+pub(crate) fn push_float_text<F>(value: F, exponent_limit: i32, part: RowPart, out: &mut Vec<u8>)
 where
     F: Copy + Into<f64> + LowerExp + FromStr,
 {
@@ -25,7 +29,10 @@ where
     if !wide.is_finite() {
         return out.extend_from_slice(name_non_finite(wide).as_bytes());
     }
-    let (digits, exponent) = choose_digits(value);
+    let (digits, exponent) = match part {
+        RowPart::Key => split_digits(&format!("{value:e}")),
+        RowPart::Value => choose_digits(value),
+    };
     let (digits, whole) = (digits.to_string(), exponent.unsigned_abs() as usize + 1);
     let text = if !(-4..exponent_limit).contains(&exponent) {
         let (first, rest) = digits.split_at(1);
@@ -77,12 +84,12 @@ mod tests {
     fn floats_have_the_digits_that_postgresql_writes() {
         let mut out = Vec::new();
         for value in [1e23, 2_f64.powi(50) + 0.25, 5e-324, 1e-4, -0.0, 1e14] {
-            push_float_text(value, 15, &mut out);
+            push_float_text(value, 15, RowPart::Value, &mut out);
             out.push(b' ');
         }
         let power = 2_f32.powi(21);
         for value in [power + 0.25, power + 0.75, 9e9, 8.0 * power, 123_456.7] {
-            push_float_text(value, 6, &mut out);
+            push_float_text(value, 6, RowPart::Value, &mut out);
             out.push(b' ');
         }
         let expected = "9.999999999999999e+22 1.1258999068426242e+15 5e-324 0.0001 -0 \

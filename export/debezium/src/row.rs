@@ -15,6 +15,7 @@ use crate::{EncodeError, EventFormat, EventSettings, FieldChanges, UnknownTypeMo
 /// The encoder of one struct.
 #[derive(Debug)]
 pub(crate) struct RowEncoder {
+    part: RowPart,
     fields: Box<[FieldEncoder]>,
 }
 
@@ -30,7 +31,7 @@ struct FieldEncoder {
 }
 
 /// The struct that a [`RowEncoder`] writes.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RowPart {
     Key,
     Value,
@@ -67,6 +68,7 @@ impl RowEncoder {
         }
         Ok((
             Self {
+                part,
                 fields: fields.into(),
             },
             ConnectType::Struct(schemas),
@@ -121,6 +123,7 @@ impl RowEncoder {
                 (value, presence) => {
                     write_value(
                         &field.field_type,
+                        self.part,
                         value,
                         writer.mark_present(presence),
                         scratch,

@@ -61,6 +61,17 @@ impl Default for EventSettings {
     }
 }
 
+impl EventSettings {
+    /// Whether the values of the table's events have the column.
+    #[doc(hidden)]
+    pub fn includes_column(&self, schema: &str, table: &str, column: &str) -> bool {
+        let matches = |pattern: &Pattern| pattern.matches_column(schema, table, column);
+        let mut included = self.include_columns.iter();
+        let is_filtered = included.clone().any(|one| one.matches_table(schema, table));
+        (!is_filtered || included.any(matches)) && !self.exclude_columns.iter().any(matches)
+    }
+}
+
 /// The encoding of keys and values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

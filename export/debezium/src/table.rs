@@ -256,20 +256,8 @@ impl TableEncoder {
 }
 
 fn choose_value_columns(table: &Table, settings: &EventSettings) -> Vec<usize> {
-    let (schema, name) = (&table.schema, &table.name);
-    let is_filtered = settings
-        .include_columns
-        .iter()
-        .any(|pattern| pattern.matches_table(schema, name));
     let is_chosen = |index: &usize| {
-        let [is_included, is_excluded] = [&settings.include_columns, &settings.exclude_columns]
-            .map(|patterns| {
-                let column = &table.columns[*index].name;
-                patterns
-                    .iter()
-                    .any(|pattern| pattern.matches_column(schema, name, column))
-            });
-        (is_included || !is_filtered) && !is_excluded
+        settings.includes_column(&table.schema, &table.name, &table.columns[*index].name)
     };
     (0..table.columns.len()).filter(is_chosen).collect()
 }

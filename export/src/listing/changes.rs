@@ -183,9 +183,11 @@ pub(crate) fn find_known_key<'a>(
 
 /// The member that is published under `name`, or one of them.
 fn find_member<'a>(state: &'a ExportState, oid: u32, name: &TableName) -> Option<&'a Member> {
-    let members = &state.inventory()?.members;
-    let by_oid = members.binary_search_by_key(&oid, |one| one.oid).ok();
-    let mut candidates = by_oid.map(|at| &members[at]).into_iter().chain(members);
+    let inventory = state.inventory()?;
+    let mut candidates = inventory
+        .find_member(oid)
+        .into_iter()
+        .chain(&inventory.members);
     candidates.find(|one| one.target() == name && !one.routes.is_empty())
 }
 

@@ -23,10 +23,14 @@ pub(super) fn compare_members(
     old: &Inventory,
     new: &Inventory,
 ) -> BTreeMap<TableName, Vec<TableDivergence>> {
-    // A replicated command says whether its rewrite made the table unlogged.
+    // A replicated command says whether its rewrite made the table unlogged. The capture of 0.2.0
+    // does not say so for a new table.
     let mut explained = new.clone();
     for member in &mut explained.members {
-        if member.storage == Storage::Rewritten && old.is_table_captured_until(new, member.oid) {
+        if member.storage == Storage::Rewritten
+            && old.find_member(member.oid).is_some()
+            && old.is_table_captured_until(new, member.oid)
+        {
             member.storage = Storage::Other;
         }
     }
@@ -63,8 +67,7 @@ pub(super) fn compare_columns(repair: &mut TableRepair<'_>, old: &Inventory, new
         if repair.find_table(table).is_none() {
             continue;
         }
-        let at = old.members.binary_search_by_key(&now.oid, |one| one.oid);
-        let was = at.ok().map(|at| &old.members[at]);
+        let was = old.find_member(now.oid);
         let is_captured = old.is_table_captured_until(new, now.oid);
         let is_new = was.is_none() && now.oid > old.last_oid;
         match was {

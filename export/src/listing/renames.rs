@@ -16,8 +16,7 @@ pub(crate) fn note_alias(
     lsn: Lsn,
 ) -> bool {
     let members = state.inventory().map_or(&[][..], |one| &one.members);
-    let by_oid = members.binary_search_by_key(&oid, |one| one.oid).ok();
-    let member = by_oid.map(|index| &members[index]);
+    let member = state.inventory().and_then(|one| one.find_member(oid));
     let Some(member) = member.or_else(|| members.iter().find(|one| one.root_oid == Some(oid)))
     else {
         note_unlisted_source(state, (oid, name), lsn);

@@ -5,7 +5,6 @@
 
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::pattern::Pattern;
 
 use super::mark_after_events;
 use crate::config::ExportConfig;
@@ -186,10 +185,6 @@ impl TableRepair<'_> {
     }
 
     fn exports_column(&self, table: &TableName, column: &str) -> bool {
-        let (events, TableName { schema, name, .. }) = (&self.config.events, table);
-        let matches = |pattern: &Pattern| pattern.matches_column(schema, name, column);
-        let mut included = events.include_columns.iter();
-        let is_filtered = included.clone().any(|one| one.matches_table(schema, name));
-        (!is_filtered || included.any(matches)) && !events.exclude_columns.iter().any(matches)
+        (self.config.events).includes_column(&table.schema, &table.name, column)
     }
 }

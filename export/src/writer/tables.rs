@@ -249,8 +249,8 @@ impl<'a> StreamTables<'a> {
 }
 
 /// Uses the key of a table's earlier events, if the table was dropped or its key's columns changed
-/// before the producer read them. Returns false for a dropped table without events, such as a
-/// migration's scratch table.
+/// before the producer read them. Returns false for a dropped table that has no events and is in
+/// no inventory, such as a migration's scratch table.
 fn complete_key(
     state: &ExportState,
     config: &ExportConfig,
@@ -274,8 +274,9 @@ fn complete_key(
         return true;
     }
     let key = find_known_key(state, (facts.oid, &name)).filter(|key| key.iter().all(is_present));
+    let member = state.inventory().and_then(|one| one.find_member(facts.oid));
     // Events without a key mark the table once it has one.
-    let Some(key) = key.or(is_later.then_some(&[])) else {
+    let Some(key) = key.or((is_later || member.is_some()).then_some(&[])) else {
         tracing::info!(
             event = "export_table_skipped",
             "skipping the changes of table {name}, which was dropped before its key was read"

@@ -158,10 +158,7 @@ pub(super) fn pairs<'o, 'n>(
     new: &'n Inventory,
 ) -> impl Iterator<Item = (&'o Member, &'n Member)> {
     let published = new.members.iter().filter(|now| !now.routes.is_empty());
-    published.filter_map(|now| {
-        let at = old.members.binary_search_by_key(&now.oid, |was| was.oid);
-        Some((&old.members[at.ok()?], now))
-    })
+    published.filter_map(|now| Some((old.find_member(now.oid)?, now)))
 }
 
 fn find<'a>(columns: &'a [MemberColumn], name: &str) -> Option<&'a MemberColumn> {

@@ -10,6 +10,7 @@ use walbraid_schemas::Value;
 use crate::DecimalMode;
 use crate::convert::{ScratchBuffers, write_text, write_value};
 use crate::field_type::{FieldType, TimeUnit, unpack_numeric};
+use crate::row::RowPart;
 use crate::schema::parsed::ParsedType;
 use crate::writer::{ValueWriter, push_integer};
 
@@ -191,7 +192,7 @@ impl KeyConversion {
                 write_text(&self.field_type, &text, writer, scratch).ok()
             }
             (limit, Value::Text(text)) if !limit.holds(text.as_bytes()) => None,
-            _ => write_value(&self.field_type, value, writer, scratch).ok(),
+            _ => write_value(&self.field_type, RowPart::Key, value, writer, scratch).ok(),
         }
     }
 }

@@ -78,6 +78,15 @@ const UUID: &str = "0a0a0a0a-0a0a-0a0a-0a0a-0a0a0a0a0a0a";
 const STAMP: &str = "2024-01-01 00:00:00.5";
 
 #[test]
+fn a_float_key_in_text_form_keeps_its_released_digits() {
+    let case = of_type("float8").with_settings(|s| s.text_columns = parse_patterns(&["t"]));
+    for mut topic in TopicCase::of_each_format() {
+        let key = topic.write_key(&case, &["9.999999999999999e+22"]);
+        assert!(String::from_utf8_lossy(&key).contains("1e+23"), "{key:?}");
+    }
+}
+
+#[test]
 fn existing_keys_keep_their_bytes_and_new_ones_get_others() {
     let serial = of_type("int4").with_fact("default", json!("nextval('s'::regclass)"));
     let as_text = of_type("int4").with_settings(|s| s.text_columns = parse_patterns(&["t"]));

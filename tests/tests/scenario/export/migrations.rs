@@ -134,6 +134,26 @@ mod long {
     use super::*;
 
     #[tokio::test]
+    async fn a_listed_table_that_is_dropped_before_its_key_is_read_has_its_events() {
+        let bed = Bed::new().await;
+        let (publisher, _topics) = (bed.publisher().await, EventTopics::new(&bed, &bed.name));
+        publisher
+            .run(&format!("{TABLE}; ALTER TABLE t REPLICA IDENTITY FULL"))
+            .await;
+        let pipeline = bed
+            .set_up(alone(&bed).text("export", "snapshot", "never"))
+            .await;
+        let process = start_marking(&pipeline, "run");
+        wait(&pipeline).await;
+        publisher
+            .run("INSERT INTO t VALUES (1, 'a'); DROP TABLE t")
+            .await;
+        wait(&pipeline).await;
+        assert_eq!(events(&bed, "t").await, ["c 1 a"]);
+        process.terminate().await;
+    }
+
+    #[tokio::test]
     async fn with_replicated_ddl_each_migration_that_changes_rows_marks_its_table() {
         check_migrations(true, "mark").await;
     }
