@@ -89,7 +89,7 @@ def executables(root: Path, cargo_messages: Iterable[str]) -> list[Executable]:
 
 
 def plan_jobs(tests: dict[Executable, list[str]], is_long: Callable[[str], bool],
-              whole: bool, reverse: bool = False) -> list[Job]:
+              whole: bool, start: float = 0) -> list[Job]:
     """Returns the jobs in the order in which to start them. `whole` splits no executable."""
     jobs: dict[tuple[Executable, str], Job] = {}
     for executable, names in tests.items():
@@ -103,9 +103,7 @@ def plan_jobs(tests: dict[Executable, list[str]], is_long: Callable[[str], bool]
             return 0, job.executable.name not in ("style", "simulation")
         # The tests of a module are equally heavy or need the same servers. A hash spreads them,
         # and gives each run the same order.
-        spread = zlib.crc32(job.tests[0].encode()) / 2**32
-        if reverse:
-            spread = 1 - spread
+        spread = (zlib.crc32(job.tests[0].encode()) / 2**32 - start) % 1
         return spread * (LONG_SHARE if is_long(job.tests[0]) else 1), True
 
     return sorted(jobs.values(), key=position)
