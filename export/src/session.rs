@@ -111,8 +111,7 @@ impl<'a> ExportSession<'a> {
 
     fn has_uncommitted(&self) -> bool {
         let state = &self.writer.state;
-        let exported_lsn = state.progress.as_ref().map(|one| one.exported_lsn);
-        exported_lsn < Some(self.main.exported_lsn)
+        self.writer.committed_lsn < self.main.exported_lsn
             || state.stop.is_some() && !self.replay.is_obstructed()
             || state.has_changes()
             || self.writer.is_open()

@@ -57,6 +57,8 @@ pub(crate) struct ExportWriter<'a> {
     parked: OpenTransaction,
     uncommitted_transactions: u64,
     committed_at: Instant,
+    /// The main reader's LSN in the last commit. The state can hold a later one.
+    pub(crate) committed_lsn: Lsn,
 }
 
 impl<'a> ExportWriter<'a> {
@@ -79,6 +81,7 @@ impl<'a> ExportWriter<'a> {
             parked: OpenTransaction::default(),
             uncommitted_transactions: 0,
             committed_at: Instant::now(),
+            committed_lsn: Lsn::INVALID,
         })
     }
 
@@ -323,6 +326,7 @@ impl<'a> ExportWriter<'a> {
             .transactions
             .inc_by(std::mem::take(&mut self.uncommitted_transactions));
         if let Some(progress) = &self.state.progress {
+            self.committed_lsn = progress.exported_lsn;
             let lag_us = (read_clock_us() - progress.commit_time_us).max(0);
             metrics
                 .exported_lsn

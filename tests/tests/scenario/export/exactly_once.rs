@@ -19,6 +19,33 @@ mod long {
         format!("INSERT INTO t SELECT i, {value} FROM generate_series({first}, {last}) i")
     }
 
+    #[tokio::test]
+    async fn the_last_heartbeat_is_committed_although_nothing_follows_it() {
+        let bed = Bed::new().await;
+        let publisher = bed.publisher().await;
+        publisher.run(TABLE).await;
+        let mut pipeline = bed.set_up(&alone(&bed)).await;
+        pipeline.start_producer();
+        let exporter = start(&pipeline, "export");
+        wait(&pipeline).await;
+        exporter.terminate().await;
+        publisher.run("CREATE TEMP TABLE unpublished ()").await;
+        let lsn = publisher.value("SELECT pg_current_wal_insert_lsn()").await;
+        publisher.run("CHECKPOINT").await;
+        bed.until_confirmed(&lsn).await;
+        pipeline.terminate().await;
+        bed.write(
+            alone(&bed).set("export", "commit_interval_ms", 1_000),
+            "walbraid",
+        );
+        let exporter = start(&pipeline, "export");
+        pipeline
+            .run(&["wait", "--lsn", &lsn, "--timeout", "40"])
+            .await
+            .expect(0);
+        exporter.terminate().await;
+    }
+
     /// The publisher's history, as the events that it must give.
     #[derive(Default)]
     struct History {
