@@ -63,6 +63,8 @@ pub struct Options {
     pub replicates_sequences: bool,
     /// Adds the facts that an export needs, such as keys and defaults, to schemas and copies.
     pub serves_export: bool,
+    /// The smallest backlog of WAL that is read through SQL instead of the walsender; 0 for none.
+    pub catch_up_bytes: u64,
 }
 
 /// The publisher and what is read there.

@@ -2,6 +2,7 @@
 //!
 //! The pipeline sets them as it works, and never reads them.
 
+mod catch_up;
 mod ddl;
 pub(crate) mod lanes;
 pub(crate) mod latency;
@@ -104,6 +105,7 @@ pub(crate) struct ProducerMetrics {
     pub(crate) spool_memory_bytes: LsnGauge,
     pub(crate) spool_disk_bytes: LsnGauge,
     pub(crate) snapshot: snapshot::SnapshotMetrics,
+    pub(crate) catch_up: catch_up::CatchUpMetrics,
     pub(crate) ddl: ddl::DdlMetrics,
     pub(crate) sequences: sequences::SequenceMetrics,
     pub(crate) lanes: lanes::ProducerLaneMetrics,
@@ -206,6 +208,7 @@ impl ProducerMetrics {
         registry.register("state", "1 for the producer's current state", state);
         metrics.lanes.register(registry);
         metrics.snapshot.register(registry);
+        metrics.catch_up.register(registry);
         metrics.ddl.register(registry);
         metrics.sequences.register(registry);
         metrics.set_state(ProducerState::Connecting);

@@ -36,6 +36,7 @@ use crate::source::failover;
 use crate::source::message;
 use crate::source::publication;
 use crate::source::slot;
+use crate::source::slot_reader::CatchUpPolicy;
 use crate::source::standby;
 use crate::source::two_phase::{self, SettledClaim, TwoPhaseDecoding};
 use crate::stream::run::{
@@ -66,6 +67,7 @@ pub fn run_with_options(
     let metrics = ProducerMetrics::register(registry, &config.stream);
     let backoff = Attempts::new(config.intervals.retry_backoff_max_ms);
     let mut producer = Producer {
+        catch_up: CatchUpPolicy::new(options.catch_up_bytes),
         config,
         options,
         metrics,
@@ -108,15 +110,13 @@ async fn on_worker<T: Send + 'static>(work: impl Future<Output = T> + Send + 'st
     }
 }
 
-/// How long the walsender may take to end a session.
-const END_TIME: Duration = Duration::from_secs(1);
-
 struct Producer {
     config: Config,
     options: Options,
     metrics: ProducerMetrics,
     shutdown: CancellationToken,
     backoff: Attempts,
+    catch_up: CatchUpPolicy,
     copier: TableCopier,
     /// The confirmed LSN, from each claim's [`Confirmer`] to the copier, which outlives claims.
     confirmed: watch::Sender<Lsn>,
@@ -314,22 +314,8 @@ impl Producer {
             let checked = self.shutdown.run_until_cancelled(check).await;
             self.checked_failover = matches!(checked, Some(Ok(())));
         }
-        if session.is_behind {
-            tracing::info!(
-                event = "streaming_suspended",
-                "slot \"{}\" is far behind: streaming of large transactions is off up to {}",
-                self.config.publisher.slot,
-                session.timelines.wal_end
-            );
-        }
-        if self.omits_messages {
-            tracing::info!(
-                event = "messages_omitted",
-                "logical messages from {} to {} are left out; rows are not affected",
-                session.confirmed,
-                session.timelines.wal_end
-            );
-        }
+        self.log_temporary_options(&session);
+        session.reader.policy = self.catch_up;
         let ended = match self.claim(plan, preflight, &session, claimed).await {
             Ok(placed) => {
                 let routing = routing.and_then(|routing| routing.start(preflight, &placed));
@@ -350,6 +336,11 @@ impl Producer {
                     );
                     self.copier = copier.serving(&self.steps(), preflight, &session, links);
                 }
+                if !is_draining && session.decoding != TwoPhaseDecoding::NotYet {
+                    session
+                        .reader
+                        .allow_catch_up(lane.confirmed(), session.timelines.wal_end);
+                }
                 let since = Instant::now();
                 let mut names = std::mem::take(&mut self.names);
                 let replication_loop = self.replication_loop(
@@ -359,9 +350,7 @@ impl Producer {
                     (lane, routing, ddl),
                     &mut names,
                 );
-                let ended = replication_loop
-                    .run(&mut session.receiver, &mut session.status, drain)
-                    .await;
+                let ended = replication_loop.run(&mut session.reader, drain).await;
                 self.names = names;
                 // A claim that did not live long was no recovery.
                 let limit_ms = self.config.intervals.retry_backoff_max_ms;
@@ -372,9 +361,9 @@ impl Producer {
             }
             Err(failure) => Err(failure),
         };
-        let confirmed = session.status.feedback().confirmed();
-        session.status.close().await;
-        session.receiver.end(END_TIME).await;
+        let confirmed = session.reader.context.feedback.confirmed();
+        let ended = session.reader.close(ended).await;
+        self.catch_up = session.reader.policy;
         if let Err(failure) = &ended
             && (publication::is_missed(&config.publisher.publications, failure)
                 || message::is_unsendable(failure))
@@ -418,6 +407,25 @@ impl Producer {
             timeline: before.timeline,
             claim: before.claim.as_ref(),
             settled: settled.map(|settled| settled.confirmed),
+        }
+    }
+
+    fn log_temporary_options(&self, session: &WalsenderSession) {
+        if session.is_behind {
+            tracing::info!(
+                event = "streaming_suspended",
+                "slot \"{}\" is far behind: streaming of large transactions is off up to {}",
+                self.config.publisher.slot,
+                session.timelines.wal_end
+            );
+        }
+        if self.omits_messages {
+            tracing::info!(
+                event = "messages_omitted",
+                "logical messages from {} to {} are left out; rows are not affected",
+                session.confirmed,
+                session.timelines.wal_end
+            );
         }
     }
 
@@ -486,7 +494,7 @@ impl Producer {
         } = placed;
         self.metrics.claims.inc();
         let confirmer = Confirmer::new(
-            session.status.feedback(),
+            session.reader.context.feedback.clone(),
             self.confirmed.clone(),
             self.metrics.clone(),
         );
@@ -544,7 +552,7 @@ impl Producer {
         ReplicationLoop::new(ReplicationLoopStart {
             loop_config,
             publisher,
-            walsender: session.pid,
+            server: session.reader.context.server,
             assembler: Assembler::new(Decoder::new(protocol), session.confirmed),
             encoder: match routing {
                 Some(_) => Encoder::for_lanes(preflight.topic.record_bytes_max(limits)),
@@ -556,7 +564,7 @@ impl Producer {
             registry: Arc::clone(&preflight.registry),
             names,
             lane,
-            feedback: session.status.feedback(),
+            feedback: session.reader.context.feedback.clone(),
             metrics: self.metrics.clone(),
             shutdown: self.shutdown.clone(),
         })

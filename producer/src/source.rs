@@ -1,5 +1,6 @@
 //! The publisher: server facts, publications, the slot and replication feedback.
 
+mod catch_up;
 pub(crate) mod connect;
 pub(crate) mod ddl;
 pub mod facts;
@@ -13,6 +14,8 @@ pub mod publication;
 pub(crate) mod rolled_back;
 pub(crate) mod sequences;
 pub mod slot;
+pub(crate) mod slot_reader;
 pub(crate) mod standby;
 pub(crate) mod table_facts;
 pub(crate) mod two_phase;
+pub(crate) mod walsender;

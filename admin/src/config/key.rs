@@ -288,6 +288,12 @@ const KEYS: &[ConfigKey] = &[
         Default("60000"),
         "ms",
     ),
+    key(
+        "producer.catch_up_bytes",
+        int(0, GIB / 2),
+        Default("8388608"),
+        "bytes",
+    ),
     key("producer.standby", Flag, Default("true"), ""),
     key(
         "producer.stall_warning_ms",

@@ -115,6 +115,7 @@ pub(crate) fn validate(
     producer_options.drift_interval_ms = consumer_options.drift_interval_ms;
     producer_options.replicates_sequences = consumer_options.replicates_sequences;
     producer_options.routing = Some(routing::options(&mut check));
+    producer_options.catch_up_bytes = check.number("producer.catch_up_bytes");
     producer_options.standby = check.flag("producer.standby");
     producer_options.registry = registry::options(&mut check);
     consumer_options.registry = producer_options.registry.clone();

@@ -80,10 +80,17 @@ impl StreamReport<'_> {
         }
     }
 
+    fn is_catching_up(&self) -> Option<bool> {
+        Some(self.state.slot.as_ref()?.is_catching_up)
+    }
+
     pub fn describe_producer(&self) -> &'static str {
         match self.state.is_producer_alive() {
             StreamAnswer::Yes if self.lanes.iter().any(|lane| lane.silent.is_some()) => {
                 "connected, but not writing"
+            }
+            StreamAnswer::Yes if self.is_catching_up() == Some(true) => {
+                "running, catching up through SQL"
             }
             StreamAnswer::Yes => "running",
             StreamAnswer::No => "not running",
@@ -115,6 +122,7 @@ impl StreamReport<'_> {
             "health": verdict.health().name(),
             "problems": Vec::from_iter(verdict.problems.iter().map(|one| one.summarize())),
             "retained_wal_bytes": self.retained_bytes(),
+            "producer_catching_up": self.is_catching_up(),
             "order": subscriber.map(|one| one.order.name()),
             "lanes": Vec::from_iter(self.lanes.iter().map(|lane| lane.json(stream, render_hint))),
             "out_of_sync": subscriber.map(|one| out_of_sync::json(&one.marks)),

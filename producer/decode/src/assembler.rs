@@ -43,9 +43,9 @@ use walbraid_schemas::{LinkKind, Lsn, Origin};
 
 use crate::assembler::event::{Begin, Change, ChangeKind, Commit, Event, Events, LogicalMessage};
 use crate::assembler::streams::StreamedTransactions;
-use crate::decoder::Decoder;
 use crate::decoder::relation::Relation;
 use crate::decoder::relations::CurrentRelations;
+use crate::decoder::{Decoder, Streaming};
 use crate::error::Undecodable;
 use crate::pgoutput::message::Message;
 
@@ -91,6 +91,16 @@ impl Assembler {
             prepared: HashMap::new(),
             announced: Vec::new(),
         }
+    }
+
+    /// Continues with a new reader of the slot, which sends unfinished transactions again. No link
+    /// may be open. Table definitions keep their numbers.
+    #[doc(hidden)]
+    pub fn restart(&mut self, confirmed: Lsn, streaming: Streaming) {
+        self.decoder.restart(streaming);
+        self.confirmed = confirmed;
+        self.state = AssemblerState::Idle;
+        self.streams = StreamedTransactions::default();
     }
 
     /// Whether the next message stands between transactions, and outside of a stream block.

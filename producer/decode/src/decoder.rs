@@ -5,7 +5,7 @@
 //! belong to [`crate::assembler`].
 //!
 //! A decoder serves one START_REPLICATION. After a reconnect the walsender describes every relation
-//! again, and the caller creates a new decoder.
+//! again, and the caller restarts the decoder or creates a new one.
 //!
 //! Invariants:
 //!
@@ -77,6 +77,12 @@ impl Decoder {
             shapes: ShapeHistory::default(),
             types: TypeNames::default(),
         }
+    }
+
+    pub(crate) fn restart(&mut self, streaming: Streaming) {
+        self.protocol.streaming = streaming;
+        self.in_stream = false;
+        self.relations = CurrentRelations::default();
     }
 
     /// Reads the next message, which the walsender sent with WAL position `lsn`.

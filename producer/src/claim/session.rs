@@ -24,9 +24,7 @@ use tokio_util::sync::CancellationToken;
 use walbraid_decode::Streaming;
 use walbraid_schemas::backoff::Attempts;
 use walbraid_schemas::{Claim, Lsn, Stop, StopKind};
-use walbraid_wire::replication::{
-    self, OriginFilter, ReplicationOptions, ReplicationReceiver, StatusSender, SystemIdentity,
-};
+use walbraid_wire::replication::{self, OriginFilter, ReplicationOptions, SystemIdentity};
 use walbraid_wire::{Error, Sql, SqlState};
 
 use crate::claim::ownership::PgoutputOptions;
@@ -37,31 +35,28 @@ use crate::log::last_claim;
 use crate::log::reader::LaneReader;
 use crate::metrics::{ProducerMetrics, RetryCause};
 use crate::retry;
-use crate::source::connect::{PublisherTimelines, connect, sql, timelines};
+use crate::source::connect::{PublisherTimelines, ServerInstance, connect, sql, timelines};
 use crate::source::facts::{self, Facts};
 use crate::source::failover;
-use crate::source::feedback::FeedbackTask;
+use crate::source::feedback::FeedbackSender;
 use crate::source::message;
 use crate::source::publication;
 use crate::source::slot::{self, Slot};
+use crate::source::slot_reader::{ReaderContext, SlotReader};
 use crate::source::two_phase::{self, TwoPhaseDecoding};
+use crate::source::walsender::Walsender;
 
 const SLOT_POLL_MAX_MS: u64 = 1_000;
 /// From how much WAL on a slot counts as far behind: it takes seconds to decode, more than one more
 /// claim costs.
 const BACKLOG_BYTES: u64 = 256 << 20;
-/// Up to how much WAL a slot has as good as caught up.
-const LAG_BYTES: u64 = 16 << 20;
 /// How long, and how often, a walsender of ours is awaited that was told to end.
 const OWN_END_MS: u64 = 5_000;
 const OWN_END_POLL_MS: u64 = 20;
 
 /// A walsender that reads our slot.
 pub(crate) struct WalsenderSession {
-    pub receiver: ReplicationReceiver,
-    /// The walsender's process.
-    pub pid: i32,
-    pub status: FeedbackTask,
+    pub reader: SlotReader,
     pub options: PgoutputOptions,
     pub facts: Facts,
     pub system_identifier: String,
@@ -129,7 +124,8 @@ struct SessionOpening<'a> {
 
 impl SessionOpening<'_> {
     async fn run(&self) -> Result<WalsenderSession, ProducerFailure> {
-        let facts = self.fit().await?;
+        let (facts, server) = tokio::join!(self.fit(), ServerInstance::read(self.sql));
+        let (facts, server) = (facts?, server?);
         if self.log.settled.is_some() {
             self.own_end().await?;
         }
@@ -151,27 +147,27 @@ impl SessionOpening<'_> {
             may_come_whole: publisher.streaming.is_none() && self.log.settled.is_none(),
         };
         let (started, identity, mut timelines) = self.start(&facts, &asked, decoding).await?;
-        let (receiver, sender, pid) = started;
-        let is_awaited = facts.awaits(publisher.connect.application_name());
-        let interval_ms = self.config.intervals.status_interval_ms;
-        let status = FeedbackTask::spawn(sender, &publisher.connect, interval_ms, is_awaited);
-        let (slot, confirmed, wal_end) = match self.held(pid).await {
+        let (walsender, options, feedback) = started;
+        let (slot, confirmed, wal_end) = match self.held(walsender.pid).await {
             Ok(held) => held,
-            Err(failure) => {
-                status.close().await;
-                return Err(let_go(receiver, &publisher.slot, failure).await);
-            }
+            Err(failure) => return Err(let_go(walsender, &publisher.slot, failure).await),
         };
-        status.feedback().confirm(confirmed);
+        feedback.confirm(confirmed);
+        let context = ReaderContext {
+            config: self.config.clone(),
+            facts: facts.clone(),
+            options,
+            server,
+            feedback,
+            metrics: self.metrics.clone(),
+        };
         let (streaming, is_behind) = asked.streaming_at(timelines.wal_end);
         // Whoever had the slot before may have written more since the walsender was asked.
         timelines.wal_end = timelines.wal_end.max(wal_end);
         let system_identifier = identity.system_identifier;
         let options = asked.options;
         Ok(WalsenderSession {
-            receiver,
-            pid,
-            status,
+            reader: SlotReader::new(context, walsender),
             options,
             facts,
             system_identifier,
@@ -260,6 +256,13 @@ impl SessionOpening<'_> {
     ) -> Result<(StartedReplication, SystemIdentity, PublisherTimelines), ProducerFailure> {
         let mut wait = SlotWait::new(facts.wal_sender_timeout_ms);
         loop {
+            if slot::is_reserved(self.sql, &self.config.publisher.slot).await? {
+                if decoding == TwoPhaseDecoding::Switching {
+                    return Err(self.slot_taken());
+                }
+                self.wait_for_slot(&mut wait).await?;
+                continue;
+            }
             match self.try_start(facts, asked).await {
                 Ok(started) => {
                     if wait.began {
@@ -312,14 +315,7 @@ impl SessionOpening<'_> {
         }
         let receive_buffer_bytes = Some(self.config.limits.receive_buffer_bytes);
         let mut connection = connect(publisher, receive_buffer_bytes).await?;
-        let set = format!("SET wal_sender_timeout = {}", facts.wal_sender_timeout_ms);
-        connection.simple_query(&set).await?;
         let (identity, timelines) = timelines(&mut connection, self.log.timeline).await?;
-        if told.spills_early(facts, timelines.wal_end) {
-            connection
-                .simple_query("SET logical_decoding_work_mem = '1MB'")
-                .await?;
-        }
         let PgoutputRequest { options, .. } = told;
         let mut asked = ReplicationOptions::new(
             connection.server_version(),
@@ -337,9 +333,17 @@ impl SessionOpening<'_> {
         if publisher.local_origin_only && facts.major() >= 16 {
             asked.origin = OriginFilter::None;
         }
-        let pid = connection.backend_pid();
-        let (receiver, sender) = connection.start_replication(&asked).await?;
-        Ok(((receiver, sender, pid), identity, timelines))
+        let feedback = FeedbackSender::new(facts.awaits(publisher.connect.application_name()));
+        let backlog_bytes = told.measure_backlog(timelines.wal_end);
+        let walsender = Walsender::start(
+            connection,
+            (self.config, facts),
+            &asked,
+            backlog_bytes,
+            feedback.clone(),
+        )
+        .await?;
+        Ok(((walsender, asked, feedback), identity, timelines))
     }
 
     async fn wait_for_slot(&self, wait: &mut SlotWait) -> Result<(), ProducerFailure> {
@@ -413,12 +417,8 @@ const LAST_WORDS_TIME: Duration = Duration::from_secs(1);
 
 /// Why a walsender that was started does not hold the slot any more. It may have failed at the
 /// first change that it read, and says so behind what it has sent; if not, `failure` stands.
-async fn let_go(
-    receiver: ReplicationReceiver,
-    slot: &str,
-    failure: ProducerFailure,
-) -> ProducerFailure {
-    match receiver.end(LAST_WORDS_TIME).await {
+async fn let_go(walsender: Walsender, slot: &str, failure: ProducerFailure) -> ProducerFailure {
+    match walsender.close(LAST_WORDS_TIME).await {
         Some(error) if error.server_error().is_some() => message::classify(error, slot),
         _ => failure,
     }
@@ -439,34 +439,19 @@ impl PgoutputRequest {
     /// whole because the slot is far behind.
     fn streaming_at(&self, wal_end: Lsn) -> (Streaming, bool) {
         let may_come_whole = self.streaming != Streaming::Off && self.may_come_whole;
-        match may_come_whole && self.is_behind(wal_end, BACKLOG_BYTES) {
+        match may_come_whole && self.measure_backlog(wal_end) > BACKLOG_BYTES {
             true => (Streaming::Off, true),
             false => (self.streaming, false),
         }
     }
 
-    /// Whether the walsender is to have little memory for the transactions that are open.
-    ///
-    /// One that has none left writes the largest of them to its disk and sends nothing meanwhile.
-    /// With the 64 MB that PostgreSQL comes with that takes 0.5 s, with 1 MB a hundredth of it, and
-    /// every small transaction feels it that commits beside a large one (`bin/bench beside`). A
-    /// backlog is decoded faster with more memory, though. Up to 16 the server looks at all
-    /// subtransactions each time (`ReorderBufferLargestTXN` in reorderbuffer.c), so that it has to
-    /// be seldom there. What somebody has set stays.
-    fn spills_early(&self, facts: &Facts, wal_end: Lsn) -> bool {
-        facts.decoding_memory_is_default
-            && facts.major() >= 17
-            && self.streaming == Streaming::Off
-            && !self.is_behind(wal_end, LAG_BYTES)
-    }
-
-    fn is_behind(&self, wal_end: Lsn, bytes: u64) -> bool {
-        let is_behind = |confirmed: Lsn| wal_end.0.saturating_sub(confirmed.0) > bytes;
-        self.confirmed.is_some_and(is_behind)
+    fn measure_backlog(&self, wal_end: Lsn) -> u64 {
+        self.confirmed
+            .map_or(0, |confirmed| wal_end.bytes_since(confirmed))
     }
 }
 
-type StartedReplication = (ReplicationReceiver, StatusSender, i32);
+type StartedReplication = (Walsender, ReplicationOptions, FeedbackSender);
 
 /// The waiting for a slot that is held.
 struct SlotWait {

@@ -197,11 +197,14 @@ async fn walk(
     let mut records = WINDOW_RECORDS;
     let mut window = window_before(end, records, start);
     while !window.is_empty() {
+        // A producer that catches up through SQL can confirm its last record just after another
+        // one has claimed the lane. That record precedes the claim, so one more window is read.
+        let was_passed = scan.passed;
         scan.begin_window(window.start);
         scan = reader
             .fold(window.clone(), scan, |scan, found| scan.record(&found))
             .await?;
-        if scan.previous_end_lsn.is_some() || scan.passed {
+        if scan.previous_end_lsn.is_some() || was_passed {
             break;
         }
         tracing::debug!(

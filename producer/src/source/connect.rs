@@ -1,6 +1,7 @@
 //! Opens sessions on the publisher and reads its timelines.
 
 use std::collections::BTreeMap;
+use std::time::SystemTime;
 
 use walbraid_schemas::Lsn;
 use walbraid_wire::replication::SystemIdentity;
@@ -18,6 +19,40 @@ pub(crate) struct PublisherTimelines {
     pub wal_end: Lsn,
     /// The timelines that it left, each with where it left it. Empty if they were not read.
     pub left: BTreeMap<u32, Lsn>,
+}
+
+/// Identifies the server whose slot a claim reads. During a failover, its address can lead to
+/// another one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ServerInstance {
+    /// `pg_postmaster_start_time()`.
+    pub started_at: SystemTime,
+}
+
+impl ServerInstance {
+    pub(crate) async fn read(sql: &Sql) -> Result<Self, Error> {
+        let rows = sql
+            .query_typed("select pg_postmaster_start_time()", &[])
+            .await?;
+        let started_at = rows
+            .first()
+            .ok_or(Error::Closed { source: None })?
+            .try_get(0)?;
+        Ok(Self { started_at })
+    }
+
+    /// Fails if the connection leads to another server.
+    pub(crate) async fn expect_behind(self, connection: &mut Connection) -> Result<(), Error> {
+        let since_epoch = self.started_at.duration_since(SystemTime::UNIX_EPOCH);
+        let select = format!(
+            "select where extract(epoch from pg_postmaster_start_time()) * 1000000 = {}",
+            since_epoch.unwrap_or_default().as_micros()
+        );
+        if connection.simple_query(&select).await?.is_empty() {
+            return Err(Error::Closed { source: None });
+        }
+        Ok(())
+    }
 }
 
 /// Connects a walsender session with the pinned settings.

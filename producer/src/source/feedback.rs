@@ -52,6 +52,19 @@ struct FeedbackState {
 pub(crate) struct FeedbackSender(Arc<watch::Sender<FeedbackState>>);
 
 impl FeedbackSender {
+    /// `is_awaited` says that the publisher's COMMITs wait for the confirmed position.
+    pub(crate) fn new(is_awaited: bool) -> Self {
+        Self(Arc::new(watch::Sender::new(FeedbackState {
+            is_awaited,
+            ..FeedbackState::default()
+        })))
+    }
+
+    /// Keeps [`Self::is_unheard`] false until the result is dropped.
+    pub(crate) fn hold_open(&self) -> impl Send + use<> {
+        self.0.subscribe()
+    }
+
     /// What was received. Goes out with the next update.
     pub(crate) fn tell(&self, received: Lsn) {
         // To wake the task costs more than the change.
@@ -88,7 +101,6 @@ impl FeedbackSender {
 
 /// The task that sends status updates.
 pub(crate) struct FeedbackTask {
-    feedback: FeedbackSender,
     stop: CancellationToken,
     task: Option<JoinHandle<Result<StatusSender, Error>>>,
 }
@@ -99,26 +111,17 @@ impl FeedbackTask {
         sender: StatusSender,
         publisher: &ConnectOptions,
         interval_ms: u64,
-        is_awaited: bool,
+        feedback: FeedbackSender,
     ) -> FeedbackTask {
-        let (told, heard) = watch::channel(FeedbackState {
-            is_awaited,
-            ..FeedbackState::default()
-        });
+        let heard = feedback.0.subscribe();
         let stop = CancellationToken::new();
         let interval = Duration::from_millis(interval_ms.max(1));
         let end = publisher_ends(publisher.clone(), heard.clone());
         let task = tokio::spawn(send(sender, heard, stop.clone(), interval, end));
         FeedbackTask {
-            feedback: FeedbackSender(Arc::new(told)),
             stop,
             task: Some(task),
         }
-    }
-
-    /// What changes what the publisher is told.
-    pub(crate) fn feedback(&self) -> FeedbackSender {
-        self.feedback.clone()
     }
 
     /// Waits until the task fails: the connection is lost. Loses nothing when dropped.

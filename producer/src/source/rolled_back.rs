@@ -22,8 +22,8 @@ use walbraid_wire::{Error, Sql, SqlState};
 use crate::config::Publisher;
 use crate::error::{self, ProducerFailure};
 use crate::metrics::RetryCause;
-use crate::source::connect;
-use crate::source::{facts, slot};
+use crate::source::connect::{self, ServerInstance};
+use crate::source::facts;
 
 /// Those that neither hold nor are in progress, and whether that is known. The publisher wants an
 /// xid with its epoch: of those that have the 32 bits, the one next to the newest xid.
@@ -63,12 +63,12 @@ async fn connected(settings: &Publisher) -> Result<Sql, Error> {
 /// Those of `subtransactions` that were rolled back.
 ///
 /// During a failover the address may lead to another server, which does not know: the one that
-/// answers must have our `walsender`, a process. Whatever keeps the publisher from answering ends
+/// answers must be `server`. Whatever keeps the publisher from answering ends
 /// the claim: the next one meets it anew, and names what does not pass. Only a connection that is
 /// not free is waited for: the next claim would need one as well.
 pub(crate) async fn among(
     settings: &Publisher,
-    walsender: i32,
+    server: ServerInstance,
     subtransactions: &[u32],
 ) -> Result<HashSet<u32>, ProducerFailure> {
     let xids: Vec<i64> = subtransactions.iter().copied().map(i64::from).collect();
@@ -76,9 +76,8 @@ pub(crate) async fn among(
     let asking = async {
         let sql = connected(settings).await.map_err(|error| told(&error))?;
         facts::refuse_stand_by(&sql).await?;
-        let holder = slot::holder(&sql, &settings.slot).await;
-        let holder = holder.map_err(|error| told(&error))?;
-        if holder.is_none_or(|holder| holder.pid != walsender) {
+        let found = ServerInstance::read(&sql).await;
+        if found.map_err(|error| told(&error))? != server {
             let message = "publisher's address leads to a different server than the replication \
                  connection";
             return Err(Stop::new(StopKind::ServerUnreachable, message));

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 use tokio_postgres::Client;
-use tokio_postgres::types::PgLsn;
+use tokio_postgres::types::{PgLsn, Type};
 use walbraid_schemas::Lsn;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_wire::replication::{CreatedSlot, SlotOptions, Snapshot};
@@ -72,13 +72,49 @@ pub struct Holder {
     pub reply_time: Option<String>,
 }
 
-const INSPECT: &str = "\
-select pg_catalog.to_jsonb(s)::pg_catalog.text
-  from pg_catalog.pg_replication_slots s where s.slot_name = $1";
+/// The key of the advisory lock with which a producer reserves slot `s` between its SQL calls.
+pub(crate) const RESERVATION_KEY: &str =
+    "2002938467, pg_catalog.hashtext(s.slot_name) & 2147483647";
 
-/// The slot's row, if there is one.
+/// A subquery for the process that has reserved slot `s`. Any role can take an advisory lock, so
+/// only those count that could also take the slot.
+fn select_reserver() -> String {
+    format!(
+        "(select min(l.pid) from pg_catalog.pg_locks l
+            join pg_catalog.pg_stat_activity a on a.pid = l.pid
+            join pg_catalog.pg_roles r on r.oid = a.usesysid
+           where l.locktype = 'advisory' and l.granted and l.database = s.datoid
+             and (l.classid::int8, l.objid::int8, l.objsubid) = ({RESERVATION_KEY}, 2)
+             and (r.rolsuper or r.rolreplication or exists (
+                  select from pg_catalog.pg_roles g
+                   where g.rolname in ('rds_replication', 'rds_superuser')
+                     and pg_catalog.pg_has_role(r.oid, g.oid, 'member'))))"
+    )
+}
+
+/// Whether a producer is catching up on the slot through SQL.
+#[doc(hidden)]
+pub async fn is_reserved(client: &Client, name: &str) -> Result<bool, Error> {
+    let select = format!(
+        "select from pg_catalog.pg_replication_slots s
+          where case when s.slot_name = $1 then {} is not null end",
+        select_reserver()
+    );
+    Ok(!client
+        .query_typed(&select, &[(&name, Type::TEXT)])
+        .await?
+        .is_empty())
+}
+
+/// The slot's row, if there is one. A reserved slot counts as active.
 pub async fn inspect(client: &Client, name: &str) -> Result<Option<Slot>, Error> {
-    let Some(row) = client.query_opt(INSPECT, &[&name]).await? else {
+    let select = format!(
+        "select (pg_catalog.to_jsonb(s) || pg_catalog.jsonb_build_object(
+                     'active_pid', coalesce(s.active_pid, {})))::pg_catalog.text
+           from pg_catalog.pg_replication_slots s where s.slot_name = $1",
+        select_reserver()
+    );
+    let Some(row) = client.query_opt(&select, &[&name]).await? else {
         return Ok(None);
     };
     let text: &str = row.try_get(0)?;
@@ -87,16 +123,20 @@ pub async fn inspect(client: &Client, name: &str) -> Result<Option<Slot>, Error>
         .map_err(|error| Error::Protocol(format!("row of slot \"{name}\": {error}")))
 }
 
-const HOLDER: &str = "\
-select a.active_pid, r.application_name, r.client_addr::pg_catalog.text,
-       r.reply_time::pg_catalog.text
-  from pg_catalog.pg_replication_slots a
-  left join pg_catalog.pg_stat_replication r on r.pid = a.active_pid
- where a.slot_name = $1 and a.active_pid is not null";
-
-/// Who holds the slot, if anyone.
+/// Who holds or has reserved the slot, if anyone.
 pub async fn holder(client: &Client, name: &str) -> Result<Option<Holder>, Error> {
-    let Some(row) = client.query_opt(HOLDER, &[&name]).await? else {
+    let select = format!(
+        "with h as materialized (
+             select coalesce(w.pid, {}, s.active_pid) as pid, w.reply_time
+               from pg_catalog.pg_replication_slots s
+               left join pg_catalog.pg_stat_replication w on w.pid = s.active_pid
+              where s.slot_name = $1)
+         select h.pid, a.application_name, a.client_addr::pg_catalog.text,
+                coalesce(h.reply_time, a.query_start)::pg_catalog.text
+           from h left join pg_catalog.pg_stat_activity a using (pid) where h.pid is not null",
+        select_reserver()
+    );
+    let Some(row) = client.query_opt(&select, &[&name]).await? else {
         return Ok(None);
     };
     Ok(Some(Holder {
@@ -322,6 +362,11 @@ pub async fn blockers(client: &Client) -> Result<Vec<String>, Error> {
         .collect::<Result<_, _>>()?)
 }
 
+/// Confirms `$2` in slot `$1`, unless that is further already.
+pub(crate) const ADVANCE: &str = "
+select pg_catalog.pg_replication_slot_advance(s.slot_name, $2)
+  from pg_catalog.pg_replication_slots s where s.slot_name = $1 and s.confirmed_flush_lsn <= $2";
+
 /// How long a walsender that has failed may hold the slot.
 const RELEASE_TIME: Duration = Duration::from_secs(5);
 const RELEASE_POLL: Duration = Duration::from_millis(100);
@@ -330,12 +375,9 @@ const RELEASE_POLL: Duration = Duration::from_millis(100);
 /// between: what it is told through its walsender otherwise.
 pub(crate) async fn advance(publisher: &Publisher, to: Lsn) -> Result<(), Error> {
     let sql = connect::sql(publisher).await?;
-    let advance = "select pg_catalog.pg_replication_slot_advance(s.slot_name, $2)
-                     from pg_catalog.pg_replication_slots s
-                    where s.slot_name = $1 and s.confirmed_flush_lsn < $2";
     let (to, since) = (PgLsn::from(to.0), Instant::now());
     loop {
-        let advanced = sql.execute(advance, &[&publisher.slot, &to]).await;
+        let advanced = sql.execute(ADVANCE, &[&publisher.slot, &to]).await;
         match advanced.map_err(Error::from) {
             Err(error)
                 if error.sqlstate() == Some(SqlState::OBJECT_IN_USE)

@@ -15,6 +15,7 @@
 //!
 //! While there is no room the walsender is not read; its own back-pressure stops the decoding.
 
+mod catch_up;
 mod ddl;
 mod kept;
 mod names;
@@ -33,17 +34,20 @@ use walbraid_schemas::sequences::SequenceBatch;
 use walbraid_schemas::table::facts::TableFacts;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_wire::Error;
-use walbraid_wire::replication::{ReplicationMessage, ReplicationReceiver, XLogData};
+use walbraid_wire::replication::{ReplicationMessage, XLogData};
 
 use crate::config::Publisher;
 use crate::error::ProducerFailure;
 use crate::log::registry::SchemaRegistry;
 use crate::metrics::{ProducerMetrics, RetryCause};
 use crate::retry;
-use crate::source::feedback::{FeedbackSender, FeedbackTask};
+use crate::source::connect::ServerInstance;
+use crate::source::feedback::FeedbackSender;
 use crate::source::heartbeat_request::PREFIX as HEARTBEAT_REQUEST_PREFIX;
 use crate::source::inventory::InventoryWatcher;
 use crate::source::sequences::SequenceWatcher;
+use crate::source::slot_reader::SlotReader;
+use crate::source::walsender::POSTGRES_EPOCH_US;
 use crate::source::{message, publication};
 use crate::stream::spool::SpoolSet;
 use crate::writer::lane_writer::ClaimedLanes;
@@ -54,9 +58,6 @@ use table_facts::TableFactsState;
 
 /// Messages taken in one go before reports and the clock are looked at again.
 const MESSAGES_PER_TURN: usize = 256;
-
-/// PostgreSQL's epoch, the year 2000, in microseconds since 1970.
-const POSTGRES_EPOCH_US: i64 = 946_684_800_000_000;
 
 /// Settings of the loop for one claim.
 #[derive(Debug, Clone)]
@@ -96,8 +97,7 @@ pub(crate) enum ClaimEnd {
 pub(crate) struct ReplicationLoopStart<'a> {
     pub loop_config: LoopConfig,
     pub publisher: &'a Publisher,
-    /// The publisher's process that sends.
-    pub walsender: i32,
+    pub server: ServerInstance,
     pub assembler: Assembler,
     pub encoder: Encoder,
     pub spools: SpoolSet,
@@ -115,7 +115,7 @@ pub(crate) struct ReplicationLoopStart<'a> {
 pub(crate) struct ReplicationLoop<'a> {
     loop_config: LoopConfig,
     publisher: &'a Publisher,
-    walsender: i32,
+    server: ServerInstance,
     assembler: Assembler,
     encoder: Encoder,
     spools: SpoolSet,
@@ -153,7 +153,7 @@ impl<'a> ReplicationLoop<'a> {
         let ReplicationLoopStart {
             loop_config,
             publisher,
-            walsender,
+            server,
             assembler,
             encoder,
             spools,
@@ -170,19 +170,19 @@ impl<'a> ReplicationLoop<'a> {
             received: loop_config.confirmed,
             sequence_watcher: loop_config
                 .replicates_sequences
-                .then(|| SequenceWatcher::start(publisher, walsender, metrics.sequences.clone())),
+                .then(|| SequenceWatcher::start(publisher, server, metrics.sequences.clone())),
             sequences: None,
             facts: loop_config.serves_export.then(TableFactsState::default),
             watcher: InventoryWatcher::start(
                 publisher,
-                walsender,
+                server,
                 ddl.is_on(),
                 Arc::clone(&loop_config.inventory_request),
             )
             .with_audit(publisher, ddl.audit_interval),
             loop_config,
             publisher,
-            walsender,
+            server,
             assembler,
             spools,
             encoder,
@@ -208,8 +208,7 @@ impl<'a> ReplicationLoop<'a> {
     /// returned, the claim ends at the first point at which the lanes can change.
     pub(crate) async fn run(
         mut self,
-        receiver: &mut ReplicationReceiver,
-        status: &mut FeedbackTask,
+        reader: &mut SlotReader,
         drain: impl Future<Output = ()>,
     ) -> Result<ClaimEnd, ProducerFailure> {
         if self.loop_config.local_origin_only {
@@ -217,7 +216,7 @@ impl<'a> ReplicationLoop<'a> {
         }
         let registry = Arc::clone(&self.registry);
         let ended = tokio::select! {
-            ended = self.turns(receiver, status, drain) => ended,
+            ended = self.turns(reader, drain) => ended,
             wiped = registry.watch() => Err(wiped),
         };
         let ended = match ended {
@@ -253,8 +252,7 @@ impl<'a> ReplicationLoop<'a> {
 
     async fn turns(
         &mut self,
-        receiver: &mut ReplicationReceiver,
-        status: &mut FeedbackTask,
+        reader: &mut SlotReader,
         drain: impl Future<Output = ()>,
     ) -> Result<(), ProducerFailure> {
         let mut drain = Box::pin(drain);
@@ -285,15 +283,22 @@ impl<'a> ReplicationLoop<'a> {
                 self.lane.align()?;
                 continue;
             }
+            self.lane.keep_beating(reader.is_catching_up());
             if idle && now >= self.lane.heartbeat_due() {
                 self.lane.heartbeat()?;
                 continue;
             }
+            if reader.is_switch_due() {
+                Box::pin(self.switch_source(reader)).await?;
+                continue;
+            }
             let reading = self.lane.has_room();
-            if !reading {
+            // A batch is silent until it is decoded, and has its own time limit.
+            let is_timed = reading && !reader.is_catching_up();
+            if !is_timed {
                 self.heard = now;
             }
-            let wake_at = self.wake_at(idle, reading);
+            let wake_at = self.wake_at(idle, is_timed);
             tokio::select! {
                 biased;
                 () = self.shutdown.cancelled() => return Err(ProducerFailure::Shutdown),
@@ -310,18 +315,12 @@ impl<'a> ReplicationLoop<'a> {
                 }
                 Some(batch) = SequenceWatcher::next(&mut self.sequence_watcher),
                     if self.sequences.is_none() => self.sequences = Some(batch),
-                message = receiver.next(), if reading => {
-                    let message = message.map_err(|error| self.failure(error))?;
-                    self.messages(message, receiver).await?;
+                message = reader.next(reading, self.assembler.is_idle()) => {
+                    self.messages(message?, reader).await?;
                 }
-                error = status.failed() => return Err(error.into()),
-                () = tokio::time::sleep_until(wake_at.into()) => self.check_silence(reading)?,
+                () = tokio::time::sleep_until(wake_at.into()) => self.check_silence(is_timed)?,
             }
         }
-    }
-
-    fn failure(&self, error: Error) -> ProducerFailure {
-        message::classify(error, &self.publisher.slot)
     }
 
     fn is_done(&self) -> bool {
@@ -362,11 +361,13 @@ impl<'a> ReplicationLoop<'a> {
     /// Takes a message, and those that were read with it. None is read that is not taken.
     async fn messages(
         &mut self,
-        first: ReplicationMessage,
-        receiver: &mut ReplicationReceiver,
+        first: Option<ReplicationMessage>,
+        reader: &mut SlotReader,
     ) -> Result<(), ProducerFailure> {
         self.heard = Instant::now();
-        self.message(first).await?;
+        if let Some(first) = first {
+            self.message(first).await?;
+        }
         for _ in 1..MESSAGES_PER_TURN {
             if !self.lane.has_room()
                 || self.is_drained()
@@ -375,8 +376,7 @@ impl<'a> ReplicationLoop<'a> {
             {
                 break;
             }
-            let next = receiver.try_next().map_err(|error| self.failure(error))?;
-            match next {
+            match reader.try_next()? {
                 Some(message) => self.message(message).await?,
                 None => break,
             }
@@ -384,7 +384,7 @@ impl<'a> ReplicationLoop<'a> {
         // A part that waited for room, or a shape for the registry, is no silence of the publisher.
         self.heard = Instant::now();
         let lag_us = self.sent_time_us.saturating_sub(self.commit_time_us);
-        receiver.set_lag(Duration::from_micros(lag_us.try_into().unwrap_or(0)));
+        reader.set_lag(Duration::from_micros(lag_us.try_into().unwrap_or(0)));
         self.metrics.set_received(self.received);
         self.spools.tell(&self.metrics);
         Ok(())

@@ -118,6 +118,16 @@ impl SpoolSet {
         }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_xid.is_empty()
+    }
+
+    /// Discards all transactions. None may be in the course of being given back.
+    pub(crate) fn clear(&mut self) {
+        self.by_xid.clear();
+        self.memory_bytes = 0;
+    }
+
     /// What is kept of a transaction is given back from here on, by [`SpoolSet::next`].
     pub(crate) fn give_back(&mut self, xid: u32) {
         let spool = self.by_xid.remove(&xid).unwrap_or_default();

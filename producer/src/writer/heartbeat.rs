@@ -44,6 +44,8 @@ pub(crate) struct HeartbeatSchedule {
     ignores_bookkeeping: bool,
     active_until_ms: u64,
     requested: Lsn,
+    /// A record is due at each interval.
+    pub is_forced: bool,
 }
 
 impl HeartbeatSchedule {
@@ -64,6 +66,7 @@ impl HeartbeatSchedule {
             ignores_bookkeeping: false,
             active_until_ms: now_ms + ACTIVE_MS,
             requested: covered,
+            is_forced: false,
         }
     }
 
@@ -112,6 +115,9 @@ impl HeartbeatSchedule {
 
     /// When the next heartbeat is due.
     pub(crate) fn due_at_ms(&self) -> u64 {
+        if self.is_forced {
+            return self.last_record_ms + self.interval_ms;
+        }
         let idle = self.last_record_ms + self.idle_interval_ms;
         let next = self.last_heartbeat_ms + self.interval_ms;
         let follows_wal = !self.ignores_bookkeeping

@@ -292,6 +292,11 @@ impl ClaimedLanes {
         self.finish(dead_end)?;
         // A jump whose reading was cut off has no report to come.
         self.settle().await?;
+        self.await_acknowledgements().await
+    }
+
+    /// Waits until Kafka has acknowledged every record.
+    pub(crate) async fn await_acknowledgements(&mut self) -> Result<(), ProducerFailure> {
         while !self.is_settled() {
             self.wait_for_reports().await?;
         }

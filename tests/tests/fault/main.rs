@@ -5,6 +5,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod catch_up;
 mod connections;
 mod hosted_registry;
 mod kafka;

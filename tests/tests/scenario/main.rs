@@ -8,6 +8,7 @@ mod advice;
 mod backups;
 mod capture;
 mod case;
+mod catch_up;
 mod check;
 mod commands;
 mod compression;

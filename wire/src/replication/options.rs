@@ -85,6 +85,22 @@ impl ReplicationOptions {
     /// The command, or what the server is too old for.
     pub fn command(&self, version: ServerVersion) -> Result<String, Error> {
         self.check(version)?;
+        let options: Vec<String> = self
+            .list_plugin_options()
+            .iter()
+            .map(|(name, value)| format!("{name} {}", literal(value)))
+            .collect();
+        Ok(format!(
+            "START_REPLICATION SLOT {} LOGICAL {} ({})",
+            identifier(&self.slot),
+            self.start_lsn,
+            options.join(", ")
+        ))
+    }
+
+    /// The name and value of each option of pgoutput.
+    #[doc(hidden)]
+    pub fn list_plugin_options(&self) -> Vec<(&'static str, String)> {
         let names: Vec<String> = self
             .publications
             .iter()
@@ -111,16 +127,7 @@ impl ReplicationOptions {
         if self.origin == OriginFilter::None {
             options.push(("origin", "none".to_owned()));
         }
-        let options: Vec<String> = options
-            .iter()
-            .map(|(name, value)| format!("{name} {}", literal(value)))
-            .collect();
-        Ok(format!(
-            "START_REPLICATION SLOT {} LOGICAL {} ({})",
-            identifier(&self.slot),
-            self.start_lsn,
-            options.join(", ")
-        ))
+        options
     }
 
     fn check(&self, version: ServerVersion) -> Result<(), Error> {

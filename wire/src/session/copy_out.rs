@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::error::Error;
+use crate::error::server_error::Severity;
 use crate::net::socket::set_low_water;
 use crate::protocol::message::BackendMessage;
 use crate::session::connection::Connection;
@@ -20,6 +21,7 @@ pub struct CopyOut<'a> {
     total_bytes: usize,
     last_read_bytes: usize,
     is_done: bool,
+    has_warned: bool,
 }
 
 impl Connection {
@@ -33,6 +35,7 @@ impl Connection {
             total_bytes: 0,
             last_read_bytes: 0,
             is_done: false,
+            has_warned: false,
         })
     }
 }
@@ -58,10 +61,19 @@ impl CopyOut<'_> {
                     }
                     return Err(Error::Server(error));
                 }
+                Some(BackendMessage::NoticeResponse(notice)) => {
+                    self.has_warned |= notice.severity == Severity::Warning;
+                }
                 Some(_) => {}
             }
         }
         Ok(rows)
+    }
+
+    /// Whether the server has sent a warning so far.
+    #[doc(hidden)]
+    pub fn has_warned(&self) -> bool {
+        self.has_warned
     }
 
     async fn fill(&mut self) -> Result<(), Error> {

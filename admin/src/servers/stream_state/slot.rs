@@ -20,6 +20,8 @@ pub struct SlotState {
     pub name: String,
     /// `None` if the slot does not exist.
     pub row: Option<Slot>,
+    /// A producer reads it through SQL instead of a walsender.
+    pub(crate) is_catching_up: bool,
     /// Why no producer can use it.
     pub(crate) unfit: Option<Stop>,
 }
@@ -27,11 +29,16 @@ pub struct SlotState {
 impl SlotState {
     pub async fn read(config: &Config, publisher: &Session, name: &str) -> Result<Self, Stop> {
         let row = slot::inspect(publisher, name).await.or_stop("publisher")?;
+        let is_catching_up = row.as_ref().is_some_and(|row| row.active_pid.is_some())
+            && slot::is_reserved(publisher, name)
+                .await
+                .or_stop("publisher")?;
         let database = config.producer.publisher.connect.database();
         Ok(Self {
             name: name.to_owned(),
             unfit: slot::unfit(row.as_ref(), name, database),
             row,
+            is_catching_up,
         })
     }
 

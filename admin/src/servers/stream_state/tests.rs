@@ -46,6 +46,7 @@ pub(crate) fn slot(is_read: bool) -> SlotState {
     SlotState {
         name: "s".to_owned(),
         row: Some(serde_json::from_value(row).unwrap()),
+        is_catching_up: false,
         unfit: None,
     }
 }

@@ -9,6 +9,7 @@ use walbraid_schemas::inventory::{self, COLUMN_KIND, MemberColumn, TableName, Ta
 use walbraid_wire::{Error, Sql};
 
 use crate::config::Publisher;
+use crate::source::connect::ServerInstance;
 use crate::source::ddl;
 
 /// The command that wrote a catalog row. Later commands compare greater.
@@ -305,13 +306,8 @@ async fn tables(sql: &Sql) -> Result<BTreeMap<u32, CatalogTable>, Error> {
     sql.query(&query, &[]).await?.iter().map(table).collect()
 }
 
-/// A cheap value that changes whenever the snapshot would. `None` if this is not the server on
-/// which process `walsender` holds the slot, as can happen during a failover.
-pub(super) async fn version(
-    sql: &Sql,
-    slot: &str,
-    walsender: i32,
-) -> Result<Option<String>, Error> {
+/// A cheap value that changes whenever the snapshot would. `None` if this is not `server`.
+pub(super) async fn version(sql: &Sql, server: ServerInstance) -> Result<Option<String>, Error> {
     let mut catalogs = vec![
         "pg_class where relkind in ('r', 'p') and relpersistence <> 't'",
         // Renaming or dropping a column does not update the table's row.
@@ -331,9 +327,9 @@ pub(super) async fn version(
     let sum = |from| format!("(select sum(hashtextextended(xmin::text, 0)) from {from})");
     let sums: Vec<String> = catalogs.into_iter().map(sum).collect();
     let query = format!(
-        "select row({})::text from pg_replication_slots where slot_name = $1 and active_pid = $2",
+        "select row({})::text where pg_postmaster_start_time() = $1",
         sums.join(", ")
     );
-    let row = sql.query_opt(&query, &[&slot, &walsender]).await?;
+    let row = sql.query_opt(&query, &[&server.started_at]).await?;
     Ok(row.map(|row| row.try_get(0)).transpose()?)
 }

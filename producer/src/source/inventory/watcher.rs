@@ -17,6 +17,7 @@ use walbraid_wire::{Error, Sql};
 
 use super::{catalog, survey};
 use crate::config::Publisher;
+use crate::source::connect::ServerInstance;
 use crate::source::ddl::audit;
 
 /// The bounds of the pause between polls.
@@ -44,10 +45,10 @@ pub(crate) struct InventoryWatcher {
 }
 
 impl InventoryWatcher {
-    /// Watches the server on which process `walsender` holds the slot.
+    /// Watches `server`.
     pub(crate) fn start(
         settings: &Publisher,
-        walsender: i32,
+        server: ServerInstance,
         replicates_ddl: bool,
         request: Arc<Notify>,
     ) -> Self {
@@ -56,7 +57,7 @@ impl InventoryWatcher {
         let received = Arc::default();
         let poller = InventoryPoller {
             settings: settings.clone(),
-            walsender,
+            server,
             replicates_ddl,
             session: None,
             version: None,
@@ -110,7 +111,7 @@ impl InventoryWatcher {
 
 struct InventoryPoller {
     settings: Publisher,
-    walsender: i32,
+    server: ServerInstance,
     replicates_ddl: bool,
     session: Option<Sql>,
     /// The catalog version of `latest`.
@@ -189,7 +190,7 @@ impl InventoryPoller {
             Some(sql) => sql,
             None => survey::open(&self.settings).await?,
         };
-        let version = catalog::version(&sql, &self.settings.slot, self.walsender).await?;
+        let version = catalog::version(&sql, self.server).await?;
         if version.is_none() {
             return Err(Error::Closed { source: None });
         }

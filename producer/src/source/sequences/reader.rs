@@ -14,7 +14,7 @@ use walbraid_wire::{Error, Sql};
 
 use super::scope::{PublishedSequence, published_sequences};
 use crate::config::Publisher;
-use crate::source::connect;
+use crate::source::connect::{self, ServerInstance};
 
 /// Sequences are read by name. If another relation has taken a name, none of its code may run.
 const SETTINGS: &str = "
@@ -26,11 +26,11 @@ WHERE name = 'restrict_nonsystem_relation_kind'";
 const STATEMENT_SEQUENCES_MAX: usize = 100;
 
 /// Changes when a sequence is created, altered, granted or dropped. There is no row if this is not
-/// the server on which the walsender holds the slot, as can happen during a failover.
+/// the server whose slot is read, as can happen during a failover.
 const VERSION: &str = "
 SELECT (SELECT concat(sum(hashtextextended(s.xmin || ' ' || c.xmin, 0)))
         FROM pg_sequence s JOIN pg_class c ON c.oid = s.seqrelid AND c.relpersistence <> 't')
-FROM pg_replication_slots WHERE slot_name = $1 AND active_pid = $2";
+WHERE pg_postmaster_start_time() = $1";
 
 const LOCKED: &str = "
 SELECT relation FROM pg_locks
@@ -66,10 +66,10 @@ impl SequenceReader {
     /// Lists the sequences if any has changed, or if `is_forced`.
     pub(super) async fn update_list(
         &mut self,
-        (settings, walsender): (&Publisher, i32),
+        (settings, server): (&Publisher, ServerInstance),
         is_forced: bool,
     ) -> Result<(), Error> {
-        let parameters = [&settings.slot as _, &walsender as _];
+        let parameters = [&server.started_at as _];
         let row = self.sql.query_opt(&self.version_query, &parameters).await?;
         let version = Some(row.ok_or(Error::Closed { source: None })?.try_get(0)?);
         if version == self.version && !is_forced {

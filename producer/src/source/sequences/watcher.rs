@@ -20,6 +20,7 @@ use super::schedule::SendSchedule;
 use super::scope::PublishedSequence;
 use crate::config::Publisher;
 use crate::metrics::sequences::SequenceMetrics;
+use crate::source::connect::ServerInstance;
 
 /// The pause between polls. It grows with very many sequences, which limits the cost of polling.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -39,13 +40,17 @@ pub(crate) struct SequenceWatcher {
 }
 
 impl SequenceWatcher {
-    /// Watches the server on which process `walsender` holds the slot.
-    pub(crate) fn start(settings: &Publisher, walsender: i32, metrics: SequenceMetrics) -> Self {
+    /// Watches `server`.
+    pub(crate) fn start(
+        settings: &Publisher,
+        server: ServerInstance,
+        metrics: SequenceMetrics,
+    ) -> Self {
         let (output, batches) = mpsc::channel(1);
         let received = Arc::default();
         let poller = SequencePoller {
             settings: settings.clone(),
-            walsender,
+            server,
             metrics,
             received: Arc::clone(&received),
             reader: None,
@@ -79,7 +84,7 @@ impl SequenceWatcher {
 
 struct SequencePoller {
     settings: Publisher,
-    walsender: i32,
+    server: ServerInstance,
     metrics: SequenceMetrics,
     received: Arc<AtomicU64>,
     reader: Option<SequenceReader>,
@@ -133,7 +138,7 @@ impl SequencePoller {
         let (now, received) = (Instant::now(), self.received.load(Ordering::Relaxed));
         // A round also notices changed publications and role memberships.
         let is_round = self.schedule.is_round_due(now, received);
-        let source = (&self.settings, self.walsender);
+        let source = (&self.settings, self.server);
         reader.update_list(source, is_round).await?;
         self.report_unreadable(&reader.unreadable);
         let values = reader.read().await?;

@@ -71,7 +71,7 @@ impl ReplicationLoop<'_> {
             return Ok(());
         }
         let shutdown = self.shutdown.clone();
-        let asking = rolled_back::among(self.publisher, self.walsender, &sealed.subtransactions);
+        let asking = rolled_back::among(self.publisher, self.server, &sealed.subtransactions);
         sealed.rolled_back = tokio::select! {
             () = shutdown.cancelled() => return Err(ProducerFailure::Shutdown),
             found = self.taking_reports(asking) => found?,

@@ -30,6 +30,11 @@ impl ClaimedLanes {
         self.heartbeats.ignore_bookkeeping();
     }
 
+    /// Writes heartbeats although the position stands still, as it does while a batch is decoded.
+    pub(crate) fn keep_beating(&mut self, is_forced: bool) {
+        self.heartbeats.is_forced = is_forced;
+    }
+
     /// Somebody waits for a heartbeat that covers `lsn`.
     pub(crate) fn request_heartbeat(&mut self, lsn: Lsn) {
         self.heartbeats.request(lsn);

@@ -1,0 +1,184 @@
+//! One call of `pg_logical_slot_peek_binary_changes`.
+//!
+//! A task reads its rows, so that the time limit also holds while the producer waits for Kafka.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use walbraid_schemas::{Lsn, quote};
+use walbraid_wire::replication::{ReplicationOptions, Streaming, XLogData};
+use walbraid_wire::{Connection, Error, Startup};
+
+use super::reservation::{CatchUpError, SlotReservation, finish_within};
+use super::rows::take_message;
+use crate::config::Config;
+use crate::source::connect::ServerInstance;
+use crate::source::facts::PINNED_SETTINGS;
+
+/// The longest time for which a batch holds its snapshot and its temporary file.
+const TIME_LIMIT: Duration = Duration::from_secs(180);
+const CHUNK_BYTES: usize = 256 << 10;
+
+/// What to read.
+pub(crate) struct BatchRequest {
+    /// `start_lsn` is the slot's position.
+    pub options: ReplicationOptions,
+    pub end_lsn: Lsn,
+    /// The batch asks for blocks although the stream does not.
+    pub adds_streaming: bool,
+}
+
+/// Why a batch has no more messages.
+pub(crate) enum BatchOutcome {
+    Complete,
+    /// A block has a logical message, which does not say whether its savepoint was rolled back.
+    NeedsWholeTransactions,
+    /// The batch failed before its first message.
+    Refused(CatchUpError),
+}
+
+/// A batch that is being read. Dropping it ends its session.
+pub(crate) struct SqlBatch {
+    pub pid: i32,
+    pub end_lsn: Lsn,
+    pub messages: u64,
+    pub outcome: Option<BatchOutcome>,
+    adds_streaming: bool,
+    is_in_block: bool,
+    rows: Bytes,
+    chunks: mpsc::Receiver<Bytes>,
+    task: JoinSet<Result<(), CatchUpError>>,
+}
+
+impl SqlBatch {
+    pub(crate) async fn start(
+        config: &Config,
+        server: ServerInstance,
+        reservation: Arc<SlotReservation>,
+        request: BatchRequest,
+    ) -> Result<Self, CatchUpError> {
+        let startup = Startup {
+            parameters: PINNED_SETTINGS,
+            receive_buffer_bytes: Some(config.limits.receive_buffer_bytes),
+            ..Startup::default()
+        };
+        let mut connection = Connection::connect(&config.publisher.connect, &startup).await?;
+        server.expect_behind(&mut connection).await?;
+        let limits = write_limits(&request, connection.server_version().major);
+        connection.simple_query(&limits).await?;
+        let (output, chunks) = mpsc::channel(1);
+        let mut batch = Self {
+            pid: connection.backend_pid(),
+            end_lsn: request.end_lsn,
+            messages: 0,
+            outcome: None,
+            adds_streaming: request.adds_streaming,
+            is_in_block: false,
+            rows: Bytes::new(),
+            chunks,
+            task: JoinSet::new(),
+        };
+        let reading = read_chunks(connection, reservation, request, output);
+        batch.task.spawn(finish_within(TIME_LIMIT, reading));
+        Ok(batch)
+    }
+
+    /// The next message, if it has been read already.
+    pub(crate) fn try_next(&mut self) -> Result<Option<XLogData>, Error> {
+        let Some(message) = take_message(&mut self.rows)? else {
+            return Ok(None);
+        };
+        match message.data.first() {
+            Some(b'S') => self.is_in_block = true,
+            Some(b'E') => self.is_in_block = false,
+            Some(b'M' | b'O') if self.is_in_block && self.adds_streaming => {
+                self.outcome = Some(BatchOutcome::NeedsWholeTransactions);
+                self.rows = Bytes::new();
+                return Ok(None);
+            }
+            _ => {}
+        }
+        self.messages += 1;
+        Ok(Some(message))
+    }
+
+    /// Waits for more messages, or for the outcome. Cancel-safe.
+    pub(crate) async fn fill(&mut self) -> Result<(), CatchUpError> {
+        self.rows = Bytes::new();
+        if let Some(rows) = self.chunks.recv().await {
+            self.rows = rows;
+            return Ok(());
+        }
+        self.outcome = Some(match self.task.join_next().await {
+            Some(Ok(Ok(()))) => BatchOutcome::Complete,
+            Some(Ok(Err(error))) if self.messages == 0 => BatchOutcome::Refused(error),
+            Some(Ok(Err(error))) => return Err(error),
+            _ => return Err(CatchUpError::Obstacle("the reading task ended")),
+        });
+        Ok(())
+    }
+}
+
+/// The server enforces the limits too, in case the producer is frozen or cut off.
+fn write_limits(request: &BatchRequest, major: u32) -> String {
+    let limit_ms = TIME_LIMIT.as_millis();
+    let may_limit_files = match major {
+        15.. => "has_parameter_privilege('temp_file_limit', 'set')",
+        _ => "current_setting('is_superuser')::bool",
+    };
+    let mut sql = format!(
+        "set statement_timeout = {limit_ms}; set tcp_user_timeout = {limit_ms};
+         set client_connection_check_interval = 100;
+         select set_config('temp_file_limit', '2GB', false)
+          where current_setting('temp_file_limit') = '-1' and {may_limit_files};"
+    );
+    if major >= 17 {
+        sql += &format!("set transaction_timeout = {limit_ms};");
+    }
+    if request.options.streaming != Streaming::Off {
+        // Small blocks stay in the processor's cache.
+        sql += "select set_config(name, '4MB', false) from pg_settings
+                 where name = 'logical_decoding_work_mem' and source = 'default'";
+    }
+    sql
+}
+
+async fn read_chunks(
+    mut connection: Connection,
+    reservation: Arc<SlotReservation>,
+    request: BatchRequest,
+    output: mpsc::Sender<Bytes>,
+) -> Result<(), CatchUpError> {
+    let BatchRequest {
+        options, end_lsn, ..
+    } = request;
+    let mut arguments = format!("{}, '{end_lsn}', null", quote::literal(&options.slot));
+    for (name, value) in options.list_plugin_options() {
+        arguments += &format!(", '{name}', {}", quote::literal(&value));
+    }
+    let statement = format!(
+        "copy (select lsn, data from pg_logical_slot_peek_binary_changes({arguments})) \
+         to stdout (format binary)"
+    );
+    let (mut copy, mut is_checked) = (connection.copy_out(&statement).await?, false);
+    while let Ok(permit) = output.reserve().await {
+        let mut rows = Vec::with_capacity(CHUNK_BYTES);
+        if copy.read(&mut rows, CHUNK_BYTES).await? == 0 {
+            break;
+        }
+        // The function has ended before its first row is sent.
+        if !std::mem::replace(&mut is_checked, true) {
+            // From PostgreSQL 18 on, the tables of a missing publication are left out with one.
+            if copy.has_warned() {
+                return Err(CatchUpError::Obstacle("the publisher sent a warning"));
+            }
+            reservation.check_position(options.start_lsn).await?;
+            reservation.await_standbys().await?;
+        }
+        permit.send(rows.into());
+    }
+    Ok(connection.close().await?)
+}

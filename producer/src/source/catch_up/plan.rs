@@ -1,0 +1,116 @@
+//! Decides whether a batch is faster than the walsender, and where it ends.
+
+use walbraid_schemas::Lsn;
+
+/// The most WAL that one call reads. It bounds the call's time and its temporary file.
+pub(super) const WINDOW_BYTES_MAX: u64 = 1 << 30;
+/// Batches grow up to this size, unless the WAL that they read again requires more.
+const GROWN_BYTES_MAX: u64 = 256 << 20;
+const GROWTH: u64 = 4;
+/// Reading this much WAL again costs about as much as the walsender's sending of one message.
+pub(super) const WAL_PER_MESSAGE_MAX: u64 = 2048;
+
+/// The WAL that a call can read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SlotWindow {
+    pub restart_lsn: Lsn,
+    pub end_lsn: Lsn,
+}
+
+/// What is known of the WAL that has not been sent.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct BacklogEstimate {
+    /// Where its first change is.
+    pub start_lsn: Lsn,
+    /// A batch is useless unless it ends after this LSN.
+    pub needed_lsn: Lsn,
+    /// 0 if it is not known.
+    pub wal_per_message: u64,
+    /// The preferred size of the next batch.
+    pub batch_bytes: u64,
+}
+
+impl BacklogEstimate {
+    /// Where the next batch ends, or `None` if the walsender is faster.
+    pub(crate) fn plan_batch(self, window: SlotWindow, bytes_min: u64) -> Option<Lsn> {
+        let reread = self.start_lsn.bytes_since(window.restart_lsn);
+        let backlog = window.end_lsn.bytes_since(self.start_lsn);
+        let wanted = self.batch_bytes.max(bytes_min).max(2 * reread);
+        // A small rest would not be worth a batch of its own.
+        let is_last = backlog <= 2 * wanted + reread;
+        let size = if is_last { backlog } else { wanted };
+        let size = size.min(WINDOW_BYTES_MAX.saturating_sub(reread));
+        let end_lsn = Lsn(self.start_lsn.0 + size);
+        let is_dense =
+            (size + reread).saturating_mul(self.wal_per_message) <= size * WAL_PER_MESSAGE_MAX;
+        (is_dense && size >= bytes_min.max(reread) && end_lsn > self.needed_lsn).then_some(end_lsn)
+    }
+
+    /// The estimate after a batch that had `messages` up to `end_lsn`, and whose complete
+    /// transactions reach `position`.
+    pub(crate) fn follow_batch(self, end_lsn: Lsn, messages: u64, position: Lsn) -> Self {
+        let size = end_lsn.bytes_since(self.start_lsn);
+        let unfinished = end_lsn.bytes_since(position);
+        Self {
+            start_lsn: position,
+            needed_lsn: Lsn(end_lsn.0 + unfinished),
+            wal_per_message: size.checked_div(messages).unwrap_or(u64::MAX),
+            // Every batch that ends within a large transaction decodes it for nothing.
+            batch_bytes: if unfinished > size / 2 {
+                WINDOW_BYTES_MAX
+            } else {
+                (size * GROWTH).min(GROWN_BYTES_MAX)
+            },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MB: u64 = 1 << 20;
+
+    fn plan(estimate: BacklogEstimate, restart: u64, end: u64) -> Option<u64> {
+        let window = SlotWindow {
+            restart_lsn: Lsn(restart * MB),
+            end_lsn: Lsn(end * MB),
+        };
+        estimate.plan_batch(window, 8 * MB).map(|lsn| lsn.0 / MB)
+    }
+
+    #[test]
+    fn a_batch_is_planned_only_where_it_saves_time() {
+        // The start, the end of the WAL, the WAL for each message, and the end of the batch.
+        for (start, end, wal_per_message, expected) in [
+            (0, 7, 100, None),
+            (0, 12, 100, Some(12)),
+            (0, 500, 0, Some(8)),
+            (0, 500, 3000, None),
+            (100, 190, 100, None),
+            (100, 5000, 100, Some(300)),
+            (100, 5000, 1500, None),
+            (500, 5000, 100, Some(1024)),
+            (600, 5000, 100, None),
+        ] {
+            let estimate = BacklogEstimate {
+                start_lsn: Lsn(start * MB),
+                wal_per_message,
+                ..Default::default()
+            };
+            assert_eq!(plan(estimate, 0, end), expected, "{estimate:?}");
+        }
+    }
+
+    #[test]
+    fn batches_grow_and_give_up_on_a_transaction_that_does_not_fit() {
+        let first = BacklogEstimate::default();
+        let after =
+            |messages, position| first.follow_batch(Lsn(8 * MB), messages, Lsn(position * MB));
+        assert_eq!(plan(after(MB, 8), 8, 5000), Some(40));
+        assert_eq!(plan(after(0, 8), 8, 5000), None);
+        assert_eq!(plan(after(MB, 0), 0, 5000), Some(1024));
+        let again = after(MB, 0).follow_batch(Lsn(1024 * MB), 8 * MB, Lsn(0));
+        assert_eq!(plan(again, 0, 5000), None);
+    }
+}

@@ -1,0 +1,232 @@
+//! The slot's messages under one claim, from a walsender or from SQL batches.
+//!
+//! A claim starts on a walsender. Each later source starts at a position that Kafka has
+//! acknowledged, and sends again whatever was incomplete there.
+
+mod switch;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
+use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_wire::Error;
+use walbraid_wire::replication::{ReplicationMessage, ReplicationOptions};
+
+use super::catch_up::batch::{BatchOutcome, SqlBatch};
+use super::catch_up::detector::BacklogDetector;
+use super::catch_up::plan::BacklogEstimate;
+use super::catch_up::reservation::{CatchUpError, SlotReservation};
+use super::connect::ServerInstance;
+use super::facts::Facts;
+use super::feedback::FeedbackSender;
+use super::message;
+use super::walsender::Walsender;
+use crate::config::Config;
+use crate::error::ProducerFailure;
+use crate::metrics::{ProducerMetrics, RetryCause};
+
+/// A walsender that starts on a backlog and pauses after this time may be spilling a large
+/// transaction.
+const START_PATIENCE: Duration = Duration::from_millis(100);
+/// How long a backlog is left to the walsender after Kafka has limited the rate.
+const BACKPRESSURE_PAUSE: Duration = Duration::from_secs(10);
+
+/// What every source of a claim needs.
+pub(crate) struct ReaderContext {
+    pub config: Config,
+    pub facts: Facts,
+    pub options: ReplicationOptions,
+    pub server: ServerInstance,
+    pub feedback: FeedbackSender,
+    pub metrics: ProducerMetrics,
+}
+
+/// When a producer may catch up through SQL. It outlives the claims.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct CatchUpPolicy {
+    /// The smallest backlog; 0 for never.
+    bytes_min: u64,
+    paused_until: Option<Instant>,
+}
+
+impl CatchUpPolicy {
+    pub(crate) fn new(bytes_min: u64) -> Self {
+        Self {
+            bytes_min,
+            paused_until: None,
+        }
+    }
+
+    fn pause(&mut self, length: Duration) {
+        self.paused_until = self.paused_until.max(Some(Instant::now() + length));
+    }
+}
+
+enum MessageSource {
+    Walsender(Box<Walsender>),
+    Batch(Box<SqlBatch>),
+    /// One source has ended, and the next has not started.
+    None,
+}
+
+/// The state between leaving the walsender and returning to it.
+struct CatchUpRun {
+    reservation: Arc<SlotReservation>,
+    keeper: JoinSet<CatchUpError>,
+    estimate: BacklogEstimate,
+    may_add_streaming: bool,
+    batch_started: Instant,
+}
+
+/// Reads the slot for one claim.
+pub(crate) struct SlotReader {
+    pub context: ReaderContext,
+    pub policy: CatchUpPolicy,
+    source: MessageSource,
+    detector: BacklogDetector,
+    /// When to propose the backlog that the claim started with, and its start.
+    first_backlog: Option<(Instant, Lsn)>,
+    run: Option<CatchUpRun>,
+}
+
+impl SlotReader {
+    /// A reader that stays on the walsender.
+    pub(crate) fn new(context: ReaderContext, walsender: Walsender) -> Self {
+        Self {
+            context,
+            policy: CatchUpPolicy::default(),
+            source: MessageSource::Walsender(Box::new(walsender)),
+            detector: BacklogDetector::default(),
+            first_backlog: None,
+            run: None,
+        }
+    }
+
+    /// Lets the reader leave the walsender, if that is safe on this publisher. Commits that wait
+    /// for the producer as a synchronous standby need the walsender.
+    pub(crate) fn allow_catch_up(&mut self, confirmed: Lsn, wal_end: Lsn) {
+        let ReaderContext { config, facts, .. } = &self.context;
+        let bytes_min = self.policy.bytes_min;
+        if bytes_min > 0
+            && super::catch_up::is_supported(facts.version_number)
+            && !facts.awaits(config.publisher.connect.application_name())
+        {
+            self.detector = BacklogDetector::new(bytes_min);
+            self.first_backlog = (wal_end.bytes_since(confirmed) >= bytes_min)
+                .then(|| (Instant::now() + START_PATIENCE, confirmed));
+        }
+    }
+
+    pub(crate) fn is_catching_up(&self) -> bool {
+        self.run.is_some()
+    }
+
+    /// Whether no message follows until the caller has tried to switch the source.
+    pub(crate) fn is_switch_due(&self) -> bool {
+        match &self.source {
+            MessageSource::Batch(batch) => batch.outcome.is_some(),
+            _ => self.detector.proposal.is_some(),
+        }
+    }
+
+    /// The end of a batch whose messages have all been taken.
+    pub(crate) fn find_batch_end(&self) -> Option<Lsn> {
+        match &self.source {
+            MessageSource::Batch(batch)
+                if matches!(batch.outcome, Some(BatchOutcome::Complete)) =>
+            {
+                Some(batch.end_lsn)
+            }
+            _ => None,
+        }
+    }
+
+    /// See [`walbraid_wire::replication::ReplicationReceiver::set_lag`].
+    pub(crate) fn set_lag(&mut self, lag: Duration) {
+        if let MessageSource::Walsender(walsender) = &mut self.source {
+            walsender.receiver.set_lag(lag);
+        }
+    }
+
+    /// The next message, if it has been read already.
+    pub(crate) fn try_next(&mut self) -> Result<Option<ReplicationMessage>, ProducerFailure> {
+        let walsender = match &mut self.source {
+            MessageSource::Walsender(walsender) => walsender,
+            MessageSource::Batch(batch) => {
+                return Ok(batch.try_next()?.map(ReplicationMessage::XLogData));
+            }
+            MessageSource::None => return Ok(None),
+        };
+        let classify = |error: Error| message::classify(error, &self.context.options.slot);
+        while self.detector.proposal.is_none() {
+            if let Some(message) = self.detector.release_message() {
+                return Ok(Some(message));
+            }
+            let Some(message) = walsender.receiver.try_next().map_err(classify)? else {
+                break;
+            };
+            if let Some(message) = self.detector.examine_message(message) {
+                return Ok(Some(message));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Waits for the next message, or another sign of life. Without `has_room` it waits only for
+    /// an error. `is_idle` says that no transaction or block is open. Cancel-safe.
+    pub(crate) async fn next(
+        &mut self,
+        has_room: bool,
+        is_idle: bool,
+    ) -> Result<Option<ReplicationMessage>, ProducerFailure> {
+        if has_room {
+            let message = self.try_next()?;
+            if message.is_some() || self.is_switch_due() {
+                return Ok(message);
+            }
+        } else if self.run.is_none() {
+            self.policy.pause(BACKPRESSURE_PAUSE);
+        }
+        let first_backlog = async {
+            let (due, start_lsn) = self.first_backlog.filter(|_| is_idle)?;
+            sleep_until(due).await;
+            Some(BacklogEstimate {
+                start_lsn,
+                ..BacklogEstimate::default()
+            })
+        };
+        match (&mut self.source, &mut self.run) {
+            (MessageSource::Walsender(walsender), _) => tokio::select! {
+                biased;
+                read = walsender.receiver.next(), if has_room => match read {
+                    Ok(message) => Ok(self.detector.examine_message(message)),
+                    Err(error) => Err(message::classify(error, &self.context.options.slot)),
+                },
+                error = walsender.status.failed() => Err(error.into()),
+                Some(estimate) = first_backlog => {
+                    self.detector.proposal = Some(estimate);
+                    Ok(None)
+                }
+            },
+            (MessageSource::Batch(batch), Some(run)) => tokio::select! {
+                biased;
+                Some(Ok(error)) = run.keeper.join_next() => Err(error.into()),
+                filled = batch.fill(), if has_room => Ok(filled.map(|()| None)?),
+            },
+            _ => Err(Error::Closed { source: None }.into()),
+        }
+    }
+}
+
+/// The next claim starts on the walsender, which reports any cause that lasts.
+impl From<CatchUpError> for ProducerFailure {
+    fn from(error: CatchUpError) -> Self {
+        let message = format!("catching up through SQL failed: {error}");
+        Self::Transient(
+            RetryCause::Publisher,
+            Stop::new(StopKind::ServerUnreachable, message),
+        )
+    }
+}

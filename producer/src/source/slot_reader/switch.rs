@@ -1,0 +1,290 @@
+//! Changes between the walsender and SQL batches.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use walbraid_schemas::{Lsn, StopKind};
+use walbraid_wire::replication::Streaming;
+
+use super::{CatchUpRun, MessageSource, ReaderContext, SlotReader};
+use crate::error::ProducerFailure;
+use crate::metrics::RetryCause;
+use crate::source::catch_up::batch::{BatchOutcome, BatchRequest, SqlBatch};
+use crate::source::catch_up::detector::BacklogDetector;
+use crate::source::catch_up::plan::BacklogEstimate;
+use crate::source::catch_up::reservation::{CatchUpError, SlotReservation, finish_within};
+use crate::source::connect;
+use crate::source::walsender::Walsender;
+
+/// How long the last source of a claim may take to end.
+const END_TIME: Duration = Duration::from_secs(1);
+/// The same for a walsender that is replaced. Within a transaction, it does not notice the end.
+const REPLACED_END_TIME: Duration = Duration::from_millis(20);
+/// After an attempt that gained nothing, the next one waits so many times its duration.
+const PAUSE_PER_LOST_TIME: u32 = 50;
+const FAILURE_PAUSE_MIN: Duration = Duration::from_secs(60);
+
+impl SlotReader {
+    /// Ends the walsender if the proposed backlog is worth it. Returns whether [`Self::restart`]
+    /// must follow. `can_spool` says whether blocks can be stored.
+    pub(crate) async fn prepare_switch(
+        &mut self,
+        can_spool: impl Future<Output = bool>,
+    ) -> Result<bool, ProducerFailure> {
+        let Some(estimate) = self.detector.proposal.take() else {
+            return Ok(true);
+        };
+        self.first_backlog = None;
+        let started = Instant::now();
+        if self.policy.paused_until > Some(started) {
+            return Ok(false);
+        }
+        let reservation =
+            match finish_within(self.answer_limit(), self.reserve_slot(estimate)).await {
+                Ok(Some(reservation)) => Arc::new(reservation),
+                Ok(None) => {
+                    self.policy.pause(started.elapsed() * PAUSE_PER_LOST_TIME);
+                    return Ok(false);
+                }
+                Err(error) => {
+                    self.note_refusal(&error, started);
+                    return Ok(false);
+                }
+            };
+        let (mut keeper, kept, limit) = (
+            JoinSet::new(),
+            Arc::clone(&reservation),
+            self.answer_limit(),
+        );
+        let listener = self.context.feedback.hold_open();
+        keeper.spawn(async move {
+            let _listener = listener;
+            kept.keep_alive(limit).await
+        });
+        self.run = Some(CatchUpRun {
+            may_add_streaming: !reservation.has_origins && can_spool.await,
+            reservation,
+            keeper,
+            estimate,
+            batch_started: started,
+        });
+        self.detector = BacklogDetector::new(self.policy.bytes_min);
+        self.context.metrics.catch_up.active.set(1);
+        tracing::info!(
+            event = "catch_up_started",
+            "catching up through SQL from {}",
+            estimate.start_lsn
+        );
+        finish_within(limit, self.end_source(REPLACED_END_TIME)).await?;
+        Ok(true)
+    }
+
+    async fn reserve_slot(
+        &self,
+        estimate: BacklogEstimate,
+    ) -> Result<Option<SlotReservation>, CatchUpError> {
+        let ReaderContext {
+            config,
+            facts,
+            server,
+            ..
+        } = &self.context;
+        let idle_limit = Duration::from_millis(facts.wal_sender_timeout_ms);
+        let reservation = SlotReservation::take(&config.publisher, *server, idle_limit).await?;
+        if estimate
+            .plan_batch(reservation.read_window().await?, self.policy.bytes_min)
+            .is_none()
+        {
+            return reservation.release().await.map(|()| None);
+        }
+        reservation.log_restart_point().await?;
+        Ok(Some(reservation))
+    }
+
+    async fn end_source(&mut self, limit: Duration) -> Result<(), CatchUpError> {
+        let pid = match std::mem::replace(&mut self.source, MessageSource::None) {
+            MessageSource::Walsender(walsender) => {
+                let pid = walsender.pid;
+                walsender.close(limit).await;
+                pid
+            }
+            MessageSource::Batch(batch) => batch.pid,
+            MessageSource::None => return Ok(()),
+        };
+        match &self.run {
+            Some(run) => run.reservation.await_release(pid).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Starts the next source at `position`, which Kafka has just acknowledged. Returns how it
+    /// sends large transactions.
+    pub(crate) async fn restart(&mut self, position: Lsn) -> Result<Streaming, ProducerFailure> {
+        let limit = self.answer_limit();
+        match finish_within(limit, self.start_batch(position)).await {
+            Ok(Some(streaming)) => return Ok(streaming),
+            Ok(None) => {}
+            Err(error) => {
+                let started = self.run.as_ref().map(|run| run.batch_started);
+                self.note_refusal(&error, started.unwrap_or_else(Instant::now));
+            }
+        }
+        finish_within(limit, self.start_walsender(position)).await?;
+        self.run = None;
+        self.context.metrics.catch_up.active.set(0);
+        tracing::info!(
+            event = "catch_up_ended",
+            "reading from the walsender again at {position}"
+        );
+        Ok(self.context.options.streaming)
+    }
+
+    async fn start_batch(&mut self, position: Lsn) -> Result<Option<Streaming>, CatchUpError> {
+        let Some(run) = &mut self.run else {
+            return Ok(None);
+        };
+        if let MessageSource::Batch(batch) = &mut self.source {
+            match batch.outcome.take() {
+                Some(BatchOutcome::Refused(error)) => return Err(error),
+                Some(BatchOutcome::Complete) => {
+                    run.estimate =
+                        run.estimate
+                            .follow_batch(batch.end_lsn, batch.messages, position);
+                    self.context.metrics.catch_up.batches.inc();
+                }
+                _ => run.may_add_streaming = false,
+            }
+        }
+        self.source = MessageSource::None;
+        run.reservation.advance_slot(position).await?;
+        let window = run.reservation.read_window().await?;
+        // Only a transaction that is known to be large has unsent changes before the position.
+        if run.estimate.needed_lsn < position {
+            run.estimate.start_lsn = position;
+        }
+        let Some(end_lsn) = run.estimate.plan_batch(window, self.policy.bytes_min) else {
+            return Ok(None);
+        };
+        let mut options = self.context.options.clone();
+        options.start_lsn = position;
+        // The server sends no blocks before the position. What it spills there is best sent whole.
+        let is_spilled =
+            position.bytes_since(run.estimate.start_lsn) > end_lsn.bytes_since(position);
+        let adds_streaming =
+            options.streaming == Streaming::Off && run.may_add_streaming && !is_spilled;
+        if adds_streaming {
+            options.streaming = Streaming::On;
+        }
+        tracing::debug!(adds_streaming, restart = %window.restart_lsn, "reading {position} to {end_lsn} through SQL");
+        let (streaming, reservation) = (options.streaming, Arc::clone(&run.reservation));
+        let request = BatchRequest {
+            options,
+            end_lsn,
+            adds_streaming,
+        };
+        run.batch_started = Instant::now();
+        let batch = SqlBatch::start(
+            &self.context.config,
+            self.context.server,
+            reservation,
+            request,
+        )
+        .await?;
+        self.source = MessageSource::Batch(Box::new(batch));
+        Ok(Some(streaming))
+    }
+
+    async fn start_walsender(&mut self, position: Lsn) -> Result<(), CatchUpError> {
+        self.end_source(REPLACED_END_TIME).await?;
+        let ReaderContext {
+            config,
+            facts,
+            options,
+            server,
+            feedback,
+            ..
+        } = &self.context;
+        let buffer_bytes = Some(config.limits.receive_buffer_bytes);
+        let mut connection = connect::connect(&config.publisher, buffer_bytes).await?;
+        server.expect_behind(&mut connection).await?;
+        let backlog_bytes = connection
+            .identify_system()
+            .await?
+            .wal_lsn
+            .bytes_since(position);
+        let mut options = options.clone();
+        options.start_lsn = position;
+        // A status update could set back a slot that another reader has moved, and so hide that.
+        feedback.confirm(Lsn::INVALID);
+        let walsender = Walsender::start(
+            connection,
+            (config, facts),
+            &options,
+            backlog_bytes,
+            feedback.clone(),
+        )
+        .await?;
+        self.source = MessageSource::Walsender(Box::new(walsender));
+        if let Some(run) = &self.run {
+            run.reservation.check_position(position).await?;
+            run.reservation.release().await?;
+        }
+        feedback.confirm(position);
+        Ok(())
+    }
+
+    fn note_refusal(&mut self, error: &CatchUpError, started: Instant) {
+        self.pause_after_failure(started);
+        self.context.metrics.catch_up.refusals.inc();
+        tracing::info!(
+            event = "catch_up_refused",
+            "the walsender sends the backlog, because SQL cannot: {error}"
+        );
+    }
+
+    fn pause_after_failure(&mut self, started: Instant) {
+        self.policy
+            .pause(FAILURE_PAUSE_MIN.max(started.elapsed() * PAUSE_PER_LOST_TIME));
+    }
+
+    fn answer_limit(&self) -> Duration {
+        Duration::from_millis(self.context.config.intervals.receive_timeout_ms)
+    }
+
+    /// Releases the slot. An error that only a batch may have caused becomes a temporary one.
+    pub(crate) async fn close<T>(
+        &mut self,
+        ended: Result<T, ProducerFailure>,
+    ) -> Result<T, ProducerFailure> {
+        let Some(run) = &self.run else {
+            self.end_source(END_TIME).await?;
+            return ended;
+        };
+        let (reservation, started) = (Arc::clone(&run.reservation), run.batch_started);
+        let (position, is_clean) = (self.context.feedback.confirmed(), ended.is_ok());
+        let limit = Duration::from_millis(self.context.config.intervals.shutdown_timeout_ms);
+        let closing = async {
+            self.end_source(END_TIME).await?;
+            if is_clean {
+                reservation.advance_slot(position).await?;
+            }
+            reservation.release().await
+        };
+        if let Err(error) = finish_within(limit, closing).await {
+            tracing::debug!("the slot's reservation did not end cleanly: {error}");
+        }
+        self.run = None;
+        self.context.metrics.catch_up.active.set(0);
+        ended.map_err(|failure| {
+            self.pause_after_failure(started);
+            match failure.as_definite().map(|(stop, _)| stop.kind) {
+                Some(StopKind::Spool | StopKind::DiskFull | StopKind::Undecodable) => {
+                    ProducerFailure::Transient(RetryCause::Publisher, failure.into())
+                }
+                _ => failure,
+            }
+        })
+    }
+}

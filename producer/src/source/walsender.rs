@@ -1,0 +1,64 @@
+//! Starts and ends a walsender that reads the slot.
+
+use std::time::Duration;
+
+use walbraid_wire::replication::{ReplicationOptions, ReplicationReceiver, Streaming};
+use walbraid_wire::{Connection, Error};
+
+use crate::config::Config;
+use crate::source::facts::Facts;
+use crate::source::feedback::{FeedbackSender, FeedbackTask};
+
+/// PostgreSQL's epoch, the year 2000, in microseconds since 1970.
+pub(crate) const POSTGRES_EPOCH_US: i64 = 946_684_800_000_000;
+
+/// A slot with at most this backlog counts as caught up.
+const LAG_BYTES: u64 = 16 << 20;
+
+/// A walsender that has started replication.
+pub(crate) struct Walsender {
+    pub receiver: ReplicationReceiver,
+    pub status: FeedbackTask,
+    pub pid: i32,
+}
+
+impl Walsender {
+    pub(crate) async fn start(
+        mut connection: Connection,
+        (config, facts): (&Config, &Facts),
+        options: &ReplicationOptions,
+        backlog_bytes: u64,
+        feedback: FeedbackSender,
+    ) -> Result<Self, Error> {
+        let mut settings = format!("SET wal_sender_timeout = {}", facts.wal_sender_timeout_ms);
+        if options.streaming == Streaming::Off && spills_early(facts, backlog_bytes) {
+            settings += "; SET logical_decoding_work_mem = '1MB'";
+        }
+        connection.simple_query(&settings).await?;
+        let pid = connection.backend_pid();
+        let (receiver, sender) = connection.start_replication(options).await?;
+        let interval_ms = config.intervals.status_interval_ms;
+        let status = FeedbackTask::spawn(sender, &config.publisher.connect, interval_ms, feedback);
+        Ok(Self {
+            receiver,
+            status,
+            pid,
+        })
+    }
+
+    /// Sends the confirmed position and ends the session. Returns the error with which it ended,
+    /// if that arrives within `limit`.
+    pub(crate) async fn close(self, limit: Duration) -> Option<Error> {
+        self.status.close().await;
+        self.receiver.end(limit).await
+    }
+}
+
+/// Whether the walsender gets little memory for open transactions.
+///
+/// It sends nothing while it spills, which takes 0.5 s for the default of 64 MB and delays every
+/// small transaction (`bin/bench beside`). A backlog is decoded faster with more memory. Before
+/// PostgreSQL 17, each spill examines all subtransactions, so spills must be rare.
+fn spills_early(facts: &Facts, backlog_bytes: u64) -> bool {
+    facts.decoding_memory_is_default && facts.major() >= 17 && backlog_bytes <= LAG_BYTES
+}

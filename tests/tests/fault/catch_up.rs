@@ -1,0 +1,169 @@
+//! Kills, refusals and other readers of the slot while a producer catches up through SQL.
+
+use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::log::event;
+
+const UNSEEN: &str = "its writes would be part of the backlog";
+
+/// A stream with a backlog of small transactions, whose producer's role is no superuser.
+async fn set_up_backlog(bed: &Bed, transactions: u32) -> Pipeline {
+    bed.both("CREATE TABLE t (id serial PRIMARY KEY, v text)")
+        .await;
+    let mut config = bed.config();
+    let url = bed
+        .publisher_url
+        .replace("//postgres@", "//walbraid_scram:scram%20secret@");
+    assert_ne!(url, bed.publisher_url);
+    config
+        .text("publisher", "url", &url)
+        .set("producer", "catch_up_bytes", 100_000);
+    let pipeline = bed.set_up(&config).await;
+    write_backlog(bed, transactions).await;
+    pipeline
+}
+
+async fn write_backlog(bed: &Bed, transactions: u32) {
+    let write = format!(
+        "DO $$ BEGIN FOR n IN 1..{transactions} LOOP
+             INSERT INTO t (v) SELECT generate_series(1, 20); COMMIT;
+         END LOOP; PERFORM pg_sleep(1); END $$"
+    );
+    bed.publisher().await.run(&write).await;
+}
+
+async fn finish(bed: &Bed, mut pipeline: Pipeline) {
+    pipeline.start_consumer();
+    pipeline.catch_up().await;
+    bed.assert_equal().await;
+    pipeline.terminate().await;
+}
+
+async fn check_refusal(cause: &str) {
+    let bed = Bed::new().await.unwatched(UNSEEN);
+    bed.publisher()
+        .await
+        .run(&cause.replace('@', &bed.name))
+        .await;
+    let mut pipeline = set_up_backlog(&bed, 500).await;
+    pipeline.start_producer();
+    pipeline
+        .producer()
+        .wait_for_log(event("catch_up_refused"))
+        .await;
+    finish(&bed, pipeline).await;
+}
+
+#[tokio::test]
+async fn the_walsender_takes_over_at_the_limit_for_temporary_files() {
+    check_refusal("ALTER DATABASE @ SET work_mem = 64; ALTER DATABASE @ SET temp_file_limit = 0")
+        .await;
+}
+
+mod long {
+    use std::time::Duration;
+
+    use walbraid_tests::process::Process;
+    use walbraid_tests::trouble::{CARRYING, SLOT_IN_USE};
+    use walbraid_tests::wait::{PATIENCE, moment, until};
+
+    use super::*;
+
+    /// Freezes the producer at a moment when it has only reserved the slot.
+    async fn freeze_while_catching_up(bed: &Bed, pipeline: &mut Pipeline) {
+        pipeline.start_producer();
+        let publisher = bed.publisher().await;
+        let is_free = format!(
+            "SELECT NOT active FROM pg_replication_slots WHERE slot_name = '{}'",
+            bed.name
+        );
+        let producer = pipeline.producer().expect(&[CARRYING, SLOT_IN_USE]);
+        producer.wait_for_log(event("catch_up_started")).await;
+        until("the walsender has ended", PATIENCE, async || {
+            publisher.holds(&is_free).await.then_some(())
+        })
+        .await;
+        producer.pause();
+        publisher.until_free(&bed.name).await;
+    }
+
+    #[tokio::test]
+    async fn the_walsender_takes_over_if_a_function_is_revoked() {
+        for function in [
+            "pg_replication_slot_advance",
+            "pg_logical_slot_peek_binary_changes",
+        ] {
+            check_refusal(&format!("REVOKE ALL ON FUNCTION {function} FROM PUBLIC")).await;
+        }
+    }
+
+    #[tokio::test]
+    async fn kills_while_catching_up_lose_and_repeat_nothing() {
+        let bed = Bed::new().await.unwatched(UNSEEN);
+        let mut pipeline = set_up_backlog(&bed, 10_000).await;
+        for delay_ms in [0, 40, 100, 250] {
+            pipeline.start_producer();
+            let mut producer = pipeline.producer.take().unwrap();
+            producer.expect(&[SLOT_IN_USE]);
+            producer.wait_for_log(event("catch_up_started")).await;
+            moment(Duration::from_millis(delay_ms)).await;
+            producer.kill().await;
+        }
+        pipeline.start_producer();
+        pipeline.producer().expect(&[SLOT_IN_USE]);
+        finish(&bed, pipeline).await;
+    }
+
+    #[tokio::test]
+    async fn a_reserved_slot_keeps_a_standby_out_until_its_session_ends() {
+        let bed = Bed::new().await.unwatched(UNSEEN);
+        let mut pipeline = set_up_backlog(&bed, 8_000).await;
+        freeze_while_catching_up(&bed, &mut pipeline).await;
+        let status = pipeline.run(&["status"]).await.expect(0).stdout;
+        assert!(status.contains("catching up through SQL"), "{status}");
+        let mut standby = Process::start(&pipeline.config, &["produce"]);
+        standby.expect(&[SLOT_IN_USE]);
+        standby.wait_for_log(event("slot_in_use")).await;
+        pipeline.producer.replace(standby).unwrap().kill().await;
+        finish(&bed, pipeline).await;
+    }
+
+    #[tokio::test]
+    async fn a_slot_that_is_advanced_between_two_batches_stops_the_producer() {
+        let bed = Bed::new().await.unwatched(UNSEEN);
+        let mut pipeline = set_up_backlog(&bed, 8_000).await;
+        freeze_while_catching_up(&bed, &mut pipeline).await;
+        let skip = format!(
+            "INSERT INTO t DEFAULT VALUES; COMMIT;
+             SELECT pg_replication_slot_advance('{}', pg_current_wal_flush_lsn())",
+            bed.name
+        );
+        bed.publisher().await.run(&skip).await;
+        pipeline.producer().resume();
+        pipeline.producer().stops(SLOT_AHEAD).await;
+    }
+
+    #[tokio::test]
+    async fn a_producer_that_ignores_the_reservation_does_no_harm() {
+        let bed = Bed::new().await.unwatched(UNSEEN);
+        let mut pipeline = set_up_backlog(&bed, 8_000).await;
+        freeze_while_catching_up(&bed, &mut pipeline).await;
+        // An earlier release does not look at the advisory lock. This view hides it likewise.
+        let publisher = bed.publisher().await;
+        publisher.run(
+            "SET allow_system_table_mods = on; ALTER VIEW pg_locks RENAME TO all_locks;
+             CREATE VIEW pg_catalog.pg_locks AS SELECT * FROM all_locks WHERE locktype <> 'advisory';
+             GRANT SELECT ON pg_locks TO PUBLIC").await;
+        let end = publisher
+            .value("SELECT pg_current_wal_flush_lsn() - 9000000")
+            .await;
+        let other = Process::start(
+            &pipeline.config,
+            &["produce", "--set", "producer.catch_up_bytes=0"],
+        );
+        bed.until_confirmed(&end).await;
+        other.kill().await;
+        write_backlog(&bed, 10).await;
+        pipeline.producer().resume();
+        finish(&bed, pipeline).await;
+    }
+}

@@ -1,0 +1,181 @@
+//! Catching up through SQL gives the walsender's transactions. `WALBRAID_SEED=n` chooses the
+//! history.
+
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use serde_json::Value;
+use walbraid_tests::bed::{Bed, Pipeline};
+use walbraid_tests::log::event;
+use walbraid_tests::session::Session;
+use walbraid_tests::stack::Stack;
+
+const TABLES: &str = "CREATE TABLE t0 (id serial PRIMARY KEY, v text);
+    CREATE TABLE t1 (id serial PRIMARY KEY, v text);
+    CREATE TABLE t2 (id serial PRIMARY KEY, v text)";
+
+/// Each session writes to its own table, and leaves transactions open across the others' steps.
+struct HistoryWriter {
+    session: Session,
+    table: String,
+    gid: String,
+    is_prepared: bool,
+}
+
+impl HistoryWriter {
+    async fn step(&mut self, random: &mut StdRng) {
+        let Self { table, gid, .. } = &*self;
+        let rows = [1, 3, 40, 600][random.random_range(0..4)];
+        let insert = format!("INSERT INTO {table} (v) SELECT generate_series(1, {rows})");
+        let choice = random.random_range(0..20);
+        if self.is_prepared {
+            self.session.run(&format!("COMMIT PREPARED '{gid}'")).await;
+            self.session.run("BEGIN").await;
+        }
+        let sql = match choice {
+            0 => format!("{insert}; PREPARE TRANSACTION '{gid}'"),
+            1 => "ROLLBACK AND CHAIN".to_owned(),
+            2 => format!("SAVEPOINT s; {insert}; ROLLBACK TO s"),
+            3 => format!(
+                "SAVEPOINT s; SELECT pg_logical_emit_message(true, 'lost', '');
+                {insert}; ROLLBACK TO s"
+            ),
+            4 => format!("SELECT pg_logical_emit_message({}, 'kept', '')", rows > 3),
+            5 => format!(
+                "ALTER TABLE {table} ADD c{} int; COMMIT AND CHAIN",
+                random.random::<u32>()
+            ),
+            6 => format!("UPDATE {table} SET v = 'u' WHERE id % 17 = 0"),
+            7 => format!("DELETE FROM {table} WHERE id % 3 > 0"),
+            8..11 => insert,
+            11..14 => "COMMIT AND CHAIN; CHECKPOINT".to_owned(),
+            _ => format!("{insert}; COMMIT AND CHAIN"),
+        };
+        self.session.run(&sql).await;
+        self.is_prepared = choice == 0;
+    }
+}
+
+/// Returns an LSN after the history.
+async fn write_history(bed: &Bed, random: &mut StdRng) -> String {
+    let mut writers = Vec::new();
+    for number in 0..3 {
+        let session = bed.publisher().await;
+        session.run("BEGIN").await;
+        let (table, gid) = (format!("t{number}"), format!("{} {number}", bed.name));
+        writers.push(HistoryWriter {
+            session,
+            table,
+            gid,
+            is_prepared: false,
+        });
+    }
+    for _ in 0..80 {
+        writers[random.random_range(0..3)].step(random).await;
+    }
+    for writer in writers {
+        let prepared = format!("COMMIT PREPARED '{}'", writer.gid);
+        writer
+            .session
+            .run(if writer.is_prepared {
+                &prepared
+            } else {
+                "COMMIT"
+            })
+            .await;
+    }
+    bed.publisher()
+        .await
+        .value("SELECT pg_current_wal_flush_lsn()")
+        .await
+}
+
+async fn read_transactions(pipeline: &Pipeline) -> Vec<Value> {
+    let printed = pipeline
+        .run(&["tail", "--json", "--from-start"])
+        .await
+        .expect(0)
+        .stdout;
+    let mut all = Vec::from_iter(printed.lines().map(|line| line.parse::<Value>().unwrap()));
+    // Routing reads the catalog as it is when the producer gets there.
+    all.iter_mut().for_each(|one| drop(one["lane"].take()));
+    all
+}
+
+async fn compare_sources(bed: Bed, lanes: u32, two_phase: bool, rounds: usize) {
+    let seed = std::env::var("WALBRAID_SEED").map_or(42, |seed| seed.parse().unwrap());
+    let mut random = StdRng::seed_from_u64(seed + u64::from(lanes));
+    bed.both(TABLES).await;
+    let memory = format!(
+        "ALTER DATABASE {} SET logical_decoding_work_mem = '64kB'",
+        bed.name
+    );
+    bed.publisher().await.run(&memory).await;
+    let other = bed.with_copied_subscriber().await;
+    let [mut config, plain] = [&bed, &other].map(|bed| {
+        let mut config = bed.config();
+        config
+            .set("kafka", "partitions", lanes)
+            .set("publisher", "two_phase", two_phase)
+            .set("producer", "catch_up_bytes", 0)
+            .text("ddl", "mode", "replicate");
+        config
+    });
+    let (mut switching, mut reference) = (bed.set_up(&config).await, other.set_up(&plain).await);
+    let (mut returns, mut end) = (0, String::new());
+    for _ in 0..rounds {
+        end = write_history(&bed, &mut random).await;
+        config.set(
+            "producer",
+            "catch_up_bytes",
+            random.random_range(1_000..60_000),
+        );
+        bed.write(&config, "walbraid");
+        switching.start_producer();
+        bed.until_confirmed(&end).await;
+        let producer = switching.producer.take().unwrap();
+        returns += producer.count_in_log(event("catch_up_started"));
+        assert_eq!(producer.count_in_log(event("catch_up_refused")), 0);
+        producer.terminate().await;
+    }
+    assert!(returns > 0, "no backlog was read through SQL");
+    reference.start_producer();
+    other.until_confirmed(&end).await;
+    let (found, expected) = (
+        read_transactions(&switching).await,
+        read_transactions(&reference).await,
+    );
+    assert!(expected.len() > 20 * rounds, "{}", expected.len());
+    for (found, expected) in found.iter().zip(&expected) {
+        assert!(
+            found == expected,
+            "seed {seed}: the transactions at {} differ",
+            expected["end_lsn"]
+        );
+    }
+    assert_eq!(found.len(), expected.len());
+    reference.terminate().await;
+    switching.start_producer();
+    switching.start_consumer();
+    switching.catch_up().await;
+    bed.assert_equal().await;
+    switching.terminate().await;
+}
+
+#[tokio::test]
+async fn random_histories_are_the_same_through_sql_and_through_the_walsender() {
+    compare_sources(Bed::new().await, 1, true, 2).await;
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn random_histories_are_the_same_in_four_lanes() {
+        compare_sources(Bed::new().await, 4, false, 5).await;
+    }
+
+    #[tokio::test]
+    async fn random_histories_are_the_same_from_the_oldest_publisher() {
+        compare_sources(Bed::on(Stack::own(14, 18).await).await, 1, false, 3).await;
+    }
+}
