@@ -9,12 +9,12 @@
 //! when the statement was planned. Without it a table of five rows is read whole, and is so until
 //! the next ANALYZE, whatever it has grown to.
 
-use crate::sql::condition::equal_looked_up;
+use crate::sql::condition::{equal_any, equal_looked_up};
 use crate::sql::conversion::from_text;
 use crate::sql::statement::{Expect, Mask, Statement, StatementText, touch};
 use crate::table::column::Operation;
 use crate::table::column_map::ColumnMap;
-use crate::table::relation::Column;
+use crate::table::relation::{Column, RelationKind};
 use crate::text::quote;
 
 const TEXT_ARRAY_OID: u32 = 1009;
@@ -84,8 +84,19 @@ pub(crate) fn delete(mapped: &ColumnMap) -> Statement {
     for found in mapped.lookup().columns() {
         values[found.source] = arrays.add(relation.columns[found.column].array_oid);
     }
-    let condition = condition(mapped, |place| values[place].clone());
     let target = relation.target_sql();
+    // One index scan for all keys costs less than half of the join.
+    if let [found] = mapped.lookup().columns()
+        && relation.kind != RelationKind::Partitioned
+        && let Some(condition) = equal_any(mapped, found, "t", "$1")
+    {
+        let sql = format!("DELETE FROM {target} AS t WHERE {condition}");
+        return Statement::new(
+            StatementText::of_types(sql, arrays.types),
+            Expect::DeletedRow,
+        );
+    }
+    let condition = condition(mapped, |place| values[place].clone());
     arrays.statement(Expect::DeletedRow, |from| {
         format!("DELETE FROM {target} AS t USING {from} WHERE {condition}")
     })

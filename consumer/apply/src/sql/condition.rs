@@ -71,6 +71,21 @@ pub(crate) fn equal_looked_up(
     format!("{operand} {operator} ANY (ARRAY[{value}])")
 }
 
+/// The column of `row` has one of the values of `array`. `None` if each value must be converted.
+pub(crate) fn equal_any(
+    mapped: &ColumnMap,
+    found: &LookupColumn,
+    row: &str,
+    array: &str,
+) -> Option<String> {
+    let column = &mapped.relation().columns[found.column];
+    let is_plain = found.equality.is_some()
+        && column.operand_sql.is_none()
+        && !mapped.columns()[found.source].rounds;
+    let (operand, operator, array) = comparison(mapped, found, row, array);
+    is_plain.then(|| format!("{operand} {operator} ANY ({array})"))
+}
+
 fn comparison(
     mapped: &ColumnMap,
     found: &LookupColumn,
