@@ -4,6 +4,7 @@ pub(crate) mod batch_form;
 pub(crate) mod batch_text;
 pub(crate) mod condition;
 pub(crate) mod conversion;
+pub(crate) mod count_check;
 pub mod generated;
 pub(crate) mod locator;
 pub(crate) mod missed_update;

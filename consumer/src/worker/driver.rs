@@ -187,6 +187,8 @@ impl WorkerDriver {
             while let Ok(message) = self.inbox.try_recv() {
                 self.accept(message);
             }
+            self.worker
+                .set_round_trip(self.sink.session.round_trip_us());
             let next = self.worker.poll(self.now_us(), &mut self.sink);
             match next.map_err(out_of_step)? {
                 Next::Send => self.send().await?,

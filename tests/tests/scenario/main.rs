@@ -24,6 +24,7 @@ mod debezium;
 mod demo;
 mod dependence;
 mod dependency_order;
+mod distance;
 mod doctor;
 mod exclusion;
 mod export;

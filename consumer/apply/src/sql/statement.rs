@@ -20,6 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use crate::sql::condition::{condition, followed};
+use crate::sql::count_check::{ExpectedCount, checking_sql};
 use crate::sql::generated::GeneratedChecks;
 use crate::sql::locator::Locator;
 use crate::sql::missed_update::noting_sql;
@@ -128,6 +129,7 @@ pub struct Statement {
     expect: Expect,
     locator: Option<Locator>,
     noting_form: OnceLock<Option<Box<Statement>>>,
+    checking_forms: [OnceLock<Box<Statement>>; 3],
 }
 
 impl Statement {
@@ -150,6 +152,7 @@ impl Statement {
             expect,
             locator,
             noting_form: OnceLock::new(),
+            checking_forms: Default::default(),
         }
     }
 
@@ -157,16 +160,26 @@ impl Statement {
     pub(crate) fn noting_form(&self, mapped: &ColumnMap) -> Option<&Self> {
         let build = || {
             let returns_rows = mapped.columns().iter().any(|column| !column.writable);
-            let text = StatementText {
-                sql: noting_sql(&self.sql, returns_rows, mapped.relation().oid)?,
-                parameter_types: self.parameter_types.clone(),
-                parameter_columns: self.parameter_columns.clone(),
-                binary: self.binary.clone(),
-                locator: None,
-            };
-            Some(Box::new(Self::new(text, self.expect)))
+            noting_sql(&self.sql, returns_rows, mapped.relation().oid).map(|sql| self.with_sql(sql))
         };
         self.noting_form.get_or_init(build).as_deref()
+    }
+
+    /// The form of this batched or folded UPDATE or DELETE that checks its row count itself.
+    pub(crate) fn checking_form(&self, expected: ExpectedCount) -> &Self {
+        self.checking_forms[expected as usize]
+            .get_or_init(|| self.with_sql(checking_sql(&self.sql, expected)))
+    }
+
+    fn with_sql(&self, sql: String) -> Box<Self> {
+        let text = StatementText {
+            sql,
+            parameter_types: self.parameter_types.clone(),
+            parameter_columns: self.parameter_columns.clone(),
+            binary: self.binary.clone(),
+            locator: None,
+        };
+        Box::new(Self::new(text, self.expect))
     }
 
     /// A number that no other statement of this process has.

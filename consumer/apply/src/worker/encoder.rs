@@ -22,7 +22,9 @@ use crate::change::failure::Place;
 use crate::change::referenced_key::uproots;
 use crate::mapping::{Target, table_of};
 use crate::schedule::commit_order::Commit;
+use crate::sql::count_check::ExpectedCount;
 use crate::sql::missed_update::note_table;
+use crate::sql::statement::Statement;
 use crate::transaction::unit::Unit;
 
 /// Turns the changes of one unit at a time into statements.
@@ -36,6 +38,10 @@ pub(super) struct ChangeEncoder {
     /// The unit's COMMIT is sent only after its row counts have arrived, or it is large enough that
     /// waiting for them costs little.
     may_await_counts: bool,
+    /// A round trip costs more than checking the counts in SQL.
+    pub(super) is_distant: bool,
+    /// The unit's statements check their own counts.
+    checks_in_sql: bool,
     pub(super) guards: Guards,
     pub(super) folding: Folding,
     pub(super) fallbacks: Fallbacks,
@@ -50,6 +56,8 @@ impl ChangeEncoder {
             sharing: Sharing::default(),
             needs_counts: false,
             may_await_counts: false,
+            is_distant: false,
+            checks_in_sql: false,
             guards: Guards::default(),
             folding: Folding::default(),
             fallbacks: Fallbacks::default(),
@@ -65,7 +73,9 @@ impl ChangeEncoder {
         self.gathering.clear();
         self.sharing = sharing;
         self.needs_counts = false;
-        self.may_await_counts = sharing == Sharing::All || commit == Commit::WhenCounted;
+        self.checks_in_sql = self.is_distant && sharing.folds(unit) && commit == Commit::InBurst;
+        self.may_await_counts =
+            sharing == Sharing::All && !self.checks_in_sql || commit == Commit::WhenCounted;
     }
 
     /// True if the row counts of the unit's UPDATEs and DELETEs must be read before COMMIT.
@@ -181,21 +191,42 @@ impl ChangeEncoder {
                 continue;
             };
             let is_join = run.form() != Form::Copy;
-            self.needs_counts |= is_join;
-            let prepared = self.cache.prepare(&statement, out);
+            let (statement, is_checked) =
+                self.choose_check(&statement, run.form(), ExpectedCount::Array);
+            let prepared = self.cache.prepare(statement, out);
             let step = ExpectedReply::Batch {
                 operation: operation(run.form()),
                 rows: is_join.then(|| run.rows().len() as u64),
+                is_checked,
                 mapped: Arc::clone(run.mapped()),
             };
             out.expecting(step).batch(prepared, &run);
         }
     }
 
+    /// The form of `statement` to send, and whether it checks its own count.
+    fn choose_check<'a>(
+        &mut self,
+        statement: &'a Statement,
+        form: Form,
+        expected: ExpectedCount,
+    ) -> (&'a Statement, bool) {
+        // An INSERT writes its row or fails, so COMMIT need not wait for its count.
+        if form != Form::Copy && self.checks_in_sql {
+            return (statement.checking_form(expected), true);
+        }
+        self.needs_counts |= form != Form::Copy;
+        (statement, false)
+    }
+
     /// Writes one statement for each row of a run that is too short for a batch.
     fn write_rows(&mut self, run: &Run, out: &mut StatementOutput<'_, impl Sink>) {
-        self.needs_counts |= run.form() == Form::Update && run.mapped().handling().is_some();
-        let prepared = self.cache.prepare(run.single(), out);
+        let is_marked = run.form() == Form::Update && run.mapped().handling().is_some();
+        let noting = (is_marked && self.checks_in_sql)
+            .then(|| run.single().noting_form(run.mapped().column_map()))
+            .flatten();
+        self.needs_counts |= is_marked && noting.is_none();
+        let prepared = self.cache.prepare(noting.unwrap_or(run.single()), out);
         for (row, &place) in run.rows().rows().zip(run.places()) {
             let step = ExpectedReply::Change {
                 place,

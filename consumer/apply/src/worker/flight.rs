@@ -90,14 +90,17 @@ impl UnitInFlight {
             ExpectedReply::Batch {
                 operation,
                 rows,
+                is_checked,
                 mapped,
             } => {
+                let counted = rows.filter(|_| is_checked).unwrap_or(counted);
                 self.summary.counts.add(operation, counted);
                 self.summary.counts.batched += counted;
                 expect_rows(rows.unwrap_or(counted), counted, &mapped)?;
             }
             ExpectedReply::Net {
                 rows,
+                is_checked,
                 folded,
                 mapped,
             } => {
@@ -108,7 +111,9 @@ impl UnitInFlight {
                 if folded.is_batched {
                     counts.batched += folded.total();
                 }
-                expect_rows(rows, counted, &mapped)?;
+                if !is_checked {
+                    expect_rows(rows, counted, &mapped)?;
+                }
             }
         }
         Ok(())

@@ -49,6 +49,9 @@ const SYNC_ALIVE_MS: u64 = 30_000;
 /// Time without a Sync after which the pipeline is drained for one, which costs two round trips.
 const SYNC_LATEST_US: u64 = 5_000_000;
 
+/// From this round trip on, waiting for a large unit's counts costs more than checking them in SQL.
+const DISTANT_US: u64 = 10_000;
+
 /// The server's reply to one statement.
 #[derive(Debug)]
 #[non_exhaustive]
@@ -132,6 +135,12 @@ impl Worker {
             unsynced_since_us: None,
             free_since_us: 0,
         }
+    }
+
+    /// Tells the worker the shortest round trip to the server so far.
+    #[doc(hidden)]
+    pub fn set_round_trip(&mut self, round_trip_us: u64) {
+        self.writer.set_distant(round_trip_us >= DISTANT_US);
     }
 
     /// Queues an order.

@@ -41,12 +41,16 @@ pub(super) enum ExpectedReply {
         operation: CountedOperation,
         /// How many it must change; COPY takes all or fails.
         rows: Option<u64>,
+        /// The statement checks that itself, and reports no count.
+        is_checked: bool,
         mapped: Arc<Mapped>,
     },
     /// CommandComplete of a statement for net changes.
     Net {
         /// How many rows it must affect.
         rows: u64,
+        /// The statement checks that itself, and reports no count.
+        is_checked: bool,
         /// The first statement of a fold carries its counts.
         folded: FoldedCounts,
         mapped: Arc<Mapped>,

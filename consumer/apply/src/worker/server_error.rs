@@ -3,6 +3,7 @@
 use super::pending::ExpectedReply;
 use crate::change::failure::{Failure, Place, ServerFailure};
 use crate::mapping::Mapped;
+use crate::sql::count_check::MISCOUNT_SQLSTATE;
 use crate::sql::generated::GUARD_SQLSTATE;
 use crate::sql::locator::ALIKE_SQLSTATE;
 use crate::sql::statement::Statement;
@@ -91,9 +92,17 @@ impl ServerError {
                 let refused = refused_column(&self, statement, relation);
                 (Some(*place), Some(relation.sql()), refused)
             }
-            Some(ExpectedReply::Batch { mapped, .. } | ExpectedReply::Net { mapped, .. }) => {
+            Some(
+                ExpectedReply::Batch {
+                    mapped, is_checked, ..
+                }
+                | ExpectedReply::Net {
+                    mapped, is_checked, ..
+                },
+            ) => {
+                let is_miscount = *is_checked && self.is_own(MISCOUNT_SQLSTATE);
                 return Failure::Batch {
-                    error: Some(self.fields),
+                    error: (!is_miscount).then_some(self.fields),
                     relation: mapped.relation().sql(),
                 };
             }

@@ -84,6 +84,10 @@ impl UnitWriter {
         self.encoder.guards.examine_until = commit_lsn;
     }
 
+    pub(super) fn set_distant(&mut self, is_distant: bool) {
+        self.encoder.is_distant = is_distant;
+    }
+
     /// Reports a failed statement. `batched` is its relation if it was part of a batch or a fold.
     pub(super) fn statement_failed(&mut self, batched: Option<u32>, failure: &Failure) {
         if let Some(relation) = batched {

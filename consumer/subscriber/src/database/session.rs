@@ -14,7 +14,7 @@
 //! lookup of one row; `row_security = off` so that a policy is an error and never a row that
 //! silently is not found.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use walbraid_reader::error::Failure;
 use walbraid_schemas::notice::{Stop, StopKind};
@@ -116,6 +116,8 @@ pub struct WriterSession {
     pub statement_timeout_ms: u64,
     /// Limit of a wait for a lock; 0 for none.
     pub lock_timeout_ms: u64,
+    /// The shortest time that the server has taken to answer.
+    round_trip: Option<Duration>,
     /// The name of its replication origin, with quotes doubled; none if origins are not used.
     origin: Option<String>,
 }
@@ -184,6 +186,7 @@ impl WriterSession {
             encoding: sql.server_encoding().to_owned(),
             statement_timeout_ms: 0,
             lock_timeout_ms: 0,
+            round_trip: None,
             origin: origin.map(|origin| origin.replace('\'', "''")),
         })
     }
@@ -209,6 +212,7 @@ impl WriterSession {
             encoding,
             statement_timeout_ms: config.statement_timeout_ms,
             lock_timeout_ms: config.lock_timeout_ms,
+            round_trip: None,
             origin,
         }
     }
@@ -285,8 +289,16 @@ impl WriterSession {
     }
 
     async fn until_answered(&mut self) -> Result<TransactionStatus, Failure> {
+        let started = Instant::now();
         self.sender.send_reading(&mut self.receiver).await?;
-        self.until_ready().await
+        let status = self.until_ready().await?;
+        self.round_trip = self.round_trip.into_iter().chain([started.elapsed()]).min();
+        Ok(status)
+    }
+
+    /// The shortest round trip so far, or 0 before the first.
+    pub fn round_trip_us(&self) -> u64 {
+        self.round_trip.unwrap_or_default().as_micros() as u64
     }
 
     /// Lets go of its origin and drops it. All that was committed with it is flushed.

@@ -8,10 +8,11 @@ use walbraid_schemas::envelope::Change;
 
 use super::ChangeEncoder;
 use super::fallback::TableFallback;
-use crate::change::batch::{Form, interact};
+use crate::change::batch::interact;
 use crate::change::failure::{Failure, Place};
 use crate::change::fold::{NetRun, TableFold};
 use crate::mapping::{Mapped, Target, table_of};
+use crate::sql::count_check::ExpectedCount;
 use crate::worker::pending::{ExpectedReply, StatementOutput};
 use crate::worker::sink::Sink;
 
@@ -121,19 +122,25 @@ impl ChangeEncoder {
             expects_no_rows,
         } in runs
         {
-            // An INSERT writes its row or fails, so COMMIT need not wait for its count.
-            self.needs_counts |= run.form() != Form::Copy;
+            let batch = run.statement();
+            let expected = match batch {
+                _ if expects_no_rows => ExpectedCount::Zero,
+                Some(_) => ExpectedCount::Array,
+                None => ExpectedCount::One,
+            };
+            let (statement, is_checked) =
+                self.choose_check(batch.as_ref().unwrap_or(run.single()), run.form(), expected);
+            let prepared = self.cache.prepare(statement, out);
             let mut step = |rows: usize| ExpectedReply::Net {
                 rows: if expects_no_rows { 0 } else { rows as u64 },
+                is_checked,
                 folded: std::mem::take(&mut folded),
                 mapped: Arc::clone(&mapped),
             };
-            if let Some(statement) = run.statement() {
-                let prepared = self.cache.prepare(&statement, out);
+            if batch.is_some() {
                 out.expecting(step(run.rows().len())).batch(prepared, &run);
                 continue;
             }
-            let prepared = self.cache.prepare(run.single(), out);
             for (row, &place) in run.rows().rows().zip(run.places()) {
                 out.expecting(step(1)).text_change(prepared, row, place);
             }
