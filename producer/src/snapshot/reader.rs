@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use tokio::sync::mpsc;
 use walbraid_kafka::snapshot::{Receipt, VALUE_BYTES_MAX, Writer};
-use walbraid_schemas::snapshot::{ChunkHeader, Id};
+use walbraid_schemas::snapshot::{ChunkHeader, Id, binary};
 use walbraid_wire::{Connection, TextRow};
 
 use super::CopierContext;
@@ -27,6 +27,7 @@ pub(super) struct CopyAttempt {
     pub job: CopyJob,
     pub copy: Id,
     pub plan: TableReadPlan,
+    pub is_binary: bool,
     next_chunk: AtomicU64,
     has_failed: AtomicBool,
 }
@@ -34,6 +35,7 @@ pub(super) struct CopyAttempt {
 impl CopyAttempt {
     pub(super) fn new(job: CopyJob, plan: TableReadPlan) -> Self {
         Self {
+            is_binary: binary::is_possible(&plan.definition, &job.binary_types),
             job,
             copy: Id(rand::random()),
             plan,
@@ -159,19 +161,30 @@ impl CopyReader<'_> {
         let begin = format!("{UNLOCK}; {lock}; {scan} {check}");
         expect_unchanged(&self.session.simple_query(&begin).await?)?;
 
-        let mut copy = self
-            .session
-            .copy_out(&statement::copy(&attempt.plan, blocks))
-            .await?;
+        let format = if attempt.is_binary {
+            " (format binary)"
+        } else {
+            ""
+        };
+        let statement = statement::copy(&attempt.plan, blocks) + format;
+        let mut copy = self.session.copy_out(&statement).await?;
         let mut result = Ok(());
-        while let rows @ 1.. = copy
+        while let mut rows @ 1.. = copy
             .read(&mut self.buffer, context.throttle.chunk_bytes())
             .await?
         {
             // After a failure the rest is discarded, which keeps the session and its snapshot.
             result = result.and_then(|()| attempt.check_wanted());
-            if result.is_ok() {
-                match work.send(context, attempt, rows, &self.buffer).await {
+            let mut data = &self.buffer[..];
+            if attempt.is_binary {
+                // No row can begin like the header, and the trailer is counted as a row.
+                data = data.strip_prefix(binary::HEADER).unwrap_or(data);
+                if copy.is_done() {
+                    (data, rows) = (data.strip_suffix(binary::TRAILER).unwrap_or(data), rows - 1);
+                }
+            }
+            if result.is_ok() && rows > 0 {
+                match work.send(context, attempt, rows, data).await {
                     Ok(chunk) => drop(self.output.send((index, chunk)).await),
                     Err(error) => result = Err(error),
                 }

@@ -8,6 +8,7 @@ use tokio_util::sync::CancellationToken;
 use walbraid_kafka::snapshot::Writer;
 use walbraid_schemas::Lsn;
 use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::snapshot::binary::ColumnTypes;
 use walbraid_schemas::snapshot::{Id, Manifest, Message, TableCopy};
 use walbraid_wire::Connection;
 
@@ -24,6 +25,7 @@ const OUTPUTS_MAX: usize = 1_024;
 pub(super) struct CopyJob {
     pub request: Id,
     pub table: TableName,
+    pub binary_types: ColumnTypes,
     /// Set when the request is released, or when the attempt's outcome has been reported.
     pub cancel: CancellationToken,
 }
@@ -168,10 +170,15 @@ impl CopyRound {
     async fn announce(&self, work: &RoundWork, lsn: Lsn, offsets: &[i64]) -> Result<(), CopyError> {
         let mut starts = Vec::new();
         for CopyAttempt {
-            job, copy, plan, ..
+            job,
+            copy,
+            plan,
+            is_binary,
+            ..
         } in &work.attempts
         {
             let mut copy = TableCopy::new(*copy, lsn, plan.definition.clone(), offsets.to_vec());
+            copy.is_binary = *is_binary;
             copy.estimated_rows = plan.estimated_rows;
             copy.estimated_bytes = plan.estimated_bytes;
             copy.facts = plan.facts.clone().map(Box::new);

@@ -176,6 +176,7 @@ impl CopyService {
                 jobs.push(CopyJob {
                     request: entry.request,
                     table: entry.table.clone(),
+                    binary_types: entry.binary_types.clone(),
                     cancel,
                 });
             }

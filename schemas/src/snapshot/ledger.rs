@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use super::binary::ColumnTypes;
 use super::message::{CopyFailure, Id, Manifest, Message, TableCopy};
 use crate::inventory::TableName;
 
@@ -24,6 +25,9 @@ pub struct Entry {
     pub manifest: Option<Manifest>,
     /// Why there is no current attempt.
     pub failure: Option<CopyFailure>,
+    /// The subscriber's columns, if it accepts binary chunks.
+    #[doc(hidden)]
+    pub binary_types: ColumnTypes,
 }
 
 type LedgerKey = (Id, TableName);
@@ -74,7 +78,17 @@ impl Ledger {
                         copy: None,
                         manifest: None,
                         failure: None,
+                        binary_types: ColumnTypes::new(),
                     });
+            }
+            Message::AcceptBinary {
+                request,
+                table,
+                types,
+            } => {
+                if let Some(entry) = self.entries.get_mut(&(request, table)) {
+                    entry.binary_types = types;
+                }
             }
             Message::Release { request, table } => {
                 let entry = self.entries.remove(&(request, table));

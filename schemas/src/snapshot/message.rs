@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use super::binary::ColumnTypes;
 use super::chunk::ChunkHeader;
 use super::json::{definition, text};
 use crate::incarnation::ParseIncarnationError;
@@ -95,6 +96,14 @@ pub enum Message {
         /// The cause.
         failure: CopyFailure,
     },
+    /// The subscriber accepts binary chunks for a request, if the publisher has the same types.
+    #[doc(hidden)]
+    AcceptBinary {
+        #[serde(with = "text")]
+        request: Id,
+        table: TableName,
+        types: ColumnTypes,
+    },
 }
 
 impl Message {
@@ -136,6 +145,9 @@ pub struct TableCopy {
     /// The table's facts in the snapshot, if the producer serves an export.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub facts: Option<Box<TableFacts>>,
+    /// Whether the chunks are in COPY's binary format instead of text.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_binary: bool,
 }
 
 impl TableCopy {
@@ -149,6 +161,7 @@ impl TableCopy {
             estimated_bytes: 0,
             offsets,
             facts: None,
+            is_binary: false,
         }
     }
 }

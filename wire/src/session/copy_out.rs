@@ -70,6 +70,12 @@ impl CopyOut<'_> {
         Ok(rows)
     }
 
+    /// Whether the last row has been read.
+    #[doc(hidden)]
+    pub fn is_done(&self) -> bool {
+        self.is_done
+    }
+
     /// Whether the server has sent a warning so far.
     #[doc(hidden)]
     pub fn has_warned(&self) -> bool {

@@ -250,7 +250,8 @@ impl<'a> LoadCoordinator<'a> {
         let Some(feed) = &mut self.feed else {
             return Ok(());
         };
-        feed.reconcile(&self.tables).await?;
+        feed.reconcile(&self.sql, self.context, &self.tables)
+            .await?;
         feed.update(&mut self.tables).await?;
         let mut incomplete = Vec::new();
         for (&request, table) in &mut self.tables {

@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use tokio::sync::Semaphore;
 use walbraid_kafka::snapshot::{ChunkReader, Control, Fetched, SideTopics};
-use walbraid_reader::error::Failure;
+use walbraid_reader::error::{Failure, in_time};
 use walbraid_schemas::StopKind;
 use walbraid_schemas::snapshot::{Chunk, ChunkHeader, CopyFailure, Id, Message};
+use walbraid_wire::Sql;
 
 use super::context::LoaderContext;
 use super::job::LoadJob;
+use super::plan::read_binary_types;
 use super::table::{SyncTable, SyncTables};
 
 /// Only a single large row makes a chunk exceed this size.
@@ -51,7 +53,12 @@ impl ChunkFeed {
     }
 
     /// Requests the copies that `tables` need, and releases this subscriber's other copies.
-    pub(super) async fn reconcile(&mut self, tables: &SyncTables) -> Result<(), Failure> {
+    pub(super) async fn reconcile(
+        &mut self,
+        sql: &Sql,
+        context: &LoaderContext,
+        tables: &SyncTables,
+    ) -> Result<(), Failure> {
         let ledger = self.control.ledger();
         let mut messages = Vec::new();
         for entry in ledger.entries() {
@@ -66,6 +73,7 @@ impl ChunkFeed {
                 });
             }
         }
+        let (mut requests, mut names) = (Vec::new(), Vec::new());
         for (&request, table) in tables {
             if table.needs_copy() && ledger.get(request, &table.row.name).is_none() {
                 messages.push(Message::Request {
@@ -73,7 +81,19 @@ impl ChunkFeed {
                     subscriber: self.subscriber.clone(),
                     table: table.row.name.clone(),
                 });
+                if table.row.loads_directly() && table.row.failures == 0 {
+                    requests.push(request);
+                    names.push(&table.row.name);
+                }
             }
+        }
+        let types = in_time(context.answer_limit(), read_binary_types(sql, &names)).await?;
+        for ((request, table), types) in requests.into_iter().zip(names).zip(types) {
+            messages.push(Message::AcceptBinary {
+                request,
+                table: table.clone(),
+                types,
+            });
         }
         if !messages.is_empty() {
             self.control.send(&messages).await?;

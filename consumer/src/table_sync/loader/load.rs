@@ -17,7 +17,7 @@ use walbraid_subscriber::database::catalog::Session;
 use super::context::LoaderContext;
 use super::horizon::CopyHorizon;
 use super::merge::{self, CopyMerge};
-use super::plan::LoadPlan;
+use super::plan::{LoadPlan, refuse_binary};
 use super::sessions::redact;
 use super::store::SyncRow;
 use crate::table_sync::Reason;
@@ -70,7 +70,7 @@ pub(super) async fn begin(
 ) -> Result<TableLoad, Failure> {
     let mut load = TableLoad {
         copy: copy.id,
-        plan: Arc::new(LoadPlan::read(session, context, &copy.definition).await?),
+        plan: Arc::new(LoadPlan::read(session, context, copy).await?),
         is_direct: row.is_partial,
         chunks: HashSet::new(),
         checksum: 0,
@@ -85,6 +85,10 @@ pub(super) async fn begin(
         return Ok(load);
     }
     load.is_direct = row.loads_directly();
+    // Staged chunks are read as text.
+    if copy.is_binary && !load.is_direct {
+        return Err(refuse_binary());
+    }
     session.batch_execute("BEGIN").await?;
     // A staged first copy only adds rows, unless an earlier one has left its own.
     if row.reason != Reason::Initial || row.is_partial {

@@ -3,17 +3,21 @@
 //! If the published columns have the same built-in types on both sides, and the table has no
 //! rules, one catalog query is enough. Any other table is mapped as it is for streaming.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::SinkExt;
+use futures_util::future::try_join_all;
+use tokio_postgres::Row;
 use walbraid_apply::CopyFilter;
 use walbraid_apply::mapping::{Mapped, MappingError, ValueType};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::inventory::TableName;
-use walbraid_schemas::{Table, quote};
+use walbraid_schemas::snapshot::TableCopy;
+use walbraid_schemas::snapshot::binary::{self, ColumnTypes};
+use walbraid_schemas::{StopKind, Table, quote};
 use walbraid_subscriber::database::catalog::{self, Session};
 use walbraid_subscriber::database::target;
 use walbraid_subscriber::out_of_sync::narrowing::NarrowedColumn;
@@ -49,14 +53,17 @@ pub(super) struct LoadPlan {
     /// The published columns, quoted.
     columns: Vec<String>,
     filter: Option<CopyFilter>,
+    /// The published definition, if the chunks are binary.
+    binary: Option<Table>,
 }
 
 impl LoadPlan {
     pub(super) async fn read(
         session: &Session,
         context: &LoaderContext,
-        table: &Table,
+        copy: &TableCopy,
     ) -> Result<Self, Failure> {
+        let table = &copy.definition;
         let name = quote::qualified(&table.schema, &table.name);
         let columns = table
             .columns
@@ -66,13 +73,8 @@ impl LoadPlan {
         let rows = session
             .query(PLAIN_COLUMNS, &[&table.schema, &table.name])
             .await?;
-        let mut types: HashMap<&str, (&str, i32)> = HashMap::new();
-        for row in &rows {
-            types.insert(row.try_get(0)?, (row.try_get(1)?, row.try_get(2)?));
-        }
-        let is_plain = table.columns.iter().all(|column| {
-            types.get(&*column.name) == Some(&(&*column.type_name, column.type_modifier))
-        });
+        let is_plain =
+            table.columns.is_empty() || binary::has_same_types(table, &collect_types(&rows));
         if is_plain && let Some(row) = rows.first() {
             let is_partitioned: bool = row.try_get(3)?;
             let own_rows = if is_partitioned {
@@ -85,7 +87,11 @@ impl LoadPlan {
                 own_rows,
                 columns,
                 filter: None,
+                binary: copy.is_binary.then(|| table.clone()),
             });
+        }
+        if copy.is_binary {
+            return Err(refuse_binary());
         }
         let mapped = map(session, context, Arc::new(table.clone())).await?;
         Ok(Self {
@@ -93,6 +99,7 @@ impl LoadPlan {
             own_rows: mapped.relation().target_sql(),
             columns,
             filter: CopyFilter::new(&mapped, session.server_version().major),
+            binary: None,
         })
     }
 
@@ -133,17 +140,35 @@ impl LoadPlan {
                 .into();
         }
         let mut copy = format!("COPY {name} ({}) FROM STDIN", self.columns.join(", "));
+        if self.binary.is_some() {
+            copy += " (FORMAT binary)";
+        }
         copy.extend(
             condition
                 .into_iter()
                 .flat_map(|condition| [" WHERE ", condition]),
         );
         let mut sink = pin!(session.copy_in::<_, Bytes>(&copy).await.map_err(redact)?);
+        if self.binary.is_some() {
+            sink.feed(binary::HEADER.into()).await.map_err(redact)?;
+        }
         while !rows.is_empty() {
             let piece = rows.split_to(rows.len().min(COPY_DATA_BYTES));
             sink.send(piece).await.map_err(redact)?;
         }
-        sink.finish().await.map(drop).map_err(redact)
+        let Some(table) = &self.binary else {
+            return sink.finish().await.map(drop).map_err(redact);
+        };
+        sink.feed(binary::TRAILER.into()).await.map_err(redact)?;
+        sink.finish().await.map_err(redact)?;
+        // A column that has got another type of the same size would have misread its bytes.
+        let rows = session
+            .query(PLAIN_COLUMNS, &[&table.schema, &table.name])
+            .await?;
+        if !binary::has_same_types(table, &collect_types(&rows)) {
+            return Err(refuse_binary());
+        }
+        Ok(())
     }
 
     /// Marks the table for the columns that [`Self::write`] found narrowed.
@@ -160,6 +185,39 @@ impl LoadPlan {
             None => Ok(()),
         }
     }
+}
+
+fn collect_types(rows: &[Row]) -> ColumnTypes {
+    rows.iter()
+        .map(|row| (row.get(0), (row.get(1), row.get(2))))
+        .collect()
+}
+
+/// For each table, the columns that can take binary values.
+pub(super) async fn read_binary_types(
+    sql: &Sql,
+    tables: &[&TableName],
+) -> Result<Vec<ColumnTypes>, Failure> {
+    // A name may have no form in another encoding.
+    if tables.is_empty() || sql.server_encoding() != "UTF8" {
+        return Ok(Vec::new());
+    }
+    let (select, mut reads) = (&sql.prepare(PLAIN_COLUMNS).await?, Vec::new());
+    for table in tables {
+        reads.push(async move {
+            let rows = sql.query(select, &[&table.schema, &table.name]).await?;
+            Ok::<_, Failure>(collect_types(&rows))
+        });
+    }
+    try_join_all(reads).await
+}
+
+/// The next attempt asks for text.
+pub(super) fn refuse_binary() -> Failure {
+    Failure::definite(
+        StopKind::SubscriberShape,
+        "the subscriber's table changed after the copy was requested".to_owned(),
+    )
 }
 
 /// Maps a published table to the subscriber's current one.

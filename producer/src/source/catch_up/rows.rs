@@ -2,12 +2,10 @@
 
 use bytes::{Buf, Bytes};
 use walbraid_schemas::Lsn;
+use walbraid_schemas::snapshot::binary::{HEADER, TRAILER};
 use walbraid_wire::Error;
 use walbraid_wire::replication::XLogData;
 
-/// The signature, no flags and no extension.
-const HEADER: &[u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
-const TRAILER: &[u8] = b"\xff\xff";
 /// Two columns, of which the first has 8 bytes.
 const ROW_START: &[u8] = b"\0\x02\0\0\0\x08";
 
