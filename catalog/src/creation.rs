@@ -38,6 +38,8 @@ pub struct TableCreation {
     /// The children that get their parents only after their creation, to keep their column order.
     misordered: BTreeSet<ObjectId>,
     batches: Vec<BTreeSet<ObjectId>>,
+    /// The tables whose primary key waits for the load.
+    pub late_keys: BTreeSet<TableName>,
     /// The addresses of the objects that pg_dump must create first.
     pub dumped: Vec<(u32, u32)>,
     /// The parts of new tables that are not created, by the reason.
@@ -53,6 +55,22 @@ pub struct CreationBatch {
     pub statements: Vec<(String, String)>,
     /// The statements to store, each with the table whose load it waits for, or `None` for all.
     pub deferred: Vec<(Option<TableName>, DeferredStatement)>,
+}
+
+impl CatalogSchema {
+    /// Whether the object is a secondary index, or the key of one of the tables `late_keys`.
+    #[doc(hidden)]
+    pub fn is_built_after_load(
+        &self,
+        object: &CatalogObject,
+        late_keys: &BTreeSet<TableName>,
+    ) -> bool {
+        let table = || self.get(object.parent.as_ref()?)?.table_name();
+        match object.note("index") {
+            "key" => table().is_some_and(|table| late_keys.contains(&table)),
+            kind => kind == "secondary",
+        }
+    }
 }
 
 impl TableCreation {
@@ -170,7 +188,7 @@ impl TableCreation {
         let mut statement = DeferredStatement::new(step, &self.source);
         if let Some(table) = self
             .parent(object)
-            .filter(|_| object.note("index") == "secondary")
+            .filter(|_| self.source.is_built_after_load(object, &self.late_keys))
         {
             let mut above = self.source.ancestors(&table.id);
             let loaded = above.find_map(|one| self.replicated_name(one));

@@ -31,6 +31,8 @@ pub struct DeferredStatement {
     pub checked_key: Option<(String, String)>,
     /// Whether it attaches an index to its parent, as only statements of earlier releases do.
     pub attaches_index: bool,
+    /// Whether it adds a table's key, which a change of any other object can need.
+    pub is_table_key: bool,
     /// Set if it builds an index beside the stream.
     pub build: Option<IndexBuild>,
 }
@@ -50,6 +52,7 @@ impl DeferredStatement {
             let needs = source.get(id).into_iter().flat_map(|one| &one.needs);
             queue.extend(needs.filter(|need| need.kind == ObjectKind::Table));
         }
+        statement.is_table_key = object.note("index") == "key";
         let adds_key = object.kind() == ObjectKind::ForeignKey && step.action == StepAction::Create;
         statement.checked_key = (adds_key && object.fact("not valid").is_none())
             .then(|| (object.note("table").into(), object.note("local").into()));
@@ -71,7 +74,10 @@ impl DeferredStatement {
 
     /// The text to store.
     pub fn encode(&self) -> String {
-        let data = json!({ "uses": self.uses, "checked_key": self.checked_key });
+        let mut data = json!({ "uses": self.uses, "checked_key": self.checked_key });
+        if self.is_table_key {
+            data["is_table_key"] = true.into();
+        }
         format!("{HEADER}{data}\n{}", self.sql)
     }
 
@@ -83,6 +89,7 @@ impl DeferredStatement {
             Some(Self {
                 uses: from_value(data["uses"].clone()).ok()?,
                 checked_key: from_value(data["checked_key"].clone()).ok()?,
+                is_table_key: data["is_table_key"] == true,
                 build: IndexBuild::decode(&data),
                 ..Self::unrelated(sql.to_owned())
             })
@@ -106,6 +113,7 @@ impl DeferredStatement {
             uses: list_names(sql),
             checked_key: added_key().filter(|_| !sql.ends_with(" NOT VALID")),
             attaches_index: sql.starts_with("ALTER INDEX "),
+            is_table_key: false,
             build: None,
         }
     }

@@ -9,6 +9,7 @@
 //! lock table. [`whole`] creates the whole schema instead.
 
 mod archive;
+mod late_keys;
 mod pg_dump;
 mod privileges;
 mod whole;
@@ -65,10 +66,14 @@ impl SetupRun<'_> {
         let mut servers = SchemaComparer::open(self.config, "walbraid setup").await?;
         let missing = copy_targets::missing(self.subscriber, &servers.published.tables).await?;
         let (mut tables, mut whole) = (TableCreation::default(), None);
+        let late_keys = late_keys::choose_tables(self.config, &servers, &missing).await?;
         if extent == SchemaExtent::All {
-            whole = Some(WholeSchemaPlan::read(self.config, &mut servers).await?);
+            whole
+                .insert(WholeSchemaPlan::read(self.config, &mut servers).await?)
+                .late_keys = late_keys;
         } else if !missing.is_empty() {
             tables = self.select_objects(&mut servers, &missing).await?;
+            tables.late_keys = late_keys;
         }
         let wanted = whole.as_ref().map_or(&tables.dumped, |whole| &whole.dumped);
         let connect = &self.config.producer.publisher.connect;

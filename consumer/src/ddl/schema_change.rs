@@ -108,19 +108,22 @@ impl ChangeApplier<'_> {
     }
 
     /// Runs the statements that wait for the copy of a changed table, while their names still hold.
-    /// One that fails keeps waiting.
+    /// Keys come first, because a foreign key or a view can need one. One that fails keeps waiting.
     async fn run_deferred(&mut self) -> Result<(), Failure> {
         let (session, stream) = (self.session, &self.context.config.stream);
         let changed = self.change.subjects.iter();
         let changed = Vec::from_iter(changed.filter(|one| !one.is_new && !one.is_needed));
         let select = "SELECT id, statement FROM walbraid.deferred_ddl_writer
                       WHERE stream = $1 AND after_lsn IS NULL ORDER BY id";
-        let pending = session.query(select, &[stream]).await?;
-        for row in pending {
-            let id: i32 = row.try_get(0)?;
-            let statement = DeferredStatement::decode(row.try_get(1)?);
-            if statement.build.is_some() || !changed.iter().any(|one| statement.is_affected_by(one))
-            {
+        let mut pending = Vec::<(i32, DeferredStatement)>::new();
+        for row in session.query(select, &[stream]).await? {
+            pending.push((row.try_get(0)?, DeferredStatement::decode(row.try_get(1)?)));
+        }
+        pending.sort_by_key(|(_, statement)| !statement.is_table_key);
+        for (id, statement) in pending {
+            let is_due =
+                statement.is_table_key || changed.iter().any(|one| statement.is_affected_by(one));
+            if statement.build.is_some() || !is_due {
                 continue;
             }
             match &statement.checked_key {

@@ -139,7 +139,7 @@ mod long {
         );
         bed.publisher().await.run(&skip).await;
         pipeline.producer().resume();
-        pipeline.producer().stops(SLOT_AHEAD).await;
+        pipeline.producer().stops(32).await;
     }
 
     #[tokio::test]

@@ -90,11 +90,7 @@ async fn write_history(bed: &Bed, random: &mut StdRng) -> String {
 }
 
 async fn read_transactions(pipeline: &Pipeline) -> Vec<Value> {
-    let printed = pipeline
-        .run(&["tail", "--json", "--from-start"])
-        .await
-        .expect(0)
-        .stdout;
+    let printed = pipeline.run(&["tail", "--json"]).await.expect(0).stdout;
     let mut all = Vec::from_iter(printed.lines().map(|line| line.parse::<Value>().unwrap()));
     // Routing reads the catalog as it is when the producer gets there.
     all.iter_mut().for_each(|one| drop(one["lane"].take()));

@@ -29,6 +29,7 @@ mod doctor;
 mod exclusion;
 mod export;
 mod fan_out;
+mod first_copy;
 mod first_steps;
 mod foreign_records;
 mod identity;

@@ -23,6 +23,8 @@ const ROUNDS_MAX: usize = 4;
 
 /// The objects to create, found before anything is changed.
 pub(super) struct WholeSchemaPlan {
+    /// The tables whose primary key waits for the load.
+    pub(super) late_keys: BTreeSet<TableName>,
     /// The subscriber before the first change.
     before: CatalogSchema,
     /// The publisher's addresses of the missing objects that need pg_dump.
@@ -55,6 +57,7 @@ impl WholeSchemaPlan {
         roles.remove("PUBLIC");
         servers.require_roles(&roles).await?;
         Ok(Self {
+            late_keys: BTreeSet::new(),
             before: target,
             dumped,
         })
@@ -84,11 +87,11 @@ impl WholeSchemaPlan {
             let waits = |step: &mut MigrationStep| {
                 let is_late =
                     step.timing == StepTiming::Late && !self.is_needed_at_once(source, step);
-                defers && (is_late || loaded_table(servers, source, step).is_some())
+                defers && (is_late || self.loaded_table(servers, source, step).is_some())
             };
             let later = Vec::from_iter(steps.extract_if(.., waits));
             if steps.is_empty() || steps == previous {
-                defer_steps(config, servers, source, &later).await?;
+                self.defer_steps(config, servers, source, &later).await?;
                 deferred.extend(later.into_iter().map(|step| step.object));
                 break;
             }
@@ -146,43 +149,45 @@ impl WholeSchemaPlan {
         step.object.kind == ObjectKind::Identity
             || table.is_some_and(|id| self.before.get(id).is_none())
     }
-}
 
-/// The replicated table whose load is faster without the step's index.
-fn loaded_table(
-    servers: &SchemaComparer,
-    source: &CatalogSchema,
-    step: &MigrationStep,
-) -> Option<TableName> {
-    let index = source
-        .get(&step.object)
-        .filter(|one| one.note("index") == "secondary")?;
-    let table = source.get(index.parent.as_ref()?)?;
-    let is_plain = table
-        .fact("partition key")
-        .or(table.fact("partition of"))
-        .is_none();
-    let is_replicated = |name: &TableName| servers.published.tables.binary_search(name).is_ok();
-    table
-        .table_name()
-        .filter(|name| is_plain && is_replicated(name))
-}
-
-/// Stores the steps that an earlier run has not stored.
-async fn defer_steps(
-    config: &Config,
-    servers: &SchemaComparer,
-    source: &CatalogSchema,
-    steps: &[MigrationStep],
-) -> Result<(), Failure> {
-    let (subscriber, stream) = (&servers.subscriber, &config.stream);
-    let stored = table_sync::deferred(subscriber, stream).await?;
-    let stored = BTreeSet::from_iter(stored.into_iter().map(|one| one.statement));
-    subscriber.batch_execute("BEGIN").await?;
-    for step in steps.iter().filter(|step| !stored.contains(&step.sql)) {
-        let table = loaded_table(servers, source, step);
-        let statement = DeferredStatement::new(step, source).encode();
-        table_sync::defer(subscriber, stream, table.as_ref(), &statement).await?;
+    /// The replicated table whose load is faster without the step's index.
+    fn loaded_table(
+        &self,
+        servers: &SchemaComparer,
+        source: &CatalogSchema,
+        step: &MigrationStep,
+    ) -> Option<TableName> {
+        let index = source
+            .get(&step.object)
+            .filter(|one| source.is_built_after_load(one, &self.late_keys))?;
+        let table = source.get(index.parent.as_ref()?)?;
+        let is_plain = table
+            .fact("partition key")
+            .or(table.fact("partition of"))
+            .is_none();
+        let is_replicated = |name: &TableName| servers.published.tables.binary_search(name).is_ok();
+        table
+            .table_name()
+            .filter(|name| is_plain && is_replicated(name))
     }
-    Ok(subscriber.batch_execute("COMMIT").await?)
+
+    /// Stores the steps that an earlier run has not stored.
+    async fn defer_steps(
+        &self,
+        config: &Config,
+        servers: &SchemaComparer,
+        source: &CatalogSchema,
+        steps: &[MigrationStep],
+    ) -> Result<(), Failure> {
+        let (subscriber, stream) = (&servers.subscriber, &config.stream);
+        let stored = table_sync::deferred(subscriber, stream).await?;
+        let stored = BTreeSet::from_iter(stored.into_iter().map(|one| one.statement));
+        subscriber.batch_execute("BEGIN").await?;
+        for step in steps.iter().filter(|step| !stored.contains(&step.sql)) {
+            let table = self.loaded_table(servers, source, step);
+            let statement = DeferredStatement::new(step, source).encode();
+            table_sync::defer(subscriber, stream, table.as_ref(), &statement).await?;
+        }
+        Ok(subscriber.batch_execute("COMMIT").await?)
+    }
 }

@@ -1,0 +1,111 @@
+//! Binary chunks, and primary keys that wait for the load.
+
+mod long {
+    use walbraid_tests::bed::Bed;
+    use walbraid_tests::log::event;
+    use walbraid_tests::topic::Topic;
+    use walbraid_tests::wait::{PATIENCE, until};
+
+    async fn count_control_messages(bed: &Bed, text: &str) -> usize {
+        let control = Topic {
+            name: format!("{}.control", bed.topic.name),
+            ..bed.topic.clone()
+        };
+        let records = control.records().await;
+        let values = records.iter().filter_map(rdkafka::Message::payload);
+        values
+            .filter(|value| String::from_utf8_lossy(value).contains(text))
+            .count()
+    }
+
+    #[tokio::test]
+    async fn only_tables_with_identical_portable_types_are_copied_in_binary() {
+        let bed = Bed::new().await;
+        bed.both(
+            "CREATE TABLE same (id int PRIMARY KEY, t text[], n numeric, last int2);
+             CREATE TABLE empty (id int PRIMARY KEY);
+             CREATE TABLE named (id int PRIMARY KEY, v regclass);
+             CREATE TABLE retyped (id int PRIMARY KEY, v int)",
+        )
+        .await;
+        bed.publisher().await.run(
+            "INSERT INTO same SELECT g, '{é,NULL}', g / 7.0, -1 FROM generate_series(1, 30000) g;
+             INSERT INTO named VALUES (1, 'same'); INSERT INTO retyped VALUES (1, 5)").await;
+        let mut pipeline = bed
+            .set_up(bed.config().text("snapshot", "mode", "initial"))
+            .await;
+        pipeline.start_consumer();
+        pipeline
+            .consumer()
+            .expect_in_log(event("table_copy_failed"))
+            .expect_in_log("retyped");
+        until("the copies are requested", PATIENCE, async || {
+            (count_control_messages(&bed, "accept_binary").await == 4).then_some(())
+        })
+        .await;
+        // The bytes of an integer would be a valid float.
+        bed.subscriber()
+            .await
+            .run("ALTER TABLE retyped ALTER v TYPE float4")
+            .await;
+        pipeline.start_producer();
+        let (subscriber, ready) = (
+            bed.subscriber().await,
+            "SELECT bool_and(state = 'ready') FROM walbraid.table_sync",
+        );
+        until("the tables are ready", PATIENCE, async || {
+            subscriber.holds(ready).await.then_some(())
+        })
+        .await;
+        bed.assert_equal().await;
+        assert_eq!(count_control_messages(&bed, "is_binary").await, 3);
+        pipeline.terminate().await;
+    }
+
+    async fn check_late_key(option: &str, migration: &str) {
+        let bed = Bed::new().await;
+        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
+        publisher
+            .run(
+                "CREATE TABLE large (id int PRIMARY KEY, v char(900)) WITH (fillfactor = 10);
+             INSERT INTO large SELECT generate_series(1, 1100), '';
+             CREATE TABLE child (id int PRIMARY KEY REFERENCES large); ANALYZE large",
+            )
+            .await;
+        let mut config = bed.config();
+        config
+            .text("snapshot", "mode", "initial")
+            .text("ddl", "mode", "replicate");
+        let mut pipeline = bed.not_set_up(&config);
+        let warnings = pipeline.run(&["setup", option]).await.expect(0).stderr;
+        assert!(!warnings.contains("large"), "{warnings}");
+        let keys = "SELECT string_agg(conname, ' ' ORDER BY conname) FROM pg_constraint
+                    WHERE connamespace = 'public'::regnamespace AND contype <> 'n'";
+        assert_eq!(subscriber.value(keys).await, "child_pkey");
+        pipeline.run(&["check"]).await.expect(0);
+        publisher
+            .run(&format!("DELETE FROM large WHERE id = 9; {migration}"))
+            .await;
+        pipeline.start_producer();
+        pipeline.start_consumer();
+        pipeline.catch_up().await;
+        publisher
+            .run("UPDATE large SET v = 'later' WHERE id < 50")
+            .await;
+        pipeline.catch_up().await;
+        bed.assert_equal().await;
+        assert_eq!(subscriber.value(keys).await, publisher.value(keys).await);
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
+    async fn a_large_new_table_gets_its_key_after_the_load() {
+        check_late_key("--create-schema", "").await;
+    }
+
+    #[tokio::test]
+    async fn a_migration_during_the_load_finds_the_key_that_it_needs() {
+        let migration = "CREATE TABLE other (id int PRIMARY KEY REFERENCES large)";
+        check_late_key("--create-schema=all", migration).await;
+    }
+}
