@@ -18,7 +18,7 @@ use self::links::NetworkLink;
 use self::report::Series;
 use self::workload::Workload;
 use crate::database::checksums;
-use crate::summary::Verdict;
+use crate::summary::{Samples, Verdict};
 
 const MEMORY_LIMIT_MB: f64 = 200.0;
 const FIRST_ROW_LIMIT_S: f64 = 0.5;
@@ -31,12 +31,15 @@ const DISTANCE_BACKLOG: u32 = 4;
 /// is unknown.
 pub(crate) async fn run(parts: &str, rounds: u32, percent: u32) -> Option<bool> {
     let parts = match parts {
-        "standard" => "pgbench,sysbench,mix,insert",
-        "all" => "pgbench,sysbench,mix,insert,trigger,cold,compression,tables,cpu,distance",
+        "standard" => "pgbench,sysbench,mix,insert,update,delete,lag",
+        "all" => {
+            "pgbench,sysbench,mix,insert,update,delete,lag,trigger,cold,\
+             compression,tables,cpu,distance"
+        }
         parts => parts,
     };
     let is_known = |part| {
-        matches!(part, "compression" | "tables" | "cpu" | "distance")
+        matches!(part, "compression" | "tables" | "cpu" | "distance" | "lag")
             || Workload::named(part).is_some()
     };
     if !parts.split(',').all(is_known) {
@@ -49,6 +52,7 @@ pub(crate) async fn run(parts: &str, rounds: u32, percent: u32) -> Option<bool> 
             None if part == "tables" => tables::run(percent).await,
             None if part == "cpu" => cpu(rounds, percent).await,
             None if part == "distance" => distance(rounds, percent).await,
+            None if part == "lag" => lag(rounds, percent).await,
             None => compression(rounds, percent).await,
         });
     }
@@ -86,6 +90,35 @@ async fn against_native(workload: Workload, rounds: u32, percent: u32) -> (Strin
     )
 }
 
+/// The lag after the COMMIT of one large INSERT on a running stream. It has no floor.
+async fn lag(rounds: u32, percent: u32) -> (String, bool) {
+    let systems = [
+        System::Native,
+        System::Walbraid(String::new()),
+        System::Walbraid("producer.catch_up_bytes=0".to_owned()),
+    ];
+    let mut seconds: [Samples; 3] = Default::default();
+    for round in 0..rounds as usize {
+        for index in (0..systems.len()).map(|turn| (round + turn) % systems.len()) {
+            let source = Bed::new().await;
+            Workload::Insert.prepare(&source, percent).await;
+            source.both(drain::MARKERS).await;
+            let replica = Replica::new(&source, &systems[index], Workload::Insert).await;
+            seconds[index].push(
+                replica
+                    .measure_lag(Workload::Insert, percent)
+                    .await
+                    .as_secs_f64(),
+            );
+        }
+    }
+    let lines = systems
+        .iter()
+        .zip(&seconds)
+        .map(|(system, lag)| format!("lag after COMMIT, s: {system} {lag}"));
+    (Vec::from_iter(lines).join("\n"), true)
+}
+
 /// The CPU time of producer plus consumer for pgbench, relative to the reference build.
 async fn cpu(rounds: u32, percent: u32) -> (String, bool) {
     let reference = std::env::var_os("WALBRAID_BENCH_REFERENCE").expect("bin/bench sets it");
@@ -117,7 +150,7 @@ async fn distance(rounds: u32, percent: u32) -> (String, bool) {
         let verdict = Verdict {
             name: &system.to_string(),
             ratio: ratio.median(),
-            floor: 0.8,
+            floor: 0.85,
             target: 0.95,
         };
         let megabytes = far.peak_megabytes();
@@ -147,7 +180,7 @@ async fn measure(workload: Workload, systems: &[System], rounds: u32, percent: u
         Workload::Cold => Bed::on(Stack::own(18, 18).await).await,
         _ => Bed::new().await,
     };
-    workload.prepare(&source).await;
+    workload.prepare(&source, percent).await;
     source.both(drain::MARKERS).await;
     source.both("VACUUM (FREEZE, ANALYZE)").await;
     let mut replicas = Vec::new();

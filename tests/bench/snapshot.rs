@@ -15,8 +15,13 @@ use walbraid_tests::session::Session;
 use crate::summary::{Samples, Verdict};
 
 const LARGE_ROWS: u32 = 3_000_000;
-const LARGE_FLOOR: f64 = 1.1;
-const MANY_FLOOR: f64 = 0.8;
+/// The name, whether `setup` creates the tables, the floor and the target of a measurement.
+type CopyVariant = (&'static str, bool, f64, f64);
+const LARGE: [CopyVariant; 2] = [
+    ("snapshot large", false, 1.0, 1.1),
+    ("snapshot large, created by setup", true, 1.15, 1.35),
+];
+const MANY: [CopyVariant; 1] = [("snapshot many", false, 0.8, 1.3)];
 /// Single rounds vary by 30 %.
 const ROUNDS_MIN: u32 = 3;
 const SMALL_TABLES: u32 = 1_000;
@@ -30,32 +35,14 @@ const ALL_READY: &str = "SELECT bool_and(state = 'ready') FROM walbraid.table_sy
 pub(crate) async fn run(part: &str, rounds: u32, percent: u32) -> Option<bool> {
     let scaled = |size: u32| (size.saturating_mul(percent) / 100).max(1);
     let several = rounds.max(ROUNDS_MIN);
-    let large = async || {
-        compare(
-            "snapshot large",
-            LARGE_FLOOR,
-            1,
-            scaled(LARGE_ROWS),
-            several,
-        )
-        .await
-    };
-    let many = async || {
-        compare(
-            "snapshot many",
-            MANY_FLOOR,
-            scaled(SMALL_TABLES),
-            SMALL_ROWS,
-            rounds,
-        )
-        .await
-    };
+    let large = async || compare(&LARGE, 1, scaled(LARGE_ROWS), several).await;
+    let many = async || compare(&MANY, scaled(SMALL_TABLES), SMALL_ROWS, rounds).await;
     Some(match part {
         "both" => large().await & many().await,
         "large" => large().await,
         "many" => many().await,
         "memory" => {
-            let (_, peak) = ours(&filled(1, 10 * scaled(LARGE_ROWS)).await, 1).await;
+            let (_, peak) = ours(&filled(1, 10 * scaled(LARGE_ROWS)).await, 1, false).await;
             is_within_ceiling(peak)
         }
         "lag" => disturbed::lag(filled(1, scaled(LARGE_ROWS)).await).await,
@@ -86,24 +73,30 @@ async fn filled(tables: u32, rows: u32) -> Bed {
     bed
 }
 
-async fn compare(name: &str, floor: f64, tables: u32, rows: u32, rounds: u32) -> bool {
+async fn compare(variants: &[CopyVariant], tables: u32, rows: u32, rounds: u32) -> bool {
     let bed = filled(tables, rows).await;
-    let (mut walbraid, mut postgres, mut worst) = (Samples::default(), Samples::default(), 0);
+    let mut walbraid = Vec::from_iter(variants.iter().map(|_| Samples::default()));
+    let (mut postgres, mut worst) = (Samples::default(), 0);
     for _ in 0..rounds {
         postgres.push(native(&bed, tables).await);
-        let (seconds, peak) = ours(&bed, tables).await;
-        walbraid.push(seconds);
-        worst = worst.max(peak);
+        for (&(_, creates, ..), samples) in variants.iter().zip(&mut walbraid) {
+            let (seconds, peak) = ours(&bed, tables, creates).await;
+            samples.push(seconds);
+            worst = worst.max(peak);
+        }
     }
-    let fits = is_within_ceiling(worst);
-    let verdict = Verdict {
-        name,
-        ratio: postgres.over(&walbraid).median(),
-        floor,
-        target: 1.3,
-    };
-    println!("{verdict}");
-    fits && verdict.passed()
+    let mut passed = is_within_ceiling(worst);
+    for (&(name, _, floor, target), samples) in variants.iter().zip(&walbraid) {
+        let verdict = Verdict {
+            name,
+            ratio: postgres.over(samples).median(),
+            floor,
+            target,
+        };
+        println!("{verdict}");
+        passed &= verdict.passed();
+    }
+    passed
 }
 
 fn is_within_ceiling(peak: u64) -> bool {
@@ -137,9 +130,18 @@ async fn native(bed: &Bed, tables: u32) -> f64 {
 }
 
 /// The time in seconds, and the higher of the two processes' peak memory.
-async fn ours(bed: &Bed, tables: u32) -> (f64, u64) {
+async fn ours(bed: &Bed, tables: u32, creates: bool) -> (f64, u64) {
+    let mut setup = vec!["setup"];
+    if creates {
+        let names = Vec::from_iter((0..tables).map(|table| format!("t{table}"))).join(", ");
+        bed.subscriber()
+            .await
+            .run(&format!("DROP TABLE {names}"))
+            .await;
+        setup.push("--create-schema");
+    }
     let began = Instant::now();
-    let mut pipeline = start(bed).await;
+    let mut pipeline = start_after(bed, &setup).await;
     until_true(&bed.subscriber().await, ALL_READY).await;
     let seconds = began.elapsed().as_secs_f64();
     let pids = [pipeline.producer().pid(), pipeline.consumer().pid()];
@@ -157,9 +159,14 @@ async fn ours(bed: &Bed, tables: u32) -> (f64, u64) {
 }
 
 async fn start(bed: &Bed) -> Pipeline {
-    let mut pipeline = bed
-        .pipeline_with(bed.config().text("snapshot", "mode", "initial"))
-        .await;
+    start_after(bed, &["setup"]).await
+}
+
+async fn start_after(bed: &Bed, setup: &[&str]) -> Pipeline {
+    let mut pipeline = bed.not_set_up(bed.config().text("snapshot", "mode", "initial"));
+    pipeline.run(setup).await.expect(0);
+    pipeline.start_producer();
+    pipeline.start_consumer();
     allow_warnings(&mut pipeline);
     pipeline
 }

@@ -17,7 +17,7 @@ use crate::database::checksums;
 use crate::machine::{Reading, between};
 use crate::native;
 
-/// Row 1 is written before the backlog, and row 2 after it.
+/// Row 1 is written before the backlog, and row 2 after it. Each drain ends with a row of its own.
 pub(super) const MARKERS: &str = "CREATE TABLE marker (id int PRIMARY KEY)";
 const DEADLINE: Duration = Duration::from_secs(1200);
 
@@ -100,20 +100,16 @@ impl Replica {
         }
     }
 
-    /// Drains the backlog, compares the tables with `expected`, and drops the database.
-    pub(super) async fn drain(self, servers: &[(&str, u32)], expected: &[String]) -> Measurement {
-        let subscriber = self.bed.subscriber().await;
-        let (before, started) = (Reading::take(), Instant::now());
-        let mut processes = Vec::new();
-        match &self.config {
-            Some(config) => processes.extend(start(&self.binary, config, self.proxies.as_ref())),
-            None => native::enable(&self.bed).await,
-        }
-        await_marker(&subscriber, 1, &mut processes).await;
-        let first_row = started.elapsed();
-        await_marker(&subscriber, 2, &mut processes).await;
-        let usage = between(&before, &Reading::take(), &roots(servers, &processes));
+    async fn launch(&self) -> Vec<(&'static str, Process)> {
+        let Some(config) = &self.config else {
+            native::enable(&self.bed).await;
+            return Vec::new();
+        };
+        start(&self.binary, config, self.proxies.as_ref()).into()
+    }
 
+    /// Returns the peak memory of each process.
+    async fn stop(&self, processes: Vec<(&'static str, Process)>) -> Vec<(&'static str, u64)> {
         let mut peak_bytes = Vec::new();
         for (name, process) in processes {
             peak_bytes.push((name, peak_resident_bytes(process.pid()).unwrap()));
@@ -122,6 +118,38 @@ impl Replica {
         if self.config.is_none() {
             native::unsubscribe(&self.bed).await;
         }
+        peak_bytes
+    }
+
+    /// Writes the workload on a running stream. Returns the time from its end to the next row.
+    pub(super) async fn measure_lag(self, workload: Workload, percent: u32) -> Duration {
+        let (publisher, subscriber) = (self.bed.publisher().await, self.bed.subscriber().await);
+        let mut processes = self.launch().await;
+        pass_marker(&publisher, &subscriber, &mut processes).await;
+        workload.write_backlog(&self.bed, percent).await;
+        let committed = Instant::now();
+        pass_marker(&publisher, &subscriber, &mut processes).await;
+        let lag = committed.elapsed();
+        self.stop(processes).await;
+        assert_eq!(checksums(&subscriber).await, checksums(&publisher).await);
+        lag
+    }
+
+    /// Drains the backlog, compares the tables with `expected`, and drops the database.
+    pub(super) async fn drain(self, servers: &[(&str, u32)], expected: &[String]) -> Measurement {
+        let (publisher, subscriber) = (self.bed.publisher().await, self.bed.subscriber().await);
+        let (before, started) = (Reading::take(), Instant::now());
+        let mut processes = self.launch().await;
+        await_marker(&subscriber, 1, &mut processes).await;
+        let first_row = started.elapsed();
+        await_marker(&subscriber, 2, &mut processes).await;
+        let last = pass_marker(&publisher, &subscriber, &mut processes).await;
+        let usage = between(&before, &Reading::take(), &roots(servers, &processes));
+
+        let peak_bytes = self.stop(processes).await;
+        self.bed
+            .both(&format!("DELETE FROM marker WHERE id = {last}"))
+            .await;
         assert_eq!(checksums(&subscriber).await, expected, "the tables differ");
         Measurement {
             usage,
@@ -164,6 +192,18 @@ pub(super) fn roots<'a>(
             .map(|(name, process)| (*name, process.pid())),
     );
     roots
+}
+
+/// Writes a new marker and waits for it. After a backlog, that times the return to the walsender.
+async fn pass_marker(
+    publisher: &Session,
+    subscriber: &Session,
+    processes: &mut [(&str, Process)],
+) -> i32 {
+    let insert = "INSERT INTO marker VALUES (txid_current()) RETURNING id";
+    let id = publisher.value(insert).await.parse().unwrap();
+    await_marker(subscriber, id, processes).await;
+    id
 }
 
 pub(super) async fn await_marker(subscriber: &Session, id: i32, processes: &mut [(&str, Process)]) {

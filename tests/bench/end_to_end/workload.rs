@@ -12,6 +12,8 @@ use crate::summary::Verdict;
 /// Concurrent sessions of pgbench and sysbench.
 const CLIENTS: u64 = 4;
 
+const LARGE_ROWS: u64 = 900_000;
+
 const SYSBENCH_TABLES: u32 = 4;
 const SYSBENCH_ROWS: &str = "--table-size=50000";
 
@@ -27,16 +29,20 @@ pub(super) enum Workload {
     Sysbench,
     Mix,
     Insert,
+    Update,
+    Delete,
     Trigger,
     Cold,
 }
 
 impl Workload {
-    pub(super) const ALL: [Self; 6] = [
+    pub(super) const ALL: [Self; 8] = [
         Self::Pgbench,
         Self::Sysbench,
         Self::Mix,
         Self::Insert,
+        Self::Update,
+        Self::Delete,
         Self::Trigger,
         Self::Cold,
     ];
@@ -53,6 +59,8 @@ impl Workload {
             Self::Sysbench => "sysbench",
             Self::Mix => "mix",
             Self::Insert => "insert",
+            Self::Update => "update",
+            Self::Delete => "delete",
             Self::Trigger => "trigger",
             Self::Cold => "cold",
         }
@@ -64,6 +72,8 @@ impl Workload {
             Self::Sysbench => "sysbench oltp_write_only",
             Self::Mix => "Application-like mix",
             Self::Insert => "One large INSERT",
+            Self::Update => "One large UPDATE",
+            Self::Delete => "One large DELETE",
             Self::Trigger => "Replica trigger of 2 ms",
             Self::Cold => "16 MB of cache, direct I/O",
         }
@@ -71,8 +81,10 @@ impl Workload {
 
     pub(super) fn verdict(self, ratio: f64) -> Verdict<'static> {
         let (floor, target) = match self {
-            Self::Pgbench | Self::Sysbench | Self::Mix => (1.5, 2.0),
-            Self::Insert => (1.0, 1.2),
+            Self::Pgbench | Self::Sysbench | Self::Mix => (1.7, 2.2),
+            Self::Insert => (1.2, 1.6),
+            Self::Update => (1.4, 1.7),
+            Self::Delete => (1.5, 2.2),
             Self::Trigger => (5.0, 5.0),
             Self::Cold => (2.0, 2.0),
         };
@@ -85,7 +97,7 @@ impl Workload {
     }
 
     /// Creates the same tables and rows on both sides.
-    pub(super) async fn prepare(self, bed: &Bed) {
+    pub(super) async fn prepare(self, bed: &Bed, percent: u32) {
         let initialize = async |url: &str| match self {
             Self::Cold => pgbench(url, "--initialize --scale=10").await,
             _ => pgbench(url, "--initialize --scale=5").await,
@@ -93,10 +105,14 @@ impl Workload {
         match self {
             Self::Sysbench => prepare_sysbench(bed).await,
             Self::Mix => bed.both(include_str!("mix.sql")).await,
-            Self::Insert => {
+            Self::Insert | Self::Update | Self::Delete => {
                 let create = "CREATE TABLE readings (id bigint PRIMARY KEY, sensor int,
                                   value numeric(12, 2), note text, at timestamptz)";
                 bed.both(create).await;
+                if self != Self::Insert {
+                    bed.both(&insert_readings(LARGE_ROWS * u64::from(percent) / 100))
+                        .await;
+                }
             }
             _ => {
                 tokio::join!(
@@ -113,7 +129,7 @@ impl Workload {
     pub(super) async fn write_backlog(self, bed: &Bed, percent: u32) {
         let full_size = match self {
             Self::Pgbench | Self::Sysbench | Self::Mix | Self::Cold => 60_000,
-            Self::Insert => 900_000,
+            Self::Insert | Self::Update | Self::Delete => LARGE_ROWS,
             Self::Trigger => 10_000,
         };
         let size = full_size * u64::from(percent) / 100;
@@ -136,15 +152,23 @@ impl Workload {
                 publisher.run("SET synchronous_commit = off").await;
                 publisher.run(&format!("CALL run_mix({size})")).await;
             }
-            Self::Insert => {
-                let insert = format!(
-                    "INSERT INTO readings SELECT n, n % 1000, n * 0.37, md5(n::text),
-                         clock_timestamp() FROM generate_series(1, {size}) n"
-                );
-                bed.publisher().await.run(&insert).await;
+            Self::Insert => bed.publisher().await.run(&insert_readings(size)).await,
+            Self::Update => {
+                bed.publisher()
+                    .await
+                    .run("UPDATE readings SET value = value + 1")
+                    .await;
             }
+            Self::Delete => bed.publisher().await.run("DELETE FROM readings").await,
         }
     }
+}
+
+fn insert_readings(rows: u64) -> String {
+    format!(
+        "INSERT INTO readings SELECT n, n % 1000, n * 0.37, md5(n::text),
+             to_timestamp(1.8e9 + n / 1e6) FROM generate_series(1, {rows}) n"
+    )
 }
 
 /// `sysbench prepare` writes different rows each time, so the subscriber gets a copy.
