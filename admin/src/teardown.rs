@@ -17,6 +17,7 @@ pub mod report;
 mod shared;
 mod unapplied;
 
+use walbraid_consumer::table_sync;
 use walbraid_producer::config::Kafka;
 use walbraid_producer::log::{reader, topic};
 use walbraid_producer::source::slot;
@@ -142,6 +143,7 @@ async fn remove_from(
         } else {
             report.kept.push(sharing.kept(&stream));
         }
+        warn_of_missing_keys(&subscriber, &stream).await?;
         if stream::remove(&subscriber, &stream.name).await? {
             let what = format!("stream \"{}\" with its origins", stream.name);
             report.removed.push(what);
@@ -156,6 +158,20 @@ async fn remove_from(
     } else if !report.removed.is_empty() {
         let kept = format!("{schema_name}: other streams use it");
         report.kept.push(kept);
+    }
+    Ok(())
+}
+
+/// The consumer's role can write these statements, so a role with more rights must not run them.
+async fn warn_of_missing_keys(subscriber: &Session, stream: &Stream) -> Result<(), Stop> {
+    for one in table_sync::deferred(subscriber, &stream.name).await? {
+        if let Some(table) = one.table.filter(|_| one.is_table_key) {
+            tracing::warn!(
+                event = "key_not_created",
+                hint = format!("Drop the table, or run: {}", one.statement),
+                "table {table} has no primary key, because its first copy did not end"
+            );
+        }
     }
     Ok(())
 }

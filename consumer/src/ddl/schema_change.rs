@@ -120,9 +120,18 @@ impl ChangeApplier<'_> {
             pending.push((row.try_get(0)?, DeferredStatement::decode(row.try_get(1)?)));
         }
         pending.sort_by_key(|(_, statement)| !statement.is_table_key);
+        let is_affected = |one: &DeferredStatement| changed.iter().any(|s| one.is_affected_by(s));
+        let may_need_key = |subject: &ChangeSubject| {
+            matches!(&*subject.kind, "VIEW" | "MATERIALIZED VIEW")
+                || subject
+                    .objects
+                    .iter()
+                    .any(|one| one.notes.contains_key("references"))
+        };
+        let needs_keys = self.change.subjects.iter().any(may_need_key)
+            || pending.iter().any(|(_, one)| is_affected(one));
         for (id, statement) in pending {
-            let is_due =
-                statement.is_table_key || changed.iter().any(|one| statement.is_affected_by(one));
+            let is_due = statement.is_table_key && needs_keys || is_affected(&statement);
             if statement.build.is_some() || !is_due {
                 continue;
             }

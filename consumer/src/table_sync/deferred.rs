@@ -37,6 +37,8 @@ pub struct Deferred {
     pub error: Option<String>,
     /// The schema and name of the index, if the statement builds one beside the stream.
     pub index: Option<TableName>,
+    /// Whether it adds its table's primary key.
+    pub is_table_key: bool,
 }
 
 /// Stores a statement to run after the load of `table`, or once all tables are ready. Statements
@@ -92,11 +94,15 @@ pub async fn deferred(sql: &Sql, stream: &str) -> Result<Vec<Deferred>, Failure>
     for row in sql.query(select, &[&stream]).await? {
         let schema: Option<&str> = row.try_get(0)?;
         let DeferredStatement {
-            sql: text, build, ..
+            sql: text,
+            build,
+            is_table_key,
+            ..
         } = DeferredStatement::decode(row.try_get(3)?);
         // An earlier release may have stored an error, which does not keep an index from its build.
         let error: Option<String> = row.try_get(4)?;
         all.push(Deferred {
+            is_table_key,
             id: row.try_get(2)?,
             table: schema.map(|_| table_name(sql, &row)).transpose()?,
             statement: build.as_ref().map_or(text, IndexBuild::create_sql),

@@ -1,10 +1,13 @@
 //! Binary chunks, and primary keys that wait for the load.
 
 mod long {
-    use walbraid_tests::bed::Bed;
+    use walbraid_tests::bed::{Bed, Pipeline};
     use walbraid_tests::log::event;
     use walbraid_tests::topic::Topic;
     use walbraid_tests::wait::{PATIENCE, until};
+
+    const KEYS: &str = "SELECT string_agg(conname, ' ' ORDER BY conname) FROM pg_constraint
+                        WHERE connamespace = 'public'::regnamespace AND contype <> 'n'";
 
     async fn count_control_messages(bed: &Bed, text: &str) -> usize {
         let control = Topic {
@@ -62,8 +65,7 @@ mod long {
         pipeline.terminate().await;
     }
 
-    async fn check_late_key(option: &str, migration: &str) {
-        let bed = Bed::new().await;
+    async fn set_up_late_key(bed: &Bed, option: &str) -> Pipeline {
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         publisher
             .run(
@@ -76,12 +78,37 @@ mod long {
         config
             .text("snapshot", "mode", "initial")
             .text("ddl", "mode", "replicate");
-        let mut pipeline = bed.not_set_up(&config);
+        let pipeline = bed.not_set_up(&config);
         let warnings = pipeline.run(&["setup", option]).await.expect(0).stderr;
         assert!(!warnings.contains("large"), "{warnings}");
-        let keys = "SELECT string_agg(conname, ' ' ORDER BY conname) FROM pg_constraint
-                    WHERE connamespace = 'public'::regnamespace AND contype <> 'n'";
-        assert_eq!(subscriber.value(keys).await, "child_pkey");
+        assert_eq!(subscriber.value(KEYS).await, "child_pkey");
+        pipeline
+    }
+
+    #[tokio::test]
+    async fn a_key_that_cannot_be_built_fails_the_copy_and_is_named_by_teardown() {
+        let bed = Bed::new().await;
+        let mut pipeline = set_up_late_key(&bed, "--create-schema").await;
+        bed.subscriber()
+            .await
+            .run("CREATE SEQUENCE large_pkey")
+            .await;
+        pipeline.start_producer();
+        pipeline.start_consumer();
+        let consumer = pipeline
+            .consumer()
+            .expect_in_log(event("table_copy_failed"));
+        consumer.wait_for_log(event("table_copy_failed")).await;
+        pipeline.terminate().await;
+        bed.publisher().await.until_free(&bed.name).await;
+        let warnings = pipeline.run(&["teardown", "--yes"]).await.expect(0).stderr;
+        assert!(warnings.contains("PRIMARY KEY (id)"), "{warnings}");
+    }
+
+    async fn check_late_key(option: &str, migration: &str) {
+        let bed = Bed::new().await;
+        let mut pipeline = set_up_late_key(&bed, option).await;
+        let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
         pipeline.run(&["check"]).await.expect(0);
         publisher
             .run(&format!("DELETE FROM large WHERE id = 9; {migration}"))
@@ -94,7 +121,7 @@ mod long {
             .await;
         pipeline.catch_up().await;
         bed.assert_equal().await;
-        assert_eq!(subscriber.value(keys).await, publisher.value(keys).await);
+        assert_eq!(subscriber.value(KEYS).await, publisher.value(KEYS).await);
         pipeline.terminate().await;
     }
 

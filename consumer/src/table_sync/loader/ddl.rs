@@ -69,7 +69,8 @@ impl FailedDdlRetry {
         while let Some(row) = sql.query_opt(next, &[&context.stream.name, &id]).await? {
             id = row.try_get(0)?;
             let (statement, error) = (row.try_get(1)?, row.try_get(2)?);
-            has_failed |= !self.is_due || !attempt(sql, context, id, statement, error).await?;
+            has_failed |=
+                !self.is_due || !attempt(sql, context, id, statement, error, false).await?;
         }
         self.attempts = if has_failed {
             self.attempts.saturating_add(1)
@@ -111,7 +112,15 @@ pub(super) async fn run(
     let schema = table.map(|table| escaped(sql.server_encoding(), &table.schema));
     let name = table.map(|table| escaped(sql.server_encoding(), &table.name));
     while let Some(row) = sql.query_opt(&next, &[stream, &schema, &name]).await? {
-        attempt(sql, context, row.try_get(0)?, row.try_get(1)?, None).await?;
+        attempt(
+            sql,
+            context,
+            row.try_get(0)?,
+            row.try_get(1)?,
+            None,
+            table.is_some(),
+        )
+        .await?;
     }
     Ok(())
 }
@@ -124,6 +133,7 @@ async fn attempt(
     id: i32,
     statement: &str,
     known_error: Option<&str>,
+    is_part_of_copy: bool,
 ) -> Result<bool, Failure> {
     let stored = DeferredStatement::decode(statement);
     let statement = stored.sql.as_str();
@@ -150,7 +160,8 @@ async fn attempt(
             );
             tokio::time::sleep(LOCK_PAUSE).await;
         }
-        Failure::Definite(stop) => {
+        // A table without its key must not become ready, so that fails the copy.
+        Failure::Definite(stop) if !(stored.is_table_key && is_part_of_copy) => {
             let hint = if context.options.waits_on_error {
                 "Fix the cause, and a running consumer retries by itself. To give up, delete the \
                  statement from walbraid.deferred_ddl."
