@@ -35,6 +35,10 @@ impl BacklogEstimate {
     pub(crate) fn plan_batch(self, window: SlotWindow, bytes_min: u64) -> Option<Lsn> {
         let reread = self.start_lsn.bytes_since(window.restart_lsn);
         let backlog = window.end_lsn.bytes_since(self.start_lsn);
+        // A large transaction's commit may lie beyond the window.
+        if self.batch_bytes == WINDOW_BYTES_MAX && reread + backlog > WINDOW_BYTES_MAX {
+            return None;
+        }
         let wanted = self.batch_bytes.max(bytes_min).max(2 * reread);
         // A small rest would not be worth a batch of its own.
         let is_last = backlog <= 2 * wanted + reread;
@@ -109,8 +113,9 @@ mod tests {
             |messages, position| first.follow_batch(Lsn(8 * MB), messages, Lsn(position * MB));
         assert_eq!(plan(after(MB, 8), 8, 5000), Some(40));
         assert_eq!(plan(after(0, 8), 8, 5000), None);
-        assert_eq!(plan(after(MB, 0), 0, 5000), Some(1024));
-        let again = after(MB, 0).follow_batch(Lsn(1024 * MB), 8 * MB, Lsn(0));
-        assert_eq!(plan(again, 0, 5000), None);
+        assert_eq!(plan(after(MB, 0), 0, 5000), None);
+        assert_eq!(plan(after(MB, 0), 0, 400), Some(400));
+        let again = after(MB, 0).follow_batch(Lsn(400 * MB), 8 * MB, Lsn(0));
+        assert_eq!(plan(again, 0, 700), None);
     }
 }

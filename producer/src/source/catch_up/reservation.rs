@@ -18,6 +18,8 @@ use crate::source::slot::{ADVANCE, RESERVATION_KEY};
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long a session may take to release the slot, or a standby to receive the WAL of a batch.
 const WAIT_LIMIT: Duration = Duration::from_secs(5);
+/// Twice the default `wal_writer_delay`.
+const FLUSH_WAIT: Duration = Duration::from_millis(400);
 const PING_INTERVAL_MAX: Duration = Duration::from_millis(500);
 
 /// A failover slot must not be read beyond the WAL that its synchronized standbys have.
@@ -133,9 +135,17 @@ impl SlotReservation {
     }
 
     /// Lets later calls start at the current end of the WAL, if the role may ask for that.
-    pub(crate) async fn log_restart_point(&self) -> Result<(), CatchUpError> {
+    /// Only a batch that is planned after the record's flush includes it.
+    pub(crate) async fn log_restart_point(&self, awaits_flush: bool) -> Result<(), CatchUpError> {
         if self.may_log_snapshot {
-            self.sql.batch_execute(LOG_SNAPSHOT).await?;
+            let logged: PgLsn = self.sql.query_one(LOG_SNAPSHOT, &[]).await?.try_get(0)?;
+            let deadline = Instant::now() + FLUSH_WAIT;
+            while awaits_flush
+                && self.read_window().await?.end_lsn.0 < u64::from(logged)
+                && Instant::now() < deadline
+            {
+                sleep(POLL_INTERVAL).await;
+            }
         }
         Ok(())
     }

@@ -25,18 +25,25 @@ const REPLACED_END_TIME: Duration = Duration::from_millis(20);
 /// After an attempt that gained nothing, the next one waits so many times its duration.
 const PAUSE_PER_LOST_TIME: u32 = 50;
 const FAILURE_PAUSE_MIN: Duration = Duration::from_secs(60);
+const FAILURE_PAUSE_MAX: Duration = Duration::from_secs(1800);
+/// A batch that takes this long is not followed by a larger one, which could exceed its time limit.
+const SLOW_BATCH_TIME: Duration = Duration::from_secs(15);
 
 impl SlotReader {
     /// Ends the walsender if the proposed backlog is worth it. Returns whether [`Self::restart`]
     /// must follow. `can_spool` says whether blocks can be stored.
     pub(crate) async fn prepare_switch(
         &mut self,
+        received: Lsn,
         can_spool: impl Future<Output = bool>,
     ) -> Result<bool, ProducerFailure> {
-        let Some(estimate) = self.detector.proposal.take() else {
+        let Some(mut estimate) = self.detector.proposal.take() else {
             return Ok(true);
         };
         self.first_backlog = None;
+        if estimate.needed_lsn.is_invalid() {
+            estimate.start_lsn = estimate.start_lsn.max(received);
+        }
         let started = Instant::now();
         if self.policy.paused_until > Some(started) {
             return Ok(false);
@@ -99,7 +106,9 @@ impl SlotReader {
         {
             return reservation.release().await.map(|()| None);
         }
-        reservation.log_restart_point().await?;
+        reservation
+            .log_restart_point(!estimate.needed_lsn.is_invalid())
+            .await?;
         Ok(Some(reservation))
     }
 
@@ -149,9 +158,13 @@ impl SlotReader {
             match batch.outcome.take() {
                 Some(BatchOutcome::Refused(error)) => return Err(error),
                 Some(BatchOutcome::Complete) => {
+                    let size = batch.end_lsn.bytes_since(run.estimate.start_lsn);
                     run.estimate =
                         run.estimate
                             .follow_batch(batch.end_lsn, batch.messages, position);
+                    if run.batch_started.elapsed() >= SLOW_BATCH_TIME {
+                        run.estimate.batch_bytes = run.estimate.batch_bytes.min(size);
+                    }
                     self.context.metrics.catch_up.batches.inc();
                 }
                 _ => run.may_add_streaming = false,
@@ -237,7 +250,6 @@ impl SlotReader {
 
     fn note_refusal(&mut self, error: &CatchUpError, started: Instant) {
         self.pause_after_failure(started);
-        self.context.metrics.catch_up.refusals.inc();
         tracing::info!(
             event = "catch_up_refused",
             "the walsender sends the backlog, because SQL cannot: {error}"
@@ -245,8 +257,10 @@ impl SlotReader {
     }
 
     fn pause_after_failure(&mut self, started: Instant) {
-        self.policy
-            .pause(FAILURE_PAUSE_MIN.max(started.elapsed() * PAUSE_PER_LOST_TIME));
+        self.context.metrics.catch_up.refusals.inc();
+        self.policy.pause(
+            (started.elapsed() * PAUSE_PER_LOST_TIME).clamp(FAILURE_PAUSE_MIN, FAILURE_PAUSE_MAX),
+        );
     }
 
     fn answer_limit(&self) -> Duration {

@@ -20,7 +20,7 @@ impl ReplicationLoop<'_> {
         let can_spool = async { spool::probe(&directory).await.is_ok() };
         let preparing = self
             .shutdown
-            .run_until_cancelled(reader.prepare_switch(can_spool));
+            .run_until_cancelled(reader.prepare_switch(self.received, can_spool));
         if preparing.await.ok_or(ProducerFailure::Shutdown)?? {
             // The server would spill the part of an unfinished transaction before the position.
             if let Some(end_lsn) = reader.find_batch_end().filter(|_| self.spools.is_empty()) {
