@@ -44,7 +44,7 @@ async fn check_refusal(cause: &str) {
         .await
         .run(&cause.replace('@', &bed.name))
         .await;
-    let mut pipeline = set_up_backlog(&bed, 500).await;
+    let mut pipeline = set_up_backlog(&bed, 1_000).await;
     pipeline.start_producer();
     pipeline
         .producer()
@@ -55,7 +55,7 @@ async fn check_refusal(cause: &str) {
 
 #[tokio::test]
 async fn the_walsender_takes_over_at_the_limit_for_temporary_files() {
-    check_refusal("ALTER DATABASE @ SET work_mem = 64; ALTER DATABASE @ SET temp_file_limit = 0")
+    check_refusal("ALTER DATABASE @ SET work_mem = 64; ALTER DATABASE @ SET temp_file_limit = 400")
         .await;
 }
 

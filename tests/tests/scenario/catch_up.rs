@@ -83,9 +83,10 @@ async fn write_history(bed: &Bed, random: &mut StdRng) -> String {
             })
             .await;
     }
+    // A younger backlog is left to the walsender.
     bed.publisher()
         .await
-        .value("SELECT pg_current_wal_flush_lsn()")
+        .value("SELECT pg_current_wal_flush_lsn() FROM pg_sleep(1)")
         .await
 }
 
@@ -113,11 +114,17 @@ async fn compare_sources(bed: Bed, lanes: u32, two_phase: bool, rounds: usize) {
             .set("kafka", "partitions", lanes)
             .set("publisher", "two_phase", two_phase)
             .set("producer", "catch_up_bytes", 0)
+            .text("snapshot", "mode", "initial")
             .text("ddl", "mode", "replicate");
         config
     });
     let (mut switching, mut reference) = (bed.set_up(&config).await, other.set_up(&plain).await);
-    let (mut returns, mut end) = (0, String::new());
+    // The first copy must not hide a difference.
+    switching.start_producer();
+    switching.start_consumer();
+    switching.catch_up().await;
+    switching.terminate().await;
+    let (mut switches, mut end) = (0, String::new());
     for _ in 0..rounds {
         end = write_history(&bed, &mut random).await;
         config.set(
@@ -129,11 +136,11 @@ async fn compare_sources(bed: Bed, lanes: u32, two_phase: bool, rounds: usize) {
         switching.start_producer();
         bed.until_confirmed(&end).await;
         let producer = switching.producer.take().unwrap();
-        returns += producer.count_in_log(event("catch_up_started"));
+        switches += producer.count_in_log(event("catch_up_started"));
         assert_eq!(producer.count_in_log(event("catch_up_refused")), 0);
         producer.terminate().await;
     }
-    assert!(returns > 0, "no backlog was read through SQL");
+    assert!(switches > 0, "no backlog was read through SQL");
     reference.start_producer();
     other.until_confirmed(&end).await;
     let (found, expected) = (
