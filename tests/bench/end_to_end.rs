@@ -62,13 +62,19 @@ pub(crate) async fn run(parts: &str, rounds: u32, percent: u32) -> Option<bool> 
     Some(verdicts.iter().all(|(_, passed)| *passed))
 }
 
-async fn against_native(workload: Workload, rounds: u32, percent: u32) -> (String, bool) {
+/// Native, the default settings, and whatever the environment adds.
+fn list_systems() -> Vec<System> {
     let mut systems = vec![System::Native, System::Walbraid(String::new())];
     let variants = std::env::var("WALBRAID_BENCH_VARIANTS").unwrap_or_default();
     let variants = variants.split_terminator(';');
     systems.extend(variants.map(|settings| System::Walbraid(settings.to_owned())));
     let baseline = std::env::var_os("WALBRAID_BENCH_BASELINE");
     systems.extend(baseline.map(|binary| System::Baseline(binary.into())));
+    systems
+}
+
+async fn against_native(workload: Workload, rounds: u32, percent: u32) -> (String, bool) {
+    let systems = list_systems();
     let series = measure(workload, &systems, rounds, percent).await;
     let (native, walbraid) = (&series[0], &series[1]);
     let ratio = native.seconds().over(&walbraid.seconds());
@@ -92,12 +98,8 @@ async fn against_native(workload: Workload, rounds: u32, percent: u32) -> (Strin
 
 /// The lag after the COMMIT of one large INSERT on a running stream. It has no floor.
 async fn lag(rounds: u32, percent: u32) -> (String, bool) {
-    let systems = [
-        System::Native,
-        System::Walbraid(String::new()),
-        System::Walbraid("producer.catch_up_bytes=0".to_owned()),
-    ];
-    let mut seconds: [Samples; 3] = Default::default();
+    let systems = list_systems();
+    let mut seconds = Vec::from_iter(systems.iter().map(|_| Samples::default()));
     for round in 0..rounds as usize {
         for index in (0..systems.len()).map(|turn| (round + turn) % systems.len()) {
             let source = Bed::new().await;
