@@ -3,8 +3,6 @@
 use walbraid_tests::bed::{Bed, Pipeline};
 use walbraid_tests::log::event;
 
-const UNSEEN: &str = "its writes would be part of the backlog";
-
 /// A stream with a backlog of small transactions, whose producer's role is no superuser.
 async fn set_up_backlog(bed: &Bed, transactions: u32) -> Pipeline {
     bed.both("CREATE TABLE t (id serial PRIMARY KEY, v text)")
@@ -39,7 +37,7 @@ async fn finish(bed: &Bed, mut pipeline: Pipeline) {
 }
 
 async fn check_refusal(cause: &str) {
-    let bed = Bed::new().await.unwatched(UNSEEN);
+    let bed = Bed::new().await.watched();
     bed.publisher()
         .await
         .run(&cause.replace('@', &bed.name))
@@ -98,7 +96,7 @@ mod long {
 
     #[tokio::test]
     async fn kills_while_catching_up_lose_and_repeat_nothing() {
-        let bed = Bed::new().await.unwatched(UNSEEN);
+        let bed = Bed::new().await.watched();
         let mut pipeline = set_up_backlog(&bed, 10_000).await;
         for delay_ms in [0, 40, 100, 250] {
             pipeline.start_producer();
@@ -115,7 +113,7 @@ mod long {
 
     #[tokio::test]
     async fn a_reserved_slot_keeps_a_standby_out_until_its_session_ends() {
-        let bed = Bed::new().await.unwatched(UNSEEN);
+        let bed = Bed::new().await.watched();
         let mut pipeline = set_up_backlog(&bed, 8_000).await;
         freeze_while_catching_up(&bed, &mut pipeline).await;
         let status = pipeline.run(&["status"]).await.expect(0).stdout;
@@ -129,7 +127,7 @@ mod long {
 
     #[tokio::test]
     async fn a_slot_that_is_advanced_between_two_batches_stops_the_producer() {
-        let bed = Bed::new().await.unwatched(UNSEEN);
+        let bed = Bed::new().await.unwatched("transactions are skipped");
         let mut pipeline = set_up_backlog(&bed, 8_000).await;
         freeze_while_catching_up(&bed, &mut pipeline).await;
         let skip = format!(
@@ -144,15 +142,19 @@ mod long {
 
     #[tokio::test]
     async fn a_producer_that_ignores_the_reservation_does_no_harm() {
-        let bed = Bed::new().await.unwatched(UNSEEN);
+        let bed = Bed::new().await.watched();
         let mut pipeline = set_up_backlog(&bed, 8_000).await;
         freeze_while_catching_up(&bed, &mut pipeline).await;
         // An earlier release does not look at the advisory lock. This view hides it likewise.
         let publisher = bed.publisher().await;
-        publisher.run(
-            "SET allow_system_table_mods = on; ALTER VIEW pg_locks RENAME TO all_locks;
-             CREATE VIEW pg_catalog.pg_locks AS SELECT * FROM all_locks WHERE locktype <> 'advisory';
-             GRANT SELECT ON pg_locks TO PUBLIC").await;
+        publisher
+            .run(
+                "SET allow_system_table_mods = on; ALTER VIEW pg_locks RENAME TO all_locks;
+             CREATE VIEW pg_catalog.pg_locks AS
+                 SELECT * FROM all_locks WHERE locktype <> 'advisory';
+             GRANT SELECT ON pg_locks TO PUBLIC",
+            )
+            .await;
         let end = publisher
             .value("SELECT pg_current_wal_flush_lsn() - 9000000")
             .await;

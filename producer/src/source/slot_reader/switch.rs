@@ -190,7 +190,10 @@ impl SlotReader {
         if adds_streaming {
             options.streaming = Streaming::On;
         }
-        tracing::debug!(adds_streaming, restart = %window.restart_lsn, "reading {position} to {end_lsn} through SQL");
+        tracing::debug!(
+            adds_streaming,
+            "reading {position} to {end_lsn} through SQL"
+        );
         let (streaming, reservation) = (options.streaming, Arc::clone(&run.reservation));
         let request = BatchRequest {
             options,
