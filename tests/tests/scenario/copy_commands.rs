@@ -107,7 +107,7 @@ mod long {
         let status: Value = serde_json::from_str(&status).unwrap();
         let table = &status["tables"][0];
         assert!(
-            table["state"] == "ready" && table["rows"] == 1000 && table["bytes"] == 3893,
+            table["state"] == "ready" && table["rows"] == 1000 && table["bytes"] == 10_000,
             "{table}"
         );
         assert_says(pipeline.run(&["setup"]).await, 0, "already set up");
