@@ -44,7 +44,7 @@ use crate::source::publication;
 use crate::source::slot::{self, Slot};
 use crate::source::slot_reader::{ReaderContext, SlotReader};
 use crate::source::two_phase::{self, TwoPhaseDecoding};
-use crate::source::walsender::Walsender;
+use crate::source::walsender::WalsenderConnection;
 
 const SLOT_POLL_MAX_MS: u64 = 1_000;
 /// From how much WAL on a slot counts as far behind: it takes seconds to decode, more than one more
@@ -335,7 +335,7 @@ impl SessionOpening<'_> {
         }
         let feedback = FeedbackSender::new(facts.awaits(publisher.connect.application_name()));
         let backlog_bytes = told.measure_backlog(timelines.wal_end);
-        let walsender = Walsender::start(
+        let walsender = WalsenderConnection::start(
             connection,
             (self.config, facts),
             &asked,
@@ -417,7 +417,11 @@ const LAST_WORDS_TIME: Duration = Duration::from_secs(1);
 
 /// Why a walsender that was started does not hold the slot any more. It may have failed at the
 /// first change that it read, and says so behind what it has sent; if not, `failure` stands.
-async fn let_go(walsender: Walsender, slot: &str, failure: ProducerFailure) -> ProducerFailure {
+async fn let_go(
+    walsender: WalsenderConnection,
+    slot: &str,
+    failure: ProducerFailure,
+) -> ProducerFailure {
     match walsender.close(LAST_WORDS_TIME).await {
         Some(error) if error.server_error().is_some() => message::classify(error, slot),
         _ => failure,
@@ -451,7 +455,7 @@ impl PgoutputRequest {
     }
 }
 
-type StartedReplication = (Walsender, ReplicationOptions, FeedbackSender);
+type StartedReplication = (WalsenderConnection, ReplicationOptions, FeedbackSender);
 
 /// The waiting for a slot that is held.
 struct SlotWait {

@@ -123,7 +123,7 @@ pub async fn inspect(client: &Client, name: &str) -> Result<Option<Slot>, Error>
         .map_err(|error| Error::Protocol(format!("row of slot \"{name}\": {error}")))
 }
 
-/// Who holds or has reserved the slot, if anyone.
+/// The process that holds or has reserved the slot, if there is one.
 pub async fn holder(client: &Client, name: &str) -> Result<Option<Holder>, Error> {
     let select = format!(
         "with h as materialized (

@@ -22,7 +22,7 @@ use super::connect::ServerInstance;
 use super::facts::Facts;
 use super::feedback::FeedbackSender;
 use super::message;
-use super::walsender::Walsender;
+use super::walsender::WalsenderConnection;
 use crate::config::Config;
 use crate::error::ProducerFailure;
 use crate::metrics::{ProducerMetrics, RetryCause};
@@ -33,7 +33,7 @@ const START_PATIENCE: Duration = Duration::from_millis(100);
 /// How long a backlog is left to the walsender after Kafka has limited the rate.
 const BACKPRESSURE_PAUSE: Duration = Duration::from_secs(10);
 
-/// What every source of a claim needs.
+/// The settings and handles that a claim's walsenders and batches share.
 pub(crate) struct ReaderContext {
     pub config: Config,
     pub facts: Facts,
@@ -65,7 +65,7 @@ impl CatchUpPolicy {
 }
 
 enum MessageSource {
-    Walsender(Box<Walsender>),
+    Walsender(Box<WalsenderConnection>),
     Batch(Box<SqlBatch>),
     /// One source has ended, and the next has not started.
     None,
@@ -93,7 +93,7 @@ pub(crate) struct SlotReader {
 
 impl SlotReader {
     /// A reader that stays on the walsender.
-    pub(crate) fn new(context: ReaderContext, walsender: Walsender) -> Self {
+    pub(crate) fn new(context: ReaderContext, walsender: WalsenderConnection) -> Self {
         Self {
             context,
             policy: CatchUpPolicy::default(),

@@ -16,13 +16,13 @@ pub(crate) const POSTGRES_EPOCH_US: i64 = 946_684_800_000_000;
 const LAG_BYTES: u64 = 16 << 20;
 
 /// A walsender that has started replication.
-pub(crate) struct Walsender {
+pub(crate) struct WalsenderConnection {
     pub receiver: ReplicationReceiver,
     pub status: FeedbackTask,
     pub pid: i32,
 }
 
-impl Walsender {
+impl WalsenderConnection {
     pub(crate) async fn start(
         mut connection: Connection,
         (config, facts): (&Config, &Facts),

@@ -8,7 +8,7 @@ use crate::{Column, Table};
 
 /// The signature, no flags and no extension.
 pub const HEADER: &[u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
-/// What follows the last row.
+/// The end marker after the last row.
 pub const TRAILER: &[u8] = b"\xff\xff";
 
 /// The built-in types whose binary form means the same on all supported servers. OID aliases do
@@ -43,14 +43,14 @@ const PORTABLE_TYPES: [&str; 24] = [
 /// The qualified type and the type modifier of each column, by its name.
 pub type ColumnTypes = BTreeMap<String, (String, i32)>;
 
-/// Whether the table has columns, and `types` has each with the same type.
+/// Whether `types` has each column of the table with the same type.
 pub fn has_same_types(table: &Table, types: &ColumnTypes) -> bool {
     let is_same = |column: &Column| {
         types.get(&column.name).is_some_and(|(name, modifier)| {
             *name == column.type_name && *modifier == column.type_modifier
         })
     };
-    !table.columns.is_empty() && table.columns.iter().all(is_same)
+    table.columns.iter().all(is_same)
 }
 
 /// Whether a subscriber with these `types` can load binary chunks of the table.
@@ -59,5 +59,7 @@ pub fn is_possible(table: &Table, types: &ColumnTypes) -> bool {
         let name = column.type_name.strip_prefix("pg_catalog.");
         name.is_some_and(|name| PORTABLE_TYPES.contains(&name.trim_start_matches('_')))
     };
-    has_same_types(table, types) && table.columns.iter().all(is_portable)
+    !table.columns.is_empty()
+        && has_same_types(table, types)
+        && table.columns.iter().all(is_portable)
 }

@@ -73,8 +73,7 @@ impl LoadPlan {
         let rows = session
             .query(PLAIN_COLUMNS, &[&table.schema, &table.name])
             .await?;
-        let is_plain =
-            table.columns.is_empty() || binary::has_same_types(table, &collect_types(&rows));
+        let is_plain = binary::has_same_types(table, &collect_types(&rows));
         if is_plain && let Some(row) = rows.first() {
             let is_partitioned: bool = row.try_get(3)?;
             let own_rows = if is_partitioned {

@@ -22,7 +22,7 @@ use crate::source::facts::PINNED_SETTINGS;
 const TIME_LIMIT: Duration = Duration::from_secs(180);
 const CHUNK_BYTES: usize = 256 << 10;
 
-/// What to read.
+/// The WAL range and the pgoutput options of one batch.
 pub(crate) struct BatchRequest {
     /// `start_lsn` is the slot's position.
     pub options: ReplicationOptions,
@@ -171,7 +171,7 @@ async fn read_chunks(
         }
         // The function has ended before its first row is sent.
         if !std::mem::replace(&mut is_checked, true) {
-            // From PostgreSQL 18 on, the tables of a missing publication are left out with one.
+            // From PostgreSQL 18 on, pgoutput skips a missing publication with only a warning.
             if copy.has_warned() {
                 return Err(CatchUpError::Obstacle("the publisher sent a warning"));
             }

@@ -17,10 +17,10 @@ pub(crate) struct SlotWindow {
     pub end_lsn: Lsn,
 }
 
-/// What is known of the WAL that has not been sent.
+/// An estimate of the unsent WAL, from which the next batch is planned.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct BacklogEstimate {
-    /// Where its first change is.
+    /// The LSN of the first unsent change.
     pub start_lsn: Lsn,
     /// A batch is useless unless it ends after this LSN.
     pub needed_lsn: Lsn,

@@ -16,7 +16,7 @@ use crate::source::catch_up::detector::BacklogDetector;
 use crate::source::catch_up::plan::BacklogEstimate;
 use crate::source::catch_up::reservation::{CatchUpError, SlotReservation, finish_within};
 use crate::source::connect;
-use crate::source::walsender::Walsender;
+use crate::source::walsender::WalsenderConnection;
 
 /// How long the last source of a claim may take to end.
 const END_TIME: Duration = Duration::from_secs(1);
@@ -234,7 +234,7 @@ impl SlotReader {
         options.start_lsn = position;
         // A status update could set back a slot that another reader has moved, and so hide that.
         feedback.confirm(Lsn::INVALID);
-        let walsender = Walsender::start(
+        let walsender = WalsenderConnection::start(
             connection,
             (config, facts),
             &options,
