@@ -194,10 +194,12 @@ async fn a_producer_that_is_replaced_in_the_middle_writes_the_transaction_once()
     let producer = place.run();
     let (session, xid) = open(&place, 5_000).await;
     keeps(&place, &producer, 1).await;
+    place.confirms(wal(&publisher).await).await;
     producer.crash().await;
+    // Rows before the slot's position are streamed again only once further rows fill a block.
+    fill(&session, 1_000).await;
     let producer = place.run();
     keeps(&place, &producer, 1).await;
-    fill(&session, 1_000).await;
     session.run("COMMIT").await;
     let last = insert(&publisher, "a", 1).await;
     let links = links(&place, last[0]).await;
