@@ -227,8 +227,10 @@ async fn look(config: &Config) -> Result<StreamSetup, Failure> {
 async fn read(config: &Config) -> Result<StreamSetup, Failure> {
     let name = format!("walbraid {} start", config.stream);
     let sql = side_session::open(&config.subscriber.side(), &name).await?;
-    schema::require(&sql).await?;
-    schema::try_upgrade(&sql).await?;
+    if schema::version(&sql).await? != Some(schema::VERSION) {
+        schema::require(&sql).await?;
+        schema::try_upgrade(&sql).await?;
+    }
     let (generation, stream, layout, database_oid) = join4(
         StreamGeneration::read(&sql, &config.stream),
         stream::require(&sql, &config.stream),

@@ -139,7 +139,7 @@ pub(crate) async fn read_parked(
     options: &Options,
 ) -> Result<ParkedTables, Failure> {
     let mut tables = ParkedTables::default();
-    if schema::supports(sql, SchemaFeature::TableSync).await? {
+    if schema::supports_installed(sql, SchemaFeature::TableSync).await? {
         let select = "SELECT table_schema, table_name, id FROM walbraid.table_sync_writer
                       WHERE stream = $1 AND state <> 'ready'";
         for row in sql.query_typed(select, &[(&stream, Type::TEXT)]).await? {

@@ -7,6 +7,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use futures_util::future::try_join;
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 use walbraid_reader::config::Config;
@@ -138,10 +139,18 @@ pub(crate) async fn require_current(
     known: &Stream,
     limit: Option<Duration>,
 ) -> Result<(), Failure> {
-    while in_time(limit, is_running(client, &known.name)).await? {
+    let current = loop {
+        // The server runs the two queries in this order.
+        let both = try_join(
+            is_running(client, &known.name),
+            stream::find(client, &known.name),
+        );
+        if let (false, current) = in_time(limit, both).await? {
+            break current;
+        }
         tokio::time::sleep(POLL).await;
-    }
-    match in_time(limit, stream::find(client, &known.name)).await? {
+    };
+    match current {
         Some(now) if (now.incarnation, now.start_lsn) != (known.incarnation, known.start_lsn) => {
             let message = format!(
                 "stream \"{}\" was set up again while this consumer ran",

@@ -143,6 +143,34 @@ impl Connection {
     /// dropped in the middle, the session is good for nothing but closing.
     pub async fn simple_query(&mut self, sql: &str) -> Result<Vec<TextRow>, Error> {
         self.sender.query(sql);
+        self.read_rows().await
+    }
+
+    /// Runs two queries as separate transactions, in one round trip. Behind a proxy it takes two,
+    /// so that a pooler is free to move the session between them.
+    pub(crate) async fn query_pair(
+        &mut self,
+        first: &str,
+        second: &str,
+    ) -> Result<[Vec<TextRow>; 2], Error> {
+        if self.is_proxied() {
+            return Ok([
+                self.simple_query(first).await?,
+                self.simple_query(second).await?,
+            ]);
+        }
+        self.sender.query(first);
+        self.sender.query(second);
+        let first = match self.read_rows().await {
+            answer @ (Ok(_) | Err(Error::Server(_))) => answer,
+            Err(error) => return Err(error),
+        };
+        let second = self.read_rows().await;
+        Ok([first?, second?])
+    }
+
+    /// Sends the queued queries, and reads the answer to the oldest.
+    async fn read_rows(&mut self) -> Result<Vec<TextRow>, Error> {
         match self.sender.send_reading(&mut self.receiver).await {
             Ok(()) => {}
             Err(Error::Closed { source }) => {

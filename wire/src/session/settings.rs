@@ -41,12 +41,9 @@ impl Connection {
             reads.push(format!("pg_catalog.current_setting({name})"));
         }
         // set_config returns the canonical spelling, such as "3s" for "3000".
-        let written = self
-            .query_row(&format!("SELECT {}", writes.join(", ")))
-            .await?;
-        let read = self
-            .query_row(&format!("SELECT {}", reads.join(", ")))
-            .await?;
+        let [write, read] = [writes, reads].map(|list| format!("SELECT {}", list.join(", ")));
+        let [written, read] = self.query_pair(&write, &read).await?;
+        let (written, read) = (take_last_row(written)?, take_last_row(read)?);
         for (index, name) in settings.keys().enumerate() {
             let [expected, found] =
                 [&written, &read].map(|row| row.value(index).unwrap_or_default());
@@ -63,7 +60,7 @@ impl Connection {
     /// multiplex only unmodified sessions dedicate a backend to this one.
     pub(crate) async fn query_pid(&mut self) -> Result<i32, Error> {
         let query = "SET client_encoding = 'UTF8'; SELECT pg_catalog.pg_backend_pid()";
-        let row = self.query_row(query).await?;
+        let row = take_last_row(self.simple_query(query).await?)?;
         let pid = row.value(0).and_then(|pid| pid.parse().ok());
         pid.ok_or_else(|| Error::Protocol("pg_backend_pid() returned no number".to_owned()))
     }
@@ -79,13 +76,11 @@ impl Connection {
         }
         Ok(())
     }
+}
 
-    async fn query_row(&mut self, query: &str) -> Result<TextRow, Error> {
-        let row = self.simple_query(query).await?.pop();
-        row.ok_or_else(|| {
-            Error::Protocol("a query for session settings returned no row".to_owned())
-        })
-    }
+fn take_last_row(mut rows: Vec<TextRow>) -> Result<TextRow, Error> {
+    rows.pop()
+        .ok_or_else(|| Error::Protocol("a query for session settings returned no row".to_owned()))
 }
 
 /// Has the SQLSTATE with which poolers themselves reject what they do not support.

@@ -58,7 +58,7 @@ impl ConflictRecorder {
         if settings.reads_origins() {
             tombstones::require_commit_times(sql, "subscriber").await?;
         }
-        let is_available = schema::supports(sql, SchemaFeature::Conflicts).await?;
+        let is_available = schema::supports_installed(sql, SchemaFeature::Conflicts).await?;
         let mut pruner = JoinSet::new();
         if lane == 0 && settings.any(Rules::tracks_deletes) {
             let triggers = TriggerWatcher::start(sql, &config.stream, options).await?;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use prometheus_client::metrics::gauge::Gauge;
+use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Statement};
 use walbraid_reader::config::{Config, Options};
 use walbraid_reader::error::{Failure, in_time};
@@ -53,9 +54,9 @@ pub async fn mark_copied(client: &Client, stream: &str) -> Result<(), Failure> {
 /// The stream no longer holds back any tombstones.
 pub(super) async fn stop_tracking(client: &Client, stream: &str) -> Result<(), Failure> {
     client
-        .execute(
+        .query_typed(
             "DELETE FROM walbraid.tracking_writer WHERE stream = $1",
-            &[&stream],
+            &[(&stream, Type::TEXT)],
         )
         .await?;
     Ok(())

@@ -144,6 +144,12 @@ pub async fn supports(client: &Client, feature: SchemaFeature) -> Result<bool, E
     Ok(read_version(client).await? >= Some(feature.required_version()))
 }
 
+/// Like [`supports`], in one round trip, for a caller that has found the schema already.
+#[doc(hidden)]
+pub async fn supports_installed(client: &Client, feature: SchemaFeature) -> Result<bool, Error> {
+    Ok(read_installed_version(client).await? >= Some(feature.required_version()))
+}
+
 async fn has_version_table(client: &Client) -> Result<bool, Error> {
     let exists = "SELECT pg_catalog.to_regclass('walbraid.version') IS NOT NULL";
     client.query_typed_one(exists, &[]).await?.try_get(0)
@@ -154,6 +160,10 @@ async fn read_version(client: &Client) -> Result<Option<i32>, Error> {
     if !has_version_table(client).await? {
         return Ok(None);
     }
+    read_installed_version(client).await
+}
+
+async fn read_installed_version(client: &Client) -> Result<Option<i32>, Error> {
     let select = "SELECT pg_catalog.max(version) FROM walbraid.version";
     client.query_typed_one(select, &[]).await?.try_get(0)
 }

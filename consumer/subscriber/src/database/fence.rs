@@ -41,7 +41,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::join3;
+use futures_util::future::{join, join3};
 use tokio_postgres::types::{PgLsn, ToSql, Type};
 use tokio_postgres::{Client, Row};
 use tokio_util::sync::CancellationToken;
@@ -114,8 +114,12 @@ pub async fn take(
     };
     lock_exclusively(client, row, &ownership, limit, stop).await?;
     let taken = in_time(limit, read(client, origins, row, &ownership)).await?;
-    in_time(limit, flush(client, &ownership)).await?;
-    in_time(limit, release_exclusive(client, &ownership)).await?;
+    let (flushed, released) = join(
+        in_time(limit, flush(client, &ownership)),
+        in_time(limit, release_exclusive(client, &ownership)),
+    )
+    .await;
+    flushed.and(released)?;
     Ok(taken)
 }
 
@@ -246,11 +250,13 @@ async fn lock_exclusively(
 /// whether it is ours.
 async fn try_lock(client: &Client, lane_id: i32) -> Result<(Vec<i32>, bool), Failure> {
     let lock = "SELECT pg_catalog.pg_try_advisory_lock($1, $2)";
-    let held = end_holders(client, lane_id).await?;
-    let locked = client
-        .query_typed_one(lock, &[(&LOCK_CLASS, Type::INT4), (&lane_id, Type::INT4)])
-        .await?;
-    Ok((held, locked.try_get(0)?))
+    let key: &Parameters<'_> = &[(&LOCK_CLASS, Type::INT4), (&lane_id, Type::INT4)];
+    let (held, locked) = join(
+        end_holders(client, lane_id),
+        client.query_typed_one(lock, key),
+    )
+    .await;
+    Ok((held?, locked?.try_get(0)?))
 }
 
 async fn read(

@@ -7,7 +7,8 @@ use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Error};
 use walbraid_schemas::{Body, Envelope, LinkKind, Lsn, Part};
 
-use super::{Answer, Phase, Request, is_available, json};
+use super::{Answer, Phase, Request, json};
+use crate::control::schema::{self, SchemaFeature};
 
 /// Admitted transactions that are remembered. One that waits for a synchronous standby is in the
 /// stream before the publisher's snapshots see it.
@@ -63,7 +64,8 @@ impl HoldGate {
 
     /// Stores the answer and returns the current request, for [`HoldGate::follow`].
     pub async fn poll(&mut self, sql: &Client) -> Result<Option<Request>, Error> {
-        self.is_available = self.is_available || is_available(sql).await?;
+        self.is_available =
+            self.is_available || schema::supports_installed(sql, SchemaFeature::Holds).await?;
         if !self.is_available {
             return Ok(None);
         }

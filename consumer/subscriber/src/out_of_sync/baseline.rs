@@ -100,7 +100,9 @@ impl Baseline {
         let upsert = "INSERT INTO walbraid.inventories_writer (stream, baseline) VALUES ($1, $2)
                       ON CONFLICT (stream) DO UPDATE SET baseline = excluded.baseline";
         let json = serde_json::to_vec(self).expect("all map keys are integers");
-        client.execute(upsert, &[&stream, &json]).await?;
+        client
+            .query_typed(upsert, &[(&stream, Type::TEXT), (&json, Type::BYTEA)])
+            .await?;
         Ok(())
     }
 

@@ -26,7 +26,7 @@ pub(super) struct LocalTables {
 impl LocalTables {
     pub(super) async fn read(client: &Client) -> Result<Self, Failure> {
         let mut tables = Self::default();
-        for row in client.query(TABLES, &[]).await? {
+        for row in client.query_typed(TABLES, &[]).await? {
             let (oid, schema, name): (u32, &str, &str) =
                 (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
             tables.oids.insert(TableName::new(schema, name), oid);

@@ -9,6 +9,7 @@
 use std::collections::{HashSet, VecDeque};
 use std::time::{Duration, Instant};
 
+use futures_util::future::try_join;
 use prometheus_client::metrics::gauge::Gauge;
 use walbraid_reader::config::Options;
 use walbraid_reader::error::Failure;
@@ -20,6 +21,7 @@ use super::baseline::Baseline;
 use super::local::LocalTables;
 use super::mark::{Mark, NARROWED, REPAIR_HINT};
 use super::store;
+use crate::control::schema::{self, SchemaFeature};
 use crate::control::stream::Stream;
 
 /// How often the subscriber's tables are listed.
@@ -138,16 +140,19 @@ impl MarkTracker {
 
     /// Writes what is queued, and notices marks that were cleared. Cancel-safe.
     pub async fn save(&mut self, sql: &Sql) -> Result<(), Failure> {
-        if !self.is_loaded && store::is_available(sql).await? {
-            self.baseline = Baseline::load(sql, &self.stream)
-                .await?
-                .or(self.baseline.take());
+        if !self.is_loaded && schema::supports_installed(sql, SchemaFeature::OutOfSync).await? {
+            let (baseline, marks) = try_join(
+                Baseline::load(sql, &self.stream),
+                store::select(sql, &self.stream),
+            )
+            .await?;
+            self.baseline = baseline.or(self.baseline.take());
             for Mark {
                 table,
                 cause,
                 subject,
                 ..
-            } in store::select(sql, &self.stream).await?
+            } in marks
             {
                 if cause == NARROWED
                     && self
@@ -165,7 +170,7 @@ impl MarkTracker {
         };
         if self.is_leader && (!self.inventories.is_empty() || self.listed_at.elapsed() >= interval)
         {
-            let (marks, local) = (self.current(sql).await?, LocalTables::read(sql).await?);
+            let (marks, local) = try_join(self.current(sql), LocalTables::read(sql)).await?;
             if let Some(baseline) = &mut self.baseline {
                 self.baseline_changed |= baseline.forget_columns(sql).await?;
             }

@@ -36,8 +36,14 @@ impl Session {
     ///
     /// What the server says to `SET`, or that it says nothing any more.
     pub async fn new(sql: Sql) -> Result<Self, Failure> {
-        sql.batch_execute("SET plan_cache_mode = force_generic_plan")
-            .await?;
+        Self::with_settings(sql, "").await
+    }
+
+    async fn with_settings(sql: Sql, settings: &str) -> Result<Self, Failure> {
+        sql.batch_execute(&format!(
+            "SET plan_cache_mode = force_generic_plan; {settings}"
+        ))
+        .await?;
         Ok(Self {
             sql,
             prepared: Mutex::default(),
@@ -47,8 +53,7 @@ impl Session {
 
     /// Like [`Self::new`], for a session that reads no user table. It plans only index lookups.
     pub async fn for_lookups(sql: Sql) -> Result<Self, Failure> {
-        sql.batch_execute(PLANNER_SETTINGS).await?;
-        Self::new(sql).await
+        Self::with_settings(sql, PLANNER_SETTINGS).await
     }
 
     /// Ends the session, once the server has heard of everything.
