@@ -1,7 +1,11 @@
 //! Runs the consumer's table checks on the tables that the publisher publishes.
 
+use std::collections::HashSet;
+
+use walbraid_consumer::table_sync;
 use walbraid_schemas::Stop;
 use walbraid_schemas::finding::Finding;
+use walbraid_schemas::inventory::TableName;
 use walbraid_subscriber::inspect::{Published, sequences, tables, trust};
 
 use crate::config::Config;
@@ -9,8 +13,9 @@ use crate::servers::session::{self, OrStop, Session};
 
 /// Checks the definitions, privileges and indexes of the subscriber's tables.
 pub(crate) async fn look(config: &Config, publisher: &Session) -> Result<Vec<Finding>, Stop> {
-    let published = published(config, publisher).await?;
+    let mut published = published(config, publisher).await?;
     let subscriber = session::subscriber(config, "walbraid check").await?;
+    omit_late_keys(config, &subscriber, &mut published).await;
     Ok(tables::check(subscriber, &config.consumer_options, &published).await?)
 }
 
@@ -48,8 +53,26 @@ pub async fn scanned_in_full(
     publisher: &Session,
     subscriber: Session,
 ) -> Result<Vec<String>, Stop> {
-    let published = published(config, publisher).await?;
+    let mut published = published(config, publisher).await?;
+    omit_late_keys(config, &subscriber, &mut published).await;
     Ok(tables::scanned_in_full(subscriber, &config.consumer_options, &published).await?)
+}
+
+/// A key that is built after the first load is not missing, because no row is looked up before. A
+/// role that cannot read the deferred statements still gets the warning.
+async fn omit_late_keys(config: &Config, subscriber: &Session, published: &mut [Published]) {
+    let deferred = table_sync::deferred(subscriber, &config.stream)
+        .await
+        .unwrap_or_default();
+    let keys = deferred
+        .into_iter()
+        .filter(|one| one.is_table_key && one.error.is_none());
+    let late: HashSet<TableName> = keys.filter_map(|one| one.table).collect();
+    for one in published {
+        if late.contains(&TableName::new(&*one.table.schema, &*one.table.name)) {
+            one.key.clear();
+        }
+    }
 }
 
 async fn published(config: &Config, publisher: &Session) -> Result<Vec<Published>, Stop> {

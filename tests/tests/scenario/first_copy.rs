@@ -109,7 +109,8 @@ mod long {
         let bed = Bed::new().await;
         let mut pipeline = set_up_late_key(&bed, option).await;
         let (publisher, subscriber) = (bed.publisher().await, bed.subscriber().await);
-        pipeline.run(&["check"]).await.expect(0);
+        let report = pipeline.run(&["check"]).await.expect(0).stdout;
+        assert!(!report.contains("no index"), "{report}");
         publisher
             .run(&format!("DELETE FROM large WHERE id = 9; {migration}"))
             .await;
