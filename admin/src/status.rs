@@ -294,7 +294,7 @@ async fn ask_publisher(config: &Config, slot: &str) -> Result<(PublisherStatus, 
     let (lsn, now) = inspect::wal_position(&publisher)
         .await
         .or_stop("publisher")?;
-    let slot = SlotState::read(config, &publisher, slot).await?;
+    let slot = SlotState::read_with_mode(config, &publisher, slot).await?;
     let prepared = prepared::on_publisher(&publisher).await?;
     Ok((PublisherStatus { lsn, now, prepared }, slot))
 }

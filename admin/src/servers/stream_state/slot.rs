@@ -20,7 +20,7 @@ pub struct SlotState {
     pub name: String,
     /// `None` if the slot does not exist.
     pub row: Option<Slot>,
-    /// A producer reads it through SQL instead of a walsender.
+    /// A producer reads it through SQL instead of a walsender. Set by [`Self::read_with_mode`].
     pub(crate) is_catching_up: bool,
     /// Why no producer can use it.
     pub(crate) unfit: Option<Stop>,
@@ -29,17 +29,27 @@ pub struct SlotState {
 impl SlotState {
     pub async fn read(config: &Config, publisher: &Session, name: &str) -> Result<Self, Stop> {
         let row = slot::inspect(publisher, name).await.or_stop("publisher")?;
-        let is_catching_up = row.as_ref().is_some_and(|row| row.active_pid.is_some())
-            && slot::is_reserved(publisher, name)
-                .await
-                .or_stop("publisher")?;
         let database = config.producer.publisher.connect.database();
         Ok(Self {
             name: name.to_owned(),
             unfit: slot::unfit(row.as_ref(), name, database),
             row,
-            is_catching_up,
+            is_catching_up: false,
         })
+    }
+
+    /// Also reads how the producer reads the slot. That scans `pg_locks`, so it is not for polls.
+    pub(crate) async fn read_with_mode(
+        config: &Config,
+        publisher: &Session,
+        name: &str,
+    ) -> Result<Self, Stop> {
+        let mut state = Self::read(config, publisher, name).await?;
+        state.is_catching_up = state.is_read()
+            && slot::is_reserved(publisher, name)
+                .await
+                .or_stop("publisher")?;
+        Ok(state)
     }
 
     pub(crate) fn is_read(&self) -> bool {
