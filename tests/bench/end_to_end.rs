@@ -33,7 +33,7 @@ pub(crate) async fn run(parts: &str, rounds: u32, percent: u32) -> Option<bool> 
     let parts = match parts {
         "standard" => "pgbench,sysbench,mix,insert,update,delete,lag",
         "all" => {
-            "pgbench,sysbench,mix,insert,update,delete,lag,trigger,cold,\
+            "pgbench,sysbench,mix,insert,update,delete,lag,trigger,cold,last_update_wins,\
              compression,tables,cpu,distance"
         }
         parts => parts,
@@ -52,7 +52,11 @@ pub(crate) async fn run(parts: &str, rounds: u32, percent: u32) -> Option<bool> 
             None if part == "tables" => tables::run(percent).await,
             None if part == "cpu" => cpu(rounds, percent).await,
             None if part == "distance" => distance(rounds, percent).await,
-            None if part == "lag" => lag(rounds, percent).await,
+            None if part == "lag" => {
+                let insert = lag(Workload::Insert, rounds, percent).await;
+                let delete = lag(Workload::Delete, rounds, percent).await;
+                (format!("{insert}\n{delete}"), true)
+            }
             None => compression(rounds, percent).await,
         });
     }
@@ -96,29 +100,24 @@ async fn against_native(workload: Workload, rounds: u32, percent: u32) -> (Strin
     )
 }
 
-/// The lag after the COMMIT of one large INSERT on a running stream. It has no floor.
-async fn lag(rounds: u32, percent: u32) -> (String, bool) {
+/// The lag after the COMMIT of one large statement on a running stream. It has no floor.
+async fn lag(workload: Workload, rounds: u32, percent: u32) -> String {
     let systems = list_systems();
     let mut seconds = Vec::from_iter(systems.iter().map(|_| Samples::default()));
     for round in 0..rounds as usize {
         for index in (0..systems.len()).map(|turn| (round + turn) % systems.len()) {
             let source = Bed::new().await;
-            Workload::Insert.prepare(&source, percent).await;
+            workload.prepare(&source, percent).await;
             source.both(drain::MARKERS).await;
-            let replica = Replica::new(&source, &systems[index], Workload::Insert).await;
-            seconds[index].push(
-                replica
-                    .measure_lag(Workload::Insert, percent)
-                    .await
-                    .as_secs_f64(),
-            );
+            let replica = Replica::new(&source, &systems[index], workload).await;
+            seconds[index].push(replica.measure_lag(workload, percent).await.as_secs_f64());
         }
     }
     let lines = systems
         .iter()
         .zip(&seconds)
-        .map(|(system, lag)| format!("lag after COMMIT, s: {system} {lag}"));
-    (Vec::from_iter(lines).join("\n"), true)
+        .map(|(system, lag)| format!("{}, lag after COMMIT, s: {system} {lag}", workload.name()));
+    Vec::from_iter(lines).join("\n")
 }
 
 /// The CPU time of producer plus consumer for pgbench, relative to the reference build.
@@ -179,12 +178,21 @@ async fn compression(rounds: u32, percent: u32) -> (String, bool) {
 async fn measure(workload: Workload, systems: &[System], rounds: u32, percent: u32) -> Vec<Series> {
     println!("== {}, {percent} % of the backlog", workload.title());
     let source = match workload {
-        Workload::Cold => Bed::on(Stack::own(18, 18).await).await,
+        Workload::Cold | Workload::LastUpdateWins => Bed::on(Stack::own(18, 18).await).await,
         _ => Bed::new().await,
     };
     workload.prepare(&source, percent).await;
     source.both(drain::MARKERS).await;
     source.both("VACUUM (FREEZE, ANALYZE)").await;
+    if workload == Workload::LastUpdateWins {
+        // The existing rows lose their commit times, or both systems would report a conflict.
+        for setting in [
+            "track_commit_timestamp = off",
+            "track_commit_timestamp = on",
+        ] {
+            restart_subscriber(&source, &[setting]).await;
+        }
+    }
     let mut replicas = Vec::new();
     for round in 0..rounds as usize {
         for turn in 0..systems.len() {
@@ -203,7 +211,12 @@ async fn measure(workload: Workload, systems: &[System], rounds: u32, percent: u
     let expected = checksums(&publisher).await;
     source.both("CHECKPOINT").await;
     if workload == Workload::Cold {
-        limit_cache(&source).await;
+        // Direct I/O bypasses the kernel's page cache.
+        restart_subscriber(
+            &source,
+            &["shared_buffers = '16MB'", "debug_io_direct = 'data'"],
+        )
+        .await;
     }
 
     let servers = servers(&source).await;
@@ -220,10 +233,9 @@ async fn measure(workload: Workload, systems: &[System], rounds: u32, percent: u
     series
 }
 
-/// Restarts the subscriber with 16 MB of cache. Direct I/O bypasses the kernel's page cache.
-async fn limit_cache(bed: &Bed) {
+async fn restart_subscriber(bed: &Bed, settings: &[&str]) {
     let subscriber = bed.subscriber().await;
-    for setting in ["shared_buffers = '16MB'", "debug_io_direct = 'data'"] {
+    for setting in settings {
         subscriber.run(&format!("ALTER SYSTEM SET {setting}")).await;
     }
     drop(subscriber);

@@ -75,6 +75,9 @@ impl Replica {
         if workload == Workload::Trigger {
             config.text("consumer", "parallel_safe", "public.pgbench_accounts");
         }
+        if workload == Workload::LastUpdateWins {
+            config.text("conflicts", "policy", "last_update_wins");
+        }
         for setting in settings.split_whitespace() {
             let (key, value) = setting.split_once('=').expect("section.key=value");
             let (section, key) = key.split_once('.').expect("section.key=value");

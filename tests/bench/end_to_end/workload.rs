@@ -33,10 +33,11 @@ pub(super) enum Workload {
     Delete,
     Trigger,
     Cold,
+    LastUpdateWins,
 }
 
 impl Workload {
-    pub(super) const ALL: [Self; 8] = [
+    pub(super) const ALL: [Self; 9] = [
         Self::Pgbench,
         Self::Sysbench,
         Self::Mix,
@@ -45,6 +46,7 @@ impl Workload {
         Self::Delete,
         Self::Trigger,
         Self::Cold,
+        Self::LastUpdateWins,
     ];
 
     pub(super) fn named(name: &str) -> Option<Self> {
@@ -63,6 +65,7 @@ impl Workload {
             Self::Delete => "delete",
             Self::Trigger => "trigger",
             Self::Cold => "cold",
+            Self::LastUpdateWins => "last_update_wins",
         }
     }
 
@@ -76,6 +79,7 @@ impl Workload {
             Self::Delete => "One large DELETE",
             Self::Trigger => "Replica trigger of 2 ms",
             Self::Cold => "16 MB of cache, direct I/O",
+            Self::LastUpdateWins => "sysbench, last_update_wins",
         }
     }
 
@@ -87,6 +91,8 @@ impl Workload {
             Self::Delete => (1.5, 2.2),
             Self::Trigger => (5.0, 5.0),
             Self::Cold => (2.0, 2.0),
+            // Its floor is in `resolution`.
+            Self::LastUpdateWins => (0.0, 0.0),
         };
         Verdict {
             name: self.name(),
@@ -103,7 +109,7 @@ impl Workload {
             _ => pgbench(url, "--initialize --scale=5").await,
         };
         match self {
-            Self::Sysbench => prepare_sysbench(bed).await,
+            Self::Sysbench | Self::LastUpdateWins => prepare_sysbench(bed).await,
             Self::Mix => bed.both(include_str!("mix.sql")).await,
             Self::Insert | Self::Update | Self::Delete => {
                 let create = "CREATE TABLE readings (id bigint PRIMARY KEY, sensor int,
@@ -131,6 +137,7 @@ impl Workload {
             Self::Pgbench | Self::Sysbench | Self::Mix | Self::Cold => 60_000,
             Self::Insert | Self::Update | Self::Delete => LARGE_ROWS,
             Self::Trigger => 10_000,
+            Self::LastUpdateWins => 30_000,
         };
         let size = full_size * u64::from(percent) / 100;
         let url = &bed.publisher_url;
@@ -142,7 +149,7 @@ impl Workload {
         match self {
             Self::Pgbench => script("tpcb-like").await,
             Self::Trigger | Self::Cold => script("simple-update").await,
-            Self::Sysbench => {
+            Self::Sysbench | Self::LastUpdateWins => {
                 let options =
                     format!("{SYSBENCH_ROWS} --threads={CLIENTS} --events={size} --time=0 run");
                 sysbench(url, &options).await;
