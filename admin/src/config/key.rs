@@ -291,7 +291,7 @@ const KEYS: &[ConfigKey] = &[
     key(
         "producer.catch_up_bytes",
         int(0, GIB / 2),
-        Default("0"),
+        Default("8388608"),
         "bytes",
     ),
     key("producer.standby", Flag, Default("true"), ""),

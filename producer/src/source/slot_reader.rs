@@ -116,6 +116,7 @@ impl SlotReader {
             self.detector = BacklogDetector::new(bytes_min);
             self.first_backlog = (wal_end.bytes_since(confirmed) >= bytes_min)
                 .then(|| (Instant::now() + START_PATIENCE, confirmed));
+            self.detector.starts_behind = self.first_backlog.is_some();
         }
     }
 

@@ -60,7 +60,12 @@ async fn the_walsender_takes_over_at_the_limit_for_temporary_files() {
 mod long {
     use std::time::Duration;
 
+    use tokio::process::Command;
+    use walbraid_tests::clients::Client;
     use walbraid_tests::process::Process;
+    use walbraid_tests::proxy::Proxy;
+    use walbraid_tests::session::with_port;
+    use walbraid_tests::stack::Stack;
     use walbraid_tests::trouble::{CARRYING, SLOT_IN_USE};
     use walbraid_tests::wait::{PATIENCE, moment, until};
 
@@ -92,6 +97,80 @@ mod long {
         ] {
             check_refusal(&format!("REVOKE ALL ON FUNCTION {function} FROM PUBLIC")).await;
         }
+    }
+
+    #[tokio::test]
+    async fn a_failover_slot_is_not_read_beyond_its_standby() {
+        let bed = Bed::on(Stack::own(18, 18).await).await.watched();
+        let mut pipeline = set_up_backlog(&bed, 1_000).await;
+        let publisher = bed.publisher().await;
+        for statement in [
+            "SELECT pg_create_physical_replication_slot('standby', true)",
+            "ALTER SYSTEM SET synchronized_standby_slots = standby",
+            "SELECT pg_reload_conf()",
+        ] {
+            publisher.run(statement).await;
+        }
+        let proxy = Proxy::to(&format!("127.0.0.1:{}", publisher.value("SHOW port").await)).await;
+        let folder = tempfile::tempdir().unwrap();
+        let mut standby = Command::new("pg_receivewal")
+            .env("PATH", Client::find("pg_dump").await.search_path())
+            .args([
+                "--synchronous",
+                "--slot=standby",
+                "--directory=.",
+                "--dbname",
+            ])
+            .arg(with_port(&bed.publisher_url, proxy.port()))
+            .current_dir(&folder)
+            .kill_on_drop(true)
+            .spawn()
+            .unwrap();
+        let await_standby = async || {
+            let has_all = "SELECT restart_lsn >= pg_current_wal_flush_lsn()
+                           FROM pg_replication_slots WHERE slot_name = 'standby'";
+            until("the standby has the WAL", PATIENCE, async || {
+                publisher.holds(has_all).await.then_some(())
+            })
+            .await;
+        };
+        let config = pipeline.config.clone();
+        let produce = || Process::start(&config, &["produce", "--set=publisher.failover=true"]);
+        await_standby().await;
+        let producer = produce();
+        producer.wait_for_log(event("catch_up_ended")).await;
+        assert_eq!(producer.count_in_log(event("catch_up_refused")), 0);
+        producer.terminate().await;
+
+        write_backlog(&bed, 3_000).await;
+        await_standby().await;
+        proxy.freeze();
+        write_backlog(&bed, 10).await;
+        pipeline.producer = Some(produce());
+        pipeline.start_consumer();
+        pipeline
+            .producer()
+            .wait_for_log(event("catch_up_ended"))
+            .await;
+        moment(Duration::from_secs(1)).await;
+        assert!(
+            bed.subscriber()
+                .await
+                .holds("SELECT count(*) <= 80000 FROM t")
+                .await
+        );
+        let is_behind = "SELECT max(confirmed_flush_lsn) FILTER (WHERE failover)
+                             <= max(restart_lsn) FILTER (WHERE slot_name = 'standby')
+                         FROM pg_replication_slots";
+        assert!(publisher.holds(is_behind).await);
+        proxy.pass(Duration::ZERO);
+        pipeline.catch_up().await;
+        bed.assert_equal().await;
+        pipeline.terminate().await;
+        // The server's shutdown would wait for this connection.
+        standby.kill().await.unwrap();
+        proxy.cut();
+        publisher.until_free("standby").await;
     }
 
     #[tokio::test]

@@ -173,6 +173,49 @@ mod long {
     use super::*;
 
     #[tokio::test]
+    async fn a_large_transaction_leaves_a_running_walsender_only_if_that_is_behind() {
+        let bed = Bed::new().await;
+        bed.both("CREATE TABLE t (id serial PRIMARY KEY)").await;
+        let mut config = bed.config();
+        // An early status update could confirm a part of the first transaction.
+        config.set("producer", "catch_up_bytes", 1_000_000).set(
+            "producer",
+            "status_interval_ms",
+            15_000,
+        );
+        let mut pipeline = bed.pipeline_with(&config).await;
+        pipeline.catch_up().await;
+        let (publisher, writer) = (bed.publisher().await, bed.publisher().await);
+        let insert = "INSERT INTO t SELECT FROM generate_series(1, 30000)";
+        let walsender = format!(
+            "SELECT active_pid FROM pg_replication_slots WHERE slot_name = '{}'",
+            bed.name
+        );
+        let pid = publisher.value(&walsender).await;
+        let signal =
+            |name: &str| format!("COPY (SELECT WHERE false) TO PROGRAM 'kill -{name} {pid}'");
+        for statement in [&signal("STOP"), insert, &signal("CONT")] {
+            writer.run(statement).await;
+        }
+        pipeline
+            .producer()
+            .wait_for_log(event("catch_up_ended"))
+            .await;
+
+        writer.run(&format!("BEGIN; {insert}; {insert}")).await;
+        publisher.run("INSERT INTO t DEFAULT VALUES").await;
+        pipeline.catch_up().await;
+        writer.run("COMMIT").await;
+        pipeline.catch_up().await;
+        assert_eq!(
+            pipeline.producer().count_in_log(event("catch_up_started")),
+            1
+        );
+        bed.assert_equal().await;
+        pipeline.terminate().await;
+    }
+
+    #[tokio::test]
     async fn random_histories_are_the_same_in_four_lanes() {
         compare_sources(Bed::new().await, 4, false, 5).await;
     }

@@ -3,6 +3,7 @@
 //! These tests read JSON events. `debezium` compares the formats with the real connector.
 
 mod again;
+mod catch_up;
 mod exactly_once;
 mod keys;
 mod migrations;

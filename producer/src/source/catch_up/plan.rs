@@ -31,6 +31,11 @@ pub(crate) struct BacklogEstimate {
 }
 
 impl BacklogEstimate {
+    /// Whether over a quarter of a large transaction precedes `position`. A batch spills that part.
+    pub(crate) fn would_spill(self, position: Lsn) -> bool {
+        position.bytes_since(self.start_lsn) > self.needed_lsn.bytes_since(self.start_lsn) / 4
+    }
+
     /// Where the next batch ends, or `None` if the walsender is faster.
     pub(crate) fn plan_batch(self, window: SlotWindow, bytes_min: u64) -> Option<Lsn> {
         let reread = self.start_lsn.bytes_since(window.restart_lsn);
@@ -104,6 +109,19 @@ mod tests {
             };
             assert_eq!(plan(estimate, 0, end), expected, "{estimate:?}");
         }
+    }
+
+    #[test]
+    fn a_transaction_that_the_walsender_has_followed_would_spill() {
+        let large = BacklogEstimate {
+            start_lsn: Lsn(100),
+            needed_lsn: Lsn(200),
+            ..Default::default()
+        };
+        assert_eq!(
+            [50, 125, 126].map(|lsn| large.would_spill(Lsn(lsn))),
+            [false, false, true]
+        );
     }
 
     #[test]

@@ -69,7 +69,7 @@ pub(crate) struct SlotReservation {
     sql: Sql,
     slot: String,
     idle_limit: Duration,
-    may_log_snapshot: bool,
+    pub may_log_snapshot: bool,
     /// Whether transactions can have an origin, which their blocks do not always name.
     pub has_origins: bool,
 }

@@ -45,21 +45,26 @@ impl SlotReader {
             estimate.start_lsn = estimate.start_lsn.max(received);
         }
         let started = Instant::now();
-        if self.policy.paused_until > Some(started) {
+        if self.policy.paused_until > Some(started) || estimate.would_spill(received) {
             return Ok(false);
         }
-        let reservation =
-            match finish_within(self.answer_limit(), self.reserve_slot(estimate)).await {
-                Ok(Some(reservation)) => Arc::new(reservation),
-                Ok(None) => {
-                    self.policy.pause(started.elapsed() * PAUSE_PER_LOST_TIME);
-                    return Ok(false);
-                }
-                Err(error) => {
-                    self.note_refusal(&error, started);
-                    return Ok(false);
-                }
-            };
+        let can_spool = can_spool.await;
+        let reservation = match finish_within(
+            self.answer_limit(),
+            self.reserve_slot(estimate, can_spool),
+        )
+        .await
+        {
+            Ok(Some(reservation)) => Arc::new(reservation),
+            Ok(None) => {
+                self.policy.pause(started.elapsed() * PAUSE_PER_LOST_TIME);
+                return Ok(false);
+            }
+            Err(error) => {
+                self.note_refusal(&error, started);
+                return Ok(false);
+            }
+        };
         let (mut keeper, kept, limit) = (
             JoinSet::new(),
             Arc::clone(&reservation),
@@ -71,7 +76,7 @@ impl SlotReader {
             kept.keep_alive(limit).await
         });
         self.run = Some(CatchUpRun {
-            may_add_streaming: !reservation.has_origins && can_spool.await,
+            may_add_streaming: !reservation.has_origins && can_spool,
             reservation,
             keeper,
             estimate,
@@ -91,6 +96,7 @@ impl SlotReader {
     async fn reserve_slot(
         &self,
         estimate: BacklogEstimate,
+        can_spool: bool,
     ) -> Result<Option<SlotReservation>, CatchUpError> {
         let ReaderContext {
             config,
@@ -100,15 +106,18 @@ impl SlotReader {
         } = &self.context;
         let idle_limit = Duration::from_millis(facts.wal_sender_timeout_ms);
         let reservation = SlotReservation::take(&config.publisher, *server, idle_limit).await?;
-        if estimate
-            .plan_batch(reservation.read_window().await?, self.policy.bytes_min)
-            .is_none()
+        // The walsender has decoded a large transaction already. SQL is faster only if neither the
+        // batch nor the returning walsender spills it again.
+        let is_large = !estimate.needed_lsn.is_invalid();
+        let avoids_spills = can_spool && !reservation.has_origins && reservation.may_log_snapshot;
+        if is_large && !avoids_spills
+            || estimate
+                .plan_batch(reservation.read_window().await?, self.policy.bytes_min)
+                .is_none()
         {
             return reservation.release().await.map(|()| None);
         }
-        reservation
-            .log_restart_point(!estimate.needed_lsn.is_invalid())
-            .await?;
+        reservation.log_restart_point(is_large).await?;
         Ok(Some(reservation))
     }
 
@@ -182,11 +191,7 @@ impl SlotReader {
         };
         let mut options = self.context.options.clone();
         options.start_lsn = position;
-        // The server sends no blocks before the position. What it spills there is best sent whole.
-        let is_spilled =
-            position.bytes_since(run.estimate.start_lsn) > end_lsn.bytes_since(position);
-        let adds_streaming =
-            options.streaming == Streaming::Off && run.may_add_streaming && !is_spilled;
+        let adds_streaming = options.streaming == Streaming::Off && run.may_add_streaming;
         if adds_streaming {
             options.streaming = Streaming::On;
         }
