@@ -70,6 +70,12 @@ async fn a_claim_that_arrives_late_is_answered_with_a_claim() {
     let claim = first_claim(&place).await;
     write_envelope(&place, &claim).await;
     xids.extend(insert(&publisher, "a", 20).await);
+    // Readers ignore a repeated claim, so all links can arrive before the producer has answered it.
+    until("the lane is claimed again", PATIENCE, async || {
+        (producer.metric("claims_total") > 1).then_some(())
+    })
+    .await;
+    xids.extend(insert(&publisher, "a", 5).await);
     place.holds(&xids).await;
     assert_eq!(producer.metric("claims_total"), 2);
     producer.end().await.unwrap();
