@@ -26,6 +26,7 @@ const FIRST_ROW_LIMIT_S: f64 = 0.5;
 /// How many times the usual backlog `distance` drains. Starting a process takes dozens of round
 /// trips, which would otherwise hide the rate.
 const DISTANCE_BACKLOG: u32 = 4;
+const WALSENDER_ONLY: &str = "producer.catch_up_bytes=0";
 
 /// Runs the comma-separated `parts`. Returns whether all reached their floors, or `None` if a name
 /// is unknown.
@@ -139,8 +140,12 @@ async fn cpu(rounds: u32, percent: u32) -> (String, bool) {
 
 /// sysbench with a round trip of 50 ms on each link in turn, relative to no delay.
 async fn distance(rounds: u32, percent: u32) -> (String, bool) {
-    let mut systems = vec![System::Proxied(None)];
-    systems.extend(NetworkLink::ALL.map(|link| System::Proxied(Some(link))));
+    let mut systems = vec![System::Proxied(None, String::new())];
+    systems.extend(NetworkLink::ALL.map(|link| System::Proxied(Some(link), String::new())));
+    // The producer's links are also measured with the walsender alone, which catching up must beat.
+    for link in [NetworkLink::Publisher, NetworkLink::ProducerKafka] {
+        systems.push(System::Proxied(Some(link), WALSENDER_ONLY.to_owned()));
+    }
     let percent = percent * DISTANCE_BACKLOG;
     let series = measure(Workload::Sysbench, &systems, rounds, percent).await;
     let (mut lines, mut passed) = (Vec::new(), true);
@@ -148,6 +153,9 @@ async fn distance(rounds: u32, percent: u32) -> (String, bool) {
         let ratio = series[0].seconds().over(&far.seconds());
         let running = series[0].running_seconds().over(&far.running_seconds());
         println!("{system}: ratio {ratio}; after the first row {running}");
+        if matches!(system, System::Proxied(_, settings) if !settings.is_empty()) {
+            continue;
+        }
         let verdict = Verdict {
             name: &system.to_string(),
             ratio: ratio.median(),

@@ -96,6 +96,10 @@ struct QueueState {
     /// Whether the thread must be woken for a record.
     is_idle: bool,
     is_closed: bool,
+    /// The flights that were too full for the next record, since the delay was last taken.
+    full_flights: u32,
+    /// The shortest time in which a flight was acknowledged.
+    round_trip: Option<Duration>,
 }
 
 #[derive(Default)]
@@ -107,6 +111,11 @@ struct FlightQueue {
 impl FlightQueue {
     fn lock(&self) -> MutexGuard<'_, QueueState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn note_round_trip(&self, time: Duration) {
+        let mut state = self.lock();
+        state.round_trip = Some(state.round_trip.map_or(time, |known| known.min(time)));
     }
 
     /// Whether the queue is open, and has records for no other partitions than these.
@@ -170,6 +179,13 @@ impl<C: ProducerContext<DeliveryOpaque = usize> + 'static> FlightSender<C> {
         &self.producer
     }
 
+    /// How long records have waited behind full flights since the last call, counting only the
+    /// link's round trips. Unlike the elapsed time, this does not grow on a busy processor.
+    pub(super) fn take_link_delay(&self) -> Duration {
+        let mut state = self.queue.lock();
+        state.round_trip.unwrap_or_default() * std::mem::take(&mut state.full_flights)
+    }
+
     /// Queues a copy of a record. Its delivery report has `sequence`.
     pub(super) fn push(
         &self,
@@ -182,6 +198,8 @@ impl<C: ProducerContext<DeliveryOpaque = usize> + 'static> FlightSender<C> {
         let reserve =
             |flight: &mut RecordFlight| flight.reserve(partition, bytes, self.batch_limit);
         if !state.flights.back_mut().is_some_and(reserve) {
+            let is_behind_full = !state.flights.is_empty();
+            state.full_flights = state.full_flights.saturating_add(is_behind_full.into());
             let mut flight = std::mem::take(&mut state.spare);
             reserve(&mut flight);
             state.flights.push_back(flight);
@@ -227,7 +245,8 @@ fn send_flights<C: ProducerContext<DeliveryOpaque = usize> + 'static>(
     // The partitions that have had records.
     let mut partitions = BTreeSet::new();
     while let Some(mut flight) = queue.take(used, next_start, is_flushed) {
-        next_start = Instant::now()
+        let (started, has_records) = (Instant::now(), !flight.records.is_empty());
+        next_start = started
             + if flight.records.len() >= BUSY_RECORDS {
                 config.interval.clamp(BUSY_INTERVAL, INTERVAL_MAX)
             } else {
@@ -254,6 +273,9 @@ fn send_flights<C: ProducerContext<DeliveryOpaque = usize> + 'static>(
         is_flushed = client::flush(producer, FLUSH_TIME);
         while !is_flushed && partitions.len() == 1 && queue.is_only_for(&partitions) {
             is_flushed = client::flush(producer, FLUSH_TIME);
+        }
+        if has_records {
+            queue.note_round_trip(started.elapsed());
         }
     }
     Ok(())

@@ -127,6 +127,11 @@ impl KafkaWriter {
             .push(place, record.headers, (record.key, record.payload));
     }
 
+    /// See [`FlightSender::take_link_delay`].
+    pub(crate) fn take_link_delay(&self) -> Duration {
+        self.flights.take_link_delay()
+    }
+
     /// The next report; waits for it. Loses nothing when dropped.
     pub(crate) async fn report(&mut self) -> ClientReport {
         match self.reports.recv().await {

@@ -14,7 +14,7 @@ use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_wire::Error;
 use walbraid_wire::replication::{ReplicationMessage, ReplicationOptions};
 
-use super::catch_up::batch::{BatchOutcome, SqlBatch};
+use super::catch_up::batch::{BatchOutcome, BatchSession, SqlBatch};
 use super::catch_up::detector::BacklogDetector;
 use super::catch_up::plan::BacklogEstimate;
 use super::catch_up::reservation::{CatchUpError, SlotReservation};
@@ -75,6 +75,8 @@ enum MessageSource {
 struct CatchUpRun {
     reservation: Arc<SlotReservation>,
     keeper: JoinSet<CatchUpError>,
+    /// Connects the first batch's session while the walsender ends.
+    opener: JoinSet<Result<BatchSession, CatchUpError>>,
     estimate: BacklogEstimate,
     may_add_streaming: bool,
     batch_started: Instant,
@@ -136,7 +138,7 @@ impl SlotReader {
     pub(crate) fn find_batch_end(&self) -> Option<Lsn> {
         match &self.source {
             MessageSource::Batch(batch)
-                if matches!(batch.outcome, Some(BatchOutcome::Complete)) =>
+                if matches!(batch.outcome, Some(BatchOutcome::Complete(_))) =>
             {
                 Some(batch.end_lsn)
             }

@@ -303,6 +303,11 @@ impl ClaimedLanes {
         Ok(())
     }
 
+    /// How long records have waited for round trips to Kafka since the last call.
+    pub(crate) fn take_link_delay(&self) -> Duration {
+        self.writer.take_link_delay()
+    }
+
     async fn wait_for_reports(&mut self) -> Result<(), ProducerFailure> {
         let shutdown = self.shutdown.clone();
         let report = tokio::select! {

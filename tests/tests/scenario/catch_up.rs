@@ -170,6 +170,8 @@ async fn random_histories_are_the_same_through_sql_and_through_the_walsender() {
 }
 
 mod long {
+    use walbraid_tests::process::signal_process;
+
     use super::*;
 
     #[tokio::test]
@@ -191,12 +193,10 @@ mod long {
             "SELECT active_pid FROM pg_replication_slots WHERE slot_name = '{}'",
             bed.name
         );
-        let pid = publisher.value(&walsender).await;
-        let signal =
-            |name: &str| format!("COPY (SELECT WHERE false) TO PROGRAM 'kill -{name} {pid}'");
-        for statement in [&signal("STOP"), insert, &signal("CONT")] {
-            writer.run(statement).await;
-        }
+        let pid = publisher.value(&walsender).await.parse().unwrap();
+        signal_process(pid, "STOP");
+        writer.run(insert).await;
+        signal_process(pid, "CONT");
         pipeline
             .producer()
             .wait_for_log(event("catch_up_ended"))

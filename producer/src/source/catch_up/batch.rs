@@ -1,6 +1,7 @@
 //! One call of `pg_logical_slot_peek_binary_changes`.
 //!
 //! A task reads its rows, so that the time limit also holds while the producer waits for Kafka.
+//! A complete batch passes its session on to the next one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,8 +9,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 use walbraid_schemas::{Lsn, quote};
-use walbraid_wire::replication::{ReplicationOptions, Streaming, XLogData};
+use walbraid_wire::replication::{ReplicationOptions, XLogData};
 use walbraid_wire::{Connection, Error, Startup};
 
 use super::reservation::{CatchUpError, SlotReservation, finish_within};
@@ -33,11 +35,40 @@ pub(crate) struct BatchRequest {
 
 /// Why a batch has no more messages.
 pub(crate) enum BatchOutcome {
-    Complete,
+    Complete(Box<BatchSession>),
     /// A block has a logical message, which does not say whether its savepoint was rolled back.
     NeedsWholeTransactions,
     /// The batch failed before its first message.
     Refused(CatchUpError),
+}
+
+/// A session for batches, with their limits set.
+pub(crate) struct BatchSession {
+    connection: Connection,
+    /// How long its last batch took until the first row.
+    pub decoding_time: Duration,
+}
+
+impl BatchSession {
+    pub(crate) async fn open(
+        config: &Config,
+        server: ServerInstance,
+        is_streaming: bool,
+    ) -> Result<Self, CatchUpError> {
+        let startup = Startup {
+            parameters: PINNED_SETTINGS,
+            receive_buffer_bytes: Some(config.limits.receive_buffer_bytes),
+            ..Startup::default()
+        };
+        let mut connection = Connection::connect(&config.publisher.connect, &startup).await?;
+        server.expect_behind(&mut connection).await?;
+        let limits = write_limits(is_streaming, connection.server_version().major);
+        connection.simple_query(&limits).await?;
+        Ok(Self {
+            connection,
+            decoding_time: Duration::ZERO,
+        })
+    }
 }
 
 /// A batch that is being read. Dropping it ends its session.
@@ -50,28 +81,18 @@ pub(crate) struct SqlBatch {
     is_in_block: bool,
     rows: Bytes,
     chunks: mpsc::Receiver<Bytes>,
-    task: JoinSet<Result<(), CatchUpError>>,
+    task: JoinSet<Result<BatchSession, CatchUpError>>,
 }
 
 impl SqlBatch {
-    pub(crate) async fn start(
-        config: &Config,
-        server: ServerInstance,
+    pub(crate) fn start(
+        session: BatchSession,
         reservation: Arc<SlotReservation>,
         request: BatchRequest,
-    ) -> Result<Self, CatchUpError> {
-        let startup = Startup {
-            parameters: PINNED_SETTINGS,
-            receive_buffer_bytes: Some(config.limits.receive_buffer_bytes),
-            ..Startup::default()
-        };
-        let mut connection = Connection::connect(&config.publisher.connect, &startup).await?;
-        server.expect_behind(&mut connection).await?;
-        let limits = write_limits(&request, connection.server_version().major);
-        connection.simple_query(&limits).await?;
+    ) -> Self {
         let (output, chunks) = mpsc::channel(1);
         let mut batch = Self {
-            pid: connection.backend_pid(),
+            pid: session.connection.backend_pid(),
             end_lsn: request.end_lsn,
             messages: 0,
             outcome: None,
@@ -81,9 +102,9 @@ impl SqlBatch {
             chunks,
             task: JoinSet::new(),
         };
-        let reading = read_chunks(connection, reservation, request, output);
+        let reading = read_chunks(session, reservation, request, output);
         batch.task.spawn(finish_within(TIME_LIMIT, reading));
-        Ok(batch)
+        batch
     }
 
     /// The next message, if it has been read already.
@@ -113,7 +134,7 @@ impl SqlBatch {
             return Ok(());
         }
         self.outcome = Some(match self.task.join_next().await {
-            Some(Ok(Ok(()))) => BatchOutcome::Complete,
+            Some(Ok(Ok(session))) => BatchOutcome::Complete(Box::new(session)),
             Some(Ok(Err(error))) if self.messages == 0 => BatchOutcome::Refused(error),
             Some(Ok(Err(error))) => return Err(error),
             _ => return Err(CatchUpError::Obstacle("the reading task ended")),
@@ -123,7 +144,7 @@ impl SqlBatch {
 }
 
 /// The server enforces the limits too, in case the producer is frozen or cut off.
-fn write_limits(request: &BatchRequest, major: u32) -> String {
+fn write_limits(is_streaming: bool, major: u32) -> String {
     let limit_ms = TIME_LIMIT.as_millis();
     let may_limit_files = match major {
         15.. => "has_parameter_privilege('temp_file_limit', 'set')",
@@ -138,7 +159,7 @@ fn write_limits(request: &BatchRequest, major: u32) -> String {
     if major >= 17 {
         sql += &format!("set transaction_timeout = {limit_ms};");
     }
-    if request.options.streaming != Streaming::Off {
+    if is_streaming {
         // Small blocks stay in the processor's cache.
         sql += "select set_config(name, '4MB', false) from pg_settings
                  where name = 'logical_decoding_work_mem' and source = 'default'";
@@ -147,11 +168,11 @@ fn write_limits(request: &BatchRequest, major: u32) -> String {
 }
 
 async fn read_chunks(
-    mut connection: Connection,
+    mut session: BatchSession,
     reservation: Arc<SlotReservation>,
     request: BatchRequest,
     output: mpsc::Sender<Bytes>,
-) -> Result<(), CatchUpError> {
+) -> Result<BatchSession, CatchUpError> {
     let BatchRequest {
         options, end_lsn, ..
     } = request;
@@ -163,7 +184,8 @@ async fn read_chunks(
         "copy (select lsn, data from pg_logical_slot_peek_binary_changes({arguments})) \
          to stdout (format binary)"
     );
-    let (mut copy, mut is_checked) = (connection.copy_out(&statement).await?, false);
+    let started = Instant::now();
+    let (mut copy, mut is_checked) = (session.connection.copy_out(&statement).await?, false);
     while let Ok(permit) = output.reserve().await {
         let mut rows = Vec::with_capacity(CHUNK_BYTES);
         if copy.read(&mut rows, CHUNK_BYTES).await? == 0 {
@@ -171,14 +193,14 @@ async fn read_chunks(
         }
         // The function has ended before its first row is sent.
         if !std::mem::replace(&mut is_checked, true) {
+            session.decoding_time = started.elapsed();
             // From PostgreSQL 18 on, pgoutput skips a missing publication with only a warning.
             if copy.has_warned() {
                 return Err(CatchUpError::Obstacle("the publisher sent a warning"));
             }
-            reservation.check_position(options.start_lsn).await?;
-            reservation.await_standbys().await?;
+            reservation.check_batch(options.start_lsn).await?;
         }
         permit.send(rows.into());
     }
-    Ok(connection.close().await?)
+    Ok(session)
 }

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use walbraid_decode::Message;
 use walbraid_schemas::Lsn;
-use walbraid_wire::replication::{Keepalive, ReplicationMessage, XLogData};
+use walbraid_wire::replication::{ReplicationMessage, XLogData};
 
 use super::plan::{BacklogEstimate, WAL_PER_MESSAGE_MAX, WINDOW_BYTES_MAX};
 use crate::source::walsender::POSTGRES_EPOCH_US;
@@ -19,10 +19,6 @@ const LAG_MIN_US: i64 = 1_000_000;
 /// little more than the walsender has spent on the transaction already.
 const SPAN_PER_HELD_MESSAGE: u64 = 8 * WAL_PER_MESSAGE_MAX;
 const HELD_BYTES_MAX: usize = 16 << 20;
-/// A walsender that keeps up with a writer sends a keepalive at each flush, which is more often.
-const BUSY_MIN_US: i64 = 500_000;
-/// How long a busy walsender's keepalives may be ignored.
-const IGNORED_MAX_US: i64 = 10_000_000;
 
 /// A transaction whose messages are being held back.
 struct HeldTransaction {
@@ -40,11 +36,6 @@ pub(crate) struct BacklogDetector {
     sample_messages: u64,
     transaction: Option<HeldTransaction>,
     held: VecDeque<ReplicationMessage>,
-    /// The newest position of any message, and the server's time at the last one.
-    heard_lsn: Lsn,
-    heard_us: i64,
-    /// The server's time at the last message that was not ignored.
-    accepted_us: i64,
     /// The slot is known to be far behind, so one transaction is enough of a sample.
     pub starts_behind: bool,
     /// No message may be passed on until this has been taken.
@@ -68,7 +59,7 @@ impl BacklogDetector {
         self.held.pop_front()
     }
 
-    /// Returns the message, unless it is held back or ignored.
+    /// Returns the message, unless it is held back.
     pub(crate) fn examine_message(
         &mut self,
         message: ReplicationMessage,
@@ -77,19 +68,13 @@ impl BacklogDetector {
             _ if self.bytes_min == 0 => return Some(message),
             ReplicationMessage::XLogData(data) => {
                 self.sample_messages += 1;
-                self.heard_lsn = self.heard_lsn.max(data.start);
-                (self.heard_us, self.accepted_us) = (data.server_time_us, data.server_time_us);
                 match self.transaction.take() {
                     Some(transaction) => self.examine_change(transaction, data),
                     None if data.data.starts_with(b"B") => self.examine_begin(data),
                     None => {}
                 }
             }
-            ReplicationMessage::Keepalive(keepalive) if !keepalive.reply_requested => {
-                if !self.accept_keepalive(keepalive) {
-                    return None;
-                }
-            }
+            ReplicationMessage::Keepalive(keepalive) if !keepalive.reply_requested => {}
             _ => self.transaction = None,
         }
         if self.transaction.is_none() && self.proposal.is_none() && self.held.is_empty() {
@@ -97,20 +82,6 @@ impl BacklogDetector {
         }
         self.held.push_back(message);
         None
-    }
-
-    /// A walsender that reads much WAL without a pause or a message may be spilling a transaction
-    /// that has committed. Confirming its position would make a batch spill that part again.
-    fn accept_keepalive(&mut self, keepalive: &Keepalive) -> bool {
-        let now_us = keepalive.server_time_us;
-        let is_ignored = keepalive.wal_end.bytes_since(self.heard_lsn) >= self.bytes_min
-            && now_us.saturating_sub(self.heard_us) >= BUSY_MIN_US
-            && now_us.saturating_sub(self.accepted_us) < IGNORED_MAX_US;
-        (self.heard_lsn, self.heard_us) = (keepalive.wal_end, now_us);
-        if !is_ignored {
-            self.accepted_us = now_us;
-        }
-        !is_ignored
     }
 
     fn examine_begin(&mut self, data: &XLogData) {
@@ -215,25 +186,6 @@ mod tests {
         }
         assert_eq!(passed, messages);
         count
-    }
-
-    #[test]
-    fn only_a_busy_walsenders_keepalives_are_ignored_and_not_for_long() {
-        let count_accepted = |step_bytes: u64, step_us: i64, reply_requested| {
-            let mut detector = BacklogDetector::new(1 << 20);
-            let keepalives = (1..=20).map(|number| Keepalive {
-                wal_end: Lsn(number * step_bytes),
-                server_time_us: number as i64 * step_us,
-                reply_requested,
-            });
-            keepalives
-                .filter_map(|one| detector.examine_message(ReplicationMessage::Keepalive(one)))
-                .count()
-        };
-        assert_eq!(count_accepted(2 << 20, 1_000_000, false), 2);
-        assert_eq!(count_accepted(2 << 20, 1_000_000, true), 20);
-        assert_eq!(count_accepted(2 << 20, 200_000, false), 20);
-        assert_eq!(count_accepted(1 << 19, 1_000_000, false), 20);
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! Decides whether a batch is faster than the walsender, and where it ends.
 
+use std::time::Duration;
+
 use walbraid_schemas::Lsn;
 
 /// The most WAL that one call reads. It bounds the call's time and its temporary file.
@@ -9,6 +11,15 @@ const GROWN_BYTES_MAX: u64 = 256 << 20;
 const GROWTH: u64 = 4;
 /// Reading this much WAL again costs about as much as the walsender's sending of one message.
 pub(super) const WAL_PER_MESSAGE_MAX: u64 = 2048;
+
+/// A batch saves at least this many times its decoding time, compared with the walsender.
+const SAVING_PER_DECODING_TIME: u32 = 2;
+
+/// Whether the walsender would have been faster than a batch whose records waited `kafka_delay` for
+/// round trips. The walsender decodes during that wait, but the next batch only starts after it.
+pub(crate) fn is_limited_by_kafka(kafka_delay: Duration, decoding_time: Duration) -> bool {
+    kafka_delay > decoding_time * SAVING_PER_DECODING_TIME
+}
 
 /// The WAL that a call can read.
 #[derive(Clone, Copy, Debug)]

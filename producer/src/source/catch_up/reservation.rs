@@ -2,11 +2,15 @@
 //!
 //! Its advisory lock keeps out the producers that know of it. Any other reader can take the slot
 //! between two calls, so each batch checks that the slot was where this producer left it.
+//!
+//! No records flow while these requests run, so each takes one round trip, and independent ones are
+//! pipelined. The server runs them in the order in which `try_join!` lists them.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
-use tokio_postgres::types::PgLsn;
+use tokio::try_join;
+use tokio_postgres::types::{PgLsn, Type};
 use walbraid_schemas::Lsn;
 use walbraid_wire::{Error, Sql};
 
@@ -64,6 +68,24 @@ pub(crate) async fn finish_within<T>(
     timeout(limit, work).await.unwrap_or(Err(late))
 }
 
+/// One answer to [`POSITIONS`].
+struct SlotPositions {
+    window: SlotWindow,
+    confirmed_lsn: Lsn,
+    flushed_lsn: Lsn,
+}
+
+impl SlotPositions {
+    fn check_confirmed(&self, position: Lsn) -> Result<(), CatchUpError> {
+        if self.confirmed_lsn > position {
+            return Err(CatchUpError::Obstacle(
+                "another session has advanced the slot",
+            ));
+        }
+        Ok(())
+    }
+}
+
 /// A session that holds the slot's advisory lock.
 pub(crate) struct SlotReservation {
     sql: Sql,
@@ -83,19 +105,28 @@ impl SlotReservation {
     ) -> Result<Self, CatchUpError> {
         let (sql, slot) = (connect::sql(publisher).await?, publisher.slot.clone());
         let limit_ms = idle_limit.as_millis().to_string();
-        let abilities = sql
-            .query_one(ABILITIES, &[&server.started_at, &limit_ms])
-            .await?;
+        // On another server, the lock ends with this session.
+        let lock = format!(
+            "select from pg_replication_slots s
+            where case when s.slot_name = $1 then pg_try_advisory_lock({RESERVATION_KEY}) end"
+        );
+        let (abilities, locked) = try_join!(
+            async {
+                let (started_at, limit_ms) = (&server.started_at, &limit_ms);
+                sql.query_typed_one(
+                    ABILITIES,
+                    &[(started_at, Type::TIMESTAMPTZ), (limit_ms, Type::TEXT)],
+                )
+                .await
+            },
+            async { sql.query_typed(&lock, &[(&slot, Type::NAME)]).await },
+        )?;
         if !abilities.try_get(0)? {
             return Err(CatchUpError::Obstacle(
                 "the address leads to another server",
             ));
         }
-        let lock = format!(
-            "select from pg_replication_slots s
-            where case when s.slot_name = $1 then pg_try_advisory_lock({RESERVATION_KEY}) end"
-        );
-        if sql.query_opt(&lock, &[&slot]).await?.is_none() {
+        if locked.is_empty() {
             return Err(CatchUpError::Obstacle(
                 "another session has the slot's advisory lock",
             ));
@@ -120,25 +151,32 @@ impl SlotReservation {
         }
     }
 
-    async fn read_positions(&self) -> Result<[Lsn; 4], CatchUpError> {
-        let row = self.sql.query_one(POSITIONS, &[&self.slot]).await?;
+    async fn read_positions(&self) -> Result<SlotPositions, CatchUpError> {
+        let row = self
+            .sql
+            .query_typed_one(POSITIONS, &[(&self.slot, Type::NAME)])
+            .await?;
         let lsn = |index: usize| row.try_get(index).map(|lsn: PgLsn| Lsn(lsn.into()));
-        Ok([lsn(0)?, lsn(1)?, lsn(2)?, lsn(3)?])
+        Ok(SlotPositions {
+            window: SlotWindow {
+                restart_lsn: lsn(0)?,
+                end_lsn: lsn(3)?,
+            },
+            confirmed_lsn: lsn(1)?,
+            flushed_lsn: lsn(2)?,
+        })
     }
 
     pub(crate) async fn read_window(&self) -> Result<SlotWindow, CatchUpError> {
-        let [restart_lsn, _, _, end_lsn] = self.read_positions().await?;
-        Ok(SlotWindow {
-            restart_lsn,
-            end_lsn,
-        })
+        Ok(self.read_positions().await?.window)
     }
 
     /// Lets later calls start at the current end of the WAL, if the role may ask for that.
     /// Only a batch that is planned after the record's flush includes it.
     pub(crate) async fn log_restart_point(&self, awaits_flush: bool) -> Result<(), CatchUpError> {
         if self.may_log_snapshot {
-            let logged: PgLsn = self.sql.query_one(LOG_SNAPSHOT, &[]).await?.try_get(0)?;
+            let row = self.sql.query_typed_one(LOG_SNAPSHOT, &[]).await?;
+            let logged: PgLsn = row.try_get(0)?;
             let deadline = Instant::now() + FLUSH_WAIT;
             while awaits_flush
                 && self.read_window().await?.end_lsn.0 < u64::from(logged)
@@ -152,23 +190,20 @@ impl SlotReservation {
 
     /// Fails if another reader has moved the slot beyond `position`.
     pub(crate) async fn check_position(&self, position: Lsn) -> Result<(), CatchUpError> {
-        let [_, confirmed, ..] = self.read_positions().await?;
-        if confirmed > position {
-            return Err(CatchUpError::Obstacle(
-                "another session has advanced the slot",
-            ));
-        }
-        Ok(())
+        self.read_positions().await?.check_confirmed(position)
     }
 
-    /// A batch includes the record in which its end lies, but the server waits for the standbys
-    /// only up to that end.
-    pub(super) async fn await_standbys(&self) -> Result<(), CatchUpError> {
-        let [.., flushed, mut received] = self.read_positions().await?;
+    /// Checks that a decoded batch started at `position`, and waits until the synchronized standbys
+    /// have it. It includes the record in which its end lies, but the server waits for them only up
+    /// to that end.
+    pub(super) async fn check_batch(&self, position: Lsn) -> Result<(), CatchUpError> {
+        let first = self.read_positions().await?;
+        first.check_confirmed(position)?;
+        let mut window = first.window;
         finish_within(WAIT_LIMIT, async {
-            while received < flushed {
+            while window.end_lsn < first.flushed_lsn {
                 sleep(POLL_INTERVAL).await;
-                [.., received] = self.read_positions().await?;
+                window = self.read_window().await?;
             }
             Ok(())
         })
@@ -179,22 +214,35 @@ impl SlotReservation {
     pub(crate) async fn await_release(&self, pid: i32) -> Result<(), CatchUpError> {
         let select = "select from pg_replication_slots where active_pid = $1";
         let deadline = Instant::now() + WAIT_LIMIT;
-        while self.sql.query_opt(select, &[&pid]).await?.is_some() && Instant::now() < deadline {
+        while Instant::now() < deadline {
+            let held = self.sql.query_typed(select, &[(&pid, Type::INT4)]).await?;
+            if held.is_empty() {
+                break;
+            }
             sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    /// Confirms `position`, without waiting for a slot that is in use.
-    pub(crate) async fn advance_slot(&self, position: Lsn) -> Result<(), CatchUpError> {
-        let before = self.read_window().await?.restart_lsn;
+    /// Confirms `position`, without waiting for a slot that is in use. Returns the new window.
+    pub(crate) async fn advance_slot(&self, position: Lsn) -> Result<SlotWindow, CatchUpError> {
         let target = PgLsn::from(position.0);
-        self.sql.execute(ADVANCE, &[&self.slot, &target]).await?;
-        // One call moves `restart_lsn` only to the first possible place, and a second to the last.
-        if self.read_window().await?.restart_lsn > before {
-            self.sql.execute(ADVANCE, &[&self.slot, &target]).await?;
+        let advance = async || -> Result<(), CatchUpError> {
+            self.sql
+                .query_typed(
+                    ADVANCE,
+                    &[(&self.slot, Type::NAME), (&target, Type::PG_LSN)],
+                )
+                .await?;
+            Ok(())
+        };
+        let (before, (), after) =
+            try_join!(biased; self.read_window(), advance(), self.read_window())?;
+        if after.restart_lsn <= before.restart_lsn {
+            return Ok(after);
         }
-        Ok(())
+        // One call moves `restart_lsn` only to the first possible place, and a second to the last.
+        Ok(try_join!(biased; advance(), self.read_window())?.1)
     }
 
     /// Releases the lock before the session ends, so that the slot is seen to be free at once.

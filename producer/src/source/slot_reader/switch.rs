@@ -11,9 +11,9 @@ use walbraid_wire::replication::Streaming;
 use super::{CatchUpRun, MessageSource, ReaderContext, SlotReader};
 use crate::error::ProducerFailure;
 use crate::metrics::RetryCause;
-use crate::source::catch_up::batch::{BatchOutcome, BatchRequest, SqlBatch};
+use crate::source::catch_up::batch::{BatchOutcome, BatchRequest, BatchSession, SqlBatch};
 use crate::source::catch_up::detector::BacklogDetector;
-use crate::source::catch_up::plan::BacklogEstimate;
+use crate::source::catch_up::plan::{BacklogEstimate, is_limited_by_kafka};
 use crate::source::catch_up::reservation::{CatchUpError, SlotReservation, finish_within};
 use crate::source::connect;
 use crate::source::walsender::WalsenderConnection;
@@ -28,6 +28,19 @@ const FAILURE_PAUSE_MIN: Duration = Duration::from_secs(60);
 const FAILURE_PAUSE_MAX: Duration = Duration::from_secs(1800);
 /// A batch that takes this long is not followed by a larger one, which could exceed its time limit.
 const SLOW_BATCH_TIME: Duration = Duration::from_secs(15);
+/// How long backlogs stay on the walsender after the link to Kafka has limited a batch.
+const DISTANT_KAFKA_PAUSE: Duration = Duration::from_secs(600);
+
+impl ReaderContext {
+    fn open_batch_session(
+        &self,
+        adds_streaming: bool,
+    ) -> impl Future<Output = Result<BatchSession, CatchUpError>> + Send + use<> {
+        let (config, server) = (self.config.clone(), self.server);
+        let is_streaming = adds_streaming || self.options.streaming != Streaming::Off;
+        async move { BatchSession::open(&config, server, is_streaming).await }
+    }
+}
 
 impl SlotReader {
     /// Ends the walsender if the proposed backlog is worth it. Returns whether [`Self::restart`]
@@ -48,23 +61,19 @@ impl SlotReader {
         if self.policy.paused_until > Some(started) || estimate.would_spill(received) {
             return Ok(false);
         }
-        let can_spool = can_spool.await;
-        let reservation = match finish_within(
-            self.answer_limit(),
-            self.reserve_slot(estimate, can_spool),
-        )
-        .await
-        {
-            Ok(Some(reservation)) => Arc::new(reservation),
-            Ok(None) => {
-                self.policy.pause(started.elapsed() * PAUSE_PER_LOST_TIME);
-                return Ok(false);
-            }
-            Err(error) => {
-                self.note_refusal(&error, started);
-                return Ok(false);
-            }
-        };
+        let reserving = self.reserve_slot(estimate, can_spool);
+        let (reservation, may_add_streaming) =
+            match finish_within(self.answer_limit(), reserving).await {
+                Ok(Some((reservation, may_stream))) => (Arc::new(reservation), may_stream),
+                Ok(None) => {
+                    self.policy.pause(started.elapsed() * PAUSE_PER_LOST_TIME);
+                    return Ok(false);
+                }
+                Err(error) => {
+                    self.note_refusal(&error, started);
+                    return Ok(false);
+                }
+            };
         let (mut keeper, kept, limit) = (
             JoinSet::new(),
             Arc::clone(&reservation),
@@ -75,10 +84,13 @@ impl SlotReader {
             let _listener = listener;
             kept.keep_alive(limit).await
         });
+        let mut opener = JoinSet::new();
+        opener.spawn(self.context.open_batch_session(may_add_streaming));
         self.run = Some(CatchUpRun {
-            may_add_streaming: !reservation.has_origins && can_spool,
+            may_add_streaming,
             reservation,
             keeper,
+            opener,
             estimate,
             batch_started: started,
         });
@@ -93,11 +105,12 @@ impl SlotReader {
         Ok(true)
     }
 
+    /// Also returns whether batches may ask for blocks.
     async fn reserve_slot(
         &self,
         estimate: BacklogEstimate,
-        can_spool: bool,
-    ) -> Result<Option<SlotReservation>, CatchUpError> {
+        can_spool: impl Future<Output = bool>,
+    ) -> Result<Option<(SlotReservation, bool)>, CatchUpError> {
         let ReaderContext {
             config,
             facts,
@@ -109,16 +122,14 @@ impl SlotReader {
         // The walsender has decoded a large transaction already. SQL is faster only if neither the
         // batch nor the returning walsender spills it again.
         let is_large = !estimate.needed_lsn.is_invalid();
-        let avoids_spills = can_spool && !reservation.has_origins && reservation.may_log_snapshot;
-        if is_large && !avoids_spills
-            || estimate
-                .plan_batch(reservation.read_window().await?, self.policy.bytes_min)
-                .is_none()
-        {
+        let window = reservation.read_window().await?;
+        let is_planned = estimate.plan_batch(window, self.policy.bytes_min).is_some();
+        let may_stream = is_planned && !reservation.has_origins && can_spool.await;
+        if !is_planned || is_large && !(may_stream && reservation.may_log_snapshot) {
             return reservation.release().await.map(|()| None);
         }
         reservation.log_restart_point(is_large).await?;
-        Ok(Some(reservation))
+        Ok(Some((reservation, may_stream)))
     }
 
     async fn end_source(&mut self, limit: Duration) -> Result<(), CatchUpError> {
@@ -138,10 +149,15 @@ impl SlotReader {
     }
 
     /// Starts the next source at `position`, which Kafka has just acknowledged. Returns how it
-    /// sends large transactions.
-    pub(crate) async fn restart(&mut self, position: Lsn) -> Result<Streaming, ProducerFailure> {
+    /// sends large transactions. The last source's records have waited `kafka_delay` for round
+    /// trips to Kafka.
+    pub(crate) async fn restart(
+        &mut self,
+        position: Lsn,
+        kafka_delay: Duration,
+    ) -> Result<Streaming, ProducerFailure> {
         let limit = self.answer_limit();
-        match finish_within(limit, self.start_batch(position)).await {
+        match finish_within(limit, self.start_batch(position, kafka_delay)).await {
             Ok(Some(streaming)) => return Ok(streaming),
             Ok(None) => {}
             Err(error) => {
@@ -159,14 +175,19 @@ impl SlotReader {
         Ok(self.context.options.streaming)
     }
 
-    async fn start_batch(&mut self, position: Lsn) -> Result<Option<Streaming>, CatchUpError> {
+    async fn start_batch(
+        &mut self,
+        position: Lsn,
+        kafka_delay: Duration,
+    ) -> Result<Option<Streaming>, CatchUpError> {
         let Some(run) = &mut self.run else {
             return Ok(None);
         };
+        let mut session = None;
         if let MessageSource::Batch(batch) = &mut self.source {
             match batch.outcome.take() {
                 Some(BatchOutcome::Refused(error)) => return Err(error),
-                Some(BatchOutcome::Complete) => {
+                Some(BatchOutcome::Complete(used)) => {
                     let size = batch.end_lsn.bytes_since(run.estimate.start_lsn);
                     run.estimate =
                         run.estimate
@@ -175,13 +196,24 @@ impl SlotReader {
                         run.estimate.batch_bytes = run.estimate.batch_bytes.min(size);
                     }
                     self.context.metrics.catch_up.batches.inc();
+                    session = Some(*used);
                 }
-                _ => run.may_add_streaming = false,
+                _ => {
+                    // The abandoned batch's session has the settings for blocks.
+                    run.may_add_streaming = false;
+                    run.opener.spawn(self.context.open_batch_session(false));
+                }
             }
         }
         self.source = MessageSource::None;
-        run.reservation.advance_slot(position).await?;
-        let window = run.reservation.read_window().await?;
+        let window = run.reservation.advance_slot(position).await?;
+        if let Some(used) = &session
+            && is_limited_by_kafka(kafka_delay, used.decoding_time)
+        {
+            tracing::debug!(?kafka_delay, "the link to Kafka limits the rate");
+            self.policy.pause(DISTANT_KAFKA_PAUSE);
+            return Ok(None);
+        }
         // Only a transaction that is known to be large has unsent changes before the position.
         if run.estimate.needed_lsn < position {
             run.estimate.start_lsn = position;
@@ -206,13 +238,12 @@ impl SlotReader {
             adds_streaming,
         };
         run.batch_started = Instant::now();
-        let batch = SqlBatch::start(
-            &self.context.config,
-            self.context.server,
-            reservation,
-            request,
-        )
-        .await?;
+        let session = match (session, run.opener.join_next().await) {
+            (Some(session), _) => session,
+            (None, Some(Ok(opened))) => opened?,
+            (None, _) => return Err(CatchUpError::Obstacle("the connecting task ended")),
+        };
+        let batch = SqlBatch::start(session, reservation, request);
         self.source = MessageSource::Batch(Box::new(batch));
         Ok(Some(streaming))
     }

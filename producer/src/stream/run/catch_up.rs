@@ -33,7 +33,8 @@ impl ReplicationLoop<'_> {
             self.lane.heartbeat()?;
             self.lane.await_acknowledgements().await?;
             let position = self.lane.confirmed();
-            let restarting = self.shutdown.run_until_cancelled(reader.restart(position));
+            let restarting = reader.restart(position, self.lane.take_link_delay());
+            let restarting = self.shutdown.run_until_cancelled(restarting);
             let streaming = match restarting.await.ok_or(ProducerFailure::Shutdown)?? {
                 replication::Streaming::Off => Streaming::Off,
                 replication::Streaming::On => Streaming::On,
