@@ -6,14 +6,17 @@
 
 mod assignment;
 mod plan;
+#[doc(hidden)]
+pub mod sole;
 mod standby;
+mod stream_setup;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, mpsc as std_mpsc};
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join4};
+use futures_util::future::BoxFuture;
 use prometheus_client::registry::Registry;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use tokio::sync::mpsc;
@@ -22,25 +25,20 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use walbraid_kafka::error::{classify_call, is_unknown_topic};
 use walbraid_reader::config::{Config, Options};
-use walbraid_reader::error::{Failure, Retry, in_time};
-use walbraid_reader::log::fetch::Reader;
+use walbraid_reader::error::{Failure, Retry};
 use walbraid_reader::log::group::{Group, Membership};
-use walbraid_reader::log::topic;
 use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::notice::{Stop, StopKind};
-use walbraid_subscriber::control::layout::{self, StoredLayout};
-use walbraid_subscriber::control::stream::{self, Stream};
-use walbraid_subscriber::control::{renamed, schema};
-use walbraid_subscriber::database::side_session;
+use walbraid_subscriber::control::layout::StoredLayout;
 
 use self::assignment::MemberAssignment;
 use self::standby::StandbyNotice;
+use self::stream_setup::{StreamSetup, partitions, prepare};
 use crate::ddl::IndexBuilder;
-use crate::lane::context::{BundleShare, LaneContext, clients};
+use crate::lane::context::{BundleRole, BundleShare, LaneContext, clients};
 use crate::lane::isolation::Replan;
 use crate::lane::peers::SharedExchange;
 use crate::lane::supervisor::BundleSupervisor;
-use crate::table_sync::restart::StreamGeneration;
 
 /// How long after the group is back the answer may come to what was sent while it was in trouble.
 const FENCE_GRACE_MS: u64 = 10_000;
@@ -94,6 +92,7 @@ async fn follow_stream(
         // Each row must carry the commit time of its own transaction.
         config.apply.group_transactions_max = 1;
     }
+    metrics.set_delay(options.delay);
     let (config, options) = (Arc::new(config), Arc::new(options));
     while let Some(known) = prepare(&config, &shutdown).await? {
         let generation = known.generation;
@@ -176,83 +175,6 @@ enum MembershipEnd {
     /// `MemberLanes::is_fenced_by_itself`. Or it did not know the topic for a moment.
     /// Or lanes were added, whose partitions only a rebalance assigns.
     Rejoin,
-}
-
-/// What a consumer knows of its stream.
-struct StreamSetup {
-    generation: StreamGeneration,
-    stream: Stream,
-    database_oid: u32,
-    layout: StoredLayout,
-}
-
-/// Waits for servers that are out of reach; `None` if `shutdown` came first.
-async fn prepare(
-    config: &Config,
-    shutdown: &CancellationToken,
-) -> Result<Option<StreamSetup>, Stop> {
-    let mut retry = Retry::new("reading the stream's setup");
-    loop {
-        let known = tokio::select! {
-            known = look(config) => known,
-            () = shutdown.cancelled() => return Ok(None),
-        };
-        match known {
-            Ok(known) => {
-                retry.worked();
-                return Ok(Some(known));
-            }
-            Err(Failure::Transient(transient)) => {
-                let pause = retry.failed(&transient);
-                tokio::select! {
-                    () = tokio::time::sleep(pause) => {}
-                    () = shutdown.cancelled() => return Ok(None),
-                }
-            }
-            Err(other) => return Err(other.into_stop()),
-        }
-    }
-}
-
-/// Reads, and only reads, what setup has made.
-async fn look(config: &Config) -> Result<StreamSetup, Failure> {
-    let mut known = in_time(config.subscriber.answer_limit(), read(config)).await?;
-    renamed::follow(config, &clients(config), &mut known.stream).await?;
-    let topic = &known.stream.topic;
-    let partitions = partitions(config, topic).await?;
-    topic::check_partitions(topic, partitions, known.layout.lane_count as usize)?;
-    Ok(known)
-}
-
-async fn read(config: &Config) -> Result<StreamSetup, Failure> {
-    let name = format!("walbraid {} start", config.stream);
-    let sql = side_session::open(&config.subscriber.side(), &name).await?;
-    if schema::version(&sql).await? != Some(schema::VERSION) {
-        schema::require(&sql).await?;
-        schema::try_upgrade(&sql).await?;
-    }
-    let (generation, stream, layout, database_oid) = join4(
-        StreamGeneration::read(&sql, &config.stream),
-        stream::require(&sql, &config.stream),
-        layout::read(&sql, &config.stream),
-        stream::database_oid(&sql),
-    )
-    .await;
-    // Nothing was asked that could fail at its end.
-    let _ = sql.close().await;
-    Ok(StreamSetup {
-        generation: generation?,
-        stream: stream?,
-        layout: layout?,
-        database_oid: database_oid?,
-    })
-}
-
-async fn partitions(config: &Config, topic: &str) -> Result<usize, Failure> {
-    let reader = Reader::open(&clients(config), topic, 0)?;
-    let partitions = reader.partitions().await;
-    reader.close().await;
-    partitions
 }
 
 /// A bundle that runs.
@@ -507,7 +429,7 @@ impl MemberLanes<'_> {
             stream,
             *database_oid,
             &share,
-            &self.group,
+            BundleRole::Member(Arc::clone(&self.group)),
             self.metrics,
         );
         context.exchange = self.exchange.clone();

@@ -26,3 +26,5 @@ pub(crate) use progress::table_name;
 pub use progress::{Progress, State, read};
 pub use request::{Reason, due, is_copied_automatically, request, reset};
 pub use undrained::mark_undrained;
+#[doc(hidden)]
+pub use writers::filled_by;

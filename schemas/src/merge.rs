@@ -12,7 +12,7 @@
 
 use crate::chain::{Position, Reader, Start, Verdict};
 use crate::envelope::NO_CLAIM;
-use crate::{Body, Claim, Envelope, Heartbeat, Incarnation, Lsn, Notice, Stop};
+use crate::{Body, Claim, Envelope, Heartbeat, Incarnation, Lsn, Notice, Part, Stop};
 
 /// A record of the merged chain.
 #[derive(Clone, Debug)]
@@ -105,6 +105,8 @@ pub struct Merge<T> {
     end: Lsn,
     /// The end of the last link or heartbeat that left.
     covered: Lsn,
+    /// No link that has yet to leave ends at or below this LSN, according to the caller.
+    complete: Lsn,
     /// The input whose link has partly left.
     open: Option<usize>,
     /// Whether the last record that left was a notice.
@@ -127,6 +129,7 @@ impl<T> Merge<T> {
             timeline: 0,
             end: start.end_lsn,
             covered: start.end_lsn,
+            complete: Lsn::INVALID,
             open: None,
             shows_notice: false,
             is_heartbeat_due: false,
@@ -164,6 +167,13 @@ impl<T> Merge<T> {
     /// Requests a heartbeat even if it covers nothing new, for a caller that attaches data to it.
     pub fn repeat_heartbeat(&mut self) {
         self.is_heartbeat_due = true;
+    }
+
+    /// Notes that the inputs' positions include every link up to `lsn`. The link after it then
+    /// needs no heartbeats of the other inputs.
+    #[doc(hidden)]
+    pub fn assume_complete(&mut self, lsn: Lsn) {
+        self.complete = lsn;
     }
 
     /// Takes an input's next record. `wal_previous` is the end of the preceding link in any lane,
@@ -229,10 +239,17 @@ impl<T> Merge<T> {
 
     /// The next record of the merged chain, or `None` until more is offered.
     pub fn pop(&mut self) -> Option<Merged<T>> {
+        self.pop_released(|_| true)
+    }
+
+    /// Like [`Self::pop`], but a link stays until `is_released` accepts its first part. Meanwhile,
+    /// a heartbeat covers the WAL before it.
+    #[doc(hidden)]
+    pub fn pop_released(&mut self, is_released: impl FnOnce(&Part) -> bool) -> Option<Merged<T>> {
         if self.claim.is_none() {
             return Some(self.new_claim());
         }
-        if let Some(input) = self.open.or_else(|| self.next_link())
+        if let Some(input) = self.open.or_else(|| self.next_link(is_released))
             && let Some(InputHead {
                 envelope, source, ..
             }) = self.inputs[input].head.take()
@@ -267,11 +284,16 @@ impl<T> Merge<T> {
     }
 
     /// The input with the lowest link, if nothing can still precede that link.
-    fn next_link(&self) -> Option<usize> {
+    fn next_link(&self, is_released: impl FnOnce(&Part) -> bool) -> Option<usize> {
         let heads = self.inputs.iter().filter_map(|input| input.head.as_ref());
         let head = heads.min_by_key(|head| head.commit_lsn)?;
         let is_past = |input: &MergeInput<T>| input.covered(head.envelope.timeline) >= head.follows;
-        (head.follows <= self.end || self.inputs.iter().all(is_past)).then_some(head.source.input)
+        let is_next =
+            head.follows <= self.end.max(self.complete) || self.inputs.iter().all(is_past);
+        match &head.envelope.body {
+            Body::Part(part) if is_next && is_released(part) => Some(head.source.input),
+            _ => None,
+        }
     }
 
     fn void(&mut self, input: usize) {

@@ -7,6 +7,7 @@ pub mod group;
 pub mod lane_progress;
 mod locate;
 pub mod record;
+pub mod release;
 pub mod seek;
 pub mod table_cache;
 pub mod topic;

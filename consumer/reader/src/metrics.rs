@@ -11,6 +11,7 @@ mod label;
 mod sequences;
 
 use std::sync::atomic::{AtomicI64, AtomicU64};
+use std::time::Duration;
 
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
 use prometheus_client::metrics::counter::Counter;
@@ -67,6 +68,7 @@ pub enum Operation {
 pub struct Metrics {
     stream: String,
     schema_drift: Gauge,
+    delay_ms: Gauge,
     transactions: Family<LaneLabels, Counter>,
     units: Family<LaneLabels, Counter>,
     group_size: Family<LaneLabels, Histogram, fn() -> Histogram>,
@@ -172,6 +174,7 @@ pub struct LaneMetrics {
     pub retrying: Gauge,
     #[doc(hidden)]
     pub copies: CopyMetrics,
+    delay_ms: Gauge,
     sequences: SequenceFamilies,
     ddl: DdlFamilies,
     conflicts: ConflictFamilies,
@@ -188,6 +191,7 @@ impl Metrics {
         let metrics = Self {
             stream: stream.to_owned(),
             schema_drift: Gauge::default(),
+            delay_ms: Gauge::default(),
             transactions: Family::default(),
             units: Family::default(),
             group_size: Family::new_with_constructor(buckets),
@@ -233,11 +237,18 @@ impl Metrics {
         metrics.copies.register(registry);
         metrics.register_prepared(registry);
         metrics.dependence.register(registry);
+        let registry =
+            registry.sub_registry_with_label(("stream".into(), stream.to_owned().into()));
         let help = "Objects whose schema has drifted from the publisher's";
-        registry
-            .sub_registry_with_label(("stream".into(), stream.to_owned().into()))
-            .register("schema_drift", help, metrics.schema_drift());
+        registry.register("schema_drift", help, metrics.schema_drift());
+        let help = "The configured delay, which the lag and the latency do not include";
+        registry.register("delay_milliseconds", help, metrics.delay_ms.clone());
         metrics
+    }
+
+    #[doc(hidden)]
+    pub fn set_delay(&self, delay: Duration) {
+        (self.delay_ms).set(i64::try_from(delay.as_millis()).unwrap_or(i64::MAX));
     }
 
     #[doc(hidden)]
@@ -430,6 +441,7 @@ impl Metrics {
             prepared_oldest: self.prepared_oldest.get_or_create_owned(&labels),
             tables_out_of_sync: self.tables_out_of_sync.get_or_create_owned(&labels),
             copies: self.copies.clone(),
+            delay_ms: self.delay_ms.clone(),
             running: self.running.get_or_create_owned(&labels),
             stopped: self.stopped.get_or_create_owned(&labels),
             retrying: self.retrying.get_or_create_owned(&labels),
@@ -455,7 +467,14 @@ impl LaneMetrics {
     /// differ.
     #[doc(hidden)]
     pub fn took(&self, since_commit_us: i64) {
-        self.latency.observe(since_commit_us.max(0) as f64 / 1e6);
+        let latency_us = since_commit_us.saturating_sub(self.delay_us());
+        self.latency.observe(latency_us.max(0) as f64 / 1e6);
+    }
+
+    /// The part of a transaction's age that is intended.
+    #[doc(hidden)]
+    pub fn delay_us(&self) -> i64 {
+        self.delay_ms.get().saturating_mul(1_000)
     }
 
     /// What was sent of a large transaction.

@@ -86,7 +86,7 @@ impl IndexBuilder {
         let mut retry = Retry::new("building indexes");
         loop {
             self.wake.notified().await;
-            match self.build_all(&mut retry).await {
+            match self.build_all(&mut retry, true).await {
                 Ok(()) | Err(Failure::Fenced | Failure::Shutdown) => {}
                 Err(Failure::Transient(transient)) => sleep(retry.failed(&transient)).await,
                 Err(Failure::Definite(stop)) => {
@@ -102,6 +102,12 @@ impl IndexBuilder {
         }
     }
 
+    /// Builds the indexes whose tables are ready.
+    pub(crate) async fn build_due(&self) -> Result<(), Failure> {
+        let mut retry = Retry::new("building indexes");
+        self.build_all(&mut retry, false).await
+    }
+
     fn answer_limit(&self) -> Option<Duration> {
         self.config.subscriber.answer_limit()
     }
@@ -110,8 +116,8 @@ impl IndexBuilder {
         format!("walbraid {} {purpose}", self.config.stream)
     }
 
-    /// Returns when no index is pending.
-    async fn build_all(&self, retry: &mut Retry) -> Result<(), Failure> {
+    /// Returns when no index is pending, apart from those that are not due, unless `awaits_copies`.
+    async fn build_all(&self, retry: &mut Retry, awaits_copies: bool) -> Result<(), Failure> {
         let (options, name) = (self.config.subscriber.side(), self.name_session("indexes"));
         let control = in_time(self.answer_limit(), side_session::open(&options, &name)).await?;
         loop {
@@ -119,7 +125,7 @@ impl IndexBuilder {
             let is_building = pending.iter().any(|one| one.pid.is_some());
             match pending.iter().find(|one| one.is_due && !is_building) {
                 Some(next) => self.try_build(&control, next, retry).await?,
-                None if pending.is_empty() => break,
+                None if !pending.iter().any(|one| one.is_due || awaits_copies) => break,
                 None => sleep(POLL).await,
             }
         }

@@ -31,6 +31,7 @@ use walbraid_apply::transaction::record::Record;
 use walbraid_reader::error::{Failure, Trouble};
 use walbraid_reader::log::fetch::Fetch;
 use walbraid_reader::log::record::{FetchedBatch, FetchedRecord, undecodable};
+use walbraid_reader::log::release::ReadingEnd;
 use walbraid_reader::log::table_cache::Tables;
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::envelope::{Body, Envelope, LinkKind, Part, TableRef};
@@ -65,6 +66,8 @@ pub(crate) enum MapperOutput {
     Stop(Stop),
     /// The following records need a new merge. A layout has lanes that the subscriber lacks.
     Remerge(Option<Layout>),
+    /// No record follows.
+    End(ReadingEnd),
     /// Earlier records were mapped to relations that have changed since.
     TablesChanged,
     /// The next link, which commits at this LSN, is held back.
@@ -202,6 +205,7 @@ impl RecordMapper {
         let (output, is_last) = match batch {
             FetchedBatch::OutOfRange => (MapperOutput::OutOfRange, true),
             FetchedBatch::Remerge(wider) => (MapperOutput::Remerge(wider), true),
+            FetchedBatch::End(end) => (MapperOutput::End(end), true),
             FetchedBatch::Answered => (MapperOutput::Answered, false),
             FetchedBatch::Trouble(failure) => (MapperOutput::Trouble(failure), false),
             FetchedBatch::Records(records) => {

@@ -7,6 +7,7 @@ use walbraid_reader::error::{Failure, Retry};
 use walbraid_reader::log::table_cache::Tables;
 use walbraid_reader::metrics::DependenceMetrics;
 use walbraid_schemas::lanes::Layout;
+use walbraid_subscriber::database::fence::PROMOTED_EPOCH;
 use walbraid_subscriber::out_of_sync::MarkTracker;
 
 use crate::intake::admission::Admission;
@@ -34,7 +35,7 @@ pub(super) struct BundleState {
     pub(super) uses_origins: bool,
     /// Epochs that could not start because other engines held all replication origins.
     pub(super) origin_shortages: u32,
-    /// Whether the log is read through the merge, because it has or is getting several lanes.
+    /// Whether the log is read through the merge, as it must be once it has several lanes.
     pub(super) is_merged: bool,
     /// A layout from the log whose lanes the subscriber does not have yet.
     pub(super) wider: Option<Layout>,
@@ -79,13 +80,17 @@ impl BundleState {
         mapper.ddl = lane.options.replicates_ddl.then(intake);
         mapper.sequences = SequenceWriter::new(&lane.options, &lane.metrics);
         Ok(Self {
-            epoch: 0,
+            epoch: if lane.is_promotion() {
+                PROMOTED_EPOCH
+            } else {
+                0
+            },
             engine: None,
             mapper: Some(mapper),
             offset: None,
             uses_origins: true,
             origin_shortages: 0,
-            is_merged: lane.bundle.lane_count > 1,
+            is_merged: lane.needs_merge(),
             wider: None,
             stop_retry: StopRetry::default(),
             retry: Retry::new("applying the lane"),

@@ -8,7 +8,9 @@ use tokio::sync::Notify;
 use uuid::Uuid;
 use walbraid_reader::config::{Bundle, Config, Options, Workers};
 use walbraid_reader::log::client::Clients;
+use walbraid_reader::log::fetch::CommitDecision;
 use walbraid_reader::log::group::Group;
+use walbraid_reader::log::release::{ReadingEnd, ReleaseRule};
 use walbraid_reader::metrics::{LaneMetrics, Metrics};
 use walbraid_schemas::notice::Stop;
 use walbraid_subscriber::control::stream::{self, Stream};
@@ -31,6 +33,24 @@ pub(crate) struct BundleShare {
     pub(crate) is_isolated: bool,
 }
 
+/// The records that a bundle applies.
+#[derive(Clone, Debug)]
+pub(crate) enum BundleInput {
+    Log(ReleaseRule),
+    /// The user's decisions to commit stored prepared transactions.
+    Decisions(Vec<CommitDecision>),
+}
+
+/// On whose behalf a bundle takes its lanes.
+#[derive(Clone)]
+pub(crate) enum BundleRole {
+    Member(Arc<Group>),
+    /// A consumer that joins no group, and ends if another one takes a lane.
+    Sole,
+    /// Like [`Self::Sole`], on lanes that a promotion has fenced.
+    Promotion,
+}
+
 /// What stays the same while a lane is assigned to this process.
 pub(crate) struct LaneContext {
     pub(crate) config: Arc<Config>,
@@ -44,7 +64,10 @@ pub(crate) struct LaneContext {
     /// Shared by all bundles of the process.
     pub(crate) exchange: SharedExchange,
     pub(crate) clients: Clients,
-    pub(crate) group: Arc<Group>,
+    pub(crate) role: BundleRole,
+    pub(crate) input: BundleInput,
+    /// Set when the input has ended and everything before its end is applied.
+    pub(crate) input_end: Arc<OnceLock<ReadingEnd>>,
     /// The engine's metrics, labeled with the first lane.
     pub(crate) metrics: LaneMetrics,
     /// Each lane of the bundle with its own metrics.
@@ -77,7 +100,7 @@ impl LaneContext {
         stream: &Stream,
         database_oid: u32,
         share: &BundleShare,
-        group: &Arc<Group>,
+        role: BundleRole,
         all_metrics: &Metrics,
     ) -> Self {
         let (bundle, number) = (&share.bundle, share.bundle.first());
@@ -85,7 +108,7 @@ impl LaneContext {
         (own.apply.workers, own.apply.memory_bytes) = (share.workers, share.memory_bytes);
         let config = &Arc::new(own);
         let mut metrics = all_metrics.lane(number);
-        if bundle.lane_count > 1 {
+        if needs_merge(bundle, options, &role) {
             // The ledger reports these for each lane.
             (
                 metrics.transactions,
@@ -108,7 +131,12 @@ impl LaneContext {
             lane_metrics: lane_metrics.collect(),
             exchange: SharedExchange::default(),
             clients: clients(config),
-            group: Arc::clone(group),
+            role,
+            input: BundleInput::Log(ReleaseRule {
+                delay: options.delay,
+                ..ReleaseRule::default()
+            }),
+            input_end: Arc::default(),
             metrics,
             member: member_name(),
             owner: Uuid::new_v4(),
@@ -120,6 +148,23 @@ impl LaneContext {
             given_up: Arc::default(),
             member_stop: Arc::default(),
         }
+    }
+
+    /// The consumer group, if the bundle belongs to a member.
+    pub(crate) fn group(&self) -> Option<&Arc<Group>> {
+        match &self.role {
+            BundleRole::Member(group) => Some(group),
+            BundleRole::Sole | BundleRole::Promotion => None,
+        }
+    }
+
+    pub(crate) fn is_promotion(&self) -> bool {
+        matches!(self.role, BundleRole::Promotion)
+    }
+
+    /// Whether the log is read through the merge from the start.
+    pub(crate) fn needs_merge(&self) -> bool {
+        needs_merge(&self.bundle, &self.options, &self.role)
     }
 
     /// The context of the loader that runs beside this lane.
@@ -179,6 +224,11 @@ impl LaneContext {
     pub(crate) fn partition(&self) -> i32 {
         i32::try_from(self.bundle.first()).unwrap_or(i32::MAX)
     }
+}
+
+/// Only the merge applies a release rule.
+fn needs_merge(bundle: &Bundle, options: &Options, role: &BundleRole) -> bool {
+    bundle.lane_count > 1 || options.is_delayed() || !matches!(role, BundleRole::Member(_))
 }
 
 pub(crate) fn clients(config: &Config) -> Clients {

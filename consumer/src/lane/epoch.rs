@@ -34,6 +34,7 @@ use walbraid_apply::protocol::event::Event;
 use walbraid_apply::schedule::scheduler::WorkerId;
 use walbraid_reader::config::application_name;
 use walbraid_reader::error::{Failure, in_time};
+use walbraid_reader::log::release::ReadingEnd;
 use walbraid_reader::log::seek::Start;
 use walbraid_schemas::lanes::Layout;
 use walbraid_schemas::notice::{Stop, StopKind};
@@ -47,7 +48,7 @@ use crate::intake::ddl_intake::{SettleRequest, SettledGuard};
 use crate::intake::mapper::MapperOutput;
 use crate::intake::prepared_reader::PreparedRequest;
 use crate::lane::bundle_state::BundleState;
-use crate::lane::context::LaneContext;
+use crate::lane::context::{BundleInput, LaneContext};
 use crate::lane::isolation::{self, BlockWatch, Replan};
 use crate::lane::peers::PeerConnection;
 use crate::lane::stop_retry;
@@ -76,6 +77,8 @@ pub(crate) enum EpochEnd {
     SessionLost(String),
     /// The log must be read again with a new merge.
     Remerge,
+    /// The bundle has applied all of its input.
+    InputEnded(ReadingEnd),
     /// The bundle ends, and the member plans its bundles again.
     Replan(Replan),
     /// A person must act.
@@ -181,6 +184,8 @@ struct Epoch<'a> {
     pause: CancellationToken,
     /// The layout that the reader met before it asked for a new merge.
     wider: Option<Layout>,
+    /// Why the reader has ended. The engine commits what precedes that, as for a new merge.
+    input_end: Option<ReadingEnd>,
     /// The mapper's wait for the engine and its peers.
     settling: Option<SettleRequest>,
     /// The mapper holds a clone while it applies schema changes.
@@ -196,8 +201,12 @@ impl Epoch<'_> {
         self.peers.attach(self.lane, &mut self.engine).await?;
         let hints = self.offsets.fetch().await;
         if let Some(ledger) = self.reader.ledger.clone() {
+            let rule = match &self.lane.input {
+                BundleInput::Log(rule) => *rule,
+                BundleInput::Decisions(all) => return self.reader.start_decisions(&ledger, all),
+            };
             let lane_count = self.lane.bundle.lane_count;
-            let offset = self.reader.start_merged(ledger, &hints, lane_count).await?;
+            let offset = (self.reader.start_merged(ledger, &hints, lane_count, rule)).await?;
             self.retained.offset = self.retained.offset.or(offset);
             return Ok(());
         }
@@ -337,6 +346,10 @@ impl Epoch<'_> {
                 self.wider = wider;
                 self.handle(Input::Remerge);
             }
+            MapperOutput::End(end) => {
+                self.input_end = Some(end);
+                self.handle(Input::Remerge);
+            }
             MapperOutput::TablesChanged => self.step(Event::TablesChanged),
             MapperOutput::OutOfRange => {
                 tracing::info!(
@@ -447,7 +460,10 @@ impl Epoch<'_> {
                 Output::Remerge => {
                     self.retained.is_merged = true;
                     self.retained.wider = self.wider.take();
-                    self.end = Some(EpochEnd::Remerge);
+                    self.end = Some(
+                        self.input_end
+                            .map_or(EpochEnd::Remerge, EpochEnd::InputEnded),
+                    );
                 }
                 _ => {
                     let message = "the engine returned an output that the consumer cannot execute";

@@ -27,6 +27,9 @@ const ASK_MS: u64 = 15_000;
 /// Pause before the group is asked again whether the lane is ours.
 const ASK_AGAIN_MS: u64 = 1_000;
 
+/// The remedy for a consumer without a group that meets another one.
+pub(crate) const SOLE_HINT: &str = "Stop the stream's other consumers, and run the command again.";
+
 /// A lane that the group assigned to this process.
 pub(crate) struct BundleSupervisor {
     context: LaneContext,
@@ -43,7 +46,8 @@ impl BundleSupervisor {
     /// Lives until `stop`, or until a person must act.
     pub(crate) async fn run(mut self, stop: CancellationToken) -> Result<Option<Replan>, Stop> {
         let mut tasks = JoinSet::new();
-        if self.context.number == 0 {
+        // A promotion has no publisher to copy from.
+        if self.context.number == 0 && !self.context.is_promotion() {
             let wake = Arc::clone(&self.context.wake_loader);
             tasks.spawn(loader::run(self.context.loader(), wake));
         }
@@ -73,6 +77,10 @@ impl BundleSupervisor {
                 Ok(EpochEnd::Finished) | Err(Failure::Shutdown) => return Ok(None),
                 Ok(EpochEnd::Replan(replan)) => return Ok(Some(replan)),
                 Ok(EpochEnd::Remerge) => continue,
+                Ok(EpochEnd::InputEnded(end)) => {
+                    self.context.input_end.get_or_init(|| end);
+                    return Ok(None);
+                }
                 Ok(EpochEnd::Stopped(error)) if is_retried(&self.context, error.kind) => {
                     self.pause_after(&error, began.elapsed(), &stop).await?;
                     continue;
@@ -99,6 +107,9 @@ impl BundleSupervisor {
                 }
                 Ok(EpochEnd::Paused) => continue,
                 Ok(EpochEnd::SessionLost(reason)) => again(&reason),
+                Err(fenced @ Failure::Fenced) if self.context.group().is_none() => {
+                    return Err(fenced.into_stop().hint(SOLE_HINT));
+                }
                 Err(Failure::Fenced) => again("another consumer took the lane"),
                 Err(Failure::Transient(transient)) => transient,
             };
@@ -162,9 +173,12 @@ impl BundleSupervisor {
         let (Some(offset), true) = (self.retained.offset, self.retained.epoch > 0) else {
             return false;
         };
+        let Some(group) = self.context.group() else {
+            return false;
+        };
         let partition = self.context.partition();
         let answer = tokio::select! {
-            answer = self.context.group.commit_and_ask(partition, offset) => answer,
+            answer = group.commit_and_ask(partition, offset) => answer,
             () = tokio::time::sleep(Duration::from_millis(ASK_MS)) => return false,
             () = stop.cancelled() => return false,
         };

@@ -16,12 +16,14 @@
 //!
 //! `coordinator` chooses the next step. After a temporary error, it starts again from the stored
 //! state. A permanent error fails only that table's copy, which is retried with a new snapshot.
+//! A promotion ends all copies in another way (`finish`).
 
 mod backlog;
 mod context;
 mod coordinator;
 mod ddl;
 mod feed;
+mod finish;
 mod generated;
 mod handover;
 mod horizon;
@@ -45,6 +47,8 @@ use tokio::sync::Notify;
 pub(crate) use self::context::LoaderContext;
 use self::coordinator::LoadCoordinator;
 use self::ddl::FailedDdlRetry;
+pub use self::finish::EndedCopy;
+pub(crate) use self::finish::finish_copies;
 pub(crate) use self::plan::mark_narrowed;
 use walbraid_reader::error::{Failure, Retry, in_time};
 

@@ -66,7 +66,7 @@ impl OtherWriters {
 }
 
 /// The tables that the stream has copied, or found empty before it wrote to them.
-pub(crate) async fn filled_by(sql: &Sql, stream: &str) -> Result<HashSet<TableName>, Failure> {
+pub async fn filled_by(sql: &Sql, stream: &str) -> Result<HashSet<TableName>, Failure> {
     let seeds = "SELECT relation FROM walbraid.found_empty_writer WHERE stream = $1
                  UNION SELECT relation FROM walbraid.table_sync_writer WHERE stream = $1
                  UNION SELECT oid FROM walbraid.table_sync_writer

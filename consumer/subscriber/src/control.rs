@@ -3,6 +3,7 @@
 pub mod fan_out;
 pub mod former_labels;
 pub mod layout;
+pub mod promotion;
 pub mod queries;
 pub mod reason;
 pub mod renamed;

@@ -1,5 +1,7 @@
 //! Optional consumer settings. Unlike `Config`, this type can gain fields without breaking callers.
 
+use std::time::Duration;
+
 use walbraid_kafka::registry::RegistryOptions;
 use walbraid_schemas::SnapshotSettings;
 
@@ -42,12 +44,19 @@ pub struct Options {
     pub replicates_sequences: bool,
     /// After an error that a change on the subscriber can fix, retries instead of returning it.
     pub waits_on_error: bool,
+    /// How long after its commit a transaction is applied. Not for two-way replication.
+    pub delay: Duration,
 }
 
 impl Options {
     /// Whether changes must be applied under replication origins.
     pub fn needs_origins(&self) -> bool {
         self.require_origins || self.conflicts.reads_origins()
+    }
+
+    /// Whether the subscriber stays behind on purpose.
+    pub fn is_delayed(&self) -> bool {
+        !self.delay.is_zero()
     }
 
     /// Whether the table matches `exclude_tables`.

@@ -4,6 +4,7 @@
 //! full, it waits, and librdkafka stops fetching once its own queue is full too. Stopping loses
 //! nothing, because each fetch starts at an offset that the caller chooses.
 
+mod decisions;
 pub(crate) mod merged;
 mod partition;
 pub mod raw;
@@ -28,6 +29,8 @@ use walbraid_kafka::topic::{
 use walbraid_schemas::chain::Position;
 use walbraid_schemas::{Envelope, Incarnation};
 
+#[doc(hidden)]
+pub use self::decisions::CommitDecision;
 use self::partition::PartitionSource;
 use self::switch::ClientSwitch;
 use crate::error::Failure;

@@ -9,6 +9,7 @@ use walbraid_schemas::lanes::{LaneInfo, Layout};
 use walbraid_schemas::{Envelope, Stop, StopKind, envelope, frame, inventory, sequences};
 
 use crate::error::Failure;
+use crate::log::release::ReadingEnd;
 
 /// No heartbeat is longer, so the headers of longer records need not be parsed.
 const HEARTBEAT_BYTES_MAX: usize = 176;
@@ -113,6 +114,8 @@ pub enum FetchedBatch {
     Answered,
     /// The following records need a new merge. A layout has lanes that the subscriber lacks.
     Remerge(Option<Layout>),
+    /// The release rule allows no further record.
+    End(ReadingEnd),
 }
 
 /// The error for a record that cannot be decoded.

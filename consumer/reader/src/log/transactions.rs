@@ -10,6 +10,8 @@
 mod lane;
 mod partition;
 mod position;
+#[doc(hidden)]
+pub mod survey;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -90,6 +92,14 @@ pub struct TransactionReader {
     tables: Tables,
     trouble: Trouble,
     metrics: LaneMetrics,
+}
+
+fn build_clients(config: &Config) -> Clients {
+    Clients {
+        properties: config.kafka.properties.clone(),
+        group_id: config.group_id(),
+        queue_bytes: QUEUE_BYTES,
+    }
 }
 
 impl TransactionReader {
@@ -178,11 +188,7 @@ impl TransactionReader {
         follows: bool,
     ) -> Result<Option<(Self, Layout)>, Failure> {
         let topic = config.kafka.topic.clone();
-        let mut clients = Clients {
-            properties: config.kafka.properties.clone(),
-            group_id: config.group_id(),
-            queue_bytes: QUEUE_BYTES,
-        };
+        let mut clients = build_clients(config);
         let partitions = Reader::open(&clients, &topic, 0)?.partitions().await?;
         if partitions == 0 {
             let stop = Stop::new(

@@ -1,10 +1,13 @@
 //! Commits a bundle's offsets to the consumer group, one request at a time.
+//!
+//! Offsets are only hints, so a bundle without a group commits none.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use walbraid_reader::log::group::Group;
 use walbraid_reader::log::lane_progress::LaneProgressMap;
 
 use crate::lane::context::LaneContext;
@@ -56,7 +59,10 @@ impl<'a> OffsetCommitter<'a> {
     /// Asks the group for its committed offsets.
     pub(super) async fn fetch(&self) -> PartitionOffsets {
         let (partitions, limit) = (self.lane.partitions(), Duration::from_millis(FETCH_MS));
-        let offsets = self.lane.group.committed_all(&partitions, limit);
+        let Some(group) = self.lane.group() else {
+            return Vec::new();
+        };
+        let offsets = group.committed_all(&partitions, limit);
         let offsets = offsets.await.unwrap_or_default();
         self.acknowledged
             .send_replace(offsets.first().map(|one| one.1));
@@ -92,9 +98,9 @@ impl<'a> OffsetCommitter<'a> {
         {
             return None;
         }
-        let offsets = self.pending()?;
+        let (group, offsets) = (self.lane.group()?, self.pending()?);
         let (partition, offset) = *offsets.first()?;
-        self.request = Some(tokio::spawn(self.commit(offsets)));
+        self.request = Some(tokio::spawn(self.commit(group, offsets)));
         (partition == self.lane.partition()).then_some(offset)
     }
 
@@ -109,8 +115,8 @@ impl<'a> OffsetCommitter<'a> {
     /// Commits the final offsets, unless the group is unreachable and would delay the shutdown.
     pub(super) async fn finish(&mut self, limit: Duration) {
         if let Some(offsets) = self.pending()
-            && !self.lane.group.is_in_trouble()
-            && tokio::time::timeout(limit, self.commit(offsets))
+            && let Some(group) = self.lane.group().filter(|group| !group.is_in_trouble())
+            && tokio::time::timeout(limit, self.commit(group, offsets))
                 .await
                 .is_err()
         {
@@ -118,8 +124,12 @@ impl<'a> OffsetCommitter<'a> {
         }
     }
 
-    fn commit(&self, offsets: PartitionOffsets) -> impl Future<Output = ()> + use<> {
-        let (group, lanes) = (Arc::clone(&self.lane.group), self.lane.lane_metrics.clone());
+    fn commit(
+        &self,
+        group: &Arc<Group>,
+        offsets: PartitionOffsets,
+    ) -> impl Future<Output = ()> + use<> {
+        let (group, lanes) = (Arc::clone(group), self.lane.lane_metrics.clone());
         let (acknowledged, committed) = (self.acknowledged.clone(), self.committed.clone());
         async move {
             if let Err(error) = group.commit_all(&offsets).await {

@@ -6,8 +6,9 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use walbraid_reader::error::{Failure, Retry, Trouble};
-use walbraid_reader::log::fetch::{Fetch, Reader};
+use walbraid_reader::log::fetch::{CommitDecision, Fetch, Reader};
 use walbraid_reader::log::lane_progress::LaneProgressMap;
+use walbraid_reader::log::release::ReleaseRule;
 use walbraid_reader::log::seek::{SeekFallback, Start};
 use walbraid_reader::log::topic;
 use walbraid_schemas::chain::{self, Position};
@@ -101,11 +102,22 @@ impl LogReader {
         ledger: LaneProgressMap,
         hints: &[(i32, i64)],
         lane_count: u32,
+        rule: ReleaseRule,
     ) -> Result<Option<i64>, Failure> {
         let starts = self.reader.seek_merged(&ledger, hints).await?;
         let offset = starts.first().map(|lane| lane.start.offset);
-        let fetch = self.reader.fetch_merged(starts, ledger, lane_count);
+        let fetch = self.reader.fetch_merged(starts, ledger, lane_count, rule);
         self.map(fetch, chain::Start::Offset).map(|()| offset)
+    }
+
+    /// Starts mapping the user's decisions instead of the log.
+    pub(super) fn start_decisions(
+        &mut self,
+        ledger: &LaneProgressMap,
+        decisions: &[CommitDecision],
+    ) -> Result<(), Failure> {
+        let fetch = Fetch::of_decisions(decisions, self.position, ledger)?;
+        self.map(fetch, chain::Start::Offset)
     }
 
     fn map(&mut self, fetch: Fetch, start: chain::Start) -> Result<(), Failure> {

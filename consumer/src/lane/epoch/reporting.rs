@@ -136,7 +136,8 @@ impl<'a> EpochReporter<'a> {
         let is_behind = status.units + status.window_transactions > 0;
         let applied_us = status.applied_commit_time_us.filter(|_| is_behind);
         let since_us = engine.oldest_commit_time_us().or(applied_us);
-        let lag_us = since_us.map_or(0, |since_us| (unix_us() - since_us).max(0));
+        let delay_us = self.lane.metrics.delay_us();
+        let lag_us = since_us.map_or(0, |since_us| (unix_us() - delay_us - since_us).max(0));
         let stopped_ms = self.lane.held.stopped_for().unwrap_or_default().as_millis();
         let stopped_ms = i64::try_from(stopped_ms).unwrap_or(i64::MAX);
         self.lane.metrics.lag_ms.set(stopped_ms.max(lag_us / 1_000));

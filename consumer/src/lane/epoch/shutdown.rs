@@ -51,7 +51,7 @@ impl Epoch<'_> {
             _ => false,
         };
         let state = match &end {
-            Ok(EpochEnd::Finished) => Some(self.given_back()),
+            Ok(EpochEnd::Finished | EpochEnd::InputEnded(_)) => Some(self.given_back()),
             Ok(EpochEnd::Paused) => Some(LaneState::Running),
             Ok(EpochEnd::Stopped(stop)) | Err(Failure::Definite(stop)) if will_retry => {
                 Some(LaneState::Stopped(without_restart(stop)))

@@ -165,6 +165,7 @@ impl<'a> Epoch<'a> {
             engine,
             outputs: Vec::new(),
             wider: None,
+            input_end: None,
             settling: None,
             settled: SettledGuard::default(),
             wake_at_ms: None,

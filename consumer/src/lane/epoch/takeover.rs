@@ -16,6 +16,7 @@ use walbraid_wire::Sql;
 
 use crate::lane::bundle_state::BundleState;
 use crate::lane::context::LaneContext;
+use crate::table_sync::gate::require_owner;
 
 /// The pause before a bundle ends to be planned again. Lane 0 may be about to store its order.
 const REPLAN_DELAY: Duration = Duration::from_millis(100);
@@ -46,8 +47,13 @@ pub(super) async fn take(
         tokio::time::sleep(REPLAN_DELAY).await;
         return Ok(ControlFlow::Break(layout));
     }
+    let is_member = lane.group().is_some();
+    if !is_member && retained.epoch > 0 {
+        // No group can say whether another process has taken the lanes since.
+        in_time(limit, require_owner(sql, &lane.stream.name, lane.owner)).await?;
+    }
     let mut taken = take_lane(lane, lane.number, retained, sql, stop).await?;
-    if bundle.is_leader() && bundle.lane_count > 1 {
+    if is_member && bundle.is_leader() && bundle.lane_count > 1 {
         in_time(
             limit,
             layout::set_order(sql, layout.leader_id, bundle.order),

@@ -25,7 +25,7 @@ use crate::table_sync::{self, Reason, gate};
 
 /// A copy repairs the marks from before its request or snapshot. A table was also published at its
 /// snapshot, however late that was reported, unless it has left the publication since.
-const READY: &str = "
+pub(super) const READY: &str = "
 WITH ready AS (
     UPDATE walbraid.table_sync_writer
     SET state = 'ready', parked = false, partial = false, finished_at = clock_timestamp(),

@@ -29,6 +29,9 @@
 //!    and its COMMIT, so step 1 waits for it. The wait is bounded; when it is over, the sessions of
 //!    step 2 are ended first, and step 1 tried again.
 //!
+//! A promotion raises the epoch to its largest value, which no consumer can raise further. That
+//! also fails an earlier release, whose addition overflows.
+//!
 //! Advisory locks are per database, so the fence looks at this database's locks only.
 //!
 //! Each step takes moments, but for the rounds of step 2, each of which does. So a subscriber that
@@ -56,6 +59,10 @@ use crate::database::origin::LaneOrigins;
 
 /// First half of every lane's advisory lock ("walb"); the second is the lane row's id.
 pub const LOCK_CLASS: i32 = 0x7761_6c62;
+
+/// The epoch of a promoted subscriber's lanes. Only a caller whose last epoch is this takes them.
+#[doc(hidden)]
+pub const PROMOTED_EPOCH: i64 = i64::MAX;
 
 /// Pause between two rounds of ending the sessions of the previous owner.
 const ROUND_MS: u64 = 50;
@@ -155,21 +162,36 @@ async fn raise(
     owner: Uuid,
     last_epoch: i64,
 ) -> Result<Ownership, Failure> {
-    let sql = "UPDATE walbraid.lanes SET epoch = greatest(epoch, $3) + 1, owner = $4 \
-               WHERE stream = $1 AND lane = $2 RETURNING id, epoch";
+    let sql = "UPDATE walbraid.lanes SET epoch = least(greatest(epoch, $3), $5 - 1) + 1, owner = $4 \
+               WHERE stream = $1 AND lane = $2 AND (epoch < $5 OR $3 = $5) RETURNING id, epoch";
     let parameters: &Parameters<'_> = &[
         (&row.stream, Type::TEXT),
         (&row.number(), Type::INT4),
         (&last_epoch, Type::INT8),
         (&owner, Type::UUID),
+        (&PROMOTED_EPOCH, Type::INT8),
     ];
-    let raised = update_durably(client, sql, parameters).await?;
-    let raised = raised.ok_or_else(|| row.missing())?;
+    let Some(raised) = update_durably(client, sql, parameters).await? else {
+        lane_id(client, row).await?;
+        return Err(Failure::Definite(describe_promoted(row.stream)));
+    };
     Ok(Ownership {
         lane_id: raised.try_get(0)?,
         epoch: raised.try_get(1)?,
         owner,
     })
+}
+
+/// The error for a consumer of a promoted subscriber.
+#[doc(hidden)]
+pub fn describe_promoted(stream: &str) -> Stop {
+    let message = format!("the subscriber of stream \"{stream}\" has been promoted");
+    Stop::new(StopKind::LaneOwnedElsewhere, message)
+        .detail("It takes its own writes, so no consumer may apply the publisher's.")
+        .hint(
+            "Remove the stream with \"walbraid teardown\". To discard the subscriber's writes and \
+             follow the publisher again, run \"walbraid resync --all\".",
+        )
 }
 
 type Parameters<'a> = [(&'a (dyn ToSql + Sync), Type)];

@@ -1,4 +1,4 @@
-//! Finds out whether an INSERT could use the next value of a sequence, for `cutover`.
+//! Finds out whether an INSERT could use the next value of a sequence, for `cutover` and `promote`.
 
 use std::collections::HashMap;
 
@@ -53,6 +53,11 @@ impl SequenceUses {
 
     fn columns(&self, sequence: Oid) -> &[(FedColumn, bool)] {
         self.0.get(&sequence).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether the sequence's values appear unchanged in a column.
+    pub fn feeds_column(&self, sequence: Oid) -> bool {
+        self.0.contains_key(&sequence)
     }
 
     /// Tests `value` against all columns of the sequence.

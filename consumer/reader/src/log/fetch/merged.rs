@@ -1,10 +1,11 @@
 //! Reads the lanes of a bundle with one client, and merges them into one chain.
 //!
 //! Each partition has its own bounded queue in librdkafka. A lane that is ahead is not polled, so
-//! its queue fills and its fetches stop while the other lanes catch up.
+//! its queue fills and its fetches stop while the other lanes catch up. The same happens to every
+//! lane while the release rule holds a link back.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -29,6 +30,7 @@ use crate::log::client::{Clients, ReaderContext};
 use crate::log::filter::StreamRecordFilter;
 use crate::log::lane_progress::LaneProgressMap;
 use crate::log::record::{FetchedBatch, FetchedRecord, undecodable};
+use crate::log::release::{ReadingEnd, ReleaseGate, ReleaseRule};
 use crate::log::seek::{SeekFallback, Start};
 use crate::log::{locate, topic};
 
@@ -50,6 +52,8 @@ pub struct LaneStart {
     has_skipped: bool,
     /// An earlier epoch found no link between the position and this LSN.
     quiet_until: Lsn,
+    /// The partition's end when the start was found.
+    end_offset: i64,
 }
 
 impl Reader {
@@ -109,6 +113,7 @@ impl Reader {
                 }),
                 has_skipped: skipped.is_some(),
                 quiet_until,
+                end_offset: end,
             })
         });
         let found = search.await?;
@@ -131,6 +136,7 @@ impl Reader {
         starts: Vec<LaneStart>,
         ledger: LaneProgressMap,
         lane_count: u32,
+        rule: ReleaseRule,
     ) -> Fetch {
         let mut source = MergeSource {
             consumer: Arc::clone(&self.consumer),
@@ -143,11 +149,11 @@ impl Reader {
             ),
             inputs: Vec::new(),
             ledger,
-            inventory_chunks: Vec::new(),
-            sequence_headers: Vec::new(),
+            gate: ReleaseGate::new(rule),
             polled: 0,
             end: None,
         };
+        source.merge.assume_complete(rule.complete_lsn);
         let switch = self.client_switch(starts.len());
         Fetch::spawn(move |sender, stop| match source.start(&starts) {
             Ok(()) => run(source, switch, stop, sender),
@@ -199,13 +205,17 @@ struct MergeSource {
     merge: Merge<PartFields>,
     inputs: Vec<MergedLane>,
     ledger: LaneProgressMap,
-    /// The chunks of heartbeats that the merge absorbed. They leave with the next record.
-    inventory_chunks: Vec<Vec<u8>>,
-    sequence_headers: Vec<Vec<u8>>,
+    /// Also keeps the headers of the heartbeats that the merge has absorbed.
+    gate: ReleaseGate,
     /// Records taken from librdkafka so far.
     polled: u64,
     /// The last batch, once reading cannot continue.
     end: Option<FetchedBatch>,
+}
+
+fn read_clock_us() -> i64 {
+    let elapsed = UNIX_EPOCH.elapsed().unwrap_or_default();
+    i64::try_from(elapsed.as_micros()).unwrap_or(i64::MAX)
 }
 
 fn stopped(stop: Stop) -> FetchedBatch {
@@ -297,12 +307,16 @@ impl MergeSource {
         for input in 0..self.inputs.len() {
             self.feed(input)?;
         }
+        self.gate.set_time(read_clock_us());
         let mut bytes = 0;
-        while self.end.is_none()
-            && records.len() < BATCH_RECORDS_MAX
-            && bytes < BATCH_BYTES_MAX
-            && let Some(merged) = self.merge.pop()
-        {
+        while self.end.is_none() && records.len() < BATCH_RECORDS_MAX && bytes < BATCH_BYTES_MAX {
+            if self.gate.needs_heartbeat() {
+                self.merge.repeat_heartbeat();
+            }
+            let Some(merged) = self.merge.pop_released(|part| self.gate.releases(part)) else {
+                self.end = self.find_end().map(FetchedBatch::End);
+                break;
+            };
             let mut record = FetchedRecord::from_merge(merged.offset, merged.envelope);
             let emptied = merged.source.as_ref().map(|source| source.input);
             if let Some(source) = merged.source
@@ -316,15 +330,33 @@ impl MergeSource {
                     lane_info: record.lane_info,
                 } = source.tag;
             }
-            record.inventory_chunks = std::mem::take(&mut self.inventory_chunks);
-            record.sequence_headers = std::mem::take(&mut self.sequence_headers);
-            bytes += record.size_bytes();
-            records.push(record);
+            if self.gate.pass_record(&mut record) {
+                bytes += record.size_bytes();
+                records.push(record);
+            }
             if let Some(input) = emptied {
                 self.feed(input)?;
             }
         }
         Ok(())
+    }
+
+    /// Why reading ends, if it does, given that nothing can leave the merge now.
+    fn find_end(&self) -> Option<ReadingEnd> {
+        let is_finished = |number| !self.merge.wants(number) || self.is_exhausted(number);
+        if self.gate.is_at_limit() {
+            return Some(ReadingEnd::Limit);
+        }
+        (self.gate.rule.ends_with_topic && (0..self.inputs.len()).all(is_finished))
+            .then_some(ReadingEnd::Topic)
+    }
+
+    /// Whether the rule allows no further record of this input.
+    fn is_exhausted(&self, number: usize) -> bool {
+        let input = &self.inputs[number];
+        self.gate.rule.ends_with_topic
+            && !input.must_seek_back
+            && input.filter.next_offset() >= input.lane.end_offset
     }
 
     /// Offers an input's fetched records to the merge until it keeps one.
@@ -333,10 +365,13 @@ impl MergeSource {
             if self.inputs[number].must_seek_back {
                 self.seek_back(number)?;
             }
-            if self.end.is_some() || !self.merge.wants(number) {
+            // Only lane 0 has headers.
+            let is_paused = self.inputs[number].lane.partition == 0 && !self.gate.has_room()
+                || self.is_exhausted(number);
+            if self.end.is_some() || !self.merge.wants(number) || is_paused {
                 break;
             }
-            let mut record = {
+            let record = {
                 let MergedLane {
                     queue,
                     filter,
@@ -363,13 +398,15 @@ impl MergeSource {
                     self.end = filter.error(|| None).map(stopped);
                     break;
                 }
-                FetchedRecord::from_message(&message)
+                let mut record = FetchedRecord::from_message(&message);
+                if !record.inventory_chunks.is_empty() || !record.sequence_headers.is_empty() {
+                    let written_ms = message.timestamp().to_millis().unwrap_or_default();
+                    self.gate
+                        .keep_headers(&mut record, written_ms.saturating_mul(1_000));
+                    self.merge.repeat_heartbeat();
+                }
+                record
             };
-            if !record.inventory_chunks.is_empty() || !record.sequence_headers.is_empty() {
-                self.sequence_headers.append(&mut record.sequence_headers);
-                self.inventory_chunks.append(&mut record.inventory_chunks);
-                self.merge.repeat_heartbeat();
-            }
             match self.offer(number, record) {
                 Ok(()) => {}
                 Err(Refused::SeekBack) => self.inputs[number].must_seek_back = true,

@@ -44,7 +44,9 @@ impl From<FetchedBatch> for Batch {
             FetchedBatch::OutOfRange => Self::OutOfRange,
             FetchedBatch::Trouble(failure) => Self::Trouble(failure),
             FetchedBatch::Answered => Self::Answered,
-            FetchedBatch::Remerge(_) => unreachable!("a fetch of every stream needs no merge"),
+            FetchedBatch::Remerge(_) | FetchedBatch::End(_) => {
+                unreachable!("a fetch of every stream has no merge")
+            }
         }
     }
 }

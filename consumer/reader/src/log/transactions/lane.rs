@@ -13,9 +13,6 @@ use super::position::{LanePosition, truncated};
 use crate::error::Failure;
 use crate::log::seek::{self, SeekFallback};
 
-/// Reading this many records is faster than another step of the search.
-const SEARCH_RECORDS_MIN: i64 = 500;
-
 pub(super) struct LaneReader {
     partition: PartitionReader,
     incarnation: Incarnation,
@@ -94,22 +91,13 @@ impl LaneReader {
     /// Searches for `start`, in a lane without a position.
     pub(super) async fn seek_start(&mut self, start: Start, follows: bool) -> Result<(), Failure> {
         let (partition, incarnation) = (&mut self.partition, self.incarnation);
-        let (mut low, mut high) = (partition.offsets.start, partition.offsets.end);
-        match start {
-            Start::Recent(records) => low = low.max(high - i64::from(records)),
+        let (first, end) = (partition.offsets.start, partition.offsets.end);
+        let offset = match start {
+            Start::Recent(records) => first.max(end - i64::from(records)),
             Start::After(_) | Start::End => unreachable!("the reader turns these into an LSN"),
-            Start::Lsn(lsn) => {
-                while !lsn.is_invalid() && high - low > SEARCH_RECORDS_MIN {
-                    let middle = low.midpoint(high);
-                    match partition.is_before(middle, incarnation, lsn).await? {
-                        true => low = middle,
-                        false => high = middle,
-                    }
-                }
-                low = partition.skip_to(low, incarnation, lsn).await?;
-            }
-        }
-        partition.seek(low, follows)
+            Start::Lsn(lsn) => partition.search_lsn(incarnation, lsn).await?,
+        };
+        partition.seek(offset, follows)
     }
 
     /// Reads until this input of the merge is full or the lane has no more records.

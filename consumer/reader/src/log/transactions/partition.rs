@@ -20,12 +20,18 @@ use crate::log::record::FetchedRecord;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
+/// Reading this many records is faster than another step of a search.
+pub(super) const SEARCH_RECORDS_MIN: i64 = 500;
+
 pub(super) struct PartitionRecord {
     pub(super) offset: i64,
     pub(super) envelope: Envelope,
     pub(super) wal_previous: Lsn,
     pub(super) layout: Layout,
     pub(super) inventory_chunks: Vec<Vec<u8>>,
+    pub(super) sequence_headers: Vec<Vec<u8>>,
+    /// Kafka's timestamp, in milliseconds since 1970.
+    pub(super) written_ms: i64,
 }
 
 pub(super) struct PartitionReader {
@@ -117,8 +123,25 @@ impl PartitionReader {
         Ok(newest)
     }
 
+    /// The offset that follows the last link that ends before `lsn`.
+    pub(super) async fn search_lsn(
+        &mut self,
+        incarnation: Incarnation,
+        lsn: Lsn,
+    ) -> Result<i64, Failure> {
+        let (mut low, mut high) = (self.offsets.start, self.offsets.end);
+        while !lsn.is_invalid() && high - low > SEARCH_RECORDS_MIN {
+            let middle = low.midpoint(high);
+            match self.is_before(middle, incarnation, lsn).await? {
+                true => low = middle,
+                false => high = middle,
+            }
+        }
+        self.skip_to(low, incarnation, lsn).await
+    }
+
     /// The offset, from `offset` on, that follows the last link that ends before `lsn`.
-    pub(super) async fn skip_to(
+    async fn skip_to(
         &mut self,
         mut offset: i64,
         incarnation: Incarnation,
@@ -138,7 +161,7 @@ impl PartitionReader {
     }
 
     /// Whether reading from `offset` reaches a link or heartbeat that ends before `lsn`.
-    pub(super) async fn is_before(
+    async fn is_before(
         &mut self,
         offset: i64,
         incarnation: Incarnation,
@@ -168,6 +191,7 @@ fn decode(message: &BorrowedMessage<'_>) -> Result<Option<PartitionRecord>, Fail
         envelope,
         lane_info: lanes,
         inventory_chunks,
+        sequence_headers,
         ..
     } = FetchedRecord::from_message(message);
     if envelope.is_err() && message.key().is_some_and(headers::is_key) {
@@ -188,5 +212,7 @@ fn decode(message: &BorrowedMessage<'_>) -> Result<Option<PartitionRecord>, Fail
         layout: lanes.map_or_else(single_lane, |one| one.layout),
         envelope,
         inventory_chunks,
+        sequence_headers,
+        written_ms: message.timestamp().to_millis().unwrap_or_default(),
     }))
 }

@@ -17,7 +17,7 @@ use walbraid_reader::metrics::LaneMetrics;
 use walbraid_schemas::lsn::Lsn;
 use walbraid_wire::Sql;
 
-use crate::control::state::{LaneRow, LaneState, time_of};
+use crate::control::state::{LaneRow, LaneState, time_of, unix_us};
 use crate::database::encoding::unescaped;
 use crate::prepared::statements::StoreStatements;
 
@@ -89,7 +89,10 @@ impl StoreWatch {
         flushed: Lsn,
         row: &LaneRow,
     ) -> Result<(), Failure> {
-        let until = self.reach.until(row);
+        // A delayed lane knows no outcome that is younger than its delay.
+        let delay_us = self.metrics.delay_us();
+        let known = (delay_us > 0).then(|| time_of(unix_us() - delay_us));
+        let until = self.reach.until(row).or(known);
         let done = self.work(client, lane_id, flushed, until).await;
         match done {
             // A target transaction is at it: the next time.

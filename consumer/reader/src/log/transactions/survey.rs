@@ -1,0 +1,142 @@
+//! Answers questions about single lanes, without merging them or reading schemas.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use walbraid_schemas::sequences::{SequenceBatch, SequenceName};
+use walbraid_schemas::{Body, Incarnation, LinkKind, Lsn, Part};
+
+use super::build_clients;
+use super::partition::{PartitionReader, SEARCH_RECORDS_MIN};
+use crate::config::Config;
+use crate::error::Failure;
+
+/// No commit time is this much later than that of a later commit, unless a clock was set back.
+const DISORDER_MAX_US: i64 = 60_000_000;
+
+/// Rates are measured over this time, unless that takes more records than the last window has.
+const RATE_SPAN_MS: i64 = 10_000;
+const RATE_WINDOWS: [i64; 3] = [256, 8_192, 131_072];
+
+/// The records of one incarnation in the first `lane_count` partitions.
+pub struct TopicSurvey<'a> {
+    pub config: &'a Config,
+    pub incarnation: Incarnation,
+    pub lane_count: u32,
+}
+
+/// Whether the part's link makes changes visible.
+pub fn commits_changes(part: &Part) -> bool {
+    match part.kind {
+        LinkKind::Transaction => !part.tables.is_empty() || part.number > 0,
+        LinkKind::Ddl => part.gid.is_none(),
+        kind => kind == LinkKind::CommitPrepared,
+    }
+}
+
+impl<'a> TopicSurvey<'a> {
+    /// A survey of the topic's newest incarnation. `None` if it has no records of walbraid.
+    pub async fn of_newest(config: &'a Config) -> Result<Option<Self>, Failure> {
+        let lane = PartitionReader::open(&build_clients(config), &config.kafka.topic, 0).await?;
+        Ok(lane.newest().await?.map(|newest| Self {
+            config,
+            incarnation: newest.envelope.incarnation,
+            lane_count: newest.layout.lanes.max(1),
+        }))
+    }
+
+    async fn open_lane(&self, lane: u32) -> Result<PartitionReader, Failure> {
+        PartitionReader::open(&build_clients(self.config), &self.config.kafka.topic, lane).await
+    }
+
+    /// An LSN before every transaction that committed at or after the time.
+    pub async fn find_lsn_before(&self, time_us: i64) -> Result<Lsn, Failure> {
+        let (mut found, early_us) = (Lsn::INVALID, time_us.saturating_sub(DISORDER_MAX_US));
+        for number in 0..self.lane_count {
+            let mut lane = self.open_lane(number).await?;
+            let (mut low, mut high) = (lane.offsets.start, lane.offsets.end);
+            while high - low > SEARCH_RECORDS_MIN {
+                let middle = low.midpoint(high);
+                match self.find_commit(&mut lane, middle).await? {
+                    Some((lsn, us)) if us < early_us => (low, found) = (middle, found.max(lsn)),
+                    _ => high = middle,
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// The LSN and time of the first commit shortly after `offset`.
+    async fn find_commit(
+        &self,
+        lane: &mut PartitionReader,
+        offset: i64,
+    ) -> Result<Option<(Lsn, i64)>, Failure> {
+        lane.seek(offset, false)?;
+        while let Some(record) = lane.read().await?
+            && record.offset < offset + SEARCH_RECORDS_MIN
+        {
+            if let Body::Part(part) = &record.envelope.body
+                && record.envelope.incarnation == self.incarnation
+                && part.commit_time_us != 0
+            {
+                return Ok(Some((part.commit_lsn, part.commit_time_us)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The number of the lane's complete transactions that end in the range.
+    pub async fn count_commits(
+        &self,
+        lane: u32,
+        ends: RangeInclusive<Lsn>,
+    ) -> Result<u64, Failure> {
+        let (mut next, mut count) = (*ends.start(), 0);
+        let mut lane = self.open_lane(lane).await?;
+        let offset = lane.search_lsn(self.incarnation, next).await?;
+        lane.seek(offset, false)?;
+        while let Some(record) = lane.read().await?
+            && record.envelope.end_lsn <= *ends.end()
+        {
+            // A restarted producer repeats links.
+            if let Body::Part(part) = &record.envelope.body
+                && record.envelope.incarnation == self.incarnation
+                && record.envelope.end_lsn >= next
+            {
+                next = Lsn(record.envelope.end_lsn.0 + 1);
+                count += u64::from(commits_changes(part));
+            }
+        }
+        Ok(count)
+    }
+
+    /// The highest rate, in values per second, of each sequence that the last polls show moving.
+    pub async fn measure_sequence_rates(&self) -> Result<BTreeMap<SequenceName, f64>, Failure> {
+        let mut lane = self.open_lane(0).await?;
+        let mut rates = BTreeMap::new();
+        for window in RATE_WINDOWS {
+            let from = lane.offsets.start.max(lane.offsets.end - window);
+            lane.seek(from, false)?;
+            let (mut first_ms, mut last_ms, mut polled) = (i64::MAX, 0, BTreeMap::new());
+            while let Some(record) = lane.read().await? {
+                (first_ms, last_ms) = (first_ms.min(record.written_ms), record.written_ms);
+                let headers = record.sequence_headers.iter();
+                let batches = headers.filter_map(|header| SequenceBatch::decode(header));
+                for one in batches.flat_map(|batch| batch.values) {
+                    let now = (one.value, last_ms);
+                    if let Some((value, ms)) = polled.insert(one.sequence.clone(), now) {
+                        // Polls are a second apart, even if their records were written together.
+                        let seconds = (last_ms - ms).max(1_000) as f64 / 1e3;
+                        let rate = rates.entry(one.sequence).or_insert(0.0_f64);
+                        *rate = rate.max(one.value.abs_diff(value) as f64 / seconds);
+                    }
+                }
+            }
+            if from == lane.offsets.start || last_ms.saturating_sub(first_ms) >= RATE_SPAN_MS {
+                break;
+            }
+        }
+        Ok(rates)
+    }
+}

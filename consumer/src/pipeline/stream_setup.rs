@@ -1,0 +1,93 @@
+//! Reads what `setup` has stored about the stream, before a consumer takes any lane.
+
+use futures_util::future::join4;
+use tokio_util::sync::CancellationToken;
+use walbraid_reader::config::Config;
+use walbraid_reader::error::{Failure, Retry, in_time};
+use walbraid_reader::log::fetch::Reader;
+use walbraid_reader::log::topic;
+use walbraid_schemas::Stop;
+use walbraid_subscriber::control::layout::{self, StoredLayout};
+use walbraid_subscriber::control::stream::{self, Stream};
+use walbraid_subscriber::control::{renamed, schema};
+use walbraid_subscriber::database::side_session;
+
+use crate::lane::context::clients;
+use crate::table_sync::restart::StreamGeneration;
+
+/// What a consumer knows of its stream.
+pub(super) struct StreamSetup {
+    pub(super) generation: StreamGeneration,
+    pub(super) stream: Stream,
+    pub(super) database_oid: u32,
+    pub(super) layout: StoredLayout,
+}
+
+/// Waits for servers that are out of reach; `None` if `shutdown` came first.
+pub(super) async fn prepare(
+    config: &Config,
+    shutdown: &CancellationToken,
+) -> Result<Option<StreamSetup>, Stop> {
+    let mut retry = Retry::new("reading the stream's setup");
+    loop {
+        let known = tokio::select! {
+            known = look(config) => known,
+            () = shutdown.cancelled() => return Ok(None),
+        };
+        match known {
+            Ok(known) => {
+                retry.worked();
+                return Ok(Some(known));
+            }
+            Err(Failure::Transient(transient)) => {
+                let pause = retry.failed(&transient);
+                tokio::select! {
+                    () = tokio::time::sleep(pause) => {}
+                    () = shutdown.cancelled() => return Ok(None),
+                }
+            }
+            Err(other) => return Err(other.into_stop()),
+        }
+    }
+}
+
+/// Reads, and only reads, what setup has made.
+async fn look(config: &Config) -> Result<StreamSetup, Failure> {
+    let mut known = in_time(config.subscriber.answer_limit(), read(config)).await?;
+    renamed::follow(config, &clients(config), &mut known.stream).await?;
+    let topic = &known.stream.topic;
+    let partitions = partitions(config, topic).await?;
+    topic::check_partitions(topic, partitions, known.layout.lane_count as usize)?;
+    Ok(known)
+}
+
+pub(super) async fn read(config: &Config) -> Result<StreamSetup, Failure> {
+    let name = format!("walbraid {} start", config.stream);
+    let sql = side_session::open(&config.subscriber.side(), &name).await?;
+    if schema::version(&sql).await? != Some(schema::VERSION) {
+        schema::require(&sql).await?;
+        schema::try_upgrade(&sql).await?;
+    }
+    let (generation, stream, layout, database_oid) = join4(
+        StreamGeneration::read(&sql, &config.stream),
+        stream::require(&sql, &config.stream),
+        layout::read(&sql, &config.stream),
+        stream::database_oid(&sql),
+    )
+    .await;
+    // Nothing was asked that could fail at its end.
+    let _ = sql.close().await;
+    Ok(StreamSetup {
+        generation: generation?,
+        stream: stream?,
+        layout: layout?,
+        database_oid: database_oid?,
+    })
+}
+
+pub(super) async fn partitions(config: &Config, topic: &str) -> Result<usize, Failure> {
+    let reader = Reader::open(&clients(config), topic, 0)?;
+    let partitions = reader.partitions().await;
+    reader.close().await;
+    partitions
+}

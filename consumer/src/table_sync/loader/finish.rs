@@ -1,0 +1,117 @@
+//! Ends the copies of a promoted subscriber, which no publisher will complete.
+//!
+//! | The table has | Its parked changes | Result |
+//! |---|---|---|
+//! | The whole copy | Are applied from the snapshot on | Ready |
+//! | A copy from beyond the stream's end | Are in the copy | Ready and marked |
+//! | Its rows from before the request | Are all applied | Ready and marked |
+//! | No rows, or some of a first copy | Stay parked | Not ready |
+//!
+//! No lane is running. The mark is written first, and each step can be repeated.
+
+use std::sync::atomic::AtomicU64;
+
+use walbraid_reader::error::Failure;
+use walbraid_schemas::inventory::TableName;
+use walbraid_schemas::{Lsn, Stop};
+use walbraid_subscriber::out_of_sync::{self, Mark};
+use walbraid_wire::Sql;
+
+use super::context::LoaderContext;
+use super::parked::ReplayContext;
+use super::replay::TableReplay;
+use super::sessions::{self, LoaderSession, LoaderSessions};
+use super::store::{self, SyncRow};
+use super::{ddl, handover};
+use crate::table_sync::{Reason, State};
+
+/// The cause of the marks.
+const UNFINISHED_COPY: &str = "unfinished_copy";
+
+/// Keeps the table's marks, which the copy would have repaired.
+const KEEP_MARKS: &str = "
+WITH chunks AS (DELETE FROM walbraid.copy_chunks_writer WHERE table_id = $1)
+UPDATE walbraid.out_of_sync_writer m SET repairing = false, seen_lsn = NULL
+FROM walbraid.table_sync_writer t
+WHERE t.id = $1 AND m.stream = t.stream
+  AND (m.table_schema, m.table_name) = (t.table_schema, t.table_name)";
+
+/// A table whose parked changes were to be applied.
+#[derive(Debug)]
+pub struct EndedCopy {
+    /// The table.
+    pub table: TableName,
+    /// Why some of the changes are still parked.
+    pub error: Option<Stop>,
+}
+
+/// Ends the copies that can be ended, and runs the deferred statements that are then due.
+pub(crate) async fn finish_copies(
+    context: &LoaderContext,
+    reached: Lsn,
+) -> Result<Vec<EndedCopy>, Failure> {
+    let (control, stream) = (sessions::open_control(context).await?, &context.stream.name);
+    ddl::retry_failed(&control, stream).await?;
+    let (mut sessions, mut ended) = (LoaderSessions::new(context), Vec::new());
+    for row in store::unfinished(&control, stream).await? {
+        let has_copy = row.state == State::CatchingUp && row.snapshot_lsn.is_some();
+        let has_old_rows = !row.is_partial && row.reason != Reason::Initial;
+        if !has_copy && !has_old_rows || context.options.excludes(&row.name.schema, &row.name.name)
+        {
+            continue;
+        }
+        let mut session = sessions.take(context).await?.ok_or(Failure::Shutdown)?;
+        let snapshot_lsn = row.snapshot_lsn.filter(|_| has_copy);
+        let finished = finish_table(&mut session, &control, context, &row, snapshot_lsn, reached);
+        let error = match finished.await {
+            Ok(()) => None,
+            Err(Failure::Definite(stop)) => Some(stop),
+            Err(other) => return Err(other),
+        };
+        match error {
+            None => sessions.release(session),
+            Some(_) => sessions.discard(session, &control).await?,
+        }
+        let table = row.name;
+        ended.push(EndedCopy { table, error });
+    }
+    if let Some(session) = sessions.take(context).await? {
+        ddl::run(&session.sql, context, None).await?;
+        sessions.release(session);
+    }
+    sessions.close().await;
+    control.close().await?;
+    Ok(ended)
+}
+
+async fn finish_table(
+    LoaderSession { sql, worker }: &mut LoaderSession,
+    control: &Sql,
+    context: &LoaderContext,
+    row: &SyncRow,
+    snapshot_lsn: Option<Lsn>,
+    reached: Lsn,
+) -> Result<(), Failure> {
+    let reason = match snapshot_lsn {
+        None => Some("it needed a new copy, which did not end before the promotion"),
+        Some(lsn) if lsn > reached => Some("its copy is from a later moment than the other tables"),
+        Some(_) => None,
+    };
+    if let Some(reason) = reason {
+        let mark = Mark::new(row.name.clone(), UNFINISHED_COPY, reason);
+        out_of_sync::insert(control, &context.stream.name, &mark).await?;
+        control.execute(KEEP_MARKS, &[&row.id]).await?;
+    }
+    ddl::run(sql, context, Some(&row.name)).await?;
+    let reading = ReplayContext {
+        loader: context,
+        session: sql,
+        marks: control,
+    };
+    let mut replay = TableReplay::new(row, snapshot_lsn.unwrap_or_default());
+    replay.drain(reading, worker, &AtomicU64::new(0)).await?;
+    control
+        .execute(handover::READY, &[&vec![row.request]])
+        .await?;
+    Ok(())
+}
