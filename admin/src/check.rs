@@ -8,6 +8,7 @@ mod access;
 mod backlog;
 mod copies;
 mod ddl;
+mod delay;
 mod export;
 mod routing;
 mod sequences;
@@ -48,8 +49,10 @@ pub async fn examine(config: &Config) -> (Vec<Finding>, SetUp) {
         false => set_up_by_producer_side(config).await,
     };
     findings.extend(owners(config, &findings).await);
-    findings.extend(sequences::findings(config, set_up == SetUp::Yes).await);
+    let is_current = set_up == SetUp::Yes && !delay::postpones_schema(config);
+    findings.extend(sequences::findings(config, is_current).await);
     findings.extend(ddl::findings(config, set_up == SetUp::Yes).await);
+    findings.extend(delay::findings(config).await);
     let side = config.sides.omitted();
     findings.extend(side.filter(|_| config.lone_export().is_none()).map(omitted));
     match set_up {
@@ -169,6 +172,10 @@ async fn subscriber(config: &Config, findings: &mut Vec<Finding>) -> SetUp {
     if let Ok(publisher) = session::publisher(config, "walbraid check").await {
         if let Err(stop) = same_database::refuse(&publisher, &session).await {
             findings.push(Finding::error("subscriber: database", stop));
+        }
+        if set_up == SetUp::Yes && delay::postpones_schema(config) {
+            findings.push(delay::describe_uncompared());
+            return set_up;
         }
         match tables::look(config, &publisher).await {
             Ok(tables) => findings.extend(tables),

@@ -3,13 +3,14 @@
 //! The command never changes the publisher. It checks for writes again after the slow steps. If
 //! the stream cannot be drained, the remaining steps are only rehearsed.
 
-mod materialized_views;
-mod obstacle;
+pub(crate) mod materialized_views;
+pub mod obstacle;
 mod relations;
 mod schema;
+pub(crate) mod sequence_writer;
 mod sequences;
-mod unfinished;
-mod unreplicated;
+pub(crate) mod unfinished;
+pub(crate) mod unreplicated;
 mod writes;
 
 use tokio_postgres::error::SqlState;
@@ -17,6 +18,7 @@ use walbraid_producer::inspect;
 use walbraid_schemas::{Lsn, Stop, StopKind, Table, quote};
 use walbraid_subscriber::inspect::Published;
 
+use self::materialized_views::ViewList;
 use self::obstacle::CutoverObstacle;
 use self::relations::CutoverScope;
 use super::verify::{self, UnequalTable};
@@ -27,7 +29,7 @@ use crate::options::diagnosis::{CutoverArgs, ObstacleKind, ObstacleWaiver, Verif
 use crate::servers::ddl::reports;
 use crate::servers::schema::SchemaComparer;
 use crate::servers::session::{self, OrStop, Session};
-use crate::servers::unknown_stream;
+use crate::servers::{delay, unknown_stream};
 use crate::verify::outcome::VerifyReport;
 
 const STOP_WRITES: &str = "Stop the applications that write to the publisher, and try again.";
@@ -54,6 +56,7 @@ pub async fn cut_over(
     operator: &'static dyn Operator,
     show_rows: &dyn Fn(&VerifyReport<'_>, &VerifyArgs),
 ) -> Result<(Vec<CutoverObstacle>, Result<(), Stop>), Stop> {
+    delay::refuse_delayed(config, "cut over to", "It lacks the newest transactions.")?;
     let publisher = session::primary(config, "walbraid cutover").await?;
     let subscriber = session::writing_subscriber(config, "walbraid cutover").await?;
     unknown_stream::require(config, &subscriber).await?;
@@ -164,8 +167,9 @@ impl CutoverProcedure<'_> {
         found.extend(unreplicated.or_stop("publisher")?);
         let tables = (&self.tables[..], &scope);
         found.extend(sequences::advance(config, sessions, tables, is_rehearsal, operator).await?);
+        let views = ViewList::of_publisher(publisher, &scope.on_publisher).await?;
         found.extend(
-            materialized_views::refresh(config, sessions, &scope, is_rehearsal, operator).await?,
+            materialized_views::refresh(config, subscriber, views, is_rehearsal, operator).await?,
         );
         Ok(())
     }

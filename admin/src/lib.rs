@@ -16,6 +16,7 @@ pub mod doctor;
 pub mod init;
 pub mod operator;
 pub mod options;
+pub mod promote;
 pub mod resync;
 pub mod schema;
 pub mod servers;

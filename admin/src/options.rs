@@ -1,6 +1,7 @@
 //! The options of the commands in this crate. Each field is a flag, and its comment is the help.
 
 pub mod diagnosis;
+pub mod promotion;
 
 use std::time::Duration;
 

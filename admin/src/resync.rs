@@ -7,8 +7,10 @@ mod export;
 use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::{Stop, StopKind, quote};
+use walbraid_subscriber::control::promotion;
 use walbraid_subscriber::control::schema::{self, UPGRADE_HINT};
 use walbraid_subscriber::control::stream::Stream;
+use walbraid_subscriber::database::fence::describe_promoted;
 use walbraid_subscriber::out_of_sync;
 
 use crate::config::Config;
@@ -22,6 +24,9 @@ use crate::servers::session::{self, OrStop, Session};
 use crate::servers::unknown_stream;
 
 const APPLICATION: &str = "walbraid resync";
+const PROMOTED: &str = "This subscriber has been promoted. ALL WRITES THAT IT HAS TAKEN SINCE \
+    ARE DISCARDED, and it follows the publisher again.";
+const DELAYED: &str = "This subscriber is delayed, but a copy brings the publisher's present rows.";
 
 /// Requests all named tables, or none if one of them cannot be copied. Returns false if the schema
 /// was to be restored, and has a difference that no statement removes.
@@ -32,16 +37,21 @@ pub async fn request_copies(
 ) -> Result<bool, Stop> {
     let subscriber = session::writing_subscriber(config, APPLICATION).await?;
     let stream = unknown_stream::require(config, &subscriber).await?;
-    let tables = tables(config, options, &subscriber).await?;
     let is_whole = options.all && config.sides.publisher;
+    let is_promoted = promotion::is_promoted(&subscriber, &stream.name).await?;
+    if is_promoted && !is_whole {
+        let stop = describe_promoted(&stream.name);
+        return Err(stop.detail("Only --all, with \"publisher.url\", makes it a subscriber again."));
+    }
+    let tables = tables(config, options, &subscriber).await?;
     let mut restorer = None;
     if is_whole && restore::is_wanted(config) {
         restorer = Some(SchemaRestorer::open(config, options, &stream, operator).await?);
     }
-    let changes_schema = restorer.as_ref().is_some_and(|one| one.has_work);
+    let must_restart = is_promoted || restorer.as_ref().is_some_and(|one| one.has_work);
     let mut recovery = None;
     if options.all {
-        recovery = recovery::diagnose(config, &subscriber, &stream, changes_schema).await?;
+        recovery = recovery::diagnose(config, &subscriber, &stream, must_restart).await?;
     }
     // A stream that continues brings its schema changes itself.
     let mut restorer = restorer.filter(|_| recovery.is_some());
@@ -49,6 +59,13 @@ pub async fn request_copies(
         copy_targets::require_existing(&subscriber, &tables).await?;
     }
     let mut consequences = Vec::from_iter(recovery.as_ref().map(|one| one.consequence(&stream)));
+    consequences.extend(is_promoted.then(|| PROMOTED.to_owned()));
+    consequences.extend(
+        config
+            .consumer_options
+            .is_delayed()
+            .then(|| DELAYED.to_owned()),
+    );
     consequences.push(format!(
         "A new copy replaces all rows of {} on the subscriber: {}. Changes made only on the \
          subscriber are lost.",
@@ -69,7 +86,7 @@ pub async fn request_copies(
     }
     copy_targets::create_side_topics(config).await?;
     if let Some(action) = recovery {
-        let prepared = action.prepare(config, &subscriber, &stream, changes_schema, operator);
+        let prepared = action.prepare(config, &subscriber, &stream, must_restart, operator);
         recovery = prepared.await?;
     }
     let tables = if let Some(action) = recovery {

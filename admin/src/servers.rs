@@ -6,6 +6,7 @@ pub(crate) mod copied;
 pub mod copy_progress;
 pub mod copy_targets;
 pub mod ddl;
+pub(crate) mod delay;
 pub mod drift;
 pub mod export;
 pub(crate) mod fan_out;

@@ -21,10 +21,12 @@ pub mod verdict;
 
 use std::time::SystemTime;
 
+use futures_util::future::join_all;
 use walbraid_consumer::ddl::DdlReport;
 use walbraid_producer::inspect;
 use walbraid_producer::log::survey::inspect_all;
 use walbraid_reader::config::LaneOrder;
+use walbraid_reader::log::transactions::survey::TopicSurvey;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 use walbraid_subscriber::control::status::{self, LaneStatus, PreparedStatus};
 use walbraid_subscriber::control::stream::Stream;
@@ -77,6 +79,9 @@ pub async fn read_report(config: &Config) -> Result<StreamReport<'_>, Stop> {
     let applied = Vec::from_iter(report.lanes.iter().map(applied));
     for lane in &mut report.lanes {
         lane.note_passed(&applied);
+    }
+    if config.consumer_options.is_delayed() {
+        Box::pin(report.read_next_commits()).await;
     }
     Ok(report)
 }
@@ -196,9 +201,35 @@ impl<'a> StreamReport<'a> {
             link_lsn: end.and_then(|end| end.link_lsn),
             notice,
             passed_commit_time: None,
+            delay: self.config.consumer_options.delay,
+            next_commit_time: None,
             confirmed_lsn: state.slot.as_ref().and_then(SlotState::confirmed_lsn),
             publisher: publisher.map(|one| (one.lsn, one.now)),
         }
+    }
+
+    /// Finds the transactions that a delayed subscriber waits for. Without them, its lag counts
+    /// from the last one that it applied, which can only overstate it.
+    async fn read_next_commits(&mut self) {
+        let Some(subscriber) = &self.subscriber else {
+            return;
+        };
+        let survey = TopicSurvey {
+            config: &self.config.consumer,
+            incarnation: subscriber.stream.incarnation,
+            lane_count: self.lane_count(),
+        };
+        let read = async |lane: &mut LaneReport| {
+            let unapplied = Lsn(lane.seen().0 + 1)..=Lsn(u64::MAX);
+            let time = survey.find_commit_time(lane.row.lane, unapplied);
+            let time = tokio::time::timeout(refusal::PATIENCE, time).await;
+            lane.next_commit_time = time.ok().and_then(Result::ok).flatten();
+        };
+        let waiting = self
+            .lanes
+            .iter_mut()
+            .filter(|lane| lane.link_lsn > Some(lane.seen()));
+        join_all(waiting.map(read)).await;
     }
 
     /// Why a producer would not start, if it would not.

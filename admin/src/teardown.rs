@@ -117,7 +117,8 @@ async fn remove_from(
                 StreamState::read_backlog(config, publisher, &subscriber, &stream, PATIENCE)
                     .await?;
             let describe = |finding| unapplied::describe_loss(&stream, finding);
-            let losses = Vec::from_iter(state.backlog().iter().filter_map(describe));
+            let mut losses = Vec::from_iter(state.backlog().iter().filter_map(describe));
+            losses.extend(unapplied::name_stored(&subscriber, &stream).await?);
             unapplied::confirm(&stream.name, &losses, on_loss).await?;
             // A consumer may have started while the question was open.
             refuse_consumed(&subscriber, &stream).await?;

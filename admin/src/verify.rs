@@ -21,6 +21,7 @@ pub mod verdict;
 
 use walbraid_consumer::table_sync;
 use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_subscriber::control::promotion;
 use walbraid_subscriber::out_of_sync::MarkSnapshot;
 
 use self::align::ServerPair;
@@ -30,6 +31,7 @@ use self::plan::ComparisonPlan;
 use crate::config::Config;
 use crate::operator::{Operator, confirm};
 use crate::options::diagnosis::VerifyArgs;
+use crate::servers::delay;
 use crate::verify::outcome::VerifyReport;
 
 /// How often a table is compared again because it was truncated or rewritten meanwhile.
@@ -54,7 +56,12 @@ pub async fn unequal_tables(
             .detail("A difference can be a local change that has not reached the other node.")
             .hint("Stop writes, run walbraid verify, and update the rows that it lists."));
     }
+    let reason = "The comparison would hold a snapshot on the publisher for the whole delay.";
+    delay::refuse_delayed(config, "verify", reason)?;
     let pair = ServerPair::connect(config, options, operator).await?;
+    if options.repair {
+        promotion::refuse_promoted(&pair.control, &config.stream).await?;
+    }
     // Read first, so that the plans and the snapshots are newer than the cause of each mark.
     let marks = MarkSnapshot::read(&pair.control, &config.stream).await?;
     let directions = OtherDirections::find(&pair).await?;

@@ -18,6 +18,7 @@ use self::progress_meter::ProgressMeter;
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::servers::copy_progress::CopyProgress;
+use crate::servers::delay::{LIFT_DELAY_HINT, describe_delay};
 use crate::servers::session::{self, OrStop};
 
 const APPLICATION: &str = "walbraid wait";
@@ -41,6 +42,14 @@ pub async fn wait(
     timeout: Option<Duration>,
     operator: &dyn Operator,
 ) -> Result<(Lsn, CopyOutcome), Stop> {
+    if config.consumer_options.is_delayed() {
+        tracing::warn!(
+            event = "wait_delayed",
+            hint = LIFT_DELAY_HINT,
+            "the subscriber is delayed, so this wait can last {}",
+            describe_delay(config.consumer_options.delay)
+        );
+    }
     let (mut meter, bar) = (ProgressMeter::default(), operator.start_progress("wait"));
     let mut show = |progress: &CopyProgress| {
         let (percent, message) = meter.update(progress);

@@ -15,16 +15,18 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use walbraid_admin::options::promotion::{PromoteArgs, parse_target};
 use walbraid_admin::options::{
     ResyncArgs, SetupArgs, TeardownArgs, at_most, diagnosis, number, seconds,
 };
+use walbraid_reader::log::release::ApplyLimit;
 use walbraid_schemas::Lsn;
 use walbraid_subscriber::diagnostics::recording::TRANSACTIONS_MAX;
 
 pub(crate) use self::conflicts::{ConflictsArgs, SkipArgs};
 pub(crate) use self::export::ExportArgs;
 pub(crate) use self::status::StatusArgs;
-pub(crate) use self::tail::Tail;
+pub(crate) use self::tail::{Tail, TailOperation};
 
 /// Replicates PostgreSQL to PostgreSQL through Kafka: each transaction whole, exactly once and in
 /// commit order.
@@ -87,7 +89,7 @@ pub(crate) enum CliCommand {
     /// Writes the publisher's transactions to Kafka until stopped
     Produce,
     /// Applies transactions from Kafka to the subscriber until stopped
-    Consume,
+    Consume(ConsumeArgs),
     /// Writes the changes to one topic per table, in Debezium's format, until stopped
     Export(ExportArgs),
     /// Runs the producer, the consumer and the export in one process
@@ -113,6 +115,8 @@ pub(crate) enum CliCommand {
     Tail(Tail),
     /// Drains the stream, sets the sequences, and says whether it is safe to switch
     Cutover(diagnosis::CutoverArgs),
+    /// Makes the subscriber writable after losing the publisher, or just before a mistake
+    Promote(PromoteArgs),
     /// Waits until the subscriber has caught up with the publisher
     Wait(WaitArgs),
     /// Requests a new copy of tables; --all also recovers from a lost slot or topic
@@ -135,6 +139,14 @@ pub(crate) struct ReportArgs {
     /// Prints JSON
     #[arg(long)]
     pub(crate) json: bool,
+}
+
+/// Options of `consume`.
+#[derive(Debug, Args)]
+pub(crate) struct ConsumeArgs {
+    /// Applies what committed before this commit LSN or time, ignoring consumer.delay, and exits
+    #[arg(long, value_name = "LSN|TIME", value_parser = parse_target)]
+    pub(crate) until: Option<ApplyLimit>,
 }
 
 /// Options of `check`.

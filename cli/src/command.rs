@@ -11,6 +11,7 @@ pub(crate) mod generate;
 pub(crate) mod init;
 pub(crate) mod manual;
 pub(crate) mod mark_synced;
+pub(crate) mod promote;
 pub(crate) mod resync;
 pub(crate) mod run;
 pub(crate) mod schema;

@@ -82,7 +82,7 @@ fn execute(
             Ok(mut config) => {
                 if matches!(
                     command,
-                    CliCommand::Produce | CliCommand::Consume | CliCommand::Run
+                    CliCommand::Produce | CliCommand::Consume(_) | CliCommand::Run
                 ) || matches!(&command, CliCommand::Status(options) if options.listen.is_some())
                 {
                     config::rotate_credentials(&mut config, &shared.file(), &shared.settings);
@@ -110,7 +110,8 @@ fn needs(command: &CliCommand) -> ServerSides {
         CliCommand::Tail(_) | CliCommand::Export(_) => ServerSides::NEITHER,
         CliCommand::Doctor(_) => ServerSides::EITHER,
         CliCommand::Produce => ServerSides::PUBLISHER,
-        CliCommand::Consume
+        CliCommand::Consume(_)
+        | CliCommand::Promote(_)
         | CliCommand::Explain(_)
         | CliCommand::Dag(_)
         | CliCommand::MarkSynced(_) => ServerSides::SUBSCRIBER,
@@ -140,7 +141,7 @@ async fn run(command: CliCommand, config: config::Config) -> Result<ExitCode, St
         CliCommand::Export(options) if options.runs_exporter() => run::export(config).await,
         CliCommand::Export(options) => command::export::run(&config, &options).await,
         CliCommand::Produce => run::produce(config).await,
-        CliCommand::Consume => run::consume(config).await,
+        CliCommand::Consume(options) => run::consume(config, &options).await,
         CliCommand::Status(options) => status::run(&config, &options).await,
         CliCommand::Explain(report) => explain::run(&config, report.json).await,
         CliCommand::Conflicts(options) => command::conflicts::run(&config, &options).await,
@@ -148,6 +149,7 @@ async fn run(command: CliCommand, config: config::Config) -> Result<ExitCode, St
         CliCommand::Dag(options) => dag::run(&config, &options).await,
         CliCommand::Verify(options) => return verify::run(&config, &options).await,
         CliCommand::Cutover(options) => return cutover::run(&config, &options).await,
+        CliCommand::Promote(options) => return command::promote::run(&config, &options).await,
         CliCommand::Schema(schema) => return command::schema::run(&config, &schema).await,
         CliCommand::Tail(options) => tail::run(&config, &options).await,
         CliCommand::Doctor(options) => return doctor::run(&config, &options).await,

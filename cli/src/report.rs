@@ -7,5 +7,6 @@ pub(crate) mod listener;
 pub(crate) mod log;
 pub(crate) mod output;
 pub(crate) mod page;
+pub(crate) mod switch;
 pub(crate) mod terminal;
 pub(crate) mod verdict;

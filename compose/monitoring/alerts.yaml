@@ -98,7 +98,9 @@ groups:
       - alert: WalbraidBehindBytes
         expr: >-
           max by (stream) (walbraid_producer_published_lsn)
-          - min by (stream) (max by (stream, lane) (walbraid_consumer_applied_lsn))
+          - min by (stream) (max by (stream, lane) (
+              walbraid_consumer_applied_lsn
+              unless ignoring (lane) walbraid_consumer_delay_milliseconds > 0))
           > 1024 * 1024 * 1024
         for: 15m
         labels: {severity: warning}

@@ -146,6 +146,20 @@ tests:
           - {labels: '{alertname="WalbraidLaneNotApplying", lane="1"}', value: 1}
           - {labels: '{alertname="WalbraidLaneNotApplying", lane="2"}', value: 1}
 
+  - name: the backlog of a delayed subscriber is no problem
+    interval: 1m
+    input_series:
+      - series: walbraid_producer_published_lsn{stream="s"}
+        values: 3000000000x20
+      - series: walbraid_consumer_applied_lsn{stream="s", lane="0", instance="a"}
+        values: 1000x20
+      - series: walbraid_consumer_delay_milliseconds{stream="s", instance="a"}
+        values: 3600000x20
+    promql_expr_test:
+      - expr: ALERTS{alertname="WalbraidBehindBytes"}
+        eval_time: 20m
+        exp_samples: []
+
   - name: copies, conflicts and tombstones
     interval: 1m
     input_series:

@@ -91,8 +91,8 @@ pub struct Inventory {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub trails: Vec<TableTrail>,
     /// The labels of the enums in published columns, in order: the enum's OID, the label's, and
-    /// the transaction that added or renamed the label, or 0. A composite type has its OID, 0, and
-    /// a hash of its attributes.
+    /// the transaction that added or renamed the label, or 0. A composite type has two entries
+    /// with its OID: 0 and a hash of its attributes, and 1 and the number of the dropped ones.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub labels: Vec<(u32, u32, u32)>,

@@ -28,6 +28,7 @@ mod machine;
 mod memory;
 mod native;
 mod parallel;
+mod promote;
 mod resolution;
 mod resolver;
 mod restarts;
@@ -104,6 +105,7 @@ async fn main() -> ExitCode {
         Some("resolver") => resolver::run(number(1).unwrap_or(3)).await,
         Some("restarts") => restarts::run(number(1).unwrap_or(100)).await,
         Some("verify") => verify::run(number(1).unwrap_or(50)).await,
+        Some("promote") => promote::run(number(1).unwrap_or(1_000).max(1)).await,
         Some("schema") => schema::run(number(1).unwrap_or(3_000).max(1)).await,
         Some("shares") => shares::run().await,
         Some("snapshot") => {

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use crate::config::Config;
 use crate::oracle;
 use crate::process::{Outcome, Process, run};
-use crate::session::{Session, with_database};
+use crate::session::{Session, with_database, with_port};
 use crate::stack::Stack;
 use crate::topic::Topic;
 use crate::trouble::{SLOT_IN_USE, TOLERANCE, Tolerance};
@@ -148,6 +148,11 @@ impl Bed {
             };
         }
         config
+    }
+
+    /// The option that makes a command look for the publisher where none listens.
+    pub fn lose_publisher(&self) -> String {
+        format!("--set=publisher.url={}", with_port(&self.publisher_url, 1))
     }
 
     /// Writes a configuration file under a name of its own.

@@ -8,6 +8,7 @@ use walbraid_schemas::finding::Finding;
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::control::schema::{self, UPGRADE_HINT};
 
+use super::delay::postpones_schema;
 use super::{NOT_THERE, unchecked};
 use crate::config::Config;
 use crate::servers::capture::{CaptureDefect, REPLACE_CAPTURE_HINT};
@@ -77,7 +78,7 @@ pub(super) async fn findings(config: &Config, is_set_up: bool) -> Vec<Finding> {
     };
     let found = check_privileges(config, publisher.as_ref(), &subscriber).await;
     findings.extend(found.unwrap_or_else(|cause| vec![unchecked(PRIVILEGES, &cause)]));
-    if is_set_up {
+    if is_set_up && !postpones_schema(config) {
         let found = check_schema(config, &subscriber).await;
         findings.extend(found.unwrap_or_else(|cause| vec![unchecked(SCHEMA, &cause)]));
     }

@@ -45,6 +45,8 @@ pub(crate) enum ConfigKeyKind {
     },
     /// A number with a unit of time; milliseconds if it has none.
     Duration,
+    /// The same, or zero.
+    DurationOrZero,
     /// One of some words.
     Choice(&'static [&'static str]),
 }
@@ -349,6 +351,12 @@ const KEYS: &[ConfigKey] = &[
         "consumer.on_error",
         Choice(&["exit", "wait"]),
         Default("exit"),
+        "",
+    ),
+    key(
+        "consumer.delay",
+        ConfigKeyKind::DurationOrZero,
+        Default("0"),
         "",
     ),
     key(

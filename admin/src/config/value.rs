@@ -55,14 +55,21 @@ impl ConfigValue {
                 RawValue::Integer(text) | RawValue::Text(text),
             ) => Self::integer(key, min, max, &text)
                 .map_err(|error| format!("{error}, or \"{word}\"")),
-            (ConfigKeyKind::Duration, RawValue::Integer(text) | RawValue::Text(text)) => {
+            (
+                ConfigKeyKind::Duration | ConfigKeyKind::DurationOrZero,
+                RawValue::Integer(text) | RawValue::Text(text),
+            ) => {
                 let wrong = || {
                     format!(
                         "key \"{name}\" must be {}, not \"{text}\"",
                         wanted(key.kind)
                     )
                 };
-                milliseconds(&text).map(Self::Integer).ok_or_else(wrong)
+                let is_allowed = |ms: &i64| *ms > 0 || key.kind == ConfigKeyKind::DurationOrZero;
+                milliseconds(&text)
+                    .filter(is_allowed)
+                    .map(Self::Integer)
+                    .ok_or_else(wrong)
             }
             (ConfigKeyKind::Choice(words), RawValue::Text(text)) => {
                 if words.contains(&text.as_str()) {
@@ -123,7 +130,7 @@ fn milliseconds(text: &str) -> Option<i64> {
         _ => return None,
     };
     let value = number.trim().parse::<i64>().ok()?.checked_mul(unit_ms)?;
-    (1..=3_650 * DAY_MS).contains(&value).then_some(value)
+    (0..=3_650 * DAY_MS).contains(&value).then_some(value)
 }
 
 fn one_of(words: &[&str]) -> String {
@@ -142,6 +149,7 @@ fn wanted(kind: ConfigKeyKind) -> String {
         ConfigKeyKind::Integer { .. } => "a whole number".to_owned(),
         ConfigKeyKind::IntegerOr { word, .. } => format!("a whole number or \"{word}\""),
         ConfigKeyKind::Duration => "a duration from 1ms to 3650d, in ms, s, min, h or d".to_owned(),
+        ConfigKeyKind::DurationOrZero => format!("0, or {}", wanted(ConfigKeyKind::Duration)),
         ConfigKeyKind::Choice(words) => one_of(words),
     }
 }

@@ -1,20 +1,21 @@
-//! Refreshes the subscriber's materialized views that are populated on the publisher.
+//! Refreshes the subscriber's materialized views, for `cutover` and `promote`.
 
 use tokio_postgres::Row;
+use tokio_postgres::types::Oid;
 use walbraid_schemas::{Stop, quote};
 
 use super::obstacle::CutoverObstacle;
-use super::relations::CutoverScope;
 use crate::config::Config;
 use crate::operator::Operator;
 use crate::options::diagnosis::ObstacleKind;
 use crate::servers::session::{OrStop, Session};
 
-/// The populated views that are in scope or read a table in scope. A view reads more relations,
-/// directly or not, than any view that it reads, so their number gives the dependency order.
-const POPULATED: &str = "
+/// The views that are in scope or read a table in scope; unless `$2`, only populated ones. A view
+/// reads more relations, directly or not, than any view that it reads, so their number gives the
+/// dependency order.
+const VIEWS: &str = "
 WITH RECURSIVE reads (view, relation) AS (
-    SELECT oid, oid FROM pg_class WHERE relkind = 'm' AND relispopulated
+    SELECT oid, oid FROM pg_class WHERE relkind = 'm' AND (relispopulated OR $2)
     UNION
     SELECT s.view, d.refobjid FROM reads s
     JOIN pg_rewrite r ON r.ev_class = s.relation AND r.ev_type = '1'
@@ -43,17 +44,33 @@ const SETTINGS: &[(&str, &str)] = &[
     ("lock_timeout", "10s"),
 ];
 
+/// The views to refresh, in dependency order.
+pub(crate) struct ViewList(Vec<Row>);
+
+impl ViewList {
+    /// The publisher's populated views.
+    pub(super) async fn of_publisher(publisher: &Session, scope: &[Oid]) -> Result<Self, Stop> {
+        let views = publisher.query(VIEWS, &[&scope, &false]).await;
+        views.or_stop("publisher").map(Self)
+    }
+
+    /// All of the subscriber's views. It is not known which were populated on the publisher.
+    pub(crate) async fn of_subscriber(subscriber: &Session, scope: &[Oid]) -> Result<Self, Stop> {
+        let views = subscriber.query(VIEWS, &[&scope, &true]).await;
+        views.or_stop("subscriber").map(Self)
+    }
+}
+
 /// Returns the views that are missing or cannot be refreshed. A rehearsal checks only privileges.
-pub(super) async fn refresh(
+pub(crate) async fn refresh(
     config: &Config,
-    (publisher, subscriber): (&Session, &Session),
-    scope: &CutoverScope<'_>,
+    subscriber: &Session,
+    views: ViewList,
     is_rehearsal: bool,
     operator: &dyn Operator,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
-    let views = publisher.query(POPULATED, &[&scope.on_publisher]).await;
     let mut obstacles = Vec::new();
-    for view in views.or_stop("publisher")? {
+    for view in views.0 {
         let (schema, name): (&str, &str) = (view.get(0), view.get(1));
         if config.consumer_options.excludes(schema, name) {
             continue;
@@ -86,7 +103,7 @@ async fn execute(
     operator: &dyn Operator,
 ) -> Result<Option<String>, Stop> {
     let connect = config.consumer.subscriber.connect.clone();
-    let connect = connect.with_default_application_name("walbraid cutover");
+    let connect = connect.with_default_application_name("walbraid refresh");
     let session = walbraid_wire::sql(&connect, SETTINGS).await;
     let session = session.or_stop("subscriber")?;
     let name = quote::qualified(view.get(0), view.get(1));

@@ -1,5 +1,7 @@
 //! Reasons why the application cannot run on the subscriber yet.
 
+use serde_json::{Value, json};
+
 use crate::options::diagnosis::{ObstacleKind, ObstacleWaiver};
 use crate::text::shell_word;
 
@@ -19,9 +21,19 @@ impl CutoverObstacle {
         Self { kind, name, text }
     }
 
-    pub(super) fn is_waived(&self, accepted: &[ObstacleWaiver]) -> bool {
+    pub(crate) fn is_waived(&self, accepted: &[ObstacleWaiver]) -> bool {
         accepted.iter().any(|one| {
             one.kind == self.kind && one.name.as_ref().is_none_or(|name| *name == self.name)
+        })
+    }
+
+    /// The names are stable.
+    pub fn to_json(&self, accepted: &[ObstacleWaiver], render_hint: fn(&str) -> String) -> Value {
+        json!({
+            "kind": self.kind.label(),
+            "name": Some(&self.name).filter(|name| !name.is_empty()),
+            "text": render_hint(&self.text),
+            "accepted": self.is_waived(accepted),
         })
     }
 

@@ -1,274 +1,31 @@
 //! Sets the subscriber's sequences so that they continue as the publisher's would.
 //!
 //! Sequences correspond by their owning column, or else by name. Column values are used only where
-//! the publisher's sequence cannot be read. A sequence moves backwards only if it cycles or has run
-//! out, so the step is safe to repeat. Its next value must be one that an INSERT can use.
+//! the publisher's sequence cannot be read.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
-use futures_util::future::try_join_all;
-use tokio_postgres::types::Oid;
-use tokio_postgres::{Error, Row};
-use walbraid_schemas::names::OWN_SCHEMA;
-use walbraid_schemas::sequences::SEQUENCE_USES;
 use walbraid_schemas::{Stop, quote};
 use walbraid_subscriber::inspect::{self, Published};
-use walbraid_subscriber::sequences::next_value::{SequenceUses, ValueFit, is_from_earlier_pass};
+use walbraid_subscriber::sequences::next_value::SequenceUses;
 
 use super::obstacle::CutoverObstacle;
 use super::relations::CutoverScope;
+use super::sequence_writer::{CatalogSequence, SequenceState, SequenceWriter, read_sequences};
 use crate::config::Config;
 use crate::operator::Operator;
-use crate::options::diagnosis::ObstacleKind;
 use crate::servers::session::{OrStop, Session};
 
-/// `serves_scope` is NULL if no table owns the sequence or names it in a default.
-const SEQUENCES: &str = "
-WITH uses AS (
-    SELECT sequence, bool_or(relation = ANY ($2)) AS serves_scope FROM {uses} u GROUP BY 1)
-SELECT n.nspname, c.relname, c.oid, s.seqincrement, s.seqcycle, s.seqstart, s.seqmin, s.seqmax,
-       has_sequence_privilege(c.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE') AS readable,
-       has_sequence_privilege(c.oid, 'UPDATE') AS writable, u.serves_scope,
-       t.relname AS owner_table, a.attname AS owner_column
-FROM pg_sequence s JOIN pg_class c ON c.oid = s.seqrelid
-JOIN pg_namespace n ON n.oid = c.relnamespace
-LEFT JOIN uses u ON u.sequence = c.oid
-LEFT JOIN (pg_depend d JOIN pg_class t ON t.oid = d.refobjid
-           JOIN pg_attribute a ON (a.attrelid, a.attnum) = (d.refobjid, d.refobjsubid))
-    ON d.classid = 'pg_class'::regclass AND d.refclassid = d.classid AND d.objid = c.oid
-    AND d.deptype IN ('a', 'i')
-WHERE c.relpersistence <> 't' AND n.nspname NOT IN ($1, 'walbraid_ddl') ORDER BY 1, 2";
-
-const NEEDS_PRIVILEGES: &str = "cannot be set. Grant SELECT and UPDATE on it, and USAGE on its \
-    schema, to walbraid's role on the subscriber.";
-
-const EXHAUSTED: &str = "has no usable value left, so the next INSERT would fail. Give it or its \
-    column a wider type, or restart it at unused values.";
-
-/// A taken value is passed in the lower part of a range, in its ordinary part, and at its end.
-const ADVANCES_MAX: usize = 3;
-
-#[derive(Clone, Copy, Debug, PartialEq)]
-struct SequenceState {
-    last_value: i64,
-    is_called: bool,
-    start: i64,
-    increment: i64,
-    cycles: bool,
-}
-
-impl SequenceState {
-    fn is_used(self) -> bool {
-        self.is_called || self.last_value != self.start
-    }
-
-    /// The `last_value` and `is_called` with which this sequence continues after `source`. `None`
-    /// if it needs no change.
-    fn continuation(self, source: Self, is_two_way: bool) -> Option<(i128, bool)> {
-        let direction = i128::from(self.increment.signum());
-        let position = |one: Self| (i128::from(one.last_value) * direction, one.is_called);
-        let (own, other) = (position(self), position(source));
-        if own == other || own > other && !source.cycles {
-            return None;
-        }
-        // The nodes of a two-way pair can each own every n-th number. They then have different
-        // remainders, which a large increment alone does not imply.
-        let step = i128::from(self.increment).abs();
-        let offset = (own.0 - other.0).rem_euclid(step);
-        if is_two_way && offset != 0 {
-            if (i128::from(self.start) - i128::from(source.start)) % step != 0 {
-                return None;
-            } else if self.is_used() {
-                // RESTART may have set it apart. Keeping the remainder is safe either way.
-                return Some(((other.0 + offset) * direction, true));
-            }
-        }
-        Some((source.last_value.into(), source.is_called))
-    }
-}
-
-/// A sequence in the catalog.
-struct CatalogSequence {
-    oid: Oid,
-    schema: String,
-    name: String,
-    /// The table and column that own it. They are in the same schema.
-    owner: Option<(String, String)>,
-    /// Whether a table in scope uses it; `None` if the catalog shows no use.
-    serves_scope: Option<bool>,
-    limits: (i64, i64),
-    is_writable: bool,
-    /// `None` if the role may not read it.
-    state: Option<SequenceState>,
-}
-
-impl CatalogSequence {
-    /// Whether the application may rely on this sequence of the publisher. A function or a client
-    /// can use any sequence, whatever its schema.
-    fn is_needed(&self, scope: &CutoverScope<'_>) -> bool {
-        let mut tables = scope.published.tables.iter();
-        self.serves_scope.unwrap_or_else(|| {
-            self.state.is_some()
-                || scope.published.covers_schema(&self.schema)
-                || tables.any(|table| table.schema == self.schema)
-        })
-    }
-
-    fn obstacle(&self, problem: &str) -> CutoverObstacle {
-        let name = quote::readable(&self.schema, &self.name);
-        CutoverObstacle::new(
-            ObstacleKind::Sequence,
-            &name,
-            format!("sequence {name} {problem}"),
-        )
-    }
-
-    /// The value that follows `last_value` and `is_called`, if the limits allow it.
-    fn find_next(&self, state: SequenceState, (last, is_called): (i128, bool)) -> Option<i64> {
-        let next = last + i128::from(state.increment) * i128::from(is_called);
-        let next = i64::try_from(next).ok();
-        next.filter(|next| (self.limits.0..=self.limits.1).contains(next))
-    }
-}
-
-async fn read(sql: &Session, relations: &[Oid]) -> Result<Vec<CatalogSequence>, Error> {
-    let sequence = async |row: &Row| -> Result<_, Error> {
-        let name = quote::qualified(row.get("nspname"), row.get("relname"));
-        let select = format!("SELECT last_value, is_called FROM {name}");
-        let states = match row.get("readable") {
-            true => sql.query_typed(&select, &[]).await?,
-            false => Vec::new(),
-        };
-        Ok(CatalogSequence {
-            oid: row.get("oid"),
-            schema: row.get("nspname"),
-            name: row.get("relname"),
-            owner: Option::zip(row.get("owner_table"), row.get("owner_column")),
-            serves_scope: row.get("serves_scope"),
-            limits: (row.get("seqmin"), row.get("seqmax")),
-            is_writable: row.get("writable"),
-            state: states.first().map(|state| SequenceState {
-                last_value: state.get(0),
-                is_called: state.get(1),
-                start: row.get("seqstart"),
-                increment: row.get("seqincrement"),
-                cycles: row.get("seqcycle"),
-            }),
-        })
-    };
-    let select = SEQUENCES.replace("{uses}", SEQUENCE_USES);
-    let rows = sql.query(&select, &[&OWN_SCHEMA, &relations]).await?;
-    try_join_all(rows.iter().map(sequence)).await
-}
-
-/// Sets sequences, or in a rehearsal only finds out whether it could.
-struct SequenceWriter<'a> {
-    subscriber: &'a Session,
-    uses: SequenceUses,
-    is_two_way: bool,
-    is_rehearsal: bool,
-    statements: usize,
-}
-
-impl SequenceWriter<'_> {
-    /// Makes `target` continue after `source`. Returns why it cannot, if so.
-    async fn follow(
-        &mut self,
-        target: &CatalogSequence,
-        source: SequenceState,
-    ) -> Result<Option<String>, Stop> {
-        let Some(state) = target.state else {
-            let is_needed = source.is_used() || self.is_rehearsal;
-            return Ok(is_needed.then(|| NEEDS_PRIVILEGES.to_owned()));
-        };
-        let own = (state.last_value.into(), state.is_called);
-        let mut wanted = state.continuation(source, self.is_two_way).unwrap_or(own);
-        // Each node of a two-way pair has its own range.
-        if wanted == own && !self.is_two_way {
-            let definition = (state.start, state.increment, target.limits);
-            if is_from_earlier_pass(definition, state.last_value, source.last_value)
-                || self.test_next(target, state, own).await? == ValueFit::OutOfRange
-            {
-                wanted = (source.last_value.into(), source.is_called);
-            }
-        }
-        if !(target.limits.0.into()..=target.limits.1.into()).contains(&wanted.0) {
-            return Ok(Some(format!(
-                "cannot be set to {}, which is outside its limits on the subscriber. Run \
-                 `walbraid schema apply`.",
-                wanted.0
-            )));
-        }
-        let Some((value, is_called)) = self.pass_rows(target, state, wanted).await? else {
-            return Ok(Some(EXHAUSTED.to_owned()));
-        };
-        let name = quote::literal(&quote::qualified(&target.schema, &target.name));
-        let statement = format!("SELECT setval({name}, {value}, {is_called});");
-        let statement = ((value, is_called) != own).then_some(statement);
-        self.set(target, statement.as_deref()).await
-    }
-
-    async fn test_next(
-        &self,
-        target: &CatalogSequence,
-        state: SequenceState,
-        position: (i128, bool),
-    ) -> Result<ValueFit, Stop> {
-        match target.find_next(state, position) {
-            Some(next) => Ok(self
-                .uses
-                .test_value(self.subscriber, target.oid, next)
-                .await?),
-            None if state.cycles => Ok(ValueFit::Usable),
-            None => Ok(ValueFit::OutOfRange),
-        }
-    }
-
-    /// `position`, or a later one if a row has its next value. `None` if no value is left.
-    async fn pass_rows(
-        &self,
-        target: &CatalogSequence,
-        state: SequenceState,
-        mut position: (i128, bool),
-    ) -> Result<Option<(i128, bool)>, Stop> {
-        for _ in 0..=ADVANCES_MAX {
-            let fit = self.test_next(target, state, position).await?;
-            let (ValueFit::Taken, Some(next)) = (fit, target.find_next(state, position)) else {
-                return Ok((fit == ValueFit::Usable).then_some(position));
-            };
-            let last = self.uses.find_last_row(self.subscriber, target.oid, next);
-            let (last, next) = (i128::from(last.await?), i128::from(next));
-            // Whole steps keep the remainder of an interleaved sequence.
-            position = (last - (last - next) % i128::from(state.increment), true);
-        }
-        Ok(None)
-    }
-
-    /// Returns why the sequence cannot be set, if so.
-    async fn set(
-        &mut self,
-        target: &CatalogSequence,
-        statement: Option<&str>,
-    ) -> Result<Option<String>, Stop> {
-        // While the publisher takes writes, any sequence can still come to need a change.
-        let has_privileges = target.is_writable && target.state.is_some();
-        if !has_privileges && (self.is_rehearsal || statement.is_some()) {
-            return Ok(Some(NEEDS_PRIVILEGES.to_owned()));
-        }
-        let Some(statement) = statement.filter(|_| !self.is_rehearsal) else {
-            return Ok(None);
-        };
-        let batch = format!("SET synchronous_commit = on; {statement}");
-        let result = self.subscriber.batch_execute(&batch).await;
-        if let Some(error) = result.as_ref().err().and_then(Error::as_db_error) {
-            return Ok(Some(format!(
-                "could not be set: {}. Fix the cause, or run this on the subscriber: {statement}",
-                error.message()
-            )));
-        }
-        self.statements += 1;
-        result.or_stop("subscriber").map(|()| None)
-    }
+/// Whether the application may rely on this sequence of the publisher. A function or a client can
+/// use any sequence, whatever its schema.
+fn is_needed(sequence: &CatalogSequence, scope: &CutoverScope<'_>) -> bool {
+    let mut tables = scope.published.tables.iter();
+    sequence.serves_scope.unwrap_or_else(|| {
+        sequence.state.is_some()
+            || scope.published.covers_schema(&sequence.schema)
+            || tables.any(|table| table.schema == sequence.schema)
+    })
 }
 
 /// Returns the sequences that are missing or cannot be set.
@@ -280,8 +37,8 @@ pub(super) async fn advance(
     operator: &dyn Operator,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
     let options = &config.consumer_options;
-    let sources = read(publisher, &scope.on_publisher).await;
-    let targets = read(subscriber, &scope.on_subscriber).await;
+    let sources = read_sequences(publisher, &scope.on_publisher).await;
+    let targets = read_sequences(subscriber, &scope.on_subscriber).await;
     let (sources, targets) = (
         sources.or_stop("publisher")?,
         targets.or_stop("subscriber")?,
@@ -291,13 +48,17 @@ pub(super) async fn advance(
         .iter()
         .filter_map(|one| Some(((&one.schema, one.owner.as_ref()?), one)))
         .collect();
-    let mut writer = SequenceWriter {
+    let writer = SequenceWriter {
         subscriber,
         uses: SequenceUses::read(subscriber, &scope.published.tables).await?,
         is_two_way: options.require_origins,
         is_rehearsal,
-        statements: 0,
+        statements: Cell::new(0),
     };
+    let durable = subscriber
+        .batch_execute("SET synchronous_commit = on")
+        .await;
+    durable.or_stop("subscriber")?;
     let mut obstacles = Vec::new();
     let mut without_source = BTreeMap::from_iter(targets.iter().map(|one| (one.oid, one)));
     let mut unreadable = Vec::new();
@@ -311,7 +72,7 @@ pub(super) async fn advance(
                     .to_owned()
             }),
             (None, Some(target)) => {
-                unreadable.extend(source.is_needed(scope).then_some((source, target.oid)));
+                unreadable.extend(is_needed(source, scope).then_some((source, target.oid)));
                 None
             }
             (Some(state), Some(target)) => {
@@ -319,7 +80,7 @@ pub(super) async fn advance(
                 writer.follow(target, state).await?
             }
         };
-        let problem = problem.filter(|_| source.is_needed(scope));
+        let problem = problem.filter(|_| is_needed(source, scope));
         obstacles.extend(problem.map(|problem| source.obstacle(&problem)));
     }
     // Column values would cost an interleaved sequence its remainder.
@@ -353,33 +114,8 @@ pub(super) async fn advance(
         }
     }
     if !is_rehearsal {
-        operator.report(&format!("sequences {} advanced", writer.statements));
+        operator.report(&format!("sequences {} advanced", writer.statements.get()));
     }
     obstacles.dedup();
     Ok(obstacles)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_different_remainders_are_interleaving() {
-        let state = |start, last_value, is_called| SequenceState {
-            last_value,
-            is_called,
-            start,
-            increment: 50,
-            cycles: false,
-        };
-        for (target, source, expected) in [
-            (state(1, 1, false), state(1, 501, true), Some((501, true))),
-            (state(1, 1, false), state(1, 777, true), Some((777, true))),
-            (state(2, 52, true), state(1, 501, true), None),
-            (state(1, 2, false), state(1, 501, true), Some((502, true))),
-            (state(1, 551, true), state(1, 501, true), None),
-        ] {
-            assert_eq!(target.continuation(source, true), expected, "{target:?}");
-        }
-    }
 }

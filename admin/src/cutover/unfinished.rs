@@ -1,6 +1,7 @@
 //! Finds unfinished work on the subscriber: deferred statements, invalid indexes and marks.
 
 use tokio_postgres::Row;
+use tokio_postgres::types::Oid;
 use walbraid_consumer::table_sync::{self, Deferred};
 use walbraid_schemas::finding::{Finding, Standing};
 use walbraid_schemas::{Stop, quote};
@@ -24,29 +25,41 @@ pub(super) async fn obstacles(
     scope: &CutoverScope<'_>,
 ) -> Result<Vec<CutoverObstacle>, Stop> {
     let statements = table_sync::deferred(subscriber, &config.stream).await?;
-    let indexes = subscriber
-        .query(INVALID_INDEXES, &[&scope.on_subscriber])
-        .await;
     let marks = out_of_sync::findings(config, subscriber).await;
-    let mut found = Vec::from_iter(statements.iter().map(deferred));
-    found.extend(indexes.or_stop("subscriber")?.iter().map(invalid_index));
+    let describe = |one: &Deferred| {
+        let remedy = match one.index {
+            Some(_) => "Run `walbraid wait` while a consumer runs.",
+            None => "Run `walbraid schema apply`.",
+        };
+        describe_deferred(one, remedy)
+    };
+    let mut found = Vec::from_iter(statements.iter().map(describe));
+    found.extend(find_invalid_indexes(subscriber, &scope.on_subscriber).await?);
     found.extend(marks.iter().filter_map(mark));
     Ok(found)
 }
 
-fn deferred(deferred: &Deferred) -> CutoverObstacle {
-    if let Some(index) = &deferred.index {
-        let text =
-            format!("index {index} is not built yet. Run `walbraid wait` while a consumer runs.");
-        return CutoverObstacle::new(ObstacleKind::Deferred, deferred.id.to_string(), text);
-    }
+pub(crate) async fn find_invalid_indexes(
+    subscriber: &Session,
+    relations: &[Oid],
+) -> Result<Vec<CutoverObstacle>, Stop> {
+    let indexes = subscriber.query(INVALID_INDEXES, &[&relations]).await;
+    Ok(indexes
+        .or_stop("subscriber")?
+        .iter()
+        .map(invalid_index)
+        .collect())
+}
+
+pub(crate) fn describe_deferred(deferred: &Deferred, remedy: &str) -> CutoverObstacle {
     let statement = Vec::from_iter(deferred.statement.split_whitespace()).join(" ");
-    let state = match &deferred.error {
-        Some(error) => format!("failed ({error})"),
-        None => "has not run yet".to_owned(),
-    };
     let statement = statement.trim_end_matches(';');
-    let text = format!("a deferred statement {state}: {statement}. Run `walbraid schema apply`.");
+    let problem = match (&deferred.index, &deferred.error) {
+        (Some(index), _) => format!("index {index} is not built yet"),
+        (None, Some(error)) => format!("a deferred statement failed ({error}): {statement}"),
+        (None, None) => format!("a deferred statement has not run yet: {statement}"),
+    };
+    let text = format!("{problem}. {remedy}");
     CutoverObstacle::new(ObstacleKind::Deferred, deferred.id.to_string(), text)
 }
 

@@ -10,7 +10,7 @@ use crate::servers::session::Session;
 
 /// The number of large objects, and whether a table has a column of type `oid`, or of a domain or
 /// an array of it.
-const LARGE_OBJECTS: &str = "
+pub(crate) const LARGE_OBJECTS: &str = "
 WITH RECURSIVE types (oid) AS (
     SELECT 'oid'::regtype::oid
     UNION SELECT t.oid FROM pg_type t JOIN types b ON b.oid IN (t.typbasetype, t.typelem))
@@ -18,7 +18,8 @@ SELECT (SELECT count(*) FROM pg_largeobject_metadata),
        EXISTS (SELECT FROM pg_attribute
                WHERE attrelid = ANY ($1) AND attnum > 0 AND atttypid IN (TABLE types))";
 
-const UNLOGGED: &str = "
+/// The unlogged tables among `$1`, whether each is a partition, and whether the role can read it.
+pub(crate) const UNLOGGED: &str = "
 SELECT n.nspname, c.relname, c.relispartition,
        has_schema_privilege(n.oid, 'USAGE') AND has_any_column_privilege(c.oid, 'SELECT')
            AND NOT row_security_active(c.oid)

@@ -93,9 +93,12 @@ pub struct CutoverArgs {
     /// Exits with code 3 if the stream does not drain within this time
     #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = seconds)]
     pub timeout: Duration,
+    /// Prints JSON
+    #[arg(long)]
+    pub json: bool,
 }
 
-/// A kind of reason for which `cutover` refuses to call a switch safe.
+/// A kind of reason for which `cutover` or `promote` refuses to call a switch safe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ObstacleKind {
     Schema,
@@ -108,15 +111,29 @@ pub enum ObstacleKind {
     MaterializedView,
     Sequence,
     Report,
+    Copy,
+    Gap,
     /// Cannot be waived.
     #[value(skip)]
     Writes,
+    /// Cannot be waived.
+    #[value(skip)]
+    Prepared,
 }
 
 impl ObstacleKind {
     /// The name that `--accept` takes; `None` if the kind cannot be waived.
     pub fn name(self) -> Option<String> {
         Some(self.to_possible_value()?.get_name().to_owned())
+    }
+
+    /// The name in JSON.
+    pub(crate) fn label(self) -> String {
+        match self {
+            Self::Writes => "writes".to_owned(),
+            Self::Prepared => "prepared".to_owned(),
+            _ => self.name().unwrap_or_default(),
+        }
     }
 }
 
@@ -129,7 +146,7 @@ pub struct ObstacleWaiver {
 }
 
 impl ObstacleWaiver {
-    fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
         let (kind, name) = match text.split_once(':') {
             Some((_, "")) => return Err("the name after the colon is empty".to_owned()),
             Some((kind, name)) => (kind, Some(name.to_owned())),

@@ -5,12 +5,13 @@
 
 use std::collections::BTreeSet;
 
-use walbraid_catalog::{MigrationPlan, MigrationStep};
+use walbraid_catalog::{MigrationPlan, MigrationStep, ObjectId, ObjectKind};
 use walbraid_consumer::ddl::{DdlReport, clear_reports};
 use walbraid_consumer::table_sync::{self, Reason};
 use walbraid_reader::error::Failure;
 use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::{ALTERED, TableName};
+use walbraid_subscriber::control::promotion;
 use walbraid_subscriber::control::schema::{self, UPGRADE_HINT};
 use walbraid_subscriber::control::stream::{self, Stream};
 use walbraid_subscriber::out_of_sync::NARROWED;
@@ -23,9 +24,9 @@ use crate::operator::{Operator, confirm};
 use crate::options::SchemaApplyArgs;
 use crate::servers::copy_targets::{self, count, list};
 use crate::servers::ddl::reports;
-use crate::servers::out_of_sync;
 use crate::servers::schema::{CopyPolicy, PARTLY_EQUAL, SchemaComparer, SchemaComparison};
 use crate::servers::session::OrStop;
+use crate::servers::{delay, out_of_sync};
 
 struct ApplyCommand<'a> {
     config: &'a Config,
@@ -45,6 +46,11 @@ pub async fn migrate_schema(
 ) -> Result<bool, Stop> {
     let mut servers = SchemaComparer::open(config, "walbraid schema apply").await?;
     let stream = find_stream(config, &servers).await?;
+    if stream.is_some() {
+        let reason = "It would bring the publisher's changes early, including a mistaken one.";
+        delay::refuse_delayed(config, "change the schema of", reason)?;
+        promotion::refuse_promoted(&servers.subscriber, &config.stream).await?;
+    }
     let (comparison, replicated) =
         ReplicatedDdl::compare(config, &mut servers, stream.is_some(), options.timeout).await?;
     let backlog = match stream {
@@ -171,7 +177,20 @@ impl ApplyCommand<'_> {
                 .any(|(tables, column)| *column == mark.subject && tables.contains(&mark.table)),
             _ => false,
         });
-        Ok(found.into_iter().map(|mark| mark.table).collect())
+        let mut tables = Vec::from_iter(found.into_iter().map(|mark| mark.table));
+        // An unseen command can have replaced an attribute of a row type, and left its definition.
+        let reports = reports::read(self.config, &self.migration.servers.subscriber).await?;
+        for report in reports.iter().filter(|one| one.is_unseen()) {
+            for (kind, word) in [
+                (ObjectKind::Composite, "type "),
+                (ObjectKind::Table, "table "),
+            ] {
+                if let Some(name) = report.object.strip_prefix(word) {
+                    tables.extend(executor.list_replicated_holders(&ObjectId::new(kind, name)));
+                }
+            }
+        }
+        Ok(tables)
     }
 
     async fn migrate(&mut self, mut comparison: SchemaComparison) -> Result<bool, Stop> {

@@ -26,10 +26,10 @@ pub(crate) const DRIFT_HINT: &str = "`walbraid schema diff` shows the difference
 const COMPARISON_TIME_MAX: Duration = Duration::from_secs(30);
 const CATCH_UP: Duration = Duration::from_secs(5);
 
-/// Whether this configuration looks for drift.
+/// Whether this configuration looks for drift. A delayed subscriber differs by design.
 pub fn is_watched(config: &Config) -> bool {
     let options = &config.consumer_options;
-    options.replicates_ddl && options.drift_interval_ms > 0
+    options.replicates_ddl && options.drift_interval_ms > 0 && !options.is_delayed()
 }
 
 /// The first report of each object that has drifted.

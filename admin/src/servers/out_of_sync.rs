@@ -36,7 +36,8 @@ pub(crate) async fn inventory(config: &Config) -> Result<Inventory, Stop> {
 /// One finding for each mark.
 pub(crate) async fn findings(config: &Config, subscriber: &Session) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let inventory = match config.sides.publisher {
+    // The publisher's present changes are not due on a delayed subscriber.
+    let inventory = match config.sides.publisher && !config.consumer_options.is_delayed() {
         true => inventory(config).await.map(Some),
         false => Ok(None),
     };

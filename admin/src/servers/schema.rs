@@ -4,6 +4,7 @@ mod executor;
 mod reader;
 mod refused;
 mod uncompared;
+pub(crate) mod value_types;
 
 use std::collections::{BTreeMap, BTreeSet};
 

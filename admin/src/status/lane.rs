@@ -41,6 +41,10 @@ pub struct LaneReport {
     pub notice: Option<Notice>,
     /// The commit time of the newest transaction of any lane that this lane has passed.
     pub(super) passed_commit_time: Option<SystemTime>,
+    /// `consumer.delay`, which does not count as lag.
+    pub(super) delay: Duration,
+    /// With a delay, the commit time of the lane's first transaction that is not applied.
+    pub(super) next_commit_time: Option<SystemTime>,
     /// For how long a producer that runs has not followed the publisher's WAL.
     pub(super) silent: Option<Duration>,
     /// What a producer would not start for, where none runs.
@@ -285,7 +289,8 @@ impl LaneReport {
     }
 
     /// Age of the newest transaction applied, by the publisher's clock, while more is waiting in
-    /// the log or the producer does not carry what the publisher commits; 0 otherwise.
+    /// the log or the producer does not carry what the publisher commits; 0 otherwise. With a
+    /// delay, the time by which the next transaction is overdue.
     pub fn lag_ms(&self) -> Option<u64> {
         let (publisher_lsn, now) = self.known(self.publisher?)?;
         let waiting = self.link_lsn.is_none_or(|link| link > self.seen());
@@ -293,7 +298,8 @@ impl LaneReport {
         if publisher_lsn <= self.seen() || !waiting && follows {
             return Some(0);
         }
-        let age = now.duration_since(self.row.applied_commit_time.max(self.passed_commit_time)?);
+        let applied = self.row.applied_commit_time.max(self.passed_commit_time);
+        let age = now.duration_since(self.next_commit_time.or(applied)? + self.delay);
         Some(age.map_or(0, |age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)))
     }
 
@@ -305,7 +311,7 @@ impl LaneReport {
     }
 
     /// Up to where the lane is applied or known to hold nothing.
-    fn seen(&self) -> Lsn {
+    pub(super) fn seen(&self) -> Lsn {
         self.row.applied_lsn.max(self.row.quiet_until_lsn)
     }
 

@@ -10,6 +10,7 @@ use walbraid_subscriber::control::reason::Reason;
 use super::lane::LaneReport;
 use super::report::StreamReport;
 use crate::servers::copy_targets::count;
+use crate::servers::delay::describe_delay;
 use crate::servers::drift::DRIFT_HINT;
 use crate::servers::stream_state::StreamAnswer;
 use crate::status::health::StreamHealth;
@@ -79,6 +80,10 @@ impl StreamVerdict {
         let mut verdict = Self::default();
         verdict.judge_lanes(&report.lanes, report.subscriber.is_some());
         verdict.judge_servers(report);
+        if report.config.consumer_options.is_delayed() {
+            let delay = describe_delay(report.config.consumer_options.delay);
+            verdict.remarks.push(format!("delayed by {delay}"));
+        }
         verdict.judge_tables(report);
         verdict.judge_drift(report);
         verdict.judge_export(report);

@@ -3,11 +3,13 @@
 //! A place that cannot be inspected counts as a possible loss. At a terminal the user must confirm;
 //! elsewhere the command warns and continues, so that scripts keep working.
 
-use walbraid_consumer::table_sync;
+use walbraid_consumer::table_sync::{self, State};
 use walbraid_schemas::{Stop, StopKind};
 use walbraid_subscriber::control::stream::Stream;
+use walbraid_subscriber::prepared::pending::list_pending;
 
 use crate::config::Config;
+use crate::servers::copy_targets::list;
 use crate::servers::session::Session;
 use crate::servers::stream_state::BacklogFinding;
 use crate::teardown::OnLoss;
@@ -32,6 +34,32 @@ pub(super) fn describe_loss(stream: &Stream, finding: &BacklogFinding) -> Option
         | BacklogFinding::ForeignTopic
         | BacklogFinding::PublisherNotAsked => return None,
     })
+}
+
+/// Names what has reached the subscriber, but not its tables.
+pub(super) async fn name_stored(
+    subscriber: &Session,
+    stream: &Stream,
+) -> Result<Vec<String>, Stop> {
+    let mut copies = table_sync::read(subscriber, &stream.name).await?;
+    copies.retain(|one| one.state != State::Ready);
+    let tables = Vec::from_iter(copies.iter().map(|one| &one.table));
+    let pending = list_pending(subscriber, &stream.name).await?;
+    let gids = Vec::from_iter(pending.iter().map(|one| format!("{:?}", one.gid)));
+    let mut losses = Vec::new();
+    if !gids.is_empty() {
+        losses.push(format!(
+            "prepared transactions without an outcome: {}",
+            list(&gids)
+        ));
+    }
+    if !tables.is_empty() {
+        losses.push(format!(
+            "tables whose copy is unfinished, and whose changes are parked: {}",
+            list(&tables)
+        ));
+    }
+    Ok(losses)
 }
 
 /// Warns of the losses, and fails if a user at a terminal does not accept them.
@@ -59,7 +87,8 @@ pub(super) async fn confirm(stream: &str, losses: &[String], on_loss: OnLoss) ->
         Some(true) => Ok(()),
         Some(false) => {
             let hint = "To apply the transactions first, run the producer and the consumer until \
-                        \"walbraid wait\" returns.";
+                        \"walbraid wait\" returns. If the publisher is lost, run \
+                        \"walbraid promote\".";
             Err(Stop::new(StopKind::Usage, "teardown canceled; nothing was removed").hint(hint))
         }
     }

@@ -202,6 +202,12 @@ impl<'a> MigrationPlanner<'a> {
         let is_new = |whole: &CatalogObject| self.selection.created.contains(&whole.id);
         match new.kind() {
             ObjectKind::ForeignKey => PlanPhase::Late,
+            ObjectKind::View | ObjectKind::MaterializedView
+                if (self.selection.dropped)
+                    .contains(&ObjectId::new(ObjectKind::Table, &new.id.name)) =>
+            {
+                PlanPhase::Late
+            }
             // A table that is attached later would get an index too.
             _ if new.fact("invalid").is_some() => PlanPhase::Late,
             ObjectKind::Trigger if new.is_inherited() => PlanPhase::Attach,

@@ -119,8 +119,8 @@ impl ObjectSelection {
         }
     }
 
-    /// Holds back a primary key, identity or function whose place is taken by an object that is
-    /// not dropped.
+    /// Holds back a primary key, identity, view or function whose place is taken by an object that
+    /// is not dropped.
     fn hold_back_replacements(&mut self, source: &CatalogSchema, target: &CatalogSchema) {
         let is_key = |one: &CatalogObject| {
             one.fact("definition")
@@ -132,6 +132,9 @@ impl ObjectSelection {
                 is_key(old) && is_key(new) && old.parent == new.parent
                     || old.kind() == ObjectKind::Sequence
                         && new.fact("sequence") == Some(&old.id.name)
+                    || old.kind() == ObjectKind::Table
+                        && matches!(new.kind(), ObjectKind::View | ObjectKind::MaterializedView)
+                        && new.id.name == old.id.name
                     || share_a_call(new, old) && source.get(&old.id).is_none()
             };
             let Some(new) = self

@@ -1,8 +1,11 @@
 //! Options of `tail`.
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use walbraid_admin::options::number;
+use walbraid_admin::options::promotion::parse_target;
+use walbraid_admin::text::time::parse_time_us;
 use walbraid_reader::config::Pattern;
+use walbraid_reader::log::release::ApplyLimit;
 use walbraid_schemas::Lsn;
 
 /// Options of `tail`.
@@ -11,10 +14,24 @@ pub(crate) struct Tail {
     /// Starts at the transaction with this commit or end LSN, or at the next one
     #[arg(long, value_name = "LSN")]
     pub(crate) lsn: Option<Lsn>,
+    /// Starts at the first transaction that committed at or after this time
+    #[arg(long, value_name = "TIME", value_parser = parse_time_us, conflicts_with = "lsn")]
+    pub(crate) since: Option<i64>,
+    /// Stops before the first transaction that committed at or after this commit LSN or time
+    #[arg(long, value_name = "LSN|TIME", value_parser = parse_target)]
+    pub(crate) until: Option<ApplyLimit>,
+    /// Prints only changes of this kind; may be repeated
+    #[arg(
+        long = "operation",
+        value_name = "KIND",
+        value_enum,
+        ignore_case = true
+    )]
+    pub(crate) operations: Vec<TailOperation>,
     /// Prints only changes of this table; accepts * and ?, and may be repeated
     #[arg(long = "table", value_name = "[SCHEMA.]TABLE", value_parser = Pattern::of_tables)]
     pub(crate) tables: Vec<Pattern>,
-    /// Waits for new transactions; without --lsn, starts near the end of the topic
+    /// Waits for new transactions; without --lsn or --since, starts near the end of the topic
     #[arg(long, short)]
     pub(crate) follow: bool,
     /// Stops after this many transactions
@@ -23,4 +40,26 @@ pub(crate) struct Tail {
     /// Prints one JSON object per line and transaction
     #[arg(long)]
     pub(crate) json: bool,
+}
+
+/// A kind of change.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
+pub(crate) enum TailOperation {
+    Insert,
+    Update,
+    Delete,
+    Truncate,
+    Ddl,
+    Message,
+}
+
+impl Tail {
+    /// Whether some changes are left out.
+    pub(crate) fn has_filter(&self) -> bool {
+        !self.tables.is_empty() || !self.operations.is_empty()
+    }
+
+    pub(crate) fn selects_operation(&self, operation: TailOperation) -> bool {
+        self.operations.is_empty() || self.operations.contains(&operation)
+    }
 }

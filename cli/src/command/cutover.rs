@@ -3,27 +3,39 @@
 use std::process::ExitCode;
 
 use walbraid_admin::config::Config;
-use walbraid_admin::cutover::{cut_over, is_clear};
-use walbraid_admin::options::diagnosis::CutoverArgs;
+use walbraid_admin::cutover::cut_over;
+use walbraid_admin::options::diagnosis::{CutoverArgs, VerifyArgs};
+use walbraid_admin::verify::outcome::VerifyReport;
 use walbraid_schemas::Stop;
 
 use crate::command::verify;
-use crate::report::hint::advice;
-use crate::report::output::line;
-use crate::report::terminal::Terminal;
-use crate::report::verdict::NegativeVerdict;
+use crate::report::output::{self, line};
+use crate::report::switch::{SwitchReport, choose_operator};
 
 pub(crate) async fn run(config: &Config, options: &CutoverArgs) -> Result<ExitCode, Stop> {
-    let (obstacles, outcome) = cut_over(config, options, &Terminal, &verify::print).await?;
-    for obstacle in &obstacles {
-        advice(obstacle.describe(&options.accepted));
+    let show_rows = |rows: &VerifyReport<'_>, verify_options: &VerifyArgs| {
+        if !options.json {
+            verify::print(rows, verify_options);
+        }
+    };
+    let (obstacles, outcome) =
+        match cut_over(config, options, choose_operator(options.json), &show_rows).await {
+            Err(stop) if options.json => (Vec::new(), Err(stop)),
+            result => result?,
+        };
+    let report = SwitchReport {
+        obstacles: &obstacles,
+        accepted: &options.accepted,
+        is_rehearsal: options.check,
+        outcome,
+    };
+    if options.json {
+        output::json(&report.to_json());
+    } else {
+        report.print_obstacles();
+        line(describe_verdict(options.check, report.is_clear()));
     }
-    let is_clear = is_clear(&obstacles, &options.accepted, &outcome);
-    line(describe_verdict(options.check, is_clear));
-    outcome.map(|()| match is_clear {
-        true => ExitCode::SUCCESS,
-        false => NegativeVerdict::Unsafe.into(),
-    })
+    report.conclude()
 }
 
 fn describe_verdict(is_rehearsal: bool, is_clear: bool) -> &'static str {

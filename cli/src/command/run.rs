@@ -16,12 +16,15 @@ use prometheus_client::registry::Registry;
 use tokio::signal::unix::SignalKind;
 use tokio_util::sync::CancellationToken;
 use walbraid_admin::config::Config;
+use walbraid_admin::promote::target::consume_until;
 use walbraid_admin::servers::export::require_export;
 use walbraid_admin::servers::resume;
 use walbraid_admin::servers::session::as_producer;
 use walbraid_admin::signals::listen;
+use walbraid_reader::metrics::Metrics;
 use walbraid_schemas::{Stop, StopKind};
 
+use crate::args::ConsumeArgs;
 use crate::report::listener::HttpListener;
 use crate::report::page::StatusPage;
 
@@ -35,10 +38,15 @@ pub(crate) async fn produce(config: Config) -> Result<(), Stop> {
     run("producer", &config, registry, shutdown, pipeline).await
 }
 
-/// Runs the consumer.
-pub(crate) async fn consume(config: Config) -> Result<(), Stop> {
+/// Runs the consumer, up to its target if it has one.
+pub(crate) async fn consume(config: Config, options: &ConsumeArgs) -> Result<(), Stop> {
     let (mut registry, shutdown) = (Registry::default(), CancellationToken::new());
-    let pipeline = consumer(config.clone(), &mut registry, shutdown.clone());
+    let pipeline = if let Some(limit) = options.until {
+        let metrics = Metrics::new(&config.stream, &mut registry);
+        consume_until(config.clone(), limit, metrics, shutdown.clone()).boxed_local()
+    } else {
+        consumer(config.clone(), &mut registry, shutdown.clone()).boxed_local()
+    };
     run("consumer", &config, registry, shutdown, pipeline).await
 }
 
@@ -121,7 +129,7 @@ fn consumer(
         .clone()
         .with_default_application_name("walbraid consume");
     let early = config.clone();
-    let metrics = walbraid_reader::metrics::Metrics::new(&config.stream, registry);
+    let metrics = Metrics::new(&config.stream, registry);
     let drifted = metrics.schema_drift();
     let pipeline = walbraid_consumer::run_with_options(
         config.consumer,

@@ -9,6 +9,7 @@ use std::io::{self, ErrorKind, Write};
 use walbraid_admin::config::Config;
 use walbraid_admin::signals::Interrupts;
 use walbraid_admin::text::printable_lines;
+use walbraid_reader::log::transactions::survey::TopicSurvey;
 use walbraid_reader::log::transactions::{Start, TransactionReader};
 use walbraid_schemas::{Stop, StopKind};
 
@@ -30,10 +31,7 @@ pub(crate) async fn run(config: &Config, options: &Tail) -> Result<(), Stop> {
 }
 
 async fn print(config: &Config, options: &Tail) -> Result<(), Stop> {
-    let start = match options.lsn {
-        None if options.follow => Start::Recent(RECENT_RECORDS),
-        lsn => Start::Lsn(lsn.unwrap_or_default()),
-    };
+    let start = find_start(config, options).await?;
     let tail = TransactionReader::open(
         &config.consumer,
         &config.consumer_options,
@@ -50,10 +48,18 @@ async fn print(config: &Config, options: &Tail) -> Result<(), Stop> {
             .detail("The stream is not set up, or all of its records have expired.")
             .hint("Check \"kafka.topic\", or run walbraid setup.")
     })?;
-    let mut printer = Printer::new(options);
+    let (mut printer, mut since_us) = (Printer::new(options), options.since);
     while options.limit.is_none_or(|limit| printer.printed < limit)
         && let Some(piece) = tail.next_piece().await?
+        && !options
+            .until
+            .is_some_and(|until| until.excludes(&piece.part))
     {
+        // Commit times are not quite monotonic. From the first match on, nothing is left out.
+        since_us.take_if(|since_us| piece.part.commit_time_us >= *since_us);
+        if since_us.is_some() {
+            continue;
+        }
         if !write(&printer.push(&piece)?)? {
             return Ok(());
         }
@@ -66,6 +72,18 @@ async fn print(config: &Config, options: &Tail) -> Result<(), Stop> {
         );
     }
     write(printer.abandon()).map(drop)
+}
+
+async fn find_start(config: &Config, options: &Tail) -> Result<Start, Stop> {
+    if let Some(since_us) = options.since
+        && let Some(survey) = TopicSurvey::of_newest(&config.consumer).await?
+    {
+        return Ok(Start::Lsn(survey.find_lsn_before(since_us).await?));
+    }
+    Ok(match options.lsn {
+        None if options.follow => Start::Recent(RECENT_RECORDS),
+        lsn => Start::Lsn(lsn.unwrap_or_default()),
+    })
 }
 
 /// Returns false if the reader has closed the pipe.

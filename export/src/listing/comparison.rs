@@ -289,7 +289,7 @@ fn was_altered(inventory: &Inventory, oid: u32) -> bool {
     inventory
         .labels
         .iter()
-        .any(|&(owner, label, xid)| owner == oid && label != 0 && xid != 0)
+        .any(|&(owner, label, xid)| owner == oid && label > 1 && xid != 0)
 }
 
 fn has_same_columns(was: &Member, now: &Member) -> bool {

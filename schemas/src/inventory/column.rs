@@ -79,9 +79,12 @@ pub struct ColumnHistory {
 impl ColumnHistory {
     /// One difference for each member that has columns with unreplicated values in `new`.
     pub fn differences<'a>(&self, old: &Inventory, new: &'a Inventory) -> Vec<Difference<'a>> {
+        let reduced = list_reduced_types(old, new);
         let difference = |(was, now): (&Member, &'a Member)| {
-            let altered = now.columns.iter();
-            let altered = altered.filter(|column| self.is_altered(was, now, column));
+            let altered = now.columns.iter().filter(|column| {
+                self.is_altered(was, now, column)
+                    || column.enums.iter().any(|oid| reduced.contains(oid))
+            });
             let names = Vec::from_iter(altered.map(|column| format!("\"{}\"", column.name)));
             (!names.is_empty()).then(|| Difference {
                 member: now,
@@ -150,6 +153,22 @@ impl ColumnHistory {
         }
         has_forgotten
     }
+}
+
+/// The composite types that have lost an attribute. A new one of the same name would hide that
+/// from a comparison of the schemas.
+fn list_reduced_types(old: &Inventory, new: &Inventory) -> Vec<u32> {
+    let is_reduced = |&&(oid, part, dropped): &&(u32, u32, u32)| {
+        let at = old
+            .labels
+            .binary_search_by_key(&(oid, part), |was| (was.0, was.1));
+        part == 1 && at.is_ok_and(|at| old.labels[at].2 < dropped)
+    };
+    new.labels
+        .iter()
+        .filter(is_reduced)
+        .map(|one| one.0)
+        .collect()
 }
 
 /// The published members of both inventories.

@@ -13,6 +13,7 @@ mod large;
 mod limits;
 mod network;
 mod processes;
+mod promotion;
 mod publisher;
 mod registry;
 mod restored;

@@ -99,6 +99,14 @@ async fn all_obstacles_are_listed_and_a_rehearsal_changes_nothing() {
         );
         command.extend(["--accept", obstacle]);
     }
+    let json = pipeline
+        .run(&["cutover", "--check", "--json"])
+        .await
+        .expect(8)
+        .stdout;
+    let json: serde_json::Value = serde_json::from_str(&json).unwrap();
+    let mut obstacles = json["obstacles"].as_array().unwrap().iter();
+    assert!(obstacles.any(|one| one["kind"] == "index" && one["name"] == "public.broken"));
     let waived = [&command[..], &["--check"]].concat();
     let rehearsal = pipeline.run(&waived).await.expect(0).stdout;
     assert!(!rehearsal.contains("safe to switch"), "{rehearsal}");
@@ -119,6 +127,32 @@ async fn all_obstacles_are_listed_and_a_rehearsal_changes_nothing() {
 
 mod long {
     use super::*;
+
+    #[tokio::test]
+    async fn a_sequence_that_is_ahead_goes_back_if_a_check_refuses_its_values() {
+        let bed = Bed::new().await;
+        bed.both("CREATE TABLE t (id serial PRIMARY KEY CHECK (id < 1000))")
+            .await;
+        let subscriber = bed.subscriber().await;
+        subscriber.run("SELECT setval('t_id_seq', 5000)").await;
+        let mut pipeline = bed.pipeline().await;
+        bed.publisher()
+            .await
+            .run("INSERT INTO t DEFAULT VALUES")
+            .await;
+        pipeline.catch_up().await;
+        pipeline
+            .run(&["cutover", "--quiet-period=0"])
+            .await
+            .expect(0);
+        assert_eq!(
+            subscriber
+                .value("INSERT INTO t DEFAULT VALUES RETURNING id")
+                .await,
+            "2"
+        );
+        pipeline.terminate().await;
+    }
 
     #[tokio::test]
     async fn a_migration_with_the_grants_of_init_can_be_reversed() {

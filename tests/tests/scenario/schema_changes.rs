@@ -2,6 +2,7 @@
 
 mod census;
 mod long;
+mod moved_values;
 mod mutations;
 pub(crate) mod random;
 mod scope;

@@ -1,4 +1,7 @@
 //! Validates the keys that add to what a stream replicates: DDL, sequences and keyless tables.
+//! The delay is here too, because it depends on the same modes.
+
+use std::time::Duration;
 
 use walbraid_reader::config::Options;
 
@@ -36,6 +39,13 @@ pub(super) fn read_modes(check: &mut ConfigValidator, options: &mut Options) {
         let message = "\"ddl.mode\" = \"replicate\" needs \"snapshot.mode\" = \"initial\"";
         let hint = "Some schema changes need a new copy of the table.";
         check.refuse(Some("ddl.mode"), message.to_owned(), Some(hint));
+    }
+    options.delay = Duration::from_millis(check.number("consumer.delay"));
+    if options.is_delayed() && is_two_way {
+        let message = "\"consumer.delay\" cannot be used with \"publisher.origin\" = \"none\" or \
+                       \"conflicts.feedback_slots\"";
+        let hint = "Delay a further subscriber that takes no writes.";
+        check.refuse(Some("consumer.delay"), message.to_owned(), Some(hint));
     }
     if options.replicates_sequences && is_two_way {
         let message = "\"sequences.mode\" = \"replicate\" cannot be used with \

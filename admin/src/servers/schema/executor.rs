@@ -12,6 +12,7 @@ use walbraid_schemas::Stop;
 use walbraid_schemas::inventory::TableName;
 use walbraid_schemas::quote::literal;
 
+use super::value_types::{has_reused_label, list_holders};
 use super::{RefusedObjects, SchemaComparer};
 use crate::config::Config;
 use crate::servers::session::OrStop;
@@ -22,6 +23,8 @@ const BATCH_STEPS: usize = 1000;
 /// The lanes queue behind a statement that waits for a lock, so it gives up and is tried again.
 const BEGIN: &str = "BEGIN; SET LOCAL lock_timeout = '5s'; SET LOCAL synchronous_commit = on";
 const LOCK_ATTEMPTS: u32 = 6;
+
+const PARTITION_FACTS: &[&str] = &["partition of", "partition bound"];
 
 /// A step, and the subscriber's error.
 type StepFailure<'s> = (&'s MigrationStep, tokio_postgres::Error);
@@ -102,8 +105,12 @@ impl StepExecutor<'_> {
                 .batch_execute(BEGIN)
                 .await
                 .or_stop("subscriber")?;
-            let Err((step, error)) = self.try_batch(batch).await else {
-                break;
+            let (step, error) = match self.try_batch(batch).await {
+                Ok(emptied) => {
+                    copied.extend(emptied);
+                    break;
+                }
+                Err(failure) => failure,
             };
             let is_lock = [
                 SqlState::LOCK_NOT_AVAILABLE,
@@ -123,10 +130,19 @@ impl StepExecutor<'_> {
         Ok(Ok(copied))
     }
 
-    async fn try_batch<'s>(&self, batch: &[&'s MigrationStep]) -> Result<(), StepFailure<'s>> {
-        let subscriber = &self.servers.subscriber;
+    /// Returns the partitions that it had to empty.
+    async fn try_batch<'s>(
+        &self,
+        batch: &[&'s MigrationStep],
+    ) -> Result<Vec<TableName>, StepFailure<'s>> {
+        let (subscriber, mut emptied) = (&self.servers.subscriber, Vec::new());
         for &step in batch {
-            let fallbacks = [self.restart_sequence(step).await, self.on_empty_table(step)];
+            let partitions = self.list_resized_partitions(step);
+            let fallbacks = [
+                self.restart_sequence(step).await,
+                self.on_empty_table(step),
+                self.empty_tables(&partitions, &step.sql),
+            ];
             let mut result = if fallbacks.iter().all(Option::is_none) {
                 subscriber.batch_execute(&step.sql).await
             } else {
@@ -136,26 +152,56 @@ impl StepExecutor<'_> {
             for fallback in fallbacks.iter().flatten() {
                 if result.as_ref().is_err_and(is_value_error) {
                     result = subscriber.batch_execute(fallback).await;
+                    emptied.extend(partitions.iter().flat_map(|table| self.replicated(table)));
                 }
             }
             result.map_err(|error| (step, error))?;
         }
-        Ok(())
+        Ok(emptied)
     }
 
-    /// The SQL that empties the step's table and changes the type. In replica mode, no foreign key
-    /// or trigger acts on the DELETE.
+    /// The SQL that empties the step's table and changes the type.
     fn on_empty_table(&self, step: &MigrationStep) -> Option<String> {
         let (Some(sql), Some(CopyNeed::UnknownValues(table))) = (&step.on_empty_table, &step.copy)
         else {
             return None;
         };
-        let is_copied = self.policy != CopyPolicy::Never && !self.replicated(table).is_empty();
-        (self.may_empty && is_copied).then(|| {
+        self.empty_tables(&[table], sql)
+    }
+
+    /// If the step attaches a partition: that one and the default partition. Either can hold rows
+    /// that the publisher has moved to the other.
+    fn list_resized_partitions(&self, step: &MigrationStep) -> Vec<&ObjectId> {
+        let table = self
+            .source
+            .get(&step.object)
+            .filter(|_| alters(step, PARTITION_FACTS));
+        let Some(parent) = table.and_then(|table| table.fact("partition of")) else {
+            return Vec::new();
+        };
+        let tables = self.source.of_kind(ObjectKind::Table);
+        let siblings = tables.filter(|one| one.fact("partition of") == Some(parent));
+        siblings
+            .filter(|one| one.id == step.object || one.fact("partition bound") == Some("DEFAULT"))
+            .map(|one| &one.id)
+            .collect()
+    }
+
+    /// The SQL that empties the tables and runs `sql`, if a copy may refill all of them. In replica
+    /// mode, no foreign key or trigger acts on the DELETE.
+    fn empty_tables(&self, tables: &[&ObjectId], sql: &str) -> Option<String> {
+        let is_copied = self.policy != CopyPolicy::Never
+            && tables
+                .iter()
+                .all(|table| !self.replicated(table).is_empty());
+        (self.may_empty && is_copied && !tables.is_empty()).then(|| {
+            let deletes = tables
+                .iter()
+                .map(|table| format!("DELETE FROM {};", table.name));
             format!(
-                "ROLLBACK TO cast_values; SET LOCAL session_replication_role = replica; \
-                 DELETE FROM {}; SET LOCAL session_replication_role = DEFAULT; {sql}",
-                table.name
+                "ROLLBACK TO cast_values; SET LOCAL session_replication_role = replica; {} \
+                 SET LOCAL session_replication_role = DEFAULT; {sql}",
+                Vec::from_iter(deletes).join(" ")
             )
         })
     }
@@ -201,6 +247,10 @@ impl StepExecutor<'_> {
                 "Add --allow-drop to empty the table and copy it again, or change the column \
                  yourself."
             }
+            _ if is_value && alters(step, PARTITION_FACTS) && !self.may_empty => {
+                "Add --allow-drop to empty the partition and the default partition, and copy them \
+                 again. Or move the rows yourself."
+            }
             _ if is_value => {
                 "Run `walbraid resync` for the table, or make the change yourself. Then repeat \
                  the command."
@@ -244,6 +294,15 @@ impl StepExecutor<'_> {
             .collect()
     }
 
+    /// The replicated tables that hold values of the type.
+    pub(crate) fn list_replicated_holders(&self, of: &ObjectId) -> Vec<TableName> {
+        let holders = list_holders(self.source, of);
+        holders
+            .iter()
+            .flat_map(|table| self.replicated(table))
+            .collect()
+    }
+
     /// The tables that must be copied because of the step.
     pub async fn tables_to_copy(&self, step: &MigrationStep) -> Result<Vec<TableName>, Stop> {
         let (table, condition) = match (&step.copy, self.policy) {
@@ -256,6 +315,14 @@ impl StepExecutor<'_> {
                     .collect());
             }
             (_, CopyPolicy::Never | CopyPolicy::First) => return Ok(Vec::new()),
+            (None, _) if step.object.kind == ObjectKind::Enum && alters(step, &["labels"]) => {
+                let sessions = (&self.servers.publisher, &self.servers.subscriber);
+                let is_reused = has_reused_label(sessions, &step.object).await;
+                if !is_reused.or_stop("publisher")? {
+                    return Ok(Vec::new());
+                }
+                return Ok(self.list_replicated_holders(&step.object));
+            }
             (Some(CopyNeed::NewTable(table)), _) => (table, "true".to_owned()),
             (Some(CopyNeed::UnlessNull(table, column)), _) => {
                 (table, format!("{column} IS DISTINCT FROM NULL"))
@@ -293,6 +360,10 @@ impl StepExecutor<'_> {
         table_sync::request(subscriber, stream, &again, Reason::Resync).await?;
         table_sync::request(subscriber, stream, &first, Reason::Initial).await
     }
+}
+
+fn alters(step: &MigrationStep, facts: &[&str]) -> bool {
+    matches!(&step.action, StepAction::Alter(fact) if facts.contains(&fact.as_str()))
 }
 
 fn split_batches(mut steps: &[MigrationStep]) -> impl Iterator<Item = &[MigrationStep]> {

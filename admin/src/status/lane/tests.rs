@@ -26,6 +26,8 @@ pub(in crate::status) fn lane() -> LaneReport {
         producer: StreamAnswer::Yes,
         notice: None,
         passed_commit_time: None,
+        delay: Duration::ZERO,
+        next_commit_time: None,
         silent: None,
         refusal: None,
         away: None,
@@ -44,6 +46,18 @@ fn an_idle_lane_is_as_current_as_the_transactions_that_it_has_passed() {
     (lane.producer, lane.row.quiet_until_lsn) = (StreamAnswer::No, Lsn(110));
     lane.note_passed(&[(Lsn(110), ago(500)), (Lsn(111), ago(100))]);
     assert_eq!(lane.lag_ms(), Some(500));
+}
+
+#[test]
+fn a_delay_is_no_lag() {
+    let mut lane = lane();
+    let at = |seconds| Some(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds));
+    (lane.link_lsn, lane.row.applied_commit_time) = (Some(Lsn(110)), at(1));
+    lane.delay = Duration::from_secs(60);
+    for (committed, lag_ms) in [(990, 0), (940, 0), (935, 5_000)] {
+        lane.next_commit_time = at(committed);
+        assert_eq!(lane.lag_ms(), Some(lag_ms));
+    }
 }
 
 #[test]

@@ -34,6 +34,7 @@ pub(super) const PAGES: &[ManualPage] = &[
     page!("Guides", "guides", "keyless-tables"),
     page!("Guides", "guides", "sequences"),
     page!("Guides", "guides", "verify-and-cutover"),
+    page!("Guides", "guides", "promotion"),
     page!("Guides", "guides", "partitions"),
     page!("Guides", "guides", "fan-out"),
     page!("Guides", "guides", "conflicts"),

@@ -9,7 +9,7 @@ use walbraid_reader::log::transactions::Piece;
 use walbraid_schemas::ddl::SchemaChange;
 use walbraid_schemas::{Change, Stop, StopKind, Value, quote, row};
 
-use crate::args::Tail;
+use crate::args::{Tail, TailOperation};
 
 /// One entry for each selected table of the change.
 pub(super) fn render(piece: &Piece, change: &Change, options: &Tail) -> Result<Vec<String>, Stop> {
@@ -17,7 +17,11 @@ pub(super) fn render(piece: &Piece, change: &Change, options: &Tail) -> Result<V
         let message = format!("cannot decode a change at {}: {why}", piece.part.commit_lsn);
         Stop::new(StopKind::Undecodable, message)
     };
-    if let Some(schema_change) = SchemaChange::of(&piece.part, change) {
+    let schema_change = SchemaChange::of(&piece.part, change);
+    if !options.selects_operation(classify_change(change, schema_change.is_some())) {
+        return Ok(Vec::new());
+    }
+    if let Some(schema_change) = schema_change {
         return Ok(Vec::from_iter(super::ddl::render(&schema_change?, options)));
     }
     let one = std::slice::from_ref;
@@ -87,6 +91,17 @@ pub(super) fn render(piece: &Piece, change: &Change, options: &Tail) -> Result<V
         });
     }
     Ok(entries)
+}
+
+fn classify_change(change: &Change, is_schema_change: bool) -> TailOperation {
+    match change {
+        _ if is_schema_change => TailOperation::Ddl,
+        Change::Insert { .. } => TailOperation::Insert,
+        Change::Update { .. } => TailOperation::Update,
+        Change::Delete { .. } => TailOperation::Delete,
+        Change::Truncate { .. } => TailOperation::Truncate,
+        Change::Message { .. } => TailOperation::Message,
+    }
 }
 
 /// Joins named values in their order, which a JSON map would not keep.

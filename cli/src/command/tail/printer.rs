@@ -3,11 +3,10 @@
 //! Output is held back until the transaction is complete, because a restarted producer sends an
 //! unfinished one again. Only a very large transaction is printed as it is read.
 
-use std::time::{Duration, UNIX_EPOCH};
-
 use serde_json::json;
 use walbraid_admin::text::time::rfc3339;
 use walbraid_reader::log::transactions::Piece;
+use walbraid_reader::log::transactions::survey::read_commit_time;
 use walbraid_schemas::{LinkKind, Part, Stop};
 
 use super::change;
@@ -68,7 +67,7 @@ impl<'a> Printer<'a> {
         }
         if part.last {
             let is_outcome = self.prepared.extract_if(.., |xid| *xid == part.xid).count() > 0;
-            if !self.has_changes && !is_outcome && !self.options.tables.is_empty() {
+            if !self.has_changes && !is_outcome && self.options.has_filter() {
                 return Ok(output);
             }
             self.prepared
@@ -101,10 +100,7 @@ fn name_kind(part: &Part) -> &'static str {
 
 fn header(Piece { part, lane, .. }: &Piece, json: bool) -> String {
     let kind = name_kind(part);
-    let micros = u64::try_from(part.commit_time_us)
-        .ok()
-        .filter(|micros| *micros > 0);
-    let time = micros.map(|micros| rfc3339(UNIX_EPOCH + Duration::from_micros(micros)));
+    let time = read_commit_time(part).map(rfc3339);
     let fields = [
         ("xid", json!(part.xid)),
         ("commit_lsn", json!(part.commit_lsn.to_string())),

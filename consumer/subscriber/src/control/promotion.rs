@@ -6,7 +6,7 @@
 use std::time::SystemTime;
 
 use tokio_postgres::Client;
-use tokio_postgres::types::{Oid, PgLsn};
+use tokio_postgres::types::PgLsn;
 use walbraid_reader::error::Failure;
 use walbraid_schemas::{Lsn, Stop, StopKind};
 
@@ -41,8 +41,8 @@ pub struct AppliedHistory {
 #[derive(Clone, Debug)]
 pub struct SealedPromotion {
     pub history: AppliedHistory,
-    /// The sequences and materialized views that a repetition must leave to the application.
-    pub finished_relations: Vec<Oid>,
+    /// Whether it was called safe. The application may be running, so a repetition only looks.
+    pub is_finished: bool,
 }
 
 /// Whether a promotion has begun to fence the stream.
@@ -118,7 +118,7 @@ pub async fn read(client: &Client, stream: &str) -> Result<Option<SealedPromotio
             transactions_beyond: row.try_get("transactions_beyond")?,
             is_short_of_target: row.try_get("is_short_of_target")?,
         },
-        finished_relations: row.try_get("finished_relations")?,
+        is_finished: row.try_get("is_finished")?,
     }))
 }
 
@@ -138,11 +138,11 @@ pub async fn seal(client: &Client, stream: &str, history: &AppliedHistory) -> Re
     Ok(())
 }
 
-/// Adds finished relations to the record, and makes the lanes' rows say why they are stopped.
-pub async fn finish(client: &Client, stream: &str, relations: &[Oid]) -> Result<(), Failure> {
+/// Notes the verdict, and makes the lanes' rows say why they are stopped.
+pub async fn finish(client: &Client, stream: &str, is_safe: bool) -> Result<(), Failure> {
     let update = format!(
         "WITH promotion AS (
-             UPDATE walbraid.promotions SET finished_relations = finished_relations || $2::oid[]
+             UPDATE walbraid.promotions SET is_finished = is_finished OR $2
              WHERE lane_id = {LEADER})
          UPDATE walbraid.lanes
          SET state = 'stopped', reason = $3, stop_kind = $4, updated_at = clock_timestamp(),
@@ -152,7 +152,7 @@ pub async fn finish(client: &Client, stream: &str, relations: &[Oid]) -> Result<
     let stop = describe_promoted(stream);
     let (reason, kind) = (Reason::from(&stop).text(), stop.kind.name());
     client
-        .execute(&update, &[&stream, &relations, &reason, &kind])
+        .execute(&update, &[&stream, &is_safe, &reason, &kind])
         .await?;
     Ok(())
 }

@@ -9,7 +9,7 @@ CREATE TABLE walbraid.promotions (
     reached_lsn         pg_lsn  NOT NULL,
     transactions_beyond bigint,
     is_short_of_target  boolean NOT NULL,
-    finished_relations  oid[]   NOT NULL DEFAULT '{}'
+    is_finished         boolean NOT NULL DEFAULT false
 );
 
 DO $$

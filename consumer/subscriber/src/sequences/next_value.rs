@@ -1,6 +1,6 @@
 //! Finds out whether an INSERT could use the next value of a sequence, for `cutover` and `promote`.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use tokio_postgres::Client;
 use tokio_postgres::types::{Oid, Type};
@@ -18,46 +18,93 @@ SELECT i.indrelid, a.attname FROM pg_index i
 JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = i.indkey[0]
 WHERE i.indrelid = ANY ($1) AND i.indisunique AND i.indnkeyatts = 1 AND i.indpred IS NULL";
 
+/// The CHECK constraints on one column, as queries with the parameter `$1`.
+const COLUMN_CHECKS: &str = "
+SELECT k.conrelid, a.attname,
+       format('SELECT FROM (SELECT $1::%s AS %I) t WHERE NOT (%s)',
+              format_type(coalesce(nullif(y.typbasetype, 0), y.oid), NULL), a.attname,
+              pg_get_expr(k.conbin, k.conrelid))
+FROM pg_constraint k JOIN pg_attribute a ON a.attrelid = k.conrelid AND k.conkey = ARRAY[a.attnum]
+JOIN pg_type y ON y.oid = a.atttypid
+WHERE k.conrelid = ANY ($1) AND k.contype = 'c'";
+
 /// The result of an INSERT that takes a value.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum ValueFit {
     Usable,
-    /// A column cannot hold it.
+    /// A column's type or CHECK constraint refuses it.
     OutOfRange,
     /// A row has it in a unique column.
     Taken,
 }
 
-/// The columns that each sequence feeds, and whether they are unique.
-pub struct SequenceUses(HashMap<Oid, Vec<(FedColumn, bool)>>);
+/// A column that a sequence feeds, with its constraints.
+struct ColumnUse {
+    column: FedColumn,
+    is_unique: bool,
+    /// Queries that return a row for a value that a constraint refuses.
+    checks: Vec<String>,
+}
+
+/// The columns that each sequence feeds.
+pub struct SequenceUses(HashMap<Oid, Vec<ColumnUse>>);
 
 impl SequenceUses {
     pub async fn read(client: &Client, tables: &[TableName]) -> Result<Self, Failure> {
         let columns = catalog::fed_columns(client, tables).await?;
         let relations = Vec::from_iter(columns.iter().map(|one| one.relation));
-        let mut unique: HashMap<Oid, Vec<String>> = HashMap::new();
         let parameters = [(&relations as _, Type::OID_ARRAY)];
+        let mut unique: HashSet<(Oid, String)> = HashSet::new();
         for row in client.query_typed(UNIQUE_COLUMNS, &parameters).await? {
-            let names = unique.entry(row.try_get(0)?).or_default();
-            names.push(row.try_get(1)?);
+            unique.insert((row.try_get(0)?, row.try_get(1)?));
+        }
+        let mut checks: HashMap<(Oid, String), Vec<String>> = HashMap::new();
+        for row in client.query_typed(COLUMN_CHECKS, &parameters).await? {
+            let entry = checks.entry((row.try_get(0)?, row.try_get(1)?));
+            entry.or_default().push(row.try_get(2)?);
         }
         let mut uses: HashMap<_, Vec<_>> = HashMap::new();
         for column in columns {
-            let names = unique.get(&column.relation);
-            let is_unique = names.is_some_and(|names| names.contains(&column.name));
-            let entry = uses.entry(column.sequence.oid).or_default();
-            entry.push((column, is_unique));
+            let key = (column.relation, column.name.clone());
+            uses.entry(column.sequence.oid)
+                .or_default()
+                .push(ColumnUse {
+                    is_unique: unique.contains(&key),
+                    checks: checks.get(&key).cloned().unwrap_or_default(),
+                    column,
+                });
         }
         Ok(Self(uses))
     }
 
-    fn columns(&self, sequence: Oid) -> &[(FedColumn, bool)] {
+    fn columns(&self, sequence: Oid) -> &[ColumnUse] {
         self.0.get(&sequence).map_or(&[], Vec::as_slice)
     }
 
     /// Whether the sequence's values appear unchanged in a column.
     pub fn feeds_column(&self, sequence: Oid) -> bool {
         self.0.contains_key(&sequence)
+    }
+
+    /// Whether the types and the CHECK constraints of the sequence's columns allow `value`.
+    pub async fn allows_value(
+        &self,
+        client: &Client,
+        sequence: Oid,
+        value: i64,
+    ) -> Result<bool, Failure> {
+        for ColumnUse { column, checks, .. } in self.columns(sequence) {
+            if !column.range.contains(value) {
+                return Ok(false);
+            }
+            for check in checks {
+                let refused = client.query_typed(check, &[(&value, Type::INT8)]).await?;
+                if !refused.is_empty() {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
     }
 
     /// Tests `value` against all columns of the sequence.
@@ -67,10 +114,13 @@ impl SequenceUses {
         sequence: Oid,
         value: i64,
     ) -> Result<ValueFit, Failure> {
-        for (column, is_unique) in self.columns(sequence) {
-            if !column.range.contains(value) {
-                return Ok(ValueFit::OutOfRange);
-            }
+        if !self.allows_value(client, sequence, value).await? {
+            return Ok(ValueFit::OutOfRange);
+        }
+        for ColumnUse {
+            column, is_unique, ..
+        } in self.columns(sequence)
+        {
             let table = quote::qualified(&column.table.schema, &column.table.name);
             let name = quote::identifier(&column.name);
             let select = format!("SELECT FROM {table} WHERE {name} = {value} LIMIT 1");
@@ -89,7 +139,7 @@ impl SequenceUses {
         value: i64,
     ) -> Result<i64, Failure> {
         let mut last = value;
-        for (column, _) in self.columns(sequence) {
+        for ColumnUse { column, .. } in self.columns(sequence) {
             let part = column.range.precondition(value);
             for found in last_values(client, column).await? {
                 if column.range.precondition(found) == part && column.sequence.is_later(found, last)

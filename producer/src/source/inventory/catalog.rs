@@ -116,10 +116,18 @@ select enumtypid, oid, case when exists (
      where refclassid = 'pg_type'::regclass and refobjid = enumtypid and deptype = 'i'
        and d.xmin = e.xmin and d.cmin = e.cmin) then 0 else xmin::text::oid end
   from pg_enum e
-union all select reltype, 0, hashtext(array(
-    select attnum from pg_attribute where attrelid = c.oid and not attisdropped order by 1)::text)
-  from pg_class c where relkind = 'c'
+union all select reltype, part, value from pg_class c, lateral (
+    select hashtext((array_agg(attnum order by attnum) filter (where not attisdropped))::text),
+           count(*) filter (where attisdropped)::int4
+      from pg_attribute where attrelid = c.oid) a (hash, dropped),
+    lateral (values (0, coalesce(hash, 0)), (1, dropped)) v (part, value)
+ where {is_composite}
 order by 1, 2";
+
+/// A composite type, or a table whose row type is that of a column or of its elements.
+const IS_COMPOSITE: &str = "(relkind = 'c' or relkind in ('r', 'p') and reltype in (
+    select coalesce(nullif(typelem, 0), atttypid) from pg_attribute join pg_type t on t.oid = atttypid
+     where atttypid >= 16384))";
 
 /// Each type whose values can contain those of an enum or a composite type, with the latter.
 const ENUM_HOLDERS: &str = "
@@ -130,7 +138,7 @@ with recursive part (inner_type, outer_type) as materialized (
      where atttypid >= 16384 and reltype <> 0
 ), holder (oid, enum) as (
     select oid, oid from pg_type where typtype = 'e'
-    union select reltype, reltype from pg_class where relkind = 'c'
+    union select reltype, reltype from pg_class where {is_composite}
     union select outer_type, enum from holder join part on inner_type = holder.oid)
 select oid, array_agg(enum order by enum) from holder group by 1";
 
@@ -171,13 +179,19 @@ impl CatalogSnapshot {
     }
 
     async fn read_columns(&mut self, sql: &Sql) -> Result<(), Error> {
-        for row in sql.query(LABELS, &[]).await? {
+        for row in sql
+            .query(&LABELS.replace("{is_composite}", IS_COMPOSITE), &[])
+            .await?
+        {
             let label = (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
             self.labels.push(label);
         }
         let mut holders = HashMap::<u32, Vec<u32>>::new();
         if !self.labels.is_empty() {
-            for row in sql.query(ENUM_HOLDERS, &[]).await? {
+            for row in sql
+                .query(&ENUM_HOLDERS.replace("{is_composite}", IS_COMPOSITE), &[])
+                .await?
+            {
                 holders.insert(row.try_get(0)?, row.try_get(1)?);
             }
         }

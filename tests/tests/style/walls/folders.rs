@@ -44,13 +44,14 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "admin/src",
         "config options signals text < operator < servers \
-         < check doctor init setup status teardown verify wait < cutover schema < resync",
+         < check doctor init setup status teardown verify wait < cutover schema \
+         < promote resync",
     ),
     ("cli/src", "args < report < command < demo"),
     (
         "cli/src/command",
-        "check conflicts dag doctor explain export generate init manual mark_synced resync run \
-         schema setup skip status tail teardown verify wait < cutover",
+        "check conflicts dag doctor explain export generate init manual mark_synced promote \
+         resync run schema setup skip status tail teardown verify wait < cutover",
     ),
 ];
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use walbraid_schemas::sequences::{SequenceBatch, SequenceName};
 use walbraid_schemas::{Body, Incarnation, LinkKind, Lsn, Part};
@@ -32,6 +33,12 @@ pub fn commits_changes(part: &Part) -> bool {
         LinkKind::Ddl => part.gid.is_none(),
         kind => kind == LinkKind::CommitPrepared,
     }
+}
+
+/// `None` for a link that has no commit time.
+pub fn read_commit_time(part: &Part) -> Option<SystemTime> {
+    let micros = u64::try_from(part.commit_time_us).ok()?;
+    (micros > 0).then(|| UNIX_EPOCH + Duration::from_micros(micros))
 }
 
 impl<'a> TopicSurvey<'a> {
@@ -81,6 +88,30 @@ impl<'a> TopicSurvey<'a> {
                 && part.commit_time_us != 0
             {
                 return Ok(Some((part.commit_lsn, part.commit_time_us)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The commit time of the lane's first transaction that ends in the range.
+    pub async fn find_commit_time(
+        &self,
+        lane: u32,
+        ends: RangeInclusive<Lsn>,
+    ) -> Result<Option<SystemTime>, Failure> {
+        let mut lane = self.open_lane(lane).await?;
+        let offset = lane.search_lsn(self.incarnation, *ends.start()).await?;
+        lane.seek(offset, false)?;
+        while let Some(record) = lane.read().await?
+            && record.envelope.end_lsn <= *ends.end()
+        {
+            if let Body::Part(part) = &record.envelope.body
+                && record.envelope.incarnation == self.incarnation
+                && (!part.last || record.envelope.end_lsn >= *ends.start())
+                && part.commit_lsn < *ends.end()
+                && let Some(time) = read_commit_time(part)
+            {
+                return Ok(Some(time));
             }
         }
         Ok(None)

@@ -1,0 +1,276 @@
+//! `walbraid promote`: makes the subscriber the writable server, without the publisher.
+//!
+//! 1. *Fence:* the lanes are taken from all consumers, for good.
+//! 2. *Apply:* the topic is applied to its end or to the target, and the result is audited.
+//! 3. *Seal:* the result is stored. The topic is never read again, so a publisher that returns
+//!    cannot add to it. A gap must be accepted first, because the missing records may yet arrive.
+//! 4. *Prepare:* prepared transactions, copies, sequences and materialized views, in that order.
+//!
+//! Every step can be repeated. After the verdict "safe", a repetition changes nothing.
+
+mod history;
+mod obstacles;
+mod prepared;
+mod publisher;
+mod scope;
+mod sequences;
+pub mod target;
+
+use tokio_util::sync::CancellationToken;
+use walbraid_consumer::pipeline::sole::{EndedCopy, SoleConsumer};
+use walbraid_producer::log::survey::inspect_all;
+use walbraid_reader::log::release::{ReadingEnd, ReleaseRule};
+use walbraid_reader::metrics::Metrics;
+use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_subscriber::control::promotion::{self, AppliedHistory};
+
+use self::history::{HistoryAudit, SubscriberStream};
+use self::scope::PromotionScope;
+use crate::config::Config;
+use crate::cutover::materialized_views::{self, ViewList};
+use crate::cutover::obstacle::CutoverObstacle;
+use crate::operator::Operator;
+use crate::options::promotion::PromoteArgs;
+use crate::servers::refusal::PATIENCE;
+use crate::servers::session::OrStop;
+
+const APPLICATION: &str = "walbraid promote";
+
+/// The topic is read again if it has more than the last reading could order, or has grown since.
+const READINGS_MAX: usize = 3;
+
+/// What a promotion has found, also if it fails later.
+#[derive(Default)]
+pub struct PromotionReport {
+    pub obstacles: Vec<CutoverObstacle>,
+    /// `None` in a rehearsal, and before the topic is applied.
+    pub history: Option<AppliedHistory>,
+}
+
+struct PromoteCommand<'a> {
+    stream: SubscriberStream,
+    options: &'a PromoteArgs,
+    operator: &'a dyn Operator,
+}
+
+/// Promotes the subscriber, or rehearses it.
+pub async fn promote(
+    config: &Config,
+    options: &PromoteArgs,
+    operator: &dyn Operator,
+    report: &mut PromotionReport,
+) -> Result<(), Stop> {
+    if config.consumer_options.may_be_two_way() {
+        return Err(
+            Stop::new(StopKind::Usage, "cannot promote a node of a two-way stream")
+                .detail("Every node takes writes already.")
+                .hint("To remove a lost node, see `walbraid help two-way`."),
+        );
+    }
+    prepared::refuse_contradiction(options)?;
+    let run = Box::pin(async {
+        let stream = SubscriberStream::open(config, APPLICATION).await?;
+        let command = PromoteCommand {
+            stream,
+            options,
+            operator,
+        };
+        command.run(report).await
+    });
+    let Some(limit) = options.timeout else {
+        return run.await;
+    };
+    tokio::time::timeout(limit, run).await.unwrap_or_else(|_| {
+        let message = format!(
+            "the promotion has not ended within {} s",
+            limit.as_secs_f64()
+        );
+        let stop = Stop::new(StopKind::WaitTimedOut, message);
+        Err(stop.hint("Run the command again. It continues where it stopped."))
+    })
+}
+
+impl PromoteCommand<'_> {
+    async fn run(&self, report: &mut PromotionReport) -> Result<(), Stop> {
+        let (sql, name) = (&self.stream.sql, &self.stream.config.stream);
+        promotion::require_rights(sql).await?;
+        let mut sealed = promotion::read(sql, name).await?;
+        if sealed.is_none() {
+            self.check_start().await?;
+        }
+        if !self.options.check {
+            self.set_synchronous_commit("on").await?;
+            promotion::begin(sql, name).await?;
+            // Another promotion may have ended before this one got the lock.
+            sealed = promotion::read(sql, name).await?;
+        }
+        if let Some(sealed) = &sealed {
+            self.operator
+                .report("sealed    earlier, so the topic is not read again");
+            target::refuse_sealed_past(&sealed.history, self.options.until)?;
+            report.history = Some(sealed.history);
+        }
+        if self.options.check || sealed.as_ref().is_some_and(|one| one.is_finished) {
+            return self.prepare(report, &[], true).await;
+        }
+        let config = &self.stream.config;
+        let metrics = Metrics::new(name, &mut Default::default());
+        let mut consumer =
+            SoleConsumer::open(&config.consumer, &config.consumer_options, metrics).await?;
+        consumer.fence_lanes().await?;
+        self.operator
+            .report("fenced    no consumer can apply the publisher's changes any more");
+        let outcome = self.complete(&mut consumer, report).await;
+        let is_safe = crate::cutover::is_clear(&report.obstacles, &self.options.accepted, &outcome);
+        outcome?;
+        Ok(promotion::finish(sql, name, is_safe).await?)
+    }
+
+    /// Makes every refusal that is possible before the fence.
+    async fn check_start(&self) -> Result<(), Stop> {
+        let (stream, options) = (&self.stream, self.options);
+        let is_begun = promotion::is_promoted(&stream.sql, &stream.config.stream).await?;
+        let needs_lost_publisher =
+            !(is_begun || options.check || options.force || options.until.is_some());
+        if needs_lost_publisher {
+            publisher::refuse_reachable(&stream.config, self.operator).await?;
+        }
+        if options.without_kafka {
+            return Ok(());
+        }
+        let ends = inspect_all(&stream.config.producer.kafka, PATIENCE).await;
+        let ends = ends.map_err(offer_applied)?;
+        if needs_lost_publisher {
+            publisher::await_last_record(&stream.config, ends).await?;
+        }
+        match options.until {
+            Some(limit) => target::refuse_past(stream, limit).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Everything after the fence.
+    async fn complete(
+        &self,
+        consumer: &mut SoleConsumer,
+        report: &mut PromotionReport,
+    ) -> Result<(), Stop> {
+        let (sql, name) = (&self.stream.sql, &self.stream.config.stream);
+        let history = if let Some(sealed) = report.history {
+            sealed
+        } else {
+            let history = self.apply_topic(consumer).await?;
+            report.history = Some(history);
+            let gaps = obstacles::describe_gaps(&history);
+            if !gaps.iter().all(|gap| gap.is_waived(&self.options.accepted)) {
+                return self.prepare(report, &[], true).await;
+            }
+            promotion::seal(sql, name, &history).await?;
+            history
+        };
+        if !prepared::decide(&self.stream, consumer, self.options, self.operator).await? {
+            return self.prepare(report, &[], true).await;
+        }
+        let copies = consumer.finish_copies(history.reached_lsn).await?;
+        for EndedCopy { table, .. } in copies.iter().filter(|copy| copy.error.is_none()) {
+            self.operator
+                .report(&format!("applied   the parked changes of {table}"));
+        }
+        self.prepare(report, &copies, false).await
+    }
+
+    async fn apply_topic(&self, consumer: &mut SoleConsumer) -> Result<AppliedHistory, Stop> {
+        let stream = &self.stream;
+        if self.options.without_kafka {
+            self.operator
+                .report("skipped   the topic (--without-kafka)");
+            return stream.read_history().await;
+        }
+        let mut rule = ReleaseRule {
+            ends_with_topic: true,
+            complete_lsn: stream.read_positions().await?.find_floor(),
+            ..ReleaseRule::default()
+        };
+        if let Some(limit) = self.options.until {
+            // A consumer may have passed the target since the first check.
+            target::refuse_past(stream, limit).await?;
+            rule.limit = target::bound_by_publisher(&stream.config, limit).await;
+        }
+        let (never, mut readings) = (CancellationToken::new(), 0);
+        loop {
+            let end = consumer
+                .apply_log(rule, &never)
+                .await
+                .map_err(offer_applied)?;
+            let HistoryAudit {
+                mut history,
+                has_more,
+            } = stream.audit_history(rule.limit).await?;
+            (rule.complete_lsn, readings) = (history.reached_lsn, readings + 1);
+            if has_more && readings < READINGS_MAX {
+                continue;
+            }
+            history.is_short_of_target =
+                self.options.until.is_some() && end != Some(ReadingEnd::Limit);
+            self.operator.report(match end {
+                _ if has_more => "applied   the topic, which is still growing",
+                Some(ReadingEnd::Limit) => "applied   every transaction before the target",
+                _ => "applied   the topic to its end",
+            });
+            return Ok(history);
+        }
+    }
+
+    /// Sets the sequences, refreshes the materialized views, and lists all obstacles.
+    async fn prepare(
+        &self,
+        report: &mut PromotionReport,
+        copies: &[EndedCopy],
+        is_rehearsal: bool,
+    ) -> Result<(), Stop> {
+        let (stream, operator, found) = (&self.stream, self.operator, &mut report.obstacles);
+        found.extend(report.history.iter().flat_map(obstacles::describe_gaps));
+        found.extend(prepared::list_obstacles(stream, self.options).await?);
+        let scope = PromotionScope::read(stream).await?;
+        found.extend(obstacles::find_stored(stream, &scope, copies).await?);
+        if !stream.config.consumer_options.replicates_ddl {
+            operator.report(
+                "note      DDL is not replicated, so the schema is as you last changed it here",
+            );
+        }
+        // One flush at the end replaces one for each sequence.
+        self.set_synchronous_commit("off").await?;
+        let reads_topic = !is_rehearsal && !self.options.without_kafka;
+        let margins = sequences::SequenceMargins::measure(stream, reads_topic, operator).await;
+        found.extend(sequences::advance(stream, &scope, &margins, is_rehearsal, operator).await?);
+        self.set_synchronous_commit("on").await?;
+        let (config, sql) = (&stream.config, &stream.sql);
+        let views = ViewList::of_subscriber(sql, &scope.relations).await?;
+        found
+            .extend(materialized_views::refresh(config, sql, views, is_rehearsal, operator).await?);
+        Ok(())
+    }
+
+    async fn set_synchronous_commit(&self, value: &str) -> Result<(), Stop> {
+        let set = format!("SET synchronous_commit = {value}");
+        self.stream
+            .sql
+            .batch_execute(&set)
+            .await
+            .or_stop("subscriber")
+    }
+}
+
+/// The first LSN of a transaction that the subscriber may lack.
+pub fn find_first_lost(history: &AppliedHistory) -> Lsn {
+    Lsn(history.complete_lsn.0 + 1)
+}
+
+/// Adds the way around a topic that cannot be applied.
+fn offer_applied(mut stop: Stop) -> Stop {
+    let hint = stop.hint.take().map(|hint| hint + " ").unwrap_or_default();
+    stop.hint(format!(
+        "{hint}Then run \"walbraid promote\" again. To give up the rest of the topic, add \
+         --without-kafka."
+    ))
+}

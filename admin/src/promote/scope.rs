@@ -1,0 +1,68 @@
+//! Finds the relations that a promotion is responsible for, from the subscriber's own records.
+
+use std::collections::BTreeSet;
+
+use tokio_postgres::types::Oid;
+use walbraid_consumer::table_sync::filled_by;
+use walbraid_schemas::Stop;
+use walbraid_schemas::inventory::TableName;
+use walbraid_subscriber::out_of_sync::{known_members, published_tables};
+
+use super::history::SubscriberStream;
+use crate::servers::session::OrStop;
+
+/// The tables with the names in `$1` and `$2` or the OIDs in `$3`, or all if `$4`. Their partition
+/// roots and the materialized views of their schemas count too.
+const RELATIONS: &str = "
+WITH relations AS (
+    SELECT c.oid, nspname, relname, relkind, relnamespace, relispartition
+    FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+    WHERE c.oid >= 16384 AND relkind IN ('r', 'p', 'm') AND relpersistence <> 't'
+      AND nspname NOT IN ('walbraid', 'walbraid_ddl')),
+known AS (
+    SELECT * FROM relations
+    WHERE $4 OR oid IN (SELECT unnest($3::oid[]))
+       OR (nspname, relname) IN (SELECT s::name, n::name FROM unnest($1::text[], $2::text[]) u (s, n)))
+SELECT oid, nspname::text, relname::text, relkind <> 'm' FROM relations
+WHERE oid IN (SELECT oid FROM known)
+   OR oid IN (SELECT pg_partition_root(oid) FROM known WHERE relispartition)
+   OR relkind = 'm' AND relnamespace IN (SELECT relnamespace FROM known)";
+
+/// The replicated tables on the subscriber.
+#[derive(Default)]
+pub(super) struct PromotionScope {
+    pub(super) tables: Vec<TableName>,
+    /// The OIDs of the tables and of the materialized views beside them.
+    pub(super) relations: Vec<Oid>,
+    pub(super) schemas: BTreeSet<String>,
+}
+
+impl PromotionScope {
+    /// The last inventory can lack the newest tables and names, so three records are combined.
+    /// Without any inventory, every table counts.
+    pub(super) async fn read(stream: &SubscriberStream) -> Result<Self, Stop> {
+        let (sql, config) = (&stream.sql, &stream.config);
+        let published = published_tables(sql, &config.stream).await?;
+        let is_unknown = published.is_none();
+        let filled = filled_by(sql, &config.stream).await?;
+        let named = published.into_iter().flatten().chain(filled);
+        let (schemas, names): (Vec<_>, Vec<_>) = named.map(|one| (one.schema, one.name)).unzip();
+        let members = known_members(sql, &config.stream).await?;
+        let oids = Vec::from_iter(members.into_iter().map(|(_, oid)| oid));
+        let rows = sql
+            .query(RELATIONS, &[&schemas, &names, &oids, &is_unknown])
+            .await;
+        let mut scope = Self::default();
+        for row in rows.or_stop("subscriber")? {
+            let (schema, name, is_table): (&str, &str, bool) = (row.get(1), row.get(2), row.get(3));
+            if !config.consumer_options.excludes(schema, name) {
+                scope.relations.push(row.get(0));
+                scope.schemas.insert(schema.to_owned());
+                scope
+                    .tables
+                    .extend(is_table.then(|| TableName::new(schema, name)));
+            }
+        }
+        Ok(scope)
+    }
+}

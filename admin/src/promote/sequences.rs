@@ -1,0 +1,174 @@
+//! Sets the sequences beyond every value that the lost publisher may have given out.
+//!
+//! A sequence continues after its own value and its rows, plus a margin. The margin covers the time
+//! since the last poll, and the lost transactions, whose ids other systems may have seen.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+
+use futures_util::future::try_join_all;
+use walbraid_schemas::sequences::SequenceName;
+use walbraid_schemas::{Stop, quote};
+use walbraid_subscriber::sequences::next_value::SequenceUses;
+
+use super::history::SubscriberStream;
+use super::scope::PromotionScope;
+use crate::cutover::obstacle::CutoverObstacle;
+use crate::cutover::sequence_writer::{
+    CatalogSequence, NEEDS_PRIVILEGES, SequenceState, SequenceWriter, read_sequences,
+};
+use crate::operator::Operator;
+use crate::servers::refusal::PATIENCE;
+use crate::servers::session::OrStop;
+
+/// The margin is the larger of this many values and this much time at the sequence's recent rate.
+const MARGIN_STEPS: i128 = 1_000;
+const MARGIN_SECONDS: f64 = 10.0;
+
+/// At least this many margins must remain after the margin.
+const MARGINS_LEFT: i128 = 100;
+
+const UNKNOWN_VALUE: &str = "has no known value: no column shows it, and \"sequences.mode\" is not \
+    \"replicate\". Set it with setval() beyond every value that was used.";
+
+/// How fast the sequences moved on the publisher, in values per second.
+#[derive(Default)]
+pub(super) struct SequenceMargins(BTreeMap<SequenceName, f64>);
+
+impl SequenceMargins {
+    /// Reads the last polls from the topic. Without them, every margin is the smallest.
+    pub(super) async fn measure(
+        stream: &SubscriberStream,
+        reads_topic: bool,
+        operator: &dyn Operator,
+    ) -> Self {
+        if !reads_topic || !stream.config.consumer_options.replicates_sequences {
+            return Self::default();
+        }
+        let survey = stream.survey_topic(1);
+        let rates = tokio::time::timeout(2 * PATIENCE, survey.measure_sequence_rates()).await;
+        Self(rates.ok().and_then(Result::ok).unwrap_or_else(|| {
+            operator
+                .report("warning   the rates of the sequences could not be read from the topic");
+            BTreeMap::new()
+        }))
+    }
+
+    /// The wanted margin, in steps of `increment`.
+    fn count_steps(&self, sequence: &CatalogSequence, increment: i64) -> i128 {
+        let is_same = |polled: &SequenceName| {
+            polled.schema == sequence.schema
+                && (polled.name == sequence.name
+                    || polled.owner.is_some() && polled.owner == sequence.owner)
+        };
+        let rates = self.0.iter().filter(|(polled, _)| is_same(polled));
+        let rate = rates.map(|(_, rate)| *rate).fold(0.0, f64::max);
+        let steps = (rate * MARGIN_SECONDS / increment.unsigned_abs() as f64).ceil();
+        MARGIN_STEPS.max(steps as i128)
+    }
+}
+
+/// What happened to one sequence.
+#[derive(Default)]
+struct SequenceOutcome {
+    problem: Option<String>,
+    margin_steps: i128,
+}
+
+/// Returns the sequences that cannot be set, or whose value is unknown.
+pub(super) async fn advance(
+    stream: &SubscriberStream,
+    scope: &PromotionScope,
+    margins: &SequenceMargins,
+    is_rehearsal: bool,
+    operator: &dyn Operator,
+) -> Result<Vec<CutoverObstacle>, Stop> {
+    let (sql, options) = (&stream.sql, &stream.config.consumer_options);
+    let mut sequences = read_sequences(sql, &scope.relations)
+        .await
+        .or_stop("subscriber")?;
+    sequences.retain(|one| {
+        // A function or a client can use any sequence. One that cannot be read is likely another's.
+        let may_be_used = one.state.is_some() || scope.schemas.contains(&one.schema);
+        one.serves_scope.unwrap_or(may_be_used) && !options.excludes(&one.schema, &one.name)
+    });
+    let writer = SequenceWriter {
+        subscriber: sql,
+        uses: SequenceUses::read(sql, &scope.tables).await?,
+        is_two_way: false,
+        is_rehearsal,
+        statements: Cell::new(0),
+    };
+    let advance_one = |one| advance_sequence(&writer, one, margins, options.replicates_sequences);
+    let outcomes = try_join_all(sequences.iter().map(advance_one)).await?;
+    let mut obstacles = Vec::new();
+    for (sequence, outcome) in sequences.iter().zip(outcomes) {
+        if let Some(problem) = outcome.problem {
+            obstacles.push(sequence.obstacle(&problem));
+        } else if !is_rehearsal && outcome.margin_steps != MARGIN_STEPS {
+            let name = quote::readable(&sequence.schema, &sequence.name);
+            operator.report(&format!(
+                "margin    {} values for {name}",
+                outcome.margin_steps
+            ));
+        }
+    }
+    if !is_rehearsal {
+        operator.report(&format!(
+            "sequences {} advanced, with a margin of {MARGIN_STEPS} values unless listed",
+            writer.statements.get()
+        ));
+    }
+    Ok(obstacles)
+}
+
+async fn advance_sequence(
+    writer: &SequenceWriter<'_>,
+    sequence: &CatalogSequence,
+    margins: &SequenceMargins,
+    is_polled: bool,
+) -> Result<SequenceOutcome, Stop> {
+    let refuse = |problem: &str| SequenceOutcome {
+        problem: Some(problem.to_owned()),
+        margin_steps: 0,
+    };
+    let (uses, sql, oid) = (&writer.uses, writer.subscriber, sequence.oid);
+    let Some(state) = sequence.state else {
+        return Ok(refuse(NEEDS_PRIVILEGES));
+    };
+    if !is_polled && !uses.feeds_column(oid) {
+        return Ok(refuse(UNKNOWN_VALUE));
+    }
+    let is_allowed = async |position: i128| match sequence.find_next(state, (position, false)) {
+        Some(value) => uses.allows_value(sql, oid, value).await,
+        None => Ok(false),
+    };
+    // After a restart on the publisher, the columns may no longer allow the subscriber's value.
+    let is_kept = is_allowed(state.last_value.into()).await?;
+    let own = if is_kept {
+        state.last_value
+    } else {
+        state.start
+    };
+    let last = i128::from(uses.find_last_row(sql, oid, own).await?);
+    let (own, increment) = (i128::from(own), i128::from(state.increment));
+    // Whole steps keep the remainder of an interleaved sequence.
+    let last = last - (last - own) % increment;
+    let mut steps = margins
+        .count_steps(sequence, state.increment)
+        .min(u64::MAX.into());
+    let find_end =
+        |steps: i128| last.saturating_add((MARGINS_LEFT * steps).saturating_mul(increment));
+    while steps > 0 && !is_allowed(find_end(steps)).await? {
+        steps /= 2;
+    }
+    let source = SequenceState {
+        last_value: (last + steps * increment) as i64,
+        is_called: true,
+        ..state
+    };
+    Ok(SequenceOutcome {
+        problem: writer.follow(sequence, source).await?,
+        margin_steps: steps,
+    })
+}

@@ -1,0 +1,140 @@
+//! The target of `--until`, and `walbraid consume --until`.
+
+use tokio_util::sync::CancellationToken;
+use walbraid_consumer::pipeline::sole::SoleConsumer;
+use walbraid_producer::inspect;
+use walbraid_producer::log::survey::inspect_all;
+use walbraid_reader::log::release::{ApplyLimit, ReleaseRule};
+use walbraid_reader::metrics::Metrics;
+use walbraid_schemas::{Lsn, Stop, StopKind};
+use walbraid_subscriber::control::promotion::AppliedHistory;
+
+use super::history::SubscriberStream;
+use crate::config::Config;
+use crate::servers::copy_progress::CopyProgress;
+use crate::servers::copy_targets::list;
+use crate::servers::refusal::PATIENCE;
+use crate::servers::session;
+use crate::text::time::{count_micros, rfc3339};
+
+const APPLICATION: &str = "walbraid consume";
+
+/// Applies everything before the target, whatever the delay, and then ends.
+pub async fn consume_until(
+    config: Config,
+    limit: ApplyLimit,
+    metrics: Metrics,
+    shutdown: CancellationToken,
+) -> Result<(), Stop> {
+    let stream = SubscriberStream::open(&config, APPLICATION).await?;
+    let (config, options) = (&stream.config, &stream.config.consumer_options);
+    let mut consumer = SoleConsumer::open(&config.consumer, options, metrics).await?;
+    consumer.require_alone().await?;
+    inspect_all(&config.producer.kafka, PATIENCE).await?;
+    refuse_past(&stream, limit).await?;
+    let rule = ReleaseRule {
+        limit: bound_by_publisher(config, limit).await,
+        complete_lsn: stream.read_positions().await?.find_floor(),
+        ..ReleaseRule::default()
+    };
+    if consumer.apply_log(rule, &shutdown).await?.is_none() {
+        let stop = Stop::new(StopKind::WaitTimedOut, "stopped before the target");
+        return Err(stop.hint("Run the command again. It continues where it stopped."));
+    }
+    // The first session may have been idle for hours.
+    let stream = SubscriberStream::open(config, APPLICATION).await?;
+    let copies = CopyProgress::read(&stream.sql, &config.stream).await?;
+    let unfinished = Vec::from_iter(copies.unfinished().iter().map(|one| &one.table));
+    if !unfinished.is_empty() {
+        tracing::warn!(
+            event = "tables_not_at_target",
+            "tables are not at the target, because their copies are unfinished: {}",
+            list(&unfinished)
+        );
+    }
+    let positions = stream.read_positions().await?;
+    let lsn = positions.find_newest().map(|lane| lane.applied_lsn);
+    tracing::info!(
+        event = "target_reached",
+        applied_lsn = %lsn.unwrap_or_default(),
+        hint = "A consumer without --until would continue past the target.",
+        "applied every transaction before the target"
+    );
+    Ok(())
+}
+
+/// Fails if the subscriber has applied a transaction that the target excludes.
+pub(super) async fn refuse_past(stream: &SubscriberStream, limit: ApplyLimit) -> Result<(), Stop> {
+    let positions = stream.read_positions().await?;
+    let Some(newest) = positions.find_newest() else {
+        return Ok(());
+    };
+    let history = AppliedHistory {
+        complete_lsn: newest.applied_lsn,
+        complete_time: stream.find_time(newest).await?,
+        ..AppliedHistory::default()
+    };
+    refuse_sealed_past(&history, Some(limit))
+}
+
+/// Fails if the history ends with a transaction that the target excludes.
+pub(super) fn refuse_sealed_past(
+    history: &AppliedHistory,
+    limit: Option<ApplyLimit>,
+) -> Result<(), Stop> {
+    let ApplyLimit { lsn, time_us } = limit.unwrap_or_default();
+    let (applied, time) = (history.complete_lsn, history.complete_time);
+    let is_later = |(limit_us, time)| count_micros(time) >= limit_us;
+    if lsn.is_none_or(|lsn| applied <= lsn) && !time_us.zip(time).is_some_and(is_later) {
+        return Ok(());
+    }
+    let time = time.map(|time| format!(", which committed at {}", rfc3339(time)));
+    Err(Stop::new(StopKind::Usage, "the subscriber is already past the target")
+        .detail(format!("It has applied the transaction that ends at {applied}{}.", time.unwrap_or_default()))
+        .hint("Applied transactions cannot be undone. Use a subscriber with a longer delay, or a backup."))
+}
+
+/// Only a later commit shows that a time has passed, and an idle publisher has none. Its present
+/// position therefore ends the reading too, if the time is over by its clock.
+pub(super) async fn bound_by_publisher(config: &Config, mut limit: ApplyLimit) -> ApplyLimit {
+    let Some(time_us) = limit.time_us else {
+        return limit;
+    };
+    let find_end = async || -> Option<Lsn> {
+        let publisher = session::primary(config, APPLICATION).await.ok()?;
+        let (_, now) = inspect::wal_position(&publisher).await.ok()?;
+        let end = inspect::committed_lsn(&publisher).await.ok()?;
+        (count_micros(now) > time_us).then_some(end)
+    };
+    limit.lsn = tokio::time::timeout(PATIENCE, find_end())
+        .await
+        .ok()
+        .flatten();
+    limit
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, UNIX_EPOCH};
+
+    use super::*;
+
+    #[test]
+    fn a_subscriber_is_past_a_target_that_excludes_its_last_transaction() {
+        let history = AppliedHistory {
+            complete_lsn: Lsn(50),
+            complete_time: Some(UNIX_EPOCH + Duration::from_micros(7)),
+            ..AppliedHistory::default()
+        };
+        for (lsn, time_us, is_past) in [
+            (Some(50), None, false),
+            (Some(49), None, true),
+            (None, Some(8), false),
+            (None, Some(7), true),
+        ] {
+            let lsn = lsn.map(Lsn);
+            let refused = refuse_sealed_past(&history, Some(ApplyLimit { lsn, time_us }));
+            assert_eq!(refused.is_err(), is_past, "{lsn:?} {time_us:?}");
+        }
+    }
+}
